@@ -108,7 +108,7 @@ class Resolution:
         return self.step_ms // 1000
 
     @property
-    def count(self) -> int:
+    def buckets_per_block(self) -> int:
         """The number of buckets in a block."""
         return self.span_ms // self.step_ms
 
@@ -210,7 +210,9 @@ def add_samples_to_block(
     merged: dict[str, Buckets] = {}
     for index, metric in enumerate(CHARTED_METRICS):
         points = [(at, value) for at, value in _extract_points(metric, index, rows) if since <= at < until]
-        new_buckets = collect_into_buckets(points, start=block_at, step=resolution.step_ms, count=resolution.count)
+        new_buckets = collect_into_buckets(
+            points, start=block_at, step=resolution.step_ms, count=resolution.buckets_per_block
+        )
         old_buckets = stored.get(metric, new_buckets)
         merged[metric] = [new or old for new, old in zip(new_buckets, old_buckets, strict=True)]
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from zkdash.timeline.takeover import LastEvent, drop_recorded, find_missing_in_log
+from zkdash.timeline.takeover import LastEvent, find_missing_in_log, select_still_needed
 from zkdash.zookeeper.states import Cause, EventKind, Observation, State
 
 NOW = 100_000
@@ -81,10 +81,10 @@ def test_application_events_are_written_after_the_other_replica_left() -> None:
     )
     assert find_missing_in_log([left, joined], {}, 51_000, NOW) == (left, joined)
     assert find_missing_in_log([left, joined], {}, 52_500, NOW) == (joined,)
-    assert drop_recorded([left, joined], 52_500) == [joined]
+    assert select_still_needed([left, joined], 52_500) == [joined]
 
 
 def test_only_recorded_and_finished_transitions_are_forgotten() -> None:
     seen = [STARTING, NEVER, CONNECTED, SUSPENDED, FIRING, LOST]
-    assert drop_recorded(seen, 53_000) == [FIRING, LOST]
-    assert drop_recorded(seen[:2], 53_000) == seen[:2]
+    assert select_still_needed(seen, 53_000) == [FIRING, LOST]
+    assert select_still_needed(seen[:2], 53_000) == seen[:2]

@@ -96,7 +96,8 @@ class ProcessRun:
         """Return the end of the run (UTC ms) or, if unknown, its last sign of life; `now` while it's running."""
         if self.stopped_at is not None:
             return min(self.stopped_at, now)
-        return now if now - self.alive_at <= MAX_SIGN_OF_LIFE_AGE_MS else self.alive_at
+        is_running = now - self.alive_at <= MAX_SIGN_OF_LIFE_AGE_MS
+        return now if is_running else self.alive_at
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,30 +122,30 @@ def build_lane(
     lane_end = min(until, now)
     lane: list[LaneSegment] = []
     filled_until = since
-    for segment in _to_watched_segments(_drop_before_address_change(transitions), runs, now):
+    for segment in _to_segments_with_known_state(_drop_before_address_change(transitions), runs, now):
         start = max(segment.start, since)
         end = min(segment.end, lane_end)
         if start >= end:
             continue
 
         if start > filled_until:
-            lane.append(LaneSegment(None, filled_until, start))
+            lane.append(LaneSegment(state=None, start=filled_until, end=start))
         lane.append(LaneSegment(segment.state, start, end, event_id=segment.event_id))
         filled_until = end
 
     if filled_until < lane_end:
-        lane.append(LaneSegment(None, filled_until, lane_end))
+        lane.append(LaneSegment(state=None, start=filled_until, end=lane_end))
     return tuple(lane)
 
 
 def _drop_before_address_change(transitions: Sequence[Transition]) -> Sequence[Transition]:
-    last_change = max(
+    last_change_index = max(
         (index for index, transition in enumerate(transitions) if transition.has_new_addresses), default=0
     )
-    return transitions[last_change:]
+    return transitions[last_change_index:]
 
 
-def _to_watched_segments(
+def _to_segments_with_known_state(
     transitions: Sequence[Transition], runs: Iterable[ProcessRun], now: int
 ) -> Iterator[LaneSegment]:
     """Yield the segments with a known state, in order and without overlaps.
@@ -286,7 +287,9 @@ def _mark_startups_unknown(lane: Sequence[LaneSegment], startup_grace_ms: int) -
     """Yield the lane's segments. The time until zkdash's first connection counts as unknown."""
     follows_gap = False
     for segment in lane:
-        if follows_gap and segment.state is State.LOST and segment.end - segment.start <= startup_grace_ms:
+        is_within_grace = segment.end - segment.start <= startup_grace_ms
+        is_startup = follows_gap and segment.state is State.LOST and is_within_grace
+        if is_startup:
             yield replace(segment, state=None)
         else:
             yield segment
@@ -297,8 +300,12 @@ def _clip_outage(outage: Outage, since: int, until: int) -> Outage:
     return replace(outage, start=max(outage.start, since), end=min(outage.end, until))
 
 
-def drop_redundant_windows(windows: Mapping[str, Availability]) -> dict[str, Availability]:
+def drop_redundant_windows(availability_by_window: Mapping[str, Availability]) -> dict[str, Availability]:
     """Leave out longer windows that add no data because zkdash wasn't watching yet. The shortest window comes first."""
-    first_known_at = min(window.began for window in windows.values())
-    shortest_complete = next(window for window in windows.values() if window.began == first_known_at)
-    return {name: window for name, window in windows.items() if window.since >= shortest_complete.since}
+    first_known_at = min(window.began for window in availability_by_window.values())
+    shortest_with_all_data = next(
+        window for window in availability_by_window.values() if window.began == first_known_at
+    )
+    return {
+        name: window for name, window in availability_by_window.items() if window.since >= shortest_with_all_data.since
+    }

@@ -44,7 +44,17 @@ from zkdash.timeline.events import (
     to_event_row,
     transition_from_row,
 )
-from zkdash.timeline.takeover import MAX_OBSERVATION_DELAY_MS, LastEvent, SubjectKey, drop_recorded, find_missing_in_log
+from zkdash.timeline.takeover import (
+    MAX_OBSERVATION_DELAY_MS,
+    LastEvent,
+    SubjectKey,
+    application_key,
+    find_missing_in_log,
+    notice_key,
+    rule_key,
+    select_still_needed,
+    state_key,
+)
 from zkdash.timeline.topics import EVENT_RECORDED
 from zkdash.zookeeper.facts import ClusterFacts
 from zkdash.zookeeper.states import Cause, EventKind, Observation, State
@@ -158,8 +168,9 @@ class EventService(Service):
 
         An event that fails twice is saved without them, so that it isn't lost.
         """
-        attempts: Sequence[Sequence[TransactionHook]] = (self.consequences, self.consequences, [])
-        for hooks in attempts:
+        # Twice with the consequences, then without them.
+        hooks_of_attempts: Sequence[Sequence[TransactionHook]] = (self.consequences, self.consequences, [])
+        for hooks in hooks_of_attempts:
             try:
                 return await self._commit(batch, hooks)
             except StoreUnavailable:
@@ -176,12 +187,12 @@ class EventService(Service):
 
     async def _commit(self, batch: list[Observation], hooks: Sequence[TransactionHook]) -> None:
         """Write a batch, which may be empty, and this run's sign of life in one transaction."""
-        run = self._extend_run(batch)
+        run = self._compute_run_after(batch)
         may_be_written = self._is_commit_in_doubt
-        self._is_commit_in_doubt = True
+        self._is_commit_in_doubt = True  # until the transaction has succeeded
 
         async with self._store.begin_recording() as connection:
-            already_written = await self._read_written(connection, batch, run) if may_be_written else []
+            already_written = await self._read_already_written(connection, batch, run) if may_be_written else []
             first_seq = self._next_seq + len(already_written)
             new_events = await _insert_events(connection, batch[len(already_written) :], run, first_seq)
             if new_events:
@@ -199,7 +210,7 @@ class EventService(Service):
         self._next_seq += len(batch)
         self._unpublished_events += already_written + new_events
 
-    def _extend_run(self, batch: Sequence[Observation]) -> ProcessRun:
+    def _compute_run_after(self, batch: Sequence[Observation]) -> ProcessRun:
         """Return this run as it will be after the batch is written."""
         now = self._now()
         is_last_batch = self._writer.stopping and self._writer.waiting == len(batch)
@@ -211,7 +222,9 @@ class EventService(Service):
             stopped_at=now if is_last_batch else None,  # None also resumes a run that the previous replica had stopped
         )
 
-    async def _read_written(self, connection: Connection, batch: Sequence[Observation], run: ProcessRun) -> list[Event]:
+    async def _read_already_written(
+        self, connection: Connection, batch: Sequence[Observation], run: ProcessRun
+    ) -> list[Event]:
         """Return the first events of a batch, as far as an earlier attempt has committed them."""
         if not batch:
             return []
@@ -263,13 +276,13 @@ class EventService(Service):
     async def _read_end_of_log(self) -> tuple[Row | None, dict[SubjectKey, LastEvent]]:
         """Return the previous run, and what the log last said about the observed clusters."""
         clusters = {observation.cluster for observation in self._recent_observations}
-        previous_run, transitions, conditions = await self._store.read(event_rows.read_recorded_state, clusters)
+        previous_run, last_transitions, rule_rows = await self._store.read(event_rows.read_recorded_state, clusters)
 
-        last_events = _to_last_rule_events(conditions)
-        last_events |= await self._store.read(_read_last_state_events, transitions)
+        last_events = _to_last_rule_events(rule_rows)
+        last_events |= await self._store.read(_read_last_state_events, last_transitions)
 
-        kinds = {observation.kind for observation in self._recent_observations}
-        if previous_run is not None and EventKind.APPLICATION in kinds:
+        observed_kinds = {observation.kind for observation in self._recent_observations}
+        if previous_run is not None and EventKind.APPLICATION in observed_kinds:
             last_events |= await self._store.read(
                 _read_last_application_events, previous_run["alive_at"] - OBSERVATION_RETENTION_MS
             )
@@ -277,7 +290,9 @@ class EventService(Service):
 
     async def _begin_run(self, previous_run: Row | None, started_at: int, *, was_standby: bool) -> None:
         if previous_run is not None and was_standby:
-            run = ProcessRun(previous_run["id"], previous_run["started_at"], previous_run["alive_at"])
+            run = ProcessRun(
+                previous_run["id"], started_at=previous_run["started_at"], alive_at=previous_run["alive_at"]
+            )
             next_seq = previous_run["last_seq"] + 1
         else:
             async with self._store.begin_recording() as connection:
@@ -303,16 +318,18 @@ class EventService(Service):
         self._run = NO_RUN
 
     async def drop_recorded_events(self) -> None:
-        """Drop the observations that were recorded more than a minute ago. Raises StoreUnavailable."""
-        still_needed = drop_recorded(self._recent_observations, before=self._now() - OBSERVATION_RETENTION_MS)
-        if len(still_needed) == len(self._recent_observations):
+        """Forget the observations in memory that were recorded more than a minute ago. Raises StoreUnavailable."""
+        if not self._has_expired_observations():
             return  # no need to ask the store
 
         last_run = await self._store.read(event_rows.find_last_run)
         if last_run is not None:
-            self._recent_observations = drop_recorded(
-                self._recent_observations, before=last_run["alive_at"] - OBSERVATION_RETENTION_MS
-            )
+            safely_stored_until = last_run["alive_at"] - OBSERVATION_RETENTION_MS
+            self._recent_observations = select_still_needed(self._recent_observations, since=safely_stored_until)
+
+    def _has_expired_observations(self) -> bool:
+        still_needed = select_still_needed(self._recent_observations, since=self._now() - OBSERVATION_RETENTION_MS)
+        return len(still_needed) < len(self._recent_observations)
 
     async def stop(self) -> None:
         """Write the waiting events and the end of this run. If that takes more than 4 s, log that they are lost."""
@@ -349,24 +366,30 @@ class EventService(Service):
 
         now = self._now()
         own_run = self._run
-        if own_run.stopped_at is None and not self.trouble:  # else recent events are only in memory
+        is_log_up_to_date = own_run.stopped_at is None and not self.trouble
+        if is_log_up_to_date:
             own_run = replace(own_run, alive_at=now)
         process_runs = [from_row(ProcessRun, row) for row in run_rows if row["id"] != own_run.id]
         process_runs.append(own_run)
 
-        transitions: dict[str, list[Transition]] = {cluster: [] for cluster in clusters}
+        transitions_by_cluster: dict[str, list[Transition]] = {cluster: [] for cluster in clusters}
         for row in transition_rows:
-            transitions[row["cluster"]].append(transition_from_row(row))
+            transitions_by_cluster[row["cluster"]].append(transition_from_row(row))
 
         return {
-            cluster: build_lane(transitions[cluster], process_runs, since=since, until=until, now=now)
+            cluster: build_lane(transitions_by_cluster[cluster], process_runs, since=since, until=until, now=now)
             for cluster in clusters
         }
 
     async def applications(self, cluster: str, since: int) -> list[str]:
         """Return the types of applications that a cluster's events after a time (UTC ms) are about."""
         subjects = await self._store.read(event_rows.find_application_subjects, cluster, since)
-        return sorted({subject.partition(" ")[0] for subject in subjects})
+        return sorted({_parse_application_type(subject) for subject in subjects})
+
+
+def _parse_application_type(subject: str) -> str:
+    application_type, _, _root = subject.partition(" ")
+    return application_type
 
 
 class LaneReader(Protocol):
@@ -378,11 +401,11 @@ class LaneReader(Protocol):
 async def compute_availability_by_window(log: LaneReader, cluster: ClusterFacts, now: int) -> dict[str, Availability]:
     """Return a cluster's availability in each time window up to now, keyed by window name. Raises StoreUnavailable."""
     longest_window_ms = max(WINDOWS_MS.values())
-    lanes = await log.lanes([cluster.name], now - longest_window_ms, now)
+    lane_by_cluster = await log.lanes([cluster.name], now - longest_window_ms, now)
 
     startup_grace_ms = round(cluster.config.session_timeout_s * 1000)
     return {
-        name: compute_availability(lanes[cluster.name], now - window_ms, now, startup_grace_ms)
+        name: compute_availability(lane_by_cluster[cluster.name], now - window_ms, now, startup_grace_ms)
         for name, window_ms in WINDOWS_MS.items()
     }
 
@@ -398,18 +421,19 @@ async def _insert_events(
     rows = [to_event_row(observation, run.id, seq) for seq, observation in enumerate(observations, first_seq)]
     await _mark_moved_clusters(connection, rows)
     event_ids = await event_rows.add(connection, rows, to_row(run))
-    rows_by_id = dict(zip(event_ids, rows, strict=True))
+    row_by_event_id = dict(zip(event_ids, rows, strict=True))
 
-    notice_ids = [event_id for event_id, row in rows_by_id.items() if row["kind"] == EventKind.NOTICE]
-    transition_by_notice = await event_rows.link_notices(connection, notice_ids) if notice_ids else {}
+    notice_ids = [event_id for event_id, row in row_by_event_id.items() if row["kind"] == EventKind.NOTICE]
+    transition_id_by_notice_id = await event_rows.link_notices(connection, notice_ids) if notice_ids else {}
     return [
-        event_from_row({**row, "id": event_id, "about": transition_by_notice.get(event_id)})
-        for event_id, row in rows_by_id.items()
+        event_from_row({**row, "id": event_id, "about": transition_id_by_notice_id.get(event_id)})
+        for event_id, row in row_by_event_id.items()
     ]
 
 
 async def _mark_moved_clusters(connection: Connection, rows: Sequence[dict[str, Any]]) -> None:
     """Set the reason of start events whose cluster has none of its earlier addresses any more."""
+    # The subject of a start event lists the cluster's addresses.
     start_rows = [row for row in rows if row["cause"] == Cause.STARTING and row["subject"]]
     if not start_rows:
         return
@@ -435,24 +459,29 @@ async def _read_last_state_events(
     for row in last_transitions:
         # A replica that stopped watching a cluster says nothing about its state.
         state = None if row["cause"] == Cause.STOPPED else State(row["to_state"])
-        last_events[(row["cluster"],)] = LastEvent(state, row["at"])
+        last_events[state_key(row["cluster"])] = LastEvent(state, row["at"])
 
-    outage_ids = {row["cluster"]: row["id"] for row in last_transitions if row["to_state"] != State.CONNECTED}
-    for notice in await event_rows.find_notices_after(connection, outage_ids):
-        last_events[notice["cluster"], notice["cause"]] = LastEvent(Cause(notice["cause"]), notice["at"])
+    open_outages = [row for row in last_transitions if row["to_state"] != State.CONNECTED]
+    outage_id_by_cluster = {row["cluster"]: row["id"] for row in open_outages}
+    for notice in await event_rows.find_notices_after(connection, outage_id_by_cluster):
+        key = notice_key(notice["cluster"], notice["cause"])
+        last_events[key] = LastEvent(Cause(notice["cause"]), notice["at"])
     return last_events
 
 
 async def _read_last_application_events(connection: Connection, since: int) -> dict[SubjectKey, LastEvent]:
     """Return the events of applications after a time (UTC ms), each with the time when it was last logged."""
     rows = await event_rows.find_application_events(connection, since)
-    return {(row["cluster"], row["subject"], row["reason"]): LastEvent(Cause.APPLICATION, row["at"]) for row in rows}
+    return {
+        application_key(row["cluster"], row["subject"], row["reason"]): LastEvent(Cause.APPLICATION, row["at"])
+        for row in rows
+    }
 
 
-def _to_last_rule_events(conditions: Sequence[Row]) -> dict[SubjectKey, LastEvent]:
+def _to_last_rule_events(rule_rows: Sequence[Row]) -> dict[SubjectKey, LastEvent]:
     """Return the last state of each rule in the log, firing or resolved, and the time (UTC ms) when it began."""
     last_events: dict[SubjectKey, LastEvent] = {}
-    for row in conditions:
+    for row in rule_rows:
         cause = Cause.FIRING if row["present"] else Cause.RESOLVED
-        last_events[row["cluster"], row["rule"], row["subject"]] = LastEvent(cause, row["since"])
+        last_events[rule_key(row["cluster"], row["rule"], row["subject"])] = LastEvent(cause, row["since"])
     return last_events

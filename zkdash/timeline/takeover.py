@@ -18,8 +18,24 @@ SubjectKey = tuple[str, ...]
 class LastEvent(NamedTuple):
     """The last state or cause that the event log has for a subject, and its time (UTC ms)."""
 
-    value: State | Cause | None
+    state_or_cause: State | Cause | None
     at: int
+
+
+def state_key(cluster: str) -> SubjectKey:
+    return (cluster,)
+
+
+def notice_key(cluster: str, cause: str) -> SubjectKey:
+    return (cluster, cause)
+
+
+def rule_key(cluster: str, rule: str, subject: str) -> SubjectKey:
+    return (cluster, rule, subject)
+
+
+def application_key(cluster: str, subject: str, reason: str) -> SubjectKey:
+    return (cluster, subject, reason)
 
 
 def find_missing_in_log(
@@ -39,108 +55,110 @@ def find_missing_in_log(
     last_events = dict(recorded_events)
     changes = []
     for observation in observations:
-        logged = _find_last_event(last_events, observation)
-        if _is_unrecorded_change(observation, logged, since):
-            changes.append(_with_logged_from_state(observation, logged))
-            last_events[_to_subject_key(observation)] = LastEvent(_to_logged_value(observation), observation.at)
+        last_event = _find_last_event(last_events, observation)
+        if _is_unrecorded_change(observation, last_event, since):
+            changes.append(_align_from_state_with_log(observation, last_event))
+            last_events[_to_subject_key(observation)] = LastEvent(_get_state_or_cause(observation), observation.at)
 
     if not continues_run:
-        last_events = _without_unchanged_clusters(last_events, observations, changes)
+        last_events = _select_valid_in_new_run(last_events, observations, changes)
 
     corrections = []
-    for observation in _select_current(observations):
-        logged = _find_last_event(last_events, observation)
-        if logged.value != _to_logged_value(observation):
-            correction = _with_logged_from_state(observation, logged)
-            corrections.append(replace(correction, at=max(now, logged.at), lasted_ms=None))
+    for observation in _select_current_states(observations):
+        last_event = _find_last_event(last_events, observation)
+        if last_event.state_or_cause != _get_state_or_cause(observation):
+            correction = _align_from_state_with_log(observation, last_event)
+            corrections.append(replace(correction, at=max(now, last_event.at), lasted_ms=None))
 
     return (*changes, *corrections)
 
 
-def drop_recorded(observations: Sequence[Observation], before: int) -> list[Observation]:
-    """Drop observations from before a time (UTC ms), unless they describe the current state.
-
-    Another replica has already recorded the dropped ones.
-    """
-    current_ids = {id(observation) for observation in _select_current(observations)}
-    return [observation for observation in observations if observation.at >= before or id(observation) in current_ids]
+def select_still_needed(observations: Sequence[Observation], since: int) -> list[Observation]:
+    """Return the observations since a time (UTC ms), and earlier ones that describe the current state."""
+    current_ids = {id(observation) for observation in _select_current_states(observations)}
+    return [observation for observation in observations if observation.at >= since or id(observation) in current_ids]
 
 
-def _is_unrecorded_change(observation: Observation, logged: LastEvent, since: int) -> bool:
-    if observation.cause is Cause.STARTING and logged.value is not None:
+def _is_unrecorded_change(observation: Observation, last_event: LastEvent, since: int) -> bool:
+    if observation.cause is Cause.STARTING and last_event.state_or_cause is not None:
         return False  # the start of this process says nothing new about the cluster
     if observation.kind is EventKind.APPLICATION:  # the same may happen again
-        return observation.at > max(since, logged.at + MAX_OBSERVATION_DELAY_MS)
-    return observation.at > max(since, logged.at) and _to_logged_value(observation) != logged.value
+        return observation.at > max(since, last_event.at + MAX_OBSERVATION_DELAY_MS)
+    return observation.at > max(since, last_event.at) and _get_state_or_cause(observation) != last_event.state_or_cause
 
 
-def _without_unchanged_clusters(
+def _select_valid_in_new_run(
     last_events: Mapping[SubjectKey, LastEvent], observations: Sequence[Observation], changes: Sequence[Observation]
 ) -> dict[SubjectKey, LastEvent]:
-    """Keep only the last events of clusters whose state has changed, and of rules that this replica has seen."""
+    """Return the last events of observed rules, and of clusters whose state has changed."""
+    # A new run must record the state of each cluster once. Leaving out the unchanged ones makes them count as missing.
     changed_clusters = {change.cluster for change in changes if change.kind is EventKind.STATE}
-    rule_keys = {_to_subject_key(observation) for observation in observations if observation.kind is EventKind.RULE}
+    observed_rules = {
+        _to_subject_key(observation) for observation in observations if observation.kind is EventKind.RULE
+    }
     return {
-        key: event for key, event in last_events.items() if key in rule_keys or _get_cluster(key) in changed_clusters
+        key: event
+        for key, event in last_events.items()
+        if key in observed_rules or _get_cluster(key) in changed_clusters
     }
 
 
-def _select_current(observations: Iterable[Observation]) -> list[Observation]:
+def _select_current_states(observations: Iterable[Observation]) -> list[Observation]:
     """Return the latest observation of each watched cluster and firing rule, in order.
 
     Notices count until the next transition. Rules that have resolved are left out: if the log says that one is firing,
     it will be evaluated again.
     """
-    latest: dict[SubjectKey, Observation] = {}
-    notices_by_cluster: defaultdict[str, set[SubjectKey]] = defaultdict(set)
+    latest_by_subject: dict[SubjectKey, Observation] = {}
+    notice_keys_by_cluster: defaultdict[str, set[SubjectKey]] = defaultdict(set)
     for observation in observations:
         if observation.kind is EventKind.APPLICATION:
             continue  # it describes an event, not a state
 
         key = _to_subject_key(observation)
         if observation.kind is EventKind.NOTICE:
-            notices_by_cluster[observation.cluster].add(key)
+            notice_keys_by_cluster[observation.cluster].add(key)
         elif observation.kind is EventKind.STATE:
-            for outdated_notice in notices_by_cluster.pop(observation.cluster, ()):
-                latest.pop(outdated_notice, None)
+            for outdated_key in notice_keys_by_cluster.pop(observation.cluster, ()):
+                latest_by_subject.pop(outdated_key, None)
 
-        latest.pop(key, None)
+        latest_by_subject.pop(key, None)  # so that a newer one moves to the end
         if observation.cause not in (Cause.RESOLVED, Cause.STOPPED):
-            latest[key] = observation
-    return list(latest.values())
+            latest_by_subject[key] = observation
+    return list(latest_by_subject.values())
 
 
 def _find_last_event(last_events: Mapping[SubjectKey, LastEvent], observation: Observation) -> LastEvent:
     """Return what the log says about the same thing. A rule that never fired counts as resolved."""
-    default = Cause.RESOLVED if observation.kind is EventKind.RULE else None
-    return last_events.get(_to_subject_key(observation), LastEvent(default, at=0))
+    default_cause = Cause.RESOLVED if observation.kind is EventKind.RULE else None
+    return last_events.get(_to_subject_key(observation), LastEvent(default_cause, at=0))
 
 
-def _with_logged_from_state(observation: Observation, logged: LastEvent) -> Observation:
+def _align_from_state_with_log(observation: Observation, last_event: LastEvent) -> Observation:
     """Return the observation. If it's a transition, its `from_state` becomes the last state in the log."""
     if observation.kind is not EventKind.STATE:
         return observation
-    logged_state = logged.value if isinstance(logged.value, State) else None
+    logged_state = last_event.state_or_cause if isinstance(last_event.state_or_cause, State) else None
     return replace(observation, from_state=logged_state)
 
 
 def _to_subject_key(observation: Observation) -> SubjectKey:
     match observation.kind:
         case EventKind.STATE:
-            return (observation.cluster,)
+            return state_key(observation.cluster)
         case EventKind.NOTICE:
-            return (observation.cluster, observation.cause)
+            return notice_key(observation.cluster, observation.cause)
         case EventKind.RULE:
-            return (observation.cluster, observation.rule, observation.subject)
+            return rule_key(observation.cluster, observation.rule, observation.subject)
         case EventKind.APPLICATION:
-            return (observation.cluster, observation.subject, observation.reason)
+            return application_key(observation.cluster, observation.subject, observation.reason)
 
 
 def _get_cluster(key: SubjectKey) -> str:
     return key[0]
 
 
-def _to_logged_value(observation: Observation) -> State | Cause | None:
+def _get_state_or_cause(observation: Observation) -> State | Cause | None:
     if observation.kind is not EventKind.STATE:
         return observation.cause
     if observation.cause is Cause.STOPPED:

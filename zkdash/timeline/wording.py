@@ -27,13 +27,13 @@ def describe_event(event: Event) -> str:
     finding = drop_timing(finding, event.reason_phrases)
     if not finding or is_momentary(event.rule):
         return title
-    if event.cause is Cause.FIRING or _tells_of_recovery(event):
+    if event.cause is Cause.FIRING or _is_recovery_from_outage(event):
         return explain(event.cause, finding)
     # The reason may be that the rule was turned off, so don't claim that all is well.
     return f"{title} {explain(event.cause, finding)}"
 
 
-def _tells_of_recovery(resolved_event: Event) -> bool:
+def _is_recovery_from_outage(resolved_event: Event) -> bool:
     """Return whether the reason of a resolved rule speaks for itself, like "zk1 leads again", and isn't a number."""
     incident_type = incident_types().get(resolved_event.rule)
     is_about_outage = incident_type is not None and incident_type.cause is CauseGroup.OUTAGE
@@ -41,10 +41,11 @@ def _tells_of_recovery(resolved_event: Event) -> bool:
 
 
 def _was_rule_turned_off(resolved_event: Event) -> bool:
-    """Return whether a rule resolved because it was turned off. Then it doesn't say how long its condition lasted."""
+    """Return whether a rule resolved because it was turned off."""
     if not resolved_event.reason_phrases:
         return False  # events of earlier versions have no phrases
     phrases = Sentence.from_json(resolved_event.reason_phrases).phrases
+    # Only a rule that resolved by itself says how long its condition lasted.
     return not any(phrase.is_timing for phrase in phrases)
 
 
@@ -67,7 +68,8 @@ def is_momentary(rule: str) -> bool:
 
 def is_worth_listing(event: Event) -> bool:
     """Return whether an event belongs in a short list. It's no news that a restart was some minutes ago."""
-    return not (event.cause is Cause.RESOLVED and is_momentary(event.rule))
+    is_end_of_momentary_alert = event.cause is Cause.RESOLVED and is_momentary(event.rule)
+    return not is_end_of_momentary_alert
 
 
 def format_rule_statement(rule: str, subject: str, *, is_open: bool, where: str = "") -> str:
@@ -114,7 +116,8 @@ def _describe_subject(rule: str, subject: str) -> str:
 def drop_advice(reason: str, phrases_json: str) -> str:
     """Return a rule's reason without what it says to check."""
     if not phrases_json:
-        return released_texts.split_advice(reason)[0]
+        finding, _advice = released_texts.split_advice(reason)
+        return finding
     phrases = Sentence.from_json(phrases_json).phrases
     advice = "".join(phrase.text for phrase in phrases if phrase.is_advice)
     return reason.removesuffix(advice)

@@ -64,7 +64,7 @@ async def hear(data: bytes) -> None:
     results = [client.handler.async_result() for _ in ASKED]
     client._pending.extend((one, result, xid) for xid, (one, result) in enumerate(zip(ASKED, results, strict=True), 1))
     listeners = [client.watches.subscribe("/a"), client.watches.subscribe("/", recursive=True)]
-    client.watches._mode_on_server.update({"/a": WatchMode.PERSISTENT, "/": WatchMode.PERSISTENT_RECURSIVE})
+    client.watches._server_mode_by_path.update({"/a": WatchMode.PERSISTENT, "/": WatchMode.PERSISTENT_RECURSIVE})
     frames = Frames(lambda: None)
     frames.connection_made(cast(asyncio.BaseTransport, wire))
     serving = asyncio.ensure_future(

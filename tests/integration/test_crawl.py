@@ -328,5 +328,7 @@ async def test_memory_does_not_grow_with_the_tree(tree: Tree) -> None:
 async def test_crawl_returns_paths_relative_to_the_cluster(tree: Tree) -> None:
     tree.make("/a/b")
     async with reading(tree.server.address) as client:
-        container = SimpleNamespace(ZooKeeper=SimpleNamespace(Client=client), _real=lambda path: tree.root + path)
+        container = SimpleNamespace(
+            ZooKeeper=SimpleNamespace(Client=client), _to_server_path=lambda path: tree.root + path
+        )
         assert paths_of([batch async for batch in crawl(container, "/a", data=False)]) == ["/a", "/a/b"]

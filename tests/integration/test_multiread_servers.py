@@ -38,7 +38,7 @@ def version_of(server: ZooKeeperServer) -> tuple[int, int, int]:
 @pytest.fixture(autouse=True)
 def _patient_features(monkeypatch: pytest.MonkeyPatch) -> None:
     """Wait for a server's version. A server that tells it too late counts as an old one."""
-    monkeypatch.setattr("zkdash.zookeeper.features.ASK_S", patience_s())
+    monkeypatch.setattr("zkdash.zookeeper.features.ANSWER_TIMEOUT_S", patience_s())
 
 
 @pytest.fixture

@@ -29,7 +29,7 @@ from zkdash.zookeeper.admin.stats import find_zookeeper_version
 def _modern_server(tree: Tree, monkeypatch: pytest.MonkeyPatch) -> None:
     if find_zookeeper_version(tree.server.send_four_letter_word("srvr")) < (3, 6, 0):
         pytest.skip("a server before 3.6 has no recursive watches")
-    monkeypatch.setattr(features, "ASK_S", patience_s())
+    monkeypatch.setattr(features, "ANSWER_TIMEOUT_S", patience_s())
 
 
 @asynccontextmanager
@@ -55,15 +55,15 @@ async def recording(tmp_path: Path, tree: Tree) -> AsyncIterator[SubtreeRecorder
 async def test_recording_begins_when_a_slow_server_has_reported_its_version(
     tmp_path: Path, tree: Tree, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(features, "UNKNOWN_FOR_S", 0.0)
+    monkeypatch.setattr(features, "UNKNOWN_RESULT_TTL_S", 0.0)
     monkeypatch.setattr(watches, "WATCH_KIND_CHECK_INTERVAL_S", 0.05)
     monkeypatch.setattr(subtree, "RETRY_DELAY_S", 0.05)
-    monkeypatch.setattr(features, "WORDS", ())
-    monkeypatch.setattr(features, "_try", AsyncMock(side_effect=TimeoutError))
+    monkeypatch.setattr(features, "WORDS_WITH_VERSION", ())
+    monkeypatch.setattr(features, "_try_requests", AsyncMock(side_effect=TimeoutError))
 
     async with recording(tmp_path, tree) as recorder:
         await until(lambda: recorder.problem == VERSION_UNKNOWN, what="the reason")
-        monkeypatch.setattr(features, "WORDS", ("srvr",))
+        monkeypatch.setattr(features, "WORDS_WITH_VERSION", ("srvr",))
         await until(lambda: "/" in recorder.known_znodes, what="the first read")
         assert recorder.problem == ""
 

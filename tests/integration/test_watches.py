@@ -27,7 +27,7 @@ from zkdash.zookeeper.watches import MAX_QUEUED_CHANGES, ChangeKind, Subscriptio
 @pytest.fixture(autouse=True)
 def _patient_features(monkeypatch: pytest.MonkeyPatch) -> None:
     """Wait for a server's version. A server that tells it too late has only shallow watches for a minute."""
-    monkeypatch.setattr("zkdash.zookeeper.features.ASK_S", patience_s())
+    monkeypatch.setattr("zkdash.zookeeper.features.ANSWER_TIMEOUT_S", patience_s())
 
 
 @pytest.fixture
@@ -170,7 +170,7 @@ async def test_znode_and_subtree_can_be_watched_together(tree: Tree, client: Rea
             await expect(deep, (ChangeKind.CREATED, f"{root}/c"))
             await expect(near, (ChangeKind.CHILDREN, root))
         await watching(near)
-        assert client.watches._mode_on_server == {root: WatchMode.PERSISTENT, f"{root}/a": WatchMode.PERSISTENT}
+        assert client.watches._server_mode_by_path == {root: WatchMode.PERSISTENT, f"{root}/a": WatchMode.PERSISTENT}
         await do(tree.client.set, root, b"1")
         await expect(near, (ChangeKind.CHANGED, root))
         await do(tree.client.set, f"{root}/a", b"1")

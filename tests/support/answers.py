@@ -13,7 +13,7 @@ TIMEOUTS = (
     "zkdash.features.znodes.crawls.FIRST_RESULTS_TIMEOUT_S",
     "zkdash.znodes.children.STATS_S",
     "zkdash.znodes.sorting.AT_ONCE_S",
-    "zkdash.zookeeper.admin.commands.ADMIN_SHARE_S",
+    "zkdash.zookeeper.admin.commands.ADMIN_SERVER_TIMEOUT_S",
     "zkdash.zookeeper.admin.commands.COMMAND_TIMEOUT_S",
     "zkdash.zookeeper.admin.commands.CONNECT_S",
 )

@@ -33,7 +33,7 @@ pytestmark = pytest.mark.usefixtures("healthy_loop")
 @pytest.fixture(autouse=True)
 def _patient_commands(monkeypatch: pytest.MonkeyPatch) -> None:
     """Give commands as long as they need. Tests in which one must time out set its timeout."""
-    for timeout in ("COMMAND_TIMEOUT_S", "ADMIN_SHARE_S", "CONNECT_S"):
+    for timeout in ("COMMAND_TIMEOUT_S", "ADMIN_SERVER_TIMEOUT_S", "CONNECT_S"):
         monkeypatch.setattr(commands, timeout, patience_s())
 
 
@@ -130,14 +130,14 @@ async def test_adminserver_is_queried_first_and_suffices() -> None:
 async def test_four_letter_word_is_used_if_adminserver_fails(
     talk: Conversation, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(commands, "ADMIN_SHARE_S", 1.0)  # for headers that never end
+    monkeypatch.setattr(commands, "ADMIN_SERVER_TIMEOUT_S", 1.0)  # for headers that never end
     async with scripted_server(word(DUMP)) as server, scripted_server(talk) as admin:
         said = answer_of(await ask(target(server.port, admin.port), Command.DUMP))
         assert (said.transport, said.body) == (Transport.WORD, DUMP)
 
 
 async def test_silent_admin_server_leaves_time_for_the_four_letter_word(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(commands, "ADMIN_SHARE_S", 0.1)
+    monkeypatch.setattr(commands, "ADMIN_SERVER_TIMEOUT_S", 0.1)
     async with scripted_server(word(DUMP)) as server, scripted_server(silence) as admin:
         assert answer_of(await ask(target(server.port, admin.port), Command.DUMP)).transport is Transport.WORD
 

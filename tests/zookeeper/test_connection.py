@@ -541,7 +541,7 @@ async def test_addresses_of_one_name_share_the_session_timeout(monkeypatch: pyte
         raise handshake.ConnectFailed("no session", timed_out=address in gone, got_answer=False)
 
     monkeypatch.setattr(connection, "resolve", AsyncMock(return_value=pods))
-    monkeypatch.setattr(connection, "identify_other_server", AsyncMock(return_value=None))
+    monkeypatch.setattr(connection, "identify_other_service", AsyncMock(return_value=None))
     monkeypatch.setattr(connection.LoopConnection, "_connect", connect)
     async with watching(2181, "pods", session_timeout_s=10.0):
         await until(lambda: len(attempts) >= 10)

@@ -15,9 +15,9 @@ KNOWN_HOST_TIMEOUT_S = 0.3
 """How long to wait for the name service if it has returned addresses of the host before."""
 # A separate, bounded pool, so that a hanging resolver can't block anything else.
 _RESOLVER_POOL = ThreadPoolExecutor(max_workers=32, thread_name_prefix="resolve")
-_lookups: dict[str, _Lookup] = {}
+_running_lookup_by_host: dict[str, _Lookup] = {}
 """The running lookup of each host name."""
-_last_known_ips: dict[str, Sequence[str]] = {}
+_last_known_ips_by_host: dict[str, Sequence[str]] = {}
 """The IP addresses from the last successful lookup of each host name."""
 
 
@@ -64,8 +64,8 @@ async def resolve(host: str, port: int, timeout_s: float) -> list[Address]:
     if ip := _parse_ip(host):
         return [Address(host, port, ip)]
 
-    lookup = _lookups.get(host) or _start_lookup(host)
-    last_known_ips = _last_known_ips.get(host, ())
+    lookup = _running_lookup_by_host.get(host) or _start_lookup(host)
+    last_known_ips = _last_known_ips_by_host.get(host, ())
     wait_s = timeout_s
     if last_known_ips:
         remaining_s = lookup.started_at + KNOWN_HOST_TIMEOUT_S - time.monotonic()
@@ -93,8 +93,8 @@ def _shuffle(addresses: Iterable[Address]) -> list[Address]:
 
 def _start_lookup(host: str) -> _Lookup:
     lookup = _Lookup(ips=_RESOLVER_POOL.submit(_ask_name_service, host), started_at=time.monotonic())
-    _lookups[host] = lookup
-    lookup.ips.add_done_callback(lambda _: _lookups.pop(host, None))
+    _running_lookup_by_host[host] = lookup
+    lookup.ips.add_done_callback(lambda _: _running_lookup_by_host.pop(host, None))
     return lookup
 
 
@@ -106,8 +106,8 @@ def _ask_name_service(host: str) -> Sequence[str]:
         return ()
 
     ips = [str(socket_address[0]) for *_, socket_address in entries]
-    _last_known_ips[host] = tuple(dict.fromkeys(ips))
-    return _last_known_ips[host]
+    _last_known_ips_by_host[host] = tuple(dict.fromkeys(ips))
+    return _last_known_ips_by_host[host]
 
 
 def count_running_lookups() -> int:
@@ -115,7 +115,7 @@ def count_running_lookups() -> int:
 
     Python can't cancel them, and would wait for them at exit.
     """
-    return len(_lookups)
+    return len(_running_lookup_by_host)
 
 
 def normalize_host(host: str) -> str:

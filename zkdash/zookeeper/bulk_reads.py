@@ -55,7 +55,7 @@ class BulkReads:
         """Return the number of znodes in the subtree of `path`; None if the server can't count them or the path
         doesn't exist.
         """
-        server_path = self._cluster_container._real(path)
+        server_path = self._cluster_container._to_server_path(path)
         if not (await self._client.features.get()).all_children_number:
             return None
         try:
@@ -64,7 +64,7 @@ class BulkReads:
             )
         except ZookeeperError:
             return None
-        return descendant_count + 1
+        return descendant_count + 1  # with the znode itself
 
     async def wait_until_connected(self, wait_s: float) -> bool:
         """Wait until the cluster is connected, for at most `wait_s`. Returns whether it is."""
@@ -77,19 +77,21 @@ class BulkReads:
     async def children(self, paths: Sequence[str]) -> Sequence[list[str] | Exception]:
         """Return the names of the children of each path, unordered."""
         return await self._read_with_rate_limit(
-            [GetChildren(self._cluster_container._real(path), None) for path in paths]
+            [GetChildren(self._cluster_container._to_server_path(path), watcher=None) for path in paths]
         )
 
     async def data(self, paths: Sequence[str]) -> Sequence[tuple[bytes | None, ZnodeStat] | Exception]:
         """Return the value and stat of each path."""
-        return await self._read_with_rate_limit([GetData(self._cluster_container._real(path), None) for path in paths])
+        return await self._read_with_rate_limit(
+            [GetData(self._cluster_container._to_server_path(path), watcher=None) for path in paths]
+        )
 
     async def acls(self, paths: Sequence[str]) -> Sequence[list[ACL] | Exception]:
         """Return the ACL of each path."""
         results: list[list[ACL] | Exception] = []
         for start in range(0, len(paths), MAX_PIPELINED_REQUESTS):
             server_paths = [
-                self._cluster_container._real(path) for path in paths[start : start + MAX_PIPELINED_REQUESTS]
+                self._cluster_container._to_server_path(path) for path in paths[start : start + MAX_PIPELINED_REQUESTS]
             ]
             results += await self._cluster_container._await_reply(
                 _await_acls([self._client.get_acls_async(path) for path in server_paths])
@@ -144,10 +146,11 @@ class BulkReads:
 
     def _adjust_batch_size(self, results: list[Any]) -> None:
         """Set how many znodes to request next: as many as fit into a reply, but at most twice as many as before."""
-        reply_bytes = 1
+        reply_bytes = 1  # never divide by zero
         for result in results:
             if isinstance(result, tuple):
-                reply_bytes += STAT_BYTES + len(result[0] or b"")
+                value, _stat = result
+                reply_bytes += STAT_BYTES + len(value or b"")
             elif isinstance(result, list):
                 reply_bytes += ASSUMED_NAME_BYTES * len(result)
         fitting_count = len(results) * TARGET_REPLY_BYTES // reply_bytes
@@ -186,7 +189,7 @@ async def read_stats(container: ClusterContainer, paths: Sequence[str]) -> Stats
 
     answers = await _read_data_if_small(container, paths)
     unread_paths = [path for path in paths[SAMPLE_SIZE:] if path not in answers]
-    requests = [(path, client.exists_async(container._real(path))) for path in unread_paths]
+    requests = [(path, client.exists_async(container._to_server_path(path))) for path in unread_paths]
     stats = {}
     for path, request in requests:
         stat = await container._await_reply(request)

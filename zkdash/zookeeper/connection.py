@@ -40,9 +40,10 @@ from zkdash.zookeeper.handshake import (
     describe_network_error,
     explain_tls_mismatch,
     has_tls_mismatch,
-    identify_other_server,
+    identify_other_service,
     open_session,
 )
+from zkdash.zookeeper.protocol import get_epoch
 from zkdash.zookeeper.states import (
     AuthFailed,
     Connected,
@@ -88,6 +89,8 @@ class _CachedExplanation:
     expires_at: float
 
 
+MAX_XID = 0x7FFFFFFF
+MAX_BACKOFF_DOUBLINGS = 10
 MAX_TIMER_DELAY_S = 0.25
 EXPLANATION_TTL_S = 30.0
 """How often the reason why a server hangs up is checked again."""
@@ -130,7 +133,7 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
         """Whether the last connection ended because its server stopped responding."""
         self._silent_servers: dict[Address, Failure] = {}
         """The servers that timed out in the last round."""
-        self._heartbeat = Heartbeat(self._ping, self._on_silence)
+        self._heartbeat = Heartbeat(self._send_ping, self._on_silence)
 
         self.negotiated_timeout_s = 0.0
         self.is_session_overdue = False
@@ -148,7 +151,7 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
         """Members of the ensemble that aren't in the configuration. They are tried after all configured servers."""
         self.private_address: Address | None = None
         """If set, the client talks only through its private socket, and never looks for servers."""
-        self._explanations: dict[tuple[Address, bool], _CachedExplanation] = {}
+        self._explanation_cache: dict[tuple[Address, bool], _CachedExplanation] = {}
         """The results of investigating failures, by address and whether the server had hung up."""
 
     @property
@@ -159,6 +162,7 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
     # Lifecycle
 
     def start(self) -> None:
+        # kazoo's client announces each queued request by writing to this socket. Send the request right away instead.
         self._write_sock = SimpleNamespace(send=lambda _: self._send_queued())
         self.connection_closed.clear()
         self.connection_stopped.clear()
@@ -178,7 +182,7 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
         self._task = None
 
         if self.is_session_open:
-            self._send(self._next_xid(), CloseInstance, None)
+            self._send(self._take_next_xid(), CloseInstance, result=None)
             await asyncio.wait({task}, timeout=timeout_s)
         await cancel(task)
 
@@ -230,7 +234,7 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
             frames = await self._connect(address, self.session_timeout_s)
             await self._process_replies(frames)
         except ConnectFailed as error:
-            self._on_signal(Unreachable(str(error), None))
+            self._on_signal(Unreachable(str(error)))
         finally:
             self._hang_up()
             self.client._stopped.set()
@@ -255,7 +259,7 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
                 continue
 
             # One name may stand for all servers, as that of a headless service in Kubernetes does.
-            timeout_s = self._attempt_timeout_s(max(len(servers), len(addresses)))
+            timeout_s = self._compute_attempt_timeout_s(max(len(servers), len(addresses)))
             for address in sorted(addresses, key=lambda address: address in silent_in_last_round):
                 if self.is_avoided(address):
                     failures[address.server] = Failure(is_informative=True, is_ipv4=False, reason=OTHER_ENSEMBLE_REASON)
@@ -275,13 +279,13 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
         return sorted(servers, key=lambda server: (server in silent_servers, server == last_server))
 
     async def _try_other_members(self) -> bool:
-        timeout_s = self._attempt_timeout_s(len(self.client.hosts))
+        timeout_s = self._compute_attempt_timeout_s(len(self.client.hosts))
         for address in random.sample(self.others, len(self.others)):
             if not self.is_avoided(address) and await self._try_server(address, timeout_s, failures={}):
                 return True
         return False
 
-    def _attempt_timeout_s(self, server_count: int) -> float:
+    def _compute_attempt_timeout_s(self, server_count: int) -> float:
         """Return how long to wait for one of so many servers."""
         # When a silent server is dropped, a third of the session timeout is left to continue the session elsewhere.
         share = CONFIGURED_SERVERS_TIMEOUT_SHARE if self.others else 1.0
@@ -302,7 +306,8 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
 
         if await self._try_server(address, timeout_s, failures):
             return True
-        if address not in self._silent_servers:
+        has_timed_out = address in self._silent_servers
+        if not has_timed_out:
             return False
 
         if earlier_timeout_failure is not None:
@@ -391,7 +396,7 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
         last_seen_zxid = int(self.client.last_zxid)
         if stats.state == "standalone":
             return stats.zxid < last_seen_zxid
-        has_older_epoch = stats.zxid >> 32 < last_seen_zxid >> 32
+        has_older_epoch = get_epoch(stats.zxid) < get_epoch(last_seen_zxid)
         return stats.state == "leader" and has_older_epoch
 
     async def _investigate_failure(self, address: Address, error: ConnectFailed) -> Explanation | None:
@@ -404,20 +409,21 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
         if had_session and not self.is_session_overdue:
             return None  # the time is needed to continue the session on another server
 
-        may_be_other_server = error.timed_out and not had_session and self.credentials.tls is None
-        if not error.hung_up and not may_be_other_server:
+        # Services other than ZooKeeper often just don't answer its handshake.
+        may_be_other_service = error.timed_out and not had_session and self.credentials.tls is None
+        if not error.hung_up and not may_be_other_service:
             return None
 
-        cached = self._explanations.get((address, error.hung_up))
+        cached = self._explanation_cache.get((address, error.hung_up))
         if cached is not None and time.monotonic() < cached.expires_at:
             return cached.explanation
 
         if error.hung_up:
             explanation = await self._explain_hang_up(address, error)
         else:
-            explanation = await identify_other_server(address)
+            explanation = await identify_other_service(address)
         ttl_s = EXPLANATION_TTL_S if explanation else NO_EXPLANATION_TTL_S
-        self._explanations[address, error.hung_up] = _CachedExplanation(explanation, time.monotonic() + ttl_s)
+        self._explanation_cache[address, error.hung_up] = _CachedExplanation(explanation, time.monotonic() + ttl_s)
         return explanation
 
     async def _explain_hang_up(self, address: Address, error: ConnectFailed) -> Explanation | None:
@@ -463,7 +469,7 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
 
         self._left_other_ensemble = False
         self._addresses_needing_new_session = set()
-        self._explanations = {}
+        self._explanation_cache = {}
         self._last_server_fell_silent = False
         self.is_session_overdue = False
 
@@ -556,7 +562,8 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
     def avoid(self, endpoints: frozenset[tuple[str, int]]) -> None:
         """Never connect to these addresses (ip, port), and disconnect if the current server is one of them."""
         self.avoided = endpoints
-        if self.is_session_open and self.address and self._frames and self._frames.get_peer_endpoint() in endpoints:
+        current_endpoint = self._frames.get_peer_endpoint() if self.is_session_open and self._frames else None
+        if self.address and current_endpoint in endpoints:
             self._left_other_ensemble = True
             self._drop_connection(f"{self.address.server} {OTHER_ENSEMBLE_REASON}")
 
@@ -569,7 +576,7 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
         while self.is_session_open and queue:
             request, result = queue.popleft()
             try:
-                self._send(self._next_xid(), request, result)
+                self._send(self._take_next_xid(), request, result)
             except (ValueError, struct.error) as error:  # it can't be serialised, for example because of its path
                 result.set_exception(error)
 
@@ -580,12 +587,12 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
             self.client._pending.append((request, result, xid))
         self._heartbeat.note_request_sent()
 
-    def _next_xid(self) -> int:
-        self._xid = (self._xid % 0x7FFFFFFF) + 1
+    def _take_next_xid(self) -> int:
+        self._xid = (self._xid % MAX_XID) + 1
         return self._xid
 
-    def _ping(self) -> None:
-        self._send(PING_XID, PingInstance, None)
+    def _send_ping(self) -> None:
+        self._send(PING_XID, PingInstance, result=None)
 
     def _on_silence(self, silence_s: float) -> None:
         self._last_server_fell_silent = True
@@ -612,7 +619,7 @@ class Heartbeat:
 
     def __init__(self, ping: Callable[[], None], on_silence: Callable[[float], None]) -> None:
         self._loop = asyncio.get_running_loop()
-        self._ping = ping
+        self._send_ping = ping
         self._on_silence = on_silence
         self._timeout_s = 0.0
         self._sent_at = 0.0
@@ -628,7 +635,7 @@ class Heartbeat:
         """Start with the negotiated session timeout."""
         self._timeout_s = timeout_s
         self._received_at = self._sent_at = self._certainly_received_at = self._loop.time()
-        self._schedule_check(self._next_ping_at())
+        self._schedule_check(self._compute_next_ping_time())
 
     def stop(self) -> None:
         if self._timer is not None:
@@ -654,10 +661,11 @@ class Heartbeat:
         """Delay the next ping, because any request serves the same purpose."""
         self._sent_at = self._loop.time()
 
-    def _next_ping_at(self) -> float:
+    def _compute_next_ping_time(self) -> float:
         """Return the time of the next ping, rounded so that the pings of many clusters are sent together."""
-        tick_s = min(TICK_S, self._timeout_s / 30.0)
-        return math.floor((self._sent_at + self._timeout_s / 3.0) / tick_s) * tick_s
+        ping_interval_s = self._timeout_s / 3.0
+        tick_s = min(TICK_S, ping_interval_s / 10.0)
+        return math.floor((self._sent_at + ping_interval_s) / tick_s) * tick_s
 
     def _schedule_check(self, due_at: float) -> None:
         self._check_due_at = due_at
@@ -676,32 +684,32 @@ class Heartbeat:
             self._on_silence(max_silence_s)
             return
 
-        if now >= self._next_ping_at():
-            self._ping()
-        self._schedule_check(min(self._received_at + max_silence_s, self._next_ping_at()))
+        if now >= self._compute_next_ping_time():
+            self._send_ping()
+        self._schedule_check(min(self._received_at + max_silence_s, self._compute_next_ping_time()))
 
 
 def choose_retry_delay_s(failed_rounds: int, outage_s: float) -> float:
     """Return the delay before the next round: short, so that a recovery is noticed quickly, and random."""
     limit_s = MAX_RETRY_DELAY_S if outage_s < LONG_OUTAGE_S else LONG_OUTAGE_MAX_RETRY_DELAY_S
-    backoff_s: float = min(limit_s, FIRST_RETRY_DELAY_S * 2 ** min(failed_rounds, 10))
+    backoff_s: float = min(limit_s, FIRST_RETRY_DELAY_S * 2 ** min(failed_rounds, MAX_BACKOFF_DOUBLINGS))
     return backoff_s * random.uniform(0.5, 1.0)  # noqa: S311 - jitter, no secret
 
 
 def _to_unreachable_signal(failures: Failures) -> Unreachable:
-    reasons = {server: failure.reason for server, failure in failures.items()}
+    reason_by_server = {server: failure.reason for server, failure in failures.items()}
     diagnoses = {failure.diagnosis for failure in failures.values()}
     main_diagnosis = next((diagnosis for diagnosis in Diagnosis if diagnosis in diagnoses), None)
-    return Unreachable(summarize_failures(reasons), main_diagnosis)
+    return Unreachable(summarize_failures(reason_by_server), main_diagnosis)
 
 
-def summarize_failures(reasons: dict[str, str]) -> str:
+def summarize_failures(reason_by_server: dict[str, str]) -> str:
     """Summarise a round of failed attempts. The same failures always produce the same text."""
-    if not reasons:
+    if not reason_by_server:
         return "no server to try"
-    if len(reasons) == 1:
-        ((server, reason),) = reasons.items()
+    if len(reason_by_server) == 1:
+        ((server, reason),) = reason_by_server.items()
         return f"{server}: {reason}"
-    if len(set(reasons.values())) == 1:
-        return f"all {len(reasons)} servers: {next(iter(reasons.values()))}"
-    return "; ".join(f"{server}: {reason}" for server, reason in sorted(reasons.items()))
+    if len(set(reason_by_server.values())) == 1:
+        return f"all {len(reason_by_server)} servers: {next(iter(reason_by_server.values()))}"
+    return "; ".join(f"{server}: {reason}" for server, reason in sorted(reason_by_server.items()))

@@ -52,7 +52,7 @@ L = get_logger(__name__)
 T = TypeVar("T")
 READ_DEADLINE_S = 1.8
 """The timeout of a read. It ensures that pages load within two seconds even if the cluster doesn't respond."""
-ARRIVING_S = 20.0
+LONG_REPLY_TIMEOUT_S = 20.0
 """The timeout while a long reply is being received, such as a million children from a busy server."""
 LONG_REPLY_POLL_INTERVAL_S = 0.2
 PATH_EVERY_S = 15.0
@@ -107,7 +107,7 @@ class ClusterContainer(ZooKeeperContainer):
 
         self._write_checks: WriteChecks | None = None
         self._next_path_check: asyncio.TimerHandle | None = None
-        self._path_is_missing = False
+        self._is_path_missing = False
 
         self.read_timeout_s = READ_DEADLINE_S
         self.work_queue = work_queue or TimeSlicedQueue()
@@ -154,7 +154,7 @@ class ClusterContainer(ZooKeeperContainer):
     def status(self) -> ClusterStatus:
         """The current status. Before `start()` it's LOST (starting)."""
         current = self._status or ConnectionStatus()
-        path_is_missing = self._path_is_missing and current.state is State.CONNECTED
+        path_is_missing = self._is_path_missing and current.state is State.CONNECTED
         return ClusterStatus(
             state=current.state,
             cause=current.cause,
@@ -198,7 +198,7 @@ class ClusterContainer(ZooKeeperContainer):
 
         self._status, observations = step(previous, signal)
         for observation in observations:
-            self._publish(observation)
+            self._publish_observation(observation)
             if observation.to_state is not None:
                 self._update_checks(is_connected=observation.to_state is State.CONNECTED)
 
@@ -207,7 +207,7 @@ class ClusterContainer(ZooKeeperContainer):
         elif previous is not None and self._status is not None and previous.reason != self._status.reason:
             self.bus.publish(REASON_CHANGED, self)
 
-    def _publish(self, observation: Observation) -> None:
+    def _publish_observation(self, observation: Observation) -> None:
         """Add the cluster and the times to an observation, and announce it."""
         now = now_ms()
         now_monotonic = time.monotonic()
@@ -286,8 +286,8 @@ class ClusterContainer(ZooKeeperContainer):
             return  # the connection broke
 
         is_missing = answer.value is None
-        if is_missing != self._path_is_missing:
-            self._path_is_missing = is_missing
+        if is_missing != self._is_path_missing:
+            self._is_path_missing = is_missing
             self.bus.publish(REASON_CHANGED, self)
 
     # Write checks
@@ -328,9 +328,11 @@ class ClusterContainer(ZooKeeperContainer):
             self._cancel_timers()
             loop = asyncio.get_running_loop()
             self._session_timer = loop.call_later(self.connection.session_timeout_s, self._on_session_timer)
-            self._no_answer_task = loop.create_task(self._time_outage(), name="zkdash: wait for an answer")
+            self._no_answer_task = loop.create_task(
+                self._wait_and_report_no_answer(), name="zkdash: wait for an answer"
+            )
 
-    async def _time_outage(self) -> None:
+    async def _wait_and_report_no_answer(self) -> None:
         """Report an outage after NO_ANSWER_S without a connection, not counting time when zkdash itself was paused."""
         silent_s = 0.0
         while silent_s < NO_ANSWER_S:
@@ -379,26 +381,26 @@ class ClusterContainer(ZooKeeperContainer):
 
     async def data(self, path: str) -> tuple[bytes | None, ZnodeStat]:
         """Return a znode's value (None: it has none) and stat. Errors as in `_await_reply`."""
-        value, stat = await self._await_reply(self.ZooKeeper.Client.get_async(self._real(path)))
+        value, stat = await self._await_reply(self.ZooKeeper.Client.get_async(self._to_server_path(path)))
         return value, stat
 
     async def children(self, path: str) -> tuple[list[str], ZnodeStat]:
         """Return the names of a znode's children, unordered, and its stat. Errors as in `_await_reply`."""
         frame, offset = await self._await_reply(
-            self.ZooKeeper.Client.ask(protocol.build_get_children_request(self._real(path)))
+            self.ZooKeeper.Client.ask(protocol.build_get_children_request(self._to_server_path(path)))
         )
         return await self._parse_reply(protocol.read_children, frame, offset, protocol.MAX_PARSED_ON_LOOP_BYTES)
 
     async def stat(self, path: str) -> ZnodeStat | None:
         """Return a znode's stat, or None if it doesn't exist. Errors as in `_await_reply`."""
-        return await self._await_reply(self.ZooKeeper.Client.exists_async(self._real(path)))
+        return await self._await_reply(self.ZooKeeper.Client.exists_async(self._to_server_path(path)))
 
     async def acl(self, path: str) -> tuple[list[ACL], ZnodeStat]:
         """Return a znode's ACL and stat. Errors as in `_await_reply`."""
-        acls, stat = await self._await_reply(self.ZooKeeper.Client.get_acls_async(self._real(path)))
+        acls, stat = await self._await_reply(self.ZooKeeper.Client.get_acls_async(self._to_server_path(path)))
         return acls, stat
 
-    def _real(self, path: str) -> str:
+    def _to_server_path(self, path: str) -> str:
         """Return the path on the server. Raises InvalidPath, and ClusterUnavailable if there is no connection, so that
         requests don't queue up.
         """
@@ -419,7 +421,7 @@ class ClusterContainer(ZooKeeperContainer):
                 lambda: not self.connection.is_receiving_long_reply(),
                 timeout_s,
                 LONG_REPLY_POLL_INTERVAL_S,
-                at_most_s=ARRIVING_S,
+                at_most_s=LONG_REPLY_TIMEOUT_S,
             ):
                 return await reply
         except TimeoutError:

@@ -32,11 +32,12 @@ from zkdash.zookeeper.protocol import (
     ERROR_TYPE,
     INT,
     MULTI_END,
-    MULTI_HEADER,
+    NO_WATCH,
     GetAllChildrenNumber,
     MultiRead,
     RawRead,
     RawReply,
+    pack_operation_header,
 )
 
 if TYPE_CHECKING:
@@ -124,7 +125,9 @@ def crawl(
     NoNodeError and NoAuthError for `root` itself.
     """
     client = container.ZooKeeper.Client
-    return crawl_with_client(client, container._real(root), root, data=data, rate_limit=rate_limit, resume=resume)
+    return crawl_with_client(
+        client, container._to_server_path(root), root, data=data, rate_limit=rate_limit, resume=resume
+    )
 
 
 async def crawl_with_client(
@@ -168,7 +171,13 @@ class _Crawl:
 
     def get_progress(self) -> CrawlProgress:
         elapsed_s = time.monotonic() - self._started_at
-        return CrawlProgress(self._read_count, self._failed_count, self._deleted_count, self._total_count, elapsed_s)
+        return CrawlProgress(
+            znodes=self._read_count,
+            failed=self._failed_count,
+            gone=self._deleted_count,
+            total=self._total_count,
+            elapsed_s=elapsed_s,
+        )
 
     async def prepare(self, server_root: str) -> None:
         """Find out what the server supports, and count the znodes."""
@@ -272,10 +281,14 @@ class _Crawl:
 
 def _raise_if_root_is_unreadable(reply: CrawlReply) -> None:
     """Raise the root znode's error if nothing else was found."""
-    if reply.deleted_count and not reply.paths:
+    if reply.paths:
+        return
+    if reply.deleted_count:
         raise NoNodeError
-    if reply.failed and not reply.paths and isinstance(reply.failed[0][1], NoAuthError):
-        raise reply.failed[0][1]
+    if reply.failed:
+        _root, error = reply.failed[0]
+        if isinstance(error, NoAuthError):
+            raise error
 
 
 def send_pipelined(client: ReadOnlyClient, operations: Iterable[tuple[int, bytes]]) -> Awaitable[RawReply]:
@@ -283,7 +296,7 @@ def send_pipelined(client: ReadOnlyClient, operations: Iterable[tuple[int, bytes
 
     Returns the replies in the format of a MultiRead reply, and the offset where they start.
     """
-    return _PipelinedReads([(opcode, client.ask(RawRead(opcode, path + b"\0"))) for opcode, path in operations])
+    return _PipelinedReads([(opcode, client.ask(RawRead(opcode, path + NO_WATCH))) for opcode, path in operations])
 
 
 class _PipelinedReads:
@@ -296,7 +309,7 @@ class _PipelinedReads:
             try:
                 frame, offset = yield from pending_reply.__await__()
             except SINGLE_ZNODE_ERRORS as error:
-                parts += MULTI_HEADER.pack(ERROR_TYPE, False, error.code), INT.pack(error.code)
+                parts += pack_operation_header(ERROR_TYPE, error_code=error.code), INT.pack(error.code)
             else:
-                parts += MULTI_HEADER.pack(opcode, False, 0), frame[offset:]
+                parts += pack_operation_header(opcode, error_code=0), frame[offset:]
         return RawReply(b"".join([*parts, MULTI_END]), offset=0)

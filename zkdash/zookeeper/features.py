@@ -21,7 +21,7 @@ from zkdash.common.log import get_logger
 from zkdash.zookeeper.admin import CommandError, four_letter
 from zkdash.zookeeper.admin.stats import find_zookeeper_version
 from zkdash.zookeeper.frames import Frames
-from zkdash.zookeeper.protocol import AddWatch, GetAllChildrenNumber, MultiRead, WatchMode
+from zkdash.zookeeper.protocol import NO_SESSION_PASSWORD, AddWatch, GetAllChildrenNumber, MultiRead, WatchMode
 
 if TYPE_CHECKING:
     import ssl
@@ -31,15 +31,16 @@ if TYPE_CHECKING:
 
 L = get_logger(__name__)
 
-ASK_S = 2.0
+ANSWER_TIMEOUT_S = 2.0
 TEST_RESULT_TTL_S = 3600.0
 """How long the result of trying the requests is cached. Each test costs the ensemble two transactions."""
 
-UNKNOWN_FOR_S = 60.0
+UNKNOWN_RESULT_TTL_S = 60.0
 """How long to wait before asking a server again if it didn't answer."""
 
+FIRST_VERSION_WITH_FEATURES = (3, 6, 0)
 TEST_SESSION_TIMEOUT_MS = 4000
-WORDS = ("srvr", "mntr")
+WORDS_WITH_VERSION = ("srvr", "mntr")
 TEST_REQUESTS: tuple[Any, ...] = (MultiRead(()), GetAllChildrenNumber("/"), AddWatch("/", WatchMode.PERSISTENT))
 
 
@@ -73,7 +74,7 @@ class FeatureFinder:
         self._connection = connection
         self._lock = asyncio.Lock()
         self._features = NO_FEATURES
-        self._detected_for_connection = 0
+        self._detected_connection_number = 0
         """The connection to which `_features` belong."""
         self._cache_by_server: dict[str, _CachedFeatures] = {}
 
@@ -84,24 +85,23 @@ class FeatureFinder:
             address = self._connection.address
             if not self._connection.is_session_open or address is None:
                 return UNKNOWN_FEATURES
-            if connection_number == self._detected_for_connection:
+            if connection_number == self._detected_connection_number:
                 return self._features
 
-            features = await self._detect(address)
-            if (
-                features is not NO_FEATURES and features is not UNKNOWN_FEATURES
-            ):  # for these, the cache says when to try again
+            features = await self._detect_features(address)
+            is_provisional = features is NO_FEATURES or features is UNKNOWN_FEATURES  # asked again when they expire
+            if not is_provisional:
                 self._features = features
-                self._detected_for_connection = connection_number
+                self._detected_connection_number = connection_number
             return features
 
     def note_unimplemented(self) -> None:
         """Remember for TEST_RESULT_TTL_S that the connected server answered Unimplemented."""
         if self._connection.address is not None:
             self._cache_features(self._connection.address.server, NO_FEATURES, TEST_RESULT_TTL_S)
-        self._detected_for_connection = 0
+        self._detected_connection_number = 0
 
-    async def _detect(self, address: Address) -> Features:
+    async def _detect_features(self, address: Address) -> Features:
         if address.private_socket is not None:
             return Features(multi_read=True, all_children_number=True, persistent_watches=True, is_apache=True)
 
@@ -111,7 +111,7 @@ class FeatureFinder:
 
         version = await self._ask_version(address)
         if version is not None:
-            is_supported = version >= (3, 6, 0)
+            is_supported = version >= FIRST_VERSION_WITH_FEATURES
             return Features(
                 multi_read=is_supported,
                 all_children_number=is_supported,
@@ -120,12 +120,12 @@ class FeatureFinder:
             )
 
         try:
-            async with asyncio.timeout(ASK_S):
+            async with asyncio.timeout(ANSWER_TIMEOUT_S):
                 tls = await self._connection.credentials.create_tls_context()
-                features = await _try(address, tls)
+                features = await _try_requests(address, tls)
         except (OSError, EOFError, TimeoutError, struct.error, ValueError) as error:
             L.info("A server's version is unknown.", struct_data={"server": address.server, "error": repr(error)})
-            self._cache_features(address.server, UNKNOWN_FEATURES, UNKNOWN_FOR_S)
+            self._cache_features(address.server, UNKNOWN_FEATURES, UNKNOWN_RESULT_TTL_S)
             return UNKNOWN_FEATURES
 
         self._cache_features(address.server, features, TEST_RESULT_TTL_S)
@@ -134,9 +134,9 @@ class FeatureFinder:
     async def _ask_version(self, address: Address) -> tuple[int, int, int] | None:
         """Return the version of Apache ZooKeeper that a server reports; None if it reports none."""
         tls = self._connection.credentials.tls
-        for word in WORDS:
+        for word in WORDS_WITH_VERSION:
             try:
-                async with asyncio.timeout(ASK_S):
+                async with asyncio.timeout(ANSWER_TIMEOUT_S):
                     answer = await four_letter.ask(address.ip, address.port, word, tls=tls, host=address.host)
             except (CommandError, TimeoutError):
                 continue
@@ -148,7 +148,7 @@ class FeatureFinder:
         self._cache_by_server[server] = _CachedFeatures(features, expires_at=time.monotonic() + ttl_s)
 
 
-async def _try(address: Address, tls: ssl.SSLContext | None) -> Features:
+async def _try_requests(address: Address, tls: ssl.SSLContext | None) -> Features:
     """Open a session and try each request until the server hangs up."""
     _, frames = await asyncio.get_running_loop().create_connection(
         lambda: Frames(lambda: None), address.ip, address.port, ssl=tls, server_hostname=address.host if tls else None
@@ -158,7 +158,7 @@ async def _try(address: Address, tls: ssl.SSLContext | None) -> Features:
         last_zxid_seen=0,
         time_out=TEST_SESSION_TIMEOUT_MS,
         session_id=0,
-        passwd=bytes(16),
+        passwd=NO_SESSION_PASSWORD,
         read_only=False,
     )
 

@@ -130,9 +130,9 @@ class Frames(asyncio.Protocol):
         self._on_data_received()
         self._last_data_at = self._loop.time()
         if self._bytes_to_skip:
-            skipped = min(self._bytes_to_skip, len(data))
-            self._bytes_to_skip -= skipped
-            data = data[skipped:]
+            skipped_bytes = min(self._bytes_to_skip, len(data))
+            self._bytes_to_skip -= skipped_bytes
+            data = data[skipped_bytes:]
         self._chunks.append(data)
         self._buffered_bytes += len(data)
         if not self._is_continuation_scheduled:

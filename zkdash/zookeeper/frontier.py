@@ -21,7 +21,9 @@ from zkdash.zookeeper.protocol import (
     INT,
     MULTI_END,
     MULTI_HEADER,
+    NO_WATCH,
     STAT,
+    pack_operation_header,
     read_names,
     skip_names,
     to_kazoo_error,
@@ -37,12 +39,14 @@ MAX_UNSAMPLED_OPERATIONS = {GET_CHILDREN: 256, GET_DATA: 64}
 """How many operations of unknown size a batch may contain. If every value had the maximum size of 1 MiB, the reply
 would take 64 MiB.
 """
+ZNODE_ITSELF = b""
+"""The name in a batch whose prefix is already the whole path."""
 MAX_PARENTS_PER_REQUEST = 64
 MAX_GROWTH_FACTOR = 8
 ASSUMED_REPLY_BYTES = 64.0
 ASSUMED_NAME_BYTES = 24
 DATA_RESULT_HEADER = struct.Struct("!iBii")
-EMPTY_CHILDREN_RESULT = MULTI_HEADER.pack(GET_CHILDREN, False, 0) + INT.pack(0)
+EMPTY_CHILDREN_RESULT = pack_operation_header(GET_CHILDREN, error_code=0) + INT.pack(0)
 EMPTY_CHILDREN_RUN = re.compile(b"(?:" + re.escape(EMPTY_CHILDREN_RESULT) + b")++")
 MAX_REQUEST_BYTES = 128 * 1024
 """The maximum size of a request. Servers hang up if it exceeds their jute.maxbuffer (1 MiB by default)."""
@@ -111,7 +115,7 @@ class Frontier:
         while self._unlisted_parents and not budget.is_used_up:
             path, displayed_path, child_count = self._unlisted_parents.pop()
             znode = PendingChildren(path, displayed_path, buffer=b"", offset=0, remaining_count=0)
-            batches.append(ReadBatch(GET_CHILDREN, znode, names=[b""]))
+            batches.append(ReadBatch(GET_CHILDREN, znode, names=[ZNODE_ITSELF]))
             budget.operations -= 1
             budget.request_bytes -= OPERATION_BYTES + len(path)
             budget.reply_bytes -= child_count * ASSUMED_NAME_BYTES
@@ -138,11 +142,11 @@ class Frontier:
         request_bytes_each = OPERATION_BYTES + len(siblings.server_prefix)
         fitting_reply = int(budget.reply_bytes / reply_bytes_each) or 1
         fitting_request = budget.request_bytes // request_bytes_each + 1
-        count = min(max_count, budget.operations, fitting_reply, fitting_request)
-        if count <= 0:
+        name_count = min(max_count, budget.operations, fitting_reply, fitting_request)
+        if name_count <= 0:
             return []
 
-        names = siblings.take_names(count)
+        names = siblings.take_names(name_count)
         if self._is_path_included is not None and siblings.server_prefix:
             names = [
                 name
@@ -166,7 +170,13 @@ class Frontier:
             buffer = b"".join([INT.pack(len(name)) + name for name in batch.names])
             siblings = batch.siblings
             self._pending.append(
-                PendingChildren(siblings.server_prefix, siblings.displayed_prefix, buffer, 0, len(batch.names))
+                PendingChildren(
+                    siblings.server_prefix,
+                    siblings.displayed_prefix,
+                    buffer,
+                    offset=0,
+                    remaining_count=len(batch.names),
+                )
             )
 
     def process_reply(self, batches: list[ReadBatch], reply: bytes, offset: int) -> CrawlReply:
@@ -196,9 +206,9 @@ class Frontier:
     def handle_too_large_reply(self, batches: list[ReadBatch], error: ReplyTooLarge) -> CrawlReply:
         """Request fewer znodes at a time after a reply was too large, or record a single znode as failed."""
         result = CrawlReply()
-        operations = sum(len(batch.names) for batch in batches)
-        self._max_operations = max(1, operations // 4)
-        if operations > 1:
+        operation_count = sum(len(batch.names) for batch in batches)
+        self._max_operations = max(1, operation_count // 4)
+        if operation_count > 1:
             self.put_back(batches)
             return result
         path = self._get_displayed_paths(batches[0])[0]
@@ -206,9 +216,12 @@ class Frontier:
         return result
 
     def _get_displayed_paths(self, batch: ReadBatch) -> list[str]:
-        if batch.siblings.server_prefix:
-            return batch.list_displayed_paths() if batch.names != [b""] else [batch.siblings.displayed_prefix]
-        return [self._displayed_root]
+        is_root = not batch.siblings.server_prefix
+        if is_root:
+            return [self._displayed_root]
+        if batch.names == [ZNODE_ITSELF]:
+            return [batch.siblings.displayed_prefix]
+        return batch.list_displayed_paths()
 
     def _parse_children_results(
         self, batch: ReadBatch, reply: bytes, offset: int, result: CrawlReply, new_pending: list[PendingChildren]
@@ -231,7 +244,7 @@ class Frontier:
 
             opcode, done, _ = MULTI_HEADER.unpack_from(reply, offset)
             (count_or_error,) = INT.unpack_from(reply, offset + MULTI_HEADER.size)
-            offset += MULTI_HEADER.size + 4
+            offset += MULTI_HEADER.size + INT.size
             if opcode == GET_CHILDREN and not done:
                 child_count = max(count_or_error, 0)
                 end = skip_names(reply, offset, child_count)
@@ -337,7 +350,7 @@ class PendingChildren:
         )
         while spare_bytes < 0 and len(names) > 1:
             dropped_name = names.pop()
-            offset -= 4 + len(dropped_name)
+            offset -= INT.size + len(dropped_name)
             spare_bytes += len(dropped_name) + OPERATION_BYTES + len(self.server_prefix)
 
         self.offset = offset
@@ -355,8 +368,8 @@ class ReadBatch:
 
     def serialize(self) -> bytes:
         """Return the operations, serialised for a MultiRead."""
-        head = MULTI_HEADER.pack(self.opcode, False, -1)
-        return head + (b"\0" + head).join(self.serialize_paths()) + b"\0"
+        head = pack_operation_header(self.opcode)
+        return head + (NO_WATCH + head).join(self.serialize_paths()) + NO_WATCH
 
     def serialize_paths(self) -> list[bytes]:
         """Return each path in jute's format: its length and bytes."""

@@ -21,7 +21,7 @@ from zkdash.common import describe_local_shortage
 from zkdash.config.clusters import SaslConfig
 from zkdash.zookeeper.addresses import Address
 from zkdash.zookeeper.frames import Frames, NotAFrame
-from zkdash.zookeeper.protocol import OWN_MS
+from zkdash.zookeeper.protocol import NO_SESSION_PASSWORD, OWN_MS, TIMEOUT_STEP_MS
 from zkdash.zookeeper.states import Diagnosis
 
 MAX_SASL_STEPS = 5
@@ -151,7 +151,7 @@ async def open_session(
             new_session = new_session or not client._session_id
             while True:
                 requested_timeout_ms = client._session_timeout
-                frames = await _connect_to(address, tls, create_frames)
+                frames = await _open_connection(address, tls, create_frames)
                 if answer_timeout_s is not None:
                     timeout_s = answer_timeout_s
                     deadline.reschedule(loop.time() + answer_timeout_s)
@@ -160,7 +160,7 @@ async def open_session(
                 await _authenticate(client, frames, credentials.sasl, address)
                 await _confirm_access(client, frames, credentials.sasl)
 
-                is_marked_as_own = reply.time_out % 100 == OWN_MS
+                is_marked_as_own = reply.time_out % TIMEOUT_STEP_MS == OWN_MS
                 if not new_session or is_marked_as_own or client._session_timeout == requested_timeout_ms:
                     return frames, reply
 
@@ -181,12 +181,12 @@ async def open_session(
     except OSError as error:
         raise ConnectFailed(describe_network_error(error), got_answer=False) from None
     except (struct.error, ValueError, KeyError, RuntimeError) as error:
-        if isinstance(error, NotAFrame) and (other := _recognize_protocol(error.head)):
-            raise ConnectFailed(other.text, diagnosis=other.diagnosis) from None
+        if isinstance(error, NotAFrame) and (other_service := _recognize_protocol(error.head)):
+            raise ConnectFailed(other_service.text, diagnosis=other_service.diagnosis) from None
         raise ConnectFailed(f"answered something that is not ZooKeeper's protocol ({error})") from None
 
 
-async def _connect_to(address: Address, tls: ssl.SSLContext | None, create_frames: Callable[[], Frames]) -> Frames:
+async def _open_connection(address: Address, tls: ssl.SSLContext | None, create_frames: Callable[[], Frames]) -> Frames:
     loop = asyncio.get_running_loop()
     if address.private_socket is not None:
         _, frames = await loop.create_connection(create_frames, sock=address.private_socket)
@@ -198,13 +198,13 @@ async def _connect_to(address: Address, tls: ssl.SSLContext | None, create_frame
 
 async def _request_session(client: Any, frames: Frames, new_session: bool) -> Any:
     """Send the Connect request, store the session in the client, and return the reply. Raises SessionExpiredError."""
-    timeout_ms = client._session_timeout // 100 * 100 + OWN_MS
+    timeout_ms = client._session_timeout // TIMEOUT_STEP_MS * TIMEOUT_STEP_MS + OWN_MS
     request = Connect(
         protocol_version=0,
         last_zxid_seen=0 if new_session else client.last_zxid,
         time_out=timeout_ms,
         session_id=0 if new_session else client._session_id or 0,
-        passwd=bytes(16) if new_session else client._session_passwd,
+        passwd=NO_SESSION_PASSWORD if new_session else client._session_passwd,
         read_only=False,
     )
     frames.send_frame(request.serialize())
@@ -219,8 +219,8 @@ async def _request_session(client: Any, frames: Frames, new_session: bool) -> An
 
     # Keep the next request within the servers' limits, even with OWN_MS added.
     if reply.time_out < timeout_ms:
-        client._session_timeout = reply.time_out - 100
-    elif reply.time_out >= timeout_ms + 100:
+        client._session_timeout = reply.time_out - TIMEOUT_STEP_MS
+    elif reply.time_out >= timeout_ms + TIMEOUT_STEP_MS:
         client._session_timeout = reply.time_out
     return reply
 
@@ -388,8 +388,8 @@ async def explain_wrong_server(address: Address, *, uses_tls: bool) -> str:
     if uses_tls:
         return ""
 
-    other_server = await identify_other_server(address)
-    return other_server.text if other_server else ""
+    other_service = await identify_other_service(address)
+    return other_service.text if other_service else ""
 
 
 async def has_tls_mismatch(address: Address, *, uses_tls: bool) -> bool | None:
@@ -415,7 +415,7 @@ def explain_tls_mismatch(*, uses_tls: bool) -> Explanation:
     return Explanation(EXPECTS_NO_TLS if uses_tls else EXPECTS_TLS, Diagnosis.TLS_MISMATCH)
 
 
-async def identify_other_server(address: Address) -> Explanation | None:
+async def identify_other_service(address: Address) -> Explanation | None:
     """Identify the server at an address if it isn't ZooKeeper; None if unknown.
 
     This sends `srvr` and line breaks, because many servers, such as some HTTP servers, only answer complete lines.

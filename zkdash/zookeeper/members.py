@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from itertools import compress
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from kazoo.exceptions import KazooException
 
@@ -22,9 +22,15 @@ if TYPE_CHECKING:
 CONFIG_PATH = "/zookeeper/config"
 CONFIG_READ_TIMEOUT_S = 1.0
 RESOLVE_TIMEOUT_S = 1.0
+PLACEHOLDER_PORT = 1
+"""Stands for a client port that the configuration doesn't list."""
+MAX_PORT = 65_535
+MAX_ID_DIGITS = 9
 MAX_TARGETS = 64
 MAX_HOSTS_PER_MEMBER = 8
 """How many hosts of one member are tried."""
+Unresolved = tuple[str, str]
+"""A server whose name can't be resolved, and the reason."""
 WILDCARD_HOSTS = {"0.0.0.0", "::", "0:0:0:0:0:0:0:0"}  # noqa: S104 - what a server's configuration says, not ours
 
 
@@ -63,19 +69,19 @@ async def find_members(container: ClusterContainer) -> Members:
     listed_servers = await asyncio.gather(*(_choose_host(member, configured) for member in members_with_port))
     unconfigured = await resolve_servers(server for server in listed_servers if server not in config.servers)
 
-    by_endpoint: dict[tuple[str, int], Address] = {}
+    address_by_endpoint: dict[tuple[str, int], Address] = {}
     failures: list[tuple[str, str]] = []
     for address in await _choose_one_ip_version([*configured, *unconfigured]):
         if isinstance(address, Address):
-            by_endpoint.setdefault((address.ip, address.port), address)
+            address_by_endpoint.setdefault((address.ip, address.port), address)
         else:
             failures.append(address)
 
-    missing_count = len(listed_members) - len(by_endpoint)
+    missing_count = len(listed_members) - len(address_by_endpoint)
     if missing_count > 0:
         failures.append((f"{missing_count} more of the ensemble", "their client ports aren't known"))
 
-    targets = build_command_targets(config, list(by_endpoint.values()))[:MAX_TARGETS]
+    targets = build_command_targets(config, list(address_by_endpoint.values()))[:MAX_TARGETS]
     return Members(tuple(map(_drop_unverified_admin_url, targets)), tuple(failures))
 
 
@@ -86,7 +92,7 @@ def _drop_unverified_admin_url(target: CommandTarget) -> CommandTarget:
     return target
 
 
-async def _choose_host(member: Member, configured: Sequence[Address | tuple[str, str]]) -> tuple[str, int]:
+async def _choose_host(member: Member, configured: Sequence[Address | Unresolved]) -> tuple[str, int]:
     """Return a host and the port of a member: a configured one, else the first that accepts connections."""
     port = member.port or 0
     if not member.other_hosts:
@@ -101,15 +107,15 @@ async def _choose_host(member: Member, configured: Sequence[Address | tuple[str,
     return usable[0].host if usable else member.host, port
 
 
-async def resolve_member(member: Member) -> list[Address | tuple[str, str]]:
-    """Return the addresses of all hosts of a member, like `resolve_servers`. Their port is 1 if it isn't listed."""
-    return await resolve_servers((host, member.port or 1) for host in member.hosts)
+async def resolve_member(member: Member) -> list[Address | Unresolved]:
+    """Return the addresses of all hosts of a member, like `resolve_servers`. They may have PLACEHOLDER_PORT."""
+    return await resolve_servers((host, member.port or PLACEHOLDER_PORT) for host in member.hosts)
 
 
-async def resolve_servers(servers: Iterable[tuple[str, int]]) -> list[Address | tuple[str, str]]:
+async def resolve_servers(servers: Iterable[tuple[str, int]]) -> list[Address | Unresolved]:
     """Return all addresses of all servers. For a name that can't be resolved, return (server, reason) instead."""
 
-    async def lookup(host: str, port: int) -> list[Address | tuple[str, str]]:
+    async def lookup(host: str, port: int) -> list[Address | Unresolved]:
         try:
             return [*await resolve(host, port, RESOLVE_TIMEOUT_S)]
         except OSError as error:
@@ -119,18 +125,18 @@ async def resolve_servers(servers: Iterable[tuple[str, int]]) -> list[Address | 
     return [address for addresses in lookups for address in addresses]
 
 
-async def _choose_one_ip_version(addresses: Sequence[Address | tuple[str, str]]) -> list[Address | tuple[str, str]]:
+async def _choose_one_ip_version(addresses: Sequence[Address | Unresolved]) -> list[Address | Unresolved]:
     """If a name has one IPv4 and one IPv6 address, keep only one: IPv4 if it accepts connections, else IPv6.
 
     Both usually belong to the same host, as for localhost.
     """
-    by_server: dict[str, list[Address]] = {}
+    addresses_by_server: dict[str, list[Address]] = {}
     for address in addresses:
         if isinstance(address, Address):
-            by_server.setdefault(address.server, []).append(address)
+            addresses_by_server.setdefault(address.server, []).append(address)
 
     ipv6_by_ipv4 = {}
-    for server_addresses in by_server.values():
+    for server_addresses in addresses_by_server.values():
         if len(server_addresses) == 2 and sum(address.is_ipv6 for address in server_addresses) == 1:
             ipv4, ipv6 = sorted(server_addresses, key=lambda address: address.is_ipv6)
             ipv6_by_ipv4[ipv4] = ipv6
@@ -180,17 +186,25 @@ def build_command_targets(
     return targets
 
 
-def _choose_admin_url(config: ClusterConfig, address: Address, *, is_only_server_of_name: bool) -> tuple[str, bool]:
+class _AdminUrl(NamedTuple):
+    url: str
+    is_guessed: bool
+
+
+NO_ADMIN_URL = _AdminUrl(url="", is_guessed=True)
+
+
+def _choose_admin_url(config: ClusterConfig, address: Address, *, is_only_server_of_name: bool) -> _AdminUrl:
     """Return the URL of a server's AdminServer, "" if unknown, and whether it's a guess."""
     if not config.admin:
-        return "", True
+        return NO_ADMIN_URL
     if "{host}" in config.admin[0]:
         host = f"[{address.host}]" if ":" in address.host else address.host
-        return config.admin[0].replace("{host}", host), True
+        return _AdminUrl(config.admin[0].replace("{host}", host), is_guessed=True)
     server = (address.host, address.port)
     if server in config.servers and is_only_server_of_name:
-        return config.admin[config.servers.index(server)], False
-    return "", True
+        return _AdminUrl(config.admin[config.servers.index(server)], is_guessed=False)
+    return NO_ADMIN_URL
 
 
 async def read_dynamic_config(container: ClusterContainer) -> bytes | None:
@@ -220,7 +234,9 @@ def parse_dynamic_config(value: bytes) -> tuple[Member, ...]:
             member = Member(
                 host=hosts[0],
                 port=port,
-                number=int(id_text) if id_text.isascii() and id_text.isdigit() and len(id_text) < 10 else None,
+                number=int(id_text)
+                if id_text.isascii() and id_text.isdigit() and len(id_text) <= MAX_ID_DIGITS
+                else None,
                 is_observer=quorum_addresses.strip().endswith(":observer"),
                 other_hosts=tuple(hosts[1:]),
             )
@@ -265,5 +281,9 @@ def _parse_host_and_port(text: str) -> tuple[str, int | None]:
         port = rest.partition(":")[0]
     else:
         host, port = "", text
-    number = int(port) if port.isascii() and port.isdigit() and len(port) < 6 else 0
-    return host, number if 0 < number < 65536 else None
+    return host, _parse_port(port)
+
+
+def _parse_port(text: str) -> int | None:
+    is_number = text.isascii() and text.isdigit() and len(text) <= len(str(MAX_PORT))
+    return int(text) if is_number and 0 < int(text) <= MAX_PORT else None

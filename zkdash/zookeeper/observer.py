@@ -36,7 +36,7 @@ from zkdash.zookeeper.handshake import (
     sasl_refusal_error,
 )
 from zkdash.zookeeper.members import CONFIG_PATH, WILDCARD_HOSTS, read_dynamic_config, resolve_servers
-from zkdash.zookeeper.protocol import INT, UNSIGNED_64, read_bytes
+from zkdash.zookeeper.protocol import INT, UNSIGNED_64, get_epoch, read_bytes
 
 if TYPE_CHECKING:
     from zkdash.config.clusters import SaslConfig, TlsConfig
@@ -62,6 +62,8 @@ ZXID_COUNTER_MASK = (1 << 32) - 1
 _SERVER_LINE = re2.compile(r"(?m)^server\.(\d{1,19})=(?:\[([^]\n]+)\]|([^:;|\s]+)):(\d{1,5})\b")
 _OBSERVER_INFO = struct.Struct(">qiq")
 """The observer's id, the protocol version, and the version of the configuration that it knows."""
+_SERVER_ID_BYTES = 8
+_PACKET_TYPE_LIMIT = 64
 _PACKET_HEADER = struct.Struct(">iqi")
 _TRANSACTION_HEADER = struct.Struct(">qiqqi")
 _SASL_HEADER = struct.Struct(">qii")
@@ -208,19 +210,21 @@ async def find_quorum_servers(container: ClusterContainer) -> tuple[frozenset[in
     if config is None:
         raise CannotListen("zkdash has no connection to the cluster")
 
-    members = parse_quorum_addresses(config.decode(errors="replace"))
-    if not members:
+    quorum_address_by_id = parse_quorum_addresses(config.decode(errors="replace"))
+    if not quorum_address_by_id:
         raise CannotListen("this is a single server, and only ensembles can be listened to")
 
     connected_host = (container.status.server or "").rpartition(":")[0].strip("[]")
-    quorum_ports = [(connected_host if host in WILDCARD_HOSTS else host, port) for host, port in members.values()]
+    quorum_ports = [
+        (connected_host if host in WILDCARD_HOSTS else host, port) for host, port in quorum_address_by_id.values()
+    ]
     servers = container.config.observer or quorum_ports
 
     addresses = [address for address in await resolve_servers(servers) if isinstance(address, Address)]
     if not addresses:
         names = ", ".join(server_name(host, port) for host, port in servers)
         raise CannotListen(f"no address is known of {names}")
-    return frozenset(members), addresses
+    return frozenset(quorum_address_by_id), addresses
 
 
 async def fetch_last_zxid(container: ClusterContainer) -> int:
@@ -236,8 +240,8 @@ async def fetch_last_zxid(container: ClusterContainer) -> int:
 
 def is_recent(zxid: int, last_zxid: int) -> bool:
     """Return whether leaders still have all transactions after `zxid` in memory."""
-    epoch = zxid >> 32
-    last_epoch = last_zxid >> 32
+    epoch = get_epoch(zxid)
+    last_epoch = get_epoch(last_zxid)
     if epoch == last_epoch:
         return last_zxid - zxid <= MAX_MISSED_TRANSACTIONS
     return epoch == last_epoch - 1 and last_zxid & ZXID_COUNTER_MASK <= MAX_MISSED_TRANSACTIONS
@@ -317,11 +321,12 @@ class _Observer:
         self._server_id = server_id
         self._start_zxid = start_zxid
         self._buffer = bytearray()
-        self._proposals: dict[int, bytes] = {}
+        self._proposal_by_zxid: dict[int, bytes] = {}
 
     def introduce(self, writer: asyncio.StreamWriter) -> None:
-        info = _OBSERVER_INFO.pack(self._server_id, PROTOCOL_VERSION, 0)
-        writer.write(serialize_packet(Packet.OBSERVERINFO, 0, info))
+        known_config_version = 0
+        info = _OBSERVER_INFO.pack(self._server_id, PROTOCOL_VERSION, known_config_version)
+        writer.write(serialize_packet(Packet.OBSERVERINFO, zxid=0, data=info))
 
     def receive(self, chunk: bytes, writer: asyncio.StreamWriter) -> list[Transaction]:
         """Answer the packets that are now complete, and return the transactions that they commit."""
@@ -336,13 +341,13 @@ class _Observer:
                 case Packet.DIFF:
                     self.is_accepted = True
                 case Packet.PROPOSAL:
-                    self._proposals[zxid] = data
-                case Packet.COMMIT if zxid in self._proposals:
-                    self._append_if_new(committed, self._proposals.pop(zxid))
+                    self._proposal_by_zxid[zxid] = data
+                case Packet.COMMIT if zxid in self._proposal_by_zxid:
+                    self._append_if_new(committed, self._proposal_by_zxid.pop(zxid))
                 case Packet.INFORM:
                     self._append_if_new(committed, data)
                 case Packet.INFORMANDACTIVATE:  # the id of the next leader comes first
-                    self._append_if_new(committed, data[8:])
+                    self._append_if_new(committed, data[_SERVER_ID_BYTES:])
                 case Packet.NEWLEADER:
                     self._check_id_is_unused(data)
                     writer.write(serialize_packet(Packet.ACK, zxid & ~ZXID_COUNTER_MASK))
@@ -358,7 +363,7 @@ class _Observer:
         if zxid <= self.last_zxid:
             return
         if zxid != self.last_zxid + 1:
-            starts_new_epoch = zxid >> 32 > self.last_zxid >> 32 and zxid & ZXID_COUNTER_MASK == 1
+            starts_new_epoch = get_epoch(zxid) > get_epoch(self.last_zxid) and zxid & ZXID_COUNTER_MASK == 1
             if not starts_new_epoch:
                 raise TransactionsMissed
 
@@ -436,7 +441,7 @@ def _take_packets(buffer: bytearray) -> Iterator[tuple[int, int, bytes]]:
     with memoryview(buffer) as view:
         while buffer_size - offset >= _PACKET_HEADER.size + INT.size:
             kind, zxid, data_size = _PACKET_HEADER.unpack_from(view, offset)
-            if not 0 < kind < 64 or data_size > MAX_FRAME_BYTES:
+            if not 0 < kind < _PACKET_TYPE_LIMIT or data_size > MAX_FRAME_BYTES:
                 raise InvalidReply("it isn't the protocol between ZooKeeper's servers")
 
             data_start = offset + _PACKET_HEADER.size
@@ -562,7 +567,7 @@ def _parse_deleted_ephemerals(data: bytes) -> tuple[ZnodeWrite, ...] | None:
     if len(data) - offset == _DIGEST_BYTES and count == _DIGEST_VERSION:  # a digest: two paths would take more bytes
         return None
 
-    offset += 4
+    offset += INT.size
     deletions = []
     for _ in range(count):
         path, offset = _read_string(data, offset)
@@ -578,12 +583,12 @@ def _read_string(data: bytes, offset: int) -> tuple[str, int]:
 def _read_acl(data: bytes, offset: int) -> tuple[bytes, int]:
     """Return an ACL as lines of SCHEME:ID:PERMISSIONS, without password hashes, and the offset after it."""
     (count,) = INT.unpack_from(data, offset)
-    offset += 4
+    offset += INT.size
 
     lines = []
     for _ in range(count):
         (permissions,) = INT.unpack_from(data, offset)
-        scheme, offset = _read_string(data, offset + 4)
+        scheme, offset = _read_string(data, offset + INT.size)
         identity, offset = _read_string(data, offset)
 
         if scheme in ("digest", "super"):

@@ -24,6 +24,9 @@ PIECE_BYTES = 256 * 1024
 SHORT_NAME_PREFIX = b"\0\0\0"
 """The bytes before each name shorter than 256 bytes. They can't occur within a name, because names have no NUL."""
 INT = struct.Struct("!i")
+NO_SESSION_PASSWORD = bytes(16)
+TIMEOUT_STEP_MS = 100
+"""zkdash requests session timeouts that are a multiple of this, plus OWN_MS."""
 OWN_MS = 3
 """The session timeouts that zkdash requests end with these milliseconds, unlike those of clients.
 
@@ -34,6 +37,8 @@ MULTI_HEADER = struct.Struct("!iBi")
 STAT = struct.Struct("!qqqqiiiqiiq")
 MULTI_END = MULTI_HEADER.pack(-1, True, -1)
 ERROR_TYPE = -1
+NO_WATCH = b"\0"
+"""The end of a request to read a path."""
 Operation: TypeAlias = GetData | GetChildren
 Result: TypeAlias = tuple[bytes | None, ZnodeStat] | list[str] | ZookeeperError
 """The result of GetData or GetChildren, or the error of this operation."""
@@ -41,9 +46,20 @@ UNSIGNED_64 = (1 << 64) - 1
 """`number & UNSIGNED_64` makes a number unsigned."""
 
 
+def get_epoch(zxid: int) -> int:
+    """Return the upper half of a zxid: the epoch of the leader that has made the transaction."""
+    return zxid >> 32
+
+
+def pack_operation_header(opcode: int, error_code: int = -1) -> bytes:
+    """Return the header of an operation in a multi request, or with an `error_code`, of its result."""
+    is_last = False
+    return MULTI_HEADER.pack(opcode, is_last, error_code)
+
+
 def build_get_children_request(path: str) -> RawRead:
     """Return a GetChildren2 request without a watch. Its reply isn't parsed."""
-    return RawRead(GetChildren2.type, bytes(write_string(path)) + b"\0")
+    return RawRead(GetChildren2.type, bytes(write_string(path)) + NO_WATCH)
 
 
 def read_children(frame: bytes, offset: int) -> tuple[list[str], ZnodeStat]:
@@ -51,7 +67,7 @@ def read_children(frame: bytes, offset: int) -> tuple[list[str], ZnodeStat]:
     try:
         (count,) = INT.unpack_from(frame, offset)
         end = len(frame) - STAT.size
-        names = _parse_names(frame, offset + 4, end, max(count, 0))
+        names = _parse_names(frame, offset + INT.size, end, max(count, 0))
         return names, ZnodeStat._make(STAT.unpack_from(frame, end))
     except (struct.error, UnicodeDecodeError) as error:
         raise InvalidReply(f"a list of children that can't be read: {error}") from None
@@ -76,7 +92,9 @@ def _split_short_names(frame: bytes, offset: int, end: int) -> list[str] | None:
         chunk_end = (
             end if end - offset <= PIECE_BYTES else frame.rfind(SHORT_NAME_PREFIX, offset + 1, offset + PIECE_BYTES)
         )
-        chunk = frame[offset:chunk_end] if chunk_end > offset else b"\xff"
+        if chunk_end <= offset:
+            return None  # no other name begins in this chunk
+        chunk = frame[offset:chunk_end]
         if not chunk.startswith(SHORT_NAME_PREFIX) or not chunk.isascii():
             return None
         prefixed_names = chunk.decode("ascii").split("\0\0\0")
@@ -103,7 +121,7 @@ class MultiRead(NamedTuple("MultiRead", [("operations", Sequence[Operation])])):
         for operation in self.operations:
             if not isinstance(operation, GetData | GetChildren) or operation.watcher:
                 raise ValueError(f"MultiRead takes GetData and GetChildren without a watcher, not {operation!r}")
-            parts += MULTI_HEADER.pack(operation.type, False, -1), operation.serialize()
+            parts += pack_operation_header(operation.type), operation.serialize()
         return b"".join([*parts, MULTI_END])
 
     @classmethod
@@ -137,27 +155,27 @@ class GetAllChildrenNumber(NamedTuple("GetAllChildrenNumber", [("path", str)])):
     def deserialize(cls, buffer: bytes, offset: int) -> int:
         """Return the number. Raises InvalidReply."""
         try:
-            number: int = INT.unpack_from(buffer, offset)[0]
+            znode_count: int = INT.unpack_from(buffer, offset)[0]
         except struct.error as error:
             raise InvalidReply(f"a count of znodes that can't be read: {error}") from None
-        if number < 0:
-            raise InvalidReply(f"a count of {number} znodes")
-        return number
+        if znode_count < 0:
+            raise InvalidReply(f"a count of {znode_count} znodes")
+        return znode_count
 
 
 def to_kazoo_error(code: int) -> ZookeeperError:
     """Return kazoo's exception for an error code; a plain ZookeeperError if kazoo doesn't know it."""
     if code in EXCEPTIONS:
         return cast(ZookeeperError, EXCEPTIONS[code]())
-    unknown = ZookeeperError(f"ZooKeeper's error {code}")
-    unknown.code = code
-    return unknown
+    unknown_error = ZookeeperError(f"ZooKeeper's error {code}")
+    unknown_error.code = code
+    return unknown_error
 
 
 def read_bytes(buffer: bytes, offset: int) -> tuple[bytes | None, int]:
     """Return a jute buffer's content (None: null) and the offset after it. Raises InvalidReply and struct.error."""
     (length,) = INT.unpack_from(buffer, offset)
-    offset += 4
+    offset += INT.size
     if length < 0:
         return None, offset
     end = offset + length
@@ -198,7 +216,7 @@ def read_names(buffer: bytes, offset: int, count: int) -> tuple[list[bytes], int
 def _parse_result(opcode: int, buffer: bytes, offset: int) -> tuple[Result, int]:
     if opcode == GetChildren.type:
         (count,) = INT.unpack_from(buffer, offset)
-        offset += 4
+        offset += INT.size
         if count == -1:  # jute's null list
             return [], offset
         skip_names(buffer, offset, count)
@@ -208,7 +226,7 @@ def _parse_result(opcode: int, buffer: bytes, offset: int) -> tuple[Result, int]
         value, offset = read_bytes(buffer, offset)
         return (value, ZnodeStat._make(STAT.unpack_from(buffer, offset))), offset + STAT.size
     if opcode == ERROR_TYPE:
-        return to_kazoo_error(INT.unpack_from(buffer, offset)[0]), offset + 4
+        return to_kazoo_error(INT.unpack_from(buffer, offset)[0]), offset + INT.size
     raise InvalidReply(f"a result of the unknown operation {opcode}")
 
 

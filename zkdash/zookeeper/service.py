@@ -28,7 +28,7 @@ class ClusterService(ZooKeeperService):
     def __init__(self, app: asab.Application) -> None:
         super().__init__(app, "asab.ZooKeeperService")
         self._bus = Bus(app.PubSub)
-        self._clusters: dict[str, ClusterContainer] = {}
+        self._container_by_name: dict[str, ClusterContainer] = {}
         self._names_on_same_ensemble: dict[str, list[str]] = {}
         """For each cluster, the names of all clusters on the same ensemble, including itself."""
         self.moments: dict[str, ClusterContainer] = {}
@@ -37,16 +37,16 @@ class ClusterService(ZooKeeperService):
         self._closing_tasks: set[asyncio.Task[None]] = set()
 
     def __iter__(self) -> Iterator[ClusterContainer]:
-        return iter(list(self._clusters.values()))
+        return iter(list(self._container_by_name.values()))
 
     def __len__(self) -> int:
-        return len(self._clusters)
+        return len(self._container_by_name)
 
     def names(self) -> list[str]:
-        return list(self._clusters)
+        return list(self._container_by_name)
 
     def get(self, name: str) -> ClusterContainer | None:
-        return self._clusters.get(name) or self.moments.get(name)
+        return self._container_by_name.get(name) or self.moments.get(name)
 
     def on_same_ensemble(self, name: str) -> Sequence[str]:
         """Return the names of all clusters on the same ensemble as this one, in the order of the configuration."""
@@ -54,48 +54,48 @@ class ClusterService(ZooKeeperService):
 
     def apply(self, configs: tuple[ClusterConfig, ...]) -> None:
         """Start and stop containers so that exactly these clusters are watched. Unchanged clusters stay connected."""
-        previous = self._clusters
-        clusters = {}
+        previous_by_name = self._container_by_name
+        container_by_name = {}
         added = []
         has_new_label = False
         for config in configs:
-            container = previous.get(config.name)
+            container = previous_by_name.get(config.name)
             if container is not None and container.apply_if_only_label_changed(config):
                 has_new_label = True
             if container is None or container.config != config:
                 container = ClusterContainer(self, config, self._work_queue)
                 added.append(container)
-            clusters[config.name] = container
+            container_by_name[config.name] = container
 
-        for name, container in previous.items():
-            if clusters.get(name) is not container:
+        for name, container in previous_by_name.items():
+            if container_by_name.get(name) is not container:
                 self._close(container)
 
-        self._clusters = clusters
-        self.Containers = list(clusters.values())
+        self._container_by_name = container_by_name
+        self.Containers = list(container_by_name.values())
         self._group_by_ensemble()
         self._share_write_checks()
         for container in added:
             container.start()
 
-        if added or has_new_label or list(previous) != list(clusters):
+        if added or has_new_label or list(previous_by_name) != list(container_by_name):
             self._bus.publish(CLUSTERS_CHANGED)
 
     def _group_by_ensemble(self) -> None:
         names_by_ensemble: dict[Hashable, list[str]] = {}
         self._names_on_same_ensemble = {}
-        for name, container in self._clusters.items():
+        for name, container in self._container_by_name.items():
             names = names_by_ensemble.setdefault(container.config.ensemble, [])
             names.append(name)
             self._names_on_same_ensemble[name] = names
 
     def _share_write_checks(self) -> None:
         """Let clusters share their write checks if each of them would run the same ones."""
-        groups: dict[Hashable, list[ClusterContainer]] = {}
-        for container in self._clusters.values():
+        group_by_settings: dict[Hashable, list[ClusterContainer]] = {}
+        for container in self._container_by_name.values():
             config = container.config
             check_settings = (config.ensemble, config.auth, config.sasl, config.sync_every_s, config.commit_every_s)
-            group = groups.setdefault(check_settings, [])
+            group = group_by_settings.setdefault(check_settings, [])
             group.append(container)
             container.clusters_sharing_write_checks = group
 
@@ -104,7 +104,7 @@ class ClusterService(ZooKeeperService):
 
     async def stop(self) -> None:
         """Stop watching all clusters, and close every session at the same time."""
-        for container in self._clusters.values():
+        for container in self._container_by_name.values():
             self._close(container)
         self.Containers = []
         if self._closing_tasks:

@@ -454,8 +454,10 @@ class WriteStatus:
     @property
     def stuck_since(self) -> int | None:
         """The time (UTC ms) when writes got stuck; None if they aren't stuck, or if that's unknown."""
-        since = [check.unanswered_since for check in (self.sync, self.commits) if check.unanswered_since is not None]
-        return min(since, default=None)
+        start_times = [
+            check.unanswered_since for check in (self.sync, self.commits) if check.unanswered_since is not None
+        ]
+        return min(start_times, default=None)
 
 
 NOT_CHECKED = WriteStatus()

@@ -31,7 +31,7 @@ from kazoo.protocol.serialization import Watch
 from kazoo.protocol.states import KazooState
 
 from zkdash.common.log import get_logger
-from zkdash.zookeeper.protocol import AddWatch, RemoveWatches, SetWatches2, WatchMode
+from zkdash.zookeeper.protocol import INT, AddWatch, RemoveWatches, SetWatches2, WatchMode
 
 MAX_QUEUED_CHANGES = 256
 """The maximum number of changes queued for a listener. If there are more, a GAP replaces them."""
@@ -157,6 +157,10 @@ class Subscription:
         self._queue: deque[ZnodeChange] = deque()
         self._waiting_reader: asyncio.Future[None] | None = None
 
+    @property
+    def _is_closed(self) -> bool:
+        return self._on_close is None
+
     def queue_change(self, change: ZnodeChange) -> None:
         """Queue a change. If too many are waiting, replace them all with a GAP."""
         if change.kind is ChangeKind.GAP or len(self._queue) >= self._max_queued_changes:
@@ -192,7 +196,7 @@ class Subscription:
         return self
 
     async def __anext__(self) -> ZnodeChange:
-        while self._on_close is not None:
+        while not self._is_closed:
             if self._queue:
                 return self._pop_change()
             self._waiting_reader = asyncio.get_running_loop().create_future()
@@ -212,7 +216,7 @@ class Watches:
     def __init__(self, client: Any) -> None:
         self._client = client
         self._subscriptions_by_path: defaultdict[str, set[Subscription]] = defaultdict(set)
-        self._mode_on_server: dict[str, WatchMode] = {}
+        self._server_mode_by_path: dict[str, WatchMode] = {}
         self._one_shot_watches = OneShotWatches(client)
         self._uses_persistent_watches = True
         self._kind_chosen_for_connection = 0
@@ -231,7 +235,7 @@ class Watches:
         subscription = Subscription(path, recursive, self._unsubscribe, chroot, max_queued_changes)
         self._subscriptions_by_path[path].add(subscription)
 
-        has_persistent_watch = self._mode_on_server.get(path) is self._get_needed_mode(path)
+        has_persistent_watch = self._server_mode_by_path.get(path) is self._get_needed_mode(path)
         if has_persistent_watch or self._one_shot_watches.is_armed(path):
             # The first GAP tells a subscriber to read. It's otherwise sent when the watch has been set.
             subscription.shallow = recursive and not self._uses_persistent_watches
@@ -272,7 +276,7 @@ class Watches:
         # Recursive watches don't report CHILDREN, so derive it from created and deleted znodes.
         if kind is not ChangeKind.CHANGED and change.path != "/":
             parent = change.path.rpartition("/")[0] or "/"
-            if self._mode_on_server.get(parent) is WatchMode.PERSISTENT_RECURSIVE:
+            if self._server_mode_by_path.get(parent) is WatchMode.PERSISTENT_RECURSIVE:
                 self._report_changed_children(parent)
 
     def _report_changed_children(self, path: str) -> None:
@@ -302,7 +306,7 @@ class Watches:
         self._schedule_update()
 
     def _on_state(self, state: str) -> None:
-        self._mode_on_server.clear()
+        self._server_mode_by_path.clear()
         self._one_shot_watches.clear()
         if state == KazooState.CONNECTED:
             self._schedule_update()
@@ -314,7 +318,7 @@ class Watches:
             self._update_task = asyncio.get_running_loop().create_task(self._update_watches())
 
     async def _update_watches(self) -> None:
-        while self._client.connected and (self._subscriptions_by_path or self._mode_on_server):
+        while self._client.connected and (self._subscriptions_by_path or self._server_mode_by_path):
             connection_number = self._client.connection.connection_number
             features = await self._client.features.get()
             if not self._is_still_connected(connection_number):
@@ -359,21 +363,21 @@ class Watches:
     async def _update_persistent_watches(self, connection_number: int) -> bool:
         """Send the next request to add or remove watches. Return False if there is nothing to do."""
         needed_modes = {path: self._get_needed_mode(path) for path in self._subscriptions_by_path}
-        for path, mode in self._mode_on_server.items():
+        for path, mode in self._server_mode_by_path.items():
             if needed_modes.get(path) is not mode:
-                del self._mode_on_server[path]
+                del self._server_mode_by_path[path]
                 with contextlib.suppress(NoWatcherError):
                     await self._client.ask(RemoveWatches(path))
                 return True
 
-        missing_paths = [path for path in needed_modes if path not in self._mode_on_server]
+        missing_paths = [path for path in needed_modes if path not in self._server_mode_by_path]
         if not missing_paths:
             return False
 
         new_modes = {path: needed_modes[path] for path in take_paths_for_one_request(missing_paths)}
         await self._add_watches(new_modes)
         if self._is_still_connected(connection_number):
-            self._mode_on_server.update(new_modes)
+            self._server_mode_by_path.update(new_modes)
             for path in new_modes:
                 for subscription in self._subscriptions_by_path.get(path, ()):
                     subscription.shallow = False
@@ -411,7 +415,7 @@ def take_paths_for_one_request(paths: list[str]) -> list[str]:
     """Return the first paths that fit into one request, but at least one."""
     request_bytes = 0
     for fitting_count, path in enumerate(paths):
-        request_bytes += 4 + len(path.encode())
+        request_bytes += INT.size + len(path.encode())
         if request_bytes > MAX_REQUEST_BYTES and fitting_count:
             return paths[:fitting_count]
     return paths

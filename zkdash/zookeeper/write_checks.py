@@ -38,6 +38,7 @@ from zkdash.zookeeper.admin import CommandError, FailureReason
 from zkdash.zookeeper.admin.four_letter import ask
 from zkdash.zookeeper.frames import Frames
 from zkdash.zookeeper.handshake import ConnectFailed, describe_network_error, open_session
+from zkdash.zookeeper.protocol import NO_SESSION_PASSWORD
 from zkdash.zookeeper.read_only_client import READS, ReadOnlyClient
 from zkdash.zookeeper.states import CheckStatus, WriteStatus
 
@@ -94,7 +95,7 @@ class WriteChecks:
         self._on_status_changed = on_status_changed
         self._should_check = should_check
         self._connected = asyncio.Event()
-        self._sync_session = CheckSession(client, 3 * sync_every_s)
+        self._sync_session = CheckSession(client, session_timeout_s=3 * sync_every_s)
         self._commit_session = CheckSession(client, COMMIT_SESSION_TIMEOUT_S)
         self._tasks: list[asyncio.Task[None]] = []
         if sync_every_s:
@@ -181,7 +182,8 @@ async def _ask_servers_until_answered(
     """Send a request to one server after another until one answers, and yield each new status."""
     asked_at = now_ms()
     for timeout_count in itertools.count():
-        if timeout_count >= TIMEOUTS_UNTIL_STUCK - 1 and (frozen_names := await session.check_for_frozen_servers()):
+        is_last_chance = timeout_count >= TIMEOUTS_UNTIL_STUCK - 1
+        if is_last_chance and (frozen_names := await session.check_for_frozen_servers()):
             yield status.as_unknown(f"no answer to anything from {frozen_names}")
             return
         if timeout_count >= TIMEOUTS_UNTIL_STUCK:
@@ -198,15 +200,15 @@ async def _ask_servers_until_answered(
             give_up()
         except ConnectFailed as error:
             # A server also hangs up if it couldn't open the session in time, so this doesn't prove that writes work.
-            yield status if status.answered is False else status.as_unknown(str(error))
+            are_writes_stuck = status.answered is False
+            yield status if are_writes_stuck else status.as_unknown(str(error))
             return
         else:
             session.silent_addresses.clear()
-            yield (
-                CheckStatus(reason=NO_TRANSACTION_REASON)
-                if latency_ms is None
-                else status.confirmed(now_ms(), latency_ms)
-            )
+            if latency_ms is None:
+                yield CheckStatus(reason=NO_TRANSACTION_REASON)
+            else:
+                yield status.confirmed(now_ms(), latency_ms)
             return
 
 
@@ -233,7 +235,7 @@ class CheckSession:
         self.last_zxid = 0
         self._session_timeout = round(session_timeout_s * 1000)
         self._session_id = 0
-        self._session_passwd = bytes(16)
+        self._session_passwd = NO_SESSION_PASSWORD
 
     @property
     def address(self) -> Address | None:
@@ -259,7 +261,8 @@ class CheckSession:
         took_ms = (time.perf_counter() - started_at) * 1000
         self._session_id = 0
         self.hang_up()
-        return took_ms if close_reply.zxid > ping_reply.zxid else None
+        was_committed = close_reply.zxid > ping_reply.zxid  # a local session closes without a transaction
+        return took_ms if was_committed else None
 
     def note_silence(self) -> None:
         """Record that the most recently tried server hasn't answered."""
@@ -280,7 +283,8 @@ class CheckSession:
         )
         self._frozen_until = time.monotonic() + AVOID_FROZEN_SERVER_S
 
-        if not self.silent_addresses <= self._frozen_addresses:
+        are_all_silent_ones_frozen = self.silent_addresses <= self._frozen_addresses
+        if not are_all_silent_ones_frozen:
             return ""
         return ", ".join(sorted({address.server for address in self.silent_addresses}))
 
@@ -316,10 +320,8 @@ class CheckSession:
             self._frames = None
 
     async def _connect(self) -> None:
-        if (
-            self._last_tried_address is not None
-            and (self._last_tried_address.ip, self._last_tried_address.port) in self._client.connection.avoided
-        ):
+        last_address = self._last_tried_address
+        if last_address is not None and (last_address.ip, last_address.port) in self._client.connection.avoided:
             self.close_without_waiting()  # it belongs to another ensemble
         if self._frames is not None and not self._frames.closed.done():
             return

@@ -108,7 +108,7 @@ def extend_timeouts(patience_s: float) -> None:
     from zkdash.zookeeper import container
     from zkdash.zookeeper.admin import commands
 
-    container.READ_DEADLINE_S = container.ARRIVING_S = commands.COMMAND_TIMEOUT_S = patience_s
+    container.READ_DEADLINE_S = container.LONG_REPLY_TIMEOUT_S = commands.COMMAND_TIMEOUT_S = patience_s
     children.STATS_S = sorting.AT_ONCE_S = go.ZNODES_TIMEOUT_S = service.MAX_CATCH_UP_S = patience_s
 
 

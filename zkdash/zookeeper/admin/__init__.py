@@ -41,12 +41,14 @@ class Command(enum.Enum):
     @property
     def word(self) -> str:
         """The four-letter word, or "" if there is none."""
-        return self.value[0]
+        word, _admin_name = self.value
+        return word
 
     @property
     def admin_name(self) -> str:
         """The name in AdminServer."""
-        return self.value[1]
+        _word, admin_name = self.value
+        return admin_name
 
     @property
     def title(self) -> str:
@@ -141,7 +143,7 @@ def to_command_failure(target: CommandTarget, command: Command, failures: Sequen
 
     helpful_settings: list[str] = []
     if kind in NO_ANSWER_FAILURES or kind is FailureReason.NOT_SERVING:
-        reasons = reasons[:1]
+        reasons = reasons[:1]  # that of the last transport says it all
     elif has_timed_out:
         kind = FailureReason.SILENT  # it may answer the next time, even if the other transport is turned off
     else:

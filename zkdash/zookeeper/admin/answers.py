@@ -15,7 +15,7 @@ from typing import Any, TypeGuard
 import orjson
 
 from zkdash.zookeeper.admin import CommandAnswer, Transport
-from zkdash.zookeeper.protocol import OWN_MS, UNSIGNED_64
+from zkdash.zookeeper.protocol import OWN_MS, TIMEOUT_STEP_MS, UNSIGNED_64
 
 EPHEMERALS_HEADING = b"Sessions with Ephemerals"
 MAX_LINE_BYTES = 4096
@@ -23,6 +23,7 @@ _MAX_NUMBER_DIGITS = 20
 MAX_TIMESTAMP_MS = 253_402_300_799_999
 """The end of the year 9999."""
 MAX_ADDRESS_CHARS = 200
+_MAX_OPERATION_CHARS = 40
 _MAX_HEX_DIGITS = 16
 _HEX_DIGITS = b"0123456789abcdef"
 
@@ -51,7 +52,7 @@ class ClientConnection:
     @property
     def is_own(self) -> bool:
         """Whether it belongs to zkdash, this one or another."""
-        return (self.session_timeout_ms or 0) % 100 == OWN_MS
+        return (self.session_timeout_ms or 0) % TIMEOUT_STEP_MS == OWN_MS
 
 
 def parse_connections(answer: CommandAnswer, session: int | None = None) -> tuple[ClientConnection, ...]:
@@ -62,9 +63,8 @@ def parse_connections(answer: CommandAnswer, session: int | None = None) -> tupl
     if answer.transport is Transport.ADMIN:
         connections = _parse_json_connections(parse_json_object(answer))
     else:
-        connections = _parse_text_connections(
-            answer.body, b"sid=0x" if session is None else f"sid=0x{session:x}".encode()
-        )
+        required_text = b"sid=0x" if session is None else f"sid=0x{session:x}".encode()
+        connections = _parse_text_connections(answer.body, required_text)
     return tuple(connection for connection in connections if session is None or connection.session == session)
 
 
@@ -77,7 +77,8 @@ def parse_all_ephemerals(answer: CommandAnswer) -> Iterator[tuple[int, str]]:
     """Parse an answer to `dump`. Yield the unsigned session id and the path of each ephemeral znode."""
     if answer.transport is Transport.WORD:
         session = None
-        for line in io.BytesIO(answer.body.partition(EPHEMERALS_HEADING)[2]):
+        _, _, ephemerals_section = answer.body.partition(EPHEMERALS_HEADING)
+        for line in io.BytesIO(ephemerals_section):
             if not line.startswith(b"\t"):
                 session = parse_hex(line.strip().removesuffix(b":"))
             elif session is not None and line.endswith(b"\n"):  # otherwise it may be half a path
@@ -205,7 +206,7 @@ def remove_interest_flags(client: str) -> str:
 
 
 def _parse_operation(value: object) -> str:
-    return value[:40] if isinstance(value, str) and value != "NA" else ""
+    return value[:_MAX_OPERATION_CHARS] if isinstance(value, str) and value != "NA" else ""
 
 
 def _parse_number(value: object) -> int | None:

@@ -40,7 +40,7 @@ from zkdash.zookeeper.admin.four_letter import ask_over_raw_socket
 
 COMMAND_TIMEOUT_S = 2.0
 """The timeout of a command, including both transports."""
-ADMIN_SHARE_S = 1.2
+ADMIN_SERVER_TIMEOUT_S = 1.2
 """AdminServer's share of that timeout if the command can also be sent as a four-letter word."""
 CACHE_TTL_S = 60.0
 """How long addresses and TLS contexts are cached. Renewed certificates are used after that."""
@@ -48,6 +48,7 @@ MAX_ANSWER_BYTES = 16 * 1024 * 1024
 """The limit for AdminServer's answers, because parsed JSON takes many times its size in memory. If an answer is larger,
 the command is sent as a four-letter word instead, if it has one.
 """
+MAX_ERROR_CHARS = 200
 KEEPALIVE_TIMEOUT_S = 25.0
 """How long an idle connection is kept. Jetty closes it after 30 s."""
 CONNECT_S = 0.6
@@ -81,7 +82,7 @@ async def ask(target: CommandTarget, command: Command) -> CommandAnswer | Comman
 async def _ask_admin_server(target: CommandTarget, command: Command) -> bytes:
     client = ProbeClient()
     try:
-        async with asyncio.timeout(ADMIN_SHARE_S if command.word else COMMAND_TIMEOUT_S):
+        async with asyncio.timeout(ADMIN_SERVER_TIMEOUT_S if command.word else COMMAND_TIMEOUT_S):
             if target.guessed and target.tls is None:  # AdminServer doesn't report the TLS port
                 port = await client.fetch_client_port_from_admin(target)
                 if port != target.port:
@@ -156,8 +157,8 @@ class ProbeClient:
     async def ask_admin_server(self, target: CommandTarget, command: Command) -> dict[str, Any]:
         """Send a command to the AdminServer and return its answer. Raises CommandError; there is no timeout."""
         _refuse_expensive_command(command)
-        _, value = await self.fetch_admin_body_and_json(target, command)
-        return value
+        _, answer_json = await self.fetch_admin_body_and_json(target, command)
+        return answer_json
 
     async def fetch_client_port_from_admin(self, target: CommandTarget) -> int | None:
         """Return the client port of the server that an AdminServer belongs to, as several servers may share an address.
@@ -185,8 +186,12 @@ class ProbeClient:
             ip = target.ip
             if not target.guessed:
                 host, port = url.host or "", url.port or 80
-                ip = (await self._cache.get(host, lambda: resolve(host, port, CONNECT_S), CACHE_TTL_S))[0].ip
-            tls = await self._get_tls_context(target.tls) if target.tls is not None and url.scheme == "https" else True
+                addresses = await self._cache.get(host, lambda: resolve(host, port, CONNECT_S), CACHE_TTL_S)
+                ip = addresses[0].ip
+
+            tls: ssl.SSLContext | bool = True  # aiohttp's default context
+            if target.tls is not None and url.scheme == "https":
+                tls = await self._get_tls_context(target.tls)
             return await _fetch_admin_answer(self._session, url, ip, command.admin_name, max_bytes, tls)
 
     async def _get_tls_context(self, create_context: Callable[[], ssl.SSLContext]) -> ssl.SSLContext:
@@ -257,16 +262,16 @@ async def _fetch_admin_answer(
 def _parse_admin_answer(url: URL, status: int, body: bytes) -> tuple[bytes, dict[str, Any]]:
     """Parse an AdminServer's answer. Return it both raw and parsed. Raises CommandError if it's invalid or an error."""
     try:
-        value = orjson.loads(body)
+        answer_json = orjson.loads(body)
     except orjson.JSONDecodeError:
-        value = None
-    if not isinstance(value, dict) or "command" not in value:
+        answer_json = None
+    if not isinstance(answer_json, dict) or "command" not in answer_json:
         reason = f"HTTP {status}" if status != 200 else "not its JSON"
         raise CommandError(FailureReason.NO_ADMIN_SERVER, f"{url} isn't an AdminServer ({reason})")
-    error = value.get("error")
+    error = answer_json.get("error")
     if error:
-        text = str(error)[:200]
+        text = str(error)[:MAX_ERROR_CHARS]
         if "not currently serving" in text:  # ZooKeeper has no code for this
             raise CommandError(FailureReason.NOT_SERVING, "it is not serving now")
         raise CommandRejected(FailureReason.NO_ADMIN_SERVER, f"its AdminServer says: {text}")
-    return body, value
+    return body, answer_json

@@ -19,6 +19,8 @@ from zkdash.zookeeper.handshake import build_client_hello, send_and_receive
 ANSWER_TIMEOUT_S = 2.0
 ALERT_TIMEOUT_S = 0.3
 """How long to wait for an alert before ending zkdash's side of the connection, after which some relays drop it."""
+_RECORD_HEADER_BYTES = 5
+_MESSAGE_HEADER_BYTES = 4
 _IMPOSSIBLE_RECORD_HEADER = b"\x16\x03\x01\xff\xff"
 _HANDSHAKE, _ALERT, _CERTIFICATE = 22, 21, 11
 """Types of records, and of messages in a handshake (RFC 5246)."""
@@ -49,8 +51,9 @@ async def fetch_certificate_expiry(ip: str, port: int) -> int | None:
         for two_digit_year, four_digit_year in _CERTIFICATE_TIMES.findall(certificate)
     ]
     try:
-        return calendar.timegm(time.strptime(times[1].decode(), "%Y%m%d%H%M%S")) * 1000
-    except (IndexError, ValueError) as error:
+        _valid_from, valid_until, *_ = times
+        return calendar.timegm(time.strptime(valid_until.decode(), "%Y%m%d%H%M%S")) * 1000
+    except ValueError as error:
         raise NoAnswer from error
 
 
@@ -71,16 +74,16 @@ async def _uses_tls(ip: str, port: int) -> bool:
 def _find_certificate(records: bytes) -> bytes:
     """Return the server's own certificate (DER) from the records of its answer, "" if it isn't complete yet."""
     messages = b""
-    while len(records) >= 5:  # a record has a type, a version and a length of two bytes
-        end = 5 + int.from_bytes(records[3:5], "big")
+    while len(records) >= _RECORD_HEADER_BYTES:  # a record has a type, a version and a length of two bytes
+        end = _RECORD_HEADER_BYTES + int.from_bytes(records[3:5], "big")
         if len(records) < end:
             break
         if records[0] == _HANDSHAKE:
-            messages += records[5:end]
+            messages += records[_RECORD_HEADER_BYTES:end]
         records = records[end:]
 
-    while len(messages) >= 4:  # a message has a type and a length of three bytes
-        end = 4 + int.from_bytes(messages[1:4], "big")
+    while len(messages) >= _MESSAGE_HEADER_BYTES:  # a message has a type and a length of three bytes
+        end = _MESSAGE_HEADER_BYTES + int.from_bytes(messages[1:4], "big")
         if len(messages) < end:
             break
         if messages[0] == _CERTIFICATE:

@@ -25,6 +25,7 @@ from zkdash.zookeeper.handshake import describe_tls_error
 
 MAX_ANSWER_BYTES = 32 * 1024 * 1024
 CHUNK_BYTES = 256 * 1024
+MAX_REFUSAL_BYTES = 200
 NOT_ALLOWED_TEXT = b"is not executed because it is not in the whitelist"
 NOT_SERVING_TEXT = b"instance is not currently serving requests"
 EXPECTED_TEXT_BY_WORD = {
@@ -38,7 +39,7 @@ EXPECTED_TEXT_BY_WORD = {
 MAX_PROBE_ANSWER_BYTES = 1024 * 1024
 MAX_MNTR_BYTES = 16 * 1024 * 1024
 """`mntr` has several lines for each child of the root that has ever existed since the server started."""
-_CHUNK_BYTES = 64 * 1024
+RAW_SOCKET_CHUNK_BYTES = 64 * 1024
 
 
 async def ask(
@@ -76,7 +77,7 @@ async def _read_to_end(reader: asyncio.StreamReader, limit: int) -> bytes:
 
 def validate_answer(word: str, body: bytes) -> bytes:
     """Return the answer if it's valid. Raises CommandError."""
-    head = body[:200]
+    head = body[:MAX_REFUSAL_BYTES]
     if NOT_ALLOWED_TEXT in head:
         raise CommandError(FailureReason.NOT_ALLOWED, "not allowed as a four-letter word")
     if NOT_SERVING_TEXT in head:
@@ -135,7 +136,7 @@ class _Exchange:
             self._fail(to_command_error(error if isinstance(error, OSError) else OSError(str(error))))
             return
         if error_code == 0:
-            self._send()
+            self._send_word()
         elif error_code == errno.EINPROGRESS:
             loop.add_writer(self._fd, self._on_connect_finished)
         else:
@@ -147,27 +148,27 @@ class _Exchange:
         if error_code:
             self._fail(to_command_error(OSError(error_code, os.strerror(error_code))))
         else:
-            self._send()
+            self._send_word()
 
-    def _send(self) -> None:
+    def _send_word(self) -> None:
         self.future.connected = True
         try:
             self._socket.send(self._word)  # four bytes always fit
         except OSError as error:
             self._fail(to_command_error(error))
             return
-        self._loop.add_reader(self._fd, self._read)
+        self._loop.add_reader(self._fd, self._read_answer)
 
-    def _read(self) -> None:
+    def _read_answer(self) -> None:
         try:
-            while chunk := self._socket.recv(_CHUNK_BYTES):
+            while chunk := self._socket.recv(RAW_SOCKET_CHUNK_BYTES):
                 self._chunks.append(chunk)
                 self._received_bytes += len(chunk)
                 limit = MAX_MNTR_BYTES if self._word == b"mntr" else MAX_PROBE_ANSWER_BYTES
                 if self._received_bytes > limit:
                     self._fail(make_too_large_error(limit))
                     return
-                if len(chunk) == _CHUNK_BYTES:
+                if len(chunk) == RAW_SOCKET_CHUNK_BYTES:
                     return  # let other work run before reading more of a long answer
         except BlockingIOError:
             return

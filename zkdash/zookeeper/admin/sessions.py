@@ -226,5 +226,5 @@ def parse_expired_count(answer: CommandAnswer) -> int | None:
 
     start += len(label)
     text_after_label = answer.body[start : start + _MAX_COUNTER_BYTES].decode("ascii", "replace").lstrip(" :")
-    number = text_after_label.partition("\n")[0].partition(",")[0].rstrip(" \r}")
-    return parse_integer(number.removesuffix(".0"))  # the metrics provider for Prometheus writes fractions
+    count_text = text_after_label.partition("\n")[0].partition(",")[0].rstrip(" \r}")
+    return parse_integer(count_text.removesuffix(".0"))  # the metrics provider for Prometheus writes fractions

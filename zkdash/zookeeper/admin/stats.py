@@ -24,6 +24,9 @@ MAX_METRICS = 2000
 """The maximum number of metrics per server. Real servers have about 430, plus a few for each follower."""
 MAX_METRIC_NAME_CHARS = 100
 _MAX_LINE_CHARS = 200
+_MAX_SRVR_LINES = 16
+_MAX_DECIMAL_CHARS = 40
+_MAX_EXACT_FLOAT = 1 << 53
 # ZooKeeper has such metrics for each child of the root that has existed since the server started.
 _PER_NAMESPACE = "_per_namespace"
 _PROMETHEUS_COUNT_PREFIXES = (f"read{_PER_NAMESPACE}_count{{", f"write{_PER_NAMESPACE}_count{{")
@@ -72,7 +75,7 @@ def parse_srvr(answer: bytes) -> ServerStats | None:
     if title not in ("Zookeeper version", "ClickHouse Keeper version"):
         return None
     value_by_label: dict[str, str] = {}
-    for line in answer.decode("utf-8", "replace").split("\n", 16)[:16]:
+    for line in answer.decode("utf-8", "replace").split("\n", _MAX_SRVR_LINES)[:_MAX_SRVR_LINES]:
         key, _, value = line.partition(": ")
         value_by_label[key.strip()] = value
     state = value_by_label.get("Mode", "").strip()
@@ -241,25 +244,22 @@ def _to_count(value: object) -> float:
 
 
 def _get_uptime_ms(metrics: Mapping[str, float]) -> int | None:
-    uptime = metrics.get("uptime", -1.0)
-    return int(uptime) if 0 <= uptime < 1 << 53 else None
+    uptime = metrics.get("uptime")
+    return int(uptime) if uptime is not None and 0 <= uptime < _MAX_EXACT_FLOAT else None
 
 
 def _select_numeric_metrics(items: Iterable[tuple[str, Any]]) -> dict[str, float]:
     """Return all numeric values as floats, except negative ones, because -1 means unknown."""
-    numbers: dict[str, float] = {}
+    value_by_metric: dict[str, float] = {}
     for name, value in items:
-        kind = type(value)
-        if (kind is int or kind is float) and value >= 0:
-            if len(numbers) >= MAX_METRICS:
+        value_type = type(value)
+        if (value_type is int or value_type is float) and value >= 0:
+            if len(value_by_metric) >= MAX_METRICS:
                 break
-            if (
-                len(name) <= MAX_METRIC_NAME_CHARS
-                and _PER_NAMESPACE not in name
-                and (metric_name := _normalize_metric_name(name))
-            ):
-                numbers[metric_name] = float(value)
-    return numbers
+            is_server_metric = len(name) <= MAX_METRIC_NAME_CHARS and _PER_NAMESPACE not in name
+            if is_server_metric and (metric_name := _normalize_metric_name(name)):
+                value_by_metric[metric_name] = float(value)
+    return value_by_metric
 
 
 @functools.lru_cache(maxsize=4 * MAX_METRICS)
@@ -275,7 +275,7 @@ def _normalize_metric_name(name: str) -> str:
 
 def _parse_decimal(text: str) -> float | None:
     """Parse a number; None if it's invalid, infinite, or negative, which means unknown."""
-    if len(text) > 40:
+    if len(text) > _MAX_DECIMAL_CHARS:
         return None
     try:
         number = float(text)

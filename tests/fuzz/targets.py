@@ -18,7 +18,7 @@ from zkdash.config.ini import ConfigError, ConfigProblem
 from zkdash.config.masking import MaskingConfig
 from zkdash.ensemble.facts import parse_server_config
 from zkdash.features.sessions.known import SessionTracker
-from zkdash.znodes.formats.registry import body, detect
+from zkdash.znodes.formats.registry import detect, render_body
 from zkdash.znodes.masking import mask
 from zkdash.znodes.masking.rules import compile_rules
 from zkdash.znodes.patterns import MAX_PATTERN_CHARS
@@ -51,7 +51,7 @@ def znode(data: bytes) -> None:
     """Detect the format of a znode's value, and render each view of it."""
     recognised = detect(data)
     for reading in recognised.readings:
-        body(recognised, reading.view)
+        render_body(recognised, reading.view)
 
 
 _TEXT = b"""{ } [ ] "password" "a" : , 1 \\ \\u0061 <a> </a> <a/> <![CDATA[ ]]> &b; a= *a | !!map --- # % @"""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from zkdash.znodes.formats import DetectedData, Lines
-from zkdash.znodes.formats.registry import body, detect
+from zkdash.znodes.formats.registry import detect, render_body
 
 JAVA = dict(
     line.split()
@@ -16,7 +16,7 @@ HBASE = b"\xff\x00\x00\x00\x14master:1600012345678PBUF\x0a\x0d\x0a\x04host\x10\x
 
 def text_of(data: bytes, view: str = "") -> str:
     recognised = detect(data)
-    shown = body(recognised, view or recognised.best.view)
+    shown = render_body(recognised, view or recognised.best.view)
     assert isinstance(shown, Lines)
     return shown.text
 

@@ -25,7 +25,7 @@ class Slow:
     def __init__(self) -> None:
         self.names = ("a", "b", "c")
         self.read_count = 1
-        self.asked_at = 0.0
+        self.last_requested_at = 0.0
         self.runs = 0
         self.end = asyncio.Event()
 
@@ -40,7 +40,7 @@ async def test_slow_sort_reports_progress_and_runs_once(monkeypatch: pytest.Monk
     sorter, slow = Sorter(), Slow()
     for _ in range(2):
         assert await sorter.sort_or_report_progress("key", VERSION, slow) == SortingProgress(1, 3)  # type: ignore[arg-type]  # a stand-in for a source
-    assert slow.asked_at > 0
+    assert slow.last_requested_at > 0
     monkeypatch.setattr(sorting, "AT_ONCE_S", 5.0)
     slow.end.set()
     for _ in range(2):

@@ -20,7 +20,7 @@ def seen(root: str = "/") -> Usage:
         ("/c<>/1", 5, 0, True),
         ("/c<>/2", 5, 0, True),
     ]:
-        usage.see(root.rstrip("/") + path or "/", size, children, ephemeral)
+        usage.add_znode(root.rstrip("/") + path or "/", size, children, ephemeral)
     return usage
 
 
@@ -44,9 +44,9 @@ def test_children_add_up_to_the_whole(root: str) -> None:
 def test_a_znode_with_very_many_children_keeps_the_large_ones(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(usage, "MAX_TRACKED_CHILDREN", 10)
     totals = Usage("/")
-    totals.see("/", 0, 1000, False)
+    totals.add_znode("/", 0, 1000, False)
     for number in range(1000):
-        totals.see(f"/n{number}", 5000 if number == 3 else number % 7, 0, True)
+        totals.add_znode(f"/n{number}", 5000 if number == 3 else number % 7, 0, True)
     assert totals.find_largest_children()[0].name == "n3"
     assert len(totals.find_largest_children()) <= 10
     assert totals.child_count == 1000

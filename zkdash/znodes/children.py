@@ -166,12 +166,12 @@ async def summarise_children(cluster: ClusterReader, path: str, names: Sequence[
     If the server is too slow, the summaries are based on the names alone.
     """
     path_by_name = {name: paths.join(path, name) for name in names}
-    details = await _read_stats(cluster, list(path_by_name.values()))
+    stats_and_values = await _read_stats(cluster, list(path_by_name.values()))
 
     summaries = {}
     for name, child_path in path_by_name.items():
-        preview = preview_value(details.values[child_path]) if child_path in details.values else ""
-        summaries[name] = summarise_znode(name, details.stats.get(child_path), summarise_url(name) or preview)
+        preview = preview_value(stats_and_values.values[child_path]) if child_path in stats_and_values.values else ""
+        summaries[name] = summarise_znode(name, stats_and_values.stats.get(child_path), summarise_url(name) or preview)
     return summaries
 
 
@@ -180,7 +180,8 @@ def preview_value(value: bytes | None) -> str:
     value = value or b""
     max_bytes = 4 * MAX_PREVIEW_CHARS  # a character has up to four bytes
     try:
-        text, _ = codecs.utf_8_decode(value[:max_bytes], "strict", False)  # it may end within a character
+        # An incremental decoder accepts data that ends within a character.
+        text = codecs.getincrementaldecoder("utf-8")().decode(value[:max_bytes])
     except UnicodeDecodeError:
         return ""
 
@@ -206,11 +207,11 @@ def summarise_url(name: str) -> str:
 async def add_summaries(cluster: ClusterReader, levels: Sequence[TreeLevel]) -> tuple[TreeLevel, ...]:
     """Return the levels of a tree with a summary of each row. All stats are read at once."""
     paths_of_levels = [[paths.join(level.path, name) for name in level.page.names] for level in levels]
-    details = await _read_stats(cluster, list(itertools.chain.from_iterable(paths_of_levels)))
+    stats_and_values = await _read_stats(cluster, list(itertools.chain.from_iterable(paths_of_levels)))
 
     def summarise(path: str) -> ZnodeSummary:
-        summary = summarise_znode(paths.last_name(path), details.stats.get(path))
-        return replace(summary, is_refused=path in details.refused)
+        summary = summarise_znode(paths.last_name(path), stats_and_values.stats.get(path))
+        return replace(summary, is_refused=path in stats_and_values.refused)
 
     summarised_levels = []
     for level, child_paths in zip(levels, paths_of_levels, strict=True):
@@ -250,7 +251,7 @@ class ChildrenReader:
 
     def __init__(self, cache: ListingCache | None = None) -> None:
         self.cache = cache if cache is not None else ListingCache()
-        self._unsorted: dict[Hashable, UnsortedChildren] = {}
+        self._unsorted_by_key: dict[Hashable, UnsortedChildren] = {}
 
     async def read_names(
         self, cluster: ClusterReader, path: str, known_stat: ZnodeStat | None = None
@@ -288,18 +289,18 @@ class ChildrenReader:
 
     async def stop(self) -> None:
         """Cancel all sorting."""
-        await asyncio.gather(*(unsorted.stop() for unsorted in self._unsorted.values()))
+        await asyncio.gather(*(unsorted.stop() for unsorted in self._unsorted_by_key.values()))
 
     async def _read_children(
         self, cluster: ClusterReader, path: str, known_stat: ZnodeStat | None = None
     ) -> tuple[tuple[str, ...] | UnsortedChildren, ZnodeStat]:
         """Return the sorted names, from the cache if it's still valid. With very many, sorting may be in progress."""
         key = (cluster.key, path)
-        if key in self.cache or key in self._unsorted:
+        if key in self.cache or key in self._unsorted_by_key:
             stat = known_stat or await cluster.stat(path)
             if stat is None:
                 raise NoNodeError
-            unsorted = self._unsorted.get(key)
+            unsorted = self._unsorted_by_key.get(key)
             if unsorted is not None and unsorted.version == _to_version(stat):
                 return unsorted, stat
             if (cached := self.cache.get(key, _to_version(stat))) is not None:
@@ -307,10 +308,10 @@ class ChildrenReader:
 
         names, stat = await cluster.children(path)
         if len(names) > MAX_SORTED_IMMEDIATELY:
-            if (outdated := self._unsorted.pop(key, None)) is not None:
+            if (outdated := self._unsorted_by_key.pop(key, None)) is not None:
                 outdated.cancel_delayed_sorting()
-            self._unsorted[key] = UnsortedChildren(names, _to_version(stat), partial(self._cache_sorted, key))
-            return self._unsorted[key], stat
+            self._unsorted_by_key[key] = UnsortedChildren(names, _to_version(stat), partial(self._cache_sorted, key))
+            return self._unsorted_by_key[key], stat
 
         sorted_names = tuple(sorted(names))
         if len(sorted_names) > PAGE_SIZE:
@@ -318,8 +319,8 @@ class ChildrenReader:
         return sorted_names, stat
 
     def _cache_sorted(self, key: Hashable, unsorted: UnsortedChildren, names: tuple[str, ...]) -> None:
-        if self._unsorted.get(key) is unsorted:
-            del self._unsorted[key]
+        if self._unsorted_by_key.get(key) is unsorted:
+            del self._unsorted_by_key[key]
             self.cache.put(key, unsorted.version, names)
 
     async def read_tree_levels(self, cluster: ClusterReader, path: str, after: str = "") -> tuple[TreeLevel, ...]:
@@ -330,7 +331,8 @@ class ChildrenReader:
         """
         lineage = (*paths.ancestors(path), path)[-MAX_LEVELS - 1 :]
         ancestor_reads = [
-            self._read_level(cluster, parent, paths.last_name(child)) for parent, child in itertools.pairwise(lineage)
+            self._read_level_around_child(cluster, parent, paths.last_name(child))
+            for parent, child in itertools.pairwise(lineage)
         ]
         levels = await asyncio.gather(*ancestor_reads, self._read_last_level(cluster, path, after))
         return _select_lowest_levels(levels)
@@ -339,7 +341,7 @@ class ChildrenReader:
         page, _ = await self.page(cluster, path, after)
         return TreeLevel(path, page)
 
-    async def _read_level(self, cluster: ClusterReader, path: str, child_name: str) -> TreeLevel:
+    async def _read_level_around_child(self, cluster: ClusterReader, path: str, child_name: str) -> TreeLevel:
         try:
             names, _ = await self.read_names(cluster, path)
         except NoAuthError:
@@ -363,8 +365,8 @@ class ChildrenReader:
 def _select_lowest_levels(levels: Sequence[TreeLevel]) -> tuple[TreeLevel, ...]:
     """Return the level of the znode itself, and as many above it as MAX_ROWS allows."""
     row_totals = itertools.accumulate(len(level.page.names) for level in reversed(levels))
-    fitting_levels = sum(total <= MAX_ROWS for total in row_totals)
-    return tuple(levels[-max(1, fitting_levels) :])
+    fitting_level_count = sum(total <= MAX_ROWS for total in row_totals)
+    return tuple(levels[-max(1, fitting_level_count) :])
 
 
 def _to_version(stat: ZnodeStat) -> Version:

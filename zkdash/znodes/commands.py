@@ -109,8 +109,8 @@ def _write_script(search: Search, connection_strings: Sequence[str]) -> str:
 def _write_conditions(search: Search) -> Iterator[str]:
     """Yield the conditions that a znode must meet, as Python expressions."""
     if search.name:
-        subject = "path" if "/" in search.name and search.name_as is not MatchMode.GLOB else "name"
-        yield _write_match_condition(search.name, search.name_as, subject, case_sensitive=search.case)
+        operand = "path" if "/" in search.name and search.name_as is not MatchMode.GLOB else "name"
+        yield _write_match_condition(search.name, search.name_as, operand, case_sensitive=search.case)
     if search.data:
         yield _write_match_condition(
             search.data, search.data_as, "data.decode(errors='replace')", case_sensitive=search.case
@@ -128,15 +128,15 @@ def _write_conditions(search: Search) -> Iterator[str]:
         yield f"len(data) < {search.smaller}"
 
 
-def _write_match_condition(text: str, mode: MatchMode, subject: str, *, case_sensitive: bool) -> str:
-    """Return a Python expression that tests whether the expression `subject` matches `text`."""
+def _write_match_condition(text: str, mode: MatchMode, operand: str, *, case_sensitive: bool) -> str:
+    """Return a Python expression that tests whether the expression `operand` matches `text`."""
     if mode is MatchMode.REGEX:
         flags = "" if case_sensitive else ", re.IGNORECASE"
-        return f"re.search({text!r}, {subject}{flags})"
+        return f"re.search({text!r}, {operand}{flags})"
 
     if not case_sensitive:
         text = text.casefold()
-        subject = f"{subject}.casefold()"
+        operand = f"{operand}.casefold()"
     if mode is MatchMode.GLOB:
-        return f"fnmatch.fnmatchcase({subject}, {text!r})"
-    return f"{text!r} in {subject}"
+        return f"fnmatch.fnmatchcase({operand}, {text!r})"
+    return f"{text!r} in {operand}"

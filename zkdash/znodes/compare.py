@@ -75,14 +75,14 @@ class CompareSide(ReadSubtree):
             elapsed_s=self.elapsed_s,
         )
 
-    def update_counts(self, earlier: CompareSide) -> None:
-        """Set the counts to those of earlier walks (`earlier`) plus those of the current one."""
+    def update_counts(self, before_resuming: CompareSide) -> None:
+        """Set the counts to those of earlier walks (`before_resuming`) plus those of the current one."""
         if self.walk is None:
             return
-        self.read_count = earlier.read_count + self.walk.seen
-        self.denied = earlier.denied + self.walk.denied
-        self.too_large = earlier.too_large + self.walk.too_large
-        self.gone = earlier.gone + self.walk.gone
+        self.read_count = before_resuming.read_count + self.walk.seen
+        self.denied = before_resuming.denied + self.walk.denied
+        self.too_large = before_resuming.too_large + self.walk.too_large
+        self.gone = before_resuming.gone + self.walk.gone
 
     def to_absolute_path(self, relative_path: str) -> str:
         """Convert a path relative to the root to a path in the cluster."""
@@ -169,8 +169,8 @@ class CompareJob(Job):
         self._reset_sides()
         self.counts = Counts()
         self.records = ResultFile()
-        self._last_path = ""
-        self._one_sided_record: dict[str, Any] | None = None
+        self._last_compared_path = ""
+        self._pending_subtree_record: dict[str, Any] | None = None
         self._skipped_subtree = ""
         self._is_disconnected = False
 
@@ -183,8 +183,8 @@ class CompareJob(Job):
 
     @property
     def can_recover(self) -> bool:
-        connected = all(side.cluster.status.state is State.CONNECTED for side in self.parts)
-        return self.phase is Phase.FAILED and self._is_disconnected and connected
+        are_both_connected = all(side.cluster.status.state is State.CONNECTED for side in self.parts)
+        return self.phase is Phase.FAILED and self._is_disconnected and are_both_connected
 
     def reset(self) -> None:
         self.records.close()
@@ -201,20 +201,20 @@ class CompareJob(Job):
             right_walk = self._walk_side(self.right)
             async for path, left, right in merge_walks(left_walk, right_walk, self.left, self.right):
                 await self._compare_znodes(path, left, right)
-                self._last_path = path
+                self._last_compared_path = path
                 self.left.elapsed_s = self.right.elapsed_s = earlier_elapsed_s + time.monotonic() - started_s
             self.phase = Phase.DONE
         except Exception as error:
             self.phase = Phase.FAILED
             self.trouble = describe_failure(error)
             self._is_disconnected = isinstance(error, ClusterUnavailable)
-            if not self._last_path:
+            if not self._last_compared_path:
                 # Nothing has been compared, so the next run starts over. Only the errors are kept.
                 errors = self.left.trouble, self.right.trouble
                 self._reset_sides()
                 self.left.trouble, self.right.trouble = errors
         finally:
-            self._flush_one_sided_record()
+            self._flush_subtree_record()
             for side in self.parts:
                 if not side.phase.ended:
                     side.phase = self.phase if self.phase.ended else Phase.STOPPED
@@ -222,8 +222,8 @@ class CompareJob(Job):
 
     async def _walk_side(self, side: CompareSide) -> AsyncIterator[WalkedZnode]:
         reads = side.cluster.bulk()
-        resume_after = side.to_absolute_path(self._last_path) if self._last_path else ""
-        earlier = replace(side)
+        resume_after = side.to_absolute_path(self._last_compared_path) if self._last_compared_path else ""
+        before_resuming = replace(side)
         side.phase = Phase.RUNNING
         side.trouble = ""
         side.waits = side.cluster.is_being_crawled
@@ -234,12 +234,12 @@ class CompareJob(Job):
             side.walk = TreeWalk(reads, side.root, data=True, acls=self._rules.acl, after=resume_after)
             async for batch in side.walk.read_batches():
                 side.waits = False
-                side.update_counts(earlier)
+                side.update_counts(before_resuming)
                 self.notify_viewers()
                 for znode in batch:
                     yield znode
                 await asyncio.sleep(0)
-            side.update_counts(earlier)  # includes znodes that were deleted after the last batch
+            side.update_counts(before_resuming)  # includes znodes that were deleted after the last batch
             side.phase = Phase.DONE
         except Exception as error:
             if isinstance(error, NoNodeError) and resume_after:
@@ -257,7 +257,7 @@ class CompareJob(Job):
             self._skipped_subtree = path
             return
         if left is None or right is None:
-            self._add_one_sided(path, DifferenceKind.ADDED if left is None else DifferenceKind.REMOVED)
+            self._add_added_or_removed(path, DifferenceKind.ADDED if left is None else DifferenceKind.REMOVED)
             return
         if left.read_error or right.read_error:
             self._add_unreadable(path, left, right)
@@ -270,29 +270,30 @@ class CompareJob(Job):
     def _is_ignored(self, path: str, left: WalkedZnode | None, right: WalkedZnode | None) -> bool:
         if any(matches(path) for matches in self._ignored_path_matchers):
             return True
-        if self._rules.ephemerals:
+        compares_ephemerals = self._rules.ephemerals
+        if compares_ephemerals:
             return False
         stats = [znode.stat for znode in (left, right) if znode is not None]
         return any(znode_stat is not None and is_ephemeral(znode_stat.ephemeralOwner) for znode_stat in stats)
 
-    def _add_one_sided(self, path: str, kind: DifferenceKind) -> None:
+    def _add_added_or_removed(self, path: str, kind: DifferenceKind) -> None:
         if kind is DifferenceKind.ADDED:
             self.counts.added += 1
         else:
             self.counts.removed += 1
 
-        record = self._one_sided_record
+        record = self._pending_subtree_record
         if record is not None and record["what"] == kind and is_within(path, record["path"]):
             record["below"] += 1  # only the top of an added or removed subtree is listed
             return
-        self._flush_one_sided_record()
-        self._one_sided_record = {"path": path, "what": kind, "below": 0}
+        self._flush_subtree_record()
+        self._pending_subtree_record = {"path": path, "what": kind, "below": 0}
 
     def _add_unreadable(self, path: str, left: WalkedZnode, right: WalkedZnode) -> None:
         self.counts.unreadable += 1
-        sides = [name for name, znode in (("left", left), ("right", right)) if znode.read_error]
+        unreadable_sides = [name for name, znode in (("left", left), ("right", right)) if znode.read_error]
         reason = left.read_error or right.read_error
-        self._add_record({"path": path, "what": DifferenceKind.UNREADABLE, "sides": sides, "why": reason})
+        self._add_record({"path": path, "what": DifferenceKind.UNREADABLE, "sides": unreadable_sides, "why": reason})
         if DENIED in (left.read_error, right.read_error):
             self._skipped_subtree = path  # its subtree is unknown on at least one side
 
@@ -313,9 +314,12 @@ class CompareJob(Job):
         if _describe_type(left.stat) != _describe_type(right.stat):
             changes["type"] = {"left": _describe_type(left.stat), "right": _describe_type(right.stat)}
 
-        numbers = {"left": compute_next_sequence_number(left.stat), "right": compute_next_sequence_number(right.stat)}
-        if numbers["left"] != numbers["right"] and await self._may_use_sequence_numbers(left, right):
-            changes["sequence"] = numbers
+        next_numbers = {
+            "left": compute_next_sequence_number(left.stat),
+            "right": compute_next_sequence_number(right.stat),
+        }
+        if next_numbers["left"] != next_numbers["right"] and await self._may_use_sequence_numbers(left, right):
+            changes["sequence"] = next_numbers
         return changes
 
     async def _diff_values(self, left: bytes | None, right: bytes | None) -> Diff | None:
@@ -338,13 +342,14 @@ class CompareJob(Job):
         for cluster, znode in sides:
             if znode.stat is not None and znode.stat.numChildren and await _has_sequential_child(cluster, znode.path):
                 return True
+        # Without children on either side, sequential ones may have been deleted.
         return all(znode.stat is not None and not znode.stat.numChildren for znode in (left, right))
 
     def _add_record(self, record: dict[str, Any]) -> None:
-        self._flush_one_sided_record()
+        self._flush_subtree_record()
         self.records.add(record)
 
-    def _flush_one_sided_record(self) -> None:
-        if self._one_sided_record is not None:
-            self.records.add(self._one_sided_record)
-            self._one_sided_record = None
+    def _flush_subtree_record(self) -> None:
+        if self._pending_subtree_record is not None:
+            self.records.add(self._pending_subtree_record)
+            self._pending_subtree_record = None

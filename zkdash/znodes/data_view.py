@@ -27,7 +27,7 @@ from zkdash.znodes.formats import (
     Representation,
     UnpackedLayer,
 )
-from zkdash.znodes.formats.registry import FORMATS, HEX, STORED, body, detect, unpack_layers
+from zkdash.znodes.formats.registry import FORMATS, HEX, STORED, detect, render_body, unpack_layers
 from zkdash.znodes.formats.text import CHARSETS, depends_on_charset, is_plain
 
 PAGE_CHARS = 256 * 1024
@@ -44,8 +44,8 @@ MATCH_STYLE = "found"
 CURRENT_MATCH_STYLE = "found found--current"
 MAX_QUICK_BYTES = 16 * 1024
 """Plain ASCII of less than this size is prepared at once, and all other data in a process with limits."""
-UNDECODED = "Decoding it takes too much time or memory, so it's shown as stored."
-NOT_DECODED_NOW = "zkdash couldn't decode it just now, so it's shown as stored. Reload the page to try again."
+TOO_COSTLY_NOTE = "Decoding it takes too much time or memory, so it's shown as stored."
+UNAVAILABLE_NOTE = "zkdash couldn't decode it just now, so it's shown as stored. Reload the page to try again."
 MAX_COPIED_BYTES = 1024 * 1024
 View = enum.StrEnum("View", {view.upper(): view for view in (*(format.view for format in FORMATS), STORED)})  # type: ignore[misc] # made from the registry
 View.__doc__ = "How data is read, as the URL spells it."
@@ -96,7 +96,7 @@ class TextMatches:
     @property
     def previous(self) -> int:
         """The number of the previous match, wrapping around."""
-        return self.current - 1 or self.total
+        return self.total if self.current == 1 else self.current - 1
 
     @property
     def next(self) -> int:
@@ -178,8 +178,8 @@ def _find_text_page(text: str, position: TextPosition) -> TextPage:
     def line_number_at(offset: int) -> int:
         return text.count("\n", 0, offset) + 1
 
-    searched_text = fold_case(text) if position.find else ""
-    hits = _Hits(searched_text, fold_case(position.find), position)
+    folded_text = fold_case(text) if position.find else ""
+    hits = _Hits(folded_text, fold_case(position.find), position)
 
     page_starts = _find_page_starts(text)
     page_index = bisect_right(page_starts, _choose_text_offset(text, position, hits)) - 1
@@ -195,7 +195,7 @@ def _find_text_page(text: str, position: TextPosition) -> TextPage:
         unit="line",
         first=first_line,
         last=first_line + len(lines) - 1,
-        total=text.count("\n") + (not text.endswith("\n")),
+        total=text.removesuffix("\n").count("\n") + 1,
         previous=page_starts[page_index - 1] if page_index else None,
         next=end if end < len(text) else None,
         matches=hits.summarise(line_number_at),
@@ -205,9 +205,10 @@ def _find_text_page(text: str, position: TextPosition) -> TextPage:
 def _choose_text_offset(text: str, position: TextPosition, hits: _Hits) -> int:
     """Return the offset of a character that must be on the page."""
     if position.line > 1:
-        from_line_on = text.split("\n", position.line - 1)[-1]
-        return len(text) - len(from_line_on)
-    if hits.current_start is not None and not position.offset and not position.line:
+        text_from_line = text.split("\n", position.line - 1)[-1]
+        return len(text) - len(text_from_line)
+    is_place_requested = position.offset or position.line
+    if hits.current_start is not None and not is_place_requested:
         return hits.current_start
     return position.offset
 
@@ -225,6 +226,7 @@ def _find_highlights(hits: _Hits, *, hit_length: int, page_start: int, page_end:
 
 def fold_case(text: str) -> str:
     """Return the text in lower case, or unchanged if that would shift any positions."""
+    # A dotted capital I would become two characters, and sigma has a second form at the end of a word.
     lower = text.replace("\u0130", "i").lower().replace("\u03c2", "\u03c3")
     return lower if len(lower) == len(text) else text
 
@@ -293,14 +295,14 @@ def _to_spans(line: str, highlights: list[_Highlight], style_budget: int) -> tup
         spans += [Span(piece.text, INVISIBLE_STYLE if piece.marked else NO_STYLE) for piece in styled_pieces]
 
         if unstyled := line[offset + styled_chars : highlight.start]:
-            spans.append(Span(_make_visible(unstyled)))
+            spans.append(Span(_reveal_invisible_characters(unstyled)))
         if match := line[highlight.start : highlight.end]:
-            spans.append(Span(_make_visible(match), highlight.style))
+            spans.append(Span(_reveal_invisible_characters(match), highlight.style))
         offset = highlight.end
     return tuple(spans)
 
 
-def _make_visible(text: str) -> str:
+def _reveal_invisible_characters(text: str) -> str:
     return text.translate(_VisibleCharacterTable()) if INVISIBLE_CHARACTERS.search(text) else text
 
 
@@ -330,7 +332,7 @@ def _find_dump_page(dump: Dump, position: TextPosition) -> TextPage:
     style_by_row = _find_row_styles(hits, hit_length=len(needle))
     lines = []
     for row, text in enumerate(dump.format_rows(start, end), start // ROW_BYTES):
-        span = Span(text[OFFSET_CHARS + 2 :], style_by_row.get(row, NO_STYLE))
+        span = Span(text[OFFSET_CHARS:].removeprefix("  "), style_by_row.get(row, NO_STYLE))
         lines.append(TextLine(anchor=f"L{row + 1}", label=text[:OFFSET_CHARS], spans=(span,)))
 
     return TextPage(
@@ -403,7 +405,7 @@ async def build_data_view_async(
     """Like `build_data_view`, but in a process with limits if it may take long. Data that exceeds them is shown as a
     hex dump.
     """
-    if data is None or _is_quick(data):
+    if data is None or _is_quick_to_decode(data):
         return build_data_view(data, view, position, charset)
 
     try:
@@ -411,11 +413,11 @@ async def build_data_view_async(
     except Failed as error:
         hex_only = Representation(view=HEX.view, title=HEX.title, noun=HEX.noun, guess=Guess(Confidence.CERTAIN))
         data_view = DataView(kind=HEX.noun, size=len(data), readings=(hex_only,), view=HEX.view)
-        content = Dump(data, NOT_DECODED_NOW if isinstance(error, Unavailable) else UNDECODED)
+        content = Dump(data, UNAVAILABLE_NOTE if isinstance(error, Unavailable) else TOO_COSTLY_NOTE)
     return await asyncio.to_thread(_add_body, position, data_view, content)
 
 
-def _is_quick(data: bytes) -> bool:
+def _is_quick_to_decode(data: bytes) -> bool:
     return len(data) < MAX_QUICK_BYTES and data.isascii() and is_plain(data)
 
 
@@ -450,7 +452,7 @@ def _decode_view(data: bytes, view: str | None, charset: str) -> tuple[DataView,
         view=chosen_view,
         note=detected.note,
     )
-    return data_view, body(detected, chosen_view)
+    return data_view, render_body(detected, chosen_view)
 
 
 def to_text(data: bytes, view: str | None, charset: str = "") -> str:
@@ -461,7 +463,7 @@ def to_text(data: bytes, view: str | None, charset: str = "") -> str:
     try:
         return (
             _decode_to_text(data, view, charset)
-            if _is_quick(data)
+            if _is_quick_to_decode(data)
             else run_limited(_decode_to_text, data, view, charset)
         )
     except Failed:
@@ -470,7 +472,7 @@ def to_text(data: bytes, view: str | None, charset: str = "") -> str:
 
 def _decode_to_text(data: bytes, view: str | None, charset: str) -> str:
     detected = detect(data, charset)
-    content: Body = body(detected, _choose_view(detected, view))
+    content: Body = render_body(detected, _choose_view(detected, view))
     if isinstance(content, Facts):
         return "".join(f"{row.label}: {row.value}\n" for row in content.rows)
     if isinstance(content, Dump):

@@ -14,13 +14,15 @@ from typing import Any
 from zkdash.common.words import count
 from zkdash.znodes.formats import Lines
 from zkdash.znodes.formats.json import indent_json, is_json
-from zkdash.znodes.formats.registry import body, detect
+from zkdash.znodes.formats.registry import detect, render_body
 
 MAX_BYTES = 256 * 1024
 MAX_LINES = 4000
 MAX_DIFF_LINES = 200
 UNIFIED_CONTEXT_LINES = 3
 MAX_UNIFIED_LINE_CHARS = 500
+FILE_NAME_LINES = 2
+"""The lines at the top of a unified diff."""
 HEX_ROW_BYTES = 16
 HEX_ROWS = 4
 MAX_CHANGED_LINES = 300
@@ -86,16 +88,16 @@ class _Readable:
 
 def _to_readable(value: bytes) -> _Readable:
     detected = detect(value)
-    plain = detected.content.likely_text
+    plain_text = detected.content.likely_text
     compression_prefix = "".join(f"{layer.name}: " for layer in detected.layers)
-    if plain is not None and is_json(plain):
-        return _Readable(f"{compression_prefix}JSON", text=indent_json(plain) or plain, json=plain)
-    if plain is not None:
-        return _Readable(f"{compression_prefix}text", text=plain)
+    if plain_text is not None and is_json(plain_text):
+        return _Readable(f"{compression_prefix}JSON", text=indent_json(plain_text) or plain_text, json=plain_text)
+    if plain_text is not None:
+        return _Readable(f"{compression_prefix}text", text=plain_text)
 
     if detected.readings:
         best = detected.readings[0]
-        decoded = body(detected, best.view)
+        decoded = render_body(detected, best.view)
         if isinstance(decoded, Lines):
             return _Readable(compression_prefix + best.noun, text=decoded.text)
     return _Readable("", text=None)
@@ -111,7 +113,7 @@ def _diff_lines(kind: str, left: str, right: str) -> Diff:
 
     lines: list[str] = []
     unified = difflib.unified_diff(before, after, lineterm="", n=UNIFIED_CONTEXT_LINES)
-    for line in itertools.islice(unified, 2, None):  # without the two lines for file names
+    for line in itertools.islice(unified, FILE_NAME_LINES, None):
         if len(lines) == MAX_DIFF_LINES:
             return Diff(kind, tuple(lines), "Showing the first differences.")
         lines.append(line if len(line) <= MAX_UNIFIED_LINE_CHARS else line[:MAX_UNIFIED_LINE_CHARS] + "…")
@@ -119,12 +121,15 @@ def _diff_lines(kind: str, left: str, right: str) -> Diff:
 
 
 def _diff_bytes(left: bytes, right: bytes) -> Diff:
-    first_difference = _count_equal_bytes(left, right)
-    start = max(0, first_difference // HEX_ROW_BYTES * HEX_ROW_BYTES - HEX_ROW_BYTES)
+    first_difference = _find_first_difference(left, right)
+    first_different_row = first_difference // HEX_ROW_BYTES
+    start = max(0, first_different_row - 1) * HEX_ROW_BYTES
     end = start + HEX_ROWS * HEX_ROW_BYTES
     before, after = (_format_hex_rows(value, start, end) for value in (left, right))
     lines = difflib.unified_diff(before, after, lineterm="", n=1)
-    return Diff("binary", tuple(itertools.islice(lines, 2, None)), _describe_first_difference(left, right))
+    return Diff(
+        "binary", tuple(itertools.islice(lines, FILE_NAME_LINES, None)), _describe_first_difference(left, right)
+    )
 
 
 def _format_hex_rows(value: bytes, start: int, end: int) -> list[str]:
@@ -135,10 +140,10 @@ def _format_hex_rows(value: bytes, start: int, end: int) -> list[str]:
 
 
 def _describe_first_difference(left: bytes, right: bytes) -> str:
-    return f"They differ from byte {_count_equal_bytes(left, right):,}; {len(left):,} and {len(right):,} bytes."
+    return f"They differ from byte {_find_first_difference(left, right):,}; {len(left):,} and {len(right):,} bytes."
 
 
-def _count_equal_bytes(left: bytes, right: bytes) -> int:
+def _find_first_difference(left: bytes, right: bytes) -> int:
     """Return the length of the common prefix in bytes."""
     # A binary search for the shortest prefix that differs is much faster than a loop over the bytes.
     prefix_lengths = range(1, min(len(left), len(right)) + 1)
@@ -178,14 +183,14 @@ def compare_texts(before: str, after: str) -> Difference:
     """Return the line changes from `before` to `after`."""
     old_lines = before.splitlines()
     new_lines = after.splitlines()
-    equal_at_start, equal_at_end = _count_equal_ends(old_lines, new_lines)
+    equal_at_start, equal_at_end = _count_equal_at_both_ends(old_lines, new_lines)
     old_changes_end = len(old_lines) - equal_at_end
     new_changes_end = len(new_lines) - equal_at_end
 
     start = max(0, equal_at_start - CONTEXT_LINES)
-    limit = equal_at_start + MAX_CHANGED_LINES
-    old_window = old_lines[start : min(old_changes_end + CONTEXT_LINES, limit)]
-    new_window = new_lines[start : min(new_changes_end + CONTEXT_LINES, limit)]
+    window_limit = equal_at_start + MAX_CHANGED_LINES
+    old_window = old_lines[start : min(old_changes_end + CONTEXT_LINES, window_limit)]
+    new_window = new_lines[start : min(new_changes_end + CONTEXT_LINES, window_limit)]
 
     lines = []
     for group in difflib.SequenceMatcher(None, old_window, new_window, autojunk=False).get_grouped_opcodes(
@@ -197,17 +202,17 @@ def compare_texts(before: str, after: str) -> Difference:
             else:
                 lines += [DiffLine("-", line[:MAX_LINE_CHARS]) for line in old_window[old_start:old_end]]
                 lines += [DiffLine("+", line[:MAX_LINE_CHARS]) for line in new_window[new_start:new_end]]
-    return Difference(tuple(lines), more=max(old_changes_end, new_changes_end) > limit)
+    return Difference(tuple(lines), more=max(old_changes_end, new_changes_end) > window_limit)
 
 
-def _count_equal_ends(left: list[str], right: list[str]) -> tuple[int, int]:
+def _count_equal_at_both_ends(left: list[str], right: list[str]) -> tuple[int, int]:
     """Return the numbers of equal items at the beginning and at the end. No item counts twice."""
-    equal_at_start = _count_equal_start(left, right)
-    equal_at_end = _count_equal_start(left[equal_at_start:][::-1], right[equal_at_start:][::-1])
+    equal_at_start = _count_equal_at_start(left, right)
+    equal_at_end = _count_equal_at_start(left[equal_at_start:][::-1], right[equal_at_start:][::-1])
     return equal_at_start, equal_at_end
 
 
-def _count_equal_start(left: list[str], right: list[str]) -> int:
+def _count_equal_at_start(left: list[str], right: list[str]) -> int:
     """Return the number of equal lines at the beginning."""
     for index, (left_item, right_item) in enumerate(zip(left, right, strict=False)):
         if left_item != right_item:
@@ -222,7 +227,7 @@ def describe_changed_lines(before: str, after: str) -> dict[int, str]:
     """
     old_lines = _split_lines(before)
     new_lines = _split_lines(after)
-    equal_at_start, equal_at_end = _count_equal_ends(old_lines, new_lines)
+    equal_at_start, equal_at_end = _count_equal_at_both_ends(old_lines, new_lines)
     old_middle, new_middle = (
         old_lines[equal_at_start : len(old_lines) - equal_at_end],
         new_lines[equal_at_start : len(new_lines) - equal_at_end],
@@ -234,18 +239,18 @@ def describe_changed_lines(before: str, after: str) -> dict[int, str]:
     if max(len(old_middle), len(new_middle)) > MAX_CHANGED_LINES:
         opcodes.pop()  # it may only come from where the lines were cut off
 
-    notes: dict[int, str] = {}
+    note_by_line_number: dict[int, str] = {}
     for tag, old_start, old_end, new_start, new_end in opcodes:
         removed = old_middle[old_start:old_end]
         added = new_middle[new_start:new_end]
         line_number = equal_at_start + new_start + 1
         if tag == "delete" and line_number > 1:
-            notes[line_number - 1] = f"{count(len(removed), 'line')} removed below"
+            note_by_line_number[line_number - 1] = f"{count(len(removed), 'line')} removed below"
         elif tag == "delete":
-            notes[line_number] = f"{count(len(removed), 'line')} removed above"
+            note_by_line_number[line_number] = f"{count(len(removed), 'line')} removed above"
         elif tag != "equal":
-            notes.update(enumerate(_describe_block(removed, added), line_number))
-    return notes
+            note_by_line_number.update(enumerate(_describe_replaced_lines(removed, added), line_number))
+    return note_by_line_number
 
 
 def _split_lines(text: str) -> list[str]:
@@ -253,7 +258,7 @@ def _split_lines(text: str) -> list[str]:
     return text.removesuffix("\n").split("\n") if text else []
 
 
-def _describe_block(removed: list[str], added: list[str]) -> list[str]:
+def _describe_replaced_lines(removed: list[str], added: list[str]) -> list[str]:
     """Return a note for each of the lines that have replaced others."""
     notes = [f"was {_find_replaced_part(old, new)}" for old, new in zip(removed, added, strict=False)]
     notes += ["new"] * (len(added) - len(removed))
@@ -266,6 +271,6 @@ def _find_replaced_part(old_line: str, new_line: str) -> str:
     """Return the words of a line that its new version doesn't have, or all of it if something was only added."""
     old_words = WORD.findall(old_line[:MAX_LINE_CHARS])
     new_words = WORD.findall(new_line[:MAX_LINE_CHARS])
-    equal_at_start, equal_at_end = _count_equal_ends(old_words, new_words)
+    equal_at_start, equal_at_end = _count_equal_at_both_ends(old_words, new_words)
     part = "".join(old_words[equal_at_start : len(old_words) - equal_at_end]).strip() or old_line.strip() or "empty"
     return part if len(part) <= MAX_NOTE_CHARS else f"{part[:MAX_NOTE_CHARS]}…"

@@ -30,8 +30,10 @@ from zkdash.zookeeper.bulk_reads import BulkReads
 
 SAFE_IN_FILE_NAMES = " !#$&'()+,-=@[]^_`{}~.;"
 EARLIEST_ZIP_DATE = (1980, 1, 1, 0, 0, 0)
+ZIP_YEARS = range(1980, 2108)
 ZipDate = tuple[int, int, int, int, int, int]
 INDEX_LINES_PER_WRITE = 1000
+MAX_FILE_NAME_CHARS = 80
 MAX_ZIPPED_ZNODES = 200_000
 """The maximum number of znodes in a zip file, because its index stays in memory until the end."""
 
@@ -47,7 +49,7 @@ async def export(
     walk = walk or TreeWalk(reads, options.path, data=True, acls=options.acl)
     has_written_header = False
     try:
-        async for batch in _read_batches(reads, walk, wait_s):
+        async for batch in _read_batches_across_outages(reads, walk, wait_s):
             if not has_written_header:
                 has_written_header = True
                 yield writer.write_header()
@@ -75,13 +77,16 @@ async def export_known(
         writer.close()
 
 
-async def _read_batches(reads: BulkReads, walk: TreeWalk, wait_s: float) -> AsyncIterator[list[WalkedZnode]]:
+async def _read_batches_across_outages(
+    reads: BulkReads, walk: TreeWalk, wait_s: float
+) -> AsyncIterator[list[WalkedZnode]]:
     while True:
         try:
             async for batch in walk.read_batches():
                 yield batch
         except ClusterUnavailable:
-            if not walk.seen or not await reads.wait_until_connected(wait_s):
+            has_started = walk.seen > 0
+            if not has_started or not await reads.wait_until_connected(wait_s):
                 raise
         else:
             return
@@ -168,7 +173,7 @@ class ZipWriter:
             self._write_file(name, znode.value, _to_zip_date(znode))
             metadata = {key: value for key, value in record.items() if key in ("acl", "stat", "masked")}
             self._index.add({"path": znode.path, "file": name} | metadata)
-        return self._sink.take()
+        return self._sink.take_written()
 
     def _write_file(self, name: str, content: bytes, date: ZipDate) -> None:
         info = zipfile.ZipInfo(name, date)
@@ -182,7 +187,7 @@ class ZipWriter:
                 file.write(self._index.read_lines(start, INDEX_LINES_PER_WRITE))
             file.write(orjson.dumps({"missing": missing}, option=orjson.OPT_APPEND_NEWLINE))
         self._zip.close()
-        return self._sink.take()
+        return self._sink.take_written()
 
     def close(self) -> None:
         self._index.close()
@@ -201,7 +206,7 @@ class _ByteSink(io.RawIOBase):
         self._chunks.append(bytes(data))
         return len(data)
 
-    def take(self) -> bytes:
+    def take_written(self) -> bytes:
         """Return what has been written since the last call."""
         content = b"".join(self._chunks)
         self._chunks = []
@@ -229,7 +234,7 @@ def _to_zip_date(znode: WalkedZnode) -> ZipDate:
     if znode.stat is None:
         return EARLIEST_ZIP_DATE
     modified = time.gmtime(max(0, znode.stat.mtime // 1000))
-    is_representable = 1980 <= modified.tm_year < 2108
+    is_representable = modified.tm_year in ZIP_YEARS
     return modified[:6] if is_representable else EARLIEST_ZIP_DATE
 
 
@@ -263,7 +268,7 @@ class ExportOptions:
     def file_name(self) -> str:
         """A name for the file, in plain ASCII."""
         name = re.sub(r"[^A-Za-z0-9._-]", "_", self.cluster + self.path)
-        return f"{name.strip('_')[:80]}.{self.format}"
+        return f"{name.strip('_')[:MAX_FILE_NAME_CHARS]}.{self.format}"
 
 
 def znode_to_record(znode: WalkedZnode, options: ExportOptions) -> dict[str, Any]:

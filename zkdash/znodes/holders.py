@@ -116,7 +116,7 @@ class ServerQueries(Service):
 
         relevant_replies = []
         for target, reply in targets_and_replies:
-            is_spare_address = _is_ipv6_address_of_name(target) and (target.host, target.port) in answering_servers
+            is_spare_address = _is_name_resolved_to_ipv6(target) and (target.host, target.port) in answering_servers
             if isinstance(reply, CommandAnswer) or not is_spare_address:
                 relevant_replies.append(reply)
         return relevant_replies
@@ -132,8 +132,10 @@ class ServerQueries(Service):
         if not targets:
             return []
 
-        connected = [target for target in targets if server_name(target.host, target.port) == cluster.status.server]
-        preferred = connected[0] if connected else targets[0]
+        connected_targets = [
+            target for target in targets if server_name(target.host, target.port) == cluster.status.server
+        ]
+        preferred = connected_targets[0] if connected_targets else targets[0]
         first_reply = await self._ask(cluster, preferred, Command.DUMP)
         if isinstance(first_reply, CommandAnswer):
             return [first_reply]
@@ -156,17 +158,19 @@ def find_missing_answers(
     members: Members, replies: Iterable[CommandAnswer | CommandFailure]
 ) -> tuple[MissingAnswer, ...]:
     """Return the missing answers, each with the reason."""
-    unknown = [MissingAnswer(name, "", reason) for name, reason in members.unknown]
-    refused = [MissingAnswer.from_failure(reply) for reply in replies if isinstance(reply, CommandFailure)]
-    return (*unknown, *refused)
+    without_address = [MissingAnswer(server=name, command="", reason=reason) for name, reason in members.unknown]
+    failed = [MissingAnswer.from_failure(reply) for reply in replies if isinstance(reply, CommandFailure)]
+    return (*without_address, *failed)
 
 
 def _select_answers(replies: Iterable[CommandAnswer | CommandFailure]) -> list[CommandAnswer]:
     return [reply for reply in replies if isinstance(reply, CommandAnswer)]
 
 
-def _is_ipv6_address_of_name(target: CommandTarget) -> bool:
-    return ":" in target.ip and ":" not in target.host
+def _is_name_resolved_to_ipv6(target: CommandTarget) -> bool:
+    is_ipv6 = ":" in target.ip
+    is_configured_as_ipv6 = ":" in target.host
+    return is_ipv6 and not is_configured_as_ipv6
 
 
 @dataclass(frozen=True, slots=True)
@@ -219,10 +223,10 @@ class ServersReport:
     def missing(self) -> tuple[GapGroup, ...]:
         """The missing answers, grouped by server and reason."""
         commands_by_cause: dict[tuple[str, str], list[str]] = {}
-        for missing in self.gaps:
-            commands = commands_by_cause.setdefault((missing.server, missing.reason), [])
-            if missing.command and missing.command not in commands:
-                commands.append(missing.command)
+        for gap in self.gaps:
+            commands = commands_by_cause.setdefault((gap.server, gap.reason), [])
+            if gap.command and gap.command not in commands:
+                commands.append(gap.command)
         return tuple(
             GapGroup(server, tuple(commands), reason) for (server, reason), commands in commands_by_cause.items()
         )

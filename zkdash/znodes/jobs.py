@@ -67,7 +67,7 @@ class Job(Version, ABC):
         self.stop_after_last_viewer = False
         self._task: asyncio.Task[None] | None = None
         self._restart_after_stop = False
-        self.timer: asyncio.TimerHandle | None = None
+        self.idle_timer: asyncio.TimerHandle | None = None
 
     @abstractmethod
     async def work(self) -> None:
@@ -146,21 +146,21 @@ class Jobs:
     def __init__(self, grace_s: float = UNVIEWED_GRACE_S, result_ttl_s: float = RESULT_TTL_S) -> None:
         self._grace_s = grace_s
         self._result_ttl_s = result_ttl_s
-        self._jobs: dict[Hashable, Job] = {}
+        self._job_by_key: dict[Hashable, Job] = {}
         self._cleanup_tasks: set[asyncio.Task[None]] = set()
 
     def __len__(self) -> int:
-        return len(self._jobs)
+        return len(self._job_by_key)
 
     def find(self, key: Hashable) -> Job | None:
         """Return the job for `key`, or None. Its results may be outdated."""
-        return self._jobs.get(key)
+        return self._job_by_key.get(key)
 
     def find_or_start(self, key: Hashable, create_job: Callable[[], J]) -> J:
         """Return the job for `key`, and start it if necessary. It stops after a short time without viewers."""
-        job = self._jobs.get(key)
+        job = self._job_by_key.get(key)
         if job is None:
-            job = self._jobs[key] = create_job()
+            job = self._job_by_key[key] = create_job()
             job.start()
             self._forget_excess_jobs()
         elif job.was_abandoned or job.can_recover:
@@ -195,7 +195,7 @@ class Jobs:
 
     def stop_unless_viewed(self, key: Hashable) -> None:
         """Stop the job for one viewer: it ends once it has no other viewers."""
-        job = self._jobs.get(key)
+        job = self._job_by_key.get(key)
         if job is None:
             return
         job.stop_after_last_viewer = True
@@ -204,7 +204,7 @@ class Jobs:
 
     def restart_if_ended(self, key: Hashable) -> None:
         """Restart a finished job for all its viewers."""
-        job = self._jobs.get(key)
+        job = self._job_by_key.get(key)
         if job is not None and job.phase.ended:
             job.reset()
             job.phase = Phase.WAITING
@@ -213,41 +213,41 @@ class Jobs:
 
     def wake_viewers(self) -> None:
         """Wake up all callers that wait for a change of any job."""
-        for job in self._jobs.values():
+        for job in self._job_by_key.values():
             job.notify_viewers()
 
     async def stop(self) -> None:
         """Stop all jobs."""
-        for key in list(self._jobs):
+        for key in list(self._job_by_key):
             self._forget(key)
         await asyncio.gather(*self._cleanup_tasks, return_exceptions=True)
 
     def _forget_excess_jobs(self) -> None:
         """Forget the oldest jobs that have ended and have no viewers, as far as there are too many."""
-        idle_keys = [key for key, job in self._jobs.items() if not job.viewers and job.phase.ended]
-        excess = max(0, len(self._jobs) - MAX_KEPT_JOBS)
-        for key in idle_keys[:excess]:
+        idle_keys = [key for key, job in self._job_by_key.items() if not job.viewers and job.phase.ended]
+        excess_count = max(0, len(self._job_by_key) - MAX_KEPT_JOBS)
+        for key in idle_keys[:excess_count]:
             self._forget(key)
 
     def _start_grace_timer(self, key: Hashable, job: Job) -> None:
         self._cancel_timer(job)
-        job.timer = asyncio.get_running_loop().call_later(self._grace_s, self._stop_unviewed, key, job)
+        job.idle_timer = asyncio.get_running_loop().call_later(self._grace_s, self._stop_unviewed, key, job)
 
     def _cancel_timer(self, job: Job) -> None:
-        if job.timer is not None:
-            job.timer.cancel()
-            job.timer = None
+        if job.idle_timer is not None:
+            job.idle_timer.cancel()
+            job.idle_timer = None
 
     def _stop_unviewed(self, key: Hashable, job: Job) -> None:
         add_task(self._cleanup_tasks, job.stop(for_lack_of_viewers=True))
-        job.timer = asyncio.get_running_loop().call_later(self._result_ttl_s, self._forget_if_unviewed, key, job)
+        job.idle_timer = asyncio.get_running_loop().call_later(self._result_ttl_s, self._forget_if_unviewed, key, job)
 
     def _forget_if_unviewed(self, key: Hashable, job: Job) -> None:
-        if self._jobs.get(key) is job and not job.viewers:
+        if self._job_by_key.get(key) is job and not job.viewers:
             self._forget(key)
 
     def _forget(self, key: Hashable) -> None:
-        job = self._jobs.pop(key)
+        job = self._job_by_key.pop(key)
         self._cancel_timer(job)
         add_task(self._cleanup_tasks, _stop_and_close(job))
 
@@ -335,98 +335,99 @@ class CrawlJob(Job):
     def __init__(self, clusters: tuple[ClusterReader, ...], root: str, *, data: bool) -> None:
         super().__init__()
         self.root = root
-        self._needs_data = data
+        self._reads_data = data
         self.parts = tuple(ClusterCrawl(cluster, root) for cluster in clusters)
 
     @property
     def can_recover(self) -> bool:
         if self.phase is not Phase.FAILED:
             return False
-        return any(part.is_disconnected and part.cluster.status.state is State.CONNECTED for part in self.parts)
+        return any(crawl.is_disconnected and crawl.cluster.status.state is State.CONNECTED for crawl in self.parts)
 
     def reset(self) -> None:
-        self.parts = tuple(ClusterCrawl(part.cluster, part.root) for part in self.parts)
+        self.parts = tuple(ClusterCrawl(crawl.cluster, crawl.root) for crawl in self.parts)
 
-    async def process_batch(self, part: ClusterCrawl, batch: Batch) -> None:
+    async def process_batch(self, crawl: ClusterCrawl, batch: Batch) -> None:
         """Process a batch."""
         raise NotImplementedError
 
-    async def finish_batch(self, part: ClusterCrawl) -> None:
+    async def finish_batch(self, crawl: ClusterCrawl) -> None:
         """Finish processing a batch that was interrupted when the job stopped."""
 
     async def work(self) -> None:
-        unfinished_parts = [part for part in self.parts if part.phase is not Phase.DONE]
+        unfinished_crawls = [crawl for crawl in self.parts if crawl.phase is not Phase.DONE]
         try:
-            await asyncio.gather(*(self._crawl_cluster(part) for part in unfinished_parts))
+            await asyncio.gather(*(self._crawl_cluster(crawl) for crawl in unfinished_crawls))
         finally:
-            for part in unfinished_parts:
-                if not part.phase.ended:
-                    part.phase = Phase.STOPPED
-        failed_parts = [part for part in self.parts if part.phase is Phase.FAILED]
-        self.phase = Phase.FAILED if failed_parts else Phase.DONE
-        self.trouble = "; ".join(f"{part.name}: {part.trouble}" for part in failed_parts)
+            for crawl in unfinished_crawls:
+                if not crawl.phase.ended:
+                    crawl.phase = Phase.STOPPED
+        failed_crawls = [crawl for crawl in self.parts if crawl.phase is Phase.FAILED]
+        self.phase = Phase.FAILED if failed_crawls else Phase.DONE
+        self.trouble = "; ".join(f"{crawl.cluster.name}: {crawl.trouble}" for crawl in failed_crawls)
 
-    async def _crawl_cluster(self, part: ClusterCrawl) -> None:
-        part.earlier_progress = part.progress
-        part.current_progress = NO_PROGRESS
-        part.trouble = ""
-        part.is_disconnected = False
-        part.waits = part.cluster.is_being_crawled
-        part.phase = Phase.WAITING if part.waits else Phase.RUNNING
+    async def _crawl_cluster(self, crawl: ClusterCrawl) -> None:
+        crawl.earlier_progress = crawl.progress
+        crawl.current_progress = NO_PROGRESS
+        crawl.trouble = ""
+        crawl.is_disconnected = False
+        crawl.waits = crawl.cluster.is_being_crawled
+        crawl.phase = Phase.WAITING if crawl.waits else Phase.RUNNING
         self.notify_viewers()
 
         try:
-            await self._read_remaining_znodes(part)
-            part.phase = Phase.DONE
+            await self._read_remaining_znodes(crawl)
+            crawl.phase = Phase.DONE
         except CrawlStopped as stop:
-            part.current_progress = stop.progress
-            part.phase = Phase.FAILED
-            part.trouble = f"{stop.reason}."
-            part.is_disconnected = stop.disconnected
+            crawl.current_progress = stop.progress
+            crawl.phase = Phase.FAILED
+            crawl.trouble = f"{stop.reason}."
+            crawl.is_disconnected = stop.disconnected
         except Exception as error:
-            part.phase = Phase.FAILED
-            part.trouble = describe_failure(error)
-            part.is_disconnected = isinstance(error, ClusterUnavailable)
-            if not part.progress.znodes:
+            crawl.phase = Phase.FAILED
+            crawl.trouble = describe_failure(error)
+            crawl.is_disconnected = isinstance(error, ClusterUnavailable)
+            if not crawl.progress.znodes:
                 # Start over next time. The counts would reveal whether the znode is hidden or missing.
-                part.frontier = None
-                part.earlier_progress = NO_PROGRESS
-                part.current_progress = NO_PROGRESS
-        part.waits = False
+                crawl.frontier = None
+                crawl.earlier_progress = NO_PROGRESS
+                crawl.current_progress = NO_PROGRESS
+        crawl.waits = False
         self.notify_viewers()
 
-    async def _read_remaining_znodes(self, part: ClusterCrawl) -> None:
-        await self.finish_batch(part)
-        if part.frontier is None:
-            part.frontier = part.cluster.frontier(self.root, data=self._needs_data)
+    async def _read_remaining_znodes(self, crawl: ClusterCrawl) -> None:
+        await self.finish_batch(crawl)
+        if crawl.frontier is None:
+            crawl.frontier = crawl.cluster.create_frontier(self.root, data=self._reads_data)
 
-        batches = part.cluster.crawl(self.root, data=self._needs_data, resume=part.frontier)
+        batches = crawl.cluster.crawl(self.root, data=self._reads_data, resume=crawl.frontier)
         async with contextlib.aclosing(batches):
             async for batch in batches:
-                await self._on_batch(part, batch)
+                await self._on_batch(crawl, batch)
 
     def _raise_if_root_is_unreadable(self, first_batch: Batch) -> None:
-        if first_batch.progress.gone:
+        was_root_deleted = first_batch.progress.gone > 0
+        if was_root_deleted:
             raise NoNodeError
         if first_batch.failed:
             failed_path, error = first_batch.failed[0]
             if failed_path == self.root and isinstance(error, NoAuthError):
                 raise NoAuthError
 
-    async def _on_batch(self, part: ClusterCrawl, batch: Batch) -> None:
-        part.waits = False
-        part.phase = Phase.RUNNING
-        is_first_batch = part.current_progress is NO_PROGRESS and part.earlier_progress == NO_PROGRESS
-        part.current_progress = batch.progress
+    async def _on_batch(self, crawl: ClusterCrawl, batch: Batch) -> None:
+        crawl.waits = False
+        crawl.phase = Phase.RUNNING
+        is_first_batch = crawl.current_progress is NO_PROGRESS and crawl.earlier_progress == NO_PROGRESS
+        crawl.current_progress = batch.progress
         if is_first_batch and not batch.paths:
             self._raise_if_root_is_unreadable(batch)
 
-        denied = sum(isinstance(error, NoAuthError) for _, error in batch.failed)
-        part.denied += denied
-        part.too_large += len(batch.failed) - denied
+        denied_count = sum(isinstance(error, NoAuthError) for _, error in batch.failed)
+        crawl.denied += denied_count
+        crawl.too_large += len(batch.failed) - denied_count
         if batch.paths:
-            part.at = batch.paths[-1]
-            await self.process_batch(part, batch)
+            crawl.at = batch.paths[-1]
+            await self.process_batch(crawl, batch)
         self.notify_viewers()
 
 
@@ -439,7 +440,7 @@ class ResultFile:
         self._is_at_end = True
 
     def __len__(self) -> int:
-        return len(self._line_offsets) - 1
+        return len(self._line_offsets) - 1  # the last offset is the end of the file
 
     def add(self, record: Mapping[str, Any]) -> None:
         """Add a record."""

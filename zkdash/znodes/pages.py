@@ -15,6 +15,8 @@ from zkdash.znodes import patterns
 from zkdash.znodes.stat import decoded_url
 
 PAGE_SIZE = 200
+FIRST_PAGE = ""
+"""The name after which the first page starts."""
 LAST_CODE_POINT = "\U0010ffff"
 
 
@@ -118,7 +120,7 @@ def find_page_at(names: Sequence[str], skip: int, limit: int = PAGE_SIZE) -> Pag
         matching=len(names),
         total=len(names),
         next=page_names[-1] if page_names and skip + limit < len(names) else None,
-        previous="" if skip else None,
+        previous=FIRST_PAGE if skip else None,
     )
 
 
@@ -149,10 +151,10 @@ def sort_by_sequence(names: tuple[str, ...]) -> tuple[str, ...]:
 
     This shows the queue of a lock in the right order, even if the names start with random IDs.
     """
-    numbers = [name[-SEQUENCE_DIGITS:] for name in names]
-    if not all(len(number) == SEQUENCE_DIGITS and number.isascii() and number.isdigit() for number in numbers):
+    suffixes = [name[-SEQUENCE_DIGITS:] for name in names]
+    if not all(len(suffix) == SEQUENCE_DIGITS and suffix.isascii() and suffix.isdigit() for suffix in suffixes):
         return names
-    return tuple(name for _, name in sorted(zip(numbers, names, strict=True)))
+    return tuple(name for _, name in sorted(zip(suffixes, names, strict=True)))
 
 
 def find_page_after(names: Sequence[str], after: str = "", limit: int = PAGE_SIZE, prefix: str = "") -> Page:
@@ -167,13 +169,14 @@ def find_page_after(names: Sequence[str], after: str = "", limit: int = PAGE_SIZ
     page_start = bisect_right(names, after, matches_start, matches_end) if after else matches_start
     page_end = min(page_start + limit, matches_end)
     page_names = tuple(names[page_start:page_end])
-    if len(page_names) == match_count:
+    is_only_page = len(page_names) == match_count
+    if is_only_page:
         page_names = sort_by_sequence(page_names)
 
     if page_start == matches_start:
         previous_after = None
     elif page_start - limit <= matches_start:
-        previous_after = ""  # the previous page is the first
+        previous_after = FIRST_PAGE
     else:
         previous_after = names[page_start - limit - 1]
 
@@ -216,13 +219,13 @@ class ListingCache:
     ttl_s: float = 60.0
     max_names: int = 1_500_000
     clock: Callable[[], float] = monotonic
-    _listings: OrderedDict[Hashable, _CachedListing] = field(default_factory=OrderedDict)
+    _listing_by_key: OrderedDict[Hashable, _CachedListing] = field(default_factory=OrderedDict)
     _name_count: int = 0
 
     def get(self, key: Hashable, version: Version) -> tuple[str, ...] | None:
         """Return the names cached for `key`, if the version still matches; else None."""
         self._drop_expired()
-        listing = self._listings.get(key)
+        listing = self._listing_by_key.get(key)
         if listing is None or listing.version != version:
             return None
         return listing.names
@@ -230,7 +233,7 @@ class ListingCache:
     def __contains__(self, key: Hashable) -> bool:
         """Return whether there is an entry for `key`, which may be outdated."""
         self._drop_expired()
-        return key in self._listings
+        return key in self._listing_by_key
 
     def put(self, key: Hashable, version: Version, names: tuple[str, ...]) -> None:
         """Cache `names` (sorted). The oldest entries are removed if there are too many."""
@@ -238,10 +241,10 @@ class ListingCache:
         self._drop_expired()
         if len(names) > self.max_names:
             return
-        self._listings[key] = _CachedListing(version, names, self.clock() + self.ttl_s)
+        self._listing_by_key[key] = _CachedListing(version, names, self.clock() + self.ttl_s)
         self._name_count += len(names)
         while self._name_count > self.max_names:
-            oldest_key = next(iter(self._listings))
+            oldest_key = next(iter(self._listing_by_key))
             self._drop(oldest_key)
 
     def __len__(self) -> int:
@@ -250,13 +253,13 @@ class ListingCache:
 
     def _drop_expired(self) -> None:
         now = self.clock()
-        while self._listings:
-            oldest_key, oldest = next(iter(self._listings.items()))
+        while self._listing_by_key:
+            oldest_key, oldest = next(iter(self._listing_by_key.items()))
             if oldest.expires_at > now:
                 return
             self._drop(oldest_key)
 
     def _drop(self, key: Hashable) -> None:
-        listing = self._listings.pop(key, None)
+        listing = self._listing_by_key.pop(key, None)
         if listing is not None:
             self._name_count -= len(listing.names)

@@ -5,12 +5,14 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass, replace
 
-from zkdash.znodes.reader import ClusterReader
+from zkdash.znodes.reader import ClusterReader, DataAnswer
 from zkdash.zookeeper import paths
 from zkdash.zookeeper.bulk_reads import BulkReads
 
 QUOTA_ROOT = "/zookeeper/quota"
 FIELD = re.compile(r"(\w+)=(-?\d{1,19})(?!\d)", re.ASCII)
+NOT_SET = -1
+MAX_PARSED_BYTES = 1000
 ROUNDED_BYTES = 1024
 """If secrets are masked, the used bytes are shown in whole KiB, because exact numbers reveal a secret's length."""
 
@@ -53,12 +55,22 @@ def parse_quota(path: str, limits_value: bytes, stats_value: bytes) -> Quota | N
     used = _parse_fields(stats_value)
 
     limits = []
-    for unit, counter, hard_limit in (("znodes", "count", "countHardLimit"), ("bytes", "bytes", "byteHardLimit")):
-        if used.get(counter, -1) < 0:
+    for unit, counter_field, hard_limit_field in (
+        ("znodes", "count", "countHardLimit"),
+        ("bytes", "bytes", "byteHardLimit"),
+    ):
+        if used.get(counter_field, NOT_SET) < 0:
             continue
-        for name in (counter, hard_limit):  # the soft limit has the counter's name
-            if allowed.get(name, -1) >= 0:
-                limits.append(Limit(unit=unit, used=used[counter], allowed=allowed[name], is_hard=name == hard_limit))
+        for limit_field in (counter_field, hard_limit_field):  # the soft limit has the counter's name
+            if allowed.get(limit_field, NOT_SET) >= 0:
+                limits.append(
+                    Limit(
+                        unit=unit,
+                        used=used[counter_field],
+                        allowed=allowed[limit_field],
+                        is_hard=limit_field == hard_limit_field,
+                    )
+                )
     return Quota(path, tuple(limits)) if limits else None
 
 
@@ -77,7 +89,7 @@ async def read_quotas(cluster: ClusterReader, path: str) -> tuple[Quota, ...] | 
         folder = QUOTA_ROOT if subtree == "/" else QUOTA_ROOT + subtree
         quota_paths += [f"{folder}/zookeeper_limits", f"{folder}/zookeeper_stats"]
     answers = await BulkReads(cluster._cluster).data(quota_paths)
-    values = [b"" if isinstance(answer, Exception) else answer[0] or b"" for answer in answers]
+    values = [_get_value_or_empty(answer) for answer in answers]
 
     quotas = []
     for subtree, limits_value, stats_value in zip(subtrees, values[::2], values[1::2], strict=True):
@@ -85,6 +97,13 @@ async def read_quotas(cluster: ClusterReader, path: str) -> tuple[Quota, ...] | 
         if quota is not None:
             quotas.append(_round_if_masked(cluster, quota))
     return tuple(quotas)
+
+
+def _get_value_or_empty(answer: DataAnswer) -> bytes:
+    if isinstance(answer, Exception):
+        return b""
+    value, _stat = answer
+    return value or b""
 
 
 def _round_if_masked(cluster: ClusterReader, quota: Quota) -> Quota:
@@ -96,4 +115,4 @@ def _round_if_masked(cluster: ClusterReader, quota: Quota) -> Quota:
 
 
 def _parse_fields(value: bytes) -> dict[str, int]:
-    return {name: int(number) for name, number in FIELD.findall(value[:1000].decode(errors="replace"))}
+    return {name: int(number) for name, number in FIELD.findall(value[:MAX_PARSED_BYTES].decode(errors="replace"))}

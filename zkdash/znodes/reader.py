@@ -129,18 +129,18 @@ class ClusterReader:
         return is_on and not (self._sees_all and self._permissions.unmasks("/"))
 
     @cached_property
-    def _rules(self) -> MaskingRules | None:
+    def _masking_rules(self) -> MaskingRules | None:
         """The compiled rules; None if nothing is masked. Compiling takes long, so it's only done to read data."""
         return compile_rules(self._masking) if self._masking is not None and self._is_masking else None
 
     @cached_property
-    def _is_unlimited(self) -> bool:
+    def _sees_all_unmasked(self) -> bool:
         return self._sees_all and not self._is_masking
 
     @property
     def key(self) -> Hashable:
         """The key for caches of the cluster's data. People with different permissions get different keys."""
-        return self.config if self._is_unlimited else (self.config, self._permissions, self._masking)
+        return self.config if self._sees_all_unmasked else (self.config, self._permissions, self._masking)
 
     def may_see_all(self, path: str = "/") -> bool:
         """Return whether a znode and its whole subtree are visible."""
@@ -161,7 +161,7 @@ class ClusterReader:
 
         If only its name is visible, that's (None, NAME_ONLY_STAT).
         """
-        await self._require_listed(path)
+        await self._raise_if_hidden(path)
         if not self.may_see(path):
             if await self._cluster.stat(path) is None:
                 raise NoNodeError
@@ -172,7 +172,7 @@ class ClusterReader:
 
     async def children(self, path: str) -> tuple[list[str], ZnodeStat]:
         """Return the names of a znode's visible children, unordered, and its stat."""
-        await self._require_listed(path)
+        await self._raise_if_hidden(path)
         names, stat = await self._cluster.children(path)
         names = self._select_listed_names(path, names)
         return names, self._hide_size(stat._replace(numChildren=len(names)))
@@ -192,7 +192,7 @@ class ClusterReader:
 
     async def acl(self, path: str) -> tuple[list[ACL], ZnodeStat]:
         """Return a znode's ACL and stat; no ACL if only its name is visible."""
-        await self._require_listed(path)
+        await self._raise_if_hidden(path)
         if not self.may_see(path):
             return [], NAME_ONLY_STAT
         acls, stat = await self._cluster.acl(path)
@@ -215,7 +215,7 @@ class ClusterReader:
 
     def bulk(self, *, beside_crawls: bool = False) -> BulkReads:
         """Return an object that reads many znodes at once. Unless it may read `beside_crawls`, it waits for them."""
-        if self._is_unlimited:
+        if self._sees_all_unmasked:
             return BulkReads(self._cluster, beside_crawls=beside_crawls)
         return VisibleBulkReads(self, self._cluster, beside_crawls=beside_crawls)
 
@@ -229,15 +229,15 @@ class ClusterReader:
         for path, value in masked_values.items():
             stats[path] = with_masked_size(stats[path], value)
 
-        child_counts = await self._count_visible_children(stats)
-        for path, child_count in child_counts.items():
+        child_count_by_path = await self._count_visible_children(stats)
+        for path, child_count in child_count_by_path.items():
             stats[path] = stats[path]._replace(numChildren=child_count)
         return StatsOfPaths(stats, masked_values, unmasked.refused)
 
-    def frontier(self, root: str, *, data: bool) -> Frontier:
+    def create_frontier(self, root: str, *, data: bool) -> Frontier:
         """Return the initial frontier for crawling a subtree. Raises ClusterUnavailable and InvalidPath."""
         is_listed = None if self.may_see_all(root) else self.may_list
-        return Frontier(self._cluster._real(root), root, data=data, passes=is_listed)
+        return Frontier(self._cluster._to_server_path(root), root, data=data, passes=is_listed)
 
     async def crawl(self, root: str, *, data: bool, resume: Frontier) -> AsyncGenerator[Batch, None]:
         """Like `zkdash.zookeeper.crawl.crawl`, but skips hidden znodes and masks secrets."""
@@ -265,9 +265,9 @@ class ClusterReader:
 
     async def _drop_hidden_znodes(self, batch: Batch) -> Batch:
         """Return the batch without hidden znodes, which aren't counted either."""
-        visible_counts = {path: 0 for path in batch.paths if self.hides_a_child(path)}
+        visible_count_by_path = {path: 0 for path in batch.paths if self.hides_a_child(path)}
         with contextlib.suppress(ClusterUnavailable):  # the crawl stops by itself, and continues after this batch
-            visible_counts = await self._count_visible_children(visible_counts)
+            visible_count_by_path = await self._count_visible_children(visible_count_by_path)
 
         visible_paths = []
         child_counts = []
@@ -276,7 +276,7 @@ class ClusterReader:
         for index, path in enumerate(batch.paths):
             if not self.may_see(path):
                 continue
-            child_count = visible_counts.get(path, batch.children[index])
+            child_count = visible_count_by_path.get(path, batch.children[index])
             visible_paths.append(path)
             child_counts.append(child_count)
             if batch.data:
@@ -297,17 +297,17 @@ class ClusterReader:
 
     async def mask(self, path: str, value: bytes | None) -> bytes | None:
         """Return a value with its secrets masked. Runs on a separate thread if it may take long."""
-        if value is None or self._rules is None or not self.masks(path):
+        if value is None or self._masking_rules is None or not self.masks(path):
             return value
-        if len(value) < MIN_BYTES_FOR_THREAD and not self._rules.may_have_secrets(value):
-            return mask(value, path, self._rules)
-        return await MASKING_CACHE.mask(value, path, self._rules)
+        if len(value) < MIN_BYTES_FOR_THREAD and not self._masking_rules.may_have_secrets(value):
+            return mask(value, path, self._masking_rules)
+        return await MASKING_CACHE.mask(value, path, self._masking_rules)
 
     async def mask_all(self, paths_and_values: Iterable[tuple[str, bytes | None]]) -> list[bytes | None]:
         """Return the values of many znodes with their secrets masked."""
         rows = list(paths_and_values)
         values = [value for _, value in rows]
-        rules = self._rules
+        rules = self._masking_rules
         if rules is None:
             return values
 
@@ -335,7 +335,7 @@ class ClusterReader:
             return names
         return [name for name in names if self.may_list(paths.join(parent, name))]
 
-    async def _require_listed(self, path: str) -> None:
+    async def _raise_if_hidden(self, path: str) -> None:
         """Raise NoNodeError for a hidden znode, taking as long as for a missing one."""
         if not self._sees_all and not self.may_list(path):
             await self._cluster.stat(path)
@@ -362,7 +362,7 @@ class ClusterReader:
         }
 
     def _hide_size(self, stat: ZnodeStat) -> ZnodeStat:
-        return stat if self._is_unlimited else stat._replace(dataLength=0)
+        return stat if self._sees_all_unmasked else stat._replace(dataLength=0)
 
 
 def with_masked_size(stat: ZnodeStat, masked_value: bytes | None) -> ZnodeStat:
@@ -396,7 +396,7 @@ class VisibleBulkReads(BulkReads):
         answers = self._report_hidden_as_missing(znode_paths, await super().data(znode_paths))
         if not self._sees_all:
             answers = [
-                answer if self._may_pass_on(path, answer) else (None, NAME_ONLY_STAT)
+                answer if self._may_see_answer(path, answer) else (None, NAME_ONLY_STAT)
                 for path, answer in zip(znode_paths, answers, strict=True)
             ]
 
@@ -429,11 +429,11 @@ class VisibleBulkReads(BulkReads):
     async def acls(self, znode_paths: Sequence[str]) -> Sequence[list[ACL] | Exception]:
         answers = self._report_hidden_as_missing(znode_paths, await super().acls(znode_paths))
         return [
-            answer if self._may_pass_on(path, answer) else NoAuthError()
+            answer if self._may_see_answer(path, answer) else NoAuthError()
             for path, answer in zip(znode_paths, answers, strict=True)
         ]
 
-    def _may_pass_on(self, path: str, answer: object) -> bool:
+    def _may_see_answer(self, path: str, answer: object) -> bool:
         """Return whether the person may get this answer. Otherwise they may only know the znode's name."""
         return self._sees_all or isinstance(answer, NoNodeError) or self._reader.may_see(path)
 

@@ -25,6 +25,7 @@ from zkdash.zookeeper.protocol import UNSIGNED_64
 FIELDS = ("name", "name_as", "data", "data_as", "case", "owner", "newer", "older", "age", "larger", "smaller", "root")
 EXCERPT_CONTEXT_BYTES = 60
 """How many bytes are shown before and after a match."""
+MAX_EXCERPT_MATCH_BYTES = 240
 MAX_DECOMPRESSED_BYTES = 2 * 1024**3
 """How many bytes one search decompresses in total. After that, values are only searched as stored."""
 
@@ -79,22 +80,24 @@ class _FieldReader:
     typed: Mapping[str, str]
     problems: dict[str, str] = field(default_factory=dict)
 
-    def parse(self, name: str, parse_text: Callable[[str], Any], allowed_forms: str = "") -> Any:
+    def parse(self, field_name: str, parse_text: Callable[[str], Any], allowed_forms: str = "") -> Any:
         """Return a field's value; None if it's empty or invalid. Without `allowed_forms`, the error names them."""
-        text = self.typed.get(name, "").strip()
+        text = self.typed.get(field_name, "").strip()
         if not text:
             return None
         try:
             return parse_text(text)
         except ValueError as error:
-            self.problems[name] = f"{LABELS[name]}: “{text[:60]}” isn't allowed. Write {allowed_forms or error}."
+            self.problems[field_name] = (
+                f"{LABELS[field_name]}: “{text[:60]}” isn't allowed. Write {allowed_forms or error}."
+            )
             return None
 
-    def check_pattern(self, name: str, mode: MatchMode, compile_pattern: Callable[..., object]) -> None:
+    def check_pattern(self, field_name: str, mode: MatchMode, compile_pattern: Callable[..., object]) -> None:
         try:
-            compile_pattern(self.typed.get(name, ""), mode)
+            compile_pattern(self.typed.get(field_name, ""), mode)
         except BadPattern as error:
-            self.problems[name] = f"{LABELS[name]}: {error}"
+            self.problems[field_name] = f"{LABELS[field_name]}: {error}"
 
 
 LABELS = {
@@ -113,7 +116,7 @@ def parse_search(typed: Mapping[str, str]) -> ParsedSearch:
         data=typed.get("data", ""),
         data_as=reader.parse("data_as", MatchMode, mode_names) or MatchMode.TEXT,
         case=typed.get("case", "") == "1",
-        owner=reader.parse("owner", _parse_session, "a session ID such as 0x1000a2b3c4d0000"),
+        owner=reader.parse("owner", _parse_session_id, "a session ID such as 0x1000a2b3c4d0000"),
         newer=reader.parse("newer", patterns.parse_duration_ms),
         older=reader.parse("older", patterns.parse_duration_ms),
         age=reader.parse("age", Age, ", ".join(Age)) or Age.MODIFIED,
@@ -216,28 +219,28 @@ class Matcher:
 
 def build_excerpt(value: bytes, start: int, end: int) -> dict[str, str]:
     r"""Return a match with some context. Bytes that aren't UTF-8 are shown as \xNN."""
-    end = min(end, start + 4 * EXCERPT_CONTEXT_BYTES)
+    end = min(end, start + MAX_EXCERPT_MATCH_BYTES)
     context_start = max(0, start - EXCERPT_CONTEXT_BYTES)
     context_end = end + EXCERPT_CONTEXT_BYTES
 
-    text_before = _decode(value[context_start:start])
+    text_before = _decode_with_escapes(value[context_start:start])
     if context_start > 0:
         text_before = f"…{text_before}"
-    text_behind = _decode(value[end:context_end])
+    text_behind = _decode_with_escapes(value[end:context_end])
     if context_end < len(value):
         text_behind = f"{text_behind}…"
-    return {"before": text_before, "match": _decode(value[start:end]), "behind": text_behind}
+    return {"before": text_before, "match": _decode_with_escapes(value[start:end]), "behind": text_behind}
 
 
-def _decode(part: bytes) -> str:
-    return part.decode(errors="backslashreplace")
+def _decode_with_escapes(data: bytes) -> str:
+    return data.decode(errors="backslashreplace")
 
 
-def _parse_session(text: str) -> int:
-    number = int(text, 16 if text.lower().startswith("0x") else 10)
-    if not 0 < abs(number) <= UNSIGNED_64:
+def _parse_session_id(text: str) -> int:
+    session_id = int(text, 16 if text.lower().startswith("0x") else 10)
+    if not 0 < abs(session_id) <= UNSIGNED_64:
         raise ValueError
-    return number & UNSIGNED_64
+    return session_id & UNSIGNED_64
 
 
 class SearchJob(CrawlJob):
@@ -257,44 +260,48 @@ class SearchJob(CrawlJob):
         self.decompressed_bytes = 0
         self._matcher = Matcher(self.search, now_ms())
 
-    async def process_batch(self, part: ClusterCrawl, batch: Batch) -> None:
+    async def process_batch(self, crawl: ClusterCrawl, batch: Batch) -> None:
         matcher = self._matcher
         for index in matcher.select_by_name(list(batch.paths)):
-            hit: dict[str, Any] = {"cluster": part.name, "path": batch.paths[index], "children": batch.children[index]}
+            hit: dict[str, Any] = {
+                "cluster": crawl.cluster.name,
+                "path": batch.paths[index],
+                "children": batch.children[index],
+            }
             if not self.search.needs_data:
-                self._add_hit(part, hit)
+                self._add_hit(crawl, hit)
                 continue
 
             value = batch.data[index]
             stat = batch.stats[index]
             details = matcher.match_stored(value, stat)
             if details is not None:
-                self._add_hit(part, hit | details)
+                self._add_hit(crawl, hit | details)
             elif value and matcher.may_match_decompressed(value, stat):
-                part.compressed_candidates.append(CompressedCandidate(hit, value, stat))
-        await self.finish_batch(part)
+                crawl.compressed_candidates.append(CompressedCandidate(hit, value, stat))
+        await self.finish_batch(crawl)
 
-    async def finish_batch(self, part: ClusterCrawl) -> None:
-        while part.compressed_candidates:
+    async def finish_batch(self, crawl: ClusterCrawl) -> None:
+        while crawl.compressed_candidates:
             if self.decompressed_bytes >= MAX_DECOMPRESSED_BYTES:
-                part.unopened += len(part.compressed_candidates)
-                part.compressed_candidates.clear()
+                crawl.unopened += len(crawl.compressed_candidates)
+                crawl.compressed_candidates.clear()
                 return
-            hit, value, stat = part.compressed_candidates[0]
+            hit, value, stat = crawl.compressed_candidates[0]
             try:
                 details, decompressed_bytes = await asyncio.to_thread(self._matcher.match_decompressed, value, stat)
             except Failed:
                 details = None
                 decompressed_bytes = 0
-                part.unopened += 1  # it may contain a match
-            del part.compressed_candidates[0]
+                crawl.unopened += 1  # it may contain a match
+            del crawl.compressed_candidates[0]
             self.decompressed_bytes += decompressed_bytes
             if details is not None:
-                self._add_hit(part, hit | details)
+                self._add_hit(crawl, hit | details)
 
-    def _add_hit(self, part: ClusterCrawl, hit: dict[str, Any]) -> None:
+    def _add_hit(self, crawl: ClusterCrawl, hit: dict[str, Any]) -> None:
         self.hits.add(hit)
-        part.hits += 1
+        crawl.hits += 1
 
     def close(self) -> None:
         self.hits.close()

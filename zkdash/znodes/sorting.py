@@ -25,6 +25,8 @@ T = TypeVar("T")
 ITEMS_PER_STEP = 10_000
 SAMPLES_PER_STEP = 100
 """How many samples of each part are used to determine where to split."""
+UNREADABLE_VALUE = -1
+"""Unreadable children count as the smallest."""
 SORTED_TTL_S = 30.0
 AT_ONCE_S = 1.0
 """How long a page waits for sorting to finish before it shows the progress instead."""
@@ -94,30 +96,30 @@ class Sorting:
     names: tuple[str, ...]
     sort: Sort
     read_count: int = 0
-    asked_at: float = field(default_factory=time.monotonic)
+    last_requested_at: float = field(default_factory=time.monotonic)
 
     async def run(self) -> SortedChildren | None:
         """Return the sorted names, or None if nobody is waiting for them any more. Raises ClusterUnavailable."""
         reads = self.cluster.bulk()
-        measure = SORT_KEY_BY_COLUMN[self.sort.column]
+        get_sorted_field = SORT_KEY_BY_COLUMN[self.sort.column]
         sign = -1 if self.sort.is_descending else 1
-        began = now_ms()
+        started_at = now_ms()
 
         def to_sort_key(answer: DataAnswer) -> int:
             if isinstance(answer, Exception):
-                return -sign
+                return sign * UNREADABLE_VALUE
             _, stat = answer
-            return sign * measure(stat)
+            return sign * get_sorted_field(stat)
 
         keys = array("q")
         while self.read_count < len(self.names):
-            if time.monotonic() - self.asked_at > ABANDON_AFTER_S:
+            if time.monotonic() - self.last_requested_at > ABANDON_AFTER_S:
                 return None
             batch = self.names[self.read_count : self.read_count + reads.size]
             answers = await reads.data([paths.join(self.path, name) for name in batch])
             keys.extend(map(to_sort_key, answers))
             self.read_count += len(batch)
-        return SortedChildren(await asyncio.to_thread(self._sort_names, keys), began)
+        return SortedChildren(await asyncio.to_thread(self._sort_names, keys), started_at)
 
     def _sort_names(self, keys: array[int]) -> tuple[str, ...]:
         """Sort the names by their keys, and by name if the keys are equal."""
@@ -155,7 +157,7 @@ class Sorter:
             task = asyncio.create_task(self._sort_and_cache(key, version, sorting))
             self._running[key] = sorting, task
         running, task = self._running[key]
-        running.asked_at = time.monotonic()
+        running.last_requested_at = time.monotonic()
 
         await asyncio.wait((task,), timeout=AT_ONCE_S)
         result = task.result() if task.done() and not task.cancelled() else None
@@ -171,11 +173,11 @@ class Sorter:
 
         if result is not None:
             self._cache.put(key, version, result.names)
-            self._forget_times_of_evicted()
+            self._forget_read_times_of_evicted()
             self._read_at_by_key[key] = result.read_at
         return result
 
-    def _forget_times_of_evicted(self) -> None:
+    def _forget_read_times_of_evicted(self) -> None:
         self._read_at_by_key = {key: at for key, at in self._read_at_by_key.items() if key in self._cache}
 
 

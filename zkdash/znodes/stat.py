@@ -119,10 +119,10 @@ class ZnodeSummary:
     @property
     def kind_labels(self) -> tuple[str, ...]:
         """The properties that are shown as icons."""
-        marks = [self.kind] if self.kind else []
+        labels = [self.kind] if self.kind else []
         if self.sequential:
-            marks.append("sequential")
-        return tuple(marks)
+            labels.append("sequential")
+        return tuple(labels)
 
     @property
     def description(self) -> str:
@@ -160,6 +160,7 @@ def compute_next_sequence_number(stat: ZnodeStat) -> int:
 
     `cversion` counts both creations and deletions, and overflows.
     """
+    # cversion counts creations plus deletions, and numChildren creations minus deletions.
     twice_created: int = stat.cversion + stat.numChildren
     return twice_created % (1 << 32) // 2
 

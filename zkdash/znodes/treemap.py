@@ -35,47 +35,47 @@ def squarify(numbers: Sequence[float], width: float, height: float) -> list[Box]
     boxes: list[Box] = []
     x = y = 0.0
     while areas:
-        side = min(width, height)
-        row = _choose_row(areas, side)
+        side_length = min(width, height)
+        row = _choose_row(areas, side_length)
         areas = areas[len(row) :]
-        depth = sum(area.size for area in row) / side if side else 0.0
+        row_thickness = sum(area.size for area in row) / side_length if side_length else 0.0
         is_vertical = width >= height
 
         offset = 0.0
         for area in row:
-            length = area.size / depth if depth else 0.0
+            length = area.size / row_thickness if row_thickness else 0.0
             if is_vertical:
-                boxes.append(Box(index=area.index, x=x, y=y + offset, width=depth, height=length))
+                boxes.append(Box(index=area.index, x=x, y=y + offset, width=row_thickness, height=length))
             else:
-                boxes.append(Box(index=area.index, x=x + offset, y=y, width=length, height=depth))
+                boxes.append(Box(index=area.index, x=x + offset, y=y, width=length, height=row_thickness))
             offset += length
 
         if is_vertical:
-            x += depth
-            width = max(0.0, width - depth)
+            x += row_thickness
+            width = max(0.0, width - row_thickness)
         else:
-            y += depth
-            height = max(0.0, height - depth)
+            y += row_thickness
+            height = max(0.0, height - row_thickness)
     return boxes
 
 
-def _choose_row(areas: Sequence[_Area], side: float) -> Sequence[_Area]:
+def _choose_row(areas: Sequence[_Area], side_length: float) -> Sequence[_Area]:
     """Return the first areas that together make the squarest boxes along a side of this length."""
     row = areas[:1]
     while len(row) < len(areas):
         longer_row = areas[: len(row) + 1]
-        if _find_worst_ratio(longer_row, side) > _find_worst_ratio(row, side):
+        if _find_worst_aspect_ratio(longer_row, side_length) > _find_worst_aspect_ratio(row, side_length):
             break
         row = longer_row
     return row
 
 
-def _find_worst_ratio(row: Sequence[_Area], side: float) -> float:
+def _find_worst_aspect_ratio(row: Sequence[_Area], side_length: float) -> float:
     """Return the largest aspect ratio in a row; 1 is a square."""
     total = sum(area.size for area in row)
-    if not total or not side:
+    if not total or not side_length:
         return float("inf")
 
-    depth = total / side
-    square = depth * depth
-    return max(max(square / area.size, area.size / square) for area in row if area.size)
+    row_thickness = total / side_length
+    thickness_squared = row_thickness * row_thickness
+    return max(max(thickness_squared / area.size, area.size / thickness_squared) for area in row if area.size)

@@ -68,10 +68,10 @@ class UsageJob(CrawlJob):
     def close(self) -> None:
         """Do nothing."""
 
-    async def process_batch(self, part: ClusterCrawl, batch: Batch) -> None:
+    async def process_batch(self, crawl: ClusterCrawl, batch: Batch) -> None:
         usage = self.usage
         for path, stat in zip(batch.paths, batch.stats, strict=True):
-            usage.see(
+            usage.add_znode(
                 path, size=stat.dataLength, children=stat.numChildren, ephemeral=is_ephemeral(stat.ephemeralOwner)
             )
             usage.track_crowding(path, stat)
@@ -79,20 +79,20 @@ class UsageJob(CrawlJob):
     async def work(self) -> None:
         await super().work()
         if self.phase is Phase.DONE:
-            for part in self.parts:
-                self._publish(part)
+            for crawl in self.parts:
+                self._publish(crawl)
 
-    def _publish(self, part: ClusterCrawl) -> None:
+    def _publish(self, crawl: ClusterCrawl) -> None:
         counted = CountedSubtree(
-            cluster=part.cluster.name,
+            cluster=crawl.cluster.name,
             root=self.root,
             crowded=tuple(self.usage.crowded.values()),
-            is_seen=partial(_can_see_all_children, part.cluster),
+            is_seen=partial(_can_see_all_children, crawl.cluster),
             largest={path: size for size, path in self.usage.data_ranking.list_largest_first()},
-            is_whole=self.root == "/" and part.cluster.may_see_all(),
-            unread=part.denied + part.too_large,
+            is_whole=self.root == "/" and crawl.cluster.may_see_all(),
+            unread=crawl.denied + crawl.too_large,
         )
-        bus = part.cluster._cluster.bus
+        bus = crawl.cluster._cluster.bus
         bus.publish(USAGE_COUNTED, counted.cluster, counted.root, counted.crowded)
         bus.publish(SUBTREE_COUNTED, counted)
 
@@ -152,7 +152,10 @@ class Ranking:
         """Add a number if it's among the largest so far."""
         if len(self._heap) < self._size:
             heapq.heappush(self._heap, (number, path))
-        elif number > self._heap[0][0]:
+            return
+
+        smallest_number, _ = self._heap[0]
+        if number > smallest_number:
             heapq.heapreplace(self._heap, (number, path))
 
     def list_largest_first(self) -> list[tuple[int, str]]:
@@ -168,7 +171,7 @@ class Usage:
     total: SubtreeTotals = field(init=False)
     own_bytes: int = 0
     others: SubtreeTotals = field(init=False)
-    others_count: int = 0
+    combined_child_count: int = 0
     data_ranking: Ranking = field(default_factory=Ranking)
     children_ranking: Ranking = field(default_factory=Ranking)
     crowded: dict[str, CrowdedParent] = field(default_factory=dict)
@@ -179,7 +182,7 @@ class Usage:
         self.total = SubtreeTotals(self.root)
         self.others = SubtreeTotals("")
 
-    def see(self, path: str, size: int, children: int, ephemeral: bool) -> None:
+    def add_znode(self, path: str, size: int, children: int, ephemeral: bool) -> None:
         """Add a znode to the totals."""
         self.total.znodes += 1
         self.total.bytes += size
@@ -195,9 +198,7 @@ class Usage:
             self.own_bytes = size
             return
 
-        name_start = len(self.root) + 1 if self.root != "/" else 1
-        name_end = path.find("/", name_start)
-        child_name = path[name_start:] if name_end < 0 else path[name_start:name_end]
+        child_name, _, path_below_child = path.removeprefix(self.root).lstrip("/").partition("/")
 
         subtree = self._totals_by_child.get(child_name)
         if subtree is None:
@@ -205,7 +206,7 @@ class Usage:
         subtree.znodes += 1
         subtree.bytes += size
         subtree.ephemerals += ephemeral
-        if name_end < 0:  # it's the child itself
+        if not path_below_child:
             subtree.has_children = children > 0
         if len(self._totals_by_child) > MAX_TRACKED_CHILDREN:
             self._combine_smaller_half()
@@ -233,7 +234,9 @@ class Usage:
     def sum_other_children(self, listed_children: Iterable[SubtreeTotals]) -> SubtreeTotals:
         """Return the combined totals of all children that aren't in `listed_children`, without the root's own data."""
         total = self.total
-        rest = SubtreeTotals("", max(total.znodes - 1, 0), total.bytes - self.own_bytes, total.ephemerals)
+        rest = SubtreeTotals(
+            name="", znodes=max(total.znodes - 1, 0), bytes=total.bytes - self.own_bytes, ephemerals=total.ephemerals
+        )
         for subtree in listed_children:
             rest.znodes -= subtree.znodes
             rest.bytes -= subtree.bytes
@@ -243,7 +246,7 @@ class Usage:
     @property
     def child_count(self) -> int:
         """The number of children counted. Combined children may be counted more than once."""
-        return len(self._totals_by_child) + self.others_count
+        return len(self._totals_by_child) + self.combined_child_count
 
     def rank_parents_by_ephemerals(self) -> list[tuple[int, str]]:
         """Return the parents with the largest numbers of ephemeral znodes: (number, parent path)."""
@@ -251,11 +254,11 @@ class Usage:
         return _sort_ranking(ranking)[:RANKING_SIZE]
 
     def _count_ephemeral(self, parent: str) -> None:
-        counts = self._ephemerals_by_parent
-        counts[parent] = counts.get(parent, 0) + 1
-        if len(counts) > MAX_TRACKED_CHILDREN:
-            larger_half = heapq.nlargest(MAX_TRACKED_CHILDREN // 2, counts, key=counts.__getitem__)
-            self._ephemerals_by_parent = {path: counts[path] for path in larger_half}
+        count_by_parent = self._ephemerals_by_parent
+        count_by_parent[parent] = count_by_parent.get(parent, 0) + 1
+        if len(count_by_parent) > MAX_TRACKED_CHILDREN:
+            larger_half = heapq.nlargest(MAX_TRACKED_CHILDREN // 2, count_by_parent, key=count_by_parent.__getitem__)
+            self._ephemerals_by_parent = {path: count_by_parent[path] for path in larger_half}
 
     def _combine_smaller_half(self) -> None:
         """Combine the smaller half, starting with leaf znodes, whose totals won't grow."""
@@ -265,5 +268,5 @@ class Usage:
         )
         for subtree in smallest_first[: MAX_TRACKED_CHILDREN // 2]:
             self.others.add(subtree)
-            self.others_count += 1
+            self.combined_child_count += 1
             del self._totals_by_child[subtree.name]

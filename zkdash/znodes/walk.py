@@ -105,12 +105,12 @@ class TreeWalk:
             raise NoAuthError
 
         while stack:
-            while batch := self._take_ready(stack):
+            while batch := self._take_ready_znodes(stack):
                 yield batch
             if stack:
                 await self._read_entries(list(self._find_next_to_read(stack)))
 
-    def _take_ready(self, stack: list[_Entry]) -> list[WalkedZnode]:
+    def _take_ready_znodes(self, stack: list[_Entry]) -> list[WalkedZnode]:
         """Return the next znodes that are ready, up to MAX_BATCH_BYTES. `stack` leads to the znode after them."""
         batch: list[WalkedZnode] = []
         batch_bytes = 0
@@ -146,25 +146,25 @@ class TreeWalk:
 
     def _find_next_to_read(self, stack: Sequence[_Entry]) -> Iterator[_Entry]:
         """Yield as many entries as one request can read, in the order in which they are needed."""
-        remaining = 1
+        remaining_count = 1
         if self._bytes_ahead < MAX_BYTES_AHEAD:
-            remaining = max(1, min(self._reads.size, MAX_ENTRIES_AHEAD - self._entries_ahead))
+            remaining_count = max(1, min(self._reads.size, MAX_ENTRIES_AHEAD - self._entries_ahead))
 
         for ancestor in reversed(stack):
-            for entry in self._find_next_below(ancestor):
+            for entry in self._find_unread_in_subtree(ancestor):
                 yield entry
-                remaining -= 1
-                if remaining == 0:
+                remaining_count -= 1
+                if remaining_count == 0:
                     return
 
-    def _find_next_below(self, entry: _Entry) -> Iterator[_Entry]:
+    def _find_unread_in_subtree(self, entry: _Entry) -> Iterator[_Entry]:
         """Yield the entries in a subtree that need reading. Those of further children are created as they are taken."""
         if entry.child_names is None:
             yield entry
             return
 
         for child in entry.children_ahead:
-            yield from self._find_next_below(child)
+            yield from self._find_unread_in_subtree(child)
 
         while entry.next_child_index < len(entry.child_names):
             path = paths.join(entry.znode.path, entry.child_names[entry.next_child_index])
@@ -214,11 +214,11 @@ class TreeWalk:
             if isinstance(answer, Exception):
                 self._note_failure(entry, answer)
             else:
-                entry.child_names = self._skip_passed(entry.znode.path, await _sort_names(answer))
+                entry.child_names = self._drop_names_before_resume_point(entry.znode.path, await _sort_names(answer))
             if not self._needs_data:
                 entry.is_ready = True
 
-    def _skip_passed(self, parent: str, names: list[str]) -> list[str]:
+    def _drop_names_before_resume_point(self, parent: str, names: list[str]) -> list[str]:
         """Return the names of the children that the walk hasn't passed yet."""
         if not self._resume_after or parent == self._resume_after:
             return names

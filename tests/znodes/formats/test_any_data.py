@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from tests.support.znode_data import HBASE, JAVA, text_of, views
 from zkdash.znodes.formats import LIMITS, Dump, Facts, Lines
-from zkdash.znodes.formats.registry import body, detect
+from zkdash.znodes.formats.registry import detect, render_body
 
 MIB = 1024 * 1024
 
@@ -66,7 +66,7 @@ def test_detecting_the_format_of_1_mib_is_fast() -> None:
         assert took_s < 5, f"{name}: measured 1 to 90 ms; what is not linear takes minutes"
         for reading in recognised.readings:
             before = time.process_time()
-            shown = body(recognised, reading.view)
+            shown = render_body(recognised, reading.view)
             assert time.process_time() - before < 10, (name, reading.view)
             assert not isinstance(shown, Lines) or len(shown.text) <= LIMITS.text_chars, (name, reading.view)
 
@@ -86,7 +86,7 @@ def test_detecting_and_rendering_never_fail(data: bytes) -> None:
     assert recognised.best.description
     assert "hex" in views(recognised)
     for reading in recognised.readings:
-        shown = body(recognised, reading.view)
+        shown = render_body(recognised, reading.view)
         assert isinstance(shown, Lines | Facts | Dump)
         if reading.view in ("text", "yaml"):
             assert isinstance(shown, Lines)

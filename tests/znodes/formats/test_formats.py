@@ -13,7 +13,7 @@ from tests.support.znode_data import HBASE, JAVA, text_of, views
 from zkdash.znodes.data_view import find_page
 from zkdash.znodes.formats import Confidence, Facts, Lines
 from zkdash.znodes.formats.json import indent_json
-from zkdash.znodes.formats.registry import body, detect
+from zkdash.znodes.formats.registry import detect, render_body
 from zkdash.znodes.formats.text import CHARSETS
 
 MIB = 1024 * 1024
@@ -23,7 +23,7 @@ GERMAN = "Grüße aus München: schöne Straße über die Brücke"
 
 def rows_of(data: bytes, view: str = "") -> dict[str, str]:
     recognised = detect(data)
-    shown = body(recognised, view or recognised.best.view)
+    shown = render_body(recognised, view or recognised.best.view)
     assert isinstance(shown, Facts)
     return {row.label: row.value for row in shown.rows}
 
@@ -123,14 +123,14 @@ def test_text_in_another_charset_is_read_as_it_was_written() -> None:
 
 
 def test_bytes_that_are_not_utf8_do_not_hide_the_text_around_them() -> None:
-    page = find_page(body(detect(b"\x00\x81 words \xff"), "text"))
+    page = find_page(render_body(detect(b"\x00\x81 words \xff"), "text"))
     assert "".join(span.text for span in page.lines[0].spans) == "\\x00\\x81 words \\xff"
 
 
 @pytest.mark.slow
 def test_json_that_grows_too_long_is_shown_as_it_is_stored() -> None:
     data = b"[" * 50 + b",".join([b"1"] * 200_000) + b"]" * 50
-    shown = body(detect(data), "json")
+    shown = render_body(detect(data), "json")
     assert (text_of(data), shown.note[:8]) == (data.decode(), "Too long")
 
 
@@ -207,7 +207,7 @@ def test_a_java_object_is_shown_with_its_classes_fields_and_values() -> None:
 
 def test_a_java_object_that_is_cut_off_is_shown_up_to_there() -> None:
     whole = bytes.fromhex(JAVA["node"])
-    shown = body(detect(whole[:600]), "java")
+    shown = render_body(detect(whole[:600]), "java")
     assert isinstance(shown, Lines)
     assert re.fullmatch(r"Decoded up to byte \d+ of 600: the data is incomplete\.", shown.note)
     assert "  id: int 7" in shown.text.split("\n")
@@ -242,7 +242,7 @@ def test_protobuf_is_shown_by_field_numbers_with_nesting() -> None:
     assert text_of(data) == (
         '1: 150\n2: "testing"\n3: {\n  1: 1\n  2: 2\n}\n4: 2 bytes ff fe\n5: 1065353216 or 1, 4 bytes fixed'
     )
-    assert body(detect(HBASE), "protobuf").note.endswith("HBase's header: master:16000.")
+    assert render_body(detect(HBASE), "protobuf").note.endswith("HBase's header: master:16000.")
 
 
 @pytest.mark.parametrize(
@@ -275,4 +275,4 @@ def test_message_pack_and_cbor_are_shown_as_json(data: str, text: object) -> Non
 
 def test_unknown_format_raises_key_error() -> None:
     with pytest.raises(KeyError):
-        body(detect(b"text"), "xml")
+        render_body(detect(b"text"), "xml")

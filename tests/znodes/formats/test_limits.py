@@ -14,9 +14,9 @@ from tests.fuzz.targets import TOKENS, tokens
 from zkdash.common.worker import run_limited
 from zkdash.config.masking import MaskingConfig
 from zkdash.znodes import data_view
-from zkdash.znodes.data_view import UNDECODED, TextPosition, build_data_view_async, decompress, to_text
+from zkdash.znodes.data_view import TOO_COSTLY_NOTE, TextPosition, build_data_view_async, decompress, to_text
 from zkdash.znodes.formats import Lines
-from zkdash.znodes.formats.registry import body, detect
+from zkdash.znodes.formats.registry import detect, render_body
 from zkdash.znodes.masking import TOO_MANY_CANDIDATES, list_applied_rules, mask
 from zkdash.znodes.masking.cache import MaskedValues
 from zkdash.znodes.masking.rules import MaskingRules
@@ -30,7 +30,7 @@ LONG_NAME = JAVA + b"s}\x00\x00\x10\x00" + (b"\x00\xc8" + b"a" * 200) * 4096 + b
 def rendered(data: bytes) -> int:
     """Return the length of the longest view."""
     found = detect(data)
-    views = [body(found, reading.view) for reading in found.readings]
+    views = [render_body(found, reading.view) for reading in found.readings]
     return max(len(view.text) for view in views if isinstance(view, Lines))
 
 
@@ -75,7 +75,7 @@ async def test_data_that_exceeds_the_limits_is_shown_as_stored_and_masked_as_a_w
         monkeypatch.setattr(data_view, name, fail)
     monkeypatch.setattr("zkdash.znodes.masking.cache.mask", fail)
     shown = await build_data_view_async(value, None, TextPosition())
-    assert (shown.view, shown.note, len(shown.readings)) == ("hex", UNDECODED, 1)
+    assert (shown.view, shown.note, len(shown.readings)) == ("hex", TOO_COSTLY_NOTE, 1)
     assert to_text(value, None).startswith("00000000  ff 20 70")
     assert decompress(value) == value
     assert list_applied_rules(await MaskedValues().mask(value, "/a", RULES)) == (TOO_MANY_CANDIDATES,)

@@ -16,7 +16,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from zkdash.znodes.formats import LIMITS, Dump, End, registry
-from zkdash.znodes.formats.registry import STORED, body, detect, may_be_packed
+from zkdash.znodes.formats.registry import STORED, detect, may_be_packed, render_body
 
 if sys.version_info >= (3, 14):
     from compression import zstd
@@ -60,7 +60,7 @@ def test_compressed_data_is_unpacked_and_recognised(packing: str) -> None:
     assert recognised.description == f"{name} → JSON"
     assert (recognised.content.data, recognised.note) == (JSON, "")
     assert [reading.view for reading in recognised.readings] == ["json", "text", "hex", STORED]
-    assert body(recognised, STORED) == Dump(stored)
+    assert render_body(recognised, STORED) == Dump(stored)
 
 
 @pytest.mark.slow

@@ -18,7 +18,7 @@ from zkdash.common.worker import PROCESSES, SLOW_PROCESSES, run_limited_async
 from zkdash.config.masking import MaskingConfig
 from zkdash.features.recorder.changes import Change, Operation
 from zkdash.features.recorder.masked_rows import to_masked_rows
-from zkdash.znodes.data_view import NOT_DECODED_NOW, TextPosition, build_data_view_async
+from zkdash.znodes.data_view import UNAVAILABLE_NOTE, TextPosition, build_data_view_async
 from zkdash.znodes.masking import MARK_BYTES, NOT_CHECKED, list_applied_rules, mask
 from zkdash.znodes.masking.cache import MIN_CACHED_BYTES, THREADS, MaskedValues, run_on_masking_thread
 from zkdash.znodes.masking.rules import MaskingRules
@@ -128,7 +128,7 @@ async def test_passing_failure_is_not_cached(number: int, monkeypatch: pytest.Mo
     rows = [("/a", f"ä=1\npassword={index}".encode()) for index in range(number)]
     with monkeypatch.context() as patch:
         patch.setattr("zkdash.znodes.masking.cache.mask", get_killed)
-        patch.setattr("zkdash.znodes.masking.cache._mask_rows", get_killed)
+        patch.setattr("zkdash.znodes.masking.cache._mask_each", get_killed)
         hidden = await values.mask_all(rows, RULES)
 
     assert [(masked, list_applied_rules(masked)) for masked in hidden] == [(MARK_BYTES, (NOT_CHECKED,))] * number
@@ -142,4 +142,4 @@ async def test_passing_failure_is_neither_recorded_nor_shown_as_a_fact(monkeypat
 
     (row,) = await to_masked_rows([(Change("prod", "/a", Operation.CREATE, 1), write)], RULES)
     assert (row["value"], row["size"]) == (None, None)
-    assert (await build_data_view_async(b"\xff", None, TextPosition())).note == NOT_DECODED_NOW
+    assert (await build_data_view_async(b"\xff", None, TextPosition())).note == UNAVAILABLE_NOTE

@@ -79,7 +79,7 @@ def _parse_address(text: str) -> Address | None:
 
 
 def _unpack_address(data: bytes) -> Address | None:
-    if len(data) not in (6, 8):
+    if len(data) not in (6, 8):  # an IPv4 address, and a port of 2 or 4 bytes
         return None
     port = int.from_bytes(data[4:], "big")
     return (str(ipaddress.IPv4Address(data[:4])), port) if 0 < port <= MAX_PORT else None
@@ -96,14 +96,14 @@ def _describe_ip(host: str) -> str:
     ip = _parse_ip(host)
     if ip is None:
         return ""
-    kinds = {
+    applies_by_kind = {
         "this machine itself": ip.is_loopback,
         "any address": ip.is_unspecified,
         "link-local": ip.is_link_local,
         "multicast": ip.is_multicast,
         "private network": ip.is_private,
     }
-    for kind, applies in kinds.items():
+    for kind, applies in applies_by_kind.items():
         if applies:
             return f"IPv{ip.version}, {kind}"
     return f"IPv{ip.version}"

@@ -202,6 +202,12 @@ _KIND_BY_MAJOR_TYPE: tuple[Kind, ...] = ("literal", "literal", "bytes", "text", 
 """The kinds of values, indexed by CBOR's major type."""
 CBOR_NEGATIVE = 1
 CBOR_SIMPLE_OR_FLOAT = 7
+# The low five bits of a value's first byte.
+CBOR_FALSE = 20
+CBOR_TRUE = 21
+CBOR_ONE_BYTE_FOLLOWS = 24
+CBOR_TWO_BYTES_FOLLOW = 25
+CBOR_EIGHT_BYTES_FOLLOW = 27
 CBOR_INDEFINITE = 31
 
 
@@ -215,12 +221,12 @@ def _read_cbor_head(data: bytes, position: int) -> Head:
     kind = _KIND_BY_MAJOR_TYPE[major_type]
     if info == CBOR_INDEFINITE and kind in ("bytes", "text", "array", "map"):
         return Head(kind, None, position)
-    if info > 27:
+    if info > CBOR_EIGHT_BYTES_FOLLOW:
         raise NotReadable
 
     number = info
-    if info >= 24:  # the number follows in 1, 2, 4 or 8 bytes
-        number, position = _read_number("BHIQ"[info - 24], data, position)
+    if info >= CBOR_ONE_BYTE_FOLLOWS:  # the number follows in 1, 2, 4 or 8 bytes
+        number, position = _read_number("BHIQ"[info - CBOR_ONE_BYTE_FOLLOWS], data, position)
     return Head(kind, -1 - number if major_type == CBOR_NEGATIVE else number, position)
 
 
@@ -228,15 +234,15 @@ def _read_cbor_simple_value(info: int, data: bytes, position: int) -> Head:
     """Read a float, false, true or the end marker. All other simple values become null."""
     if info == CBOR_INDEFINITE:
         return Head("end", None, position)
-    if info > 27:
+    if info > CBOR_EIGHT_BYTES_FOLLOW:
         raise NotReadable
-    if info > 24:  # a float of 2, 4 or 8 bytes
-        number, position = _read_number("efd"[info - 25], data, position)
+    if info >= CBOR_TWO_BYTES_FOLLOW:  # a float of 2, 4 or 8 bytes
+        number, position = _read_number("efd"[info - CBOR_TWO_BYTES_FOLLOW], data, position)
         return Head("literal", number, position)
 
-    if info == 24:  # the simple value is in the next byte
+    if info == CBOR_ONE_BYTE_FOLLOWS:  # the simple value is in the next byte
         _, position = _read_number("B", data, position)
-    return Head("literal", {20: False, 21: True}.get(info), position)
+    return Head("literal", {CBOR_FALSE: False, CBOR_TRUE: True}.get(info), position)
 
 
 def _make_format(view: str, title: str, as_json: Callable[[bytes], str | None]) -> Format:

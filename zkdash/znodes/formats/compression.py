@@ -23,6 +23,7 @@ from zkdash.znodes.formats.text import is_plain
 
 GZIP_MAGIC = b"\x1f\x8b\x08"
 GZIP_WINDOW = 16 + zlib.MAX_WBITS
+MIN_ZLIB_BYTES = 8
 ZLIB_PROOF_BYTES = 256
 """Other data may look like zlib's two-byte header. Without a valid checksum, at least this much output is required."""
 LZ4_MAGIC = b"\x04\x22\x4d\x18"
@@ -32,11 +33,15 @@ ALWAYS_ALLOWED_BYTES = 64 * 1024
 SNAPPY_FRAMED_MAGIC = b"\xff\x06\x00\x00sNaPpY"
 SNAPPY_JAVA_MAGIC = b"\x82SNAPPY\x00"
 JAVA_HEADER_BYTES = 16
-COMPRESSED = 0x00
-PLAIN = 0x01
-LAST_RESERVED = 0x7F
+JAVA_BLOCK_SIZE_BYTES = 4
+COMPRESSED_CHUNK = 0x00
+UNCOMPRESSED_CHUNK = 0x01
+LAST_UNSKIPPABLE_CHUNK = 0x7F
+CHUNK_HEADER_BYTES = 4
 CRC_BYTES = 4
-CHUNK_BYTES = 65_536
+MAX_VARINT_BYTES = 5
+INVALID_LENGTH = 1 << 32
+MAX_CHUNK_BYTES = 65_536
 MIN_BLOCK_BYTES = 12
 """Shorter blocks could be anything."""
 if sys.version_info >= (3, 14):
@@ -71,7 +76,7 @@ class Inflate:
 
 def unpack_zlib(data: bytes) -> Unpacked | None:
     """Unpack a zlib stream. Its header alone isn't enough to recognise one."""
-    if len(data) < 8 or not _is_zlib_header(data[0], data[1]):
+    if len(data) < MIN_ZLIB_BYTES or not _is_zlib_header(method=data[0], flags=data[1]):
         return None
     unpacked = _unpack_streams(
         data, magics=(), create_decompressor=partial(Inflate, zlib.MAX_WBITS), error_type=zlib.error
@@ -161,7 +166,7 @@ def _unpack_stream(
 def unpack_snappy(data: bytes) -> Unpacked | None:
     """Unpack framed Snappy, snappy-java's format, or a single block of text."""
     if not data.startswith((SNAPPY_FRAMED_MAGIC, SNAPPY_JAVA_MAGIC)):
-        return _unpack_text_block(data)
+        return _unpack_raw_snappy_text(data)
     output = bytearray()
     max_bytes = compute_output_limit(len(data))
     blocks = _read_snappy_frames(data) if data.startswith(SNAPPY_FRAMED_MAGIC) else _read_snappy_java(data, max_bytes)
@@ -179,15 +184,16 @@ def _read_snappy_frames(data: bytes) -> Iterator[bytes | End]:
     position = 0
     while position < len(data):
         chunk_type = data[position]
-        size = int.from_bytes(data[position + 1 : position + 4], "little")
-        chunk = data[position + 4 + CRC_BYTES : position + 4 + size]
-        position += 4 + size
+        size = int.from_bytes(data[position + 1 : position + CHUNK_HEADER_BYTES], "little")
+        body_start = position + CHUNK_HEADER_BYTES
+        chunk = data[body_start + CRC_BYTES : body_start + size]
+        position = body_start + size
         if position > len(data):
             yield End.CUT
-        elif chunk_type == PLAIN:
+        elif chunk_type == UNCOMPRESSED_CHUNK:
             yield chunk
-        elif chunk_type <= LAST_RESERVED:
-            block = _unpack_block(chunk, CHUNK_BYTES) if chunk_type == COMPRESSED else None
+        elif chunk_type <= LAST_UNSKIPPABLE_CHUNK:
+            block = _unpack_snappy_block(chunk, MAX_CHUNK_BYTES) if chunk_type == COMPRESSED_CHUNK else None
             yield End.DAMAGED if block is None else block
     yield End.WHOLE
 
@@ -199,28 +205,29 @@ def _read_snappy_java(data: bytes, max_bytes: int) -> Iterator[bytes | End]:
         if data.startswith(SNAPPY_JAVA_MAGIC, position):
             position += JAVA_HEADER_BYTES
             continue
-        block_start = position + 4
+        block_start = position + JAVA_BLOCK_SIZE_BYTES
         position = block_start + int.from_bytes(data[position:block_start], "big")
         if position > len(data):
             yield End.CUT
-        elif (block := _unpack_block(data[block_start:position], max_bytes)) is not None:
+        elif (block := _unpack_snappy_block(data[block_start:position], max_bytes)) is not None:
             yield block
         else:
-            yield End.DAMAGED if _read_declared_length(data[block_start : block_start + 5]) <= max_bytes else End.LIMIT
+            declared_length = _read_declared_length(data[block_start : block_start + MAX_VARINT_BYTES])
+            yield End.DAMAGED if declared_length <= max_bytes else End.LIMIT
     yield End.WHOLE
 
 
-def _unpack_text_block(data: bytes) -> Unpacked | None:
+def _unpack_raw_snappy_text(data: bytes) -> Unpacked | None:
     """Unpack a raw block. Blocks have no magic number, so the result is only accepted if it's plain text and the input
     isn't.
     """
     if len(data) < MIN_BLOCK_BYTES or is_plain(data):
         return None
-    content = _unpack_block(data, compute_output_limit(len(data)))
+    content = _unpack_snappy_block(data, compute_output_limit(len(data)))
     return Unpacked(content, End.WHOLE) if content and is_plain(content) else None
 
 
-def _unpack_block(data: bytes, max_bytes: int) -> bytes | None:
+def _unpack_snappy_block(data: bytes, max_bytes: int) -> bytes | None:
     """Return a block's content; None if it's damaged or declares too much output."""
     if _read_declared_length(data) > max_bytes:
         return None
@@ -231,13 +238,13 @@ def _unpack_block(data: bytes, max_bytes: int) -> bytes | None:
 
 
 def _read_declared_length(data: bytes) -> int:
-    """Return the output length that a block declares (a varint); 2**32 if it's invalid."""
+    """Return the output length that a block declares (a varint); INVALID_LENGTH if it's invalid."""
     size = 0
-    for position, byte in enumerate(data[:5]):
+    for position, byte in enumerate(data[:MAX_VARINT_BYTES]):
         size |= (byte & 0x7F) << (7 * position)
         if byte < 0x80:
             return size
-    return 1 << 32
+    return INVALID_LENGTH
 
 
 SNAPPY_LITERAL_TAG = b"[" + b"".join(map(re.escape, map(bytes, zip(range(0, 256, 4))))) + b"]"

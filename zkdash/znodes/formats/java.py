@@ -22,6 +22,9 @@ SERIALIZABLE = 2
 EXTERNALIZABLE = 4
 BLOCK_DATA = 8
 SERIAL_VERSION_BYTES = 8
+STRING_LENGTH_BYTES = 2
+MAX_BYTES_PER_CHAR = 4
+MAX_LISTED_ELEMENTS = LIMITS.value_chars // 4
 # Format characters of `struct`.
 UNSIGNED_SHORT = "H"
 INT = "i"
@@ -87,9 +90,10 @@ def _read_strings(block: bytes) -> list[str]:
     """Return the strings in a block written by DataOutput.writeUTF; none if it contains anything else."""
     texts = []
     position = 0
-    while position + 2 < len(block):
-        end = position + 2 + int.from_bytes(block[position : position + 2], "big")
-        text = block[position + 2 : end].decode(errors="replace")
+    while position + STRING_LENGTH_BYTES < len(block):
+        start = position + STRING_LENGTH_BYTES
+        end = start + int.from_bytes(block[position:start], "big")
+        text = block[start:end].decode(errors="replace")
         if end > len(block) or not text.isprintable() or "\ufffd" in text:
             return []
         texts.append(text)
@@ -111,7 +115,7 @@ class JavaReader:
     def read_item(self, depth: int, label: str) -> int:
         """Read one item, add lines that describe it, and return its type code. Raises Unreadable."""
         code = self._read_byte()
-        self._count_item(depth)
+        self._spend_item(depth)
         if code == OBJECT:
             self._read_object(depth, label)
         elif code == ARRAY:
@@ -164,7 +168,7 @@ class JavaReader:
         hierarchy: list[ClassDesc] = []
         java_class: ClassDesc | None = description
         while java_class is not None:
-            self._count_item(depth)  # a class may be its own superclass
+            self._spend_item(depth)  # a class may be its own superclass
             hierarchy.append(java_class)
             java_class = java_class.superclass
 
@@ -181,13 +185,13 @@ class JavaReader:
 
     def _read_value(self, depth: int, code: str, label: str) -> None:
         if code in PRIMITIVES:
-            self._count_item(depth)
+            self._spend_item(depth)
             self._add_line(depth, f"{label}{PRIMITIVES[code].name} {self._read_primitive(code)}")
         else:
             self.read_item(depth, label)
 
     def _read_annotations(self, depth: int) -> None:
-        while self.read_item(depth, "") != END_BLOCK:
+        while self.read_item(depth, label="") != END_BLOCK:
             pass
 
     def _read_array(self, depth: int, label: str) -> None:
@@ -212,14 +216,14 @@ class JavaReader:
         if not self.position <= end <= len(self.data):
             raise Unreadable("an array is longer than the data")
 
-        listed_count = min(length, LIMITS.value_chars // 4)
+        listed_count = min(length, MAX_LISTED_ELEMENTS)
         values = ", ".join(self._read_primitive(code) for _ in range(listed_count))
         self.position = end
         return f"{values}, …" if listed_count < length else values
 
     def _read_class_description(self, depth: int) -> ClassDesc | None:
         """Read the description of a class; None if there is none."""
-        self._count_item(depth)
+        self._spend_item(depth)
         code = self._read_byte()
         if code == NULL:
             return None
@@ -246,14 +250,14 @@ class JavaReader:
 
     def _read_interface_names(self) -> Iterator[str]:
         for _ in range(self._read_number(INT)):
-            self._count_item(depth=0)
+            self._spend_item(depth=0)
             yield self._read_name()
 
     def _read_field(self) -> JavaField:
-        self._count_item(depth=0)
+        self._spend_item(depth=0)
         code = chr(self._read_byte())
         name = self._read_name()
-        if code in "[L":
+        if code in "[L":  # an array or an object, followed by the name of its class
             self._read_string_item()
         elif code not in PRIMITIVES:
             raise Unreadable(f"a field has the unknown type 0x{ord(code):02x}")
@@ -288,7 +292,7 @@ class JavaReader:
 
     def _read_utf(self, size: int) -> str:
         """Return text in modified UTF-8, shortened if it's long; invalid characters are replaced."""
-        text = self._read_bytes(size)[: 4 * LIMITS.value_chars].decode("utf-8", "replace")
+        text = self._read_bytes(size)[: MAX_BYTES_PER_CHAR * LIMITS.value_chars].decode("utf-8", "replace")
         return text[: LIMITS.value_chars] + ("…" if len(text) > LIMITS.value_chars else "")
 
     def _read_primitive(self, code: str) -> str:
@@ -305,7 +309,7 @@ class JavaReader:
 
     def _read_as_hex(self, size: int) -> str:
         """Return the next `size` bytes in hexadecimal, shortened if there are many."""
-        first_bytes = self._read_bytes(size)[: LIMITS.value_chars // 4]
+        first_bytes = self._read_bytes(size)[:MAX_LISTED_ELEMENTS]
         return first_bytes.hex(" ") + (" …" if len(first_bytes) < size else "")
 
     def _read_byte(self) -> int:
@@ -319,7 +323,7 @@ class JavaReader:
         self.position += size
         return self.data[self.position - size : self.position]
 
-    def _count_item(self, depth: int) -> None:
+    def _spend_item(self, depth: int) -> None:
         """Count an item. Raises Unreadable if there are too many items or levels."""
         self._items_left -= 1
         if self._items_left < 0:

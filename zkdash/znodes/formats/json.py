@@ -59,14 +59,15 @@ def indent_json(text: str) -> str | None:
     previous_lexeme = ""
     for match in TOKEN.finditer(text):  # not findall, which would block all other threads until it's done
         lexeme = match[0]
-        if lexeme[0] == "[" and len(lexeme) > 1:
+        is_number_array = lexeme[0] == "[" and len(lexeme) > 1
+        if is_number_array:
             lexeme = _format_number_array(lexeme, depth)
 
         if lexeme in "}]":
             depth -= 1
-            piece = lexeme if previous_lexeme in "{[" else _new_line(depth) + lexeme
+            piece = lexeme if previous_lexeme in "{[" else _indent_new_line(depth) + lexeme
         elif previous_lexeme in ("{", "[", ","):
-            piece = _new_line(depth) + lexeme
+            piece = _indent_new_line(depth) + lexeme
         else:
             piece = lexeme
 
@@ -89,21 +90,21 @@ def _format_number_array(array: str, depth: int) -> str:
     if len(on_one_line) <= MAX_ARRAY_LINE_CHARS:
         return f"[{on_one_line}]"
 
-    line_break = _new_line(depth + 1)
+    line_break = _indent_new_line(depth + 1)
     on_own_lines = ",".join(line_break + number for number in numbers)
-    return f"[{on_own_lines}{_new_line(depth)}]"
+    return f"[{on_own_lines}{_indent_new_line(depth)}]"
 
 
-def _new_line(depth: int) -> str:
+def _indent_new_line(depth: int) -> str:
     return "\n" + "  " * min(depth, MAX_INDENT)
 
 
-def _ignore(_literal: str) -> None:
+def _skip_number(_literal: str) -> None:
     return None
 
 
-def _refuse(literal: str) -> None:
+def _refuse_constant(literal: str) -> None:
     raise ValueError(f"{literal} is not JSON")
 
 
-_DECODER = json.JSONDecoder(parse_int=_ignore, parse_float=_ignore, parse_constant=_refuse)
+_DECODER = json.JSONDecoder(parse_int=_skip_number, parse_float=_skip_number, parse_constant=_refuse_constant)

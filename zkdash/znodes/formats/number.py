@@ -9,6 +9,10 @@ from zkdash.common.words import format_size
 from zkdash.znodes.formats import Body, Confidence, Content, Fact, Facts, Format, Guess
 
 DECIMAL = re.compile(r"\s*([+-]?\d{1,40})(\.\d{1,40})?\s*", re.ASCII)
+MAX_TEXT_BYTES = 100
+MIN_PLAUSIBLE_FLOAT = 1e-6
+MAX_PLAUSIBLE_FLOAT = 1e15
+PLAUSIBLE_SIZES = range(1024, 1 << 70)
 MAX_LIKELY_INT = 1 << 16
 MAX_LIKELY_LONG = 1 << 40
 """An eight-byte number below this is probably a counter or a time in milliseconds."""
@@ -19,7 +23,11 @@ def guess_number(content: Content) -> Guess | None:
     are.
     """
     if content.confidence is Confidence.CERTAIN and content.text is not None:
-        return Guess(Confidence.CERTAIN) if len(content.data) < 100 and DECIMAL.fullmatch(content.text) else None
+        return (
+            Guess(Confidence.CERTAIN)
+            if len(content.data) < MAX_TEXT_BYTES and DECIMAL.fullmatch(content.text)
+            else None
+        )
     data = content.data
     if len(data) not in (4, 8):
         return None
@@ -50,7 +58,7 @@ def _describe_binary(big_endian_bytes: bytes, label: str, note: str = "") -> lis
         rows.append(Fact(f"{label}, unsigned", f"{unsigned:,}"))
 
     (real,) = struct.unpack(">f" if len(big_endian_bytes) == 4 else ">d", big_endian_bytes)
-    if 1e-6 < abs(real) < 1e15:
+    if MIN_PLAUSIBLE_FLOAT < abs(real) < MAX_PLAUSIBLE_FLOAT:
         rows.append(Fact(f"{label}, floating-point", f"{real:.9g}"))
     return rows
 
@@ -64,7 +72,7 @@ def _describe_decimal(match: re.Match[str]) -> tuple[Fact, ...]:
     if fraction:
         return tuple(rows)
     rows.append(Fact("Hexadecimal", f"{integer:#x}"))
-    if 1024 <= integer < 1 << 70:
+    if integer in PLAUSIBLE_SIZES:
         rows.append(Fact("If it is bytes", format_size(integer)))
     return tuple(rows)
 

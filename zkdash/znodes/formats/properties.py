@@ -13,7 +13,10 @@ COMMENT = re.compile(r"[ \t\f]*[#!]")
 WRITTEN_BY_JAVA = re.compile(r"#(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun) \w{3} \d\d \d\d:\d\d:\d\d ")
 ESCAPE = re.compile(r"\\(?:u([0-9a-fA-F]{4})|(.))", re.DOTALL)
 CHARACTER_BY_ESCAPE = {"t": "\t", "n": "\n", "r": "\r", "f": "\f"}
-CONTINUED = re.compile(r"(?:^|[^\\])(?:\\\\)*\\$")
+UNESCAPED_BACKSLASH_AT_END = re.compile(r"(?:^|[^\\])(?:\\\\)*\\$")
+MAX_KEY_CHARS = 2000
+LINE_END_CHARS = 64
+"""How many characters at the end of a line are searched for backslashes."""
 ESCAPES_NOTE = "Escapes are decoded and continued lines are joined."
 
 
@@ -29,15 +32,15 @@ def guess_properties(content: Content) -> Guess | None:
         if COMMENT.match(line):
             has_java_header = has_java_header or bool(WRITTEN_BY_JAVA.match(line))
             continue
-        entry = ENTRY.match(line[:2000])
+        entry = ENTRY.match(line[:MAX_KEY_CHARS])
         if entry is None or entry[1] not in ("=", ":"):
             return None
         separators.append(entry[1])
 
-    equals_signs = separators.count("=")
-    if not equals_signs or separators.count(":") > equals_signs:
+    equals_sign_count = separators.count("=")
+    if not equals_sign_count or separators.count(":") > equals_sign_count:
         return None
-    if equals_signs > 1 or has_java_header:
+    if equals_sign_count > 1 or has_java_header:
         return Guess(Confidence.LIKELY, verbatim="\\" not in text)
     return Guess(Confidence.POSSIBLE, verbatim=False)
 
@@ -48,7 +51,7 @@ def _find_entry_lines(text: str) -> Iterator[str]:
     for line in text.splitlines():
         if not is_continuation and line.strip():
             yield line
-        is_continuation = bool(CONTINUED.search(line[-64:]))
+        is_continuation = bool(UNESCAPED_BACKSLASH_AT_END.search(line[-LINE_END_CHARS:]))
 
 
 def show_properties(content: Content) -> Body:

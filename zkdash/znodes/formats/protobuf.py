@@ -15,6 +15,8 @@ VARINT = 0
 FIXED64 = 1
 BYTES = 2
 FIXED32 = 5
+MAX_VARINT_BYTES = 10
+MAX_LISTED_BYTES = LIMITS.value_chars // 4
 MAX_FIELD_NUMBER = (1 << 29) - 1
 MAX_LIKELY_FIELD_NUMBER = 200
 MIN_LIKELY_BYTES = 6
@@ -74,15 +76,15 @@ def message(data: bytes) -> dict[int, int | bytes]:
     Raises NotAMessage.
     """
     start, _ = _find_message_start(data)
-    fields: dict[int, int | bytes] = {}
+    value_by_number: dict[int, int | bytes] = {}
     for number, wire_type, value in _read_fields(memoryview(data)[start:], LIMITS.items):
         if wire_type == BYTES:
-            fields[number] = bytes(value)
+            value_by_number[number] = bytes(value)
         elif wire_type == VARINT:
-            fields[number], _ = _read_varint(value, 0)
+            value_by_number[number], _ = _read_varint(value, 0)
         else:
-            fields[number] = int.from_bytes(value, "little")
-    return fields
+            value_by_number[number] = int.from_bytes(value, "little")
+    return value_by_number
 
 
 def _format_fields(data: memoryview, depth: int, budget: _Budget) -> Iterator[str]:
@@ -104,7 +106,7 @@ def _format_fields(data: memoryview, depth: int, budget: _Budget) -> Iterator[st
             yield from _format_fields(value, depth + 1, budget)
             yield f"{indent}}}"
         else:
-            first_bytes = value[: LIMITS.value_chars // 4]
+            first_bytes = value[:MAX_LISTED_BYTES]
             ellipsis = " …" if len(first_bytes) < len(value) else ""
             yield f"{indent}{number}: {len(value):,} bytes {first_bytes.hex(' ')}{ellipsis}"
 
@@ -153,7 +155,7 @@ def _read_fields(data: memoryview, max_fields: int) -> Iterator[tuple[int, int, 
 
 def _read_varint(data: memoryview, position: int) -> tuple[int, int]:
     value = 0
-    for index, byte in enumerate(data[position : position + 10]):
+    for index, byte in enumerate(data[position : position + MAX_VARINT_BYTES]):
         value |= (byte & 0x7F) << (7 * index)
         if byte < 0x80:
             return value, position + index + 1

@@ -49,7 +49,7 @@ HEX = Format(
     fallback=True,
 )
 FORMATS = (JSON, XML, JAVA, MESSAGE_PACK, CBOR, TIMESTAMP, NUMBER, ADDRESS, PROPERTIES, YAML, PROTOBUF, TEXT, HEX)
-_BY_VIEW = {format.view: format for format in FORMATS}
+_FORMAT_BY_VIEW = {format.view: format for format in FORMATS}
 
 
 def may_be_packed(data: bytes) -> bool:
@@ -62,7 +62,7 @@ def unpack_layers(data: bytes) -> tuple[tuple[UnpackedLayer, ...], bytes, str]:
     layers: list[UnpackedLayer] = []
     notes: list[str] = []
     for _ in range(LIMITS.compression_layers):
-        name, unpacked = _unpack(data)
+        name, unpacked = _unpack_outer_layer(data)
         if unpacked is None:
             return tuple(layers), data, " ".join(notes)
         if not unpacked.data and unpacked.end is not End.WHOLE:
@@ -73,7 +73,7 @@ def unpack_layers(data: bytes) -> tuple[tuple[UnpackedLayer, ...], bytes, str]:
         if unpacked.end is not End.WHOLE:
             notes.append(f"The {name} is {END_NOTES[unpacked.end].format(size=len(data))}.")
 
-    _, further_layer = _unpack(data)
+    _, further_layer = _unpack_outer_layer(data)
     if further_layer is not None:
         notes.append(
             f"The content is compressed again. zkdash decompresses at most {LIMITS.compression_layers} layers."
@@ -81,7 +81,7 @@ def unpack_layers(data: bytes) -> tuple[tuple[UnpackedLayer, ...], bytes, str]:
     return tuple(layers), data, " ".join(notes)
 
 
-def _unpack(data: bytes) -> tuple[str, Unpacked | None]:
+def _unpack_outer_layer(data: bytes) -> tuple[str, Unpacked | None]:
     if may_be_packed(data):
         for packing in PACKINGS:
             if (unpacked := packing.unpack(data)) is not None:
@@ -109,7 +109,7 @@ def _list_representations(content: Content) -> list[Representation]:
     for format in FORMATS:
         if guess := format.guess(content):
             candidates.append((format, guess))
-    candidates.sort(key=_rank)
+    candidates.sort(key=_rank_format)
 
     # If a likely format shows the text unchanged, the plain text view would only repeat it.
     has_verbatim_format = any(
@@ -122,16 +122,16 @@ def _list_representations(content: Content) -> list[Representation]:
     ]
 
 
-def body(detected: DetectedData, view: str) -> Body:
+def render_body(detected: DetectedData, view: str) -> Body:
     """Return the data in one of its views. Raises KeyError for an unknown view."""
     if view not in {representation.view for representation in detected.readings}:
         raise KeyError(view)
     if view == STORED:
         return HEX.show(Content(detected.stored))
-    return _BY_VIEW[view].show(detected.content)
+    return _FORMAT_BY_VIEW[view].show(detected.content)
 
 
-def _rank(candidate: tuple[Format, Guess]) -> tuple[bool, bool]:
+def _rank_format(candidate: tuple[Format, Guess]) -> tuple[bool, bool]:
     """Return the sort key of a format: likely ones come first, then text and bytes, then merely possible ones."""
     format, guess = candidate
     return guess.confidence < Confidence.LIKELY, format.fallback

@@ -28,6 +28,8 @@ OTHERS = ("cp1253", "cp1254", "cp1255", "cp1256", "cp932", "euc_jp", "gb18030", 
 GUESSABLE_CHARSETS = (*WESTERN, *CENTRAL, *CYRILLIC, *OTHERS)
 """The charsets that may be guessed, in order of preference. Others are rare, but would match most short texts."""
 BEFORE_UNINDENTED_LINE = re.compile(r"\n(?=[^\s#])")
+MIN_UTF16_BYTES = 8
+MIN_UTF16_ZERO_SHARE = 0.8
 MIN_GUESS_BYTES = 16
 CHAOS_SLACK = 0.02
 COHERENCE_SLACK = 0.15
@@ -41,7 +43,7 @@ CHARSETS: dict[str, tuple[str, str]] = read_toml(__file__, "charsets.toml")
 
 def depends_on_charset(data: bytes) -> bool:
     """Return whether the text may depend on the charset."""
-    return not data.isascii() or 0 in data
+    return not data.isascii() or b"\0" in data
 
 
 def decode(data: bytes, charset: str = "") -> Content:
@@ -98,7 +100,7 @@ def cut_sample(text: str, max_chars: int) -> str:
 
 def _rate_as_text(data: bytes) -> Confidence:
     """Return how likely it is that UTF-8 data is text, based on its control characters."""
-    if 0 in data:
+    if b"\0" in data:
         return Confidence.POSSIBLE
     control_count = len(data) - len(data.translate(None, CONTROL_BYTES))
     if not control_count:
@@ -122,7 +124,8 @@ def _decode_utf16_without_bom(data: bytes) -> Content | None:
         ("utf-16-le", "UTF-16, little-endian", data[1::2], data[::2]),
         ("utf-16-be", "UTF-16, big-endian", data[::2], data[1::2]),
     ):
-        if len(data) >= 8 and high_bytes.count(0) > 0.8 * len(high_bytes) and not low_bytes.count(0):
+        are_high_bytes_mostly_zero = high_bytes.count(0) > MIN_UTF16_ZERO_SHARE * len(high_bytes)
+        if len(data) >= MIN_UTF16_BYTES and are_high_bytes_mostly_zero and b"\0" not in low_bytes:
             content = _decode_strictly(data, codec, name)
             return content if content is not None and content.confidence is Confidence.LIKELY else None
     return None

@@ -9,6 +9,7 @@ from typing import NamedTuple
 from zkdash.znodes.formats import Body, Confidence, Content, Fact, Facts, Format, Guess
 
 DIGITS = re.compile(r"\s*(\d{9,13})\s*", re.ASCII)
+MAX_TEXT_BYTES = 100
 PLAUSIBLE_FROM_S = 946_684_800
 """2000-01-01. Times from then until the end of 2099 are plausible."""
 PLAUSIBLE_UNTIL_S = 4_102_444_800
@@ -57,7 +58,7 @@ def _find_plausible_times(content: Content) -> list[_EpochTime]:
 
 def _read_numbers_by_source(content: Content) -> dict[str, int]:
     data = content.data
-    if content.likely_text and len(data) < 100 and (digits := DIGITS.fullmatch(content.likely_text)):
+    if content.likely_text and len(data) < MAX_TEXT_BYTES and (digits := DIGITS.fullmatch(content.likely_text)):
         return {"from digits": int(digits[1])}
     if len(data) == 8 and content.confidence is not Confidence.CERTAIN:
         return {

@@ -44,7 +44,7 @@ def show_xml(content: Content) -> Body:
     text = content.text or ""
     if "<!ENTITY" in text:
         return Lines(text, ENTITIES_NOTE)
-    indented = _indent(text)
+    indented = _indent_xml(text)
     return Lines(text, "Too long to format.") if indented is None else Lines(indented)
 
 
@@ -60,7 +60,7 @@ def _check_with_expat(text: str) -> Guess | None:
     try:
         for start in range(0, len(text), SLICE_CHARS):
             parser.Parse(text[start : start + SLICE_CHARS].encode(errors="replace"))
-        parser.Parse(b"", True)
+        parser.Parse(b"", True)  # the end of the document
     except _DeclaresEntities:
         return Guess(Confidence.LIKELY, "with entities", verbatim=True)
     except (expat.ExpatError, ValueError):
@@ -68,23 +68,23 @@ def _check_with_expat(text: str) -> Guess | None:
     return Guess(Confidence.CERTAIN)
 
 
-def _indent(text: str) -> str | None:
+def _indent_xml(text: str) -> str | None:
     """Return the indented document; None if it would be too long or TOKEN doesn't match it completely."""
     tokens = TOKEN.findall(text)
     if sum(map(len, tokens)) != len(text):
         return None
 
-    flat_elements = _find_flat_elements(tokens)
+    unindented_elements = _find_unindented_elements(tokens)
     open_elements: list[int] = []
-    next_element = 0
+    next_element_number = 0
     pieces: list[str] = []
     total_chars = 0
     for token in tokens:
-        is_in_flat_element = bool(open_elements) and open_elements[-1] in flat_elements
+        is_in_unindented_element = bool(open_elements) and open_elements[-1] in unindented_elements
         if token.startswith("</") and open_elements:
             open_elements.pop()
 
-        if is_in_flat_element:
+        if is_in_unindented_element:
             piece = token
         elif token.startswith("<"):
             line_break = "\n" if pieces else ""
@@ -93,10 +93,10 @@ def _indent(text: str) -> str | None:
             continue  # white space between elements
 
         if _is_start_tag(token):
-            if is_in_flat_element:
-                flat_elements.add(next_element)
-            open_elements.append(next_element)
-            next_element += 1
+            if is_in_unindented_element:
+                unindented_elements.add(next_element_number)
+            open_elements.append(next_element_number)
+            next_element_number += 1
 
         total_chars += len(piece)
         if total_chars > LIMITS.text_chars:
@@ -105,29 +105,29 @@ def _indent(text: str) -> str | None:
     return "".join(pieces)
 
 
-def _find_flat_elements(tokens: list[str]) -> set[int]:
+def _find_unindented_elements(tokens: list[str]) -> set[int]:
     """Return the elements in which white space may matter: those with text, or without child elements. Elements are
     numbered by their start tags.
     """
     with_text: set[int] = set()
     with_children: set[int] = set()
     open_elements: list[int] = []
-    next_element = 0
+    next_element_number = 0
     for token in tokens:
         if token.startswith("</"):
             del open_elements[-1:]
         elif _is_start_tag(token):
             with_children.update(open_elements[-1:])
             if "xml:space" in token:
-                with_text.add(next_element)
-            open_elements.append(next_element)
-            next_element += 1
+                with_text.add(next_element_number)
+            open_elements.append(next_element_number)
+            next_element_number += 1
         elif token.endswith("/>") and not token.startswith(("<!", "<?")):
             with_children.update(open_elements[-1:])
         elif token.startswith("<![CDATA[") or (not token.startswith("<") and token.strip()):
             with_text.update(open_elements[-1:])
 
-    without_children = set(range(next_element)) - with_children
+    without_children = set(range(next_element_number)) - with_children
     return with_text | without_children
 
 

@@ -19,7 +19,7 @@ from zkdash.znodes.formats.xml import is_xml
 from zkdash.znodes.masking.fields import MARK, NUMBERS, FieldRule, MaskedText, TooMuchWork, WorkBudget
 from zkdash.znodes.masking.json import mask_json
 from zkdash.znodes.masking.plain_text import mask_plain
-from zkdash.znodes.masking.rules import QUOTA_IN_USE, MaskingRules
+from zkdash.znodes.masking.rules import QUOTA_STATS_SUFFIX, MaskingRules
 from zkdash.znodes.masking.shapes import contains_archive, contains_private_key
 from zkdash.znodes.masking.xml import mask_xml
 
@@ -84,7 +84,7 @@ def mask_within_budget(budget: WorkBudget, value: bytes, path: str, rules: Maski
             return MaskedValue(MARK_BYTES, [rule])
         if masked := _mask_by_znode_names(value, path, rules, budget):
             return masked
-        if path.endswith(QUOTA_IN_USE):
+        if path.endswith(QUOTA_STATS_SUFFIX):
             return MaskedValue(re.sub(rb"(?<=bytes=)\d+", MARK_BYTES, value), ["length of masked values"])
     return _mask_by_content(value, rules, budget)
 
@@ -108,7 +108,8 @@ def _mask_by_znode_names(value: bytes, path: str, rules: MaskingRules, budget: W
 
 def _find_rule_of_znode_names(text: str, path: str, rules: MaskingRules) -> FieldRule | None:
     *ancestor_names, own_name = path.split("/")
-    if text[:1] in ("{", "<"):
+    is_document = text.startswith(("{", "<"))
+    if is_document:  # its fields have their own names, so only a name like "secrets" hides all of it
         names = [name for name in (*ancestor_names, own_name) if NAME_OF_SECRETS.fullmatch(name)]
     else:
         names = [own_name, *filter(PARENT_OF_SECRETS.fullmatch, ancestor_names)]
@@ -150,14 +151,13 @@ def _mask_text_or_binary(data: bytes, rules: MaskingRules, budget: WorkBudget, d
     if content.likely_text is None:
         rule = rules.find_rule_in_binary(data)
         if not rule and content.text is not None and _is_mostly_printable(data):
-            rule = _first_rule(mask_text(content.text, rules, budget, depth).rules)
+            rule = _get_first_rule(mask_text(content.text, rules, budget, depth).rules)
         return MaskedValue(MARK_BYTES, [rule]) if rule else None
 
     # A binary record with short length fields can look like text.
     begins_like_record = content.charset != "UTF-8" and data.startswith(BINARY_JSON_FIRST_BYTES)
-    if (begins_like_record or CONTROL_CHARACTERS.search(content.likely_text)) and (
-        rule := rules.find_rule_in_binary(data)
-    ):
+    may_be_binary = begins_like_record or CONTROL_CHARACTERS.search(content.likely_text)
+    if may_be_binary and (rule := rules.find_rule_in_binary(data)):
         return MaskedValue(MARK_BYTES, [rule])
 
     masked = mask_text(content.likely_text, rules, budget, depth)
@@ -168,10 +168,10 @@ def _mask_text_or_binary(data: bytes, rules: MaskingRules, budget: WorkBudget, d
 
 def _is_mostly_printable(data: bytes) -> bool:
     unprintable = data.translate(None, PRINTABLE_BYTES)
-    return 3 * len(unprintable) < len(data)
+    return len(unprintable) < len(data) / 3
 
 
-def _first_rule(rules: Sequence[str]) -> str:
+def _get_first_rule(rules: Sequence[str]) -> str:
     return rules[0] if rules else ""
 
 
@@ -189,7 +189,7 @@ def mask_text(text: str, rules: MaskingRules, budget: WorkBudget, depth: int = 0
     def find_rule_in_decoded(data: bytes) -> str:
         if depth >= MAX_NESTING:
             return UNCHECKABLE_ARCHIVE
-        return _first_rule(list_applied_rules(_mask_by_content(data, rules, budget, depth + 1)))
+        return _get_first_rule(list_applied_rules(_mask_by_content(data, rules, budget, depth + 1)))
 
     def mask_nested_text(nested_text: str) -> MaskedText:
         return mask_text(nested_text, rules, budget, depth + 1)

@@ -58,11 +58,11 @@ class MaskedValues:
 
     def __init__(self, max_bytes: int = MAX_CACHE_BYTES) -> None:
         self._max_bytes = max_bytes
-        self._bytes = 0
+        self._cached_bytes = 0
         self._masked_by_key: OrderedDict[Hashable, bytes | None] = OrderedDict()
         """None for a value without secrets."""
         self._lock = Lock()
-        self._running: dict[Hashable, asyncio.Task[bytes]] = {}
+        self._task_by_key: dict[Hashable, asyncio.Task[bytes]] = {}
         """The values that are being masked, so that everybody who looks at one waits for the same result."""
 
     async def mask(self, value: bytes, path: str, rules: MaskingRules) -> bytes:
@@ -73,21 +73,25 @@ class MaskedValues:
         (masked,) = await self.mask_all([(path, value)], rules)
         return masked
 
-    async def mask_all(self, rows: Sequence[tuple[str, bytes]], rules: MaskingRules) -> list[bytes]:
+    async def mask_all(self, paths_and_values: Sequence[tuple[str, bytes]], rules: MaskingRules) -> list[bytes]:
         """Mask many values, given as (path, value)."""
         results: list[bytes | _Unmasked] = []
-        while len(results) < len(rows):
-            results += await run_on_masking_thread(self._mask_slice, rows[len(results) :], rules)
+        while len(results) < len(paths_and_values):
+            results += await run_on_masking_thread(
+                self._mask_for_one_time_slice, paths_and_values[len(results) :], rules
+            )
 
         unmasked = [result for result in results if isinstance(result, _Unmasked)]
         masked_by_key = await self._mask_in_processes(unmasked, rules)
         return [masked_by_key[result.key] if isinstance(result, _Unmasked) else result for result in results]
 
-    def _mask_slice(self, rows: Sequence[tuple[str, bytes]], rules: MaskingRules) -> list[bytes | _Unmasked]:
+    def _mask_for_one_time_slice(
+        self, paths_and_values: Sequence[tuple[str, bytes]], rules: MaskingRules
+    ) -> list[bytes | _Unmasked]:
         """Mask as many of the first values as TIME_SLICE_S allows, at least one."""
         deadline = time.monotonic() + TIME_SLICE_S
         results = []
-        for path, value in rows:
+        for path, value in paths_and_values:
             results.append(self._mask_quickly(path, value, rules))
             if time.monotonic() > deadline:
                 break
@@ -108,72 +112,82 @@ class MaskedValues:
         relevant_path = path if rules.may_depend_on_path(path) else ""
         key = rules, relevant_path, hashlib.sha256(value).digest()
         unmasked = _Unmasked(path, value, key)
-        return self._look_up(unmasked) or unmasked
+        return self._find_cached(unmasked) or unmasked
 
-    async def _mask_in_processes(self, rows: Sequence[_Unmasked], rules: MaskingRules) -> dict[Hashable, bytes]:
+    async def _mask_in_processes(
+        self, unmasked_values: Sequence[_Unmasked], rules: MaskingRules
+    ) -> dict[Hashable, bytes]:
         """Return the masked values by key. Short ones go to a process together, because each call takes a while."""
         masked_by_key: dict[Hashable, bytes] = {}
-        short_rows = [row for row in rows if len(row.value) < MIN_CACHED_BYTES]
-        if len(short_rows) > 1:
-            for start in range(0, len(short_rows), MAX_VALUES_PER_BATCH):
-                masked_by_key |= await self._mask_batch(short_rows[start : start + MAX_VALUES_PER_BATCH], rules)
+        short_values = [unmasked for unmasked in unmasked_values if len(unmasked.value) < MIN_CACHED_BYTES]
+        if len(short_values) > 1:
+            for start in range(0, len(short_values), MAX_VALUES_PER_BATCH):
+                masked_by_key |= await self._mask_batch(short_values[start : start + MAX_VALUES_PER_BATCH], rules)
 
-        for row in rows:
-            if row.key not in masked_by_key:
-                masked_by_key[row.key] = self._look_up(row) or await self._mask_or_join(row, rules)
+        for unmasked in unmasked_values:
+            if unmasked.key not in masked_by_key:
+                masked_by_key[unmasked.key] = self._find_cached(unmasked) or await self._mask_or_await_running(
+                    unmasked, rules
+                )
         return masked_by_key
 
-    async def _mask_batch(self, rows: Sequence[_Unmasked], rules: MaskingRules) -> dict[Hashable, bytes]:
+    async def _mask_batch(self, unmasked_values: Sequence[_Unmasked], rules: MaskingRules) -> dict[Hashable, bytes]:
         """Return the masked values by key; nothing if one of them exceeds the limits."""
         try:
-            values = await run_limited_async(_mask_rows, [(row.path, row.value) for row in rows], rules)
+            values = await run_limited_async(
+                _mask_each, [(unmasked.path, unmasked.value) for unmasked in unmasked_values], rules
+            )
         except Unavailable:
-            return {row.key: MaskedValue(MARK_BYTES, [NOT_CHECKED]) for row in rows}
+            return {unmasked.key: MaskedValue(MARK_BYTES, [NOT_CHECKED]) for unmasked in unmasked_values}
         except Failed:
             return {}
-        return {row.key: self._remember(row, masked) for row, masked in zip(rows, values, strict=True)}
+        return {
+            unmasked.key: self._add_to_cache(unmasked, masked)
+            for unmasked, masked in zip(unmasked_values, values, strict=True)
+        }
 
-    async def _mask_or_join(self, row: _Unmasked, rules: MaskingRules) -> bytes:
+    async def _mask_or_await_running(self, unmasked: _Unmasked, rules: MaskingRules) -> bytes:
         """Mask a value, or wait for the caller that does. If a caller is cancelled, the result is still cached."""
-        key = asyncio.get_running_loop(), row.key
-        task = self._running.get(key)
+        key = asyncio.get_running_loop(), unmasked.key
+        task = self._task_by_key.get(key)
         if task is None:
-            task = self._running[key] = asyncio.create_task(self._mask_in_own_call(row, rules))
-            task.add_done_callback(lambda _: self._running.pop(key))
+            task = self._task_by_key[key] = asyncio.create_task(self._mask_alone_in_process(unmasked, rules))
+            task.add_done_callback(lambda _: self._task_by_key.pop(key))
 
         masked = await asyncio.shield(task)
-        return masked if isinstance(masked, MaskedValue) else row.value
+        return masked if isinstance(masked, MaskedValue) else unmasked.value
 
-    async def _mask_in_own_call(self, row: _Unmasked, rules: MaskingRules) -> bytes:
+    async def _mask_alone_in_process(self, unmasked: _Unmasked, rules: MaskingRules) -> bytes:
         try:
-            masked = await run_limited_async(mask, row.value, row.path, rules)
+            masked = await run_limited_async(mask, unmasked.value, unmasked.path, rules)
         except Unavailable:
             return MaskedValue(MARK_BYTES, [NOT_CHECKED])
         except Failed:
             masked = MaskedValue(MARK_BYTES, [TOO_MANY_CANDIDATES])
-        return self._remember(row, masked)
+        return self._add_to_cache(unmasked, masked)
 
-    def _look_up(self, row: _Unmasked) -> bytes | None:
+    def _find_cached(self, unmasked: _Unmasked) -> bytes | None:
         with self._lock:
-            if row.key not in self._masked_by_key:
+            if unmasked.key not in self._masked_by_key:
                 return None
-            self._masked_by_key.move_to_end(row.key)
-            return self._masked_by_key[row.key] or row.value
+            self._masked_by_key.move_to_end(unmasked.key)
+            return self._masked_by_key[unmasked.key] or unmasked.value
 
-    def _remember(self, row: _Unmasked, masked: bytes) -> bytes:
+    def _add_to_cache(self, unmasked: _Unmasked, masked: bytes) -> bytes:
         """Remember a masked value, and return it, or the value itself if it has no secrets."""
         with self._lock:
-            if row.key not in self._masked_by_key:
-                self._masked_by_key[row.key] = masked if isinstance(masked, MaskedValue) else None
-                self._bytes += len(self._masked_by_key[row.key] or b"")
-            while self._bytes > self._max_bytes or len(self._masked_by_key) > self._max_bytes // MIN_CACHED_BYTES:
+            if unmasked.key not in self._masked_by_key:
+                self._masked_by_key[unmasked.key] = masked if isinstance(masked, MaskedValue) else None
+                self._cached_bytes += len(self._masked_by_key[unmasked.key] or b"")
+            max_entries = self._max_bytes // MIN_CACHED_BYTES
+            while self._cached_bytes > self._max_bytes or len(self._masked_by_key) > max_entries:
                 _, evicted = self._masked_by_key.popitem(last=False)
-                self._bytes -= len(evicted or b"")
-        return masked if isinstance(masked, MaskedValue) else row.value
+                self._cached_bytes -= len(evicted or b"")
+        return masked if isinstance(masked, MaskedValue) else unmasked.value
 
 
-def _mask_rows(rows: Sequence[tuple[str, bytes]], rules: MaskingRules) -> list[bytes]:
-    return [mask(value, path, rules) for path, value in rows]
+def _mask_each(paths_and_values: Sequence[tuple[str, bytes]], rules: MaskingRules) -> list[bytes]:
+    return [mask(value, path, rules) for path, value in paths_and_values]
 
 
 MASKING_CACHE = MaskedValues()

@@ -92,7 +92,7 @@ def _select_secret_cells(text: str, table: _Table) -> Iterator[SecretCell]:
 
         cells = [] if is_part_of_multiline_cell else _split_cells(text, (row_start, row_end), table.delimiter)
         if len(cells) != table.column_count:
-            yield row_start, row_end, first_rule
+            yield row_start, row_end, first_rule  # the columns are unclear, so hide the whole row
             continue
 
         for column, rule in table.rule_by_column.items():

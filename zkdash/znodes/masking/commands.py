@@ -36,7 +36,7 @@ _ARGUMENTS = compile_re2(
 )
 _WORD_OR_SEPARATOR = re.compile(r"""(?:(?:\\|,[ \t]*+)\r?\n[ \t]*)++|\n[ \t]*-[ \t]|[\n|;&]|[^\s"'\\|;&,()\[\]<>`]++""")
 """A word or separator. Commands may continue after a backslash or comma, or be a list with one word per line."""
-_BEFORE_VALUE = re.compile(r"""["']?,?(?:[ \t]|\\?\r?\n[ \t]*(?:-[ \t])?)++|["'],(?=["'])""")
+_GAP_BEFORE_VALUE = re.compile(r"""["']?,?(?:[ \t]|\\?\r?\n[ \t]*(?:-[ \t])?)++|["'],(?=["'])""")
 """The characters between an option and its value, if the value is a separate word."""
 _QUOTED = r"""(?:"(?:[^"\\\n]|\\.)*+"|'[^'\n]*+')"""
 _SHELL_WORD = re.compile(rf"""(?:{_QUOTED}(?!,)|\\.|[^\s"'\\|;&)\]])*+{_QUOTED}?|["'][^\n]*""")
@@ -47,7 +47,7 @@ def find_passwords_in_commands(text: str, budget: WorkBudget) -> Iterator[tuple[
     """Find the passwords in all commands of a text: (start, end). Raises TooMuchWork."""
     for match in _ARGUMENTS.finditer(to_valid_utf8(text)):
         budget.spend_check()
-        yield match.span(match.lastindex or 0)
+        yield match.span(match.lastindex or 0)  # each alternative has one group: the password
 
     checked_until = 0
     for program in _PROGRAMS.finditer(to_valid_utf8(text)):
@@ -97,8 +97,8 @@ def _find_password(text: str, word: re.Match[str], password_option: PasswordOpti
         elif word[0] != option[0]:
             return None  # --user-agent
 
-    space = _BEFORE_VALUE.match(text, option_end)
-    if space and password_option.joined:
+    space = _GAP_BEFORE_VALUE.match(text, option_end)
+    if space and password_option.joined:  # like mysql's -p, which then asks for the password
         return None
 
     character_before = text[word.start() - 1 : word.start()]

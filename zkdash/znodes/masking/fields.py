@@ -58,9 +58,9 @@ class FieldRule:
 
     def hides(self, value: str) -> bool:
         """Return whether this rule hides a value, which is given without quotes."""
-        if value.lower() in HARMLESS_VALUES or (
-            self.harmless_values is not None and self.harmless_values.fullmatch(value)
-        ):
+        if value.lower() in HARMLESS_VALUES:
+            return False
+        if self.harmless_values is not None and self.harmless_values.fullmatch(value):
             return False
         return not is_reference(value)
 
@@ -223,27 +223,27 @@ def apply_redactions(text: str, redactions: Iterable[Redaction]) -> MaskedText:
     """
     pieces: list[str] = []
     rules: list[str] = []
-    done_until = 0
+    handled_until = 0
     ends_with_mark = False
     for redaction in sorted(
         redactions, key=lambda redaction: (redaction.start, -redaction.end, len(redaction.replacement))
     ):
-        overlaps_previous = redaction.start < done_until
-        continues_mark = ends_with_mark and redaction.start == done_until and redaction.replacement == MARK
+        overlaps_previous = redaction.start < handled_until
+        continues_mark = ends_with_mark and redaction.start == handled_until and redaction.replacement == MARK
         if overlaps_previous or continues_mark:
-            if redaction.end > done_until:  # the rest of it is hidden too
-                pieces.append("\n" * text.count("\n", done_until, redaction.end))
-                done_until = redaction.end
+            if redaction.end > handled_until:  # the rest of it is hidden too
+                pieces.append("\n" * text.count("\n", handled_until, redaction.end))
+                handled_until = redaction.end
             continue
 
         line_breaks = "\n" * text.count("\n", redaction.start, redaction.end)
-        pieces += (text[done_until : redaction.start], redaction.replacement, line_breaks)
+        pieces += (text[handled_until : redaction.start], redaction.replacement, line_breaks)
         if redaction.rule:
             rules.append(redaction.rule)
-        done_until = redaction.end
+        handled_until = redaction.end
         ends_with_mark = redaction.replacement == MARK
 
-    pieces.append(text[done_until:])
+    pieces.append(text[handled_until:])
     return MaskedText("".join(pieces), tuple(rules))
 
 

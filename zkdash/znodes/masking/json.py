@@ -33,7 +33,7 @@ MaskText = Callable[[str], MaskedText]
 Span = tuple[int, int]
 
 
-class LateSecret(NamedTuple):
+class DeferredSecret(NamedTuple):
     """A value that is only known to be secret when its container ends. It may be a container itself."""
 
     start: int
@@ -41,7 +41,7 @@ class LateSecret(NamedTuple):
     rule: FieldRule
 
 
-def select_outermost(secrets: Iterable[LateSecret]) -> Iterator[LateSecret]:
+def select_outermost(secrets: Iterable[DeferredSecret]) -> Iterator[DeferredSecret]:
     """Yield the secrets in order, without those that are inside another one."""
     covered_until = 0
     for secret in sorted(secrets, key=lambda secret: (secret.start, -secret.end)):
@@ -100,31 +100,31 @@ class Container:
         if self.value_count == 2:
             self.second_item_span = start, end
 
-    def check_for_name(self, name: str, text: str, rules: MaskingRules) -> None:
+    def note_if_it_names_a_sibling(self, name: str, text: str, rules: MaskingRules) -> None:
         """Check whether the last value names another one, and remember the rule for that one."""
-        is_bare = self.field is None and BARE_NAME.fullmatch(text) is not None
-        if is_bare and text.startswith("-"):
+        is_bare_name_in_list = self.field is None and BARE_NAME.fullmatch(text) is not None
+        if is_bare_name_in_list and text.startswith("-"):
             self.rule_for_next_item = rules.find_rule_of_name(text.lstrip("-"))
         elif text and is_naming_field(name):
             rule = rules.find_rule_of_name(text)
             self.rule_from_name_field = self.rule_from_name_field or rule
             if self.tag and name == "key":  # in a property list, where keys and values are siblings
                 self.rule_for_next_item = rule
-        elif is_bare and self.value_count == 1:
+        elif is_bare_name_in_list and self.value_count == 1:
             self.rule_from_first_item = rules.find_rule_of_name(text)
 
-    def find_secrets_named_by_siblings(self) -> Iterator[LateSecret]:
+    def find_secrets_named_by_siblings(self) -> Iterator[DeferredSecret]:
         """Return values that turned out to be secret because of another one: {"value": …, "name": "password"}."""
         if self.rule is not None:
             return  # all values are hidden already
 
         if self.rule_from_name_field is not None:
-            yield from (LateSecret(start, end, self.rule_from_name_field) for start, end in self.value_spans)
+            yield from (DeferredSecret(start, end, self.rule_from_name_field) for start, end in self.value_spans)
         elif self.rule_from_first_item is not None and self.value_count == 2:
             start, end = self.second_item_span
-            yield LateSecret(start, end, self.rule_from_first_item)
+            yield DeferredSecret(start, end, self.rule_from_first_item)
         if self.is_json_web_key:
-            yield from (LateSecret(start, end, PRIVATE_KEY) for start, end in self.private_member_spans)
+            yield from (DeferredSecret(start, end, PRIVATE_KEY) for start, end in self.private_member_spans)
 
 
 def mask_json(
@@ -152,34 +152,34 @@ class _JsonScanner:
         self._mask_text = cache(mask_text)  # many texts occur repeatedly
         self._hints = rules.find_hints(text)
         self._stack = [Container(start=0, rule=rule_for_all)]
-        self._fields_by_token: dict[str, tuple[str, FieldRule | None]] = {}
-        self._late_secrets: list[LateSecret] = []
+        self._name_and_rule_by_token: dict[str, tuple[str, FieldRule | None]] = {}
+        self._deferred_secrets: list[DeferredSecret] = []
 
     def find_redactions(self) -> list[Redaction]:
         redactions: list[Redaction] = []
         for token in JSON_TOKEN.finditer(self._text):
             if token[1] is not None:  # a colon follows
-                self._stack[-1].field = self._fields_by_token.get(token[0]) or self._parse_name(token)
+                self._stack[-1].field = self._name_and_rule_by_token.get(token[0]) or self._parse_name(token)
             elif token[0] in "}]":
                 self._close_container(token.end())
             else:
                 self._read_value(token, redactions)
 
-        for secret in select_outermost(self._late_secrets):
+        for secret in select_outermost(self._deferred_secrets):
             redactions += self._redact_all_literals(secret)
         return redactions
 
     def _parse_name(self, token: re.Match[str]) -> tuple[str, FieldRule | None]:
         """Return the name in a token with a colon, and its rule."""
         name = _parse_string(token[0].removesuffix(token[1]))
-        may_be_secret = self._hints.overlap(*token.span()) or "\\" in token[0]
+        may_be_secret = self._hints.overlaps(*token.span()) or "\\" in token[0]
         rule = self._rules.find_rule_of_name(name) if may_be_secret else None
-        self._fields_by_token[token[0]] = name, rule
+        self._name_and_rule_by_token[token[0]] = name, rule
         return name, rule
 
     def _close_container(self, end: int) -> None:
         closed = self._stack.pop()
-        self._late_secrets += closed.find_secrets_named_by_siblings()
+        self._deferred_secrets += closed.find_secrets_named_by_siblings()
         parent = self._stack[-1]
         name, _ = parent.field or ("", None)
         parent.add_value(name, closed.start, end)
@@ -210,15 +210,16 @@ class _JsonScanner:
             redactions += _redact_literal(start, end, literal, rule)
         elif literal[0] == '"' and self._may_have_secrets(literal, start, end):
             value = _parse_string(literal)
-            parent.check_for_name(name, value, self._rules)
+            parent.note_if_it_names_a_sibling(name, value, self._rules)
             redactions += _redact_within_string(start, end, value, self._mask_text)
 
     def _may_have_secrets(self, literal: str, start: int, end: int) -> bool:
-        return self._hints.overlap(start, end) or self._rules.has_custom_expressions or "\\" in literal
+        return self._hints.overlaps(start, end) or self._rules.has_custom_expressions or "\\" in literal
 
-    def _redact_all_literals(self, secret: LateSecret) -> Iterator[Redaction]:
+    def _redact_all_literals(self, secret: DeferredSecret) -> Iterator[Redaction]:
         for token in JSON_TOKEN.finditer(self._text, secret.start, secret.end):
-            if token[1] is None and token[0] not in "{}[]":
+            is_field_name = token[1] is not None
+            if not is_field_name and token[0] not in "{}[]":
                 yield from _redact_literal(token.start(), token.end(), token[0], secret.rule)
 
 
@@ -242,7 +243,7 @@ def _redact_within_string(start: int, end: int, value: str, mask_text: MaskText)
     first_rule, *other_rules = masked.rules
     yield Redaction(start, end, first_rule, json.dumps(masked.text, ensure_ascii=False))
     for rule in other_rules:
-        yield Redaction(end, end, rule, "")  # it only names the rule
+        yield Redaction(end, end, rule, replacement="")  # it only names the rule
 
 
 def _parse_string(literal: str) -> str:

@@ -26,6 +26,7 @@ from zkdash.znodes.masking.sentences import has_sentence, is_comment, is_sentenc
 
 MAX_CONTEXT_CHARS = 300
 """How many characters before and after a name are considered."""
+MAX_FIELD_NAME_CHARS = 60
 ASSIGNMENT = re.compile(
     r"""(?: \d{1,2}(?=: ))?(?:["'\\\])]|\[["']?[\w.-]*+["']?\])*+[^\S\n]*+"""
     r"""(?:=>|:=|::?|[=>{]|%3[AaDd]|\((?=\s*+\\*+["'])|(?=<<)|,[^\S\n]*(?=<<"))[^\S\n]*"""
@@ -36,8 +37,8 @@ CELL_SEPARATOR = re.compile(r"""["']?(?:[^\S\n]*+\|[^\S\n]*+(?=[^\s|])|[,;\t](?=
 """The separator between a name and its value in adjacent cells of a line: password|x."""
 BEFORE_FIRST_ARGUMENT = re.compile(r"""\([ \t]*["']\Z""")
 BETWEEN_ARGUMENTS = re.compile(r"""\\*["'],\s*(?=\\*["'])""")
-SPACE_AFTER_NAME = re.compile(r"""["']?[ \t]""")
-SPACE_BEFORE_VALUE = re.compile(r"""["'\\]*+(?:[^\S\n]*+,)?[^\S\n]*+["'\\]*+(?=[^\s,;)\]}])""")
+STARTS_WITH_SPACE = re.compile(r"""["']?[ \t]""")
+GAP_UP_TO_VALUE = re.compile(r"""["'\\]*+(?:[^\S\n]*+,)?[^\S\n]*+["'\\]*+(?=[^\s,;)\]}])""")
 WORDS_BEFORE_QUOTE = re.compile(r"""[^\S\n]+(?:\w+[^\S\n]+){0,2}(?:=[^\S\n]*)?(?=\\*['"])""")
 DIRECTIVE = re.compile(
     r"""(?im)(?:^|\s)(?:[\w$-]*(?:set|env|param|header)[\w-]*|user(?:name)?|sentinel|neighbor|enable|conf(?:ig)?)\s"""
@@ -54,7 +55,7 @@ BEFORE_SECTION_NAME = re.compile(r"""\s*\[+\s*["']?""")
 AFTER_SECTION_NAME = re.compile(r"""["']?\s*\]+[^\S\n]*(?=\n|\Z)""")
 END_OF_LINE = re.compile(r"""["'\\]*+[^\S\n]*+,?+[^\S\n]*+(?=\n|\Z)""")
 FIELD = re.compile(r"""([\w.-]++)["']?[^\S\n]*[:=][^\S\n]*""")
-FIELD_AT_END = re.compile(r"""(?<![\w.-])([\w.-]++)["']?[^\S\n]*[:=][^\S\n]*["']?$""")
+FIELD_NAME_AT_END = re.compile(r"""(?<![\w.-])([\w.-]++)["']?[^\S\n]*[:=][^\S\n]*["']?$""")
 LAST_CHARS_BEFORE_VALUE = (" ", ":", "=", '"', "'")
 EMPTY_STRING = re.compile(r"""(?:""|'')(?:[\s,;)]|\Z)""")
 LINE = re.compile(
@@ -123,11 +124,11 @@ def find_value(text: str, start: int, end: int, rule: FieldRule) -> Secret | Non
     begins_setting = _begins_setting(name)
     if begins_setting and YAML_EXPLICIT_KEY.fullmatch(text, line_start, end) and name.match_following(END_OF_LINE):
         return Secret(find_line_end(text, end), rule)
-    if space := _match_space_before_value(name):
-        if _is_sentence_or_block(name, space.end()):
+    if gap := _match_gap_before_value(name):
+        if _is_sentence_or_block(name, gap.end()):
             return None
         if _follows_directive(name) or (begins_setting and not rule.harmless_values):
-            return drop_if_harmless(text, Secret(space.end(), rule))
+            return drop_if_harmless(text, Secret(gap.end(), rule))
 
     return _find_quoted_value(name) or _find_section(name) or _find_value_field(name)
 
@@ -177,8 +178,8 @@ def _find_value_of_option(name: _Name) -> Secret | None:
         next_line_start = name.text.find("\n", name.end) + 1
         return Secret(next_line_start, name.rule) if next_line_start else None
 
-    space = name.match_following(SPACE_BEFORE_VALUE)
-    return Secret(space.end(), name.rule) if space else None
+    gap = name.match_following(GAP_UP_TO_VALUE)
+    return Secret(gap.end(), name.rule) if gap else None
 
 
 def _begins_setting(name: _Name) -> bool:
@@ -191,16 +192,18 @@ def _begins_setting(name: _Name) -> bool:
     return not is_noun and name.match_following(LAST_WORD_OF_LINE) is not None
 
 
-def _match_space_before_value(name: _Name) -> re.Match[str] | None:
-    if name.is_near_line_start and name.match_following(SPACE_AFTER_NAME):
-        return name.match_following(SPACE_BEFORE_VALUE)
+def _match_gap_before_value(name: _Name) -> re.Match[str] | None:
+    is_followed_by_space = name.match_following(STARTS_WITH_SPACE) is not None
+    if name.is_near_line_start and is_followed_by_space:
+        return name.match_following(GAP_UP_TO_VALUE)
     return None
 
 
 def _is_sentence_or_block(name: _Name, value_start: int) -> bool:
     if is_sentence(name.text, value_start):
         return True
-    return name.text[value_start : find_line_end(name.text, name.end)].endswith(" {")
+    rest_of_line = name.text[value_start : find_line_end(name.text, name.end)]
+    return rest_of_line.endswith(" {")
 
 
 def _follows_directive(name: _Name) -> bool:
@@ -244,7 +247,7 @@ def is_in_naming_field(text: str, start: int) -> bool:
     """Return whether the text at `start` is the value of a field such as "name": "name: DB_PASSWORD"."""
     if text[max(0, start - 1) : start] not in LAST_CHARS_BEFORE_VALUE:
         return False
-    field = FIELD_AT_END.search(text, max(0, start - 60), start)
+    field = FIELD_NAME_AT_END.search(text, max(0, start - MAX_FIELD_NAME_CHARS), start)
     return field is not None and is_naming_field(field[1])
 
 

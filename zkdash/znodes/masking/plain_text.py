@@ -40,9 +40,10 @@ from zkdash.znodes.masking.named_values import (
 from zkdash.znodes.masking.rules import MaskingRules
 from zkdash.znodes.masking.shapes import PRIVATE_JWK
 from zkdash.znodes.masking.sql import find_secrets_in_sql
-from zkdash.znodes.masking.value_lines import find_lines
+from zkdash.znodes.masking.value_lines import find_value_lines
 
-AFTER_HEADING = re.compile(r"""(?: [\w.-]+){0,2}["']?(?:[^\S\n]*+(?:[,;|]|(?=\n|\Z))|\t|  )""")
+END_OF_COLUMN_HEADING = re.compile(r"""(?: [\w.-]+){0,2}["']?(?:[^\S\n]*+(?:[,;|]|(?=\n|\Z))|\t|  )""")
+MAX_PREVIOUS_WORD_CHARS = 50
 WORD_AT_END = re.compile(r"([\w-]+) $")
 JWK_MEMBER = re.compile(rf"""(?<![\w.-])["']?(?:{"|".join(sorted(PRIVATE_JWK))})["']?[^\S\n]*[:=][^\S\n]*""")
 ESCAPE_IN_STRING = re.compile(r"""\\[nrt"']|(?<=\w)(''|"")|(''|"")(?=\w)""")
@@ -69,14 +70,16 @@ def _find_redactions_raw_and_unescaped(
     """Search the text as it is, as the content of a quoted string, and with its continued lines joined."""
     yield from _find_redactions(text, rules, budget, find_rule_in_base64)
     if ESCAPE_IN_STRING.search(text):
-        yield from _find_redactions(ESCAPE_IN_STRING.sub(_unescape_in_place, text), rules, budget, find_rule_in_base64)
+        yield from _find_redactions(
+            ESCAPE_IN_STRING.sub(_unescape_keeping_length, text), rules, budget, find_rule_in_base64
+        )
     if LINE_CONTINUATION.search(text):
         joined = _JoinedLines(text)
         for redaction in _find_redactions(joined.text, rules, budget, find_rule_in_base64):
             yield from joined.to_original_redactions(redaction)
 
 
-def _unescape_in_place(escape: re.Match[str]) -> str:
+def _unescape_keeping_length(escape: re.Match[str]) -> str:
     """Return two characters for an escape of two, so that all positions stay the same."""
     character = escape[0][1]
     return " " + {"n": "\n", "r": " ", "t": " "}.get(character, character)
@@ -129,7 +132,7 @@ def _find_redactions(
     for secret in sorted(_find_secrets(text, rules, budget), key=lambda secret: secret.start):
         if secret.start < hidden_until:
             continue
-        lines = list(find_lines(text, secret))
+        lines = list(find_value_lines(text, secret))
         yield from _redact_lines(text, lines, secret.rule)
         if not secret.end:  # otherwise another secret may follow on the same line
             _, last_line_end = lines[-1]
@@ -164,7 +167,7 @@ def _find_named_secrets(text: str, rules: MaskingRules, budget: WorkBudget) -> I
             continue
         budget.spend_check()
 
-        if start >= max(header_end, table_end) and AFTER_HEADING.match(text, end):
+        if start >= max(header_end, table_end) and END_OF_COLUMN_HEADING.match(text, end):
             header_start = text.rfind("\n", 0, start) + 1
             header_end = find_line_end(text, end)
             cells, table_end = find_secret_cells(text, header_start, header_end, rules)
@@ -172,7 +175,7 @@ def _find_named_secrets(text: str, rules: MaskingRules, budget: WorkBudget) -> I
                 budget.spend_check()
                 yield Secret(cell_start, column_rule, end=cell_end)
         is_heading = start < header_end < table_end
-        if is_heading and text[header_start:start].strip("\"' "):
+        if is_heading and not _is_first_cell(text, header_start, start):
             continue  # only a first cell may also be a name with its value beside it
 
         has_naming_fields = has_naming_fields or is_in_naming_field(text, start)
@@ -184,6 +187,10 @@ def _find_named_secrets(text: str, rules: MaskingRules, budget: WorkBudget) -> I
         yield from _find_values_named_on_other_lines(text, rules)
 
 
+def _is_first_cell(text: str, line_start: int, cell_start: int) -> bool:
+    return not text[line_start:cell_start].strip("\"' ")
+
+
 def _find_rule_of_name(text: str, start: int, end: int, rules: MaskingRules) -> FieldRule | None:
     """Return the rule for a name in the text, alone or together with the previous word ("API key:")."""
     name = text[start:end].lstrip("-")
@@ -193,14 +200,14 @@ def _find_rule_of_name(text: str, start: int, end: int, rules: MaskingRules) -> 
     follows_space = text[max(0, start - 1) : start] == " "
     if not follows_space or name[-1:].isdigit():  # "const key1 = …" is one word
         return None
-    if not ASSIGNMENT.match(text, end) and not AFTER_HEADING.match(text, end):
+    if not ASSIGNMENT.match(text, end) and not END_OF_COLUMN_HEADING.match(text, end):
         return None
-    previous_word = WORD_AT_END.search(text, max(0, start - 50), start)
+    previous_word = WORD_AT_END.search(text, max(0, start - MAX_PREVIOUS_WORD_CHARS), start)
     return rules.find_rule_of_name(f"{previous_word[1]} {name}") if previous_word else None
 
 
 @dataclass(slots=True)
-class _Record:
+class _FieldGroup:
     """Related lines with the same indentation: the rule for a name in one of them, and where values start.
 
     A "parameterName" belongs to a "value" or "parameterValue", but not to "other_value".
@@ -230,21 +237,21 @@ class _Record:
 
 def _find_values_named_on_other_lines(text: str, rules: MaskingRules) -> Iterator[Secret]:
     """Find values whose names are on other lines: "- name: DB_PASSWORD" and "value: x", in any order."""
-    open_records = [_Record(indentation=0)]
+    open_groups = [_FieldGroup(indentation=0)]
     for line in LINE.finditer(text):
         indentation = len(line["indentation"])
-        begins_record = "-" in line["indentation"] or text[line.end("indentation")] in "[{}"
-        min_closed_indentation = indentation if begins_record else indentation + 1
-        while open_records and open_records[-1].indentation >= min_closed_indentation:
-            yield from open_records.pop().find_secrets(text)
+        begins_group = "-" in line["indentation"] or text[line.end("indentation")] in "[{}"
+        min_closed_indentation = indentation if begins_group else indentation + 1
+        while open_groups and open_groups[-1].indentation >= min_closed_indentation:
+            yield from open_groups.pop().find_secrets(text)
 
-        if not open_records or open_records[-1].indentation < indentation:
-            open_records.append(_Record(indentation))
+        if not open_groups or open_groups[-1].indentation < indentation:
+            open_groups.append(_FieldGroup(indentation))
         if line["name"] is not None:
-            open_records[-1].add_field(line, rules)
+            open_groups[-1].add_field(line, rules)
 
-    for record in open_records:
-        yield from record.find_secrets(text)
+    for group in open_groups:
+        yield from group.find_secrets(text)
 
 
 def _find_lines_with_escaped_names(text: str, rules: MaskingRules, budget: WorkBudget) -> Iterator[Secret]:
@@ -261,14 +268,14 @@ def _find_lines_with_escaped_names(text: str, rules: MaskingRules, budget: WorkB
 
 def _find_rule_of_escaped_name(line: str, rules: MaskingRules, budget: WorkBudget) -> FieldRule | None:
     """Return the rule of a name with a value that only appears in a line when its escapes are decoded."""
-    unescaped_names = Counter(line[start:end] for start, end in rules.find_names(line))
+    literal_name_counts = Counter(line[start:end] for start, end in rules.find_names(line))
     decoded = html.unescape(CHARACTER_ESCAPE.sub(_decode_escape, line))
 
     for start, end in rules.find_names(decoded):
         budget.spend_check()
         name = decoded[start:end]
-        if unescaped_names[name] > 0:
-            unescaped_names[name] -= 1
+        if literal_name_counts[name] > 0:
+            literal_name_counts[name] -= 1  # it was found without decoding
             continue
         rule = _find_rule_of_name(decoded, start, end, rules)
         if rule is not None and find_value(decoded, start, end, rule):

@@ -57,11 +57,11 @@ INDEX_PREFIX = "\1"
 OTHER_NAME = "\2"
 """The placeholder for names that no JSON path contains."""
 ANY_STEP = f"[{MEMBER_PREFIX}{INDEX_PREFIX}][^{MEMBER_PREFIX}{INDEX_PREFIX}]*"
-BEFORE_JSON = b" \t\r\n\0\xef\xbb\xbf\xff\xfe"
+BLANK_BYTES_BEFORE_JSON = b" \t\r\n\0\xef\xbb\xbf\xff\xfe"
 LETTER = r"[\pL\pN]"
 NAME_CHARACTER = r"[\pL\pN_.$/@-]"
 """A character of a field name."""
-QUOTA_IN_USE = "/zookeeper_stats"
+QUOTA_STATS_SUFFIX = "/zookeeper_stats"
 """ZooKeeper stores the size of a subtree here, which would reveal the size of masked values."""
 
 
@@ -95,9 +95,9 @@ class MaskingRules:
         # Secrets that are recognised by the path of their znode
         path_patterns = (*SECRETS["key_stores"], *config.paths)
         path_regexes = [f"(?im){_path_pattern_to_regex(pattern)}" for pattern in path_patterns]
-        self._secret_paths = list(zip(path_patterns, map(compile_re2, path_regexes), strict=True))
+        self._path_patterns_and_expressions = list(zip(path_patterns, map(compile_re2, path_regexes), strict=True))
         self._any_secret_path = _compile_any(path_regexes)
-        self._any_relevant_path = _compile_any([*path_regexes, f"(?m){QUOTA_IN_USE}$", f"(?m){keyword_regex}"])
+        self._any_relevant_path = _compile_any([*path_regexes, f"(?m){QUOTA_STATS_SUFFIX}$", f"(?m){keyword_regex}"])
 
         # The prefilter, and the cases in which it can't be trusted
         hints = (keyword_regex, SHAPES_HINT, SQL_HINT, COMMANDS_HINT, RANDOM_VALUE, "kty", base64_keyword_regex)
@@ -121,7 +121,7 @@ class MaskingRules:
         """Quickly check whether a value may contain secrets. False means that it definitely contains none."""
         if self._has_anchored_expression or may_be_packed(value):
             return True
-        if self.json_paths and value.lstrip(BEFORE_JSON)[:1] in (b"{", b"["):
+        if self.json_paths and value.lstrip(BLANK_BYTES_BEFORE_JSON)[:1] in (b"{", b"["):
             return True
         if value.startswith(BINARY_JSON_FIRST_BYTES):
             return True
@@ -160,7 +160,7 @@ class MaskingRules:
         """Return the path rule that hides all data of a znode; "" if there is none."""
         if not self._any_secret_path.search(path):
             return ""
-        for pattern, expression in self._secret_paths:
+        for pattern, expression in self._path_patterns_and_expressions:
             if expression.search(path):
                 return f"path {pattern}"
         return ""
@@ -218,8 +218,8 @@ class MaskingRules:
     def find_random_values(self, text: str) -> Iterator[Redaction]:
         """Find random-looking values of fields such as "key" or "session", in any format."""
         for match in self._random_value.finditer(to_valid_utf8(text)):
-            name = match[1]
-            if is_random(match[2]) and not self._field_names.is_ordinary(name) and not PUBLIC_PART.fullmatch(name):
+            name, value = match.groups()
+            if is_random(value) and not self._field_names.is_ordinary(name) and not PUBLIC_PART.fullmatch(name):
                 start, end = match.span(2)
                 yield Redaction(start, end, f"random {name}")
 
@@ -266,7 +266,7 @@ class Hints:
         self._end: float
         self._start, self._end = next(spans, (inf, inf))
 
-    def overlap(self, start: int, end: int) -> bool:
+    def overlaps(self, start: int, end: int) -> bool:
         """Return whether a hint overlaps this part of the text, which must not start before the previously checked one.
 
         A hint may extend into the next field and hide other hints there, so it counts for both.
@@ -278,7 +278,8 @@ class Hints:
 
 def _find_secret_span(match: re.Match[str]) -> tuple[int, int]:
     """Return the start and end of the first group, or of the whole match if that group is missing."""
-    return match.span(1 if match.re.groups and match.start(1) >= 0 else 0)
+    has_first_group = match.re.groups > 0 and match.start(1) >= 0
+    return match.span(1) if has_first_group else match.span(0)
 
 
 def _path_pattern_to_regex(pattern: str) -> str:

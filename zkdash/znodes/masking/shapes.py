@@ -22,6 +22,8 @@ PRIVATE_JWK = frozenset({"d", "p", "q", "dp", "dq", "qi", "oth", "k"})
 MAX_DECODED_KEY_CHARS = 64 * 1024
 MIN_RANDOM_CHARS = 20
 """Shorter words may look random by chance."""
+MAX_CLASSIFIED_CHARS = 100
+PEM_HEADER_BYTES = 200
 LONG_HEX = re.compile(r"[0-9a-f]{32,}|[0-9A-F]{32,}")
 MIN_BASE64_PIECE_CHARS = 4
 """Shorter pieces occur in any base64 by chance."""
@@ -62,7 +64,7 @@ def to_valid_utf8(text: str) -> str:
     return text if text.isascii() else text.encode(errors="replace").decode()
 
 
-_KEY_BYTES = compile_re2(_DER)
+_BINARY_KEY = compile_re2(_DER)
 _ARCHIVE = compile_re2(  # gzip, Zstandard, LZ4, Snappy, zip, bzip2, xz, 7z, RAR and LZMA
     rb"(?s)\x1f\x8b\x08[\x00-\x1f].{4}[\x00\x02\x04][\x00-\x0d\xff]|\x28\xb5\x2f\xfd|\x04\x22\x4d\x18|\xff\x06\x00\x00sNaPpY"
     rb"|\x82SNAPPY\x00|PK\x03\x04|BZh[1-9]1AY&SY|\xfd7zXZ\x00|7z\xbc\xaf\x27\x1c|Rar!\x1a\x07|\x5d\x00\x00.{2}\xff{8}"
@@ -73,7 +75,7 @@ _JWK = re.compile(rb'"kty"')
 
 def contains_private_key(data: bytes) -> bool:
     """Return whether binary data contains a private key: in DER (PKCS#1, PKCS#8, PKCS#12, SEC 1), or in a key store."""
-    return _KEY_BYTES.search(data) is not None
+    return _BINARY_KEY.search(data) is not None
 
 
 def contains_archive(data: bytes) -> bool:
@@ -84,21 +86,21 @@ def contains_archive(data: bytes) -> bool:
 def decode_base64(text: str) -> bytes:
     """Decode base64 that may contain line breaks."""
     letters = "".join(re.findall(r"[A-Za-z0-9+/_-]+", text.replace("\\n", "").replace("\\r", "")))
-    if len(letters) % 4 == 1:
+    if len(letters) % 4 == 1:  # a single letter can't encode a byte
         letters = letters[:-1]
     letters = letters.replace("-", "+").replace("_", "/")
     return binascii.a2b_base64(letters + "=" * (-len(letters) % 4))
 
 
-def _is_key(data: bytes) -> bool:
+def _is_private_key(data: bytes) -> bool:
     """Return whether this is a private key: DER, PEM, a key store or a JSON web key."""
-    return bool(_KEY_BYTES.match(data) or _PEM_KEY.search(data, 0, 200) or _JWK.search(data))
+    return bool(_BINARY_KEY.match(data) or _PEM_KEY.search(data, 0, PEM_HEADER_BYTES) or _JWK.search(data))
 
 
-def _is_key_in_hex(text: str) -> bool:
+def _is_private_key_in_hex(text: str) -> bool:
     """Return whether hex digits, with or without separators, encode a private key."""
     digits = re.sub(r"[:\s]", "", text[:MAX_DECODED_KEY_CHARS])
-    return _is_key(bytes.fromhex(digits[: len(digits) // 2 * 2]))
+    return _is_private_key(bytes.fromhex(digits[: len(digits) // 2 * 2]))
 
 
 def is_random(word: str) -> bool:
@@ -108,16 +110,16 @@ def is_random(word: str) -> bool:
     """
     if len(word) < MIN_RANDOM_CHARS:
         return False
-    classes = [_classify_character(character) for character in word[:100]]
-    if "digit" not in classes:
+    character_classes = [_classify_character(character) for character in word[:MAX_CLASSIFIED_CHARS]]
+    if "digit" not in character_classes:
         return False
     if LONG_HEX.fullmatch(word):
         return True
 
-    class_changes = sum(left != right for left, right in itertools.pairwise(classes))
-    has_one_case = set(classes) in ({"digit", "lower"}, {"digit", "upper"})
+    class_changes = sum(left != right for left, right in itertools.pairwise(character_classes))
+    has_one_case = set(character_classes) in ({"digit", "lower"}, {"digit", "upper"})
     max_chars_per_change = 7 if has_one_case else 3
-    return len(classes) <= max_chars_per_change * class_changes
+    return len(character_classes) <= max_chars_per_change * class_changes
 
 
 def _classify_character(character: str) -> str:
@@ -182,14 +184,14 @@ SHAPES = (
         rf"(?:{_KEY_IN_BASE64}){BASE64}{{16,}}(?:(?:{_ESCAPED_BREAK}|{BASE64_BREAK}){BASE64}{{16,}})*"
         rf"(?:{_ESCAPED_BREAK}{BASE64}+|{BASE64_BREAK}{BASE64}+=*(?m:$))?=*",
         hint=_KEY_IN_BASE64,
-        is_secret=lambda text: _is_key(decode_base64(text[:MAX_DECODED_KEY_CHARS])),
+        is_secret=lambda text: _is_private_key(decode_base64(text[:MAX_DECODED_KEY_CHARS])),
     ),
     SecretShape(
         "private key",
         ("30", "2d2d", "2D2D", "feed", "FEED", "7b22", "7B22"),
         rf"(?:{_KEY_IN_HEX})(?:[:\s]?{_HEX_BYTE}){{40,}}",
         hint=_KEY_IN_HEX,
-        is_secret=_is_key_in_hex,
+        is_secret=_is_private_key_in_hex,
     ),
     *(_parse_shape(**table) for table in SECRETS["shapes"]),
 )

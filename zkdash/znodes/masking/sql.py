@@ -16,9 +16,10 @@ FIRST_SECRET_ARGUMENT: dict[str, int] = SECRETS["functions"]
 MAX_CALL_TOKENS = 200_000
 """The maximum number of quotes, brackets and commas to check in a text."""
 MAX_COLUMN_LIST_CHARS = 10_000
+END_OF_CALL = 0
 SQL_HINT = rf"(?i:\b(?:identified|named)[\s\\/]|\b(?:{'|'.join(FIRST_SECRET_ARGUMENT)})[\s\\nrt]*\()"
 SecretInSql: TypeAlias = tuple[int, int, FieldRule | None]
-"""The start and end of a secret, and the rule for its column. The end is 0 if it's the end of the function call."""
+"""The start and end of a secret, and the rule for its column. The end may be END_OF_CALL."""
 _COMMENTS = compile_re2(r"(?s)/\*.*?\*/|--[^\n]*")
 _CREDENTIAL_CLAUSE = compile_re2(
     r"""(?i)\bidentified\s+(?:(?:with|via)\s+\S+\s+)?(?:by|as|using)(?:\s+password)?\s+(\\*['"])"""
@@ -50,7 +51,7 @@ def find_secrets_in_sql(text: str, find_rule: Callable[[str], FieldRule | None])
 
     if "(" in text and (first_call := _CALLS.search(text)):
         for argument_start in _find_secret_arguments(text, first_call.start()):
-            yield argument_start, 0, None
+            yield argument_start, END_OF_CALL, None
 
 
 def _find_in_credential_clauses(text: str) -> Iterator[SecretInSql]:
@@ -157,8 +158,9 @@ class _OpenCall:
         """Return whether the string that begins in the current argument may be a secret."""
         if self.first_secret_argument is None or self.current_argument < self.first_secret_argument:
             return False
-        if text[max(0, quote_start - 10) : quote_start].rstrip().endswith("="):
-            return False  # a named argument is checked by its name
+        is_named_argument = text[max(0, quote_start - 10) : quote_start].rstrip().endswith("=")
+        if is_named_argument:
+            return False  # it's checked by its name
 
         # Credentials are optional, so the name of a format may stand in their place.
         is_first = self.current_argument == self.first_secret_argument

@@ -19,7 +19,7 @@ INDENTATION = re.compile(r"\s*(?:(?:#|//|;)+\s*)?(?:-\s+)*")
 OPENING_BRACKETS = ("[", "(", "{")
 
 
-def find_lines(text: str, secret: Secret) -> Iterator[tuple[int, int]]:
+def find_value_lines(text: str, secret: Secret) -> Iterator[tuple[int, int]]:
     """Yield the start and end of each line of a value."""
     if secret.end:
         yield secret.start, secret.end

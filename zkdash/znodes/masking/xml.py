@@ -18,7 +18,7 @@ from zkdash.znodes.masking.fields import (
     is_value_field,
     redact_further,
 )
-from zkdash.znodes.masking.json import PRIVATE_KEY, Container, LateSecret, MaskText, select_outermost
+from zkdash.znodes.masking.json import PRIVATE_KEY, Container, DeferredSecret, MaskText, select_outermost
 from zkdash.znodes.masking.rules import MaskingRules
 
 ATTRIBUTE = re.compile(r"""(?<![\w:.-])([\w:.-]++)\s*+=\s*+("[^"]*+"|'[^']*+')""")
@@ -52,7 +52,7 @@ class _XmlScanner:
         self._mask_text = cache(mask_text)  # many texts occur repeatedly
         self._hints = rules.find_hints(text)
         self._stack = [Container(start=0, rule=None)]
-        self._late_secrets: list[LateSecret] = []
+        self._deferred_secrets: list[DeferredSecret] = []
         self._redactions: list[Redaction] = []
 
     def find_redactions(self) -> list[Redaction]:
@@ -65,7 +65,7 @@ class _XmlScanner:
             else:
                 self._read_text(token)
 
-        for secret in select_outermost(self._late_secrets):
+        for secret in select_outermost(self._deferred_secrets):
             for token in XML_TOKEN.finditer(self._document, secret.start, secret.end):
                 if _is_character_data(token[0]):
                     self._redact_content(token, secret.rule)
@@ -91,10 +91,10 @@ class _XmlScanner:
         if len(self._stack) == 1:
             return
         closed = self._stack.pop()
-        self._late_secrets += closed.find_secrets_named_by_siblings()
+        self._deferred_secrets += closed.find_secrets_named_by_siblings()
         parent = self._stack[-1]
         parent.add_value(closed.tag, closed.start, content_end)
-        parent.check_for_name(closed.tag, closed.text, self._rules)
+        parent.note_if_it_names_a_sibling(closed.tag, closed.text, self._rules)
 
     def _read_text(self, token: re.Match[str]) -> None:
         """Read text, CDATA, a comment or an instruction."""
@@ -112,7 +112,7 @@ class _XmlScanner:
         self._redact_within_text(start, end, value, is_escaped=is_escaped)
 
     def _read_attributes(self, tag_start: int, tag_end: int, element_rule: FieldRule | None) -> FieldRule | None:
-        """Cut the secrets in a tag. Returns the rule for its element if an attribute names it: name="password"."""
+        """Hide the secrets in a tag. Returns the rule for its element if an attribute names it: name="password"."""
         rule_from_attribute = None
         value_spans = []
         for attribute in ATTRIBUTE.finditer(self._document, tag_start, tag_end):
@@ -140,23 +140,19 @@ class _XmlScanner:
         self, attribute: re.Match[str], name: str, element_rule: FieldRule | None
     ) -> FieldRule | None:
         """Return the rule for an attribute's name, or else that of its element unless the attribute only names it."""
-        if self._hints.overlap(*attribute.span(1)) and (rule := self._rules.find_rule_of_name(name)):
+        if self._hints.overlaps(*attribute.span(1)) and (rule := self._rules.find_rule_of_name(name)):
             return rule
-        if (
-            element_rule is None
-            or element_rule.checks_nested_fields
-            or is_naming_field(name)
-            or attribute[1].startswith("xmlns")
-        ):
+        if element_rule is None or element_rule.checks_nested_fields:
             return None
-        return element_rule
+        declares_namespace = attribute[1].startswith("xmlns")
+        return None if declares_namespace or is_naming_field(name) else element_rule
 
     def _redact_content(self, token: re.Match[str], rule: FieldRule) -> None:
         start, end = _find_content(token)
         self._redactions += _redact_trimmed_range(self._document, start, end, rule)
 
     def _may_have_secrets(self, start: int, end: int) -> bool:
-        return self._rules.has_custom_expressions or self._hints.overlap(start, end)
+        return self._rules.has_custom_expressions or self._hints.overlaps(start, end)
 
     def _redact_within_text(self, start: int, end: int, value: str, *, is_escaped: bool) -> None:
         masked = self._mask_text(value)
@@ -168,7 +164,7 @@ class _XmlScanner:
         leading_space = original[: len(original) - len(original.lstrip())]
         trailing_space = original[len(original.rstrip()) :]
         if replacement.startswith(leading_space) and replacement.endswith(trailing_space):
-            # Cut the same range as `_redact_trimmed_range`.
+            # Hide the same range as `_redact_trimmed_range`.
             start += len(leading_space)
             end -= len(trailing_space)
             replacement = replacement.strip()
@@ -177,7 +173,7 @@ class _XmlScanner:
 
         first_rule, *other_rules = masked.rules
         self._redactions.append(Redaction(start, end, first_rule, replacement))
-        self._redactions += [Redaction(end, end, rule, "") for rule in other_rules]
+        self._redactions += [Redaction(end, end, rule, replacement="") for rule in other_rules]
 
 
 def _is_character_data(token: str) -> bool:

@@ -64,7 +64,8 @@ class WebServer(Service):
         self._site = site
         self._config = config
         self._runner: web.AppRunner | None = None
-        self._limits = ConnectionLimits(site.dashboard, resource.getrlimit(resource.RLIMIT_NOFILE)[0])
+        max_open_files, _hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
+        self._limits = ConnectionLimits(site.dashboard, max_open_files)
         self._listeners: list[asyncio.Server] = []
         self._template_loading: asyncio.Task[None] | None = None
         self.urls: list[str] = []
@@ -125,9 +126,9 @@ class WebServer(Service):
 async def load_templates() -> None:
     """Load all templates one by one, so that only the first requests have to wait for theirs."""
     for name in environment().list_templates():
-        began = time.monotonic()
+        began_at = time.monotonic()
         environment().get_template(name)
-        await pause_after_work(began, TEMPLATE_PAUSE_FACTOR, MIN_TEMPLATE_PAUSE_S)
+        await pause_after_work(began_at, TEMPLATE_PAUSE_FACTOR, MIN_TEMPLATE_PAUSE_S)
 
 
 def _to_browser_url(host: str, port: int) -> str:
@@ -220,7 +221,7 @@ class ConnectionLimits:
     def __init__(self, dashboard: Dashboard, open_files: int) -> None:
         self._dashboard = dashboard
         self._open_files = open_files
-        self._by_address: Counter[str] = Counter()
+        self._count_by_network: Counter[str] = Counter()
         self._total = 0
         self._warn_of_refusal = RepeatedWarning(L, f"Too many connections: a new one was closed. {PROXY_HINT}")
 
@@ -228,22 +229,20 @@ class ConnectionLimits:
         """Count a new connection. Returns False if there are too many, in total or from this address."""
         config = self._dashboard.config
         network = to_network_key(address)
-        open_from_network = self._by_address[network]
+        open_count = self._count_by_network[network]
         total_limit = max_connections(config, self._open_files)
 
         address_limit = min(config.web.connections_per_address, total_limit // 2)
-        is_over_address_limit = open_from_network >= address_limit and not is_in_networks(
-            address, config.access.proxies
-        )
+        is_over_address_limit = open_count >= address_limit and not is_in_networks(address, config.access.proxies)
         if is_over_address_limit:
             self._dashboard.access.crowded = address
 
-        reserved_for_others = total_limit // 10 if open_from_network >= FEW_CONNECTIONS else 0
+        reserved_for_others = total_limit // 10 if open_count >= FEW_CONNECTIONS else 0
         if is_over_address_limit or self._total >= total_limit - reserved_for_others:
-            self._warn_of_refusal(address=address, open=self._total, from_address=open_from_network)
+            self._warn_of_refusal(address=address, open=self._total, from_address=open_count)
             return False
 
-        self._by_address[network] += 1
+        self._count_by_network[network] += 1
         self._total += 1
         return True
 
@@ -251,9 +250,9 @@ class ConnectionLimits:
         """Stop counting an admitted connection that has closed."""
         network = to_network_key(address)
         self._total -= 1
-        self._by_address[network] -= 1
-        if not self._by_address[network]:
-            del self._by_address[network]
+        self._count_by_network[network] -= 1
+        if not self._count_by_network[network]:
+            del self._count_by_network[network]
             if network == to_network_key(self._dashboard.access.crowded):
                 self._dashboard.access.crowded = ""
 
@@ -264,6 +263,7 @@ def max_connections(config: Config, open_files: int) -> int:
     Each cluster can need one connection for its session and two for each server. At least a quarter of the files is
     reserved for browsers.
     """
+    # Each cluster needs its session, and two connections to each server.
     for_clusters = sum(1 + 2 * len(cluster.servers) for cluster in config.clusters)
     for_browsers = max(open_files - RESERVED_OPEN_FILES - for_clusters, open_files // 4)
     return min(config.web.connections, for_browsers)

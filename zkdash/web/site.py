@@ -48,17 +48,17 @@ class Site:
         self.app = app
         self.routes: list[Route] = []
         self.operations: list[Operation] = []
-        self._sections: dict[Slot, list[Section]] = {}
+        self._sections_by_slot: dict[Slot, list[Section]] = {}
         self._checks: list[ReadChecks] = []
-        self._roles: dict[tuple[str, str], RequiredRole] = {}
-        self._live: dict[str, Live] = {}
-        self._share_modes: dict[str, ShareMode] = {}
+        self._role_by_route: dict[tuple[str, str], RequiredRole] = {}
+        self._live_by_route: dict[str, Live] = {}
+        self._share_mode_by_route: dict[str, ShareMode] = {}
 
         app[ZKDASH] = dashboard
-        app[REQUIRED_ROLES] = self._roles
-        app[LIVE] = self._live
-        app[SHARE_MODES] = self._share_modes
-        app[SECTIONS] = self._sections
+        app[REQUIRED_ROLES] = self._role_by_route
+        app[LIVE] = self._live_by_route
+        app[SHARE_MODES] = self._share_mode_by_route
+        app[SECTIONS] = self._sections_by_slot
         app[CHECKS] = self._checks
 
     def add_page(
@@ -76,7 +76,7 @@ class Site:
         route = Route("GET", path, handler, role, is_page=True)
         self.add(route, live)
         if share_link is not None:
-            self._share_modes[route.name] = share_link
+            self._share_mode_by_route[route.name] = share_link
 
     def add_resource(
         self, path: str, handler: Handler, role: RequiredRole = RequiredRole.VIEWER, live: Live | None = None
@@ -92,8 +92,8 @@ class Site:
         """Add a URL."""
         self.routes.append(route)
         if live is not None:
-            self._live[route.name] = live
-        self._roles[route.method, route.name] = route.role
+            self._live_by_route[route.name] = live
+        self._role_by_route[route.method, route.name] = route.role
         if route.method == "GET":
             self.app.router.add_get(url_for(route.path), route.handler)
         else:
@@ -109,7 +109,7 @@ class Site:
 
     def add_section(self, slot: Slot, section: Section) -> None:
         """Add a section to another feature's page."""
-        self._sections.setdefault(slot, []).append(section)
+        self._sections_by_slot.setdefault(slot, []).append(section)
 
     def add_checks(self, read: ReadChecks) -> None:
         """Add a feature's checks to the list of what zkdash can and can't see in a cluster."""
@@ -127,8 +127,8 @@ class Site:
 
     def finish(self) -> None:
         """Let pages follow the topics of their sections, once all features have added theirs."""
-        for slot, sections in self._sections.items():
-            live = self._live.get(slot.route)
+        for slot, sections in self._sections_by_slot.items():
+            live = self._live_by_route.get(slot.route)
             if live is not None:
                 topics = [topic for section in sections for topic in section.updated_by]
-                self._live[slot.route] = replace(live, topics=(*live.topics, *topics))
+                self._live_by_route[slot.route] = replace(live, topics=(*live.topics, *topics))

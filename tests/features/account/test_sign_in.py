@@ -237,7 +237,7 @@ async def test_revoked_role_closes_only_its_websockets(site: Site) -> None:
     await pages.receive_str()
     site.platform.access.reload(replace(access, grants=access.grants[1:]))
     await site.client.app[SESSIONS].close_outdated()  # type: ignore[union-attr]  # it is running
-    assert len(site.client.app[SESSIONS]._open) == 1  # type: ignore[union-attr]  # as above
+    assert len(site.client.app[SESSIONS]._admission_by_socket) == 1  # type: ignore[union-attr]  # as above
 
 
 async def test_changed_users_file_is_loaded_unless_invalid(site: Site, tmp_path: Path) -> None:

@@ -51,7 +51,7 @@ async def test_section_is_in_its_slot_and_follows_its_topics(tmp_path: Path, wea
         viewer = await site.listen("/clusters/a")
         await message(viewer)
         weather.now = "Sun"
-        assert any(page.concerns(WEATHER_CHANGED.name, "a") for page in site.find(LIVE_PAGES).pages), (
+        assert any(page.is_affected_by(WEATHER_CHANGED.name, "a") for page in site.find(LIVE_PAGES).pages), (
             "not only its regular check"
         )
         site.bus.publish(WEATHER_CHANGED, "a")

@@ -9,7 +9,7 @@ from zkdash.web.core.menus import Menu, MenuItem
 
 
 def test_a_shortcut_opens_only_one_page(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(menus, "_items", {menu: {} for menu in Menu})
+    monkeypatch.setattr(menus, "_items_by_menu", {menu: {} for menu in Menu})
     timeline, charts = (
         MenuItem(key="timeline", text="Timeline", href="/timeline", shortcut="g t"),
         MenuItem(key="charts", text="Charts", href="/charts"),

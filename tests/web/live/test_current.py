@@ -211,7 +211,7 @@ async def test_open_page_does_not_start_its_crawl_again(tmp_path: Path, tree: Tr
     tree.make("/b")
     async with looking_at(tmp_path, tree) as site, await site.listen(f"{page}run=again") as viewer:
         assert "http-equiv" not in await message_with(viewer, 'data-phase="done"')
-        (job,) = site.client.app[CRAWLS].jobs._jobs.values()
+        (job,) = site.client.app[CRAWLS].jobs._job_by_key.values()
         number = job.number
         (open_page,) = site.client.app[service.LIVE_PAGES].pages
         for _ in range(3):

@@ -19,7 +19,7 @@ from tests.support.site import Site, config_of, message, message_with, running_s
 from tests.support.stopwatch import Stopwatch
 from zkdash.web.live import broadcaster, viewers
 from zkdash.web.live.service import LIVE_PAGES
-from zkdash.web.live.viewers import frame
+from zkdash.web.live.viewers import to_text_frame
 
 EVENT = re.compile(r'class="event event--(\w+)".*?class="event__cluster"[^>]* title="(\w+)"', re.DOTALL)
 """The state and the cluster of an event in a message."""
@@ -242,10 +242,10 @@ async def test_frames_are_decoded_by_a_websocket_client(site: Site, compress: in
             await message(viewer)
             payload, sender = "x" * size, list(pages.broadcaster.viewers)[-1]
             for text in (payload, "end"):
-                sender.write(frame(text, deflated=sender.inflates))
+                sender.write(to_text_frame(text, deflated=sender.inflates))
             assert await message(viewer) == payload
             assert await message(viewer) == "end"
 
 
 def test_a_message_is_sent_compressed_to_browsers() -> None:
-    assert len(frame("<li>a row of the overview</li>" * 1000, deflated=True)) < 1000
+    assert len(to_text_frame("<li>a row of the overview</li>" * 1000, deflated=True)) < 1000

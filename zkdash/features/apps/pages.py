@@ -56,9 +56,9 @@ async def show_applications(request: web.Request) -> web.Response:
         request,
         "apps/index.html",
         cluster=cluster,
-        known=visible_applications(applications, cluster),
+        applications=visible_applications(applications, cluster),
         sees_only_part=not cluster.may_see_all(),
-        url=build_application_url,
+        application_url=build_application_url,
     )
 
 
@@ -67,10 +67,12 @@ async def show_application(request: web.Request) -> web.Response:
     cluster = require_cluster(request)
     status, path = await find_requested_application(request)
     app_type = status.application.type
-    subpath = "" if path == status.application.root else path  # such as a single lock
-    connections_by_session = (
-        await _fetch_connections(request.app[SERVER_QUERIES], cluster) if app_type.names_clients else {}
-    )
+    is_whole_application = path == status.application.root  # else a part of it, such as a single lock
+
+    shows_client_addresses = app_type.names_clients
+    connections_by_session: Mapping[str, ClientConnection] = {}
+    if shows_client_addresses:
+        connections_by_session = await _fetch_connections(request.app[SERVER_QUERIES], cluster)
 
     return render(
         request,
@@ -79,8 +81,8 @@ async def show_application(request: web.Request) -> web.Response:
         title=app_type.title,
         application=status,
         model=status.model,
-        path=subpath,
-        url=build_application_url,
+        path="" if is_whole_application else path,
+        application_url=build_application_url,
         clients=connections_by_session,
     )
 

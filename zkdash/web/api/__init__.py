@@ -72,11 +72,12 @@ def to_json_schema(hint: Any) -> Schema:
     """Return the JSON Schema of a type. A class of `Fields` is referred to by its name."""
     origin, arguments = get_origin(hint), get_args(hint)
     if origin is Annotated:
-        return _annotate_schema(to_json_schema(arguments[0]), notes=arguments[1:])
+        return _add_annotations(to_json_schema(arguments[0]), notes=arguments[1:])
     if origin in (Union, UnionType):
         return _describe_union(arguments)
     if origin is list:
-        return {"type": "array", "items": to_json_schema(arguments[0])}
+        (item_type,) = arguments
+        return {"type": "array", "items": to_json_schema(item_type)}
     if origin is dict:
         _, value_type = arguments
         if value_type is Any:
@@ -92,7 +93,7 @@ def to_json_schema(hint: Any) -> Schema:
     return {"type": JSON_TYPES[hint]}
 
 
-def _annotate_schema(schema: Schema, notes: Iterable[object]) -> Schema:
+def _add_annotations(schema: Schema, notes: Iterable[object]) -> Schema:
     for note in notes:
         if isinstance(note, str):
             schema["description"] = note
@@ -139,14 +140,14 @@ class Fields(dict[str, Any]):
         Values are converted to the fields' types: times and session ids to text, objects to their own JSON, and what is
         empty or 0 to null, if the field allows that.
         """
-        attributes, conversions = cls._conversions()
+        fields_and_attributes, fields_and_converters = cls._plan_conversion()
         result = cls(
             {
                 name: overrides[name] if name in overrides else getattr(source, attribute)
-                for name, attribute in attributes
+                for name, attribute in fields_and_attributes
             }
         )
-        for name, convert in conversions:
+        for name, convert in fields_and_converters:
             if result[name] is not None:
                 result[name] = convert(result[name])
         return result
@@ -182,17 +183,18 @@ class Fields(dict[str, Any]):
 
     @classmethod
     @cache
-    def _conversions(cls) -> tuple[list[tuple[str, str]], list[tuple[str, Callable[[Any], Any]]]]:
+    def _plan_conversion(cls) -> tuple[list[tuple[str, str]], list[tuple[str, Callable[[Any], Any]]]]:
         """Return the attribute that each field shows, and how the values of some fields are converted."""
-        converted = [
+        fields_and_converters = [
             (name, convert) for name, hint in cls.types().items() if (convert := _find_converter(hint)) is not None
         ]
-        return [(name, _find_attribute_name(cls._source, name)) for name in cls.types()], converted
+        fields_and_attributes = [(name, _find_attribute_name(cls._source, name)) for name in cls.types()]
+        return fields_and_attributes, fields_and_converters
 
 
-def _parse_docstring(shape: type) -> tuple[str, dict[str, str]]:
+def _parse_docstring(fields_class: type) -> tuple[str, dict[str, str]]:
     """Split a class's docstring into its description and those of its fields."""
-    parts = re.split(r"^(\w+): ", read_docstring(shape), flags=re.MULTILINE)
+    parts = re.split(r"^(\w+): ", read_docstring(fields_class), flags=re.MULTILINE)
     description, *names_and_meanings = (" ".join(part.split()) for part in parts)
     return description, dict(zip(names_and_meanings[::2], names_and_meanings[1::2], strict=True))
 
@@ -230,7 +232,7 @@ def _find_converter(hint: Any) -> Callable[[Any], Any] | None:
         return next((note for note in arguments[1:] if callable(note)), None) or _find_converter(arguments[0])
     if origin in (Union, UnionType):
         convert = _find_converter(arguments[0])
-        return partial(_convert_optional_text, convert) if _is_text(arguments[0]) else convert
+        return partial(_convert_optional_text, convert) if _is_text_type(arguments[0]) else convert
     if origin is list:
         convert = _find_converter(arguments[0])
         return list if convert is None else lambda values: [convert(value) for value in values]
@@ -239,13 +241,13 @@ def _find_converter(hint: Any) -> Callable[[Any], Any] | None:
     return None
 
 
-def _is_text(hint: Any) -> bool:
+def _is_text_type(hint: Any) -> bool:
     return hint is str or get_args(hint)[:1] == (str,)
 
 
 def _convert_optional_text(convert: Callable[[Any], Any] | None, value: Any) -> Any:
     if not value:
-        return None
+        return None  # the API has null for an empty text
     return convert(value) if convert else value
 
 
@@ -363,9 +365,9 @@ def _infer_path_parameters(path: str) -> dict[str, Any]:
     return {name: type_by_collection[collection] for collection, name in re.findall(r"([\w-]+)/\{(\w+)\}", path)}
 
 
-def _describe_parameters(location: str, hints: dict[str, Any]) -> list[Schema]:
+def _describe_parameters(location: str, type_by_name: dict[str, Any]) -> list[Schema]:
     parameters = []
-    for name, hint in hints.items():
+    for name, hint in type_by_name.items():
         schema = to_json_schema(hint)
         style = {"style": "form", "explode": True} if schema["type"] == "array" else {}
         parameters.append(

@@ -29,10 +29,10 @@ async def stream(
     if file_name:
         response.headers["Content-Disposition"] = f'attachment; filename="{file_name}"'
     async with aclosing(pieces):
-        first = await anext(pieces)
+        first_piece = await anext(pieces)
         await response.prepare(request)
         try:
-            await response.write(first)
+            await response.write(first_piece)
             async for piece in pieces:
                 if has_disconnected(request):
                     return response

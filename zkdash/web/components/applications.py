@@ -66,8 +66,8 @@ def find_application(
 def summarize_problems(status: ApplicationStatus) -> str:
     """Return what doesn't work in an application, worst first: "No node is live. 3 more problems."."""
     worst, *others = sorted(status.problems, key=lambda problem: problem.severity.rank)
-    more = f" {count(len(others), 'more problem')}." if others else ""
-    return f"{worst.text.rstrip('.')}.{more}"
+    more_problems = f" {count(len(others), 'more_problems problem')}." if others else ""
+    return f"{worst.text.rstrip('.')}.{more_problems}"
 
 
 def render_applications_section(applications: ClusterApplications, cluster: ClusterReader) -> Markup:
@@ -75,8 +75,8 @@ def render_applications_section(applications: ClusterApplications, cluster: Clus
     return fragment(
         "apps/_section.html",
         cluster=cluster,
-        known=visible_applications(applications, cluster),
-        url=build_application_url,
+        applications=visible_applications(applications, cluster),
+        application_url=build_application_url,
     )
 
 
@@ -114,7 +114,8 @@ def render_znode_purpose(applications: ClusterApplications, cluster: ClusterRead
         application = status.application
         meaning = describe_znode(application, path)
         root = next((place.path for place in application.places if paths.is_within(path, place.path)), "")
-        if meaning is None and path != root:
+        has_purpose = meaning is not None or path == root
+        if not has_purpose:
             continue
 
         href = build_application_url(cluster.name, application, root if application.type.together else "")

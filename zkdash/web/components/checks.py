@@ -37,14 +37,14 @@ def find_oldest_count(results: Iterable[CheckResult]) -> int | None:
 
 def group_by_reason(results: Iterable[CheckResult]) -> list[Gap]:
     """Return the checks that weren't made. A group has the latest time of its checks, which is true for all of them."""
-    groups: dict[str, list[CheckResult]] = {}
+    results_by_explanation: dict[str, list[CheckResult]] = {}
     for result in results:
         if result.outcome is Outcome.NOT_CHECKED:
             explanation = f"{as_sentence(result.reason)}. {result.remedy}".rstrip()
-            groups.setdefault(explanation, []).append(result)
+            results_by_explanation.setdefault(explanation, []).append(result)
 
     gaps = []
-    for explanation, group in groups.items():
+    for explanation, group in results_by_explanation.items():
         since = max((result.since for result in group if result.since is not None), default=None)
         gaps.append(Gap(tuple(result.title for result in group), explanation, since))
     return gaps

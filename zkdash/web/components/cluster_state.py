@@ -159,7 +159,8 @@ def is_outdated(status: ClusterStatus, ensemble: EnsembleStatus) -> bool:
     """Return whether "no quorum" is out of date, because a session has been opened since the last probes."""
     if status.state is not State.CONNECTED or ensemble.verdict.health not in (Health.NO_QUORUM, Health.NO_WRITES):
         return False
-    return status.since > max((sample.at for sample in ensemble.samples.values()), default=0)
+    last_probed_at = max((sample.at for sample in ensemble.samples.values()), default=0)
+    return status.since > last_probed_at
 
 
 def format_verdict_sentence(ensemble: EnsembleStatus) -> str:
@@ -188,22 +189,22 @@ def _describe_servers(ensemble: EnsembleStatus) -> Reason:
     match verdict.health:
         case Health.NO_WRITES:
             details = f": {count(verdict.serving, 'server')} of {verdict.servers} serve reads only."
-            return Reason("", "Nothing can be written", details)
+            return Reason(start="", point="Nothing can be written", end=details)
         case Health.NO_QUORUM:
             return Reason(*explain_lost_quorum(ensemble))
         case Health.AT_RISK:
             details = f": {failed_servers}." if failed_servers else "."
             return Reason(f"{headline}, ", "it can't lose another one", details)
         case Health.DEGRADED if failed_servers:
-            return Reason(f"{headline}{_describe_tolerance(verdict)}: ", failed_servers, ".")
+            return Reason(f"{headline}{_describe_failure_tolerance(verdict)}: ", failed_servers, ".")
         case Health.HEALTHY if verdict.servers == 1:
             return Reason("Its only server serves.")
         case Health.HEALTHY if verdict.serving >= verdict.servers:
-            return Reason(f"{headline}{_describe_tolerance(verdict)}.")
+            return Reason(f"{headline}{_describe_failure_tolerance(verdict)}.")
     return Reason(f"{format_verdict_sentence(ensemble)}.")
 
 
-def _describe_tolerance(verdict: Verdict) -> str:
+def _describe_failure_tolerance(verdict: Verdict) -> str:
     if verdict.may_fail is None:
         return ""
     if verdict.may_fail == 0:
@@ -212,8 +213,8 @@ def _describe_tolerance(verdict: Verdict) -> str:
 
 
 def _format_tolerated_failures(verdict: Verdict) -> str:
-    number = verdict.may_fail or 0
-    text = NUMBER_WORDS[number] if number < len(NUMBER_WORDS) else f"{number}"
+    failure_count = verdict.may_fail or 0
+    text = NUMBER_WORDS[failure_count] if failure_count < len(NUMBER_WORDS) else f"{failure_count}"
     return f"at least {text}" if verdict.at_least else text
 
 
@@ -232,10 +233,10 @@ def list_server_marks(ensemble: EnsembleStatus | None) -> list[ServerMark]:
 
     names = shorten_server_names(ensemble.servers)
     members = [server.name for server in ensemble.servers if server.name not in ensemble.verdict.foreign]
-    return [_mark_server(server, names[server], ensemble.verdict) for server in members]
+    return [_choose_server_mark(server, names[server], ensemble.verdict) for server in members]
 
 
-def _mark_server(server: str, short_name: str, verdict: Verdict) -> ServerMark:
+def _choose_server_mark(server: str, short_name: str, verdict: Verdict) -> ServerMark:
     if server == verdict.leader:
         return ServerMark("leader", f"{short_name} leads")
     if server in (*verdict.down, *verdict.silent):
@@ -281,24 +282,24 @@ def _describe_disconnected_cluster(status: ClusterStatus, ensemble: EnsembleStat
 
     if session_state is DisplayState.CONNECTING:
         sentence = "zkdash is connecting."
-        clients = ""
+        effect_on_clients = ""
     elif session_state is DisplayState.SUSPENDED:
         sentence = f"The connection to {status.server} broke." if status.server else "The connection broke."
-        clients = "Clients keep their sessions if a server answers within their session timeout."
+        effect_on_clients = "Clients keep their sessions if a server answers within their session timeout."
     elif status.cause is Cause.AUTH_FAILED:
         sentence = "The servers deny access to zkdash."
-        clients = "Other clients may be fine: only zkdash's credentials were rejected."
+        effect_on_clients = "Other clients may be fine: only zkdash's credentials were rejected."
     else:
         sentence = (
             "zkdash has no session, although the servers serve."
             if is_serving
             else _describe_answering_servers(ensemble)
         )
-        clients = "From here, nobody can read or write. Whether clients elsewhere can isn't known."
+        effect_on_clients = "From here, nobody can read or write. Whether clients elsewhere can isn't known."
 
     if is_serving:
-        clients = "The servers serve, so other clients can read and write."
-    return Situation(session_state.value, sentence, clients)
+        effect_on_clients = "The servers serve, so other clients can read and write."
+    return Situation(session_state.value, sentence, effect_on_clients)
 
 
 def _describe_answering_servers(ensemble: EnsembleStatus) -> str:
@@ -359,13 +360,13 @@ def _describe_connected_cluster(verdict: Verdict) -> Situation:
         return Situation("connected", "Connected.", "zkdash can read. Nothing is known about the single servers.")
 
     state = HEALTH_DISPLAY_STATES[verdict.health]
-    clients = " ".join(["Clients can read and write.", *_list_wrong_addresses(verdict)])
+    effect_on_clients = " ".join(["Clients can read and write.", *_list_wrong_addresses(verdict)])
     if verdict.is_behind_balancer:
         if verdict.unsteady:
-            return Situation(state, "Some connections through the load balancer get no answer.", clients)
-        return Situation(state, "The servers behind the load balancer are serving.", clients)
+            return Situation(state, "Some connections through the load balancer get no answer.", effect_on_clients)
+        return Situation(state, "The servers behind the load balancer are serving.", effect_on_clients)
     if verdict.servers <= 1:
-        return Situation(state, "Its only server is serving.", clients)
+        return Situation(state, "Its only server is serving.", effect_on_clients)
 
     are_all_serving = verdict.serving == verdict.servers
     if verdict.unreachable or verdict.nameless or verdict.unknown:
@@ -377,11 +378,15 @@ def _describe_connected_cluster(verdict: Verdict) -> Situation:
 
     if verdict.may_fail == 0:
         headline += " It can't lose another one."
-        clients += " One more failure stops the cluster."
+        effect_on_clients += " One more failure stops the cluster."
     elif verdict.may_fail is not None:
-        number = _format_tolerated_failures(verdict)
-        headline += f" The cluster can lose {number}." if are_all_serving else f" The cluster can lose {number} more."
-    return Situation(state, headline, clients)
+        tolerated_failures = _format_tolerated_failures(verdict)
+        headline += (
+            f" The cluster can lose {tolerated_failures}."
+            if are_all_serving
+            else f" The cluster can lose {tolerated_failures} more."
+        )
+    return Situation(state, headline, effect_on_clients)
 
 
 def _list_wrong_addresses(verdict: Verdict) -> list[str]:
@@ -397,17 +402,17 @@ def _list_wrong_addresses(verdict: Verdict) -> list[str]:
 
 def _describe_partly_known_servers(verdict: Verdict) -> str:
     """Describe how many servers are serving when the status of some is unknown."""
-    unreachable = len(verdict.unreachable) + verdict.nameless
-    unknown = len(verdict.unknown)
-    failed = verdict.servers - verdict.serving - unreachable - unknown
+    unreachable_count = len(verdict.unreachable) + verdict.nameless
+    unknown_count = len(verdict.unknown)
+    failed_count = verdict.servers - verdict.serving - unreachable_count - unknown_count
 
     parts = [count(verdict.serving, "server answers and serves", "servers answer and serve")]
-    if failed > 0:
-        parts.append("1 doesn't serve" if failed == 1 else f"{failed} don't serve")
-    if unreachable:
-        parts.append(f"{unreachable} can't be asked from here")
-    if unknown:
-        parts.append(f"the status of {unknown} is unknown")
+    if failed_count > 0:
+        parts.append("1 doesn't serve" if failed_count == 1 else f"{failed_count} don't serve")
+    if unreachable_count:
+        parts.append(f"{unreachable_count} can't be asked from here")
+    if unknown_count:
+        parts.append(f"the status of {unknown_count} is unknown")
     return f"{'; '.join(parts)}."
 
 

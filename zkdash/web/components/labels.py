@@ -31,8 +31,12 @@ def split_label(label: str) -> tuple[str, ...]:
 
 def find_common_parts(labels: Sequence[str]) -> str:
     """Return the parts that all labels share: "eu-1"."""
-    others = [casefold_parts(label) for label in labels[1:]]
-    return " ".join(part for part in split_label(labels[0]) if all(part.casefold() in other for other in others))
+    parts_of_other_labels = [casefold_parts(label) for label in labels[1:]]
+    return " ".join(
+        part
+        for part in split_label(labels[0])
+        if all(part.casefold() in other_parts for other_parts in parts_of_other_labels)
+    )
 
 
 def casefold_parts(label: str) -> frozenset[str]:

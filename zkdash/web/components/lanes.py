@@ -28,6 +28,10 @@ MIN_TROUBLE_PERCENT = 0.3
 """The minimum width of an outage in percent, so that short ones are visible."""
 MIN_PRESENT_PERCENT = 0.8
 """The minimum width of the current state in a live lane."""
+OVERHANG_PERCENT = 100
+"""How far the current state extends beyond the right edge, because the browser moves a live lane to the left."""
+MAX_CLOCK_AXIS_MS = 36 * HOUR_MS
+"""A longer axis is labelled with days."""
 DRAWING_ORDER = ("connected", "unknown", "connecting", "suspended", "lost")
 """The states in drawing order. Later ones are drawn on top."""
 TROUBLE_STATES = ("suspended", "lost")
@@ -81,21 +85,22 @@ def to_spans(segments: Sequence[LaneSegment], session_timeout_ms: int) -> tuple[
     """
     spans = []
     for index, segment in enumerate(segments):
-        word = STATE_WORDS[segment.state] if segment.state is not None else "unknown"
-        after_unknown = index > 0 and segments[index - 1].state is None
-        if segment.state is State.LOST and after_unknown and segment.end - segment.start <= session_timeout_ms:
-            word = "connecting"
-        spans.append(LaneSpan(word, segment.start, segment.end, segment.event_id))
+        state_name = STATE_WORDS[segment.state] if segment.state is not None else "unknown"
+        follows_gap = index > 0 and segments[index - 1].state is None
+        is_brief = segment.end - segment.start <= session_timeout_ms
+        if segment.state is State.LOST and follows_gap and is_brief:
+            state_name = "connecting"
+        spans.append(LaneSpan(state_name, segment.start, segment.end, segment.event_id))
     return tuple(spans)
 
 
-def append_current_state(recorded: Iterable[LaneSpan], word: str, since: int, now: int) -> tuple[LaneSpan, ...]:
+def append_current_state(recorded: Iterable[LaneSpan], state_name: str, since: int, now: int) -> tuple[LaneSpan, ...]:
     """Return the recorded states followed by the current one, which may not have been recorded."""
     past = [span for span in recorded if span.start < since]
     if past:  # the last state lasted until then, even if that hasn't been recorded yet
         past[-1] = replace(past[-1], end=since)
     event_id = next((span.event_id for span in recorded if span.start == since), None)
-    return (*past, LaneSpan(word, since, max(now, since), event_id))
+    return (*past, LaneSpan(state_name, since, max(now, since), event_id))
 
 
 def find_axis_start(recorded: Iterable[Sequence[LaneSegment]], since: int, until: int) -> int:
@@ -111,9 +116,9 @@ def lay_out_bars(
     until: int,
     runs_on: bool = False,
     drawing_order: Sequence[str] = DRAWING_ORDER,
-    trouble: Collection[str] = TROUBLE_STATES,
+    trouble_states: Collection[str] = TROUBLE_STATES,
 ) -> list[Bar]:
-    """Return the bars of a lane from `since` to `until`, in drawing order. States in `trouble` have a minimum width.
+    """Return the bars of a lane from `since` to `until`, in drawing order. `trouble_states` have a minimum width.
 
     With `runs_on`, the last bar is the current state and extends beyond the right edge, because the browser moves live
     lanes to the left.
@@ -124,25 +129,25 @@ def lay_out_bars(
         spans = _merge_into_slots(spans, since, until, drawing_order)
 
     length_ms = max(until - since, 1)
-    lane_bars = []
+    bars = []
     for span in spans:
         start = max(span.start, since)
         x = (start - since) * 100 / length_ms
         width = (min(span.end, until) - start) * 100 / length_ms
-        if span.state in trouble:
+        if span.state in trouble_states:
             width = max(width, MIN_TROUBLE_PERCENT)
         if runs_on and span is spans[-1]:
             x = min(x, 100 - MIN_PRESENT_PERCENT)
-            width += 100
-        lane_bars.append(Bar(span, round(x, 3), round(width, 3)))
+            width += OVERHANG_PERCENT
+        bars.append(Bar(span, round(x, 3), round(width, 3)))
 
-    if not runs_on or not lane_bars:
-        return sorted(lane_bars, key=lambda bar: drawing_order.index(bar.span.state))
+    if not runs_on or not bars:
+        return sorted(bars, key=lambda bar: drawing_order.index(bar.span.state))
 
     # The present is drawn last, because it may overlap earlier states. Trouble moves out from under it.
-    *past, present = lane_bars
+    *past, present = bars
     max_trouble_x = round(max(present.x - MIN_TROUBLE_PERCENT, 0), 3)
-    past = [replace(bar, x=min(bar.x, max_trouble_x)) if bar.span.state in trouble else bar for bar in past]
+    past = [replace(bar, x=min(bar.x, max_trouble_x)) if bar.span.state in trouble_states else bar for bar in past]
     past.sort(key=lambda bar: drawing_order.index(bar.span.state))
     return [*past, present]
 
@@ -161,12 +166,12 @@ def _merge_into_slots(lane: Sequence[LaneSpan], since: int, until: int, drawing_
             worst_by_slot[slot] = max(worst_by_slot.get(slot, span.state), span.state, key=drawing_order.index)
 
     merged: list[LaneSpan] = []
-    for slot, word in sorted(worst_by_slot.items()):
+    for slot, state_name in sorted(worst_by_slot.items()):
         start = since + slot * slot_ms
-        if merged and merged[-1].state == word and merged[-1].end == start:
+        if merged and merged[-1].state == state_name and merged[-1].end == start:
             merged[-1] = replace(merged[-1], end=start + slot_ms)
         else:
-            merged.append(LaneSpan(word, start, start + slot_ms))
+            merged.append(LaneSpan(state_name, start, start + slot_ms))
     return [*merged, lane[-1]]
 
 
@@ -208,17 +213,17 @@ def describe_lane(lane: Sequence[LaneSpan], since: int, until: int) -> str:
     return ", ".join(phrases) or "nothing recorded"
 
 
-def list_ticks(since: int, until: int, marks: int = 6, runs_on: bool = False) -> list[Tick]:
-    """Return about `marks` ticks at round UTC times. With `runs_on`, they continue into the future."""
+def list_ticks(since: int, until: int, tick_count: int = 6, runs_on: bool = False) -> list[Tick]:
+    """Return about `tick_count` ticks at round UTC times. With `runs_on`, they continue into the future."""
     length_ms = max(until - since, 1)
-    step = next((step for step in TICK_STEPS_MS if length_ms / step <= marks), TICK_STEPS_MS[-1])
+    step_ms = next((step_ms for step_ms in TICK_STEPS_MS if length_ms / step_ms <= tick_count), TICK_STEPS_MS[-1])
     end = until + length_ms if runs_on else until
-    first_tick_at = math.ceil(since / step) * step
+    first_tick_at = math.ceil(since / step_ms) * step_ms
 
     ticks = []
-    for at in range(first_tick_at, end + 1, step):
+    for at in range(first_tick_at, end + 1, step_ms):
         when = datetime.fromtimestamp(at / 1000, UTC)
-        form = "day" if length_ms > 36 * HOUR_MS else "clock"
+        form = "day" if length_ms > MAX_CLOCK_AXIS_MS else "clock"
         text = f"{when:%H:%M}" if form == "clock" else f"{when:%b} {when.day}"
         ticks.append(Tick(round((at - since) * 100 / length_ms, 3), at, form, text))
     return ticks
@@ -232,7 +237,7 @@ def build_lane(
     `cluster` is None if the cluster is no longer watched.
     """
     if cluster is None:
-        return to_spans(recorded, 0)
+        return to_spans(recorded, session_timeout_ms=0)
     lane = to_spans(recorded, round(cluster.config.session_timeout_s * 1000))
     if not to_now:
         return lane
@@ -289,20 +294,24 @@ class LaneMark:
 
 def group_by_cluster(incidents: Iterable[Incident]) -> dict[str, list[Incident]]:
     """Group incidents by cluster."""
-    groups: dict[str, list[Incident]] = {}
+    incidents_by_cluster: dict[str, list[Incident]] = {}
     for incident in incidents:
-        groups.setdefault(incident.cluster, []).append(incident)
-    return groups
+        incidents_by_cluster.setdefault(incident.cluster, []).append(incident)
+    return incidents_by_cluster
 
 
 def place_incident_marks(incidents: Iterable[Incident], since: int, until: int) -> list[LaneMark]:
     """Return the incident marks of a lane from `since` to `until` (UTC ms), sorted by time."""
     length_ms = max(until - since, 1)
+
+    def are_close(earlier: Incident, later: Incident) -> bool:
+        return (later.opened_at - earlier.opened_at) * 100 / length_ms < MIN_MARK_DISTANCE_PERCENT
+
     groups: list[list[Incident]] = []
     for incident in sorted(incidents, key=lambda incident: incident.opened_at):
         if not since <= incident.opened_at < until:
             continue
-        if groups and (incident.opened_at - groups[-1][0].opened_at) * 100 / length_ms < MIN_MARK_DISTANCE_PERCENT:
+        if groups and are_close(groups[-1][0], incident):
             groups[-1].append(incident)
         else:
             groups.append([incident])

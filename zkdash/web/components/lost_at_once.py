@@ -49,9 +49,9 @@ def _find_next_group(losses: list[_Loss[T]], cluster_count: int) -> list[_Loss[T
     if len(simultaneous) >= max(MIN_GROUP_SIZE, NEARLY_ALL_RATIO * cluster_count):
         return simultaneous
 
-    part_counts = Counter(chain.from_iterable(loss.label_parts for loss in simultaneous))
-    if part_counts:
-        commonest_part, occurrences = part_counts.most_common(1)[0]
+    count_by_label_part = Counter(chain.from_iterable(loss.label_parts for loss in simultaneous))
+    if count_by_label_part:
+        commonest_part, occurrences = count_by_label_part.most_common(1)[0]
         if occurrences >= MIN_GROUP_SIZE:
             return [loss for loss in simultaneous if commonest_part in loss.label_parts]
     return [earliest]

@@ -45,7 +45,7 @@ def describe_notification(
     if notification.state is NotificationState.SKIPPED:
         return NotificationLine(route, f"{route} wasn't notified: {notification.why or 'it resolved before'}")
     if progress is not None and progress.state is not DeliveryState.SENT:
-        return _describe_undelivered(route, progress.state, tried=progress.tried, is_open=is_open)
+        return _describe_undelivered(route, progress.state, was_tried=progress.tried, is_open=is_open)
 
     sent_at = progress.sent_at if progress is not None else None
     if notification.resolved_told_at is not None:
@@ -75,11 +75,11 @@ def _describe_sent(notification: Notification, notified_at: int, sent_at: int | 
 
 
 def _describe_undelivered(
-    route: str, state: DeliveryState, *, tried: bool, is_open: bool = True, error: str = ""
+    route: str, state: DeliveryState, *, was_tried: bool, is_open: bool = True, error: str = ""
 ) -> NotificationLine:
     reason = f": {error}" if error else ""
     match state:
-        case DeliveryState.PENDING if not tried:
+        case DeliveryState.PENDING if not was_tried:
             return NotificationLine(route, f"notifying {route}")
         case DeliveryState.PENDING:
             return NotificationLine(route, f"{route} hasn't accepted the message yet{reason}", bad=True)
@@ -92,13 +92,15 @@ def describe_delivery(delivery: Delivery) -> NotificationLine:
     """Describe a single message, and what the receiver answered if it refused it."""
     if delivery.state is DeliveryState.SENT:
         return NotificationLine(delivery.route, f"{delivery.route} {_SENT_WORDS[delivery.kind]}", delivery.sent_at)
-    line = _describe_undelivered(delivery.route, delivery.state, tried=delivery.tries > 0, error=delivery.last_error)
+    line = _describe_undelivered(
+        delivery.route, delivery.state, was_tried=delivery.tries > 0, error=delivery.last_error
+    )
     return replace(line, at=delivery.created_at)
 
 
 def describe_group_notifications(
     incidents: Collection[Incident],
-    notifications: Mapping[int, Iterable[Notification]],
+    notifications_by_incident: Mapping[int, Iterable[Notification]],
     progress: Mapping[tuple[int, str], DeliveryProgress],
     expected: Iterable[ExpectedNotification] = (),
 ) -> tuple[NotificationLine, ...]:
@@ -111,7 +113,7 @@ def describe_group_notifications(
     line_by_route: dict[str, NotificationLine] = {}
     notified_routes: set[str] = set()
     for incident in incidents:
-        for notification in notifications.get(incident.id, ()):
+        for notification in notifications_by_incident.get(incident.id, ()):
             route = notification.route
             is_first_sent = notification.last_told_at is not None and route not in notified_routes
             if is_first_sent:
@@ -235,19 +237,22 @@ def summarize_alerts(dashboard: Dashboard, cluster: str, now: int) -> AlertSumma
     if not groups:
         return without_incidents
 
-    notifications: dict[int, list[Notification]] = {}
+    notifications_by_incident: dict[int, list[Notification]] = {}
     for notification in alerts.notifications:
-        notifications.setdefault(notification.incident_id, []).append(notification)
-    routes = {route.name: route for route in dashboard.config.alerts}
+        notifications_by_incident.setdefault(notification.incident_id, []).append(notification)
+    route_by_name = {route.name: route for route in dashboard.config.alerts}
 
-    worst = groups[0]
+    worst_group = groups[0]
     return replace(
         without_incidents,
         groups=groups,
         notified=describe_group_notifications(
-            worst.incidents, notifications, alerts.progress, alerts.get_expected_notifications(worst)
+            worst_group.incidents,
+            notifications_by_incident,
+            alerts.progress,
+            alerts.get_expected_notifications(worst_group),
         ),
-        next=_find_next_escalation(worst, notifications, routes, now),
+        next=_find_next_escalation(worst_group, notifications_by_incident, route_by_name, now),
     )
 
 
@@ -267,8 +272,8 @@ def _without_hidden_reason(silence: Silence | None, reader: Reader) -> Silence |
 
 def _find_next_escalation(
     group: IncidentGroup,
-    notifications: Mapping[int, Iterable[Notification]],
-    routes: Mapping[str, AlertConfig],
+    notifications_by_incident: Mapping[int, Iterable[Notification]],
+    route_by_name: Mapping[str, AlertConfig],
     now: int,
 ) -> NotificationLine | None:
     """Return the next escalation, with its time, if nobody acknowledges the incidents."""
@@ -277,12 +282,12 @@ def _find_next_escalation(
         if incident.acknowledged_at is not None or incident.flapping_since is not None:
             continue
 
-        incident_notifications = list(notifications.get(incident.id, ()))
+        incident_notifications = list(notifications_by_incident.get(incident.id, ()))
         notified_routes = {
             notification.route for notification in incident_notifications if notification.told_at is not None
         }
         for notification in incident_notifications:
-            route = routes.get(notification.route)
+            route = route_by_name.get(notification.route)
             if route is None or route.escalate_to in notified_routes:
                 continue
             due_at = _find_escalation_time(notification, route)
@@ -328,36 +333,36 @@ def preview_silence(matchers: Matchers, clusters: Iterable[ClusterFacts], dashbo
     Limits to rules, severities or servers are appended: "…, 1 open incident: only its rule never-connected.". So is
     the limit if other clusters on the same servers aren't covered.
     """
-    labels = {cluster.name: cluster.label for cluster in clusters}
-    covered = [name for name, label in labels.items() if matchers.matches_cluster(name, label)]
-    if not covered:
+    label_by_cluster = {cluster.name: cluster.label for cluster in clusters}
+    covered_clusters = [name for name, label in label_by_cluster.items() if matchers.matches_cluster(name, label)]
+    if not covered_clusters:
         return "No cluster matches."
 
-    lookup = ClusterLookup(lambda name: labels.get(name, name), dashboard.clusters.on_same_ensemble)
+    lookup = ClusterLookup(lambda name: label_by_cluster.get(name, name), dashboard.clusters.on_same_ensemble)
     incident_ids: set[int] = set()
-    for name in covered:
+    for name in covered_clusters:
         for group in dashboard.alerts.current(name).groups:
             incident_ids.update(
                 incident.id for incident in group.incidents if matchers.matches_incident(incident, lookup)
             )
 
-    preview = f"Silences {count(len(covered), 'cluster')}, {count(len(incident_ids), 'open incident')}"
-    if limits := _describe_limits(matchers):
-        preview += f": only its {limits}" if len(covered) == 1 else f": only their {limits}"
+    preview = f"Silences {count(len(covered_clusters), 'cluster')}, {count(len(incident_ids), 'open incident')}"
+    if other_filters := _describe_filters_besides_clusters(matchers):
+        preview += f": only its {other_filters}" if len(covered_clusters) == 1 else f": only their {other_filters}"
 
-    covered_names = set(covered)
-    if all(covered_names.issuperset(lookup.clusters_on_same_ensemble(name)) for name in covered):
+    covered_names = set(covered_clusters)
+    if all(covered_names.issuperset(lookup.clusters_on_same_ensemble(name)) for name in covered_clusters):
         return f"{preview}."
     return f"{preview}. Incidents that also affect other clusters on the same servers aren't silenced."
 
 
-def _describe_limits(matchers: Matchers) -> str:
-    limits = []
+def _describe_filters_besides_clusters(matchers: Matchers) -> str:
+    filters = []
     for singular, plural, patterns in (
         ("rule", "rules", matchers.rules),
         ("severity", "severities", matchers.severities),
         ("server", "servers", matchers.subjects),
     ):
         if patterns and "*" not in patterns:
-            limits.append(f"{singular if len(patterns) == 1 else plural} {listed(patterns)}")
-    return ", ".join(limits)
+            filters.append(f"{singular if len(patterns) == 1 else plural} {listed(patterns)}")
+    return ", ".join(filters)

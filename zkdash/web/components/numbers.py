@@ -34,7 +34,8 @@ class Numbers:
     def known_count(self) -> int:
         """How many facts are known."""
         values = self.latency_ms, self.requests_per_s, self.connections, self.znodes
-        return sum(value is not None for value in values) + (not self.is_partial)
+        known_values = sum(value is not None for value in values)
+        return known_values if self.is_partial else known_values + 1  # complete sums count as one more fact
 
 
 def list_serving_samples(ensemble: EnsembleStatus | None) -> list[Sample]:
@@ -46,8 +47,8 @@ def list_serving_samples(ensemble: EnsembleStatus | None) -> list[Sample]:
     ]
 
 
-def compute_numbers(ensemble: EnsembleStatus | None, earlier: Sequence[Sample] = ()) -> Numbers:
-    """Return an ensemble's numbers. The requests are those since the `earlier` answers."""
+def compute_numbers(ensemble: EnsembleStatus | None, earlier_samples: Sequence[Sample] = ()) -> Numbers:
+    """Return an ensemble's numbers. The requests are those since the `earlier_samples` answers."""
     samples = list_serving_samples(ensemble)
     if ensemble is None or not samples:
         return Numbers()
@@ -57,7 +58,7 @@ def compute_numbers(ensemble: EnsembleStatus | None, earlier: Sequence[Sample] =
         for sample in samples:
             full_sample = ensemble.full_samples.get(sample.server, sample)
             value = sample.metrics.get(metric, full_sample.metrics.get(metric))
-            if value is not None and value >= 0:
+            if value is not None and value >= 0:  # ZooKeeper reports -1 for no value
                 values.append(value)
         return values
 
@@ -66,7 +67,7 @@ def compute_numbers(ensemble: EnsembleStatus | None, earlier: Sequence[Sample] =
     has_unseen_servers = bool(verdict.unreachable or verdict.nameless or verdict.unknown)
     return Numbers(
         latency_ms=max(read_metric(LATENCY), default=None),
-        requests_per_s=_compute_request_rate(earlier, samples),
+        requests_per_s=_compute_request_rate(earlier_samples, samples),
         connections=sum(connections) if connections else None,
         znodes=max(read_metric(ZNODES), default=None),
         data_bytes=max(read_metric(DATA), default=None),
@@ -75,9 +76,9 @@ def compute_numbers(ensemble: EnsembleStatus | None, earlier: Sequence[Sample] =
     )
 
 
-def _compute_request_rate(earlier: Sequence[Sample], latest: Sequence[Sample]) -> float | None:
+def _compute_request_rate(earlier_samples: Sequence[Sample], latest: Sequence[Sample]) -> float | None:
     """Return the sum of the servers' rates; None unless that of each is known."""
-    earlier_by_server = {sample.server: sample for sample in earlier}
+    earlier_by_server = {sample.server: sample for sample in earlier_samples}
     total = 0.0
     for sample in latest:
         before = earlier_by_server.get(sample.server, sample)

@@ -44,20 +44,20 @@ class Impact:
         if not parts:
             return ""
 
-        first_number = self.connections or self.ephemerals
-        return f"there {'was' if first_number == 1 else 'were'} {' and '.join(parts)}"
+        first_count = self.connections or self.ephemerals
+        return f"there {'was' if first_count == 1 else 'were'} {' and '.join(parts)}"
 
 
 async def read_impact(
-    history: HistoryService, cluster: str, began: int, ensemble: EnsembleStatus | None = None
+    history: HistoryService, cluster: str, began_at: int, ensemble: EnsembleStatus | None = None
 ) -> Impact | None:
     """Return the most that the servers reported right before an outage; None if unknown. Raises StoreUnavailable.
 
     The last numbers aren't enough, because clients may still have been reconnecting after an earlier outage. The
     history is written a few seconds late. Until then, the numbers come from the servers' latest full answers.
     """
-    since = began - IMPACT_LOOKBACK_MS
-    recorded = await history.series(cluster, None, [CONNECTIONS, EPHEMERALS], since, began + 1, IMPACT_POINTS)
+    since = began_at - IMPACT_LOOKBACK_MS
+    recorded = await history.series(cluster, None, [CONNECTIONS, EPHEMERALS], since, began_at + 1, IMPACT_POINTS)
     connections = _list_peaks_by_server(recorded, CONNECTIONS)
     ephemerals = _list_peaks_by_server(recorded, EPHEMERALS)
 
@@ -69,7 +69,7 @@ async def read_impact(
     # Each server has its own connections, but all ephemeral znodes.
     connection_totals = [sum(at_one_time) for at_one_time in zip(*connections, strict=True)]
     impact = Impact(
-        at=began,
+        at=began_at,
         connections=round(max(connection_totals, default=0)),
         ephemerals=round(max(itertools.chain.from_iterable(ephemerals), default=0)),
     )
@@ -111,22 +111,28 @@ class Progress:
         return f"{self.answering or 'None'} of the {self.needed} servers needed {verb}."
 
 
-def assess_progress(ensemble: EnsembleStatus, changes: Iterable[ServerStateChange], began: int | None) -> Progress:
-    """Return the progress of an outage that `began` at this time (UTC ms), from the changes of its servers' states."""
+def assess_progress(ensemble: EnsembleStatus, changes: Iterable[ServerStateChange], began_at: int | None) -> Progress:
+    """Return the progress of an outage that began at this time (UTC ms), from the changes of its servers' states."""
     verdict = ensemble.verdict
-    needed = verdict.quorum_size or (1 if verdict.servers == 1 else 0)
-    unchanged = Progress(count_answering_servers(verdict), needed, changed_at=began)
-    if began is None:
-        return unchanged
+    needed_count = verdict.quorum_size or (1 if verdict.servers == 1 else 0)
+    progress_at_start = Progress(count_answering_servers(verdict), needed_count, changed_at=began_at)
+    if began_at is None:
+        return progress_at_start
 
-    transitions = [change for change in changes if change.at > began and change.was not in (None, change.now)]
+    transitions = [change for change in changes if change.at > began_at and _is_transition(change)]
     if not transitions:
-        return unchanged
+        return progress_at_start
 
     newest = max(transitions, key=lambda change: change.at)
     has_returned = newest.was in AWAY_STATES and newest.now not in AWAY_STATES
     short_name = shorten_server_names(ensemble.servers).get(newest.server, newest.server)
-    return replace(unchanged, changed_at=newest.at, returned_server=short_name if has_returned else "")
+    return replace(progress_at_start, changed_at=newest.at, returned_server=short_name if has_returned else "")
+
+
+def _is_transition(change: ServerStateChange) -> bool:
+    is_first_known_state = change.was is None
+    old_state, new_state = change.was, change.now
+    return not is_first_known_state and old_state != new_state
 
 
 @dataclass(frozen=True, slots=True)

@@ -66,16 +66,17 @@ async def _render_section(request: web.Request, section: Section, cluster: Clust
         async with asyncio.timeout(UNAVAILABLE_STORE_TIMEOUT_S if store.is_unavailable else STORE_TIMEOUT_S):
             return await section.render(request, cluster)
     except StoreUnavailable:
-        why = "database"
+        failure_kind = "database"
     except TimeoutError:
-        why = "database" if store.is_unavailable else "slow"
+        failure_kind = "database" if store.is_unavailable else "slow"
     except Exception:
-        _warning_about(section.id)(section=section.id, cluster=cluster.name)
-        why = "error"
-    return fragment("components/_missing_section.html", title=section.title, why=why)
+        warn = _get_section_warning(section.id)
+        warn(section=section.id, cluster=cluster.name)
+        failure_kind = "error"
+    return fragment("components/_missing_section.html", title=section.title, why=failure_kind)
 
 
 @cache
-def _warning_about(_section_id: str) -> RepeatedWarning:
+def _get_section_warning(_section_id: str) -> RepeatedWarning:
     """Return a section's own warning. An open page renders a broken section again every few seconds."""
     return RepeatedWarning(L, "A section of a page has failed.", with_traceback=True)

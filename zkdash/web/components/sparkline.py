@@ -29,14 +29,14 @@ def to_svg_path(points: Sequence[float | None], floor: float = 1.0) -> str:
     if not values:
         return ""
 
-    top = max(*values, floor)
-    step = WIDTH / max(len(points) - 1, 1)
+    scale_top = max(*values, floor)
+    step_width = WIDTH / max(len(points) - 1, 1)
     commands = []
     for index, value in enumerate(points):
         if value is None:
             continue
-        x = index * step
-        y = HEIGHT - INSET - max(value, 0) * (HEIGHT - 2 * INSET) / top
+        x = index * step_width
+        y = HEIGHT - INSET - max(value, 0) * (HEIGHT - 2 * INSET) / scale_top
         starts_line = index == 0 or points[index - 1] is None
         ends_line = index + 1 == len(points) or points[index + 1] is None
 
@@ -71,7 +71,7 @@ def build_latency_sparkline(latencies: Sequence[float | None]) -> Sparkline:
     """Return the sparkline of a server's latencies (ms) in the last hour."""
     values = [value for value in latencies if value is not None]
     if not values:
-        return Sparkline("", "latency: no data in the last hour")
+        return Sparkline(path="", words="latency: no data in the last hour")
 
     highest = format_value(max(values), "ms")
     last = format_value(values[-1], "ms")

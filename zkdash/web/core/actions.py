@@ -17,21 +17,20 @@ def can_operate(person: Person | None, cluster: str) -> bool:
     return person is not None and person.permissions.can_operate(cluster)
 
 
-def operates_some_clusters(person: Person | None) -> bool:
-    """Return whether the user is an operator of at least one cluster."""
-    return (
-        person is not None
-        and person.role >= Role.OPERATOR
-        and bool(find_reason_against_silencing(person.permissions, ()))
-    )
+def operates_only_some_clusters(person: Person | None) -> bool:
+    """Return whether the user is an operator of some clusters, but not of all."""
+    if person is None or person.role < Role.OPERATOR:
+        return False
+    may_silence_all = not find_reason_against_silencing(person.permissions, ())
+    return not may_silence_all
 
 
 def build_actions_stylesheet(permissions: Permissions, clusters: Iterable[str]) -> str:
     """Return a stylesheet that hides the actions on clusters that the user doesn't operate."""
-    exceptions = [f'[data-acts-on="{_escape_css(name)}"]' for name in clusters if permissions.can_operate(name)]
+    operated_selectors = [f'[data-acts-on="{_escape_css(name)}"]' for name in clusters if permissions.can_operate(name)]
     selector = "[data-acts-on]"
-    if exceptions:
-        selector += f":not({', '.join(exceptions)})"
+    if operated_selectors:
+        selector += f":not({', '.join(operated_selectors)})"
     return selector + " { display: none; }\n"
 
 

@@ -34,6 +34,7 @@ INDENT_OR_COMMENT_LINE = re.compile(rb"^ *(?://.*|/\*(?:(?!\*/).)*\*/)$|^ +", re
 """What is left out of zkdash's own scripts and of all.css. Lines keep their numbers, for errors in the console."""
 CSS_FILLER = re.compile(rb'("[^"\n]*")| */\*.*?\*/|;? (?=[{}])|(?<=[{;:,]) |(?<=[{}])\n+', re.DOTALL)
 """The comments and optional spaces that are left out of all.css. Its group matches strings, which stay as they are."""
+VERSION_CHARS = 12
 CACHE_FOREVER = "public, max-age=31536000, immutable"
 
 
@@ -78,7 +79,7 @@ class Asset:
         """The compressed file; None if compression doesn't make it smaller."""
         if not self.content_type.startswith(COMPRESSED_TYPES):
             return None
-        compressed = gzip.compress(self.body, 9, mtime=0)
+        compressed = gzip.compress(self.body, compresslevel=9, mtime=0)
         return compressed if len(compressed) < len(self.body) else None
 
 
@@ -96,7 +97,7 @@ class Assets:
                 name = path.relative_to(folder).as_posix()
                 self.files[name] = _load_asset(path)
                 digest.update(name.encode() + b"\0" + self.files[name].body)
-        self.version = digest.hexdigest()[:12]
+        self.version = digest.hexdigest()[:VERSION_CHARS]
         self.files["css/all.css"] = self._bundle_stylesheets()
 
     def _bundle_stylesheets(self) -> Asset:
@@ -119,7 +120,7 @@ class Assets:
     def _list_names(self, folder: str, suffix: str) -> list[str]:
         return sorted(name for name in self.files if name.endswith(suffix) and name.rpartition("/")[0] == folder)
 
-    def icon(self, name: str) -> str:
+    def read_icon_markup(self, name: str) -> str:
         """Return the SVG of an icon as markup. Raises KeyError."""
         svg = XML_COMMENT.sub("", self.files[f"vendor/icons/{name}.svg"].body.decode())
         content_start = svg.index(">", svg.index("<svg")) + 1
@@ -137,7 +138,8 @@ def _load_asset(path: Path) -> Asset:
     """Read a static file and return it as an asset."""
     content_type = CONTENT_TYPES.get(path.suffix) or mimetypes.guess_type(path.name)[0] or "application/octet-stream"
     body = path.read_bytes()
-    if path.suffix == ".js" and "vendor" not in path.parts[-3:]:
+    is_vendored = "vendor" in path.parts[-3:]
+    if path.suffix == ".js" and not is_vendored:
         body = INDENT_OR_COMMENT_LINE.sub(b"", body)
     return Asset(body, content_type)
 

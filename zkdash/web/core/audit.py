@@ -67,16 +67,16 @@ class RecentUnmasking:
     """Remembers who has seen which unmasked znodes in the last minute."""
 
     def __init__(self) -> None:
-        self._expiries: dict[tuple[str, str, str], float] = {}
+        self._expiry_by_viewing: dict[tuple[str, str, str], float] = {}
 
     def should_record(self, who: str, cluster: str, path: str) -> bool:
         """Return whether this request must be recorded, because it isn't a recent repeat."""
         now = time.monotonic()
-        self._expiries = {key: expiry for key, expiry in self._expiries.items() if expiry > now}
+        self._expiry_by_viewing = {key: expiry for key, expiry in self._expiry_by_viewing.items() if expiry > now}
 
-        if (who, cluster, path) in self._expiries:
+        if (who, cluster, path) in self._expiry_by_viewing:
             return False
-        self._expiries[who, cluster, path] = now + UNMASK_REPEAT_WINDOW_S
+        self._expiry_by_viewing[who, cluster, path] = now + UNMASK_REPEAT_WINDOW_S
         return True
 
 

@@ -24,7 +24,7 @@ _MARKER = re.compile("\0([^\0]*)\0")
 class LiveElements(dict[str, str]):
     """The live elements of a page that has been rendered.
 
-    If `again_s` is set, it must be rendered again by then. If `is_over`, it won't change any more. If
+    If `render_again_after_s` is set, it must be rendered again by then. If `is_over`, it won't change any more. If
     `is_outdated`, it shows the last known data.
     """
 
@@ -33,7 +33,7 @@ class LiveElements(dict[str, str]):
     is_outdated = False
 
 
-_collected: ContextVar[LiveElements | None] = ContextVar("live elements", default=None)
+_collected_elements: ContextVar[LiveElements | None] = ContextVar("live elements", default=None)
 
 
 def live_part(element_id: str, html: Markup | None = None, caller: Callable[[], Markup] | None = None) -> Markup:
@@ -43,35 +43,35 @@ def live_part(element_id: str, html: Markup | None = None, caller: Callable[[], 
     only on the page's URL and on the permissions of its viewers.
     """
     markup = caller() if caller is not None else (html or Markup())
-    elements = _collected.get()
+    elements = _collected_elements.get()
     if elements is None:
         return markup
-    elements[element_id] = str(markup).replace(">", " data-part>", 1)  # see `stamp`
-    return Markup(f"\0{element_id}\0")  # noqa: S704 - replaced by `whole`
+    elements[element_id] = str(markup).replace(">", " data-part>", 1)  # see `build_stamp`
+    return Markup(f"\0{element_id}\0")  # noqa: S704 - replaced by `expand_element`
 
 
 def is_live_update() -> bool:
     """Return whether the page is rendered only for its live elements, so that it can leave out everything else."""
-    return _collected.get() is not None
+    return _collected_elements.get() is not None
 
 
 def render_again(after_s: float) -> None:
     """Render an open page again after this time, because something on it is in progress."""
-    elements = _collected.get()
+    elements = _collected_elements.get()
     if elements is not None:
         elements.render_again_after_s = after_s
 
 
 def mark_outdated() -> None:
     """Keep an open page from saying that it's live, because it shows the last known data."""
-    elements = _collected.get()
+    elements = _collected_elements.get()
     if elements is not None:
         elements.is_outdated = True
 
 
 def end_updates() -> None:
     """Close an open page's connection after this update, because the page is no longer available."""
-    elements = _collected.get()
+    elements = _collected_elements.get()
     if elements is not None:
         elements.is_over = True
 
@@ -80,24 +80,24 @@ def end_updates() -> None:
 def collect_elements() -> Iterator[LiveElements]:
     """Collect the live elements that are rendered in the meantime."""
     elements = LiveElements()
-    with _collecting(elements):
+    with _collect_into(elements):
         yield elements
 
 
 @contextmanager
 def pause_collecting() -> Iterator[None]:
     """Render a whole page for use in an update of another one."""
-    with _collecting(None):
+    with _collect_into(None):
         yield
 
 
 @contextmanager
-def _collecting(elements: LiveElements | None) -> Iterator[None]:
-    token = _collected.set(elements)
+def _collect_into(elements: LiveElements | None) -> Iterator[None]:
+    token = _collected_elements.set(elements)
     try:
         yield
     finally:
-        _collected.reset(token)
+        _collected_elements.reset(token)
 
 
 def expand_element(elements: Elements, element_id: str) -> str:
@@ -161,7 +161,7 @@ def _diff_element(element_id: str, before: Elements, after: Elements) -> Iterato
     common_ids = set(old.inner_ids) & set(new.inner_ids)
     for inner_id in old.inner_ids:
         if inner_id not in common_ids:
-            yield to_hx_partial(inner_id, "", "delete")
+            yield to_hx_partial(inner_id, html="", swap="delete")
 
     for previous_id, added_ids in _group_added_rows(new.inner_ids, common_ids).items():
         html = "".join(expand_element(after, inner_id) for inner_id in added_ids)
@@ -177,14 +177,14 @@ def _diff_element(element_id: str, before: Elements, after: Elements) -> Iterato
 
 def _group_added_rows(row_ids: list[str], common_ids: set[str]) -> dict[str | None, list[str]]:
     """Return the new ids by the kept one that they follow; None for those at the beginning."""
-    added_after: dict[str | None, list[str]] = {}
+    added_by_previous_id: dict[str | None, list[str]] = {}
     previous_id = None
     for row_id in row_ids:
         if row_id in common_ids:
             previous_id = row_id
         else:
-            added_after.setdefault(previous_id, []).append(row_id)
-    return added_after
+            added_by_previous_id.setdefault(previous_id, []).append(row_id)
+    return added_by_previous_id
 
 
 def _differs_only_in_rows(old: _Outline, new: _Outline) -> bool:

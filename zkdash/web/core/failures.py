@@ -40,6 +40,7 @@ STORE_TIMEOUT_S = 10.0
 """How long a page waits for the database."""
 UNAVAILABLE_STORE_TIMEOUT_S = 1.0
 """How long a page waits for the database if it didn't respond last time."""
+RETRY_AFTER_S = 5
 LIVE_RETRY_DELAY_S = 2.0
 """The delay before live updates retry after an error."""
 
@@ -153,7 +154,7 @@ def respond_with_failure(request: web.Request, failure: Failure) -> web.Response
     response = _to_problem_json(failure, request.path) if is_for_api(request) else _render_error(request, failure)
     response.headers.extend(failure.headers)
     if failure.retry and failure.status == 503:
-        response.headers["Retry-After"] = "5"
+        response.headers["Retry-After"] = str(RETRY_AFTER_S)
     return response
 
 
@@ -203,7 +204,8 @@ def _to_problem_json(failure: Failure, instance: str) -> web.Response:
 def _find_cluster_page_name(request: web.Request) -> str:
     """Return the name of the requested page of a cluster: "znodes" for /clusters/prod/znodes/a; "" for others."""
     segments = urls.path_without_base(request).split("/")
-    return segments[3] if len(segments) > 3 else ""
+    below_cluster = segments[3:]  # after "", "clusters" and the cluster's name
+    return below_cluster[0] if below_cluster else ""
 
 
 def _list_links_back(request: web.Request) -> list[tuple[str, str]]:

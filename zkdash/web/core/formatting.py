@@ -22,6 +22,7 @@ ISO_TIME = re.compile(r"\b(\d{4}-[01]\d-[0-3]\dT[0-2]\d:[0-5]\d:[0-5]\d(?:\.\d+)
 SHORT_TAIL_LENGTH = 14
 """The number of characters at the end of a shortened text that stay visible. Also used in static/css/short.css."""
 SHORT_PATH_TAIL_LENGTH = 24
+MAX_UNSHORTENED_LENGTH = 2 * SHORT_TAIL_LENGTH
 NUMBER = re.compile(
     r"^-?\d+\.\d+$|(?:^-|(?<![\w.,:/=#+&;-]))"
     r"(?:\d{1,3}(?:,\d{3})+(?:\.\d+)?|\d+\.\d+(?= (?:ms|s|min|h|d|bytes|[KMGTPE]iB|%)))"
@@ -44,7 +45,7 @@ TAG = re.compile(r"(<[^>]*>)")
 
 def render_date_attributes(text: str) -> Markup:
     """Return the type and the value of a field for a time in UTC. Invalid input is kept as typed."""
-    normalized = format_datetime_local(parse_time(text, "", {}))
+    normalized = format_datetime_local(parse_time(text, key="", problems={}))
     if text and not normalized:
         return Markup('type="text" value="{}"').format(text)
     return Markup('type="datetime-local" value="{}"').format(normalized)
@@ -92,7 +93,7 @@ def render_child_name(text: str) -> Markup:
     """
     if url := stat.decoded_url(text):
         return render_name(url)
-    if len(text) <= 2 * SHORT_TAIL_LENGTH or not SEQUENTIAL.search(text):
+    if len(text) <= MAX_UNSHORTENED_LENGTH or not SEQUENTIAL.search(text):
         return render_name(text)
 
     start = render_name(text[:-SHORT_TAIL_LENGTH])
@@ -105,7 +106,7 @@ def render_shortened(text: str) -> Markup:
 
     A path keeps more of its end than a host, because its last component matters most.
     """
-    if len(text) <= 2 * SHORT_TAIL_LENGTH:
+    if len(text) <= MAX_UNSHORTENED_LENGTH:
         return Markup('<span class="mono">{}</span>').format(render_name(text))
 
     is_path = text.startswith("/")
@@ -136,7 +137,7 @@ def _find_tail_start(text: str, columns: int) -> int:
 
 
 def _count_columns(text: str) -> int:
-    return sum(2 if east_asian_width(char) in "WF" else 1 for char in text)
+    return sum(2 if east_asian_width(char) in "WF" else 1 for char in text)  # wide or full-width
 
 
 def mark_times(text: str) -> Markup:
@@ -177,7 +178,7 @@ def render_sentence(text: str) -> Markup:
     Not for attributes.
     """
     html = mark_numbers(text)
-    if len(html) <= 2 * SHORT_TAIL_LENGTH:
+    if len(html) <= MAX_UNSHORTENED_LENGTH:
         return html
 
     pieces = TAG.split(str(html))  # text and tags in turn
@@ -188,7 +189,7 @@ def render_sentence(text: str) -> Markup:
 def _shorten_match(match: re.Match[str]) -> str:
     text = unescape(match[0])
     path_or_host = text.rstrip(".:")
-    if len(path_or_host) <= 2 * SHORT_TAIL_LENGTH:
+    if len(path_or_host) <= MAX_UNSHORTENED_LENGTH:
         return match[0]
     punctuation = text.removeprefix(path_or_host)
     return f"{render_shortened(path_or_host)}{escape(punctuation)}"
@@ -226,7 +227,8 @@ def format_percent(ratio: float | None) -> str:
     """
     if ratio is None:
         return "–"
-    steps_per_percent = 10 if 0.01 <= ratio < 0.99 else 1000
+    is_near_an_end = not 0.01 <= ratio < 0.99
+    steps_per_percent = 1000 if is_near_an_end else 10
     floored = math.floor(ratio * 100 * steps_per_percent) / steps_per_percent
     if ratio and not floored:
         return "under 0.001 %"

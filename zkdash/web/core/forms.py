@@ -124,14 +124,14 @@ async def _read_body(request: web.Request) -> bytes:
 
 
 def _refuse_unknown_fields(names: Collection[str], allowed: Collection[str]) -> None:
-    unknown = next((name for name in names if name not in allowed), None)
-    if unknown is None:
+    unknown_field = next((name for name in names if name not in allowed), None)
+    if unknown_field is None:
         return
 
-    if len(unknown) > MAX_QUOTED_CHARS:
-        unknown = unknown[:MAX_QUOTED_CHARS] + "…"
+    if len(unknown_field) > MAX_QUOTED_CHARS:
+        unknown_field = unknown_field[:MAX_QUOTED_CHARS] + "…"
     hint = f"Allowed: {', '.join(allowed)}." if allowed else "None is allowed here."
-    raise InvalidFields({unknown: f"Unknown field “{unknown}”. {hint}"})
+    raise InvalidFields({unknown_field: f"Unknown field “{unknown_field}”. {hint}"})
 
 
 def read_remembered_name(request: web.Request) -> str:
@@ -167,10 +167,12 @@ def to_acknowledged_flash(clusters: Sequence[str]) -> str:
     return "~".join(("acknowledged", *clusters[:MAX_UNDO_CLUSTERS]))
 
 
-def redirect(address: str, done: str) -> web.Response:
+def redirect(address: str, flash_key: str) -> web.Response:
     """Redirect from a form to the page with its result (303, so that a reload doesn't repeat it)."""
     response = web.Response(status=303, headers={"Location": address})
-    response.set_cookie(FLASH_COOKIE, done, max_age=FLASH_TTL_S, path=url_for("/"), httponly=True, samesite="Strict")
+    response.set_cookie(
+        FLASH_COOKIE, flash_key, max_age=FLASH_TTL_S, path=url_for("/"), httponly=True, samesite="Strict"
+    )
     return response
 
 
@@ -188,8 +190,8 @@ def find_form_page_url(request: web.Request, form: Mapping[str, str], default: s
     return safe_return_url(f"{referer.path}?{referer.query}" if referer.query else referer.path)
 
 
-async def submit_action(request: web.Request, action: Callable[[str], Awaitable[str]], done: str) -> web.Response:
-    """Run `action` with the user's name. It returns the page to redirect to, which shows the message `done`.
+async def submit_action(request: web.Request, action: Callable[[str], Awaitable[str]], flash_key: str) -> web.Response:
+    """Run `action` with the user's name. It returns the page to redirect to, which shows the message `flash_key`.
 
     Raises 400 for an invalid name and 409 for something that has ended.
     """
@@ -206,4 +208,4 @@ async def submit_action(request: web.Request, action: Callable[[str], Awaitable[
         raise InvalidFields({"by": f"{error}"}) from None
     except LookupError as error:
         raise as_conflict(error) from None
-    return remember_name(redirect(next_url, done), actor)
+    return remember_name(redirect(next_url, flash_key), actor)

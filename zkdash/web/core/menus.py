@@ -59,7 +59,7 @@ class ClusterMenu:
     """All pages that aren't tabs, for their shortcuts."""
 
 
-_items: dict[Menu, dict[str, MenuItem]] = {menu: {} for menu in Menu}
+_items_by_menu: dict[Menu, dict[str, MenuItem]] = {menu: {} for menu in Menu}
 
 
 def add(menu: Menu, *pages: MenuItem) -> None:
@@ -70,14 +70,14 @@ def add(menu: Menu, *pages: MenuItem) -> None:
             raise ValueError(
                 f"The shortcut {page.shortcut} of {page.href} already opens {href_by_shortcut[page.shortcut]}"
             )
-    _items[menu].update((page.key, page) for page in pages)
+    _items_by_menu[menu].update((page.key, page) for page in pages)
 
 
 def list_items(*menus: Menu) -> tuple[MenuItem, ...]:
     """Return the pages in these menus."""
     pages: list[MenuItem] = []
     for menu in menus:
-        pages += sorted(_items[menu].values(), key=lambda item: item.order)
+        pages += sorted(_items_by_menu[menu].values(), key=lambda item: item.order)
     return tuple(pages)
 
 
@@ -102,7 +102,7 @@ def find_rail_entry(page: str) -> str:
 
 def list_rail_parts(page: str) -> list[MenuItem]:
     """Return the pages that share an entry of the rail with this one. Their URLs include base_path."""
-    parts = _list_parts(find_rail_entry(page), list_items(Menu.MAIN, Menu.OTHERS))
+    parts = _list_sub_tabs(find_rail_entry(page), list_items(Menu.MAIN, Menu.OTHERS))
     return [replace(part, href=url_for(part.href)) for part in parts]
 
 
@@ -121,7 +121,7 @@ def build_cluster_menu(name: str, page: str) -> ClusterMenu:
     return ClusterMenu(
         tabs=[item for item in pages if not item.parent_key],
         current_tab=current_tab,
-        parts=_list_parts(current_tab, pages),
+        parts=_list_sub_tabs(current_tab, pages),
         maintenance=[item for item in pages if item.parent_key == MAINTENANCE],
         others=[item for item in pages if item.parent_key],
     )
@@ -131,12 +131,12 @@ def _find_parent_key(key: str, pages: Sequence[MenuItem]) -> str:
     return next((item.parent_key for item in pages if item.key == key and item.parent_key), key)
 
 
-def _list_parts(key: str, pages: Sequence[MenuItem]) -> list[MenuItem]:
+def _list_sub_tabs(key: str, pages: Sequence[MenuItem]) -> list[MenuItem]:
     """Return a page and those under it, without shortcuts; none if it doesn't show them in a row."""
     parent = next((item for item in pages if item.key == key), None)
     if parent is None or not parent.text_as_first_tab:
         return []
 
-    first_part = replace(parent, text=parent.text_as_first_tab)
-    other_parts = [item for item in pages if item.parent_key == key]
-    return [replace(part, shortcut="") for part in (first_part, *other_parts)]
+    first_tab = replace(parent, text=parent.text_as_first_tab)
+    other_tabs = [item for item in pages if item.parent_key == key]
+    return [replace(tab, shortcut="") for tab in (first_tab, *other_tabs)]

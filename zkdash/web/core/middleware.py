@@ -33,7 +33,7 @@ DEFAULT_PORTS = {"http": 80, "https": 443}
 OTHER_ORIGINS = frozenset({"same-site", "cross-site"})
 """The values of Sec-Fetch-Site for pages with another scheme, host or port."""
 EMBEDDABLE_PREFIX = "/status/"
-WRONG_ORIGIN = "If this is zkdash's page, set [web] public_url to its URL."
+WRONG_ORIGIN_ADVICE = "If this is zkdash's page, set [web] public_url to its URL."
 MAX_LOGGED_ORIGIN_LENGTH = 200
 SECURITY_HEADERS = {
     "Content-Security-Policy": "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; "
@@ -64,15 +64,20 @@ async def apply_forwarded_headers(request: web.Request, handler: Handler) -> web
     if remote := find_client_address(request.headers.getall("X-Forwarded-For", []), proxies):
         forwarded["remote"] = remote
 
-    scheme = _last_header_value(request.headers.getall("X-Forwarded-Proto", [])).lower()
+    scheme = _get_last_header_value(request.headers.getall("X-Forwarded-Proto", [])).lower()
     if scheme in ("http", "https"):
         forwarded["scheme"] = scheme
 
-    host = _last_header_value(request.headers.getall("X-Forwarded-Host", []))
-    if host and host.isascii() and host.isprintable() and not set(host) & set("/\\@?# "):
+    host = _get_last_header_value(request.headers.getall("X-Forwarded-Host", []))
+    if _is_valid_host(host):
         forwarded["host"] = host
 
     return await handler(request.clone(**forwarded) if forwarded else request)
+
+
+def _is_valid_host(host: str) -> bool:
+    has_url_delimiter = any(character in host for character in "/\\@?# ")
+    return bool(host) and host.isascii() and host.isprintable() and not has_url_delimiter
 
 
 def find_client_address(lines: list[str], proxies: tuple[Network, ...]) -> str:
@@ -86,7 +91,7 @@ def find_client_address(lines: list[str], proxies: tuple[Network, ...]) -> str:
     return hops[0] if hops else ""
 
 
-def _last_header_value(lines: list[str]) -> str:
+def _get_last_header_value(lines: list[str]) -> str:
     """Return the last value of a header, which the nearest proxy added."""
     return lines[-1].rpartition(",")[2].strip() if lines else ""
 
@@ -117,7 +122,8 @@ async def answer_failures(request: web.Request, handler: Handler) -> web.StreamR
     except asyncio.CancelledError:
         raise
     except Exception as error:
-        if isinstance(error, web.HTTPException) and error.status < 400:
+        is_redirect = isinstance(error, web.HTTPException) and error.status < 400
+        if is_redirect:
             raise
         return respond_with_failure(request, to_failure(error, request))
 
@@ -174,7 +180,8 @@ def _parse_host(netloc: str) -> str:
 @web.middleware
 async def refuse_foreign_pages(request: web.Request, handler: Handler) -> web.StreamResponse:
     """Answer 403 to requests from pages of other origins."""
-    if request.match_info.http_exception is None:
+    has_route = request.match_info.http_exception is None
+    if has_route:
         if request.method in ("GET", "HEAD"):
             refuse_foreign_read(request)
         else:
@@ -206,14 +213,15 @@ def refuse_foreign_change(request: web.Request) -> None:
         is_allowed = not is_browser and path_without_base(request).startswith("/api/")
     if not is_allowed:
         raise web.HTTPForbidden(
-            text=f"This request must come from zkdash's own pages, or from a script that uses the API. {WRONG_ORIGIN}"
+            text="This request must come from zkdash's own pages, or from a script that uses the API. "
+            + WRONG_ORIGIN_ADVICE
         )
 
 
 def refuse_foreign_origin(request: web.Request) -> None:
     """Raise 403 if a page of another origin opens a websocket. Scripts don't send an Origin and are allowed."""
     if is_from_own_page(request) is False:
-        raise web.HTTPForbidden(text=f"Pages of other sites can't connect to zkdash. {WRONG_ORIGIN}")
+        raise web.HTTPForbidden(text=f"Pages of other sites can't connect to zkdash. {WRONG_ORIGIN_ADVICE}")
 
 
 def is_from_own_page(request: web.Request) -> bool | None:
@@ -231,7 +239,7 @@ def is_from_own_page(request: web.Request) -> bool | None:
     if origin is None:
         return None
 
-    scheme = request.scheme if _knows_scheme(request) else origin.partition("://")[0]
+    scheme = request.scheme if _is_scheme_reliable(request) else origin.partition("://")[0]
     requested_origin = f"{scheme}://{request.host}"
     public_url = request.app[ZKDASH].config.web.public_url
     if is_same_origin(origin, requested_origin) or is_same_origin(origin, public_url):
@@ -240,7 +248,7 @@ def is_from_own_page(request: web.Request) -> bool | None:
     return False
 
 
-def _knows_scheme(request: web.Request) -> bool:
+def _is_scheme_reliable(request: web.Request) -> bool:
     """Return whether the browser's scheme is known: a proxy in front of zkdash may use TLS without saying so."""
     proxies = request.app[ZKDASH].config.access.proxies
     return request.scheme == "https" or (

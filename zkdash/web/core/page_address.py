@@ -30,6 +30,8 @@ PARAMETERS_WITHOUT_NAMES = frozenset(
     )
 )  # fmt: skip
 """The query parameters that never contain names of clusters or znodes. All others are free text."""
+CLUSTER_PAGE_FIELDS = ("name", "path", "server", "app")
+"""The placeholders in the URLs of a cluster's pages. Others are the id of a record, such as an incident."""
 NON_PAGE_PREFIXES = ("/api/", "/s/", "/live", "/static/", "/metrics", "/healthz", "/readyz", "/favicon")
 
 
@@ -51,7 +53,7 @@ class PageAddress:
         """
         if permissions.sees_everything:
             return True
-        is_single_record = not self.fields.keys() <= {"name", "path", "server", "app"}
+        is_single_record = any(field not in CLUSTER_PAGE_FIELDS for field in self.fields)
         if is_single_record and not permissions.is_admin:
             return False
 
@@ -108,11 +110,8 @@ def _parse_comparison_side(text: str, selected_cluster: str) -> tuple[str, str]:
 
 async def resolve_page(request: web.Request, address: str) -> PageAddress | None:
     """Return the page at a URL without base_path; None if it isn't one of zkdash's pages."""
-    if (
-        not address.startswith("/")
-        or address.startswith(("//", *NON_PAGE_PREFIXES))
-        or len(address) > MAX_PAGE_URL_LENGTH
-    ):
+    is_local = address.startswith("/") and not address.startswith("//")
+    if not is_local or address.startswith(NON_PAGE_PREFIXES) or len(address) > MAX_PAGE_URL_LENGTH:
         return None
     if "\\" in address or not address.isprintable():
         return None

@@ -46,7 +46,7 @@ async def authorize(request: web.Request, handler: Handler) -> web.StreamRespons
             raise cluster_not_found(cluster or "")
         case Decision.FORBIDDEN:
             _log_denial(request, person, required_role)
-            raise _missing_role_error(person, required_role)
+            raise _build_missing_role_error(person, required_role)
     return await handler(request)
 
 
@@ -60,7 +60,7 @@ def _log_denial(request: web.Request, person: Person | None, required_role: Requ
     L.log(NOTICE, "Access denied", struct_data=details)
 
 
-def _missing_role_error(person: Person | None, required_role: RequiredRole) -> web.HTTPForbidden:
+def _build_missing_role_error(person: Person | None, required_role: RequiredRole) -> web.HTTPForbidden:
     role = None if person is None else person.permissions.role_anywhere
     if required_role is RequiredRole.ADMIN:
         own_role = "you have it on some" if role is Role.ADMIN else _describe_own_role(role)

@@ -19,6 +19,7 @@ from zkdash.web.core.urls import path_without_base
 E = TypeVar("E", bound=enum.StrEnum)
 T = TypeVar("T")
 MAX_ID = (1 << 63) - 1
+MAX_ID_DIGITS = len(str(MAX_ID))
 MAX_PARAMETERS = 200
 MAX_QUOTED_CHARS = 60
 IGNORED_PARAMETERS = web.RequestKey("ignored", list[str])
@@ -32,30 +33,30 @@ class Query:
     """
 
     def __init__(self, request: web.Request, allowed: Collection[str] | None = None) -> None:
-        self._query = _parse_query_string(request.rel_url.raw_query_string)
+        self._values_by_name = _parse_query_string(request.rel_url.raw_query_string)
         if allowed is not None:
-            _check_names(request, self._query, allowed)
-            self._query = {name: values for name, values in self._query.items() if name in allowed}
+            _report_unknown_parameters(request, self._values_by_name, allowed)
+            self._values_by_name = {name: values for name, values in self._values_by_name.items() if name in allowed}
 
     def text(self, name: str, default: str = "") -> str:
         """Return a text parameter. It's an error if it's given more than once."""
-        values = self._query.get(name, [default])
+        values = self._values_by_name.get(name, [default])
         if len(values) > 1:
             raise _bad_request(f"The parameter {name} is given {len(values)} times, but is allowed only once.")
         return values[0]
 
     def __contains__(self, name: str) -> bool:
         """Return whether the query contains this parameter."""
-        return name in self._query
+        return name in self._values_by_name
 
     def texts(self, name: str) -> list[str]:
         """Return all non-empty values of `name`, repeated or separated by commas."""
-        joined = ",".join(self._query.get(name, []))
+        joined = ",".join(self._values_by_name.get(name, []))
         return [text for text in joined.split(",") if text]
 
     def fields(self) -> dict[str, list[str]]:
         """Return all values of all parameters, for a form that validates them itself."""
-        return dict(self._query)
+        return dict(self._values_by_name)
 
     @overload
     def integer(self, name: str, *, default: int, minimum: int = 0, maximum: int = MAX_ID) -> int: ...
@@ -66,9 +67,9 @@ class Query:
     def integer(self, name: str, *, default: int | None = None, minimum: int = 0, maximum: int = MAX_ID) -> int | None:
         """Return a whole number from `minimum` to `maximum`; `default` if it's missing."""
         text = self.text(name)
-        if name not in self._query:
+        if name not in self._values_by_name:
             return default
-        if text.isascii() and text.isdigit() and len(text) < 20 and minimum <= int(text) <= maximum:
+        if text.isascii() and text.isdigit() and len(text) <= MAX_ID_DIGITS and minimum <= int(text) <= maximum:
             return int(text)
         bounds = f"from {minimum} to {maximum}" if maximum < MAX_ID else f"from {minimum}"
         raise _bad_request(f"The parameter {name} can't be {_quote(text)}. Allowed: whole numbers {bounds}.")
@@ -100,12 +101,14 @@ class Query:
 
 def check_for_unknown_parameters(request: web.Request, allowed: Collection[str] = ()) -> None:
     """For a handler that reads no parameters: raise 400 in the API, and let a page say that it ignores them."""
-    _check_names(request, _parse_query_string(request.rel_url.raw_query_string), allowed)
+    _report_unknown_parameters(request, _parse_query_string(request.rel_url.raw_query_string), allowed)
 
 
 def parse_id(text: str) -> int | None:
     """Parse an id in the URL; None if it can't be one."""
-    return int(text) if text.isascii() and text.isdigit() and len(text) < 20 and int(text) <= MAX_ID else None
+    return (
+        int(text) if text.isascii() and text.isdigit() and len(text) <= MAX_ID_DIGITS and int(text) <= MAX_ID else None
+    )
 
 
 async def find_by_id(request: web.Request, get: Callable[[int], Awaitable[T | None]], missing: str) -> T:
@@ -127,8 +130,8 @@ def _parse_query_string(raw: str) -> dict[str, list[str]]:
         raise _bad_request(f"There are more than {MAX_PARAMETERS} parameters.") from None
 
 
-def _check_names(request: web.Request, names: Collection[str], allowed: Collection[str]) -> None:
-    """Store unknown parameters in request[IGNORED], or raise 400 in the API."""
+def _report_unknown_parameters(request: web.Request, names: Collection[str], allowed: Collection[str]) -> None:
+    """Store unknown parameters in request[IGNORED_PARAMETERS], or raise 400 in the API."""
     unknown = [name for name in names if name not in allowed]
     if not unknown:
         return

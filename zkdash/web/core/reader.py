@@ -79,17 +79,17 @@ class Reader:
             return event
         return replace(
             event,
-            subject=self._word_subject(event),
-            reason=self._word_reason(event),
-            reason_phrases=self._keep_readable(event.reason_phrases),
+            subject=self._redact_subject(event),
+            reason=self._redact_reason(event),
+            reason_phrases=self._redact_phrases(event.reason_phrases),
         )
 
     def redact_incident(self, incident: Incident) -> Incident:
         """Return an incident of a visible cluster without what they may not see."""
         resolved_why = incident.resolved_why
         if incident.resolved_why_phrases:
-            resolved_why = self._word_phrases(incident.resolved_why_phrases)
-        elif self._find_replacement(incident) is not None:
+            resolved_why = self._redact_phrases_to_text(incident.resolved_why_phrases)
+        elif self._find_replacement_if_hidden(incident) is not None:
             resolved_why = ""
 
         note = incident.acknowledged_note
@@ -98,9 +98,9 @@ class Reader:
 
         return replace(
             incident,
-            subject=self._word_subject(incident),
-            reason=self._word_reason(incident),
-            reason_phrases=self._keep_readable(incident.reason_phrases),
+            subject=self._redact_subject(incident),
+            reason=self._redact_reason(incident),
+            reason_phrases=self._redact_phrases(incident.reason_phrases),
             resolved_why=resolved_why,
             resolved_why_phrases="",
             acknowledged_note=note,
@@ -108,38 +108,39 @@ class Reader:
 
     def redact_sentence(self, sentence: Sentence) -> str:
         """Return a sentence with the names that they may see."""
-        return to_full_text(self._to_readable(sentence).phrases)
+        return to_full_text(self._hide_unreadable_phrases(sentence).phrases)
 
-    def _to_readable(self, sentence: Sentence) -> Sentence:
+    def _hide_unreadable_phrases(self, sentence: Sentence) -> Sentence:
         # A cluster that has been added since then may have been on these servers all along.
-        together = (*sentence.together, *self._clusters.on_same_ensemble(sentence.cluster))
-        return replace(sentence, together=together).for_reader(self._permissions.sees_in_all)
+        on_same_ensemble = (*sentence.together, *self._clusters.on_same_ensemble(sentence.cluster))
+        return replace(sentence, together=on_same_ensemble).for_reader(self._permissions.sees_in_all)
 
-    def _keep_readable(self, stored: str) -> str:
+    def _redact_phrases(self, phrases_json: str) -> str:
         """Return stored phrases without what they may not see."""
-        return self._to_readable(Sentence.from_json(stored)).to_json() if stored else ""
+        return self._hide_unreadable_phrases(Sentence.from_json(phrases_json)).to_json() if phrases_json else ""
 
-    def _word_phrases(self, stored: str) -> str:
-        return self.redact_sentence(Sentence.from_json(stored))
+    def _redact_phrases_to_text(self, phrases_json: str) -> str:
+        return self.redact_sentence(Sentence.from_json(phrases_json))
 
-    def _word_subject(self, record: Event | Incident) -> str:
+    def _redact_subject(self, record: Event | Incident) -> str:
         """Return the subject. That of an application or a rule about znodes is a name, and may have a path."""
         is_about_znodes = is_about_data(record.rule) or record.cause is Cause.APPLICATION
         if is_about_znodes and not self._permissions.sees_whole(record.cluster):
-            return record.subject.partition(" ")[0]
+            name, _, _path = record.subject.partition(" ")
+            return name
         return record.subject
 
-    def _word_reason(self, record: Event | Incident) -> str:
+    def _redact_reason(self, record: Event | Incident) -> str:
         if record.reason_phrases:
-            return self._word_phrases(record.reason_phrases)
-        replacement = self._find_replacement(record)
+            return self._redact_phrases_to_text(record.reason_phrases)
+        replacement = self._find_replacement_if_hidden(record)
         if replacement is None:
             return record.reason
         if record.cause is Cause.RESOLVED:
             return f"It has resolved. {DETAILS_HIDDEN}"
         return f"{replacement.text} {DETAILS_HIDDEN}"
 
-    def _find_replacement(self, record: Event | Incident) -> FixedSentence | None:
+    def _find_replacement_if_hidden(self, record: Event | Incident) -> FixedSentence | None:
         """Return what they read in place of a text without phrases; None if they may read the text itself."""
         fixed = _find_fixed_sentence(record)
         if fixed is None:
@@ -172,7 +173,7 @@ class Reader:
             return False
         if not has_address(text):
             return True
-        return all(self.sees_clients(name) for name in self._clusters.names() if _matches(name, patterns))
+        return all(self.sees_clients(name) for name in self._clusters.names() if _matches_any_pattern(name, patterns))
 
     def may_read_name(self, name: str, clusters: Collection[str] = ()) -> bool:
         """Return whether they may read what somebody called a view, a link or a token for some clusters (none: all)."""
@@ -182,8 +183,8 @@ class Reader:
             return False
         if has_address(name) and not all(map(self.sees_clients, clusters or self._clusters.names())):
             return False
-        places = product(clusters or self._clusters.names(), _PATH.findall(name))
-        return all(self._permissions.sees_name(cluster, path) for cluster, path in places)
+        clusters_and_paths = product(clusters or self._clusters.names(), _PATH.findall(name))
+        return all(self._permissions.sees_name(cluster, path) for cluster, path in clusters_and_paths)
 
 
 def _find_fixed_sentence(record: Event | Incident) -> FixedSentence | None:
@@ -193,5 +194,5 @@ def _find_fixed_sentence(record: Event | Incident) -> FixedSentence | None:
     return _FIXED_BY_RULE.get(record.rule)
 
 
-def _matches(cluster: str, patterns: Collection[str]) -> bool:
+def _matches_any_pattern(cluster: str, patterns: Collection[str]) -> bool:
     return not patterns or any(fnmatchcase(cluster, pattern) for pattern in patterns)

@@ -25,7 +25,7 @@ from zkdash.common.invisible import escape_invisible
 from zkdash.common.moments import is_moment
 from zkdash.common.words import count, format_exact_size, format_size
 from zkdash.web.core import LIVE, MOMENT_NOTES, RAIL_VIEWS, SHARE_MODES, ZKDASH, formatting, menus, urls, words
-from zkdash.web.core.actions import can_operate, operates_some_clusters
+from zkdash.web.core.actions import can_operate, operates_only_some_clusters
 from zkdash.web.core.assets import find_assets_root, get_assets
 from zkdash.web.core.elements import is_live_update, live_part
 from zkdash.web.core.permissions import current_person, get_route
@@ -72,8 +72,8 @@ class CompiledTemplates(FileSystemBytecodeCache):
             return
         with suppress(OSError):
             if not self._folder.is_dir():
-                for old in self._folder.parent.glob(f"{CACHE_FOLDER_PREFIX}*"):
-                    shutil.rmtree(old, ignore_errors=True)
+                for outdated_folder in self._folder.parent.glob(f"{CACHE_FOLDER_PREFIX}*"):
+                    shutil.rmtree(outdated_folder, ignore_errors=True)
                 self._folder.mkdir(parents=True, exist_ok=True)
             super().dump_bytecode(bucket)
 
@@ -191,7 +191,7 @@ def compile_templates() -> None:
 @cache
 def icon(name: str) -> Markup:
     """Render an icon of static/vendor/icons. Screen readers skip it, because there is text beside it."""
-    return ICON.format(Markup(get_assets().icon(name)))  # noqa: S704 - one of our own files
+    return ICON.format(Markup(get_assets().read_icon_markup(name)))  # noqa: S704 - one of our own files
 
 
 def fragment(template: str, **context: Any) -> Markup:
@@ -252,7 +252,7 @@ def _build_common_context(request: web.Request) -> dict[str, Any]:
         "signed_in": person if person is not None and person.via != "none" else None,
         "other_places": menus.list_other_pages(person),
         "role": person.role.word if person is not None else "",
-        "acts_in_part": operates_some_clusters(person),
+        "acts_in_part": operates_only_some_clusters(person),
         "acts_on": partial(can_operate, person),
         "label": visible_to(request).clusters.label,
         "board": request.app[FRAME_RENDERER],
@@ -297,8 +297,8 @@ def read_flash_message(request: web.Request) -> str:
     """
     if clusters := _find_acknowledged_clusters(request):
         return fragment("components/_acknowledged.html", clusters=clusters)
-    action = request.cookies.get(FLASH_COOKIE, "").partition("~")[0]
-    return words.TEXTS["done"].get(action, "")
+    flash_key, _, _clusters = request.cookies.get(FLASH_COOKIE, "").partition("~")
+    return words.TEXTS["done"].get(flash_key, "")
 
 
 def _find_acknowledged_clusters(request: web.Request) -> list[ClusterReader]:

@@ -20,6 +20,7 @@ RANGE_WORDS = format_spans(list(RANGES_MS)[1:])
 TIMELINE_RANGES_MS = RANGES_MS | parse_spans_ms("30d")
 """States are cheap to read, so the timeline reaches further back than charts."""
 DEFAULT_RANGE = "1h"
+CUSTOM_RANGE = "own"
 CLUSTER_NAME = re.compile(r"[A-Za-z0-9._-]+")
 
 
@@ -49,7 +50,7 @@ class TimelineQuery:
         """The length (ms) of a range that ends now; 0 for a fixed range."""
         if self.start is not None or self.end is not None:
             return 0
-        return self.until(0) - self.since(0)
+        return TIMELINE_RANGES_MS.get(self.range, RANGES_MS[DEFAULT_RANGE])
 
     def parameters(self, **changes: Any) -> Mapping[str, object]:
         """Return the query parameters that differ from their defaults, after applying `changes`."""
@@ -88,11 +89,11 @@ def _parse_period(
     start = parse_time(query.get("from", ""), "from", problems)
     end = parse_time(query.get("to", ""), "to", problems)
     has_times = start is not None or end is not None
-    range_name = query.get("range", "own" if has_times else default)
+    range_name = query.get("range", CUSTOM_RANGE if has_times else default)
 
     if range_name in ranges:
         return TimelineQuery(range_name)
-    if range_name != "own":
+    if range_name != CUSTOM_RANGE:
         problems["range"] = f"Unknown range {range_name!r}. Allowed: {', '.join(ranges)}, own."
         return TimelineQuery(default)
     if start is None:
@@ -101,7 +102,7 @@ def _parse_period(
 
     if end is not None and end <= start:
         problems["to"] = "The end must be after the beginning."
-    return TimelineQuery("own", start, end)
+    return TimelineQuery(CUSTOM_RANGE, start, end)
 
 
 def _parse_cluster_names(query: MultiMapping[str], problems: dict[str, str]) -> tuple[str, ...]:

@@ -48,19 +48,19 @@ class VisibleClusters:
     """The watched clusters that a user can see, in the order of the configuration."""
 
     def __init__(self, dashboard: Dashboard, permissions: Permissions, *, unmask: bool = False) -> None:
-        self._all = dashboard.clusters
+        self._unfiltered = dashboard.clusters
         self._permissions = permissions
         self._unmask = unmask
         self._masking = dashboard.config.masking
 
     def __iter__(self) -> Iterator[ClusterReader]:
-        return (self._to_reader(cluster) for cluster in self._all if self.sees(cluster.name))
+        return (self._to_reader(cluster) for cluster in self._unfiltered if self.sees(cluster.name))
 
     def names(self) -> list[str]:
-        return [name for name in self._all.names() if self.sees(name)]
+        return [name for name in self._unfiltered.names() if self.sees(name)]
 
     def get(self, name: str) -> ClusterReader | None:
-        cluster = self._all.get(name) if self.sees(name) else None
+        cluster = self._unfiltered.get(name) if self.sees(name) else None
         return None if cluster is None else self._to_reader(cluster)
 
     def with_moments(self, names: Iterable[str]) -> list[ClusterReader]:
@@ -70,7 +70,7 @@ class VisibleClusters:
 
     def label(self, name: str) -> str:
         """Return a cluster's label, or its name if it is no longer watched."""
-        cluster = self._all.get(name) if self.sees(name) else None
+        cluster = self._unfiltered.get(name) if self.sees(name) else None
         return name if cluster is None else str(cluster.label)
 
     def sees(self, name: str) -> bool:
@@ -81,10 +81,10 @@ class VisibleClusters:
 
     def clusters_on_same_ensemble(self, name: str) -> tuple[str, ...]:
         """Return the names of the visible clusters that are paths of the same ensemble as this one."""
-        return tuple(filter(self.sees, self._all.on_same_ensemble(name)))
+        return tuple(filter(self.sees, self._unfiltered.on_same_ensemble(name)))
 
     def _to_reader(self, cluster: ClusterFacts) -> ClusterReader:
-        neighbours = tuple(self._all.on_same_ensemble(cluster.name))
+        neighbours = tuple(self._unfiltered.on_same_ensemble(cluster.name))
         permissions = ZnodePermissions(self._permissions, cluster.name, self._unmask, neighbours)
         return ClusterReader(cluster, permissions, self._masking)
 
@@ -93,7 +93,7 @@ class VisibleEvents:
     """The events of visible clusters. Every coroutine raises StoreUnavailable."""
 
     def __init__(self, dashboard: Dashboard, clusters: VisibleClusters, permissions: Permissions) -> None:
-        self._all = dashboard.events
+        self._unfiltered = dashboard.events
         self._clusters = clusters
         self._reader = Reader(dashboard, permissions)
         self._sees_every_cluster = permissions.sees_every_cluster
@@ -106,30 +106,30 @@ class VisibleEvents:
 
     async def get(self, event_id: int) -> Event | None:
         """Return an event without hidden names, or None if there is none with this id in a visible cluster."""
-        event = await self._all.get(event_id)
+        event = await self._unfiltered.get(event_id)
         if event is None or not self._clusters.sees(event.cluster):
             return None
         return self._reader.redact_event(event)
 
     async def find_notices(self, event_id: int) -> list[Event]:
         """Return the notices that belong to a transition, oldest first."""
-        notices = await self._all.about(event_id)
+        notices = await self._unfiltered.about(event_id)
         return [notice for notice in notices if self._clusters.sees(notice.cluster)]
 
     async def find(self, *, clusters: Collection[str] | None = None, **filters: Any) -> list[Event]:
         """Like `EventService.find`."""
-        events = await self._all.find(clusters=self.limit_to_visible(clusters), **filters)
+        events = await self._unfiltered.find(clusters=self.limit_to_visible(clusters), **filters)
         return [self._reader.redact_event(event) for event in events]
 
     async def lanes(self, clusters: Collection[str], since: int, until: int) -> dict[str, tuple[LaneSegment, ...]]:
         """Like `EventService.lanes`, but a hidden cluster has no segments, as if it had never existed."""
         visible_names = [name for name in clusters if self._clusters.sees(name)]
-        lanes = await self._all.lanes(visible_names, since, until)
-        return {name: lanes.get(name, ()) for name in clusters}
+        lane_by_cluster = await self._unfiltered.lanes(visible_names, since, until)
+        return {name: lane_by_cluster.get(name, ()) for name in clusters}
 
 
 class Visible:
-    """The data that a user can see, for pages, the API and live updates. `whole` is the unfiltered dashboard.
+    """The data that a user can see, for pages, the API and live updates. `unfiltered` is the whole dashboard.
 
     With `unmask`, secrets are shown where the user has permission to see them.
     """
@@ -182,8 +182,12 @@ class VisibleAlerts:
 
     def find_group_key(self, incident: Incident) -> str:
         """Return the key shared by open incidents with the same cause, without names of hidden clusters."""
-        together = filter(self._clusters.sees, self.names_of_clusters.clusters_on_same_ensemble(incident.cluster))
-        return get_group_key(incident, ClusterLookup(clusters_on_same_ensemble=lambda _: tuple(together)))
+        visible_on_same_ensemble = filter(
+            self._clusters.sees, self.names_of_clusters.clusters_on_same_ensemble(incident.cluster)
+        )
+        return get_group_key(
+            incident, ClusterLookup(clusters_on_same_ensemble=lambda _: tuple(visible_on_same_ensemble))
+        )
 
     @property
     def within(self) -> Collection[str] | None:
@@ -259,11 +263,11 @@ class VisibleAlerts:
 
     async def find_incidents_of_event(self, event_id: int) -> list[Incident]:
         """Return the incidents that an event opened or resolved."""
-        return self._keep_visible(await self._alerts.find_incidents_of_event(event_id))
+        return self._keep_visible_incidents(await self._alerts.find_incidents_of_event(event_id))
 
     async def muted_by(self, silence_id: int) -> list[Incident]:
         """Return the incidents whose notifications a silence suppressed, newest first."""
-        return self._keep_visible(await self._alerts.find_incidents_muted_by(silence_id))
+        return self._keep_visible_incidents(await self._alerts.find_incidents_muted_by(silence_id))
 
     async def list_clusters_and_rules(self) -> tuple[list[str], list[str]]:
         """Return the clusters and rules that have had incidents."""
@@ -283,16 +287,16 @@ class VisibleAlerts:
 
     async def mutes(self, incident_ids: Collection[int], now: int) -> dict[int, list[SilencedIncident]]:
         """Return the silences that suppressed notifications, grouped by incident."""
-        by_incident = await self._alerts.mutes(incident_ids, now)
-        if not any(by_incident.values()):
-            return by_incident
+        mutes_by_incident = await self._alerts.mutes(incident_ids, now)
+        if not any(mutes_by_incident.values()):
+            return mutes_by_incident
 
-        reasons = {silence.id: silence.reason for silence in await self.silences()}
+        reason_by_visible_silence = {silence.id: silence.reason for silence in await self.silences()}
         visible_by_incident = {}
-        for incident_id, mutes in by_incident.items():
-            visible_mutes = [mute for mute in mutes if mute.silence_id in reasons]
+        for incident_id, mutes in mutes_by_incident.items():
+            visible_mutes = [mute for mute in mutes if mute.silence_id in reason_by_visible_silence]
             visible_by_incident[incident_id] = [
-                replace(mute, reason=reasons[mute.silence_id]) for mute in visible_mutes
+                replace(mute, reason=reason_by_visible_silence[mute.silence_id]) for mute in visible_mutes
             ]
         return visible_by_incident
 
@@ -305,14 +309,14 @@ class VisibleAlerts:
 
     async def deliveries(self, filters: DeliveryFilter, limit: int) -> list[Delivery]:
         """Return deliveries, newest first."""
-        filters = replace(filters, within=self._delivery_scope())
-        return [self._word_delivery(delivery) for delivery in await self._alerts.deliveries(filters, limit)]
+        filters = replace(filters, within=self._get_delivery_scope())
+        return [self._redact_delivery(delivery) for delivery in await self._alerts.deliveries(filters, limit)]
 
     async def delivery(self, delivery_id: str) -> Delivery | None:
-        delivery = await self._alerts.delivery(delivery_id, self._delivery_scope())
-        return None if delivery is None else self._word_delivery(delivery)
+        delivery = await self._alerts.delivery(delivery_id, self._get_delivery_scope())
+        return None if delivery is None else self._redact_delivery(delivery)
 
-    def _word_delivery(self, delivery: Delivery) -> Delivery:
+    def _redact_delivery(self, delivery: Delivery) -> Delivery:
         """Return a delivery without a message that may contain hidden names, and without the receiver's address."""
         if self._sees_everything:
             return delivery
@@ -357,10 +361,10 @@ class VisibleAlerts:
         """Return a silence."""
         return next((silence for silence in await self.silences() if silence.id == silence_id), None)
 
-    def _keep_visible(self, incidents: list[Incident]) -> list[Incident]:
+    def _keep_visible_incidents(self, incidents: list[Incident]) -> list[Incident]:
         return [incident for incident in map(self.to_visible_incident, incidents) if incident is not None]
 
-    def _delivery_scope(self) -> VisibleTo | None:
+    def _get_delivery_scope(self) -> VisibleTo | None:
         if self._sees_every_cluster:
             return None
 

@@ -115,8 +115,8 @@ def choose_event_symbol(event: Event) -> str:
 
 def count_clusters(words: Iterable[str]) -> dict[str, int]:
     """Count clusters by their words in COUNT_SYMBOLS, worst first. Words without clusters are left out."""
-    counts = Counter(words)
-    return {word: counts[word] for word in COUNT_SYMBOLS if counts[word]}
+    count_by_word = Counter(words)
+    return {word: count_by_word[word] for word in COUNT_SYMBOLS if count_by_word[word]}
 
 
 def summarize_counts(words: Iterable[str]) -> str:
@@ -174,12 +174,12 @@ def describe_matchers(matchers: Matchers) -> list[tuple[str, tuple[str, ...]]]:
     filters = []
     for field in fields(matchers):
         if patterns := getattr(matchers, field.name):
-            title = _name_subjects(matchers) if field.name == "subjects" else field.name
+            title = _choose_title_for_subjects(matchers) if field.name == "subjects" else field.name
             filters.append((title, patterns))
     return filters
 
 
-def _name_subjects(matchers: Matchers) -> str:
+def _choose_title_for_subjects(matchers: Matchers) -> str:
     """Return what the subjects of a silence are: servers, unless its rules or their form say otherwise."""
     if matchers.rules == (ZNODE_RULE,):
         return "rule and znode"

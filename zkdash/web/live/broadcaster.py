@@ -14,7 +14,7 @@ from zkdash.common.tasks import Version
 from zkdash.web.core.assets import get_assets
 from zkdash.web.live.pages import OpenPage, find_oldest_age_ms
 from zkdash.web.live.queue import RenderQueue
-from zkdash.web.live.viewers import VIEWERS_PER_SLICE, Audience, Viewer, frame
+from zkdash.web.live.viewers import VIEWERS_PER_SLICE, Audience, Viewer, to_text_frame
 
 HEARTBEAT_INTERVAL_S = 2.0
 BATCH_WINDOW_S = 0.01
@@ -30,9 +30,9 @@ class Broadcaster:
         """How many viewers were disconnected because they were too slow."""
         self._queues = queues
         self._pages_by_audience: dict[Audience, Collection[OpenPage]] = {}
-        self._unwritten: dict[Audience, None] = {}
+        self._audiences_to_write: dict[Audience, None] = {}
         self._has_unwritten = asyncio.Event()
-        self._writes = Version()
+        self._write_counter = Version()
 
     def subscribe(self, viewer: Viewer, pages: Collection[OpenPage], **fields: str) -> None:
         """Send all elements of the pages that are ready, a heartbeat with these further fields, and then each change.
@@ -44,11 +44,11 @@ class Broadcaster:
         audience.viewers[viewer] = None
 
         texts = [page.snapshot() for page in pages if page.snapshot()]
-        frames = [frame(text, deflated=viewer.inflates) for text in texts]
-        first_heartbeat = heartbeat(
+        frames = [to_text_frame(text, deflated=viewer.inflates) for text in texts]
+        first_heartbeat = build_heartbeat(
             pages, messages=audience.message_count, whole=True, version=get_assets().version, **fields
         )
-        viewer.write(b"".join([*frames, frame(first_heartbeat)]))
+        viewer.write(b"".join([*frames, to_text_frame(first_heartbeat)]))
 
     def unsubscribe(self, viewer: Viewer) -> None:
         """Stop sending to a viewer, even what is waiting."""
@@ -59,8 +59,8 @@ class Broadcaster:
                 del page.audiences[audience]
 
     def _find_or_create_audience(self, viewer: Viewer, pages: Collection[OpenPage]) -> Audience:
-        rarest_page = min(pages, key=lambda page: len(page.audiences))
-        for audience in rarest_page.audiences:
+        page_with_fewest_audiences = min(pages, key=lambda page: len(page.audiences))
+        for audience in page_with_fewest_audiences.audiences:
             is_alike = self._pages_by_audience[audience] == pages and audience.inflates == viewer.inflates
             if is_alike and not audience.has_unwritten:
                 return audience
@@ -77,13 +77,13 @@ class Broadcaster:
             return
         for audience in page.audiences:
             audience.add(text)
-            self._unwritten[audience] = None
+            self._audiences_to_write[audience] = None
         self._has_unwritten.set()
 
     async def close(self, page: OpenPage) -> None:
         """Send the last message of a page that is over, and close its websockets so that they don't reconnect."""
         while any(audience.has_unwritten for audience in page.audiences):
-            await self._writes.wait_for_change(self._writes.number)
+            await self._write_counter.wait_for_change(self._write_counter.number)
         viewers = [viewer for audience in page.audiences for viewer in audience.viewers]
         await asyncio.gather(*(viewer.response.close(code=WSCloseCode.POLICY_VIOLATION) for viewer in viewers))
 
@@ -92,8 +92,8 @@ class Broadcaster:
         while True:
             await asyncio.sleep(HEARTBEAT_INTERVAL_S)
             for audience, pages in self._pages_by_audience.items():
-                audience.add_heartbeat(heartbeat(pages, messages=audience.message_count))
-                self._unwritten[audience] = None
+                audience.add_heartbeat(build_heartbeat(pages, messages=audience.message_count))
+                self._audiences_to_write[audience] = None
             self._has_unwritten.set()
 
     async def write_messages(self) -> None:
@@ -106,14 +106,14 @@ class Broadcaster:
                         await queue.idle.wait()
 
             self._has_unwritten.clear()
-            audiences, self._unwritten = self._unwritten, {}
-            for count, audience in enumerate(audiences, 1):
+            audiences, self._audiences_to_write = self._audiences_to_write, {}
+            for written_count, audience in enumerate(audiences, 1):
                 self.dropped += await audience.write()
-                if count % VIEWERS_PER_SLICE == 0:
+                if written_count % VIEWERS_PER_SLICE == 0:
                     await asyncio.sleep(0)
-            self._writes.increase()
+            self._write_counter.increase()
 
 
-def heartbeat(pages: Collection[OpenPage], **fields: object) -> str:
+def build_heartbeat(pages: Collection[OpenPage], **fields: object) -> str:
     """Return the JSON that says what time it is, and how old the pages are."""
     return orjson.dumps({"now": now_ms(), "age_ms": find_oldest_age_ms(pages), **fields}).decode()

@@ -22,7 +22,7 @@ async def live_updates(request: web.Request) -> web.StreamResponse:
     """GET /live?page=…&page=…: a websocket with live updates, or the present state as an HTTP response."""
     refuse_foreign_origin(request)
     if "topic" in request.query and not is_websocket(request):
-        return _reload_response()
+        return _respond_with_reload()
 
     addresses = list(dict.fromkeys(filter(None, request.query.getall("page", []))))
     if not 0 < len(addresses) <= MAX_PAGES:
@@ -35,7 +35,7 @@ async def serve_pages(request: web.Request, pages: Collection[web.Request]) -> w
     if is_websocket(request):
         return await request.app[LIVE_PAGES].listen(request, pages)
     if "HX-Request" in request.headers:  # only pages of earlier versions poll with htmx
-        return _reload_response()
+        return _respond_with_reload()
     return await request.app[LIVE_PAGES].poll(pages)
 
 
@@ -44,7 +44,7 @@ def is_websocket(request: web.Request) -> bool:
     return bool(web.WebSocketResponse().can_prepare(request))
 
 
-def _reload_response() -> web.Response:
+def _respond_with_reload() -> web.Response:
     """Return the response for a page that an earlier version of zkdash has rendered. It makes htmx reload the page."""
     return web.Response(headers={"HX-Refresh": "true"})
 
@@ -55,23 +55,23 @@ async def _to_live_page_request(request: web.Request, address: str) -> web.Reque
     if not address.startswith("/") or address.startswith("//"):
         raise not_found
     try:
-        page = await content_request(request, address)
+        page_request = await content_request(request, address)
     except ValueError:
         raise not_found from None
 
     person = current_person(request)
-    page[PERSON] = person
-    if page.match_info.http_exception is not None or get_route(page) not in request.app[LIVE]:
+    page_request[PERSON] = person
+    if page_request.match_info.http_exception is not None or get_route(page_request) not in request.app[LIVE]:
         raise not_found
-    if get_required_role(page) is RequiredRole.NOTHING:  # a shared page, which may need a password
+    if get_required_role(page_request) is RequiredRole.NOTHING:  # a shared page, which may need a password
         raise not_found
 
-    cluster = page.match_info.get("name")
-    if cluster is not None and visible_to(page).clusters.get(cluster) is None:
+    cluster = page_request.match_info.get("name")
+    if cluster is not None and visible_to(page_request).clusters.get(cluster) is None:
         raise not_found
-    if decide(person, get_required_role(page), cluster) is not Decision.YES:
+    if decide(person, get_required_role(page_request), cluster) is not Decision.YES:
         raise not_found
-    return page
+    return page_request
 
 
 async def content_request(request: web.Request, address: str) -> web.Request:
@@ -80,8 +80,8 @@ async def content_request(request: web.Request, address: str) -> web.Request:
     Of the original request's headers, only Host is passed on.
     """
     headers = {"Host": request.host, "HX-Request": "true", "HX-Request-Type": "partial", "HX-Target": "div#node"}
-    page = request.clone(method="GET", rel_url=URL(url_for(address), encoded=True), headers=headers)
-    match = await request.app.router.resolve(page)
+    page_request = request.clone(method="GET", rel_url=URL(url_for(address), encoded=True), headers=headers)
+    match = await request.app.router.resolve(page_request)
     match.add_app(request.app)
-    page._match_info = match  # aiohttp has no public way to pass a request to another handler
-    return page
+    page_request._match_info = match  # aiohttp has no public way to pass a request to another handler
+    return page_request

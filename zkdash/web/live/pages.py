@@ -24,7 +24,7 @@ class OpenPage:
 
     def __init__(self, live: Live, request: web.Request) -> None:
         self.live = live
-        self.key = sharing_key(request)
+        self.key = get_sharing_key(request)
         self.request = request
         """The request with which it's rendered for all viewers. They have the same permissions."""
         self.visitors: Counter[str] = Counter()
@@ -37,7 +37,7 @@ class OpenPage:
         """Counts the renderings that have ended, even if they failed."""
         self.cost_s = MAX_TURN_S
         """How long its last rendering took."""
-        self.invalid = ""
+        self.url_error = ""
         """What is wrong with its URL; empty if nothing is."""
         self.is_over = False
         """Whether it's no longer available, so that browsers shouldn't reconnect."""
@@ -70,7 +70,7 @@ class OpenPage:
             return None
         return 0.0 if self._is_current else time.monotonic() - self._current_at
 
-    def concerns(self, message: str, payload: Any) -> bool:
+    def is_affected_by(self, message: str, payload: Any) -> bool:
         """Return whether a message may change the page. `payload` is its first argument."""
         if all(topic.name != message for topic in self.live.topics):
             return False
@@ -89,17 +89,17 @@ class OpenPage:
 
     # Content
 
-    def show(self, elements: LiveElements, began: float) -> str:
-        """Replace the content with a rendering that `began` at this time. Return the message about what differs."""
+    def show(self, elements: LiveElements, began_at: float) -> str:
+        """Replace the content with a rendering that began at this time. Return the message about what differs."""
         text = "".join(diff_elements(self._elements, elements))
         self._elements = elements
         if not elements.is_outdated:
-            self._current_at = began
-            self._is_current = self._changed_at <= began
+            self._current_at = began_at
+            self._is_current = self._changed_at <= began_at
         self.is_over = elements.is_over
         return self._finish_message(text, error="")
 
-    def fail(self, error: str) -> str:
+    def show_error(self, error: str) -> str:
         """Keep the content, and return the message that says why it's out of date."""
         return self._finish_message("", error)
 
@@ -121,7 +121,7 @@ class OpenPage:
         return self._snapshot
 
 
-def sharing_key(request: web.Request) -> Hashable:
+def get_sharing_key(request: web.Request) -> Hashable:
     """Return what all requests have in common that can share a rendering. The role counts, too, for the forms."""
     return str(request.rel_url), get_permissions_key(request), get_permissions(request)
 

@@ -36,7 +36,7 @@ class RenderQueue:
     def __init__(self, max_pause_s: float, yields_to: RenderQueue | None = None) -> None:
         self._max_pause_s = max_pause_s
         self._yields_to = yields_to
-        self._tickets: dict[Hashable, list[Ticket]] = {}
+        self._tickets_by_visitor: dict[Hashable, list[Ticket]] = {}
         """A heap for each visitor. The first visitor is next."""
         self._has_tickets = asyncio.Event()
         self.idle = asyncio.Event()
@@ -47,7 +47,7 @@ class RenderQueue:
     async def turn(self, visitor: Hashable, cost_s: float) -> AsyncIterator[None]:
         """Wait for a turn, and keep it during the block. `cost_s` is how long the block is expected to take."""
         ticket = Ticket(due=time.monotonic() + COST_FACTOR * cost_s)
-        heapq.heappush(self._tickets.setdefault(visitor, []), ticket)
+        heapq.heappush(self._tickets_by_visitor.setdefault(visitor, []), ticket)
         self._has_tickets.set()
         self.idle.clear()
         try:
@@ -63,7 +63,7 @@ class RenderQueue:
             await self._wait_for_other_queue()
             began_cpu_s = time.thread_time()
             await self._give_next_turn()
-            if not self._tickets:
+            if not self._tickets_by_visitor:
                 self._has_tickets.clear()
                 self.idle.set()
             await asyncio.sleep(min(time.thread_time() - began_cpu_s, self._max_pause_s))
@@ -75,13 +75,13 @@ class RenderQueue:
                     await self._yields_to.idle.wait()
 
     async def _give_next_turn(self) -> None:
-        visitor, tickets = next(iter(self._tickets.items()))
+        visitor, tickets = next(iter(self._tickets_by_visitor.items()))
         ticket = heapq.heappop(tickets)
         ticket.started.set()
         with suppress(TimeoutError):
             async with asyncio.timeout(MAX_TURN_S):
                 await ticket.finished.wait()
 
-        del self._tickets[visitor]
+        del self._tickets_by_visitor[visitor]
         if tickets:
-            self._tickets[visitor] = tickets  # behind all others
+            self._tickets_by_visitor[visitor] = tickets  # behind all others

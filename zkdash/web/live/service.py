@@ -23,8 +23,8 @@ from zkdash.web.core.elements import LiveElements, collect_elements, to_hx_parti
 from zkdash.web.core.failures import LIVE_RETRY_DELAY_S, to_failure
 from zkdash.web.core.permissions import current_person, get_route
 from zkdash.web.core.rendering import fragment
-from zkdash.web.live.broadcaster import Broadcaster, heartbeat
-from zkdash.web.live.pages import OpenPage, identify_visitor, sharing_key
+from zkdash.web.live.broadcaster import Broadcaster, build_heartbeat
+from zkdash.web.live.pages import OpenPage, get_sharing_key, identify_visitor
 from zkdash.web.live.queue import RenderQueue
 from zkdash.web.live.viewers import Viewer, close_websockets, websocket
 from zkdash.zookeeper.topics import CLUSTERS_CHANGED
@@ -91,7 +91,7 @@ class LivePages(SitePart):
 
     def _on_message(self, message: str, payload: Any = None, *_: object) -> None:
         for page in self.pages:
-            if page.concerns(message, payload):
+            if page.is_affected_by(message, payload):
                 page.invalidate()
 
     def _on_reload(self, _message: str) -> None:
@@ -106,7 +106,7 @@ class LivePages(SitePart):
 
     async def listen(self, request: web.Request, requests: Collection[web.Request]) -> web.StreamResponse:
         """Serve a websocket until it closes: first the present state of the requested pages, then every change."""
-        async with self._open(requests) as pages:
+        async with self._keep_pages_open(requests) as pages:
             response = websocket()
             try:
                 await response.prepare(request)
@@ -139,42 +139,46 @@ class LivePages(SitePart):
 
     async def poll(self, requests: Collection[web.Request]) -> web.Response:
         """Return the present state over plain HTTP, for pages that have no websocket."""
-        async with self._open(requests) as pages:
+        async with self._keep_pages_open(requests) as pages:
             for page in pages:
-                if not page.renderings.number:
+                was_rendered = page.renderings.number > 0
+                if not was_rendered:  # keep it open for the next poll
                     page.visitors[identify_visitor(page.request)] += 1
-                    asyncio.get_running_loop().call_later(LINGER_S, self._leave, page, page.request)
+                    asyncio.get_running_loop().call_later(LINGER_S, self._leave_page, page, page.request)
             text = "".join(page.snapshot() for page in pages)
-            headers = {"Zkdash-Now": f"{now_ms()}", "Zkdash-Heartbeat": heartbeat(pages, version=get_assets().version)}
+            headers = {
+                "Zkdash-Now": f"{now_ms()}",
+                "Zkdash-Heartbeat": build_heartbeat(pages, version=get_assets().version),
+            }
         return web.Response(text=text, content_type="text/html", headers=headers)
 
     @asynccontextmanager
-    async def _open(self, requests: Collection[web.Request]) -> AsyncIterator[list[OpenPage]]:
+    async def _keep_pages_open(self, requests: Collection[web.Request]) -> AsyncIterator[list[OpenPage]]:
         """Keep pages open for one viewer. Raises 400 if a URL has an invalid path or parameter."""
         if self._stopping:
             raise web.HTTPServiceUnavailable(text="zkdash is stopping.")
         with ExitStack() as stack:
             pages = []
             for request in requests:
-                page = self._join(request)
-                stack.callback(self._leave, page, request)
+                page = self._join_page(request)
+                stack.callback(self._leave_page, page, request)
                 pages.append(page)
 
-            await catch_up(pages)
+            await wait_until_rendered(pages)
             for page in pages:
-                if page.invalid:
-                    raise web.HTTPBadRequest(text=page.invalid)
+                if page.url_error:
+                    raise web.HTTPBadRequest(text=page.url_error)
             yield list(dict.fromkeys(pages))
 
-    def _join(self, request: web.Request) -> OpenPage:
-        key = sharing_key(request)
+    def _join_page(self, request: web.Request) -> OpenPage:
+        key = get_sharing_key(request)
         if key not in self._pages:
             self._pages[key] = self._start_page(request)
         page = self._pages[key]
         page.visitors[identify_visitor(request)] += 1
         return page
 
-    def _leave(self, page: OpenPage, request: web.Request) -> None:
+    def _leave_page(self, page: OpenPage, request: web.Request) -> None:
         visitor = identify_visitor(request)
         page.visitors[visitor] -= 1
         if not page.visitors[visitor]:
@@ -188,9 +192,9 @@ class LivePages(SitePart):
     def _start_page(self, request: web.Request) -> OpenPage:
         page = OpenPage(self._routes[get_route(request)], request)
         if page.live.follow is not None:
-            page.tasks.append(asyncio.create_task(follow(page, page.live.follow)))
+            page.tasks.append(asyncio.create_task(follow_source(page, page.live.follow)))
         if page.live.guard is not None:
-            page.tasks.append(asyncio.create_task(self._guard(page, page.live.guard)))
+            page.tasks.append(asyncio.create_task(self._run_guard(page, page.live.guard)))
         page.tasks.append(asyncio.create_task(self._keep_current(page)))
         return page
 
@@ -211,48 +215,48 @@ class LivePages(SitePart):
 
     async def _render(self, page: OpenPage) -> float:
         """Render a page and send what differs. Return after how many seconds that's needed again, at the latest."""
-        began = time.monotonic()
+        began_at = time.monotonic()
         try:
-            elements = await collect(page.request.match_info.handler, page.request)
+            elements = await collect_live_elements(page.request.match_info.handler, page.request)
         except Exception as error:
             failure = to_failure(error, page.request)
-            page.invalid = failure.detail if failure.status == 400 else ""
-            self.broadcaster.send(page, page.fail(fragment("errors/_outdated.html", failure=failure)))
+            page.url_error = failure.detail if failure.status == 400 else ""
+            self.broadcaster.send(page, page.show_error(fragment("errors/_outdated.html", failure=failure)))
             return LIVE_RETRY_DELAY_S
         finally:
-            page.cost_s = time.monotonic() - began
+            page.cost_s = time.monotonic() - began_at
 
-        page.invalid = ""
+        page.url_error = ""
         if not page.is_over:  # its guard may have ended it meanwhile
-            self.broadcaster.send(page, page.show(elements, began))
-        return elements.render_again_after_s or self._check_interval_s(page)
+            self.broadcaster.send(page, page.show(elements, began_at))
+        return elements.render_again_after_s or self._choose_check_interval_s(page)
 
-    def _check_interval_s(self, page: OpenPage) -> float:
+    def _choose_check_interval_s(self, page: OpenPage) -> float:
         """Return when to render a page without a change, for what no message announces, such as growing durations."""
         affordable_s = max(len(self._pages) / CHECKS_PER_S, CHECK_COST_FACTOR * page.cost_s)
         return max(page.live.check_interval_s, min(affordable_s, MAX_CHECK_INTERVAL_S))
 
-    async def _guard(self, page: OpenPage, guard: Callable[[web.Request], Awaitable[object]]) -> None:
+    async def _run_guard(self, page: OpenPage, guard: Callable[[web.Request], Awaitable[object]]) -> None:
         """End a page as soon as its guard says so, without waiting for its turn or for a rendering."""
         while not page.is_over:
             await page.access_changed.sleep(GUARD_INTERVAL_S)
             with suppress(StoreUnavailable):  # then it can't be rendered either, and says so
-                elements = await collect(guard, page.request)
+                elements = await collect_live_elements(guard, page.request)
                 if elements.is_over:
                     self.broadcaster.send(page, page.show(elements, time.monotonic()))
         await self.broadcaster.close(page)
 
 
-async def catch_up(pages: Iterable[OpenPage]) -> None:
+async def wait_until_rendered(pages: Iterable[OpenPage]) -> None:
     """Wait until those pages that aren't current have been rendered once more, or for MAX_CATCH_UP_S."""
-    renderings = {page: page.renderings.number for page in pages if not page.is_current}
+    rendering_count_by_page = {page: page.renderings.number for page in pages if not page.is_current}
     with suppress(TimeoutError):
         async with asyncio.timeout(MAX_CATCH_UP_S):
-            for page, number in renderings.items():
-                await page.renderings.wait_for_change(number)
+            for page, rendering_count in rendering_count_by_page.items():
+                await page.renderings.wait_for_change(rendering_count)
 
 
-async def follow(page: OpenPage, source: Callable[[web.Request], AsyncGenerator[None, None]]) -> None:
+async def follow_source(page: OpenPage, source: Callable[[web.Request], AsyncGenerator[None, None]]) -> None:
     """Render a page again when its own source says so, such as the watch on a znode. Retries if the source fails."""
     while True:
         try:
@@ -265,7 +269,9 @@ async def follow(page: OpenPage, source: Callable[[web.Request], AsyncGenerator[
             await asyncio.sleep(LIVE_RETRY_DELAY_S)
 
 
-async def collect(handler: Callable[[web.Request], Awaitable[object]], request: web.Request) -> LiveElements:
+async def collect_live_elements(
+    handler: Callable[[web.Request], Awaitable[object]], request: web.Request
+) -> LiveElements:
     """Return the live elements that a handler renders. Raises what the handler raises."""
     with collect_elements() as elements:
         await handler(request)

@@ -42,7 +42,7 @@ class WebsocketSessions(SitePart):
 
     def __init__(self, dashboard: Dashboard) -> None:
         super().__init__(dashboard)
-        self._open: WeakKeyDictionary[web.WebSocketResponse, _Admission] = WeakKeyDictionary()
+        self._admission_by_socket: WeakKeyDictionary[web.WebSocketResponse, _Admission] = WeakKeyDictionary()
         self._wake = Wakeup(later)
 
     def subscribers(self) -> Iterable[Subscriber]:
@@ -54,7 +54,7 @@ class WebsocketSessions(SitePart):
     def register(self, response: web.WebSocketResponse, person: Person) -> None:
         """Register a websocket that has just opened."""
         expires_at = time.monotonic() + PROXY_WEBSOCKET_TTL_S if person.via == "proxy" else math.inf
-        self._open[response] = _Admission(person, self._dashboard.config.masking, expires_at)
+        self._admission_by_socket[response] = _Admission(person, self._dashboard.config.masking, expires_at)
 
     def _on_change(self, _message: str) -> None:
         self._wake.wake()
@@ -67,10 +67,12 @@ class WebsocketSessions(SitePart):
     async def close_outdated(self) -> None:
         """Close (1001, "come back") the websockets of users whose sessions or permissions have changed."""
         outdated = [
-            socket for socket, admission in self._open.items() if socket.closed or not self._is_valid(admission)
+            socket
+            for socket, admission in self._admission_by_socket.items()
+            if socket.closed or not self._is_valid(admission)
         ]
         for socket in outdated:
-            self._open.pop(socket, None)
+            self._admission_by_socket.pop(socket, None)
         await close_websockets(outdated)
 
     def _is_valid(self, admission: _Admission) -> bool:

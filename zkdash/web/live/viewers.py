@@ -19,6 +19,10 @@ VIEWERS_PER_SLICE = 500
 """The number of viewers to write to before yielding to the event loop."""
 TEXT_FRAME = 0x81
 DEFLATED_TEXT_FRAME = 0xC1
+SYNC_FLUSH_MARKER = b"\x00\x00\xff\xff"
+"""The end of each compressed message, which isn't sent (RFC 7692, 7.2.1)."""
+LENGTH_IN_2_BYTES = 126
+LENGTH_IN_8_BYTES = 127
 BACKLOG_BYTES = 1 << 20
 """The maximum unsent data for a viewer, besides the initial state. Slower viewers are disconnected, then reconnect."""
 
@@ -51,19 +55,19 @@ class Viewer:
     Its messages are compressed if the browser `inflates` them.
     """
 
-    __slots__ = ("inflates", "limit", "response", "transport")
+    __slots__ = ("inflates", "max_backlog_bytes", "response", "transport")
 
     def __init__(self, transport: asyncio.Transport, response: web.WebSocketResponse) -> None:
         self.transport = transport
         self.response = response
         self.inflates = response.compress == zlib.MAX_WBITS
-        self.limit = BACKLOG_BYTES
+        self.max_backlog_bytes = BACKLOG_BYTES
 
     def write(self, frames: bytes) -> bool:
         """Send frames. Returns False if the viewer was disconnected because it's too slow."""
         if self.transport.is_closing():
             return True
-        if self.transport.get_write_buffer_size() > self.limit:
+        if self.transport.get_write_buffer_size() > self.max_backlog_bytes:
             self.transport.abort()
             return False
         self.transport.write(frames)
@@ -71,7 +75,7 @@ class Viewer:
 
     def allow_backlog(self) -> None:
         """Don't count what is unsent now against the limit, because the initial state may be large."""
-        self.limit = BACKLOG_BYTES + self.transport.get_write_buffer_size()
+        self.max_backlog_bytes = BACKLOG_BYTES + self.transport.get_write_buffer_size()
 
 
 class Audience:
@@ -92,7 +96,7 @@ class Audience:
     def add(self, text: str) -> None:
         """Add a message to those that `write` sends."""
         self.message_count += 1
-        self._frames.append(frame(text, deflated=self.inflates))
+        self._frames.append(to_text_frame(text, deflated=self.inflates))
 
     def add_heartbeat(self, text: str) -> None:
         """Add a heartbeat, which is too short to be worth compressing."""
@@ -103,17 +107,17 @@ class Audience:
         frames = b"".join(self._frames)
         self._frames = []
 
-        dropped = 0
-        for count, viewer in enumerate(tuple(self.viewers), 1):
+        dropped_count = 0
+        for written_count, viewer in enumerate(tuple(self.viewers), 1):
             if viewer in self.viewers and not viewer.write(frames):
-                dropped += 1
-            if count % VIEWERS_PER_SLICE == 0:
+                dropped_count += 1
+            if written_count % VIEWERS_PER_SLICE == 0:
                 await asyncio.sleep(0)
-        return dropped
+        return dropped_count
 
 
 @lru_cache(MAX_CACHED_FRAMES)
-def frame(text: str, *, deflated: bool = False) -> bytes:
+def to_text_frame(text: str, *, deflated: bool = False) -> bytes:
     """Return the text as a websocket frame.
 
     It's `deflated` alone (RFC 7692, section 7.2.1), so that all viewers share one frame.
@@ -122,14 +126,14 @@ def frame(text: str, *, deflated: bool = False) -> bytes:
         return to_frame(text.encode(), first_byte=TEXT_FRAME)
     deflate = zlib.compressobj(wbits=-zlib.MAX_WBITS)
     payload = deflate.compress(text.encode()) + deflate.flush(zlib.Z_SYNC_FLUSH)
-    return to_frame(payload[:-4], first_byte=DEFLATED_TEXT_FRAME)
+    return to_frame(payload.removesuffix(SYNC_FLUSH_MARKER), first_byte=DEFLATED_TEXT_FRAME)
 
 
 def to_frame(payload: bytes, first_byte: int) -> bytes:
     """Return an unmasked frame (RFC 6455, section 5.2)."""
     size = len(payload)
-    if size < 126:
+    if size < LENGTH_IN_2_BYTES:
         return struct.pack("!BB", first_byte, size) + payload
     if size < 1 << 16:
-        return struct.pack("!BBH", first_byte, 126, size) + payload
-    return struct.pack("!BBQ", first_byte, 127, size) + payload
+        return struct.pack("!BBH", first_byte, LENGTH_IN_2_BYTES, size) + payload
+    return struct.pack("!BBQ", first_byte, LENGTH_IN_8_BYTES, size) + payload

@@ -340,7 +340,7 @@ def _to_server_json(ensemble: EnsembleStatus, server: Server) -> ServerJson:
         id=server.number,
         peer=server.peer,
         configured=server.configured,
-        told=server.listed,
+        told=server.listed,  # whether the ensemble lists it as a member
         state=server_rows.determine_state(server.name, sample, ensemble.verdict),
         zxid=None if sample is None or sample.zxid is None else f"0x{sample.zxid:x}",
         reason=server.other_ensemble or failure_reason,

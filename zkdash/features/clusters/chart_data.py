@@ -10,7 +10,7 @@ from multidict import MultiMapping
 
 from zkdash.common.files import read_toml
 from zkdash.history import HistoryService
-from zkdash.web.core.time_range import TimelineQuery, parse_timeline_query
+from zkdash.web.core.time_range import CUSTOM_RANGE, TimelineQuery, floor_to_second, parse_timeline_query
 from zkdash.web.core.urls import url_for_cluster, with_query
 
 FORMS = {"charts": "Charts", "tables": "Tables"}
@@ -69,35 +69,36 @@ class ChartQuery:
 
     def parameters(self) -> Mapping[str, object]:
         """Return the query parameters that differ from their defaults."""
-        time = self.time.parameters()
-        return {key: time[key] for key in ("range", "from", "to")} | {
+        time_parameters = self.time.parameters()
+        return {key: time_parameters[key] for key in ("range", "from", "to")} | {
             "server": list(self.servers),
             "metric": list(self.metrics),
             "as": self.form if self.form != "charts" else None,
         }
 
-    def moved(self, now: int, part: float) -> str:
-        """Return the URL of the range, moved back by `part` of its length (forward if negative).
+    def url_moved_back(self, now: int, fraction: float) -> str:
+        """Return the URL of the range, moved back by `fraction` of its length (forward if negative).
 
         It ends now at the latest.
         """
         since = self.time.since(now)
         until = self.time.until(now)
-        shift = min(round((until - since) * -part), now - until)
+        shift = min(round((until - since) * -fraction), now - until)
         return self._url_for_range(since + shift, until + shift, now)
 
-    def wider(self, now: int) -> str:
+    def url_zoomed_out(self, now: int) -> str:
         """Return the URL of a range twice as long with the same centre, ending now at the latest."""
         since = self.time.since(now)
         until = self.time.until(now)
-        half = (until - since) // 2
-        end = min(until + half, now)
-        return self._url_for_range(end - 4 * half, end, now)
+        length_ms = (until - since) // 2 * 2  # even, so that both sides grow alike
+        end = min(until + length_ms // 2, now)
+        return self._url_for_range(end - 2 * length_ms, end, now)
 
     def _url_for_range(self, since: int, until: int, now: int) -> str:
         """Return the URL of a custom range, rounded to seconds. A range that ends now stays live."""
-        start, end = since // 1000 * 1000, until // 1000 * 1000
-        return self.url(time=replace(self.time, range="own", start=start, end=end if until < now else None))
+        start = floor_to_second(since)
+        end = floor_to_second(until) if until < now else None
+        return self.url(time=replace(self.time, range=CUSTOM_RANGE, start=start, end=end))
 
 
 def parse_chart_query(

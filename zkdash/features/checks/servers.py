@@ -50,7 +50,7 @@ def check_servers(status: EnsembleStatus) -> list[CheckResult]:
     ]
 
 
-def _passed(check: CheckResult) -> CheckResult:
+def _mark_as_fine(check: CheckResult) -> CheckResult:
     return replace(check, outcome=Outcome.FINE)
 
 
@@ -77,13 +77,13 @@ def _check_states(status: EnsembleStatus) -> CheckResult:
         return STATES_CHECK.not_checked("the ensemble has servers whose addresses zkdash doesn't know")
     if verdict.down or verdict.out_of_quorum:
         return replace(STATES_CHECK, outcome=Outcome.FINDING, reason="not all servers are serving")
-    return _passed(STATES_CHECK)
+    return _mark_as_fine(STATES_CHECK)
 
 
 def _check_metrics(status: EnsembleStatus, serving_servers: Collection[str]) -> CheckResult:
     without_metrics = [name for name in serving_servers if MNTR_MARKER_METRIC not in status.full_samples[name].metrics]
     if not without_metrics:
-        return _passed(METRICS_CHECK)
+        return _mark_as_fine(METRICS_CHECK)
 
     refusing = find_refusing(status.refusals, Command.MNTR, without_metrics)
     if refusing:
@@ -94,7 +94,7 @@ def _check_metrics(status: EnsembleStatus, serving_servers: Collection[str]) -> 
 def _check_restarts(status: EnsembleStatus, serving_servers: Collection[str]) -> CheckResult:
     without_uptime = [name for name in serving_servers if not can_show_restarts(status.full_samples[name])]
     if not without_uptime:
-        return _passed(RESTARTS_CHECK)
+        return _mark_as_fine(RESTARTS_CHECK)
 
     if too_old := [name for name in without_uptime if status.full_samples[name].version.startswith(("3.4.", "3.5."))]:
         return RESTARTS_CHECK.not_checked(
@@ -112,7 +112,7 @@ def _check_settings(status: EnsembleStatus, serving_servers: Collection[str]) ->
         if name not in status.server_configs or not status.server_configs[name].settings
     ]
     if not without_settings:
-        return _passed(SETTINGS_CHECK)
+        return _mark_as_fine(SETTINGS_CHECK)
 
     refusing = [
         name for name in without_settings if name in status.server_configs and status.server_configs[name].refuses_conf
@@ -128,7 +128,7 @@ def _check_digests(status: EnsembleStatus, serving_servers: Collection[str]) -> 
         name for name in serving_servers if name not in status.server_configs or not status.server_configs[name].read_at
     ]
     if not without_digests:
-        return _passed(DIGESTS_CHECK)
+        return _mark_as_fine(DIGESTS_CHECK)
 
     version = status.full_samples[without_digests[0]].version
     if version and not _has_admin_server(version):
@@ -136,8 +136,10 @@ def _check_digests(status: EnsembleStatus, serving_servers: Collection[str]) -> 
 
     reason = f"only AdminServer has them, and zkdash can't use that of {listed(without_digests)}"
     if failures := _describe_admin_failures(status, without_digests[0]):
-        reason = f"{reason}: {failures}"
-    elif any(server.admin for server in status.servers if server.name in without_digests):
+        return DIGESTS_CHECK.not_checked(f"{reason}: {failures}", remedy=ADMIN_SERVER_REMEDY)
+
+    has_admin_address = any(server.admin for server in status.servers if server.name in without_digests)
+    if has_admin_address:
         return DIGESTS_CHECK.not_checked(f"the AdminServer of {listed(without_digests)} hasn't sent them yet")
     return DIGESTS_CHECK.not_checked(reason, remedy=ADMIN_SERVER_REMEDY)
 

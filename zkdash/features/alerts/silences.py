@@ -61,13 +61,13 @@ async def list_silences(request: web.Request) -> web.Response:
     """GET /alerts/silences"""
     check_for_unknown_parameters(request)
     now = now_ms()
-    groups: dict[str, list[Silence]] = {"active": [], "upcoming": [], "over": []}
+    silences_by_state: dict[str, list[Silence]] = {"active": [], "upcoming": [], "over": []}
     for silence in await visible_to(request).alerts.silences():
-        groups[words.silence_state(silence, now)].append(silence)
+        silences_by_state[words.silence_state(silence, now)].append(silence)
 
-    groups["over"].sort(key=lambda silence: silence.ended_at or silence.ends_at or 0, reverse=True)
-    del groups["over"][_MAX_ENDED_LISTED:]
-    return render(request, "alerts/silences.html", groups=groups, now=now)
+    silences_by_state["over"].sort(key=lambda silence: silence.ended_at or silence.ends_at or 0, reverse=True)
+    del silences_by_state["over"][_MAX_ENDED_LISTED:]
+    return render(request, "alerts/silences.html", groups=silences_by_state, now=now)
 
 
 async def show_silence(request: web.Request) -> web.Response:
@@ -89,9 +89,8 @@ async def show_silence(request: web.Request) -> web.Response:
 async def show_form(request: web.Request) -> web.Response:
     """GET /alerts/silences/new?clusters=&rules=&…: the form, filled in from the URL; for htmx, a small dialog."""
     query = Query(request, _FORM_FIELDS)
-    typed = {
-        name: ", ".join(query.texts(name)) if name in MATCHER_FIELDS else query.text(name) for name in _FORM_FIELDS
-    }
+    typed = {name: query.text(name) for name in _FORM_FIELDS if name not in MATCHER_FIELDS}
+    typed |= {name: ", ".join(query.texts(name)) for name in MATCHER_FIELDS}
     typed["by"] = typed["by"] or forms.read_remembered_name(request)
     typed["lasts"] = typed["lasts"] or _DEFAULT_DURATION
     form = SilenceForm(typed)
@@ -153,7 +152,7 @@ async def create_silence(request: web.Request) -> web.Response:
 async def preview_matches(request: web.Request) -> web.Response:
     """GET /alerts/silences/preview?clusters=&…: what the form would silence now"""
     query = Query(request, _FORM_FIELDS)
-    form = SilenceForm({name: ",".join(query.texts(name)) if name in MATCHER_FIELDS else "" for name in _FORM_FIELDS})
+    form = SilenceForm({name: ",".join(query.texts(name)) for name in MATCHER_FIELDS})
     return web.Response(text=escape(form.describe_matches(request)), content_type="text/html")
 
 

@@ -40,10 +40,10 @@ Positions = Mapping[str, Position]
 
 def find_loss(furthest_positions: Positions, status: EnsembleStatus) -> DataLoss | None:
     """Return the loss if no serving server has a transaction that one of them had before."""
-    current = read_positions(status)
-    newest_zxid = max((position.zxid for position in current.values()), default=0)
+    current_positions = read_positions(status)
+    newest_zxid = max((position.zxid for position in current_positions.values()), default=0)
 
-    for server, position in current.items():
+    for server, position in current_positions.items():
         before = furthest_positions.get(server)
         if before is not None and before.zxid > newest_zxid and _is_real_transaction(before.zxid):
             return DataLoss(server, before, position)
@@ -52,14 +52,14 @@ def find_loss(furthest_positions: Positions, status: EnsembleStatus) -> DataLoss
 
 def advance_positions(previous_positions: Positions, status: EnsembleStatus) -> Positions:
     """Return the furthest position that each of the ensemble's servers has reached."""
-    furthest = {
+    furthest_by_server = {
         server.name: previous_positions[server.name] for server in status.servers if server.name in previous_positions
     }
     for server, position in read_positions(status).items():
-        is_further = server not in furthest or position.zxid >= furthest[server].zxid
+        is_further = server not in furthest_by_server or position.zxid >= furthest_by_server[server].zxid
         if is_further and _is_real_transaction(position.zxid):
-            furthest[server] = position
-    return furthest
+            furthest_by_server[server] = position
+    return furthest_by_server
 
 
 def read_positions(status: EnsembleStatus) -> Positions:
@@ -69,8 +69,8 @@ def read_positions(status: EnsembleStatus) -> Positions:
         sample = status.samples.get(server.name)
         if server.other_ensemble or sample is None or sample.zxid is None or not _has_caught_up(sample):
             continue
-        znodes = sample.metrics.get("znode_count")
-        positions[server.name] = Position(sample.zxid, None if znodes is None else round(znodes))
+        znode_count = sample.metrics.get("znode_count")
+        positions[server.name] = Position(sample.zxid, None if znode_count is None else round(znode_count))
     return positions
 
 

@@ -9,18 +9,21 @@ from zkdash.features.data_loss.positions import FOLLOWING_ROLES, LEADING_ROLES, 
 from zkdash.store.queries import fetch
 from zkdash.store.schema import Connection, probed_servers, samples
 
+MAX_LAG_BEHIND_NEWEST_MS = MINUTE_MS
+"""A server whose last sample is this much older than its cluster's newest had stopped serving before the others."""
+
 
 async def read_last_positions(connection: Connection) -> dict[str, dict[str, Position]]:
     """Return the last stored positions, by cluster and server.
 
     Servers that had stopped serving before the others are left out: theirs may be from before a known loss.
     """
-    earlier = samples.alias("earlier").c
-    roles = [role.value for role in (*LEADING_ROLES, *FOLLOWING_ROLES)]
-    last_served = select(func.max(earlier.at)).where(
-        earlier.server_id == probed_servers.c.id, earlier.zxid.is_not(None), earlier.role.in_(roles)
+    history = samples.alias("history").c
+    serving_roles = [role.value for role in (*LEADING_ROLES, *FOLLOWING_ROLES)]
+    last_served_at = select(func.max(history.at)).where(
+        history.server_id == probed_servers.c.id, history.zxid.is_not(None), history.role.in_(serving_roles)
     )
-    last_served_by_server = select(probed_servers, last_served.scalar_subquery().label("at")).subquery()
+    last_served_by_server = select(probed_servers, last_served_at.scalar_subquery().label("at")).subquery()
     query = (
         select(
             last_served_by_server.c.cluster,
@@ -38,9 +41,12 @@ async def read_last_positions(connection: Connection) -> dict[str, dict[str, Pos
     )
 
     newest_at_by_cluster: dict[str, int] = {}
-    positions: dict[str, dict[str, Position]] = {}
+    positions_by_cluster: dict[str, dict[str, Position]] = {}
     for row in await fetch(connection, query):
         newest_at = newest_at_by_cluster.setdefault(row["cluster"], row["at"])  # the newest row comes first
-        if newest_at - row["at"] < MINUTE_MS:
-            positions.setdefault(row["cluster"], {})[row["server"]] = Position(row["zxid"], row["znode_count"])
-    return positions
+        served_until_the_end = newest_at - row["at"] < MAX_LAG_BEHIND_NEWEST_MS
+        if served_until_the_end:
+            positions_by_cluster.setdefault(row["cluster"], {})[row["server"]] = Position(
+                row["zxid"], row["znode_count"]
+            )
+    return positions_by_cluster

@@ -9,6 +9,8 @@ from zkdash.features.data_loss.positions import DataLoss
 from zkdash.rules.rule import UNKNOWN, Evaluation, Evaluations, Rule
 from zkdash.zookeeper.states import Severity
 
+WHOLE_CLUSTER = ""
+"""The subject of an evaluation that is about no single server."""
 ADVICE = (
     "the volumes of dataDir and dataLogDir. If the old data still exists, stop all servers and put it back first. "
     "If it doesn't, restart the clients. Then acknowledge this incident, which resolves it"
@@ -26,10 +28,11 @@ class LossStatus:
 def _evaluate_data_lost(status: LossStatus, _settings: RuleConfig) -> Evaluations:
     if status.is_acknowledged:
         summary = "somebody has acknowledged the loss, and zkdash doesn't check whether the data is back"
-        return {"": Evaluation(False, Severity.CRITICAL, summary)}
+        return {WHOLE_CLUSTER: Evaluation(is_true=False, severity=Severity.CRITICAL, summary=summary)}
     if status.loss is None:
-        return {"": UNKNOWN}  # an earlier process may have seen one
-    return {"": Evaluation(True, Severity.CRITICAL, _describe_loss(status.loss), advice=ADVICE)}
+        return {WHOLE_CLUSTER: UNKNOWN}  # an earlier process may have seen one
+    summary = _describe_loss(status.loss)
+    return {WHOLE_CLUSTER: Evaluation(is_true=True, severity=Severity.CRITICAL, summary=summary, advice=ADVICE)}
 
 
 def _describe_loss(loss: DataLoss) -> str:

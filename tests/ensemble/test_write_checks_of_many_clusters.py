@@ -28,7 +28,7 @@ class Prober:
         self.compared += 1
         return self._ensemble
 
-    def update(self, _samples: list[Any]) -> None:
+    def update(self, samples: list[Any]) -> None:
         self.updates += 1
 
 

@@ -205,7 +205,7 @@ async def test_usage_shows_reads_of_all_servers_and_the_writes_that_each_counts(
         assert loads == {"/kafka": PathLoad(6, 3)}
         cluster: Any = SimpleNamespace(name="a", frontier=lambda root, data: None)
         job = UsageJob(cluster, "/")
-        job.usage.see("/kafka", 5, 0, ephemeral=False)
+        job.usage.add_znode("/kafka", 5, 0, ephemeral=False)
         table = Page(UsageQuery(cluster, load_by_path=loads).render_elements(job)["found"]).text
         assert re.search(r"Reads/s\s*Writes/s", table)
         assert re.search(r"/?kafka\s*5\s*1\s*0\s*6.0\s*3.0", table), table

@@ -105,7 +105,7 @@ async def test_stalled_listener_is_disconnected_without_affecting_others(
     site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(api, "SEND_TIMEOUT_S", SESSION_TIMEOUT_S)  # long enough for the other listener after a pause
-    monkeypatch.setattr(timeline_events, "_LONGEST_TEXT", 1_000_000)
+    monkeypatch.setattr(timeline_events, "_MAX_TEXT_CHARS", 1_000_000)
     server = site.client.server
     with socket.socket() as silent:
         silent.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)

@@ -13,7 +13,7 @@ from zkdash.features.files.errors import DamagedFile
 from zkdash.features.files.progress import Progress
 from zkdash.features.files.snapshots import Snapshot
 from zkdash.features.files.transactions import Operation
-from zkdash.features.files.znodes import counter_of, epoch_of, parent_path
+from zkdash.features.files.znodes import parent_path
 
 ALL_ZXIDS = range(1 << 63)
 ROWS_PER_STEP = 20_000
@@ -45,7 +45,10 @@ class AclHistory:
 
     def hides_name(self, path: str, root: str) -> bool:
         """Return whether an ancestor of a znode has refused zkdash. Those above `root` don't count."""
-        while self._unreadable_paths and path != root:
+        if not self._unreadable_paths:
+            return False
+
+        while path != root:
             path = parent_path(path)
             if path in self._unreadable_paths:
                 return True
@@ -73,9 +76,7 @@ class AclHistory:
                 self._progress("Checking ACLs", row / snapshot.znode_count)
 
     def _read_logs(self) -> None:
-        zxids = self._archive.zxids
-        begins_with_empty_tree = bool(zxids) and counter_of(zxids[0]) == 1 and epoch_of(zxids[0]) <= 1
-        if begins_with_empty_tree:
+        if self._archive.goes_back_to_beginning:
             self._known_zxids.append(range(self._archive.find_last_reachable(0) + 1))
 
         for transaction in self._archive.read_transactions():

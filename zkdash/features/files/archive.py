@@ -20,13 +20,14 @@ from zkdash.features.files.snapshots import Snapshot, make_empty_snapshot, read_
 from zkdash.features.files.times import format_time
 from zkdash.features.files.transactions import Operation, Transaction, Write, parse_transaction
 from zkdash.features.files.tree import Tree
-from zkdash.features.files.znodes import can_follow, counter_of, encode_text, epoch_of
+from zkdash.features.files.znodes import Znode, can_follow, counter_of, encode_text, epoch_of
 
 COMMIT_WITHIN_MS = 60_000
 """A leader that can't commit gives up after syncLimit × tickTime, usually 10 s. So what it proposed this long before
 its last proposal was committed.
 """
 TRANSACTIONS_PER_STEP = 5000
+NO_OWNER = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -173,9 +174,9 @@ class Archive:
         """Return the logged changes of a znode, the oldest first."""
         changes = []
         encoded_path = encode_text(path)
-        owner = self._find_first_owner(path)
+        owner = self._find_owner_before_logs(path)
         for record in self._read_records(0, len(self.zxids), "Searching the logs"):
-            is_by_owner = owner != 0 and record.startswith(owner.to_bytes(8))
+            is_by_owner = owner != NO_OWNER and record.startswith(owner.to_bytes(8))
             if encoded_path not in record and not is_by_owner:
                 continue  # far quicker than decoding it
 
@@ -189,17 +190,22 @@ class Archive:
                     owner = write.owner
         return changes
 
-    def _find_first_owner(self, path: str) -> int:
-        """Return the session that owned a znode before the logs begin, if their transactions can't tell; else 0."""
+    def _find_owner_before_logs(self, path: str) -> int:
+        """Return the session that owned a znode before the logs begin, if their transactions can't tell."""
         first_transaction = next(self.read_transactions(), None)
         if first_transaction is None or first_transaction.digest is not None:
-            return 0  # versions with digests name the znodes that are deleted with a session
+            return NO_OWNER  # versions with digests name the znodes that are deleted with a session
 
+        znode = self._find_in_oldest_intact_snapshot(path)
+        if znode is None or znode.czxid >= first_transaction.zxid:
+            return NO_OWNER
+        return znode.owner
+
+    def _find_in_oldest_intact_snapshot(self, path: str) -> Znode | None:
         for file in self.files.snapshots:
             with contextlib.suppress(DamagedFile):
-                znode = Tree(self.open_snapshot(file)).get(path)
-                return znode.owner if znode is not None and znode.czxid < first_transaction.zxid else 0
-        return 0
+                return Tree(self.open_snapshot(file)).get(path)
+        return None
 
     def find_position(self, zxid: int) -> int | None:
         """Return where a transaction is in `zxids`; None if no log has it."""

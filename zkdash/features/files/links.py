@@ -21,7 +21,7 @@ class Links:
     filters: Filters = field(default_factory=Filters)
     compare: int | None = None
 
-    def to_time_line(self, **changes: Any) -> str:
+    def time_line_url(self, **changes: Any) -> str:
         """Return the URL of the time line, with `changes` applied to its filters."""
         filters = replace(self.filters, **changes)
         parameters = {
@@ -36,29 +36,29 @@ class Links:
         }
         return with_query(url_for("/files"), parameters)
 
-    def to_all_transactions(self) -> str:
-        return Links(self.source).to_time_line()
+    def unfiltered_time_line_url(self) -> str:
+        return Links(self.source).time_line_url()
 
-    def to_history(self, path: str) -> str:
-        return Links(self.source, Filters(path=path, only=True), self.compare).to_time_line()
+    def history_url(self, path: str) -> str:
+        return Links(self.source, Filters(path=path, only=True), self.compare).time_line_url()
 
-    def to_moment(self, zxid: int, path: str) -> str:
+    def moment_url(self, zxid: int, path: str) -> str:
         """Return the URL of a znode at a moment, or of its comparison with the moment `compare`."""
         if self.compare is not None:
             earlier, later = map(self.source.format_moment_name, sorted([zxid, self.compare]))
             return _url_for_comparison(earlier, later, self.filters.path)
         return url_for_znode(self.source.format_moment_name(zxid), path)
 
-    def to_moment_before(self, row: TransactionRow) -> str | None:
+    def moment_before_url(self, row: TransactionRow) -> str | None:
         """Return the URL of the moment before a transaction; None if the files don't have it."""
         if row.zxid_before is None:
             return None
-        return self.to_moment(row.zxid_before, _choose_existing_path(row.changes, missing_if=Operation.CREATE))
+        return self.moment_url(row.zxid_before, _choose_existing_path(row.changes, missing_if=Operation.CREATE))
 
-    def to_moment_after(self, row: TransactionRow) -> str:
-        return self.to_moment(row.zxid, _choose_existing_path(row.changes, missing_if=Operation.DELETE))
+    def moment_after_url(self, row: TransactionRow) -> str:
+        return self.moment_url(row.zxid, _choose_existing_path(row.changes, missing_if=Operation.DELETE))
 
-    def to_comparison_with_now(self, zxid: int, path: str) -> str:
+    def comparison_with_now_url(self, zxid: int, path: str) -> str:
         return _url_for_comparison(self.source.format_moment_name(zxid), self.source.cluster_name, path)
 
 

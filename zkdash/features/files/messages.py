@@ -37,7 +37,7 @@ class Failure:
 
     reason: str
     is_moment_unknown: bool = False
-    may_name_folder: bool = False
+    may_contain_local_path: bool = False
     """Whether `reason` may contain a path on zkdash's machine, which isn't for everybody."""
 
     @property

@@ -71,8 +71,8 @@ def find_visible_source(request: web.Request, name: str) -> Source | None:
 
 
 def is_visible(request: web.Request, source: Source) -> bool:
-    """Return whether the visitor may open the files. All of their moments have the same permissions."""
-    return visible_to(request).clusters.sees(source.format_moment_name(zxid=0))
+    """Return whether the visitor may open the files."""
+    return visible_to(request).clusters.sees(source.name_for_permissions)
 
 
 def open_worker(request: web.Request, source: Source, zxid: int | None) -> Worker:
@@ -107,7 +107,7 @@ async def wait_until_open(request: web.Request, worker: Worker) -> web.Response 
 def respond_with_failure(request: web.Request, source: Source, failure: Failure) -> web.Response:
     """Return an error page that leads to the time line. Raises the error if something else than a page is asked for."""
     may_know_folder = get_permissions(request).is_admin or source.config.is_from_command_line
-    if failure.may_name_folder and not may_know_folder:
+    if failure.may_contain_local_path and not may_know_folder:
         failure = UNREADABLE
 
     error_type = web.HTTPNotFound if failure.is_moment_unknown else web.HTTPServiceUnavailable
@@ -190,11 +190,11 @@ def _redirect_to_files(request: web.Request) -> None:
     if route == "/clusters/{name}/changes":
         query = Query(request)
         filters = Filters(path=paths.from_text(query.text("path", "/")), only=query.flag("only"))
-        raise web.HTTPFound(Links(source, filters).to_time_line())
+        raise web.HTTPFound(Links(source, filters).time_line_url())
 
 
 def _redirect_to_start(request: web.Request) -> None:
     """`zkdash files open` has no clusters for an overview, so it begins with the moment that it was asked for."""
     for source in list_sources(request.app[ZKDASH].config):
         if source.config.start_zxid is not None:
-            raise web.HTTPFound(Links(source).to_moment(source.config.start_zxid, "/"))
+            raise web.HTTPFound(Links(source).moment_url(source.config.start_zxid, "/"))

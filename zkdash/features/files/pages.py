@@ -51,7 +51,7 @@ async def show(request: web.Request) -> web.Response:
     worker = open_worker(request, source, zxid=None)
     if query.flag("reload"):
         request.app[WORKERS].close(worker)
-        raise web.HTTPSeeOther(links.to_time_line())
+        raise web.HTTPSeeOther(links.time_line_url())
 
     with worker.keep_open():
         progress_or_failure = await wait_until_open(request, worker)
@@ -66,7 +66,7 @@ async def _redirect_to_moment(request: web.Request, worker: Worker, links: Links
     zxid = await worker.ask(FindZxid(time_ms))
     if isinstance(zxid, Failure):
         return respond_with_failure(request, links.source, zxid)
-    raise web.HTTPSeeOther(links.to_moment(cast(int, zxid), links.filters.path))
+    raise web.HTTPSeeOther(links.moment_url(cast(int, zxid), links.filters.path))
 
 
 async def _show_time_line(request: web.Request, worker: Worker, links: Links, query: Query) -> web.Response:
@@ -83,7 +83,7 @@ async def _show_time_line(request: web.Request, worker: Worker, links: Links, qu
         page=page,
         filters=links.filters,
         links=links,
-        unfiltered_url=replace(links, filters=Filters()).to_time_line(),
+        unfiltered_url=replace(links, filters=Filters()).time_line_url(),
         typed={name: query.text(name) for name in ("path", "from", "to")},
     )
 
@@ -121,7 +121,7 @@ def _parse_zxid(query: Query, parameter: str) -> int | None:
 
 def _build_transactions_request(request: web.Request, links: Links) -> ListTransactions:
     source = links.source
-    permissions = ZnodePermissions(get_permissions_key(request), source.format_moment_name(zxid=0))
+    permissions = ZnodePermissions(get_permissions_key(request), source.name_for_permissions)
     cluster = visible_to(request).clusters.get(source.cluster_name)
     sees_sessions = permissions.sees_whole("/") if cluster is None else cluster.may_see_clients()
     return ListTransactions(

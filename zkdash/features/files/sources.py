@@ -36,6 +36,11 @@ class Source:
         """The znode that pages show as "/". The paths in grants are relative to it."""
         return self.cluster.path if self.cluster else "/"
 
+    @property
+    def name_for_permissions(self) -> str:
+        """The name of any moment in the files, because all of them have the same permissions."""
+        return self.format_moment_name(zxid=0)
+
     def format_moment_name(self, zxid: int) -> str:
         return str(MomentName(cluster=self.cluster_name, folder=self.name, zxid=zxid))
 

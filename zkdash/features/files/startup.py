@@ -330,25 +330,25 @@ class _Replay:
             yield Finding("wrong-digest", Effect.LOSES, "its tree doesn't match the digest that the leader has logged")
             return
         except MomentNotKnown as reason:
-            self.moment = self._find_equal_moment()
+            self.moment = self._find_moment_equal_to_started_tree()
             if self.moment is None:
                 yield Finding("not-exact", Effect.LOSES, str(reason))
                 return
         yield from self._check_for_later_transactions()
 
-    def _find_equal_moment(self) -> Moment | None:
+    def _find_moment_equal_to_started_tree(self) -> Moment | None:
         """Return the moment that the server ends up with, if an earlier snapshot proves what its own one can't."""
         if self._snapshot is None:
             return None
 
-        servers_tree = Tree(self._snapshot)
+        started_tree = Tree(self._snapshot)
         try:
             moment = self._archive.moment_at(self.last_zxid)
             for transaction in self._archive.read_transactions(self._first_zxid + 1, self.last_zxid):
-                servers_tree.apply(transaction)
+                started_tree.apply(transaction)
         except (MomentNotKnown, DamagedFile):
             return None
-        return moment if servers_tree.digest.matches(moment.tree.digest.utf8_sum) else None
+        return moment if started_tree.digest.matches(moment.tree.digest.utf8_sum) else None
 
     def _judge_gaps(self) -> Iterator[Finding]:
         gap = self._gaps[0]

@@ -111,7 +111,7 @@ def _to_facts(moment: Moment) -> MomentFacts:
 def _to_failure(error: FileError) -> Failure:
     if isinstance(error, MomentNotKnown):
         return Failure(str(error), is_moment_unknown=True)
-    return Failure(str(error), may_name_folder=True)
+    return Failure(str(error), may_contain_local_path=True)
 
 
 if __name__ == "__main__":

@@ -291,8 +291,8 @@ class Platform:
     def get_cluster_state(self, cluster: str) -> str:
         return get_local_state(self.clusters.get(cluster))
 
-    async def drop_recorded_events(self) -> None:
-        await self.events.drop_recorded_events()
+    async def forget_stored_observations(self) -> None:
+        await self.events.forget_stored_observations()
 
     async def replicas_changed(self) -> None:
         self._replicas_changed_at = time.monotonic()

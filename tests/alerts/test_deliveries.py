@@ -230,7 +230,7 @@ async def test_loss_that_was_over_before_the_store_came_back_is_sent_once_as_ove
         messages = {hit.json()["data"]["cluster"]: hit.json() for hit in there.hits}
         assert len(there.hits) == 2
         assert (messages["a"]["type"], messages["b"]["type"]) == ("cluster.lost", "cluster.recovered")
-        assert not here.events.catches_up
+        assert not here.events.is_catching_up
         (incident,) = await here.alerts.incidents(IncidentFilter(clusters=("b",)))
         began, over = (format_iso_time(at)[11:19] for at in (incident.opened_at, incident.resolved_at or 0))
         when = f"from {began} to {over} UTC."

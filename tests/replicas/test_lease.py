@@ -68,7 +68,7 @@ class Dash:
     def get_cluster_state(self, cluster: str) -> str:
         return self.state
 
-    async def drop_recorded_events(self) -> None:
+    async def forget_stored_observations(self) -> None:
         """Do nothing."""
 
     async def replicas_changed(self) -> None:

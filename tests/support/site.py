@@ -236,7 +236,7 @@ class LoneHost:
     async def become_standby(self, in_time: bool) -> None:
         """Do nothing."""
 
-    async def drop_recorded_events(self) -> None:
+    async def forget_stored_observations(self) -> None:
         """Do nothing."""
 
     async def replicas_changed(self) -> None:

@@ -87,8 +87,8 @@ async def test_notice_refers_to_the_last_loss_of_its_cluster(service: EventServi
         service, lost("a"), lost("b"), lost("a"), notice("a", Cause.SESSION_EXPIRED)
     )
     assert late.about == second.id
-    assert await service.about(second.id) == [late]
-    assert await service.about(first.id) == []
+    assert await service.find_notices_about(second.id) == [late]
+    assert await service.find_notices_about(first.id) == []
     assert (await service.get(late.id), await service.get(99_999)) == (late, None)
     (later,) = await record(service, notice("b", Cause.NEVER_CONNECTED))
     assert later.about == other.id

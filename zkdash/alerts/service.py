@@ -126,7 +126,7 @@ class AlertService(AlertQueries, Service):
             on_incidents_changed=self._on_incidents_changed,
             on_delivery_created=self._on_delivery_created,
             on_delivery_dropped=self._on_delivery_changed,
-            has_unsaved_events=lambda: events.catches_up,
+            has_unsaved_events=lambda: events.is_catching_up,
             now=now,
             later=later,
         )

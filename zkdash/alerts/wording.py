@@ -29,7 +29,7 @@ class Wording:
     affected: str
 
 
-def describe_in_general(incident: Incident) -> Wording:
+def build_wording_from_rule(incident: Incident) -> Wording:
     """Return what the rule of an incident says in general, without what probes know now."""
     return Wording(affected=describe_impact(incident, ClusterLookup()))
 

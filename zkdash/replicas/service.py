@@ -150,7 +150,7 @@ class ReplicaHost(Protocol):
     async def become_standby(self, flush_pending: bool, /) -> None:
         """Stop recording, because another replica is active. If `flush_pending`, also write the waiting events."""
 
-    async def drop_recorded_events(self) -> None:
+    async def forget_stored_observations(self) -> None:
         """Drop from memory the events that have been recorded. Called every 2 s."""
 
     async def replicas_changed(self) -> None:
@@ -545,7 +545,7 @@ class ReplicaService(Service):
             return
 
         self._store.lease = heartbeat.lease
-        await self._host.drop_recorded_events()
+        await self._host.forget_stored_observations()
 
     async def _stand_by(self, heartbeat: _Heartbeat, *, is_offline: bool) -> None:
         """Stop being active if this replica was, and take the lease if it's its turn."""
@@ -564,7 +564,7 @@ class ReplicaService(Service):
             self.active_id = stored_lease.holder
             just_after_expiry_s = LEASE_S - lease_age_s + _EXPIRY_MARGIN_S
             self._next_cycle_delay_s = min(LEASE_RENEWAL_INTERVAL_S, just_after_expiry_s)
-            await self._host.drop_recorded_events()
+            await self._host.forget_stored_observations()
             return
 
         self.active_id = ""

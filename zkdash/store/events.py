@@ -33,7 +33,7 @@ async def add(connection: Connection, rows: Sequence[Row], run: Row) -> list[int
     return sorted(row["id"] for row in inserted)
 
 
-async def link_notices(connection: Connection, notice_ids: Collection[int]) -> dict[int, int]:
+async def link_notices_to_last_loss(connection: Connection, notice_ids: Collection[int]) -> dict[int, int]:
     """Link each notice to the last transition to LOST before it. Returns {notice id: transition id}."""
     earlier = events.alias("earlier")
     last_loss_id = (

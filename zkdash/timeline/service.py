@@ -142,7 +142,7 @@ class EventService(Service):
         return self._get_active_replica_error()
 
     @property
-    def catches_up(self) -> bool:
+    def is_catching_up(self) -> bool:
         """Whether the log is still behind after an outage of the store, so that its last states are outdated."""
         return self._backlog_size > 0
 
@@ -317,7 +317,7 @@ class EventService(Service):
         self._backlog_size = 0
         self._run = NO_RUN
 
-    async def drop_recorded_events(self) -> None:
+    async def forget_stored_observations(self) -> None:
         """Forget the observations in memory that were recorded more than a minute ago. Raises StoreUnavailable."""
         if not self._has_expired_observations():
             return  # no need to ask the store
@@ -342,7 +342,7 @@ class EventService(Service):
         row = await self._store.read(find_row, events, id=event_id)
         return None if row is None else event_from_row(row)
 
-    async def about(self, event_id: int) -> list[Event]:
+    async def find_notices_about(self, event_id: int) -> list[Event]:
         """Return the notices that belong to a transition, oldest first."""
         return [event_from_row(row) for row in await self._store.read(event_rows.find_notices_about, event_id)]
 
@@ -381,7 +381,7 @@ class EventService(Service):
             for cluster in clusters
         }
 
-    async def applications(self, cluster: str, since: int) -> list[str]:
+    async def list_application_types(self, cluster: str, since: int) -> list[str]:
         """Return the types of applications that a cluster's events after a time (UTC ms) are about."""
         subjects = await self._store.read(event_rows.find_application_subjects, cluster, since)
         return sorted({_parse_application_type(subject) for subject in subjects})
@@ -424,7 +424,9 @@ async def _insert_events(
     row_by_event_id = dict(zip(event_ids, rows, strict=True))
 
     notice_ids = [event_id for event_id, row in row_by_event_id.items() if row["kind"] == EventKind.NOTICE]
-    transition_id_by_notice_id = await event_rows.link_notices(connection, notice_ids) if notice_ids else {}
+    transition_id_by_notice_id = (
+        await event_rows.link_notices_to_last_loss(connection, notice_ids) if notice_ids else {}
+    )
     return [
         event_from_row({**row, "id": event_id, "about": transition_id_by_notice_id.get(event_id)})
         for event_id, row in row_by_event_id.items()

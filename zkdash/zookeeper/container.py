@@ -55,7 +55,7 @@ READ_DEADLINE_S = 1.8
 LONG_REPLY_TIMEOUT_S = 20.0
 """The timeout while a long reply is being received, such as a million children from a busy server."""
 LONG_REPLY_POLL_INTERVAL_S = 0.2
-PATH_EVERY_S = 15.0
+PATH_CHECK_INTERVAL_S = 15.0
 """How often to check that the configured path exists."""
 NO_ANSWER_S = 60.0
 """Outages are reported after this time, even if the session timeout is longer."""
@@ -277,7 +277,7 @@ class ClusterContainer(ZooKeeperContainer):
             return
 
         loop = asyncio.get_running_loop()
-        delay_s = PATH_EVERY_S * random.uniform(0.8, 1.0)  # noqa: S311 - spreads the checks of many clusters
+        delay_s = PATH_CHECK_INTERVAL_S * random.uniform(0.8, 1.0)  # noqa: S311 - spreads the checks of many clusters
         self._next_path_check = loop.call_at(next_tick(loop.time() + delay_s), self._check_path)
         self.ZooKeeper.Client.exists_async(self.config.path).rawlink(self._on_path_checked)
 

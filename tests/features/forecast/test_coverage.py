@@ -33,7 +33,7 @@ from zkdash.features.forecast.history import History
 from zkdash.features.forecast.rules import BREAKS_SOON, Outlook
 from zkdash.features.forecast.service import ForecastService
 from zkdash.features.versions.releases import Releases
-from zkdash.web.components.checks import find_oldest_count
+from zkdash.web.components.checks import find_oldest_count_time
 from zkdash.znodes.usage import CrowdedParent
 from zkdash.zookeeper.admin import CommandTarget, Members
 from zkdash.zookeeper.admin.election_port import NoAnswer
@@ -71,8 +71,8 @@ def test_lists_are_only_checked_by_a_recent_count_of_all_znodes(whole_count: Zno
 
 def test_checks_of_znodes_are_as_old_as_their_count() -> None:
     results = check_coverage(replace(EVIDENCE, last_znode_count=ZnodeCount(NOW - DAY_MS, unread=0)))
-    assert find_oldest_count(results) == NOW - DAY_MS
-    assert find_oldest_count(hide_znode_checks(results)) is None
+    assert find_oldest_count_time(results) == NOW - DAY_MS
+    assert find_oldest_count_time(hide_znode_checks(results)) is None
 
 
 def test_limited_visitor_learns_nothing_about_hidden_znodes() -> None:

@@ -511,7 +511,7 @@ async def test_overview_of_a_single_cluster_shows_its_page(tmp_path: Path) -> No
 async def test_a_configured_path_that_does_not_exist_is_named(
     site: Site, tree: Tree, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(container, "PATH_EVERY_S", 0.1)
+    monkeypatch.setattr(container, "PATH_CHECK_INTERVAL_S", 0.1)
     async with watched(site, "typo", tree, "/nosuch"):
         path = f"{tree.root}/nosuch"
 

@@ -14,7 +14,7 @@ from tests.support.probe_rounds import EVERY_MS, SERVERS, rounds
 from tests.support.scripted_server import Wire, scripted_server
 from tests.support.site import Site, running_site
 from tests.support.until import until
-from zkdash.alerts.wording import describe_in_general
+from zkdash.alerts.wording import build_wording_from_rule
 from zkdash.common.clock import now_ms
 from zkdash.config.rules import RuleConfig, RulesConfig
 from zkdash.ensemble.samples import Sample
@@ -252,7 +252,7 @@ async def test_rule_about_fsync_says_what_the_page_says(tmp_path: Path) -> None:
 
         (incident,) = await until(site.platform.alerts.incidents, what="an incident")
         assert "no client waits for it" in incident.reason
-        assert "only if no majority" in describe_in_general(incident).affected
+        assert "only if no majority" in build_wording_from_rule(incident).affected
 
 
 async def test_stall_is_shown_instead_of_an_average_and_recorded_at_once(tmp_path: Path) -> None:

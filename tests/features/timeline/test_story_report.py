@@ -135,7 +135,7 @@ def sources(paths: tuple[str, ...] = (), later: Sequence[Event] = (LOST, BACK)) 
         return SimpleNamespace(series={})
 
     return SimpleNamespace(
-        events=SimpleNamespace(find=find, lanes=lanes, about=nothing),
+        events=SimpleNamespace(find=find, lanes=lanes, find_notices_about=nothing),
         server_states=SimpleNamespace(between=nothing),
         history=SimpleNamespace(series=series),
         clusters=SimpleNamespace(get=lambda _: None, on_same_ensemble=lambda name: paths if name in paths else (name,)),

@@ -59,7 +59,7 @@ def test_a_short_outage_can_be_seen() -> None:
 def test_the_present_does_not_cover_the_last_outage(ago_ms: int) -> None:
     end = 24 * HOUR - ago_ms
     lane = (LaneSpan("connected", 0, end - 1), LaneSpan("lost", end - 1, end), LaneSpan("connected", end, 24 * HOUR))
-    _, outage, present = lay_out_bars(lane, 0, 24 * HOUR, runs_on=True)
+    _, outage, present = lay_out_bars(lane, 0, 24 * HOUR, extends_to_present=True)
     assert outage.span.state == "lost"
     assert present.x - outage.x == pytest.approx(0.3)
 
@@ -67,7 +67,7 @@ def test_the_present_does_not_cover_the_last_outage(ago_ms: int) -> None:
 def test_live_lane_continues_in_its_present_state() -> None:
     for lasted in (0, 1, 1000):  # from the first millisecond
         lane = (LaneSpan("connected", 0, HOUR), LaneSpan("lost", HOUR, HOUR + lasted))
-        last = lay_out_bars(lane, 0, HOUR + lasted, runs_on=True)[-1]
+        last = lay_out_bars(lane, 0, HOUR + lasted, extends_to_present=True)[-1]
         assert last.span.state == "lost"
         assert last.x < 100 < last.x + last.width
 
@@ -120,15 +120,15 @@ def test_bars_fill_the_lane(lane: tuple[LaneSpan, ...]) -> None:
 @pytest.mark.slow
 @given(st.lists(WORDS, min_size=41, max_size=120), st.integers(1, 1000), st.booleans())
 def test_a_flapping_cluster_is_drawn_in_few_bars_that_hide_no_loss(
-    words: list[str], length: int, runs_on: bool
+    words: list[str], length: int, extends_to_present: bool
 ) -> None:
     lane = lane_of(*words, length=length)
     with patch("zkdash.web.components.lanes.MAX_BARS", 40):
-        made = lay_out_bars(lane, 0, lane[-1].end, runs_on)
+        made = lay_out_bars(lane, 0, lane[-1].end, extends_to_present)
     assert len(made) <= 42
     lost = [bar.span for bar in made if bar.span.state == "lost"]
     assert all(any(bar.start <= each.start < bar.end for bar in lost) for each in lane if each.state == "lost")
-    assert not runs_on or made[-1].span.state == words[-1]
+    assert not extends_to_present or made[-1].span.state == words[-1]
 
 
 def test_axis_has_a_few_round_times() -> None:
@@ -136,7 +136,7 @@ def test_axis_has_a_few_round_times() -> None:
         ticks = list_ticks(HOUR * 1000 + 123, HOUR * 1000 + 123 + span)
         assert 2 <= len(ticks) <= 7
         assert all(0 <= tick.x <= 100 for tick in ticks)
-        assert len(list_ticks(0, span, runs_on=True)) >= len(list_ticks(0, span)) * 1.5
+        assert len(list_ticks(0, span, extends_to_present=True)) >= len(list_ticks(0, span)) * 1.5
     assert [tick.text for tick in list_ticks(0, HOUR)] == [
         "00:00",
         "00:10",

@@ -12,7 +12,7 @@ from markupsafe import Markup
 from zkdash.access.permissions import Person
 from zkdash.alerts.causes import JOIN_WINDOW_MS, IncidentGroup, group_by_cause
 from zkdash.alerts.incidents import CLUSTER_IS_GONE, STATE_RULES, Incident
-from zkdash.alerts.wording import describe_in_general, find_advice
+from zkdash.alerts.wording import build_wording_from_rule, find_advice
 from zkdash.common.clock import format_iso_time, now_ms
 from zkdash.config.web import StatusConfig
 from zkdash.features.alerts.incident_lists import MAX_LISTED
@@ -119,7 +119,7 @@ async def _render_page(
         clusters=alerts.list_affected_clusters(incident),
         known_at=alerts.find_time_of_last_data(incident),
         explanation=explain_incident(incident),
-        impact=describe_in_general(incident).affected,
+        impact=build_wording_from_rule(incident).affected,
         advice=find_advice(incident, alerts.names_of_clusters),
         verdict=verdict,
         outage_parts=outage_parts,

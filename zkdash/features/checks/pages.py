@@ -9,7 +9,7 @@ from markupsafe import Markup
 
 from zkdash.common.checks import CheckResult
 from zkdash.features.checks.service import ServerChecks
-from zkdash.web.components.checks import CHECKS, find_oldest_count, group_by_reason, list_checked
+from zkdash.web.components.checks import CHECKS, find_oldest_count_time, group_by_reason, list_checked
 from zkdash.web.core import ZKDASH
 from zkdash.web.core.rendering import fragment
 from zkdash.znodes.reader import ClusterReader
@@ -46,7 +46,7 @@ async def render_section(request: web.Request, cluster: ClusterReader) -> Markup
     return fragment(
         "checks/_section.html",
         checked=list_checked(results),
-        znodes_counted_at=find_oldest_count(results),
+        znodes_counted_at=find_oldest_count_time(results),
         skipped_checks=group_by_reason(results),
         whitelist_advice=suggest_whitelist(results),
         is_standalone=status is not None and bool(status.verdict.standalone),

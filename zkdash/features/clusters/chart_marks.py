@@ -158,7 +158,7 @@ def render_lanes(
             for server, periods in periods_by_server.items()
         },
         newest_periods=list_newest_periods(periods_by_server, MAX_LISTED_PERIODS),
-        ticks=lanes.list_ticks(since, until, runs_on=bool(live_span_ms)),
+        ticks=lanes.list_ticks(since, until, extends_to_present=bool(live_span_ms)),
         since=since,
         until=until,
         live_span_ms=live_span_ms,
@@ -219,13 +219,13 @@ def _choose_mark_kind(event: Event) -> str | None:
 def _render_role_lane(server: str, periods: Sequence[StatePeriod], since: int, until: int, live_span_ms: int) -> Markup:
     """Render a server's states as a lane."""
     spans = [LaneSpan(period.state, period.start, period.end) for period in periods]
-    runs_on = bool(live_span_ms and periods and periods[-1].end >= until)
+    extends_to_present = bool(live_span_ms and periods and periods[-1].end >= until)
     summary = ", ".join(dict.fromkeys(period.state for period in periods)) or "nothing recorded"
     return fragment(
         "clusters/_role_lane.html",
         id=f"lane-{element_id(server)}",
         words=f"{server}: {summary}",
-        bars=lanes.lay_out_bars(spans, since, until, runs_on, DRAWING_ORDER, TROUBLE_STATES),
+        bars=lanes.lay_out_bars(spans, since, until, extends_to_present, DRAWING_ORDER, TROUBLE_STATES),
         since=since,
         until=until,
         live=live_span_ms,

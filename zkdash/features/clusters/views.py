@@ -165,7 +165,7 @@ class ClusterViews(SitePart):
     async def _read_application_titles(self, cluster: str) -> tuple[str, ...]:
         """Return the titles of the applications that a cluster's log of the last 30 days names."""
         types = application_types()
-        logged_types = await self._dashboard.events.applications(cluster, now_ms() - WINDOWS_MS["30d"])
+        logged_types = await self._dashboard.events.list_application_types(cluster, now_ms() - WINDOWS_MS["30d"])
         return tuple(types[name].title for name in logged_types if name in types)
 
     def render_verdict(

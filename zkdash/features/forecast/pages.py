@@ -20,7 +20,7 @@ from zkdash.features.forecast.coverage import ALL_FORECASTS_CHECK, hide_znode_ch
 from zkdash.features.forecast.failures import FailureImpact, group_servers_by_host, predict_failure
 from zkdash.features.forecast.service import MAX_FORECAST_AGE_MS, ForecastService, merge_by_ensemble
 from zkdash.features.versions.pages import find_old_versions, find_vulnerable_releases
-from zkdash.web.components.checks import find_oldest_count, group_by_reason, list_checked
+from zkdash.web.components.checks import find_oldest_count_time, group_by_reason, list_checked
 from zkdash.web.core import REQUEST_COUNTS, SERVER_QUERIES, ZKDASH
 from zkdash.web.core.failures import read_or_none
 from zkdash.web.core.query import Query
@@ -97,7 +97,7 @@ async def show_all_risks(request: web.Request) -> web.Response:
         completed_checks=_list_checks_made_everywhere(
             checks_by_cluster, titles_skipped_somewhere=cluster_names_by_skipped_check.keys()
         ),
-        znodes_counted_at=find_oldest_count(chain.from_iterable(checks_by_cluster.values())),
+        znodes_counted_at=find_oldest_count_time(chain.from_iterable(checks_by_cluster.values())),
         skipped_checks=_group_skipped_checks(cluster_names_by_skipped_check, cluster_by_name),
         unchecked_clusters=unchecked_clusters,
         clusters_without_data=clusters_without_data,
@@ -224,7 +224,7 @@ async def show_cluster_risks(request: web.Request) -> web.Response:
         has_data=forecasts is not None,
         rows=[ForecastRow([cluster], forecast) for forecast in forecasts or ()],
         completed_checks=list_checked(checks),
-        znodes_counted_at=find_oldest_count(checks),
+        znodes_counted_at=find_oldest_count_time(checks),
         gaps=group_by_reason(checks),
         servers=servers,
         verdict=status.verdict,

@@ -30,7 +30,7 @@ from zkdash.web.core.rendering import is_partial, render
 from zkdash.web.core.urls import url_for_server
 from zkdash.web.core.visibility import Visible, visible_to
 from zkdash.web.core.words import display_state, format_rule_name
-from zkdash.web.live.endpoint import content_request
+from zkdash.web.live.endpoint import build_content_request
 from zkdash.znodes.reader import ClusterReader
 from zkdash.zookeeper import ClusterUnavailable, InvalidPath, paths
 from zkdash.zookeeper.states import Severity, State
@@ -346,7 +346,7 @@ async def _can_share_page(request: web.Request, page_url: str) -> bool:
 
     shareable_routes = request.app[SHARE_MODES]
     try:
-        request_for_page = await content_request(request, page_url)  # only built, not sent
+        request_for_page = await build_content_request(request, page_url)  # only built, not sent
         return get_route(request_for_page) in shareable_routes
     except ValueError:
         return False

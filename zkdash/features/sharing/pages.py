@@ -21,7 +21,7 @@ from zkdash.web.core.elements import pause_collecting
 from zkdash.web.core.page_address import MAX_PAGE_URL_LENGTH, PageAddress
 from zkdash.web.core.permissions import PERSON, get_route
 from zkdash.web.core.visibility import visible_to
-from zkdash.web.live.endpoint import content_request
+from zkdash.web.live.endpoint import build_content_request
 from zkdash.zookeeper import InvalidPath
 from zkdash.zookeeper.states import State
 
@@ -50,7 +50,7 @@ async def find_shared_page(request: web.Request, page_url: str) -> SharedPage:
     if len(page_url) > MAX_PAGE_URL_LENGTH or not page_url.startswith("/") or page_url.startswith("//"):
         raise NotShared("Only zkdash's own pages can be shared.")
     try:
-        page_request = await content_request(request, page_url)
+        page_request = await build_content_request(request, page_url)
     except ValueError:
         raise NotShared("The URL has parameters that can't be read.") from None
 
@@ -60,7 +60,7 @@ async def find_shared_page(request: web.Request, page_url: str) -> SharedPage:
         raise NotShared("This page can't be shared.")
     if route.endswith("/charts"):
         url_of_tables = URL(page_url, encoded=True).update_query(form="tables")
-        page_request = await content_request(request, str(url_of_tables))
+        page_request = await build_content_request(request, str(url_of_tables))
 
     try:
         scope = find_scope(page_request, sharing_mode)

@@ -21,7 +21,7 @@ from zkdash.web.core.forms import read_form
 from zkdash.web.core.middleware import refuse_foreign_origin
 from zkdash.web.core.rendering import environment
 from zkdash.web.core.urls import url_for
-from zkdash.web.live.endpoint import content_request, serve_pages
+from zkdash.web.live.endpoint import build_content_request, serve_pages
 
 TICKET_COOKIE = "zkdash-share"
 MIN_REJECTION_TIME_S = 0.3
@@ -110,7 +110,7 @@ async def serve_updates(request: web.Request) -> web.StreamResponse:
     except NotShared:
         return await _reject_link(request, started_at)
 
-    page_request = await content_request(request, f"/s/{request.match_info['token']}")
+    page_request = await build_content_request(request, f"/s/{request.match_info['token']}")
     return await serve_pages(request, [page_request])
 
 

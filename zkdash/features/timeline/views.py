@@ -257,7 +257,7 @@ class TimelineViews(SitePart):
                 folds[group.key] = render_lane(name=f"~{group.key}", title=group.title, spans=spans, incidents=())
 
         tick_count = TICKS_OF_SHORT_PERIOD if until - since <= MAX_SHORT_PERIOD_MS else TICKS_OF_LONG_PERIOD
-        ticks = lanes.list_ticks(since, until, tick_count, runs_on=bool(filters.live))
+        ticks = lanes.list_ticks(since, until, tick_count, extends_to_present=bool(filters.live))
         return RenderedLanes(groups=groups, markup=markup, folds=folds, ticks=ticks, since=since, until=until)
 
     def _make_cluster_lanes(self, view: TimelineView, now: int) -> dict[str, ClusterLane]:

@@ -225,7 +225,7 @@ async def show_comparison(request: web.Request) -> web.StreamResponse:
     clusters = visible_to(request).clusters
     fields = Query(request, (*FORM_FIELDS, *CLUSTER_FIELD_BY_SIDE.values(), "page", "run")).fields()
     requested_names = [side.cluster for side in read_typed_sides(fields, cluster_names=()).values()]
-    clusters_and_past_moments = clusters.with_moments(requested_names)
+    clusters_and_past_moments = clusters.list_with_past_moments(requested_names)
     label_by_cluster = {cluster.name: cluster.label for cluster in clusters_and_past_moments}
 
     sides = read_typed_sides(fields, list(label_by_cluster))

@@ -86,7 +86,7 @@ def parse_fields(
 
     requested_names = parse_cluster_names(fields)
     # A name can also stand for a cluster as it was at a past moment.
-    clusters_and_past_moments = clusters.with_moments(requested_names)
+    clusters_and_past_moments = clusters.list_with_past_moments(requested_names)
     known_names = [cluster.name for cluster in clusters_and_past_moments]
     chosen_names = requested_names or known_names
     if unknown_names := [name for name in chosen_names if name not in known_names]:
@@ -129,7 +129,7 @@ async def show_search(request: web.Request) -> web.StreamResponse:
         )
 
     chosen_names = parse_cluster_names(fields)
-    clusters_and_past_moments = clusters.with_moments(chosen_names)
+    clusters_and_past_moments = clusters.list_with_past_moments(chosen_names)
     was_submitted = any(name in fields for name in CRITERIA_FIELDS)
     return render(
         request,

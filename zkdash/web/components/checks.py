@@ -30,7 +30,7 @@ def list_checked(results: Iterable[CheckResult]) -> list[str]:
     return [result.title for result in results if result.outcome is not Outcome.NOT_CHECKED]
 
 
-def find_oldest_count(results: Iterable[CheckResult]) -> int | None:
+def find_oldest_count_time(results: Iterable[CheckResult]) -> int | None:
     """Return the time (UTC ms) of the oldest count of znodes that the checks use; None if they use none."""
     return min((result.counted_at for result in results if result.counted_at is not None), default=None)
 

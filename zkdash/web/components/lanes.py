@@ -114,16 +114,16 @@ def lay_out_bars(
     lane: Sequence[LaneSpan],
     since: int,
     until: int,
-    runs_on: bool = False,
+    extends_to_present: bool = False,
     drawing_order: Sequence[str] = DRAWING_ORDER,
     trouble_states: Collection[str] = TROUBLE_STATES,
 ) -> list[Bar]:
     """Return the bars of a lane from `since` to `until`, in drawing order. `trouble_states` have a minimum width.
 
-    With `runs_on`, the last bar is the current state and extends beyond the right edge, because the browser moves live
-    lanes to the left.
+    With `extends_to_present`, the last bar is the current state and extends beyond the right edge, because the browser
+    moves live lanes to the left.
     """
-    latest_start = until if runs_on else until - 1
+    latest_start = until if extends_to_present else until - 1
     spans = [span for span in lane if span.end > since and span.start <= latest_start]
     if len(spans) > MAX_BARS:
         spans = _merge_into_slots(spans, since, until, drawing_order)
@@ -136,12 +136,12 @@ def lay_out_bars(
         width = (min(span.end, until) - start) * 100 / length_ms
         if span.state in trouble_states:
             width = max(width, MIN_TROUBLE_PERCENT)
-        if runs_on and span is spans[-1]:
+        if extends_to_present and span is spans[-1]:
             x = min(x, 100 - MIN_PRESENT_PERCENT)
             width += OVERHANG_PERCENT
         bars.append(Bar(span, round(x, 3), round(width, 3)))
 
-    if not runs_on or not bars:
+    if not extends_to_present or not bars:
         return sorted(bars, key=lambda bar: drawing_order.index(bar.span.state))
 
     # The present is drawn last, because it may overlap earlier states. Trouble moves out from under it.
@@ -213,11 +213,11 @@ def describe_lane(lane: Sequence[LaneSpan], since: int, until: int) -> str:
     return ", ".join(phrases) or "nothing recorded"
 
 
-def list_ticks(since: int, until: int, tick_count: int = 6, runs_on: bool = False) -> list[Tick]:
-    """Return about `tick_count` ticks at round UTC times. With `runs_on`, they continue into the future."""
+def list_ticks(since: int, until: int, tick_count: int = 6, extends_to_present: bool = False) -> list[Tick]:
+    """Return about `tick_count` ticks at round UTC times. With `extends_to_present`, they continue into the future."""
     length_ms = max(until - since, 1)
     step_ms = next((step_ms for step_ms in TICK_STEPS_MS if length_ms / step_ms <= tick_count), TICK_STEPS_MS[-1])
-    end = until + length_ms if runs_on else until
+    end = until + length_ms if extends_to_present else until
     first_tick_at = math.ceil(since / step_ms) * step_ms
 
     ticks = []
@@ -266,7 +266,7 @@ def render_swimlane(
         "components/_lane.html",
         name=name,
         title=title or name,
-        bars=lay_out_bars(lane, since, until, runs_on=bool(live)),
+        bars=lay_out_bars(lane, since, until, extends_to_present=bool(live)),
         marks=marks,
         words=describe_lane(lane, since, until) + (f"; {count(incident_count, 'incident')}" if marks else ""),
         since=since,

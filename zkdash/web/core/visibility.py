@@ -63,7 +63,7 @@ class VisibleClusters:
         cluster = self._unfiltered.get(name) if self.sees(name) else None
         return None if cluster is None else self._to_reader(cluster)
 
-    def with_moments(self, names: Iterable[str]) -> list[ClusterReader]:
+    def list_with_past_moments(self, names: Iterable[str]) -> list[ClusterReader]:
         """Return all visible clusters, followed by the open past moments among `names`."""
         moments = [self.get(name) for name in dict.fromkeys(names) if is_moment(name)]
         return [*self, *filter(None, moments)]
@@ -113,7 +113,7 @@ class VisibleEvents:
 
     async def find_notices(self, event_id: int) -> list[Event]:
         """Return the notices that belong to a transition, oldest first."""
-        notices = await self._unfiltered.about(event_id)
+        notices = await self._unfiltered.find_notices_about(event_id)
         return [notice for notice in notices if self._clusters.sees(notice.cluster)]
 
     async def find(self, *, clusters: Collection[str] | None = None, **filters: Any) -> list[Event]:

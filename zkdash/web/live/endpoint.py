@@ -55,7 +55,7 @@ async def _to_live_page_request(request: web.Request, address: str) -> web.Reque
     if not address.startswith("/") or address.startswith("//"):
         raise not_found
     try:
-        page_request = await content_request(request, address)
+        page_request = await build_content_request(request, address)
     except ValueError:
         raise not_found from None
 
@@ -74,7 +74,7 @@ async def _to_live_page_request(request: web.Request, address: str) -> web.Reque
     return page_request
 
 
-async def content_request(request: web.Request, address: str) -> web.Request:
+async def build_content_request(request: web.Request, address: str) -> web.Request:
     """Return a request for only the content of a page, without the tree of znodes. Raises ValueError.
 
     Of the original request's headers, only Host is passed on.

@@ -82,7 +82,7 @@ async def show_application(request: web.Request) -> web.Response:
         application=status,
         model=status.model,
         path="" if is_whole_application else path,
-        application_url=build_application_url,
+        url=build_application_url,  # the templates of people's own applications use this name
         clients=connections_by_session,
     )
 

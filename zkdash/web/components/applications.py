@@ -66,7 +66,7 @@ def find_application(
 def summarize_problems(status: ApplicationStatus) -> str:
     """Return what doesn't work in an application, worst first: "No node is live. 3 more problems."."""
     worst, *others = sorted(status.problems, key=lambda problem: problem.severity.rank)
-    more_problems = f" {count(len(others), 'more_problems problem')}." if others else ""
+    more_problems = f" {count(len(others), 'more problem')}." if others else ""
     return f"{worst.text.rstrip('.')}.{more_problems}"
 
 

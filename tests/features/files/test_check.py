@@ -6,6 +6,7 @@ import gzip
 import json
 import os
 import shutil
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -132,6 +133,46 @@ def test_command_names_the_best_server_and_changes_nothing(
     assert lines[2].startswith(f"zk3  is complete up to {recording.last_zxid:#x}, ")
     assert lines[3] == "Use the files of zk3."
     assert {file: file.read_bytes() for file in tmp_path.glob("*/version-2/*")} == contents
+
+
+def test_damaged_files_that_go_furthest_are_not_recommended_as_they_are(recording: Recording, tmp_path: Path) -> None:
+    folders = [copy_with_damage(recording, tmp_path / name, name) for name in ("zeroed-page", "flipped-log")]
+
+    text = format_report([CheckedFolder(folder, check(folder)) for folder in folders])
+
+    assert f"The files of {folders[1]} go furthest, but don't use them as they are" in text
+    assert f"It lacks the last 80 transactions of {folders[1]}." in text
+    assert "or a backup: they may go further" in text
+
+
+def test_intact_files_are_copied_before_others_replace_them(recording: Recording, tmp_path: Path) -> None:
+    folders = [copy_with_damage(recording, tmp_path / name, name) for name in ("zeroed-log", "torn-end")]
+
+    text = format_report([CheckedFolder(folder, check(folder)) for folder in folders])
+
+    assert f"move the version-2 of {folders[1]} away" in text
+    assert f"cp -a {folders[1]}/version-2 " in text
+
+
+def test_later_files_with_a_lower_zxid_may_be_from_another_ensemble(recording: Recording) -> None:
+    result = check(recording.folder)
+    other = replace(result, last_moment=replace(result.last_moment, zxid=5, time=result.last_moment.time + 60_000))
+
+    text = format_report([CheckedFolder(Path("zk1"), result), CheckedFolder(Path("zk2"), other)])
+
+    assert "zk2  It ends later than zk1, but with a lower zxid. Check that both are from the same ensemble." in text
+
+
+def test_backup_of_only_the_first_snapshot_is_not_called_complete(recording: Recording, tmp_path: Path) -> None:
+    files = find_server_files(recording.copy_to(tmp_path))
+    if files.snapshots[0].zxid != 0:
+        pytest.skip("this version writes no snapshot of the empty tree")
+    for file in (*files.snapshots[1:], *files.logs):
+        file.path.unlink()
+
+    assert check(tmp_path).outcome is Outcome.LOSES
+    assert "it has no logs, and only the empty tree" in report(tmp_path)
+    assert "name that folder with --logs" in report(tmp_path)
 
 
 def test_separate_log_folder_is_found(recording: Recording, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

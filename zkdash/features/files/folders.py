@@ -149,7 +149,7 @@ def _search(top: Path) -> list[_DataFolder]:
         return _without_copies(data_folders, top)
     if has_keeper_files:
         raise FileError(f"{show_path(top)} has files of ClickHouse Keeper. zkdash only reads those of ZooKeeper")
-    raise FileError(f"{show_path(top)} has no snapshot.* or log.* files. Name the dataDir from the server's zoo.cfg")
+    raise FileError(f"{show_path(top)} has no snapshot.* or log.* files. zoo.cfg names the dataDir and dataLogDir")
 
 
 def _without_copies(data_folders: list[_DataFolder], top: Path) -> list[_DataFolder]:

@@ -45,11 +45,12 @@ def format_report(folders: list[CheckedFolder]) -> str:
 
     best = _find_best(folders)
     if best is not None and len(folders) > 1:
-        lines.append(f"Use the files of {best.name}.")
+        lines.append(_recommend(best))
 
     details = []
     for folder in folders:
-        details += [f"{folder.name:{width}}  {detail}" for detail in _list_details(folder.result)]
+        for detail in _compare_with_best(folder, best) + _list_details(folder.result):
+            details.append(f"{folder.name:{width}}  {detail}")
     if details:
         lines += ["", *details]
 
@@ -99,6 +100,26 @@ def _moment_to_json(moment: LastMoment) -> dict[str, Any]:
 def _find_best(folders: list[CheckedFolder]) -> CheckedFolder | None:
     best = choose_best([folder.result for folder in folders if folder.result is not None])
     return None if best is None else next(folder for folder in folders if folder.result is best)
+
+
+def _recommend(best: CheckedFolder) -> str:
+    if best.result is not None and best.result.outcome is Outcome.COMPLETE:
+        return f"Use the files of {best.name}."
+    return f"The files of {best.name} go furthest, but don't use them as they are: follow the steps below."
+
+
+def _compare_with_best(folder: CheckedFolder, best: CheckedFolder | None) -> list[str]:
+    """Say so if files end before the best ones, which they can't show by themselves."""
+    if best is None or best.result is None or folder.result is None:
+        return []
+    own_moment = folder.result.last_moment
+    best_moment = best.result.last_moment
+    if own_moment is None or best_moment is None or own_moment.zxid >= best_moment.zxid:
+        return []
+
+    if own_moment.time is not None and best_moment.time is not None and own_moment.time > best_moment.time:
+        return [f"It ends later than {best.name}, but with a lower zxid. Check that both are from the same ensemble."]
+    return [f"It lacks the last {_count_transactions(own_moment.zxid, best_moment.zxid)} of {best.name}."]
 
 
 # One server
@@ -209,7 +230,7 @@ def _plan_steps(folders: list[CheckedFolder]) -> list[str]:
         return []
 
     best = _find_best(folders)
-    steps = [_advise_copy([results[name] for name in damaged_names])]
+    steps = [_advise_copy(list(results.values()))]
     if any(epoch_of(result.newest_zxid) > 0 for result in results.values()):
         steps.append(
             f"If the other servers still have a quorum, let their leader repair {listed(damaged_names)}. One server at "
@@ -220,7 +241,7 @@ def _plan_steps(folders: list[CheckedFolder]) -> list[str]:
     if best is None or best.result is None:
         steps.append("Check the files of the other servers, or a backup: these have no exact moment.")
         return steps
-    if len(folders) == 1 and not best.result.has_everything:
+    if not best.result.has_everything:
         steps.append("Check the files of the other servers, or a backup: they may go further.")
     return steps + _plan_recovery(best.name, best.result, others=[name for name in results if name != best.name])
 

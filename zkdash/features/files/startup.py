@@ -377,6 +377,8 @@ class _Replay:
         elif not self._archive.logs and counter_of(self._first_zxid) > 0:
             description = f"it has no logs, so it lacks whatever came after {self._first_zxid:#x}"
             yield Finding("no-logs", Effect.LOSES, description)
+        elif not self._archive.logs and self._first_zxid == 0:
+            yield Finding("no-logs", Effect.LOSES, "it has no logs, and only the empty tree of a new server")
 
 
 # Epochs

@@ -285,7 +285,7 @@ def shell_script(znodes: Sequence[Restorable], servers: str, chroot: str) -> str
     ]
     if _creates_znodes(znodes):
         lines += [
-            "# The ACL of all znodes that this creates: zkdash doesn't know the ones that they had.",
+            "# The ACL of all znodes that this creates. The ones that they had aren't restored.",
             f': "${{ACL:?{CHOOSE_ACL}, such as ACL=world:anyone:cdrwa, which lets everybody read and write them}}"',
         ]
 
@@ -373,7 +373,7 @@ def python_script(znodes: Sequence[Restorable], servers: str, chroot: str) -> st
         lines += [
             "from kazoo.security import CREATOR_ALL_ACL, OPEN_ACL_UNSAFE, make_digest_acl",
             "",
-            "# The ACL of all znodes that this creates: zkdash doesn't know the ones that they had.",
+            "# The ACL of all znodes that this creates. The ones that they had aren't restored.",
             "# OPEN_ACL_UNSAFE lets everybody read and write them.",
             "ACL = None",
             "if ACL is None:",

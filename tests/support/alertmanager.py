@@ -52,7 +52,7 @@ class RealAlertmanager:
 
 
 @contextlib.contextmanager
-def alertmanager(folder: Path) -> Iterator[RealAlertmanager]:
+def running_alertmanager(folder: Path) -> Iterator[RealAlertmanager]:
     """Run a single Alertmanager without clustering."""
     (folder / "alertmanager.yml").write_text(CONFIG)
     alertmanager = RealAlertmanager(port := free_port())

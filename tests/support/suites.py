@@ -22,6 +22,7 @@ MARKERS_BY_FIXTURE = {
     "postgresql": "postgresql",
     "network": "long",
     "promtool": "long",
+    "alertmanager": "long",
     "site": "site",
     "own_site": "site",
 }

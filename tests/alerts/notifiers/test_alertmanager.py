@@ -7,8 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support.alertmanager import RealAlertmanager
-from tests.support.alertmanager import alertmanager as started
+from tests.support.alertmanager import RealAlertmanager, running_alertmanager
 from tests.support.messages import NOW, OPENED, delivery, incident, message
 from tests.support.receiver import Receiver, receiver, status
 from tests.support.until import until
@@ -21,9 +20,9 @@ SETTINGS = AlertmanagerSettings(("http://am:9093",), labels=(("team", "data"),),
 
 
 @pytest.fixture(scope="module")
-def real(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealAlertmanager]:
-    with started(tmp_path_factory.mktemp("alertmanager")) as one:
-        yield one
+def alertmanager(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealAlertmanager]:
+    with running_alertmanager(tmp_path_factory.mktemp("alertmanager")) as running:
+        yield running
 
 
 def now() -> int:
@@ -35,27 +34,27 @@ def settings(*urls: str, hold_s: float = 600.0) -> AlertmanagerSettings:
     return AlertmanagerSettings(urls, (("team", "data"),), hold_s)
 
 
-async def test_an_alert_fires_and_is_resolved_in_a_real_alertmanager(real: RealAlertmanager) -> None:
+async def test_an_alert_fires_and_is_resolved_in_a_real_alertmanager(alertmanager: RealAlertmanager) -> None:
     opened = format_iso_time(now() - 60_000)
     firing = message(incident(opened_at=opened), incident(rule="server-down", subject="zk1:2181", opened_at=opened))
-    answer = await settings(real.url).send(delivery(firing), firing, now())
+    answer = await settings(alertmanager.url).send(delivery(firing), firing, now())
     assert (answer.status, answer.error) == (200, "")
-    await until(lambda: set(real.alerts()) == {"ZooKeeperLost", "ZooKeeperServerDown"}, what="both to fire")
-    alerts = real.alerts()
+    await until(lambda: set(alertmanager.alerts()) == {"ZooKeeperLost", "ZooKeeperServerDown"}, what="both to fire")
+    alerts = alertmanager.alerts()
     assert alerts["ZooKeeperServerDown"]["labels"]["server"] == "zk1:2181"
     assert alerts["ZooKeeperLost"]["startsAt"] == opened
 
     over = message(incident(opened_at=opened, resolved_at=format_iso_time(now()), status="resolved"), kind="resolved")
-    answer = await settings(real.url).send(delivery(over, DeliveryKind.RESOLVED), over, now())
+    answer = await settings(alertmanager.url).send(delivery(over, DeliveryKind.RESOLVED), over, now())
     assert answer.error == ""
-    await until(lambda: set(real.alerts()) == {"ZooKeeperServerDown"}, what="one to be resolved")
+    await until(lambda: set(alertmanager.alerts()) == {"ZooKeeperServerDown"}, what="one to be resolved")
 
 
-async def test_incident_that_becomes_critical_is_no_longer_a_warning(real: RealAlertmanager) -> None:
+async def test_incident_that_becomes_critical_is_no_longer_a_warning(alertmanager: RealAlertmanager) -> None:
     for severity in ("warning", "critical"):
         one = incident(rule="raised", severity=severity, opened_at=format_iso_time(now() - 60_000))
-        assert (await settings(real.url).send(delivery(message(one)), message(one), now())).error == ""
-        await until(lambda: real.severities("ZooKeeperRaised") == [severity], what=f"only {severity}")  # noqa: B023
+        assert (await settings(alertmanager.url).send(delivery(message(one)), message(one), now())).error == ""
+        await until(lambda: alertmanager.severities("ZooKeeperRaised") == [severity], what=f"only {severity}")  # noqa: B023
 
 
 def test_each_affected_cluster_has_an_alert() -> None:
@@ -65,33 +64,33 @@ def test_each_affected_cluster_has_an_alert() -> None:
     assert places == ["Orders (kafka)", "solr"]
 
 
-async def test_an_alert_that_is_sent_again_ends_later(real: RealAlertmanager) -> None:
+async def test_an_alert_that_is_sent_again_ends_later(alertmanager: RealAlertmanager) -> None:
     refreshed = incident(rule="refreshed", opened_at=format_iso_time(now() - 60_000))
-    await settings(real.url, hold_s=60).send(delivery(message(refreshed)), message(refreshed), now())
-    before = real.alerts()["ZooKeeperRefreshed"]
-    assert (await settings(real.url, hold_s=600).refresh([refreshed], now())).error == ""
-    after = real.alerts()["ZooKeeperRefreshed"]
+    await settings(alertmanager.url, hold_s=60).send(delivery(message(refreshed)), message(refreshed), now())
+    before = alertmanager.alerts()["ZooKeeperRefreshed"]
+    assert (await settings(alertmanager.url, hold_s=600).refresh([refreshed], now())).error == ""
+    after = alertmanager.alerts()["ZooKeeperRefreshed"]
     assert after["fingerprint"] == before["fingerprint"]
     assert after["endsAt"] > before["endsAt"]
     assert after["startsAt"] == before["startsAt"]
 
 
-async def test_test_message_is_labelled_as_a_test(real: RealAlertmanager) -> None:
+async def test_test_message_is_labelled_as_a_test(alertmanager: RealAlertmanager) -> None:
     told = message(kind="test")
-    assert (await settings(real.url).send(delivery(told, DeliveryKind.TEST), told, now())).error == ""
-    assert real.alerts()["ZkdashTest"]["annotations"]["summary"] == "Test from zkdash: alerts arrive here."
+    assert (await settings(alertmanager.url).send(delivery(told, DeliveryKind.TEST), told, now())).error == ""
+    assert alertmanager.alerts()["ZkdashTest"]["annotations"]["summary"] == "Test from zkdash: alerts arrive here."
 
 
-async def test_message_rejected_by_a_real_alertmanager_is_a_permanent_error(real: RealAlertmanager) -> None:
+async def test_message_rejected_by_a_real_alertmanager_is_a_permanent_error(alertmanager: RealAlertmanager) -> None:
     told = message(incident(opened_at="yesterday"))
-    answer = await settings(real.url).send(delivery(told), told, now())
+    answer = await settings(alertmanager.url).send(delivery(told), told, now())
     assert (answer.status, answer.permanent) == (400, True)
     assert "yesterday" in answer.response
 
 
-async def test_one_alertmanager_of_a_cluster_is_enough(real: RealAlertmanager) -> None:
+async def test_one_alertmanager_of_a_cluster_is_enough(alertmanager: RealAlertmanager) -> None:
     dead = f"http://user:sesame@127.0.0.1:{free_port()}"
-    answer = await settings(dead, real.url).send(delivery(message()), message(), now())
+    answer = await settings(dead, alertmanager.url).send(delivery(message()), message(), now())
     assert (answer.status, answer.error) == (200, "")
     assert answer.note.startswith("1 of 2 accepted it: http://127.0.0.1:")
     assert answer.note.endswith("connection refused")

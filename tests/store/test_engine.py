@@ -328,6 +328,25 @@ async def test_a_process_that_hangs_in_a_transaction_loses_its_locks(postgresql:
     await other.close()
 
 
+async def test_a_session_that_ends_right_before_its_commit_makes_the_store_unavailable(postgresql: PostgreSQL) -> None:
+    store = Store(postgresql.new_database())
+    await store.open()
+
+    async def commit_between_error_and_close() -> None:
+        async with store.begin_recording() as connection:
+            pid = await connection.scalar(text("SELECT pg_backend_pid()"))
+            postgresql.psql(f"SELECT pg_terminate_backend({pid}, 5000)")  # blocks the event loop, like a pause
+            # In two turns, the event loop reads PostgreSQL's error, but not yet that the connection is closed.
+            await asyncio.sleep(0)
+            await asyncio.sleep(0)
+
+    with pytest.raises(StoreUnavailable):
+        await commit_between_error_and_close()
+    async with store.begin_recording() as connection:
+        assert await connection.scalar(text("SELECT 1")) == 1
+    await store.close()
+
+
 async def test_a_process_that_hangs_after_preparing_a_statement_cannot_keep_another_one_from_recording(
     postgresql: PostgreSQL, monkeypatch: pytest.MonkeyPatch
 ) -> None:

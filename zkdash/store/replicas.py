@@ -160,7 +160,8 @@ async def execute_unprepared(connection: Connection, statements: str) -> str:
     driver: Any = (await connection.get_raw_connection()).driver_connection
     try:
         return str(await driver.execute(statements))
-    except (asyncpg.PostgresError, asyncpg.InterfaceError) as error:
+    except (asyncpg.PostgresError, asyncpg.InterfaceError, asyncpg.InternalClientError) as error:
+        # InternalClientError: PostgreSQL has ended the session, and asyncpg has yet to see the connection close.
         raise ConnectionError(str(error)) from error
 
 

@@ -12,8 +12,8 @@ from functools import partial
 from bench.results import Figures, Measured, alternate
 from zkdash.ensemble.server_states import ServerState, ServerStateChange
 from zkdash.features.sessions.facts import LossFacts
-from zkdash.features.sessions.known import SessionTracker
 from zkdash.features.sessions.losses import explain_as_rows
+from zkdash.features.sessions.tracker import SessionTracker
 from zkdash.zookeeper.admin import Command, CommandAnswer, Transport
 from zkdash.zookeeper.observer import Transaction
 
@@ -54,11 +54,11 @@ def deadlines(second: int) -> CommandAnswer:
 def gather_facts(known: SessionTracker, changes: list[ServerStateChange], now: int) -> LossFacts:
     answers = {server: list(times) for server, times in known.answer_times_by_server.items()}
     return LossFacts(
-        list(known.by_id.values()),
+        list(known.session_by_id.values()),
         changes,
         now,
         tick_ms=2000,
-        notice_delay_ms=4000,
+        polling_delay_ms=4000,
         max_client_cnxns=60,
         answer_times_by_server=answers,
     )

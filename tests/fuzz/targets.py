@@ -17,7 +17,7 @@ from zkdash.config import load
 from zkdash.config.ini import ConfigError, ConfigProblem
 from zkdash.config.masking import MaskingConfig
 from zkdash.ensemble.facts import parse_server_config
-from zkdash.features.sessions.known import SessionTracker
+from zkdash.features.sessions.tracker import SessionTracker
 from zkdash.znodes.formats.registry import detect, render_body
 from zkdash.znodes.masking import mask
 from zkdash.znodes.masking.rules import compile_rules

@@ -146,7 +146,7 @@ async def site(tmp_path: Path, tree: Tree, monkeypatch: pytest.MonkeyPatch) -> A
         session = LostSession("0x1", "10.0.0.7", "zk1:2181", 9000, None, now - 89_000, now - 80_000, None, 1, (gone,))
         row = {"cluster": "vault", "first": now - 80_000, "last": now - 80_000, "number": 1, "kind": "client"}
         row |= {"subject": "10.0.0.7", "sentence": "10.0.0.7 lost its session", "evidence": "[]", "announced": "client"}
-        await running.platform.store.write(queries.put, 0, row | {"sessions": orjson.dumps([session]).decode()})
+        await running.platform.store.write(queries.save_loss, 0, row | {"sessions": orjson.dumps([session]).decode()})
         fire(running, "vault", "zqvault-reason")
         await until(lambda: any(one.rule for one in running.bus.heard["Event.recorded!"]), what="what happened")
         yield running

@@ -16,7 +16,7 @@ from tests.support.zookeeper import ZooKeeperServer
 from zkdash.config.clusters import ClusterConfig, TlsConfig
 from zkdash.demo import free_port
 from zkdash.ensemble.verdict import Health
-from zkdash.features.sessions.known import SessionTracker
+from zkdash.features.sessions.tracker import SessionTracker
 from zkdash.zookeeper.admin import Command, CommandAnswer, CommandTarget, FailureReason, Transport
 from zkdash.zookeeper.admin.commands import ask
 

@@ -51,13 +51,13 @@ class Ensemble:
     async def tick(self, seconds: int = 0) -> None:
         """Let time pass, and wait until the service has done its work."""
         self.clock.advance(seconds)
-        followed = self.service._followed["prod"]
-        followed.rests_until = 0.0
+        followed = self.service._ensemble_by_cluster["prod"]
+        followed.next_explanation_allowed_at = 0.0
         self.bus.PubSub.publish("Application.tick!")
         await until(lambda: len(followed.tasks) == 1, what="losses to be explained")
 
     async def losses(self) -> list[Row]:
-        return await self.store.read(queries.find, ["prod"], limit=100)
+        return await self.store.read(queries.find_losses, ["prod"], limit=100)
 
 
 @asynccontextmanager
@@ -88,7 +88,7 @@ async def following(
     ensemble = Ensemble(store, clock, bus, service)
     ensemble.recorded = recorded
     if is_listed:
-        coverage = service._followed["prod"].coverage
+        coverage = service._ensemble_by_cluster["prod"].coverage
         coverage.note_servers(["zk1:2181"], "zk1:2181", clock.now())
         coverage.note_reply(dump(0, None), clock.now())
     try:

@@ -153,9 +153,9 @@ class Planter:
         platform = self._site.platform
         async with following(platform.store, Clock(now_ms() - 20_000), rules=platform.config.rules) as ensemble:
             ensemble.expire(7)
-            followed = ensemble.service._followed[CLUSTER]
-            followed.tracker.by_id[7].address = ADDRESS
-            followed.tracker.by_id[7].paths = (f"{self._site[CLUSTER].config.path}{HIDDEN}/zqchild",)
+            followed = ensemble.service._ensemble_by_cluster[CLUSTER]
+            followed.tracker.session_by_id[7].address = ADDRESS
+            followed.tracker.session_by_id[7].ephemeral_paths = (f"{self._site[CLUSTER].config.path}{HIDDEN}/zqchild",)
             await ensemble.tick()
             await ensemble.tick(130)
             tracker = ensemble.service._rules

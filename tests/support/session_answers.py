@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import orjson
 
-from zkdash.features.sessions.known import SessionTracker
+from zkdash.features.sessions.tracker import SessionTracker
 from zkdash.zookeeper.admin import Command, CommandAnswer, Transport
 
 T0 = 1_700_000_000_000
@@ -47,12 +47,14 @@ def mntr(at_s: float, total: int, way: Transport = Transport.WORD) -> CommandAns
     return CommandAnswer("zk1:2181", Command.MNTR, way, body.encode(), T0 + round(at_s * 1000))
 
 
-def end_unclearly(known: SessionTracker, session: int, start_s: int) -> None:
+def end_unclearly(tracker: SessionTracker, session: int, start_s: int) -> None:
     """Let a session with a timeout of 2 s end 2.8 s after a time, before its client seems silent."""
     for second, due in ((0, 1), (0.7, 2), (1.4, 2), (2.1, 2), (2.8, None)):
         answers = [replace(cons(4), at=T0 + 1000 * start_s)] if second == 0 else []
         answers.append(dump(start_s + second, due and start_s + due))
         bodies = (each.body.replace(f"{ID:x}".encode(), f"{session:x}".encode()) for each in answers)
         short = (body.replace(b"to=6000", b"to=2000") for body in bodies)
-        known.add_answers([replace(each, body=body) for each, body in zip(answers, short, strict=True)], answers[-1].at)
-    assert known.counter_needed_after == answers[-1].at
+        tracker.add_answers(
+            [replace(each, body=body) for each, body in zip(answers, short, strict=True)], answers[-1].at
+        )
+    assert tracker.counter_needed_after == answers[-1].at

@@ -11,7 +11,7 @@ import pytest
 import zkdash
 from tests.support.admin_answers import CONS, DUMP, FIRST, SECOND, said, signed
 from zkdash.common.worker import run_limited
-from zkdash.features.sessions.known import SessionTracker
+from zkdash.features.sessions.tracker import SessionTracker
 from zkdash.zookeeper.admin import Command, sessions
 from zkdash.zookeeper.admin.sessions import (
     ConnectedSession,
@@ -53,7 +53,7 @@ def test_connected_sessions_are_read(body: bytes, expected: ConnectedSession) ->
 def test_invalid_connection_costs_only_itself(line: bytes) -> None:
     tracker = SessionTracker()
     tracker.add_answers([said(Command.CONS, LINE.replace(b"0x1b", b"0x5") + line)], 0)
-    assert list(tracker.by_id) == [5]
+    assert list(tracker.session_by_id) == [5]
 
 
 def test_expiry_times_are_read_for_sessions_but_not_for_connections() -> None:
@@ -112,7 +112,7 @@ def test_nonsense_is_parsed_within_the_limits_of_a_process() -> None:
 
 def test_parsers_of_answers_do_not_use_patterns_that_backtrack() -> None:
     root = Path(zkdash.__file__).parent
-    for module in [*root.glob("zookeeper/admin/*.py"), root / "features/sessions/known.py"]:
+    for module in [*root.glob("zookeeper/admin/*.py"), root / "features/sessions/tracker.py"]:
         for node in ast.walk(ast.parse(module.read_text())):
             if isinstance(node, ast.Import):
                 assert "re" not in [alias.name for alias in node.names], module

@@ -141,7 +141,7 @@ async def test_clients_are_offered_only_where_they_connect(own_site: Site, monke
 
     loss = {"cluster": "prod", "first": 1, "last": 1, "number": 1, "kind": "client", "subject": "", "sentence": ""}
     loss |= {"evidence": "[]", "sessions": '[{"client":"10.0.0.9"}]', "announced": ""}
-    await own_site.platform.store.write(session_queries.put, 0, loss)
+    await own_site.platform.store.write(session_queries.save_loss, 0, loss)
     assert await offered("q=10.0.0.9") == ["/clusters/prod/clients/10.0.0.9"]
 
     own_site.platform.access = door = Door(own_site.platform.access)

@@ -40,7 +40,7 @@ async def lose(site: Site, client: str = CLIENT, kind: str = "client", at: int =
     evidence = json.dumps(["61 other sessions on zk2:2181 weren't affected."])
     row = {"cluster": "prod", "first": at, "last": at, "number": 1, "kind": kind, "subject": client}
     row |= {"sentence": SENTENCE, "evidence": evidence, "sessions": orjson.dumps([session]).decode(), "announced": kind}
-    await site.platform.store.write(queries.put, 0, row | more)
+    await site.platform.store.write(queries.save_loss, 0, row | more)
 
 
 def let_see(monkeypatch: pytest.MonkeyPatch, sight: SessionVisibility | None) -> None:
@@ -274,7 +274,9 @@ async def test_page_of_an_outage_names_no_clients_to_people_who_may_not_see_them
 
 
 REFUSED = SessionVisibility(
-    losses_check=LOSSES_CHECK.needs_word("dump", ["zk2:2181"]), addresses_check=ADDRESSES_CHECK, is_ruled_out=True
+    losses_check=LOSSES_CHECK.needs_word("dump", ["zk2:2181"]),
+    addresses_check=ADDRESSES_CHECK,
+    is_prevented_by_servers=True,
 )
 
 

@@ -20,18 +20,18 @@ async def add_losses(store: Store, cluster: str, number: int) -> list[int]:
     sessions = "ä" * (LOSS_BYTES // 2 - queries.ROW_OVERHEAD_BYTES)
     row = {"cluster": cluster, "first": NOW, "last": NOW, "number": 1, "sessions": sessions, **texts}
     async with store.begin() as connection:
-        return [await queries.put(connection, 0, row) for _ in range(number)]
+        return [await queries.save_loss(connection, 0, row) for _ in range(number)]
 
 
 async def find_ids(store: Store, cluster: str) -> list[int]:
-    return sorted(row["id"] for row in await store.read(queries.find, [cluster], limit=100))
+    return sorted(row["id"] for row in await store.read(queries.find_losses, [cluster], limit=100))
 
 
 async def test_clusters_with_the_most_losses_lose_their_oldest(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
     quiet = await add_losses(store, "quiet", 2)
     noisy = await add_losses(store, "noisy", 12)
     busy = await add_losses(store, "busy", 6)
-    service: Any = SimpleNamespace(_store=store, _followed={})
+    service: Any = SimpleNamespace(_store=store, _ensemble_by_cluster={})
     monkeypatch.setattr("zkdash.store.BATCH", 3)
 
     monkeypatch.setattr(queries, "MAX_TOTAL_BYTES", 20 * LOSS_BYTES)

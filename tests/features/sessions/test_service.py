@@ -44,7 +44,7 @@ from zkdash.zookeeper.states import Cause, Severity
 async def test_loss_is_stored_at_once_and_announced_when_no_more_follow(store: Store) -> None:
     async with following(store) as ensemble:
         ensemble.expire(7)
-        ensemble.service._followed["prod"].tracker.by_id[7].address = "10.0.3.14"
+        ensemble.service._ensemble_by_cluster["prod"].tracker.session_by_id[7].address = "10.0.3.14"
         await ensemble.tick()
         (loss,) = await ensemble.losses()
         (session,) = json.loads(loss["sessions"])
@@ -68,7 +68,7 @@ async def test_loss_while_zkdash_was_down_for_long_is_listed_once(store: Store) 
     for _ in range(2):  # after a crash, zkdash may receive them again
         async with following(store, clock) as ensemble:
             ensemble.bus.PubSub.publish("Sessions.heard!", "prod", missed)
-            followed = ensemble.service._followed["prod"]
+            followed = ensemble.service._ensemble_by_cluster["prod"]
             followed.tracker.add_answers([], clock.now())
             await ensemble.tick()
             (loss,) = await ensemble.losses()
@@ -79,7 +79,7 @@ async def test_loss_while_zkdash_was_down_for_long_is_listed_once(store: Store) 
 
 async def test_sessions_of_zkdash_itself_are_not_reported(store: Store) -> None:
     async with following(store) as ensemble:
-        followed = ensemble.service._followed["prod"]
+        followed = ensemble.service._ensemble_by_cluster["prod"]
         await ensemble.service._poll_servers(followed, ())
         ensemble.expire(99)
         await ensemble.tick()
@@ -91,7 +91,9 @@ async def test_busy_machine_does_not_delay_explanations(store: Store, monkeypatc
     async with following(store) as ensemble:
         ensemble.expire(7)
         await ensemble.tick()
-        assert ensemble.service._followed["prod"].rests_until < time.monotonic() + 1  # 5 s if it counted the waiting
+        assert (
+            ensemble.service._ensemble_by_cluster["prod"].next_explanation_allowed_at < time.monotonic() + 1
+        )  # 5 s if it counted the waiting
 
 
 async def test_many_losses_do_not_delay_the_next_for_long(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -99,7 +101,7 @@ async def test_many_losses_do_not_delay_the_next_for_long(store: Store, monkeypa
     async with following(store) as ensemble:
         ensemble.expire(7)
         await ensemble.tick()
-        assert ensemble.service._followed["prod"].rests_until < time.monotonic() + 3
+        assert ensemble.service._ensemble_by_cluster["prod"].next_explanation_allowed_at < time.monotonic() + 3
 
 
 async def test_losses_are_explained_as_often_as_servers_are_asked(
@@ -107,11 +109,11 @@ async def test_losses_are_explained_as_often_as_servers_are_asked(
 ) -> None:
     monkeypatch.setattr("zkdash.features.sessions.service._explain_and_measure_cpu_time", lambda *_: ([], 0.2))
     async with following(store) as ensemble:
-        followed = ensemble.service._followed["prod"]
+        followed = ensemble.service._ensemble_by_cluster["prod"]
         await until(lambda: followed.poll_interval_s < MAX_POLL_INTERVAL_S, what="the servers to be asked")
         ensemble.expire(7)
         await ensemble.tick()
-        assert followed.rests_until <= time.monotonic() + followed.poll_interval_s
+        assert followed.next_explanation_allowed_at <= time.monotonic() + followed.poll_interval_s
 
 
 async def test_closed_sessions_are_no_losses(store: Store) -> None:
@@ -135,7 +137,7 @@ async def test_reason_is_final_after_two_minutes(store: Store, monkeypatch: pyte
         del row["id"], row["announced"], row["number"]
         monkeypatch.setattr("zkdash.features.sessions.service.explain_as_rows", lambda *_: [(row, {7, 8})])
         ensemble.clock.advance(200)
-        ensemble.service._followed["prod"].tracker.last_loss_noticed_at = ensemble.clock.now()
+        ensemble.service._ensemble_by_cluster["prod"].tracker.last_loss_noticed_at = ensemble.clock.now()
         await ensemble.tick()
         assert [loss["sentence"] for loss in await ensemble.losses()] == [loss["sentence"] for loss in before]
 
@@ -164,16 +166,16 @@ async def test_loss_that_is_split_when_its_reason_becomes_final_keeps_all_sessio
 
 async def test_return_of_a_client_is_shown_soon(store: Store) -> None:
     async with following(store) as ensemble:
-        known = ensemble.service._followed["prod"].tracker
+        tracker = ensemble.service._ensemble_by_cluster["prod"].tracker
         ensemble.send(7, timeout=6000)
-        known.by_id[7].address = "10.0.3.14"
+        tracker.session_by_id[7].address = "10.0.3.14"
         ensemble.clock.advance(20)
         ensemble.send(7, closed_by=0)
         await ensemble.tick()
         await ensemble.tick(10)
         ensemble.clock.advance(2)
         ensemble.send(ID, timeout=6000)
-        known.add_answers([cons(4)], back := ensemble.clock.now())
+        tracker.add_answers([cons(4)], back := ensemble.clock.now())
         await ensemble.tick(5)
         (loss,) = await ensemble.losses()
         assert [session["back"] for session in json.loads(loss["sessions"])] == [back]
@@ -202,7 +204,7 @@ async def test_reason_is_final_after_the_first_minute(store: Store, monkeypatch:
         row = {name: before[name] for name in before.keys() - {"id", "announced", "number"}}
         rows = [({**row, "evidence": '["1 other session was affected."]'}, {7})]
         monkeypatch.setattr("zkdash.features.sessions.service.explain_as_rows", lambda *_: rows)
-        ensemble.service._followed["prod"].tracker.last_loss_noticed_at = ensemble.clock.now()
+        ensemble.service._ensemble_by_cluster["prod"].tracker.last_loss_noticed_at = ensemble.clock.now()
         await ensemble.tick(3)
         assert [loss["evidence"] for loss in await ensemble.losses()] == [before["evidence"]]
 
@@ -210,7 +212,7 @@ async def test_reason_is_final_after_the_first_minute(store: Store, monkeypatch:
 @pytest.mark.parametrize("is_announced", [False, True])
 async def test_loss_that_turns_out_wrong_is_withdrawn(store: Store, is_announced: bool) -> None:
     async with following(store) as ensemble:
-        followed = ensemble.service._followed["prod"]
+        followed = ensemble.service._ensemble_by_cluster["prod"]
         for session in (7, 8, 9):
             ensemble.send(session, timeout=6000)
         ensemble.clock.advance(20)
@@ -221,7 +223,9 @@ async def test_loss_that_turns_out_wrong_is_withdrawn(store: Store, is_announced
         followed.final_loss_ids.clear()
         for still_open, numbers in (((7,), [2]), ((7, 8, 9), [])):
             for session in still_open:
-                followed.tracker.by_id[session].ended_at = followed.tracker.by_id[session].has_expired = None
+                followed.tracker.session_by_id[session].ended_at = followed.tracker.session_by_id[
+                    session
+                ].has_expired = None
             followed.tracker.last_loss_noticed_at = ensemble.clock.now()
             await ensemble.tick(3)
             assert [loss["number"] for loss in await ensemble.losses()] == numbers
@@ -245,7 +249,7 @@ async def test_leader_is_asked_at_once_whether_a_session_has_expired(
 
     monkeypatch.setattr("zkdash.features.sessions.service.ask", ask)
     async with following(store) as ensemble:
-        followed = ensemble.service._followed["prod"]
+        followed = ensemble.service._ensemble_by_cluster["prod"]
         followed.container.members = Members((CommandTarget("zk1:2181", "127.0.0.1", 2181, "127.0.0.1"),))
         samples = {"zk1:2181": Sample("prod", "zk1:2181", T0, ok=True, role=ServerRole.LEADER, metrics=metrics)}
         ensemble.bus.ensemble.latest = lambda _: SimpleNamespace(
@@ -256,21 +260,21 @@ async def test_leader_is_asked_at_once_whether_a_session_has_expired(
         end_unclearly(followed.tracker, ID, 0)
         for _ in range(2):
             await ensemble.service._poll_servers(followed, ())
-        assert followed.tracker.by_id[ID].has_expired is expired
+        assert followed.tracker.session_by_id[ID].has_expired is expired
         assert asked.count(Command.MNTR) == len(metrics)
 
 
 async def test_session_that_ends_while_no_server_is_serving_may_have_been_closed(store: Store) -> None:
     async with following(store) as ensemble:
-        followed = ensemble.service._followed["prod"]
+        followed = ensemble.service._ensemble_by_cluster["prod"]
         followed.tracker.tick_ms = 500
         followed.tracker.add_answers([cons(4), dump(0, 6)], T0)
         samples = {"zk1:2181": Sample("prod", "zk1:2181", T0, ok=False, role=ServerRole.LOOKING)}
         ensemble.bus.ensemble.latest = lambda _: SimpleNamespace(samples=samples, full_samples={}, server_configs={})
         await ensemble.service._poll_servers(followed, ())
         followed.tracker.add_answers([dump(9, None), dump(10, None)], T0)
-        assert followed.tracker.by_id[ID].ended_at is not None
-        assert followed.tracker.by_id[ID].has_expired is None
+        assert followed.tracker.session_by_id[ID].ended_at is not None
+        assert followed.tracker.session_by_id[ID].has_expired is None
 
 
 async def test_only_the_leader_of_the_newest_epoch_is_asked(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -282,7 +286,7 @@ async def test_only_the_leader_of_the_newest_epoch_is_asked(store: Store, monkey
 
     monkeypatch.setattr("zkdash.features.sessions.service.ask", ask)
     async with following(store) as ensemble:
-        followed = ensemble.service._followed["prod"]
+        followed = ensemble.service._ensemble_by_cluster["prod"]
         followed.container.members = Members(
             tuple(CommandTarget(name, "127.0.0.1", 2181, "127.0.0.1") for name in ("zk1", "zk2"))
         )
@@ -313,7 +317,7 @@ async def test_leader_behind_a_load_balancer_is_found(store: Store, monkeypatch:
 
     monkeypatch.setattr("zkdash.features.sessions.service.ask", ask)
     async with following(store) as ensemble:
-        followed = ensemble.service._followed["prod"]
+        followed = ensemble.service._ensemble_by_cluster["prod"]
         followed.container.members = Members((CommandTarget("lb", "127.0.0.1", 2181, "127.0.0.1"),))
         sample = Sample("prod", "lb", T0, ok=True, role=ServerRole.LOAD_BALANCER)
         ensemble.bus.ensemble.latest = lambda _: SimpleNamespace(
@@ -321,7 +325,7 @@ async def test_leader_behind_a_load_balancer_is_found(store: Store, monkeypatch:
         )
         for _ in range(6):
             await ensemble.service._poll_servers(followed, ())
-        assert followed.tracker.by_id[ID].has_expired
+        assert followed.tracker.session_by_id[ID].has_expired
 
 
 async def test_restart_neither_repeats_nor_forgets_a_loss(store: Store) -> None:
@@ -373,9 +377,9 @@ async def test_rule_counts_all_losses_if_there_are_several(store: Store) -> None
 
 async def test_silent_clients_are_reported_before_they_lose_their_sessions(store: Store) -> None:
     async with following(store) as ensemble:
-        known = ensemble.service._followed["prod"].tracker
-        known.add_answers([cons(4)], T0)
-        known.silent_ms_by_id = dict.fromkeys([*known.by_id, *range(40)], 3300)
+        tracker = ensemble.service._ensemble_by_cluster["prod"].tracker
+        tracker.add_answers([cons(4)], T0)
+        tracker.silence_ms_by_session_id = dict.fromkeys([*tracker.session_by_id, *range(40)], 3300)
         for _ in range(5):
             await ensemble.tick(1)
         (fired,) = ensemble.recorded
@@ -385,11 +389,11 @@ async def test_silent_clients_are_reported_before_they_lose_their_sessions(store
 
 async def test_clients_that_have_yet_to_return_after_an_outage_are_not_reported(store: Store) -> None:
     async with following(store) as ensemble:
-        known = ensemble.service._followed["prod"].tracker
-        known.add_answers([cons(4)], T0)
-        known.by_id.update({id: replace(known.by_id[ID], id=id) for id in range(40)})
+        tracker = ensemble.service._ensemble_by_cluster["prod"].tracker
+        tracker.add_answers([cons(4)], T0)
+        tracker.session_by_id.update({id: replace(tracker.session_by_id[ID], id=id) for id in range(40)})
         for silent_ms, causes in ((75_000, []), (3300, [Cause.FIRING]), (75_000, [Cause.FIRING, Cause.RESOLVED])):
-            known.silent_ms_by_id = dict.fromkeys(known.by_id, silent_ms)
+            tracker.silence_ms_by_session_id = dict.fromkeys(tracker.session_by_id, silent_ms)
             for _ in range(5):
                 await ensemble.tick(15)
             assert [one.cause for one in ensemble.recorded] == causes
@@ -399,7 +403,7 @@ async def test_events_name_no_client_if_some_people_may_not_see_clients(store: S
     access = AccessConfig(grants=(GrantConfig("team", paths=("/team",), clusters=("*",)),))
     async with following(store, access=access) as ensemble:
         ensemble.expire(7)
-        ensemble.service._followed["prod"].tracker.by_id[7].address = "10.0.3.14"
+        ensemble.service._ensemble_by_cluster["prod"].tracker.session_by_id[7].address = "10.0.3.14"
         await ensemble.tick()
         await ensemble.tick(130)
         assert [one.reason for one in ensemble.recorded] == ["1 session expired"]
@@ -410,7 +414,7 @@ async def test_two_commits_at_once_are_not_started(store: Store) -> None:
         ensemble.expire(7)
         for _ in range(3):
             ensemble.bus.PubSub.publish("Application.tick!")
-        assert len(ensemble.service._followed["prod"].tasks) == 2
+        assert len(ensemble.service._ensemble_by_cluster["prod"].tasks) == 2
         await asyncio.sleep(0)
         await ensemble.tick()
         assert len(await ensemble.losses()) == 1
@@ -437,7 +441,7 @@ async def test_servers_list_their_connections_only_if_these_may_have_changed(
 
     monkeypatch.setattr("zkdash.features.sessions.service.ask", ask)
     async with following(store) as ensemble:
-        service, followed = ensemble.service, ensemble.service._followed["prod"]
+        service, followed = ensemble.service, ensemble.service._ensemble_by_cluster["prod"]
         followed.container.members = Members((CommandTarget("zk1", "127.0.0.1", 2181, "127.0.0.1"),))
         for number, expected in ((5, True), (5, True), (5, False), (5, False), (4, True), (4, False)):
             sample = Sample(
@@ -450,7 +454,7 @@ async def test_servers_list_their_connections_only_if_these_may_have_changed(
             await service._poll_servers(followed, ())
             assert asked == [*([Command.CONS] if expected else []), Command.DUMP]
         for timeout, expected in ((3000, True), (4000, False)):  # probes are too rare for the first one
-            followed.tracker.by_id[ID].timeout_ms = timeout
+            followed.tracker.session_by_id[ID].timeout_ms = timeout
             asked.clear()
             await service._poll_servers(followed, ())
             assert (Command.CONS in asked) is expected
@@ -472,7 +476,7 @@ async def test_clients_can_close_sessions_while_the_leader_is_only_slow_to_list_
 
     monkeypatch.setattr("zkdash.features.sessions.service.ask", ask)
     async with following(store) as ensemble:
-        service, followed = ensemble.service, ensemble.service._followed["prod"]
+        service, followed = ensemble.service, ensemble.service._ensemble_by_cluster["prod"]
         followed.container.members = Members((CommandTarget("zk1", "127.0.0.1", 2181, "127.0.0.1"),))
         sample = Sample("prod", "zk1", T0 + answers_probes, ok=True, role=ServerRole.LEADER)
         ensemble.bus.ensemble.latest = lambda _: SimpleNamespace(
@@ -480,8 +484,8 @@ async def test_clients_can_close_sessions_while_the_leader_is_only_slow_to_list_
         )
         for _ in range(4):
             await service._poll_servers(followed, ())
-        assert followed.tracker.by_id[ID].ended_at is not None
-        assert followed.tracker.by_id[ID].has_expired is expired
+        assert followed.tracker.session_by_id[ID].ended_at is not None
+        assert followed.tracker.session_by_id[ID].has_expired is expired
 
 
 TARGET = CommandTarget("zk1:2181", "127.0.0.1", 2181, "127.0.0.1")
@@ -494,7 +498,7 @@ class Leader:
     def __init__(self, ensemble: Ensemble, monkeypatch: pytest.MonkeyPatch, version: str = "3.8.4") -> None:
         self._ensemble = ensemble
         self._version = version
-        self.followed = ensemble.service._followed["prod"]
+        self.followed = ensemble.service._ensemble_by_cluster["prod"]
         self.followed.container.members = Members((TARGET,))
         for task in self.followed.tasks:
             task.cancel()  # the test decides when it's asked
@@ -536,7 +540,7 @@ def list_one_client(command: Command) -> CommandAnswer:
 async def test_only_servers_that_refuse_to_list_connections_are_asked_less_often(store: Store) -> None:
     refusal = word(b"cons is not executed because it is not in the whitelist.\n")
     async with following(store) as ensemble, scripted_server(refusal) as server:
-        followed = ensemble.service._followed["prod"]
+        followed = ensemble.service._ensemble_by_cluster["prod"]
         ensemble.bus.ensemble.latest = lambda _: SimpleNamespace(
             samples={"zk1": Sample("prod", "zk1", T0, ok=True)}, full_samples={}, server_configs={}
         )
@@ -586,7 +590,7 @@ async def test_counted_sessions_are_not_called_clients_beside_a_listed_one(store
         ensemble.clock.advance(40)
         now = ensemble.clock.now()
         counted = Expiries(server="zk1:2181", session_count=10, since=now - 15_000, until=now, seem_harmless=False)
-        ensemble.service._followed["prod"].unstored_expiries.append(counted)
+        ensemble.service._ensemble_by_cluster["prod"].unstored_expiries.append(counted)
         ensemble.send(100, closed_by=0)
         for _ in range(12):
             await ensemble.tick(1)
@@ -673,13 +677,13 @@ async def test_harmless_sessions_are_one_row_without_an_event(store: Store) -> N
             ensemble.clock.advance(32)
             expired = Transaction(2 * session + 1, session, ensemble.clock.now(), (), 0, closed_by=0)
             ensemble.bus.PubSub.publish("Sessions.heard!", "prod", [expired])
-            ensemble.service._followed["prod"].tracker.add_answers(
+            ensemble.service._ensemble_by_cluster["prod"].tracker.add_answers(
                 [], ensemble.clock.now()
             )  # it forgets the first ones
             await ensemble.tick()
         await ensemble.tick(70)
         assert [(loss["kind"], loss["number"]) for loss in await ensemble.losses()] == [("not closed", 30)]
-        assert (ensemble.recorded, ensemble.service._followed["prod"].loss_noticed_at_by_session) == ([], {})
+        assert (ensemble.recorded, ensemble.service._ensemble_by_cluster["prod"].loss_noticed_at_by_session) == ([], {})
 
 
 async def test_open_incident_follows_the_number_of_lost_sessions(store: Store) -> None:
@@ -700,9 +704,9 @@ async def test_open_incident_follows_the_number_of_lost_sessions(store: Store) -
 
 async def test_longest_timeout_and_the_start_of_each_server_are_among_the_facts(store: Store) -> None:
     async with following(store) as ensemble:
-        followed = ensemble.service._followed["prod"]
+        followed = ensemble.service._ensemble_by_cluster["prod"]
         settings = parse_conf_settings(b"tickTime=500\nmaxSessionTimeout=10000\n")
-        followed.learn_settings(EnsembleStatus("prod", server_configs={"zk1": ServerConfig(settings=settings)}))
+        followed.update_server_settings(EnsembleStatus("prod", server_configs={"zk1": ServerConfig(settings=settings)}))
         for at in (T0, T0 + 100):
             full = {"zk1": Sample("prod", "zk1", at, ok=True, uptime_ms=9000)}
             ensemble.bus.ensemble.latest = lambda _, full=full: EnsembleStatus("prod", full_samples=full)

@@ -10,8 +10,8 @@ import pytest
 
 from zkdash.ensemble.server_states import ServerState, ServerStateChange, find_states_at
 from zkdash.features.sessions.facts import LossFacts
-from zkdash.features.sessions.known import ANY_LEADER
 from zkdash.features.sessions.session import Session
+from zkdash.features.sessions.tracker import ANY_LEADER_KEY
 from zkdash.features.sessions.verdict import MAX_TIMEOUT_EVIDENCE, Finding, LossKind, LossVerdict, explain_losses
 
 T0 = 1_700_000_000_000
@@ -276,7 +276,9 @@ def test_client_that_crashes_after_each_start_is_reported_once() -> None:
 
 
 def test_losses_of_unknown_clients_that_follow_each_other_are_one_entry() -> None:
-    unlisted = [Session(one, ended_at=at(50 + 3 * one), has_expired=True, paths=("/lock",)) for one in range(9)]
+    unlisted = [
+        Session(one, ended_at=at(50 + 3 * one), has_expired=True, ephemeral_paths=("/lock",)) for one in range(9)
+    ]
     assert only(facts(unlisted, tick=0.5)).sentence == "9 clients lost their sessions. It's not known why"
 
 
@@ -321,9 +323,9 @@ def test_session_that_did_not_expire_is_not_reported() -> None:
 
 
 def test_session_without_any_traces_may_have_been_an_earlier_zkdash() -> None:
-    unseen = Session(1, ended_at=at(50), has_expired=True, paths=())
+    unseen = Session(1, ended_at=at(50), has_expired=True, ephemeral_paths=())
     assert explain_losses(facts([unseen])) == []
-    unseen.paths = ("/brokers/ids/4",)
+    unseen.ephemeral_paths = ("/brokers/ids/4",)
     assert only(facts([unseen])).kind is LossKind.UNKNOWN
 
 
@@ -354,7 +356,7 @@ def test_client_is_not_blamed_if_its_server_or_the_leader_may_have_been_frozen()
     ]
     given.answer_times_by_server = {
         **given.answer_times_by_server,
-        ANY_LEADER: [at(38), at(43)],
+        ANY_LEADER_KEY: [at(38), at(43)],
     }  # its transactions show that it was at work
     assert only(given).kind is LossKind.CLIENT
     later = facts([lost])  # the client should have pinged zk2 before
@@ -493,11 +495,11 @@ def health_check(id: int, *, is_listed: bool) -> Session:
         id,
         ended_at=at(opened + 32),
         has_expired=True,
-        paths=(),
-        last_absent_at=at(opened - 3),
-        renewed_at=at(opened + 2),
+        ephemeral_paths=(),
+        absent_from_dump_at=at(opened - 3),
+        last_renewed_at=at(opened + 2),
     )
-    seen.client_alive_after = seen.last_absent_at
+    seen.client_alive_after = seen.absent_from_dump_at
     if not is_listed:
         return seen
     return replace(
@@ -519,10 +521,10 @@ def test_short_sessions_that_owned_nothing_are_one_harmless_entry() -> None:
 @pytest.mark.parametrize(
     "difference",
     [
-        {"paths": ("/lock",)},
-        {"paths": None},
-        {"last_absent_at": at(-60)},
-        {"last_absent_at": None},
+        {"ephemeral_paths": ("/lock",)},
+        {"ephemeral_paths": None},
+        {"absent_from_dump_at": at(-60)},
+        {"absent_from_dump_at": None},
         {"last_listed_at": at(41)},
     ],
 )
@@ -534,7 +536,7 @@ def test_session_is_only_harmless_if_it_was_short_owned_nothing_and_had_no_conne
 
 def test_health_check_is_not_the_return_of_a_client() -> None:
     lost = session(9, 15, -16, address="127.0.0.1", timeout=30)
-    assert facts([lost, health_check(1, is_listed=True)]).find_return_time(lost) is None
+    assert facts([lost, health_check(1, is_listed=True)]).find_client_return_time(lost) is None
 
 
 @pytest.mark.parametrize(("longest", "is_named"), [(2000, True), (40_000, False)])
@@ -549,23 +551,25 @@ def test_timeout_that_the_server_has_cut_is_named(longest: int, is_named: bool) 
 @pytest.mark.parametrize(("absent", "back"), [(None, None), (at(-300), None), (at(52), at(56))])
 def test_session_that_zkdash_sees_for_the_first_time_may_be_old(absent: int | None, back: int | None) -> None:
     lost = session(1, 50, 49)
-    seen = replace(session(2, None, 95, opened=55), opened_at=None, last_absent_at=absent)
-    assert facts([lost, seen]).find_return_time(lost) == back
+    seen = replace(session(2, None, 95, opened=55), opened_at=None, absent_from_dump_at=absent)
+    assert facts([lost, seen]).find_client_return_time(lost) == back
 
 
 def test_new_session_behind_a_shared_address_is_only_a_return_if_it_has_the_same_znode() -> None:
-    lost = replace(session(1, 50, 49), paths=("/brokers/ids/4",))
+    lost = replace(session(1, 50, 49), ephemeral_paths=("/brokers/ids/4",))
     neighbour = session(2, None, 95)
     new = session(3, None, 95, opened=55)
-    assert facts([lost, new]).find_return_time(lost) == at(55)
-    assert facts([lost, neighbour, new]).find_return_time(lost) is None
-    assert facts([lost, neighbour, replace(new, paths=lost.paths)]).find_return_time(lost) == at(55)
+    assert facts([lost, new]).find_client_return_time(lost) == at(55)
+    assert facts([lost, neighbour, new]).find_client_return_time(lost) is None
+    assert facts([lost, neighbour, replace(new, ephemeral_paths=lost.ephemeral_paths)]).find_client_return_time(
+        lost
+    ) == at(55)
 
 
 def test_new_session_is_the_return_of_only_one_client_with_the_same_timeout() -> None:
     lost = [session(one, 50, 49) for one in range(3)]
     given = facts([*lost, session(8, None, 95, opened=53, timeout=30), session(9, None, 95, opened=55)])
-    assert [given.find_return_time(one) for one in lost] == [at(55), None, None]
+    assert [given.find_client_return_time(one) for one in lost] == [at(55), None, None]
 
 
 def test_clients_behind_a_shared_address_are_not_blamed_for_an_election() -> None:

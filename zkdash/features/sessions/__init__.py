@@ -1,6 +1,6 @@
 """Explain why clients lost their sessions.
 
-`known.py` gathers what transactions and the servers' answers tell about each session, `facts.py` adds what the servers
+`tracker.py` gathers what transactions and servers' answers tell about each session, `facts.py` adds what the servers
 did meanwhile, and `verdict.py` decides from that why sessions were lost. `coverage.py` knows whether zkdash can see
 them at all; if not, `counter.py` may still know how many expire. `service.py` asks the servers, stores the verdicts and
 announces them. `revision.py` decides which stored loss a later verdict replaces.

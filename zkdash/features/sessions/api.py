@@ -6,7 +6,7 @@ from aiohttp import web
 
 from zkdash.ensemble.clients import to_zookeeper_notation
 from zkdash.features.sessions.losses import Loss, LostSession
-from zkdash.features.sessions.views import get_visibility, read_harmless_sessions, read_losses
+from zkdash.features.sessions.views import get_visibility, read_losses, summarize_harmless_sessions
 from zkdash.web.api import Fields, Id, Limit, Time, get, read_limit
 from zkdash.web.core.query import Query
 from zkdash.web.core.visibility import require_whole_cluster
@@ -94,17 +94,20 @@ async def list_losses(request: web.Request) -> Losses:
     since = query.time("since") or 0
     until = query.time("until")
     client = to_zookeeper_notation(query.text("client"))
-    before = query.integer("before")
+    before_id = query.integer("before")
 
-    losses = await read_losses(request, cluster, limit + 1, client=client, since=since, until=until, before=before)
+    # One more than the limit shows whether there is a next page.
+    losses = await read_losses(
+        request, cluster, limit + 1, client=client, since=since, until=until, before_id=before_id
+    )
     next_before = losses[limit - 1].id if len(losses) > limit else None
 
     visibility = get_visibility(request, cluster)
-    harmless = await read_harmless_sessions(request, cluster, client)
+    harmless_sessions = await summarize_harmless_sessions(request, cluster, client)
     return Losses.from_object(
         visibility,
         losses=[LossJson.from_object(loss) for loss in losses[:limit]],
         next=next_before,
         not_checked=visibility.losses_check.reason if visibility.checked_since is None else None,
-        not_closed=0 if harmless is None else harmless.session_count,
+        not_closed=0 if harmless_sessions is None else harmless_sessions.session_count,
     )

@@ -6,12 +6,12 @@ import math
 from collections import defaultdict, deque
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, NamedTuple
 
 from zkdash.common.words import count
 from zkdash.ensemble.samples import Sample, compute_counter_increase
-from zkdash.features.sessions.known import SESSION_RETENTION_MS
 from zkdash.features.sessions.queries import NEW_LOSS_ID, NOT_ANNOUNCED
+from zkdash.features.sessions.tracker import SESSION_RETENTION_MS
 from zkdash.features.sessions.verdict import Finding, LossKind
 from zkdash.store.rows import to_storable_text
 from zkdash.zookeeper.admin.sessions import EXPIRED
@@ -52,22 +52,22 @@ class ExpiryCounter:
         """Keep counting from the last samples, until it's clear whether the counter is needed."""
         self.set_baselines([sample for sample in samples if sample.server not in self._baseline_by_server])
 
-    def count_new_expiries(self, samples: Iterable[Sample]) -> list[Expiries]:
-        """Return the sessions that have expired since the last samples."""
+    def take_new_expiries(self, samples: Iterable[Sample]) -> list[Expiries]:
+        """Return the sessions that have expired since the last samples, and count from these ones on."""
         all_expiries = []
         for sample in filter(reports_expired_sessions, samples):
-            before = self._baseline_by_server.get(sample.server, sample)
+            previous_sample = self._baseline_by_server.get(sample.server, sample)
             self._baseline_by_server[sample.server] = sample
-            if before.at == sample.at:
-                continue
+            if previous_sample.at == sample.at:
+                continue  # it's the server's first sample, or no new one
 
-            session_count = int(compute_counter_increase(before.metrics[EXPIRED], sample.metrics[EXPIRED]))
+            session_count = int(compute_counter_increase(previous_sample.metrics[EXPIRED], sample.metrics[EXPIRED]))
             if session_count:
-                seem_harmless = self._look_like_health_checks(session_count, before, sample)
+                seem_harmless = self._look_like_health_checks(session_count, previous_sample, sample)
                 expiries = Expiries(
                     server=sample.server,
                     session_count=session_count,
-                    since=before.at,
+                    since=previous_sample.at,
                     until=sample.at,
                     seem_harmless=seem_harmless,
                 )
@@ -75,14 +75,15 @@ class ExpiryCounter:
             self._recent_counts_by_server[sample.server].append(session_count)
         return all_expiries
 
-    def _look_like_health_checks(self, expired_count: int, before: Sample, after: Sample) -> bool:
-        """Health checks own no ephemeral znodes, and their sessions expire at a steady pace."""
-        ephemeral_count = after.metrics.get(EPHEMERALS_METRIC)
-        if ephemeral_count is None or ephemeral_count != before.metrics.get(EPHEMERALS_METRIC):
+    def _look_like_health_checks(self, expired_count: int, previous_sample: Sample, sample: Sample) -> bool:
+        # Health checks own no ephemeral znodes, so their number stays the same.
+        ephemeral_count = sample.metrics.get(EPHEMERALS_METRIC)
+        if ephemeral_count is None or ephemeral_count != previous_sample.metrics.get(EPHEMERALS_METRIC):
             return False
 
+        # Their sessions also expire at a steady pace.
         earlier_counts = [
-            session_count for session_count in self._recent_counts_by_server[after.server] if session_count
+            session_count for session_count in self._recent_counts_by_server[sample.server] if session_count
         ]
         if len(earlier_counts) < MIN_INTERVALS_WITH_EXPIRIES:
             return False
@@ -92,13 +93,21 @@ class ExpiryCounter:
 
 def reports_expired_sessions(sample: Sample) -> bool:
     """Return whether a server counts expired sessions, as ZooKeeper does since 3.6."""
-    total = sample.metrics.get(EXPIRED, math.nan)
-    return sample.ok and 0 <= total < MAX_EXACT_FLOAT
+    expired_total = sample.metrics.get(EXPIRED, math.nan)
+    is_usable_count = 0 <= expired_total < MAX_EXACT_FLOAT  # false for NaN, so also if it's missing
+    return sample.ok and is_usable_count
+
+
+class LossUpdate(NamedTuple):
+    """A row to store, with the id of the loss that it replaces, or NEW_LOSS_ID."""
+
+    loss_id: int
+    row: dict[str, Any]
 
 
 def merge_into_loss_row(
     cluster: str, expiries: Expiries, stored_losses: Mapping[int, Mapping[str, Any]], *, is_dump_refused: bool
-) -> tuple[int, dict[str, Any]]:
+) -> LossUpdate:
     """Return the id of the stored loss that these expiries continue, or NEW_LOSS_ID, and its new row."""
     kind = LossKind.NOT_CLOSED if expiries.seem_harmless else LossKind.UNKNOWN
     identifying_columns = {
@@ -122,7 +131,7 @@ def merge_into_loss_row(
     # The sentence gives no advice: it's stored, and the servers' settings may have changed when it's read.
     reason = "dump wasn't allowed, so it's not known whose" if is_dump_refused else "zkdash got no list of them"
     sentence = f"{count(session_count, 'session')} expired on {expiries.server}; {reason}"
-    return loss_id, {
+    row = {
         **identifying_columns,
         "cluster": cluster,
         "first": first_expired_at,
@@ -133,6 +142,7 @@ def merge_into_loss_row(
         "evidence": "[]",
         "sessions": "[]",
     }
+    return LossUpdate(loss_id, row)
 
 
 def _find_continued_loss_id(
@@ -142,6 +152,7 @@ def _find_continued_loss_id(
     continued_id = NEW_LOSS_ID
     for loss_id, row in stored_losses.items():
         is_same_kind_of_loss = all(row.get(column) == value for column, value in identifying_columns.items())
-        if is_same_kind_of_loss and row["last"] >= ended_after:
+        last_expired_at = row["last"]
+        if is_same_kind_of_loss and last_expired_at >= ended_after:
             continued_id = loss_id
     return continued_id

@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 
 from zkdash.common.checks import CheckResult, Outcome
 from zkdash.common.words import count, listed
+from zkdash.features.sessions.tracker import NO_LEADER
 from zkdash.zookeeper.admin import Command, CommandAnswer, CommandFailure, FailureReason
 
 LOSSES_CHECK = CheckResult(check="lost-sessions", title="Lost sessions", outcome=Outcome.FINE)
@@ -32,7 +33,7 @@ class SessionVisibility:
     """Whether it receives the transactions as an observer."""
     has_only_counts: bool = False
     """Whether it only knows how many sessions expire."""
-    is_ruled_out: bool = False
+    is_prevented_by_servers: bool = False
     """Whether the servers' settings or their software keep it from seeing losses, so that waiting won't help."""
 
     @classmethod
@@ -45,11 +46,15 @@ class SessionVisibility:
 
 @dataclass(frozen=True, slots=True)
 class _FailureStreak:
-    """A command that has failed each time from `first_at` to `last_at` (UTC ms)."""
+    """A command that has failed each time from `first_failed_at` to `last_failed_at` (UTC ms)."""
 
     failure: CommandFailure
-    first_at: int
-    last_at: int
+    first_failed_at: int
+    last_failed_at: int
+
+    @property
+    def lasted_ms(self) -> int:
+        return self.last_failed_at - self.first_failed_at
 
 
 class Coverage:
@@ -57,33 +62,34 @@ class Coverage:
 
     def __init__(self) -> None:
         self.visibility = SessionVisibility.not_checked(NOT_ASKED_YET)
-        self._streak_by_server_and_command: dict[tuple[str, Command], _FailureStreak] = {}
+        self._failure_streaks: dict[tuple[str, Command], _FailureStreak] = {}
+        """By server and command."""
         self._ever_answered_commands: set[Command] = set()
-        self._reason_not_to_ask = ""
+        self._reason_not_to_ask: str | None = None
         """Why no server is asked at all."""
         self._is_clickhouse_keeper = False
-        self._leader = ""
+        self._leader = NO_LEADER
         self._leaderless_since: int | None = None
         self._transactions_received_at: int | None = None
 
     # What happened
 
     def note_servers(self, answering_servers: Collection[str], leader: str, now: int) -> None:
-        """Note which servers answer probes, and which of them decides when sessions expire; "" for none."""
+        """Note which servers answer probes, and which of them decides when sessions expire, or NO_LEADER."""
         self._is_clickhouse_keeper = False
-        self._reason_not_to_ask = "" if answering_servers else "no server answers"
-        if leader:
-            if leader != self._leader:
-                self._streak_by_server_and_command.pop((self._leader, Command.DUMP), None)
+        self._reason_not_to_ask = None if answering_servers else "no server answers"
+        if leader != NO_LEADER:
+            if leader != self._leader:  # only the leader's dumps matter
+                self._failure_streaks.pop((self._leader, Command.DUMP), None)
             self._leader = leader
             self._leaderless_since = None
         elif self._leaderless_since is None:
             self._leaderless_since = now
 
-        # A server may come back with other settings.
-        self._streak_by_server_and_command = {
+        # Forget the failures of servers that are away, because they may come back with other settings.
+        self._failure_streaks = {
             (server, command): streak
-            for (server, command), streak in self._streak_by_server_and_command.items()
+            for (server, command), streak in self._failure_streaks.items()
             if server in answering_servers
         }
 
@@ -95,12 +101,11 @@ class Coverage:
         key = reply.server, reply.command
         if isinstance(reply, CommandAnswer):
             self._ever_answered_commands.add(reply.command)
-            self._streak_by_server_and_command.pop(key, None)
+            self._failure_streaks.pop(key, None)
         else:
-            first_at = (
-                self._streak_by_server_and_command[key].first_at if key in self._streak_by_server_and_command else now
-            )
-            self._streak_by_server_and_command[key] = _FailureStreak(reply, first_at, last_at=now)
+            streak = self._failure_streaks.get(key)
+            first_failed_at = now if streak is None else streak.first_failed_at
+            self._failure_streaks[key] = _FailureStreak(reply, first_failed_at, last_failed_at=now)
 
     def note_transactions(self, now: int) -> None:
         """Note that zkdash receives the ensemble's transactions."""
@@ -114,17 +119,15 @@ class Coverage:
     # What follows from it
 
     def may_send(self, server: str, command: Command, now: int) -> bool:
-        """Return whether to send a command.
+        """Return whether to send a command, or to pause because the server keeps refusing it."""
+        streak = self._failure_streaks.get((server, command))
+        if streak is None or not _is_caused_by_server_settings(streak.failure):
+            return True
 
-        The pause grows with the time for which it has been refused. So a failure that only looked like a setting, such
-        as that of an AdminServer which is starting, delays nothing.
-        """
-        streak = self._streak_by_server_and_command.get((server, command))
-        if streak is None or not streak.failure.settings:
-            return True  # no setting of the server forbids it
-
-        pause_ms = min((streak.last_at - streak.first_at) // 2, MAX_RETRY_PAUSE_MS)
-        is_pausing = streak.last_at <= now < streak.last_at + pause_ms
+        # The pause grows with the time for which it has been refused. So a failure that only looked like a setting,
+        # such as that of an AdminServer which is starting, delays nothing.
+        pause_ms = min(streak.lasted_ms // 2, MAX_RETRY_PAUSE_MS)
+        is_pausing = streak.last_failed_at <= now < streak.last_failed_at + pause_ms
         return not is_pausing
 
     def receives_transactions(self, now: int) -> bool:
@@ -133,76 +136,96 @@ class Coverage:
 
     def does_leader_list_sessions(self) -> bool:
         """Return whether the leader answered when it was last asked for its sessions."""
-        is_failing = (
-            self._leaderless_since is not None or (self._leader, Command.DUMP) in self._streak_by_server_and_command
-        )
-        return Command.DUMP in self._ever_answered_commands and not is_failing
+        has_leader = self._leaderless_since is None
+        has_dump_ever_worked = Command.DUMP in self._ever_answered_commands
+        has_last_dump_failed = (self._leader, Command.DUMP) in self._failure_streaks
+        return has_leader and has_dump_ever_worked and not has_last_dump_failed
 
     def needs_expiry_counter(self, now: int) -> bool:
         """Return whether only the servers' counters show that sessions expire."""
-        streak = self._streak_by_server_and_command.get((self._leader, Command.DUMP))
+        streak = self._failure_streaks.get((self._leader, Command.DUMP))
         if streak is None or self.receives_transactions(now):
-            return False
+            return False  # dumps or transactions show which sessions expire
         has_never_worked = Command.DUMP not in self._ever_answered_commands
-        return has_never_worked or streak.last_at - streak.first_at >= USE_COUNTER_AFTER_MS
+        return has_never_worked or streak.lasted_ms >= USE_COUNTER_AFTER_MS
 
-    def update_visibility(self, now: int, *, recent_losses: int, has_expiry_counter: bool) -> None:
-        """Update `visibility`. `recent_losses` is how many sessions were lost lately."""
-        losses_check = self._check_losses(now)
+    def update_visibility(self, now: int, *, recent_loss_count: int, has_expiry_counter: bool) -> None:
+        """Update `visibility`. `recent_loss_count` is how many sessions were lost lately."""
+        losses_check = self._check_that_losses_are_seen(now)
         checked_since = None
         if losses_check.outcome is Outcome.FINE:
             checked_since = self.visibility.checked_since or now
-            if recent_losses:
+            if recent_loss_count:
                 losses_check = replace(
-                    losses_check, outcome=Outcome.FINDING, reason=f"{count(recent_losses, 'session')} expired lately"
+                    losses_check,
+                    outcome=Outcome.FINDING,
+                    reason=f"{count(recent_loss_count, 'session')} expired lately",
                 )
 
+        is_dump_forbidden = bool(losses_check.missing_words)  # missing in the whitelist of four-letter words
         self.visibility = SessionVisibility(
-            losses_check=_carry_over_since(losses_check, self.visibility.losses_check, now),
-            addresses_check=_carry_over_since(self._check_addresses(), self.visibility.addresses_check, now),
+            losses_check=_add_time_of_last_change(losses_check, self.visibility.losses_check, now),
+            addresses_check=_add_time_of_last_change(
+                self._check_that_addresses_are_seen(), self.visibility.addresses_check, now
+            ),
             checked_since=checked_since,
             receives_transactions=self.receives_transactions(now),
             has_only_counts=has_expiry_counter and self.needs_expiry_counter(now),
-            is_ruled_out=self._is_clickhouse_keeper or bool(losses_check.missing_words),
+            is_prevented_by_servers=self._is_clickhouse_keeper or is_dump_forbidden,
         )
 
-    def _check_losses(self, now: int) -> CheckResult:
+    def _check_that_losses_are_seen(self, now: int) -> CheckResult:
         if self.receives_transactions(now):
-            return LOSSES_CHECK
+            return LOSSES_CHECK  # fine: transactions show every loss
         if self._reason_not_to_ask:
             return LOSSES_CHECK.not_checked(self._reason_not_to_ask)
-        if self._leaderless_since is not None and self._is_failure_relevant(Command.DUMP, self._leaderless_since, now):
+        if self._leaderless_since is not None and self._has_failed_for_too_long(
+            Command.DUMP, self._leaderless_since, now
+        ):
             return LOSSES_CHECK.not_checked("zkdash reaches no leader, which alone knows when sessions expire")
-        return self._check_command(LOSSES_CHECK, Command.DUMP, [self._leader])
+        return self._check_that_command_works(LOSSES_CHECK, Command.DUMP, [self._leader])
 
-    def _check_addresses(self) -> CheckResult:
+    def _check_that_addresses_are_seen(self) -> CheckResult:
         if self._reason_not_to_ask:
             return ADDRESSES_CHECK.not_checked(self._reason_not_to_ask)
-        servers = sorted(server for server, command in self._streak_by_server_and_command if command is Command.CONS)
-        return self._check_command(ADDRESSES_CHECK, Command.CONS, servers)
+        servers = sorted(server for server, command in self._failure_streaks if command is Command.CONS)
+        return self._check_that_command_works(ADDRESSES_CHECK, Command.CONS, servers)
 
-    def _check_command(self, check: CheckResult, command: Command, servers: Collection[str]) -> CheckResult:
+    def _check_that_command_works(
+        self, passed_check: CheckResult, command: Command, servers: Collection[str]
+    ) -> CheckResult:
         failures = []
         for server in servers:
-            streak = self._streak_by_server_and_command.get((server, command))
-            if streak is not None and self._is_failure_relevant(command, streak.first_at, streak.last_at):
+            streak = self._failure_streaks.get((server, command))
+            if streak is not None and self._has_failed_for_too_long(
+                command, streak.first_failed_at, streak.last_failed_at
+            ):
                 failures.append(streak.failure)
 
         if refusing_servers := [failure.server for failure in failures if _is_refused_by_whitelist(failure)]:
-            return check.needs_word(command.word, refusing_servers)
+            return passed_check.needs_word(command.word, refusing_servers)
         if failures:
             failing_servers = listed([failure.server for failure in failures])
-            return check.not_checked(f"zkdash gets no usable answer to {command.word} from {failing_servers}")
-        return check if command in self._ever_answered_commands else check.not_checked(NOT_ASKED_YET)
+            return passed_check.not_checked(f"zkdash gets no usable answer to {command.word} from {failing_servers}")
+        if command not in self._ever_answered_commands:
+            return passed_check.not_checked(NOT_ASKED_YET)
+        return passed_check
 
-    def _is_failure_relevant(self, command: Command, since: int, until: int) -> bool:
+    def _has_failed_for_too_long(self, command: Command, since: int, until: int) -> bool:
+        # After a short failure, the next answer shows what was missed, if there's an earlier one to compare it with.
         has_never_worked = command not in self._ever_answered_commands
         return has_never_worked or until - since >= TOLERATED_FAILURE_MS
 
 
 def _is_refused_by_whitelist(failure: CommandFailure) -> bool:
-    return failure.kind is FailureReason.NOT_ALLOWED and bool(failure.settings)
+    return failure.kind is FailureReason.NOT_ALLOWED and _is_caused_by_server_settings(failure)
 
 
-def _carry_over_since(result: CheckResult, previous: CheckResult, now: int) -> CheckResult:
-    return result.with_since_from(None if previous.since is None else previous, now)
+def _is_caused_by_server_settings(failure: CommandFailure) -> bool:
+    settings_that_would_help = failure.settings
+    return bool(settings_that_would_help)
+
+
+def _add_time_of_last_change(result: CheckResult, previous_result: CheckResult, now: int) -> CheckResult:
+    is_first_result = previous_result.since is None  # the one before is only the initial placeholder
+    return result.with_since_from(None if is_first_result else previous_result, now)

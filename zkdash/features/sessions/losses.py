@@ -60,8 +60,8 @@ class Loss:
 
 
 async def read_stored_losses(store: Store, clusters: Collection[str], limit: int, **filters: Any) -> list[Loss]:
-    """Return the latest losses. For `filters` see `queries.find`. Raises StoreUnavailable."""
-    return [_to_loss(row) for row in await store.read(queries.find, clusters, limit=limit, **filters)]
+    """Return the latest losses. For `filters` see `queries.find_losses`. Raises StoreUnavailable."""
+    return [_to_loss(row) for row in await store.read(queries.find_losses, clusters, limit=limit, **filters)]
 
 
 def _to_loss(row: Row) -> Loss:
@@ -91,7 +91,8 @@ def explain_as_rows(cluster: str, facts: LossFacts) -> list[ExplainedLoss]:
 
 def _to_row(cluster: str, verdict: LossVerdict, facts: LossFacts) -> dict[str, Any]:
     """Return a verdict as a row without its number. The sessions with the most ephemeral znodes come first."""
-    by_ephemerals = sorted(verdict.sessions, key=lambda session: len(session.paths or ()), reverse=True)
+    # If not all can be stored, those with the most ephemeral znodes matter most.
+    by_ephemerals = sorted(verdict.sessions, key=lambda session: len(session.ephemeral_paths or ()), reverse=True)
     sessions = [_to_lost_session(session, facts) for session in by_ephemerals[:MAX_STORED_SESSIONS]]
     end_times = [session.expired_at for session in verdict.sessions]
 
@@ -109,7 +110,8 @@ def _to_row(cluster: str, verdict: LossVerdict, facts: LossFacts) -> dict[str, A
 
 
 def _to_lost_session(session: Session, facts: LossFacts) -> LostSession:
-    paths = session.paths or ()
+    paths = session.ephemeral_paths or ()
+    ephemeral_count = None if session.ephemeral_paths is None else len(paths)
     return LostSession(
         session_id=f"0x{session.id:x}",
         client=session.address or None,
@@ -118,7 +120,7 @@ def _to_lost_session(session: Session, facts: LossFacts) -> LostSession:
         opened=session.opened_at,
         silent=session.silent_since,
         ended=session.expired_at,
-        back=facts.find_return_time(session),
-        ephemerals=None if session.paths is None else len(paths),
+        back=facts.find_client_return_time(session),
+        ephemerals=ephemeral_count,
         paths=paths[:MAX_STORED_PATHS],
     )

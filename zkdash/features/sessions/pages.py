@@ -12,7 +12,8 @@ from zkdash.common.clock import now_ms
 from zkdash.common.spans import DAY_MS
 from zkdash.ensemble.clients import fetch_clients, to_zookeeper_notation
 from zkdash.features.sessions.losses import Loss
-from zkdash.features.sessions.views import advise_on_loss, get_visibility, read_harmless_sessions, read_losses
+from zkdash.features.sessions.views import advise_on_loss, get_visibility, read_losses, summarize_harmless_sessions
+from zkdash.timeline.events import LaneSegment
 from zkdash.web.components.applications import list_owner_roles
 from zkdash.web.core import REQUEST_COUNTS, SERVER_QUERIES, ZKDASH
 from zkdash.web.core.query import Query, check_for_unknown_parameters
@@ -28,13 +29,13 @@ PAGE_SIZE = 50
 async def show_losses(request: web.Request) -> web.Response:
     """GET /clusters/{name}/losses?before="""
     cluster = require_whole_cluster(request)
-    before = Query(request, ("before",)).integer("before")
+    before_id = Query(request, ("before",)).integer("before")
 
-    losses = await read_losses(request, cluster, PAGE_SIZE + 1, before=before)
+    losses = await read_losses(request, cluster, PAGE_SIZE + 1, before_id=before_id)  # one more shows a next page
     next_before = losses[PAGE_SIZE - 1].id if len(losses) > PAGE_SIZE else None
     page = losses[:PAGE_SIZE]
     return await _render_losses_page(
-        request, "sessions/index.html", cluster, page, before=before, next_before=next_before
+        request, "sessions/index.html", cluster, page, before=before_id, next_before=next_before
     )
 
 
@@ -74,21 +75,19 @@ async def _render_losses_page(
     request: web.Request, template: str, cluster: ClusterReader, losses: list[Loss], address: str = "", **content: Any
 ) -> web.Response:
     """Render a page with `losses`, the latest first. It also says what zkdash can't see, or didn't in the last day."""
-    now = now_ms()
-    periods_by_cluster = await visible_to(request).events.lanes([cluster.name], now - DAY_MS, now)
-    periods = periods_by_cluster[cluster.name]
-    # The first period is left out: it may be the time before zkdash's first start.
-    unwatched_periods = [period for period in reversed(periods[1:]) if period.state is None]
-
+    unwatched_periods = await _find_unwatched_periods_of_last_day(request, cluster)
     visibility = get_visibility(request, cluster)
     skipped_checks = [
         result
         for result in (visibility.losses_check, visibility.addresses_check)
         if result.outcome is Outcome.NOT_CHECKED
     ]
+
     checked_since = visibility.checked_since
-    if address and checked_since is not None:  # the page of one client also needs the addresses
-        checked_since = None if skipped_checks else max(checked_since, visibility.addresses_check.since or 0)
+    is_page_of_one_client = bool(address)
+    if is_page_of_one_client and checked_since is not None:  # its losses are only complete while addresses are known
+        addresses_known_since = visibility.addresses_check.since or 0
+        checked_since = None if skipped_checks else max(checked_since, addresses_known_since)
 
     return render(
         request,
@@ -96,7 +95,7 @@ async def _render_losses_page(
         cluster=cluster,
         address=address,
         losses=sorted(losses, key=lambda loss: loss.last, reverse=True),  # some were noticed late
-        harmless=await read_harmless_sessions(request, cluster, address),
+        harmless=await summarize_harmless_sessions(request, cluster, address),
         what_to_check=advise_on_loss,
         visibility=visibility,
         checked_since=checked_since,
@@ -105,3 +104,12 @@ async def _render_losses_page(
         unwatched_periods=unwatched_periods,
         **content,
     )
+
+
+async def _find_unwatched_periods_of_last_day(request: web.Request, cluster: ClusterReader) -> list[LaneSegment]:
+    """Return when zkdash didn't watch a cluster, the latest first."""
+    now = now_ms()
+    periods_by_cluster = await visible_to(request).events.lanes([cluster.name], now - DAY_MS, now)
+    periods = periods_by_cluster[cluster.name]
+    # The first period is left out: it may be the time before zkdash's first start.
+    return [period for period in reversed(periods[1:]) if period.state is None]

@@ -26,11 +26,11 @@ NOT_ANNOUNCED = ""
 """In the column `announced`, which otherwise has the kind with which a loss was added to the event log."""
 
 
-async def put(connection: Connection, loss_id: int, loss: Row) -> int:
+async def save_loss(connection: Connection, loss_id: int, columns: Row) -> int:
     """Insert a loss if its id is NEW_LOSS_ID, or update columns of an earlier one. Returns its id."""
     if loss_id == NEW_LOSS_ID:
-        return await insert_one(connection, losses, loss)
-    await update_row(connection, losses, loss_id, **loss)
+        return await insert_one(connection, losses, columns)
+    await update_row(connection, losses, loss_id, **columns)
     return loss_id
 
 
@@ -39,25 +39,26 @@ async def delete_losses(connection: Connection, loss_ids: Collection[int]) -> No
     await connection.execute(delete(losses).where(losses.c.id.in_(loss_ids)))
 
 
-async def find(
+async def find_losses(
     connection: Connection,
     clusters: Collection[str],
     *,
     client: str = "",
     since: int = 0,
     until: int | None = None,
-    before: int | None = None,
+    before_id: int | None = None,
     kinds: Collection[str] | None = None,
     limit: int,
 ) -> list[Row]:
     """Return the losses in [since, until) (UTC ms), newest first, optionally only those of a client."""
+    # `first` and `last` are when the first and the last session of a loss expired.
     conditions = [losses.c.cluster.in_(clusters), losses.c.last >= since]
     if client:
         conditions.append(_has_client(client))
     if until is not None:
         conditions.append(losses.c.first < until)
-    if before is not None:
-        conditions.append(losses.c.id < before)
+    if before_id is not None:
+        conditions.append(losses.c.id < before_id)
     if kinds is not None:
         conditions.append(losses.c.kind.in_(kinds))
     return await fetch(connection, select(losses).where(*conditions).order_by(losses.c.id.desc()).limit(limit))
@@ -69,41 +70,41 @@ async def find_clusters_of_client(connection: Connection, client: str) -> set[st
 
 
 def _has_client(client: str) -> sa.ColumnElement[bool]:
+    # The column is JSON text, and a client is its address.
     return losses.c.sessions.contains(f'"client":"{client}"', autoescape=True)
 
 
 async def prune(connection: Connection, before: int, limit: int) -> int:
     """Delete up to `limit` losses older than `before`. Returns the number deleted."""
-    return await delete_first(connection, losses.c.last, losses.c.last < before, limit=limit)
+    last_expired_at = losses.c.last
+    return await delete_first(connection, last_expired_at, last_expired_at < before, limit=limit)
 
 
 async def prune_to_size(database: store.Store) -> list[str]:
-    """Delete losses beyond MAX_TOTAL_BYTES, or log why that isn't possible now. Returns the affected clusters.
-
-    The clusters with the most data lose their oldest, so that a noisy one doesn't cost the others their history.
-    """
+    """Delete losses beyond MAX_TOTAL_BYTES, or log why that isn't possible now. Returns the affected clusters."""
     try:
         first_kept_id_by_cluster = await database.read(_find_first_ids_to_keep, MAX_TOTAL_BYTES)
     except StoreUnavailable as error:
         L.warning("The size of lost sessions couldn't be measured.", struct_data={"why": str(error)})
         return []
 
+    # The clusters with the most data lose their oldest, so that a noisy one doesn't cost the others their history.
     for cluster, first_kept_id in first_kept_id_by_cluster.items():
         L.warning("Lost sessions need too much space, so the oldest are deleted.", struct_data={"cluster": cluster})
         await store.prune(database, first_kept_id, partial(_prune_cluster, cluster))
-    return list(first_kept_id_by_cluster)
+    return list(first_kept_id_by_cluster)  # the clusters that were pruned
 
 
 async def _find_first_ids_to_keep(connection: Connection, max_bytes: int) -> dict[str, int]:
     """Return the id of the oldest loss that fits, for each cluster that has more than its share."""
     row_bytes = _build_row_size_expression(connection)
     totals = await connection.execute(select(losses.c.cluster, func.sum(row_bytes)).group_by(losses.c.cluster))
-    bytes_by_cluster = {cluster: int(size) for cluster, size in totals}
+    bytes_by_cluster = {cluster: int(size_bytes) for cluster, size_bytes in totals}
     share_bytes = _compute_fair_share_bytes(bytes_by_cluster.values(), max_bytes)
 
     first_kept_id_by_cluster = {}
-    for cluster, size in bytes_by_cluster.items():
-        if size <= share_bytes:
+    for cluster, size_bytes in bytes_by_cluster.items():
+        if size_bytes <= share_bytes:
             continue
         bytes_including_newer = func.sum(row_bytes).over(order_by=losses.c.id.desc())
         rows = select(losses.c.id, bytes_including_newer.label("bytes")).where(losses.c.cluster == cluster).subquery()
@@ -114,7 +115,7 @@ async def _find_first_ids_to_keep(connection: Connection, max_bytes: int) -> dic
 
 def _build_row_size_expression(connection: Connection) -> sa.ColumnElement[int]:
     """Return an expression for the bytes of a row."""
-    size: sa.ColumnElement[int] = sa.literal(ROW_OVERHEAD_BYTES)
+    size_bytes: sa.ColumnElement[int] = sa.literal(ROW_OVERHEAD_BYTES)
     for column in losses.columns:
         if not isinstance(column.type, sa.Text):
             continue
@@ -122,20 +123,20 @@ def _build_row_size_expression(connection: Connection) -> sa.ColumnElement[int]:
             length = func.octet_length(column)
         else:
             length = func.length(sa.cast(column, sa.LargeBinary))
-        size += func.coalesce(length, 0)
-    return size
+        size_bytes += func.coalesce(length, 0)
+    return size_bytes
 
 
-def _compute_fair_share_bytes(sizes: Collection[int], max_bytes: int) -> int:
+def _compute_fair_share_bytes(sizes_bytes: Collection[int], max_bytes: int) -> int:
     """Return how many bytes each cluster may keep, if those that need less leave the rest to the others."""
     # From the smallest up, each cluster that fits into an equal share leaves the rest to the larger ones.
     free_bytes = max_bytes
-    for index, size in enumerate(sorted(sizes)):
-        share_bytes = free_bytes // (len(sizes) - index)
-        if size > share_bytes:
+    for index, size_bytes in enumerate(sorted(sizes_bytes)):
+        share_bytes = free_bytes // (len(sizes_bytes) - index)
+        if size_bytes > share_bytes:
             return share_bytes
-        free_bytes -= size
-    return max_bytes
+        free_bytes -= size_bytes
+    return max_bytes  # all of them fit
 
 
 async def _prune_cluster(cluster: str, connection: Connection, before_id: int, limit: int) -> int:

@@ -45,19 +45,18 @@ class Revision:
         self.new_loss_id_by_session: dict[int, int] = {}
         self.final_loss_ids = set(final_loss_ids)
         self.changed_rows: LossRowsById = {}
-        self.new_session_count_by_kind: Counter[str] = Counter()
+        self.newly_lost_count_by_kind: Counter[str] = Counter()
         self._harmless_session_ids: set[int] = set()
 
-    def keep_if_settled(self, session_ids: set[int], *, is_too_old: bool) -> bool:
-        """Leave sessions in their stored losses if these may no longer change. Returns whether it did."""
-        if self.find_new_sessions(session_ids):
-            return False
+    def are_all_in_final_losses(self, session_ids: set[int]) -> bool:
+        """Return whether these sessions are in stored losses that no longer change."""
+        return all(
+            self._old_loss_id_by_session.get(session_id) in self._old_final_loss_ids for session_id in session_ids
+        )
 
-        loss_id_by_session = {session_id: self._old_loss_id_by_session[session_id] for session_id in session_ids}
-        is_settled = is_too_old or self._old_final_loss_ids.issuperset(loss_id_by_session.values())
-        if is_settled:
-            self.new_loss_id_by_session |= loss_id_by_session
-        return is_settled
+    def keep_in_stored_losses(self, session_ids: set[int]) -> None:
+        for session_id in session_ids:
+            self.new_loss_id_by_session[session_id] = self._old_loss_id_by_session[session_id]
 
     async def store_loss(
         self, connection: Connection, row: dict[str, Any], session_ids: set[int], *, is_final: bool
@@ -66,29 +65,34 @@ class Revision:
         loss_id = self._find_continued_loss_id(session_ids)
         empty_row = {"first": row["first"], "number": 0, "announced": NOT_ANNOUNCED}
         old_row = self.stored_losses.get(loss_id, empty_row)
-        row = row | self._compute_count_and_announcement(loss_id, old_row, session_ids)
-        row["first"] = min(row["first"], old_row["first"])
+        row = row | self._compute_updated_columns(loss_id, old_row, session_ids)
+        row["first"] = min(row["first"], old_row["first"])  # the first expiry, whose session may be forgotten by now
 
-        if any(old_row.get(column) != value for column, value in row.items()):
-            loss_id = await queries.put(connection, loss_id, row)
+        has_changed = any(old_row.get(column) != value for column, value in row.items())
+        if has_changed:
+            loss_id = await queries.save_loss(connection, loss_id, row)
             self.changed_rows[loss_id] = old_row | row
 
         self.new_loss_id_by_session |= dict.fromkeys(session_ids, loss_id)
         if is_final:
             self.final_loss_ids.add(loss_id)
-        if row["kind"] == LossKind.NOT_CLOSED:
+        self._count_sessions_by_kind(row["kind"], session_ids)
+
+    def _count_sessions_by_kind(self, kind: str, session_ids: set[int]) -> None:
+        if kind == LossKind.NOT_CLOSED:  # they did no harm, so they don't count as lost
             self._harmless_session_ids |= session_ids
         else:
-            self.new_session_count_by_kind[row["kind"]] += len(self.find_new_sessions(session_ids))
+            self.newly_lost_count_by_kind[kind] += len(self.find_newly_lost_ids(session_ids))
 
     def _find_continued_loss_id(self, session_ids: set[int]) -> int:
         """Return the id of the stored loss that these sessions continue, or NEW_LOSS_ID."""
         already_lost_ids = session_ids & self._old_loss_id_by_session.keys()
         their_loss_ids = {self._old_loss_id_by_session[session_id] for session_id in already_lost_ids}
+        # Each stored loss is continued by only one group of sessions.
         available_loss_ids = their_loss_ids.difference(self.new_loss_id_by_session.values())
         return min(available_loss_ids, default=NEW_LOSS_ID)  # the oldest
 
-    def _compute_count_and_announcement(
+    def _compute_updated_columns(
         self, loss_id: int, old_row: Mapping[str, Any], session_ids: set[int]
     ) -> dict[str, Any]:
         """Return the columns that depend on which sessions have joined a loss, and which have left it."""
@@ -109,22 +113,24 @@ class Revision:
             "announced": NOT_ANNOUNCED if needs_new_announcement else old_row["announced"],
         }
 
-    def find_new_sessions(self, session_ids: set[int]) -> set[int]:
+    def find_newly_lost_ids(self, session_ids: set[int]) -> set[int]:
         """Return those of the sessions that weren't part of any loss."""
         return {session_id for session_id in session_ids if session_id not in self._old_loss_id_by_session}
 
     def find_obsolete_loss_ids(self) -> set[int]:
-        old_ids = {self._old_loss_id_by_session[session_id] for session_id in self._remembered_sessions}
-        return old_ids.difference(self.new_loss_id_by_session.values())
+        # A loss is obsolete if its sessions are now in other losses, or in none.
+        old_loss_ids = {self._old_loss_id_by_session[session_id] for session_id in self._remembered_sessions}
+        return old_loss_ids.difference(self.new_loss_id_by_session.values())
 
-    def find_sessions_no_longer_lost(self) -> set[int]:
+    def find_ids_no_longer_lost(self) -> set[int]:
         """Return the sessions that don't count as lost any more."""
-        return (self._old_loss_id_by_session.keys() - self.new_loss_id_by_session.keys()) | self._harmless_session_ids
+        ids_without_loss = self._old_loss_id_by_session.keys() - self.new_loss_id_by_session.keys()
+        return ids_without_loss | self._harmless_session_ids
 
-    def count_reopened_sessions(self) -> Counter[int]:
+    def count_reopened_sessions_by_loss(self) -> Counter[int]:
         """Return how many sessions of each stored loss have turned out to be open."""
         reopened_by_loss_id: Counter[int] = Counter()
         for session_id, session in self._remembered_sessions.items():
-            if session.ended_at is None:
+            if session.ended_at is None:  # it only seemed lost
                 reopened_by_loss_id[self._old_loss_id_by_session[session_id]] += 1
         return reopened_by_loss_id

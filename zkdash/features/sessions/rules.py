@@ -26,31 +26,32 @@ class ClientCount:
 class ClientCounts:
     """The clients of an ensemble that have lost their sessions lately, and those that are silent."""
 
-    lost: ClientCount
-    silent: ClientCount
+    lost_clients: ClientCount
+    silent_clients: ClientCount
 
 
 def _evaluate_lost_clients(counts: ClientCounts, settings: RuleConfig) -> Evaluations:
-    return {WHOLE_CLUSTER: _compare_with_limits(counts.lost, settings)}
+    return {WHOLE_CLUSTER: _compare_with_limits(counts.lost_clients, settings)}
 
 
 def _evaluate_silent_clients(counts: ClientCounts, settings: RuleConfig) -> Evaluations:
-    return {WHOLE_CLUSTER: _compare_with_limits(counts.silent, settings)}
+    return {WHOLE_CLUSTER: _compare_with_limits(counts.silent_clients, settings)}
 
 
-def _compare_with_limits(clients: ClientCount, settings: RuleConfig) -> Evaluation:
+def _compare_with_limits(client_count: ClientCount, settings: RuleConfig) -> Evaluation:
     for severity, limit in ((Severity.CRITICAL, settings.critical), (Severity.WARNING, settings.warning)):
-        if limit is not None and clients.total > limit:
+        if limit is not None and client_count.total > limit:
             return Evaluation(
                 is_true=True,
                 severity=severity,
-                summary=clients.description,
+                summary=client_count.description,
                 limit=f"{limit:,.0f}",
                 advice="its lost sessions",
-                affected_count=clients.total,
+                affected_count=client_count.total,
             )
-    is_true = False if clients.is_complete else None  # an incomplete count proves nothing
-    return Evaluation(is_true, summary=clients.description)
+    if not client_count.is_complete:
+        return Evaluation(is_true=None, summary=client_count.description)  # not known: there may be more
+    return Evaluation(is_true=False, summary=client_count.description)
 
 
 RULES = (

@@ -96,15 +96,13 @@ async def read_checks(request: web.Request, cluster: ClusterReader) -> list[Chec
 
 def describe_losses_check(visibility: SessionVisibility) -> CheckResult:
     """Return whether lost sessions are checked, and say so if they are at least counted."""
-    if not visibility.has_only_counts or visibility.losses_check.outcome is not Outcome.NOT_CHECKED:
-        return visibility.losses_check
-    return replace(
-        visibility.losses_check,
-        reason=f"{visibility.losses_check.reason}, so zkdash only counts the sessions that expire",
-    )
+    check = visibility.losses_check
+    if check.outcome is Outcome.NOT_CHECKED and visibility.has_only_counts:
+        return replace(check, reason=f"{check.reason}, so zkdash only counts the sessions that expire")
+    return check
 
 
-async def read_harmless_sessions(
+async def summarize_harmless_sessions(
     request: web.Request, cluster: ClusterReader, client: str = ""
 ) -> HarmlessSessions | None:
     """Sum up the latest sessions that did no harm, optionally only those of a client. Raises StoreUnavailable."""
@@ -119,7 +117,8 @@ async def read_harmless_sessions(
     sessions = [session for loss in stored_losses for session in loss.sessions]
     if client:
         client_sessions = [session for session in sessions if session.client == client]
-        since = min((session.ended for session in client_sessions), default=stored_losses[-1].first)
+        oldest_loss = stored_losses[-1]
+        since = min((session.ended for session in client_sessions), default=oldest_loss.first)
         return HarmlessSessions(len(client_sessions), since, addresses=(), were_only_counted=False)
 
     return HarmlessSessions(
@@ -135,7 +134,8 @@ async def read_losses(request: web.Request, cluster: ClusterReader, limit: int, 
     dashboard = request.app[ZKDASH]
     applications = dashboard.apps.latest(cluster.name)
 
-    def add_client_name(session: LostSession) -> LostSession:
+    def add_client_name_and_relative_paths(session: LostSession) -> LostSession:
+        # Stored paths are the servers'. Those outside the cluster's chroot are left out.
         relative_paths = [to_relative_path(path, cluster.config.path) for path in session.paths]
         paths = tuple(path for path in relative_paths if path is not None)
         roles = list_owner_roles(applications, paths)
@@ -143,4 +143,6 @@ async def read_losses(request: web.Request, cluster: ClusterReader, limit: int, 
 
     clusters = dashboard.clusters.on_same_ensemble(cluster.name)
     stored_losses = await losses.read_stored_losses(dashboard.store, clusters, limit, kinds=HARMFUL_KINDS, **filters)
-    return [replace(loss, sessions=tuple(map(add_client_name, loss.sessions))) for loss in stored_losses]
+    return [
+        replace(loss, sessions=tuple(map(add_client_name_and_relative_paths, loss.sessions))) for loss in stored_losses
+    ]

@@ -6,7 +6,7 @@ from functools import partial
 
 from zkdash.context import App
 from zkdash.features.sessions import api, pages, queries, views
-from zkdash.features.sessions.finding import find_clients
+from zkdash.features.sessions.client_finder import find_clients
 from zkdash.features.sessions.service import SessionService
 from zkdash.features.sessions.topics import SESSION_VISIBILITY_CHANGED, SESSIONS_LOST
 from zkdash.web.components.client_finder import CLIENT_FINDER

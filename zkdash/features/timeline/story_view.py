@@ -67,7 +67,7 @@ async def _read_visible_losses(request: web.Request, name: str, evidence: Eviden
     losses = await read_losses(
         request, cluster, MAX_LOSSES, since=evidence.start, until=evidence.until + LOST_SESSION_MARGIN_MS
     )
-    if not losses and get_visibility(request, cluster).is_ruled_out:
+    if not losses and get_visibility(request, cluster).is_prevented_by_servers:
         return None
     return tuple(losses)
 

@@ -18,25 +18,28 @@ STORE_TIMEOUT_S = 1.0
 
 
 async def find_clients(
-    dashboard: Dashboard, sessions: SessionService, clusters: Sequence[str], part_of_address: str
+    dashboard: Dashboard, session_service: SessionService, clusters: Sequence[str], part_of_address: str
 ) -> FoundClients:
     """Return the connected clients whose address contains the text, and the one with that address if it has left."""
     address = to_zookeeper_notation(part_of_address.lower())
-    connected = await asyncio.to_thread(_find_connected_clients, sessions, clusters, address)
+    connected = await asyncio.to_thread(_find_connected_clients, session_service, clusters, address)
 
     clusters_with_connection = {client.cluster for client in connected.clients if client.address == address}
     other_clusters = [cluster for cluster in clusters if cluster not in clusters_with_connection]
     clusters_with_losses = await _find_clusters_with_losses(dashboard, other_clusters, address)
+    # A client that has left is only known by the sessions that it has lost.
     former_clients = [FoundClient(cluster, address, is_connected=False) for cluster in clusters_with_losses]
 
     return FoundClients(clients=[*connected.clients, *former_clients], unlisted=connected.unlisted)
 
 
-def _find_connected_clients(sessions: SessionService, clusters: Sequence[str], part_of_address: str) -> FoundClients:
+def _find_connected_clients(
+    session_service: SessionService, clusters: Sequence[str], part_of_address: str
+) -> FoundClients:
     clients: list[FoundClient] = []
     clusters_without_list: list[str] = []
     for cluster in clusters:
-        addresses = sessions.list_client_addresses(cluster)
+        addresses = session_service.list_client_addresses(cluster)
         if addresses is None:
             clusters_without_list.append(cluster)
             continue
@@ -45,7 +48,7 @@ def _find_connected_clients(sessions: SessionService, clusters: Sequence[str], p
             FoundClient(cluster, address, is_connected=True)
             for address in matching_addresses[:MAX_ADDRESSES_PER_CLUSTER]
         ]
-    return FoundClients(clients, clusters_without_list)
+    return FoundClients(clients, unlisted=clusters_without_list)
 
 
 async def _find_clusters_with_losses(dashboard: Dashboard, clusters: Sequence[str], address: str) -> list[str]:
@@ -55,7 +58,7 @@ async def _find_clusters_with_losses(dashboard: Dashboard, clusters: Sequence[st
         async with asyncio.timeout(STORE_TIMEOUT_S):
             clusters_with_losses = await dashboard.store.read(queries.find_clusters_of_client, address)
     except (ValueError, StoreUnavailable, TimeoutError):
-        return []
+        return []  # the search still shows the connected clients
 
     # A loss is stored for only one of the clusters that share their servers.
     return [

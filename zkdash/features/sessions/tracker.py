@@ -39,14 +39,15 @@ CLOSED_SESSION_RETENTION_MS = 150_000
 CLEANUP_INTERVAL_MS = 30_000
 CLOCK_PRECISION_MS = 1000
 """How exact the times are that a four-letter word shows."""
-ANY_LEADER = "leader"
-"""Whichever server leads, as its transactions and its times of expiry show."""
+ANY_LEADER_KEY = "leader"
+"""Stands for whichever server leads, as its transactions and its times of expiry show."""
+NO_LEADER = ""
+"""In place of the leader's name."""
+UNKNOWN_SERVER = ""
 MIN_COUNTED_SHARE = 0.9
 """Sessions that seem to have expired after an election are only reported if the leader has counted this share."""
 MAX_EARLIER_SERVERS = 4
 """How many earlier servers of a session are remembered, besides the last one."""
-NO_PACKET_BASELINE = sys.maxsize
-"""As `packets_received`: no count is higher, so the next one doesn't show that the client has sent anything."""
 UNKNOWN_CLOCK_OFFSET_MS = sys.maxsize
 UNKNOWN_DUE_AT = 0
 """It differs from every real time of expiry, so the next one counts as moved."""
@@ -72,14 +73,14 @@ class _CounterReading(NamedTuple):
     leader: str
     expired_total: float
     at: int
-    session_ids: set[int]
+    counted_session_ids: set[int]
 
 
 @dataclass(slots=True)
 class _LeaderOutage:
     """A time since the last `dump` in which no leader answered."""
 
-    were_others_serving: bool
+    were_others_always_serving: bool
     """Whether other servers answered zkdash all the time."""
     leader_woke_at: int | None = None
     """When the same leader answered again."""
@@ -94,10 +95,12 @@ def _extract_server_id(session_id: int) -> int:
 
 def _is_earlier_time_of_day(at: int, *, than: int) -> bool:
     """Compare two times (ms) without their dates, which a four-letter word doesn't show: earlier by up to 12 hours."""
-    return (at - than) % DAY_MS > DAY_MS // 2
+    # Without dates, a time that is more than 12 hours later is taken for an earlier one.
+    later_by_ms = (at - than) % DAY_MS
+    return later_by_ms > DAY_MS // 2
 
 
-def _is_own_timeout(timeout_ms: int | None) -> bool:
+def _is_timeout_of_zkdash(timeout_ms: int | None) -> bool:
     """Return whether a session is zkdash's own."""
     return (timeout_ms or 0) % 100 == OWN_MS  # zkdash marks its timeouts by their last two digits
 
@@ -109,22 +112,22 @@ class SessionTracker:
         self.tick_ms = tick_ms
 
         # The clients' sessions
-        self.by_id: dict[int, Session] = {}
-        self.silent_ms_by_id: dict[int, int] = {}  # only those that may soon expire
+        self.session_by_id: dict[int, Session] = {}
+        self.silence_ms_by_session_id: dict[int, int] = {}  # only those that may soon expire
         self.last_loss_noticed_at = 0
-        self._cleaned_at = 0
+        self._last_cleanup_at = 0
 
         # zkdash's own sessions, also of other replicas, which are left out
-        self._seen_at_by_own_session: dict[int, int] = {}
-        self._own_timeout_ms = 10_000
+        self._seen_at_by_zkdash_session: dict[int, int] = {}
+        self._zkdash_timeout_ms = 10_000
 
         # The servers
         self.answer_times_by_server: dict[str, deque[int]] = defaultdict(lambda: deque(maxlen=MAX_ANSWER_TIMES))
-        """When each server answered. The times of transactions and dumps are stored under ANY_LEADER."""
+        """When each server answered. The times of transactions and dumps are stored under ANY_LEADER_KEY."""
         self.start_times_by_server: dict[str, deque[int]] = defaultdict(lambda: deque(maxlen=MAX_START_TIMES))
         self._listed_at_by_server: dict[str, int] = {}
-        self._name_votes_by_server_id: dict[int, Counter[str]] = {}
-        """A session's id contains the id of the server that opened it. The first server that lists it gets a vote."""
+        self._name_counts_by_server_id: dict[int, Counter[str]] = {}
+        """A session's id contains the id of the server that opened it. This counts who lists such ids first."""
 
         # Transactions
         self._clock_offset_ms = UNKNOWN_CLOCK_OFFSET_MS
@@ -135,7 +138,7 @@ class SessionTracker:
         self._last_dump: CommandAnswer | None = None
         self.last_dump_at = 0
         self._expiry_by_id: dict[int, Expiry] = {}
-        self.is_stable = False
+        self.are_sessions_stable = False
         """Whether the last two dumps had the same sessions, and none is silent."""
 
         # Times without a leader
@@ -144,28 +147,30 @@ class SessionTracker:
         self._leader_resumed_at = 0
 
         # Sessions that may have expired or been closed. The leader's counter of expired sessions decides.
-        self._unclear_session_ids: set[int] = set()
+        self._maybe_expired_ids: set[int] = set()
         self.counter_needed_after = 0
         """Only a reading of the counter after this time can decide; 0 if none is needed."""
-        self._last_counter_reading = _CounterReading(leader="", expired_total=0.0, at=0, session_ids=set())
+        self._last_counter_reading = _CounterReading(
+            leader=NO_LEADER, expired_total=0.0, at=0, counted_session_ids=set()
+        )
 
     def add_transactions(self, transactions: Sequence[Transaction], now: int) -> None:
         """Add opened and closed sessions from transactions, at least one, that arrived at `now`."""
         self._update_clock_offset(transactions, now)
 
         for transaction in transactions:
-            at = transaction.at + self._clock_offset_ms
-            self.note_answer_times({ANY_LEADER: at})
-            if _is_own_timeout(transaction.timeout):
-                self._seen_at_by_own_session[transaction.session] = now
-            if transaction.session in self._seen_at_by_own_session:
-                continue
+            at = transaction.at + self._clock_offset_ms  # by zkdash's clock
+            self.note_answer_times({ANY_LEADER_KEY: at})
+            if _is_timeout_of_zkdash(transaction.timeout):
+                self._seen_at_by_zkdash_session[transaction.session] = now
+            if transaction.session in self._seen_at_by_zkdash_session:
+                continue  # only clients' sessions are tracked
 
             session = self._get_or_add_session(transaction.session)
             if transaction.timeout is not None:  # only the transaction that opens a session has one
                 session.opened_at = at
                 session.timeout_ms = transaction.timeout
-            elif not session.is_confirmed:  # a client may close it twice: the first one counts
+            elif not session.is_end_confirmed:  # a client may close it twice: the first one counts
                 self._confirm_end(session, transaction, ended_at=at, now=now)
 
     def _update_clock_offset(self, transactions: Sequence[Transaction], now: int) -> None:
@@ -184,34 +189,34 @@ class SessionTracker:
 
     def _confirm_end(self, session: Session, transaction: Transaction, *, ended_at: int, now: int) -> None:
         session.ended_at = ended_at
-        session.has_expired = transaction.closed_by == 0  # the servers' own requests have the number 0
-        session.is_confirmed = True
+        was_closed_by_servers = transaction.closed_by == 0  # a request's number, which is 0 for the servers' own
+        session.has_expired = was_closed_by_servers
+        session.is_end_confirmed = True
         self._note_last_ping(session)
-        if transaction.writes is not None:
-            session.paths = tuple(write.path for write in transaction.writes)
+        if transaction.writes is not None:  # they delete its ephemeral znodes
+            session.ephemeral_paths = tuple(write.path for write in transaction.writes)
 
         if session.has_expired:
             self.last_loss_noticed_at = now
-            if ended_at < now - CLEANUP_INTERVAL_MS:  # zkdash was away: a loss isn't forgotten before it's explained
-                self._cleaned_at = now
+            was_noticed_late = ended_at < now - CLEANUP_INTERVAL_MS
+            if was_noticed_late:
+                self._last_cleanup_at = now  # delays the next cleanup, so that the loss is explained before it
 
-    def guess_first_server(self, session_id: int) -> str:
-        """Return the server that probably opened a session; "" if it isn't known."""
-        votes = self._name_votes_by_server_id.get(_extract_server_id(session_id))
-        if not votes:
-            return ""
-        [(server, _vote_count)] = votes.most_common(1)
+    def guess_opening_server(self, session_id: int) -> str:
+        """Return the server that probably opened a session, or UNKNOWN_SERVER."""
+        # A session's id only has the server's id. Its name is that of the server that usually lists such ids first.
+        count_by_name = self._name_counts_by_server_id.get(_extract_server_id(session_id))
+        if not count_by_name:
+            return UNKNOWN_SERVER
+        [(server, _count)] = count_by_name.most_common(1)
         return server
 
     def list_timeouts_ms(self) -> list[int]:
-        """Return the timeouts (ms) of clients' sessions, the shortest first.
-
-        If no server lists any, there may be some at another port, which are assumed to be like zkdash's own.
-        """
-        timeouts = sorted(
-            session.timeout_ms for session in list(self.by_id.values()) if session.last_listed_at and session.timeout_ms
-        )
-        return timeouts or [self._own_timeout_ms]
+        """Return the timeouts (ms) of clients' sessions, the shortest first; at least one."""
+        listed_sessions = [session for session in list(self.session_by_id.values()) if session.last_listed_at]
+        timeouts_ms = sorted(session.timeout_ms for session in listed_sessions if session.timeout_ms)
+        # If no server lists any, there may be some at another port, which are assumed to be like zkdash's own.
+        return timeouts_ms or [self._zkdash_timeout_ms]
 
     def note_answer_times(self, answered_at_by_server: Mapping[str, int]) -> None:
         """Note when servers answered their last probe."""
@@ -235,13 +240,13 @@ class SessionTracker:
         if not newer_probe_at_by_server:
             return
 
-        for session in list(self.by_id.values()):
+        for session in list(self.session_by_id.values()):
             if session.server not in newer_probe_at_by_server:
                 continue
             was_in_last_listing = session.last_listed_at == self._listed_at_by_server[session.server]
             if was_in_last_listing:
                 session.last_listed_at = newer_probe_at_by_server[session.server]
-                session.packets_received = NO_PACKET_BASELINE  # a probe doesn't count the packets of each session
+                session.packets_received = None  # a probe doesn't count the packets of each session
         self._listed_at_by_server |= newer_probe_at_by_server
 
     def add_answers(self, answers: Iterable[CommandAnswer], asked_at: int) -> None:
@@ -260,17 +265,17 @@ class SessionTracker:
         self._listed_at_by_server[answer.server] = asked_at
 
         for connection in parse_connected_sessions(answer):
-            if _is_own_timeout(connection.timeout_ms):
-                self._own_timeout_ms = connection.timeout_ms
-                self._seen_at_by_own_session[connection.id] = asked_at
+            if _is_timeout_of_zkdash(connection.timeout_ms):
+                self._zkdash_timeout_ms = connection.timeout_ms
+                self._seen_at_by_zkdash_session[connection.id] = asked_at
                 continue
 
             session = self._get_or_add_session(connection.id)
             if session.server != answer.server:
-                self._move_session(session, answer.server, asked_at)
+                self._assign_server(session, answer.server, asked_at)
                 session.address = sys.intern(connection.address)
-            elif session.last_listed_at is not None and connection.received > session.packets_received:
-                session.client_alive_after = session.last_listed_at
+            elif session.packets_received is not None and connection.received > session.packets_received:
+                session.client_alive_after = session.last_listed_at  # it has sent something since the last listing
 
             session.timeout_ms = session.timeout_ms or connection.timeout_ms
             session.first_listed_at = session.first_listed_at or asked_at
@@ -281,109 +286,119 @@ class SessionTracker:
         if is_complete_list(answer):
             self._note_disconnects(answer.server, asked_at)
 
-    def _move_session(self, session: Session, server: str, at: int) -> None:
-        if session.server:
-            session.earlier_servers = (*session.earlier_servers[-MAX_EARLIER_SERVERS:], (session.server, at))
+    def _assign_server(self, session: Session, server: str, at: int) -> None:
+        is_first_server = not session.server
+        if is_first_server:  # it has probably opened the session, which shows whose id is part of the session's
+            count_by_name = self._name_counts_by_server_id.setdefault(_extract_server_id(session.id), Counter())
+            count_by_name[server] += 1
         else:
-            votes = self._name_votes_by_server_id.setdefault(_extract_server_id(session.id), Counter())
-            votes[server] += 1
+            session.earlier_servers = (*session.earlier_servers[-MAX_EARLIER_SERVERS:], (session.server, at))
         session.server = server
 
     def _note_disconnects(self, server: str, listed_at: int) -> None:
-        for session in list(self.by_id.values()):
+        for session in list(self.session_by_id.values()):
             was_connected = session.server == server and session.disconnected_at is None
-            if was_connected and session.last_listed_at != listed_at:
+            is_still_listed = session.last_listed_at == listed_at
+            if was_connected and not is_still_listed:
                 session.disconnected_at = listed_at
 
     def note_no_leader(self, *, are_others_serving: bool, at: int = 0) -> None:
         """Note that no leader has answered at a time, and whether zkdash has reached other servers that serve."""
-        outage = self._leader_outage or _LeaderOutage(were_others_serving=True)
-        outage.were_others_serving = outage.were_others_serving and are_others_serving
-        outage.leader_woke_at = None
+        if self._leader_outage is None:
+            self._leader_outage = _LeaderOutage(were_others_always_serving=True)
+        if not are_others_serving:
+            self._leader_outage.were_others_always_serving = False
+        self._leader_outage.leader_woke_at = None  # if it had answered in between, it's silent again
 
-        self._leader_outage = outage
         self._last_leaderless_at = at
-        self.is_stable = False
+        self.are_sessions_stable = False
+
+    @property
+    def needs_counter_reading(self) -> bool:
+        """Whether only a new reading of the leader's counter can decide how some sessions have ended."""
+        return self.counter_needed_after != 0
 
     def note_expiry_counter(self, leader: str, expired_total: float, at: int) -> None:
-        """Note the leader's counter of expired sessions, and let it decide how the unclear ones have ended."""
-        previous_reading = self._last_counter_reading
-        is_outdated = at <= max(self.counter_needed_after, previous_reading.at, self.last_loss_noticed_at)
+        """Note the leader's counter of expired sessions, and let it decide about those that may have expired."""
+        is_outdated = at <= max(self.counter_needed_after, self._last_counter_reading.at, self.last_loss_noticed_at)
         if is_outdated or self._leader_outage is not None:
             return  # it's not known which losses are part of this total
 
-        lost_ids = {session_id for session_id, session in list(self.by_id.items()) if session.has_expired}
-        if previous_reading.leader == leader:
-            new_certain_losses = len(lost_ids - previous_reading.session_ids - self._unclear_session_ids)
-            unexplained_expiries = expired_total - previous_reading.expired_total - new_certain_losses
-            # The leader may have been restarted before it resumed, and then counts from 0 again.
-            is_comparable = previous_reading.at > self._leader_resumed_at
-            assumed_expiries = len(lost_ids & self._unclear_session_ids)
-            if is_comparable and unexplained_expiries < MIN_COUNTED_SHARE * assumed_expiries:
-                self._settle_unclear_sessions(have_expired=None, at=at)  # fewer have expired than it seemed
-            elif unexplained_expiries >= len(self._unclear_session_ids):
-                self._settle_unclear_sessions(have_expired=True, at=at)  # the counter has room for all of them
+        lost_ids = {session_id for session_id, session in list(self.session_by_id.items()) if session.has_expired}
+        if self._last_counter_reading.leader == leader:  # each server has a counter of its own
+            self._decide_maybe_expired_by_counter(lost_ids, expired_total, at)
 
         self._last_counter_reading = _CounterReading(
-            leader, expired_total, at, session_ids=lost_ids | self._unclear_session_ids
+            leader, expired_total, at, counted_session_ids=lost_ids | self._maybe_expired_ids
         )
-        self._unclear_session_ids = set()
-        self.counter_needed_after = 0
+        self._maybe_expired_ids = set()
+        self.counter_needed_after = 0  # none is needed
 
-    def _settle_unclear_sessions(self, *, have_expired: bool | None, at: int) -> None:
-        for session_id in self._unclear_session_ids - self._seen_at_by_own_session.keys():
-            session = self.by_id.get(session_id)
-            if session is not None and not session.is_confirmed:
+    def _decide_maybe_expired_by_counter(self, lost_ids: set[int], expired_total: float, at: int) -> None:
+        previous_reading = self._last_counter_reading
+        certain_loss_count = len(lost_ids - previous_reading.counted_session_ids - self._maybe_expired_ids)
+        unexplained_count = expired_total - previous_reading.expired_total - certain_loss_count
+        assumed_loss_count = len(lost_ids & self._maybe_expired_ids)
+
+        # The leader may have been restarted before it resumed, and then counts from 0 again.
+        is_comparable = previous_reading.at > self._leader_resumed_at
+        have_fewer_expired_than_assumed = unexplained_count < MIN_COUNTED_SHARE * assumed_loss_count
+        if is_comparable and have_fewer_expired_than_assumed:
+            self._mark_maybe_expired_sessions(have_expired=None, at=at)  # it's not known which ones did
+        elif unexplained_count >= len(self._maybe_expired_ids):
+            self._mark_maybe_expired_sessions(have_expired=True, at=at)  # the leader has counted all of them
+
+    def _mark_maybe_expired_sessions(self, *, have_expired: bool | None, at: int) -> None:
+        for session_id in self._exclude_zkdash_sessions(self._maybe_expired_ids):
+            session = self.session_by_id.get(session_id)
+            if session is not None and not session.is_end_confirmed:  # a transaction is better evidence
                 session.has_expired = have_expired
-                self.last_loss_noticed_at = at
+                self.last_loss_noticed_at = at  # so that losses are explained again
 
-    def _hold_back_if_leader_may_be_deposed(self, dump: CommandAnswer, session_ids: Collection[int]) -> bool:
-        """Return whether to ignore a dump, because the leader was frozen until just now and may have been replaced.
-
-        It only notices on its next tick. Until then it ends sessions whose clients are connected to other servers.
-        """
-        outage = self._leader_outage
-        is_same_leader = self._last_dump is not None and dump.server == self._last_dump.server
-        if outage is None or not is_same_leader:
-            return False
-
-        outage.leader_woke_at = outage.leader_woke_at or dump.at
-        if dump.at >= outage.leader_woke_at + 2 * self.tick_ms:
-            return False  # by now, it would have noticed another leader
-        outage.surviving_session_ids = session_ids if dump.at > outage.leader_woke_at else ()
-        return True
+    def _exclude_zkdash_sessions(self, session_ids: set[int]) -> set[int]:
+        return session_ids - self._seen_at_by_zkdash_session.keys()
 
     def _reopen_sessions(self, open_ids: Container[int], at: int) -> None:
         """Correct what an earlier answer seemed to show: these sessions are still open."""
-        for session in list(self.by_id.values()):
-            seemed_ended = session.ended_at is not None and not session.is_confirmed
+        for session in list(self.session_by_id.values()):
+            seemed_ended = session.ended_at is not None and not session.is_end_confirmed
             if seemed_ended and session.id in open_ids:
                 if session.has_expired:
                     self.last_loss_noticed_at = at  # so that losses are explained again
-                session.ended_at = session.has_expired = session.paths = None
+                session.ended_at = session.has_expired = session.ephemeral_paths = None
 
     def _add_dump(self, dump: CommandAnswer) -> None:
-        """Compare the times when each session would expire with those of the answer before.
-
-        A client that's alive moves this time on with every ping. So a session that has gone although its time had moved
-        lately was closed, and the others have expired.
-        """
         due_at_by_id = parse_expiry_times(dump)
         if not due_at_by_id:
             return  # it's no leader, or a new one that isn't ready
         self.last_dump_at = dump.at
-        if self._hold_back_if_leader_may_be_deposed(dump, due_at_by_id.keys()):
-            return
 
-        self.note_answer_times({ANY_LEADER: dump.at})
-        self._reopen_sessions(due_at_by_id, dump.at)
+        outage = self._leader_outage
+        is_same_leader = self._last_dump is not None and dump.server == self._last_dump.server
+        if outage is not None and is_same_leader:
+            # A leader that was frozen only notices on its next tick if it has been replaced. Until then, it ends
+            # sessions whose clients are connected to other servers, so its dumps prove nothing.
+            outage.leader_woke_at = outage.leader_woke_at or dump.at
+            may_be_deposed = dump.at < outage.leader_woke_at + 2 * self.tick_ms
+            if may_be_deposed:
+                is_first_answer = dump.at <= outage.leader_woke_at  # it hasn't ended any session yet
+                outage.surviving_session_ids = () if is_first_answer else due_at_by_id.keys()
+                return
+
+        self._update_sessions_from_dump(dump, due_at_by_id)
+
+    def _update_sessions_from_dump(self, dump: CommandAnswer, due_at_by_id: Mapping[int, int]) -> None:
+        """Compare the times when each session would expire with those of the dump before."""
+        self.note_answer_times({ANY_LEADER_KEY: dump.at})
+        self._reopen_sessions(open_ids=due_at_by_id, at=dump.at)
         if self._last_dump is not None:
-            self._note_opened_and_ended_sessions(self._last_dump, dump, due_at_by_id)
+            self._note_opened_sessions(self._last_dump, due_at_by_id)
+            self._note_ended_sessions(self._last_dump, dump, due_at_by_id)
 
         had_same_sessions = due_at_by_id.keys() == self._expiry_by_id.keys()
         self._update_expiry_times(dump, due_at_by_id)
-        self.silent_ms_by_id = self._measure_silences_ms(dump)
-        self.is_stable = had_same_sessions and not self.silent_ms_by_id
+        self.silence_ms_by_session_id = self._measure_silences_ms(dump)
+        self.are_sessions_stable = had_same_sessions and not self.silence_ms_by_session_id
 
         self._last_dump = dump
         self._leader_outage = None
@@ -392,40 +407,41 @@ class SessionTracker:
         """Begin anew with the leader's next answer, because the losses until then are counted in another way."""
         self._last_dump = None
         self._expiry_by_id = {}
-        self.silent_ms_by_id = {}
-        self.is_stable = False
+        self.silence_ms_by_session_id = {}
+        self.are_sessions_stable = False
 
-    def _note_opened_and_ended_sessions(
-        self, previous_dump: CommandAnswer, dump: CommandAnswer, due_at_by_id: Mapping[int, int]
-    ) -> None:
-        """Note which sessions were opened between two answers, and which have ended."""
-        for session_id in due_at_by_id.keys() - self._expiry_by_id.keys() - self._seen_at_by_own_session.keys():
+    def _note_opened_sessions(self, previous_dump: CommandAnswer, due_at_by_id: Mapping[int, int]) -> None:
+        new_ids = due_at_by_id.keys() - self._expiry_by_id.keys()
+        for session_id in self._exclude_zkdash_sessions(new_ids):
             session = self._get_or_add_session(session_id)
             first_seen_at = session.first_listed_at or previous_dump.at
-            if first_seen_at >= previous_dump.at - CLOCK_PRECISION_MS:  # otherwise it's a local one that became global
-                session.last_absent_at = previous_dump.at
+            # A local session is only in the leader's dump once it has become global, so it isn't new then.
+            was_local = first_seen_at < previous_dump.at - CLOCK_PRECISION_MS
+            if not was_local:
+                session.absent_from_dump_at = previous_dump.at
 
+    def _note_ended_sessions(
+        self, previous_dump: CommandAnswer, dump: CommandAnswer, due_at_by_id: Mapping[int, int]
+    ) -> None:
         ended_ids = self._expiry_by_id.keys() - due_at_by_id.keys()
         ended_sessions = [
-            self._get_or_add_session(session_id) for session_id in ended_ids - self._seen_at_by_own_session.keys()
+            self._get_or_add_session(session_id) for session_id in self._exclude_zkdash_sessions(ended_ids)
         ]
         if ended_sessions:
-            self._end_sessions(ended_sessions, previous_dump, dump, due_at_by_id)
-            self._add_ephemerals(ended_sessions, previous_dump)
+            self._decide_how_sessions_ended(ended_sessions, previous_dump, dump, due_at_by_id)
+            self._note_lost_ephemerals(ended_sessions, previous_dump)
 
         # In a long gap, zkdash's own sessions may have expired too, and the leader has counted them.
-        is_long_gap = dump.at - previous_dump.at > self._own_timeout_ms // 2
+        is_long_gap = dump.at - previous_dump.at > self._zkdash_timeout_ms // 2
         if is_long_gap:
             for session_id in ended_ids:
-                if (
-                    session_id in self._seen_at_by_own_session
-                    or self._get_or_add_session(session_id).has_expired is None
-                ):
-                    self._unclear_session_ids.add(session_id)
-        if self._unclear_session_ids:
+                is_of_zkdash = session_id in self._seen_at_by_zkdash_session
+                if is_of_zkdash or self._get_or_add_session(session_id).has_expired is None:
+                    self._maybe_expired_ids.add(session_id)
+        if self._maybe_expired_ids:
             self.counter_needed_after = dump.at
 
-    def _end_sessions(
+    def _decide_how_sessions_ended(
         self,
         ended_sessions: Iterable[Session],
         previous_dump: CommandAnswer,
@@ -433,22 +449,25 @@ class SessionTracker:
         due_at_by_id: Mapping[int, int],
     ) -> None:
         """Decide for each session that has gone whether it has expired or was closed."""
-        timeouts = self.list_timeouts_ms()
-        assumed_timeout_ms = timeouts[len(timeouts) // 20]  # the 5th percentile, for sessions that no server listed
-        earliest_due_at = min(due_at_by_id.values())
+        timeouts_ms = self.list_timeouts_ms()
+        assumed_timeout_ms = timeouts_ms[len(timeouts_ms) // 20]  # the 5th percentile, for those that no server listed
+        earliest_open_due_at = min(due_at_by_id.values())
+        are_clocks_comparable = dump.transport is previous_dump.transport
 
         for session in ended_sessions:
             self._note_last_ping(session)
             if session.ended_at is not None:
-                continue
+                continue  # a transaction has told it already
 
             expiry = self._expiry_by_id[session.id]
-            session.ended_at = min(dump.at, max(expiry.unchanged_since + session.timeout_ms, previous_dump.at))
-            session.renewed_at = expiry.unchanged_since
+            session.last_renewed_at = expiry.unchanged_since
+            timed_out_at = expiry.unchanged_since + session.timeout_ms
+            session.ended_at = min(dump.at, max(timed_out_at, previous_dump.at))  # between the two dumps
 
             # If sessions that expire earlier are still open, it wasn't due.
-            due_at = expiry.due_at if dump.transport is previous_dump.transport else UNKNOWN_DUE_AT
-            was_due = _is_earlier_time_of_day(due_at, than=earliest_due_at + CLOCK_PRECISION_MS)
+            due_at = expiry.due_at if are_clocks_comparable else UNKNOWN_DUE_AT
+            was_due = _is_earlier_time_of_day(due_at, than=earliest_open_due_at + CLOCK_PRECISION_MS)
+            # Each ping moves its time of expiry. If that had moved lately, the client has probably closed it.
             tolerated_ms = self._compute_tolerated_silence_ms(session.timeout_ms or assumed_timeout_ms)
             was_silent = previous_dump.at - expiry.unchanged_since > tolerated_ms
             had_time_to_expire = dump.at - expiry.changed_after >= session.timeout_ms
@@ -456,49 +475,60 @@ class SessionTracker:
             if was_silent and was_due and had_time_to_expire:
                 session.has_expired = True
             else:
-                session.has_expired = self._has_expired_unseen(session, previous_dump, dump, was_due=was_due)
+                session.has_expired = self._has_expired_without_seeming_silent(
+                    session, previous_dump, dump, was_due=was_due
+                )
 
             if session.has_expired:
                 self.last_loss_noticed_at = dump.at
-            # After an election, a client that seems silent may have come back just to close its session.
-            is_doubtful = session.has_expired and expiry.unchanged_since < self._leader_resumed_at
-            if is_doubtful or (session.has_expired is None and was_due):
-                self._unclear_session_ids.add(session.id)
+            if self._is_expiry_in_doubt(session, expiry, was_due=was_due):
+                self._maybe_expired_ids.add(session.id)
 
-    def _has_expired_unseen(
+    def _is_expiry_in_doubt(self, session: Session, expiry: Expiry, *, was_due: bool) -> bool:
+        if session.has_expired is None:  # the dumps couldn't tell
+            return was_due
+        # After an election, a client that seems silent may have come back just to close its session.
+        was_silent_since_election = expiry.unchanged_since < self._leader_resumed_at
+        return session.has_expired and was_silent_since_election
+
+    def _has_expired_without_seeming_silent(
         self, session: Session, previous_dump: CommandAnswer, dump: CommandAnswer, *, was_due: bool
     ) -> bool | None:
         """Return whether a session expired without having seemed silent; None if the answers can't tell."""
         gap_ms = dump.at - previous_dump.at
         if gap_ms > session.timeout_ms // 2:
-            # In such a long gap, it may have expired or been closed.
-            return True if self._was_closing_impossible(session, previous_dump, dump) else None
+            if self._was_closing_impossible(session, previous_dump, dump):
+                return True
+            return None  # not known: in such a long gap, it may have expired or been closed
 
-        has_short_timeout = 0 < session.timeout_ms < 2 * gap_ms + self._compute_tolerated_silence_ms(session.timeout_ms)
+        time_to_show_silence_ms = 2 * gap_ms + self._compute_tolerated_silence_ms(session.timeout_ms)
+        has_short_timeout = 0 < session.timeout_ms < time_to_show_silence_ms
         if was_due and has_short_timeout:
-            return None  # it can expire before the dumps show its silence
+            return None  # not known: it can expire before the dumps show its silence
         return False  # its client has closed it
 
     def _was_closing_impossible(self, session: Session, previous_dump: CommandAnswer, dump: CommandAnswer) -> bool:
         """Return whether the leader was frozen between two dumps, or the client had no connection."""
         outage = self._leader_outage
-        if outage is not None and outage.were_others_serving and previous_dump.server == dump.server:
-            has_ended_with_frozen_leader = session.id not in outage.surviving_session_ids
-            if has_ended_with_frozen_leader:
-                return True
+        if outage is not None:
+            was_leader_frozen = outage.were_others_always_serving and previous_dump.server == dump.server
+            if was_leader_frozen and session.id not in outage.surviving_session_ids:
+                return True  # a frozen leader takes no request to close a session
 
+        # Closing it needs a connection. A client that had none for longer than this gap has hardly got one in it.
         if session.disconnected_at is None:
             return False
         disconnected_for_ms = previous_dump.at - session.disconnected_at
-        return disconnected_for_ms >= dump.at - previous_dump.at
+        gap_ms = dump.at - previous_dump.at
+        return disconnected_for_ms >= gap_ms
 
-    def _add_ephemerals(self, ended_sessions: Iterable[Session], previous_dump: CommandAnswer) -> None:
+    def _note_lost_ephemerals(self, ended_sessions: Iterable[Session], previous_dump: CommandAnswer) -> None:
         """Note which ephemeral znodes sessions had in the last answer before they were lost."""
-        paths_by_id = {
-            session.id: list[str]()
-            for session in ended_sessions
-            if session.has_expired is not False and session.paths is None
-        }
+        paths_by_id: dict[int, list[str]] = {}
+        for session in ended_sessions:
+            may_have_expired = session.has_expired is not False  # None means that it isn't known
+            if may_have_expired and session.ephemeral_paths is None:
+                paths_by_id[session.id] = []
         if not paths_by_id:
             return
 
@@ -506,7 +536,7 @@ class SessionTracker:
             if session_id in paths_by_id:
                 paths_by_id[session_id].append(path)
         for session_id, ephemerals in paths_by_id.items():
-            self.by_id[session_id].paths = tuple(ephemerals)
+            self.session_by_id[session_id].ephemeral_paths = tuple(ephemerals)
 
     def _update_expiry_times(self, dump: CommandAnswer, due_at_by_id: Mapping[int, int]) -> None:
         """Take the times of a dump, and note since when each has been the same."""
@@ -517,9 +547,9 @@ class SessionTracker:
             if may_have_had_election:
                 self._leader_resumed_at = dump.at
                 self.counter_needed_after = dump.at
-                previous_expiry_by_id = self._adopt_times_of_new_leader(previous_dump, due_at_by_id)
+                previous_expiry_by_id = self._translate_expiries_to_new_leader(previous_dump, due_at_by_id)
             elif dump.transport is not previous_dump.transport:  # AdminServer and four-letter words show other clocks
-                previous_expiry_by_id = self._adopt_times_of_other_clock(due_at_by_id)
+                previous_expiry_by_id = self._translate_expiries_to_other_clock(due_at_by_id)
 
         previous_at = 0 if previous_dump is None else previous_dump.at
         expiry_by_id = {}
@@ -531,88 +561,94 @@ class SessionTracker:
             expiry_by_id[session_id] = expiry
         self._expiry_by_id = expiry_by_id
 
-    def _adopt_times_of_other_clock(self, due_at_by_id: Mapping[int, int]) -> dict[int, Expiry]:
-        """Return the last expiries with the times of another clock, so that none of them counts as moved."""
+    def _translate_expiries_to_other_clock(self, due_at_by_id: Mapping[int, int]) -> dict[int, Expiry]:
+        """Return the last expiries with the times of another clock."""
+        # With the new times in place of the old ones, the change of clocks doesn't look like a ping.
         return {
             session_id: expiry._replace(due_at=due_at_by_id.get(session_id, UNKNOWN_DUE_AT))
             for session_id, expiry in self._expiry_by_id.items()
         }
 
-    def _adopt_times_of_new_leader(
+    def _translate_expiries_to_new_leader(
         self, previous_dump: CommandAnswer, due_at_by_id: Mapping[int, int]
     ) -> dict[int, Expiry]:
         # A new leader starts the time of every session again, so only a connection shows that its client is alive.
-        expiry_by_id = self._adopt_times_of_other_clock(due_at_by_id)
+        expiry_by_id = self._translate_expiries_to_other_clock(due_at_by_id)
         connections_closed_at = max(previous_dump.at, self._last_leaderless_at)
 
-        for session_id, session in list(self.by_id.items()):
+        for session_id, session in list(self.session_by_id.items()):
             has_reconnected = (session.last_listed_at or 0) > connections_closed_at
             if has_reconnected and session_id in expiry_by_id:
-                # So its time counts as moved.
+                # This differs from every real time, so the next comparison takes it for a ping.
                 expiry_by_id[session_id] = expiry_by_id[session_id]._replace(due_at=UNKNOWN_DUE_AT)
         return expiry_by_id
 
     def _measure_silences_ms(self, dump: CommandAnswer) -> dict[int, int]:
         """Return how long (ms) clients have been silent that may soon lose a session which they need."""
-        silent_ms_by_id = {}
+        silence_ms_by_session_id = {}
         abandoned_ids = set()
         for session_id, expiry in self._expiry_by_id.items():
-            silent_ms = dump.at - expiry.unchanged_since
-            session = self.by_id.get(session_id) if silent_ms > 0 else None
+            silence_ms = dump.at - expiry.unchanged_since
+            if silence_ms <= 0:
+                continue
+            session = self.session_by_id.get(session_id)
             if session is None or not session.timeout_ms:
                 continue
-            if silent_ms > max(self._compute_tolerated_silence_ms(session.timeout_ms), session.timeout_ms // 2):
-                silent_ms_by_id[session_id] = silent_ms
-                if self._was_abandoned_soon(session, expiry):
+
+            worrying_silence_ms = max(self._compute_tolerated_silence_ms(session.timeout_ms), session.timeout_ms // 2)
+            if silence_ms > worrying_silence_ms:
+                silence_ms_by_session_id[session_id] = silence_ms
+                if self._was_abandoned_after_brief_use(session, expiry):
                     abandoned_ids.add(session_id)
 
-        if abandoned_ids:  # a session with ephemeral znodes matters, however briefly it was used
-            abandoned_ids.difference_update(session_id for session_id, _ in parse_all_ephemerals(dump))
-        return {
-            session_id: silent_ms
-            for session_id, silent_ms in silent_ms_by_id.items()
-            if session_id not in abandoned_ids
-        }
+        if abandoned_ids:  # nobody misses these, unless they own ephemeral znodes
+            owner_ids = {session_id for session_id, _path in parse_all_ephemerals(dump)}
+            for session_id in abandoned_ids - owner_ids:
+                del silence_ms_by_session_id[session_id]
+        return silence_ms_by_session_id
 
-    def _was_abandoned_soon(self, session: Session, expiry: Expiry) -> bool:
+    def _was_abandoned_after_brief_use(self, session: Session, expiry: Expiry) -> bool:
         """Return whether a client only used its session for a moment, and has no connection any more."""
         is_connected = session.last_listed_at is not None and session.disconnected_at is None
-        if is_connected or session.opened_after is None:
+        if is_connected or session.earliest_opened_at is None:
             return False
         last_ping_at = expiry.unchanged_since
-        used_ms = last_ping_at - session.opened_after
+        used_ms = last_ping_at - session.earliest_opened_at
         return is_brief_use(used_ms, session.timeout_ms, self.tick_ms)
 
     def _note_last_ping(self, session: Session) -> None:
         """Note when the leader last learnt that the client of an ended session was alive."""
         if (expiry := self._expiry_by_id.get(session.id)) is not None:
             # Its time of expiry last moved after this time, which only a ping or a request does.
-            session.client_alive_after = max(session.client_alive_after or 0, expiry.changed_after) or None
+            alive_after = max(session.client_alive_after or 0, expiry.changed_after)
+            session.client_alive_after = alive_after or None  # 0 if there was no earlier dump
 
     def _compute_tolerated_silence_ms(self, timeout_ms: int) -> int:
         """Return how long (ms) a client may seem silent. It pings every third of its timeout, and ticks hide some."""
         ping_interval_ms = timeout_ms // PINGS_PER_TIMEOUT
         relay_delay_ms = self.tick_ms // 2  # followers report pings twice per tick
+        # A time of expiry only moves in whole ticks.
         return max(ping_interval_ms + relay_delay_ms, self.tick_ms) + PING_TOLERANCE_MS
 
     def _forget_old_sessions(self, now: int) -> None:
         """Forget sessions that ended long ago, or that no server mentions any more. There may be many closed ones."""
-        if now < self._cleaned_at + CLEANUP_INTERVAL_MS:
+        if now < self._last_cleanup_at + CLEANUP_INTERVAL_MS:
             return
-        self._cleaned_at = now
+        self._last_cleanup_at = now
 
-        self._seen_at_by_own_session = {
+        self._seen_at_by_zkdash_session = {
             session_id: at
-            for session_id, at in list(self._seen_at_by_own_session.items())
+            for session_id, at in list(self._seen_at_by_zkdash_session.items())
             if session_id in self._expiry_by_id or at > now - SESSION_RETENTION_MS
         }
-        for session_id, session in list(self.by_id.items()):
+        for session_id, session in list(self.session_by_id.items()):
             last_seen_at = session.ended_at or max(session.last_listed_at or 0, session.opened_at or 0)
-            retention_ms = CLOSED_SESSION_RETENTION_MS if session.has_expired is False else SESSION_RETENTION_MS
+            was_closed_by_client = session.has_expired is False
+            retention_ms = CLOSED_SESSION_RETENTION_MS if was_closed_by_client else SESSION_RETENTION_MS
             is_open_on_leader = not session.ended_at and session_id in self._expiry_by_id
             if last_seen_at < now - retention_ms and not is_open_on_leader:
-                del self.by_id[session_id]
+                del self.session_by_id[session_id]
 
     def _get_or_add_session(self, session_id: int) -> Session:
         # Another thread may add it meanwhile.
-        return self.by_id.get(session_id) or self.by_id.setdefault(session_id, Session(session_id))
+        return self.session_by_id.get(session_id) or self.session_by_id.setdefault(session_id, Session(session_id))

@@ -109,13 +109,19 @@ class Planter:
         platform, now = self._site.platform, now_ms()
         platform.ensemble.told(serving(SERVER, ServerRole.STANDALONE, cluster=CLUSTER))
         load = Slowness(
-            "reads", (SERVER,), "{client} reads a lot{below}", 9.0, client=ADDRESS, path=HIDDEN, below=" below {path}"
+            "reads",
+            (SERVER,),
+            "{client} reads a lot{below}",
+            9.0,
+            client=ADDRESS,
+            path=HIDDEN,
+            path_phrase=" below {path}",
         )
         slow = dict.fromkeys(("", SERVER), (load.to_phrases(), load.advice))
         forecast = Forecast("sequence", "zqchild has no numbers left.", "", at=now, path=f"{HIDDEN}/zqchild")
         rules = ServerRules(platform.bus, platform.clusters, platform.ensemble, self._engine)
         rules.add(SLOW, lambda _: slow)
-        rules.add(DISK_STALL, lambda _: LastStalls({SERVER: Stall(SERVER, now, 5000, felt=True)}, now, 0))
+        rules.add(DISK_STALL, lambda _: LastStalls({SERVER: Stall(SERVER, now, 5000, makes_clients_wait=True)}, now, 0))
         rules.add(DATA_LOST, lambda _: LossStatus(DataLoss(SERVER, Position(500), Position(0))))
         rules.add(BREAKS_SOON, lambda _: Outlook([forecast], now))
         rules.explain(EXPLAINED, lambda _: slow)

@@ -28,12 +28,12 @@ from zkdash.zookeeper.admin.answers import ClientConnection
 from zkdash.zookeeper.admin.stats import MAX_PATHS
 from zkdash.zookeeper.states import Severity
 
-USUAL = {"zk1": Activity({**IDLE_ACTIVITY.rates, "packets_received": 30.0})}
+USUAL = {"zk1": Activity({**IDLE_ACTIVITY.rate_by_counter, "packets_received": 30.0})}
 
 
 def only_cause(paths: dict[str, PathLoad], **rates: float) -> tuple[str, str]:
     (cause,) = find_causes({"zk1": Activity(rates, ServerRole.STANDALONE, load_by_path=paths)}, USUAL)
-    return cause.cause, to_full_text(cause.to_phrases())
+    return cause.kind, to_full_text(cause.to_phrases())
 
 
 @pytest.mark.parametrize("counted_as", ["cnt_updatelatency", "cnt_readlatency"], ids=["global", "local"])
@@ -90,7 +90,7 @@ def test_large_writes_are_named_and_only_felt_if_writes_take_longer() -> None:
     assert only_cause(paths, packets_received=110) == ("large-writes", text)
     for took_ms, felt in ((2, False), (40, True)):
         now = Activity({"cnt_updatelatency": 110.0, "sum_updatelatency": 110.0 * took_ms}, load_by_path=paths)
-        assert [cause.felt for cause in find_causes({"zk1": now}, USUAL)] == [felt]
+        assert [cause.makes_clients_wait for cause in find_causes({"zk1": now}, USUAL)] == [felt]
 
 
 def resumed(*counts: int) -> list[Sample]:
@@ -158,7 +158,7 @@ def stall_after(*samples: Sample, any_stuck_at: int = 0) -> Stall | None:
 
 def test_longest_write_so_far_is_a_stall() -> None:
     samples = sample(10_000, sum_fsynctime=100, max_fsynctime=9), sample(25_000, sum_fsynctime=5250, max_fsynctime=5003)
-    assert stall_after(*samples) == Stall("zk1:2181", 25_000, 5003, felt=False)
+    assert stall_after(*samples) == Stall("zk1:2181", 25_000, 5003, makes_clients_wait=False)
     felt = stall_after(*samples, any_stuck_at=20_000)
     assert felt is not None
     assert felt.describe() == (
@@ -184,7 +184,7 @@ def test_average_of_a_disk_that_has_stalled_is_called_an_average() -> None:
 
 
 def test_stall_is_an_incident_for_five_minutes() -> None:
-    stalls = LastStalls({"zk1": Stall("zk1", 0, 5000, felt=True), "zk2": None}, now=1000, watched_ms=1000)
+    stalls = LastStalls({"zk1": Stall("zk1", 0, 5000, makes_clients_wait=True), "zk2": None}, now=1000, watched_ms=1000)
     (reading,) = DISK_STALL.condition(stalls, RuleConfig()).values()
     assert (reading.is_true, reading.severity) == (True, Severity.WARNING)
     later = DISK_STALL.condition(replace(stalls, now=300_000, watched_ms=300_000), RuleConfig())
@@ -213,7 +213,9 @@ def test_flood_of_today_does_not_count_beside_earlier_days() -> None:
 
 def outcomes(*, servers_without_history: tuple[str, ...] = (), **metrics: float) -> dict[str, Outcome]:
     status = EnsembleStatus("prod", full_samples={"zk1": sample(0, "zk1", metrics=metrics)})
-    results = check_slowness(status, (), compared_servers=["zk1"], servers_without_history=servers_without_history)
+    results = check_slowness(
+        status, (), servers_with_enough_samples=["zk1"], servers_without_history=servers_without_history
+    )
     return {result.check: result.outcome for result in results}
 
 

@@ -15,7 +15,7 @@ import pytest
 from zkdash.common.sentences import Sentence, to_full_text
 from zkdash.ensemble.samples import CHARTED_METRICS, Sample, ServerRole
 from zkdash.features.slowness.activity import COUNTERS, IDLE_ACTIVITY, IDLE_BASELINES, Activity, measure_activity
-from zkdash.features.slowness.causes import ADVICE_BY_CAUSE
+from zkdash.features.slowness.causes import ADVICE_BY_KIND
 from zkdash.features.slowness.explanation import find_causes
 from zkdash.features.slowness.usual import compute_baseline_of_hour
 from zkdash.history.rollups import Series
@@ -43,14 +43,14 @@ def activities(before: Recorded, after: Recorded) -> dict[str, Activity]:
             clients[client.rpartition(":")[0]] += (requests - before[server]["clients"].get(client, 0)) / seconds
         found = measure_activity(sample(before[server]), sample(now), now["probes"])
         assert found is not None
-        active[server] = replace(found, rate_by_client=clients)
+        active[server] = replace(found, requests_per_s_by_client=clients)
     return active
 
 
 def usual(before: Recorded, after: Recorded) -> dict[str, Activity]:
     """Return what the history of servers knows."""
     return {
-        server: Activity({name: rate for name, rate in active.rates.items() if name in CHARTED_METRICS})
+        server: Activity({name: rate for name, rate in active.rate_by_counter.items() if name in CHARTED_METRICS})
         for server, active in activities(before, after).items()
     }
 
@@ -62,7 +62,7 @@ def test_cause_and_culprit_are_named(case: list[Any]) -> None:
     if not cause:
         assert causes == ()
         return
-    assert causes[0].cause == cause, causes
+    assert causes[0].kind == cause, causes
     for name in who.split():
         assert name in to_full_text(causes[0].to_phrases())
     assert causes[0].advice
@@ -71,7 +71,7 @@ def test_cause_and_culprit_are_named(case: list[Any]) -> None:
 def test_one_slow_disk_delays_nobody() -> None:
     case = next(case for case in CASES if case[0] == "slow disk, follower")
     (disk,) = find_causes(activities(*case[4:]), usual(*case[3]))
-    assert not disk.felt
+    assert not disk.makes_clients_wait
     assert "no client waits for it, because a majority is faster" in to_full_text(disk.to_phrases())
 
 
@@ -80,7 +80,7 @@ def test_writes_under_load_do_not_wait_for_one_slow_disk() -> None:
     now = activities(*case[4:])
     acks = now["zk3"].get_rate("cnt_quorum_ack_latency")
     (disk,) = find_causes(now | {"zk3": changed(now["zk3"], sum_quorum_ack_latency=38 * acks)}, usual(*case[3]))
-    assert not disk.felt
+    assert not disk.makes_clients_wait
     assert "it isn't known whether clients wait for it" in to_full_text(disk.to_phrases())
 
 
@@ -97,8 +97,8 @@ def test_names_can_be_left_out() -> None:
     )
     assert re.search(r"reads per second to \w+, which usually gets", hidden)
     now = activities(*case[4:])
-    busy = next(server for server in now if now[server].rate_by_client.get(cause.client, 0) > 1000)
-    counted = replace(now[busy], rate_by_client={cause.client: 1e6})
+    busy = next(server for server in now if now[server].requests_per_s_by_client.get(cause.client, 0) > 1000)
+    counted = replace(now[busy], requests_per_s_by_client={cause.client: 1e6})
     cause = find_causes(now | {busy: counted}, usual(*case[3]))[0]
     assert "1,000,000" not in to_full_text(cause.to_phrases()), "it has sent more before"
 
@@ -106,19 +106,19 @@ def test_names_can_be_left_out() -> None:
 def test_without_a_history_no_load_is_unusual() -> None:
     for case in CASES:
         causes = find_causes(activities(*case[4:]), {})
-        assert {cause.cause for cause in causes} <= {"disk", "pauses", "cpu"}, case[0]
+        assert {cause.kind for cause in causes} <= {"disk", "pauses", "cpu"}, case[0]
 
 
 def test_distant_server_and_slow_zkdash_are_no_pauses() -> None:
     far, near = (
-        Activity(IDLE_ACTIVITY.rates, probe_durations_ms=[82.0 + delay for delay in range(20)]),
-        Activity(IDLE_ACTIVITY.rates, probe_durations_ms=[1.0] * 20),
+        Activity(IDLE_ACTIVITY.rate_by_counter, probe_durations_ms=[82.0 + delay for delay in range(20)]),
+        Activity(IDLE_ACTIVITY.rate_by_counter, probe_durations_ms=[1.0] * 20),
     )
     assert find_causes({"far": far, "near": near}, {}) == ()
-    late = Activity(IDLE_ACTIVITY.rates, probe_durations_ms=[1.0, 300.0] * 10)
+    late = Activity(IDLE_ACTIVITY.rate_by_counter, probe_durations_ms=[1.0, 300.0] * 10)
     assert find_causes({"a": late, "b": late, "c": late}, {}) == ()
     assert find_causes({"a": replace(late, probe_durations_ms=[1.0, 300.0]), "b": near}, {}) == (), "too few probes"
-    assert [cause.cause for cause in find_causes({"a": late, "b": near}, {})] == ["pauses"]
+    assert [cause.kind for cause in find_causes({"a": late, "b": near}, {})] == ["pauses"]
 
 
 def test_restarted_server_has_no_activity() -> None:
@@ -135,12 +135,12 @@ def test_restarted_server_has_no_activity() -> None:
 
 
 def test_every_cause_has_advice_and_known_metrics() -> None:
-    assert {case[1] for case in CASES} - {""} <= set(ADVICE_BY_CAUSE)
+    assert {case[1] for case in CASES} - {""} <= set(ADVICE_BY_KIND)
     assert len(set(COUNTERS)) == len(COUNTERS)
 
 
 def changed(now: Activity, **rates: float) -> Activity:
-    return replace(now, rates={**now.rates, **rates})
+    return replace(now, rate_by_counter={**now.rate_by_counter, **rates})
 
 
 def quiet() -> tuple[dict[str, Activity], dict[str, Activity]]:
@@ -167,7 +167,11 @@ def test_servers_that_all_answer_late_do_not_pause() -> None:
     }
     assert (
         find_causes(
-            {server: Activity(IDLE_ACTIVITY.rates, probe_durations_ms=probes) for server, probes in waited.items()}, {}
+            {
+                server: Activity(IDLE_ACTIVITY.rate_by_counter, probe_durations_ms=probes)
+                for server, probes in waited.items()
+            },
+            {},
         )
         == ()
     )
@@ -178,7 +182,7 @@ def test_few_late_answers_suffice_if_other_servers_have_waited() -> None:
     case = next(case for case in CASES if case[0] == "pauses, follower")
     now, before = activities(*case[4:]), usual(*case[3])
     late = now | {"zk2": replace(now["zk2"], probe_durations_ms=[2.0] * 19 + [74.0, 171.0])}
-    assert [cause.cause for cause in find_causes(late, before)] == ["pauses"]
+    assert [cause.kind for cause in find_causes(late, before)] == ["pauses"]
     assert any(find_causes(late, dict.fromkeys(late, calm)) for calm in IDLE_BASELINES), "then the history is read"
 
 
@@ -190,7 +194,7 @@ def test_few_writes_do_not_disprove_pauses() -> None:
     few = {server: changed(activity, cnt_updatelatency=1.0) for server, activity in now.items()}
     few["zk2"] = changed(late, cnt_updatelatency=40.0)
     (cause,) = find_causes(few, before)
-    assert (cause.cause, cause.servers) == ("pauses", ("zk2",))
+    assert (cause.kind, cause.servers) == ("pauses", ("zk2",))
     assert "zk2 answers late again and again, by up to 155 ms" in to_full_text(cause.to_phrases())
     assert "or the network between it and zkdash" in to_full_text(cause.to_phrases()), "no other server has waited"
     assert (
@@ -202,12 +206,12 @@ def test_one_late_answer_shows_that_pauses_go_on() -> None:
     case = next(case for case in CASES if case[0] == "slow link")
     now, before = activities(*case[4:]), usual(*case[3])
     now["zk2"] = replace(now["zk2"], probe_durations_ms=[2.0] * 23 + [171.0])
-    assert [cause.cause for cause in find_causes(now, before)] == ["network"]
-    assert [cause.cause for cause in find_causes(now, before, {"zk2"})] == ["network", "pauses"], (
+    assert [cause.kind for cause in find_causes(now, before)] == ["network"]
+    assert [cause.kind for cause in find_causes(now, before, {"zk2"})] == ["network", "pauses"], (
         "clear causes come first"
     )
     now["zk2"] = replace(now["zk2"], probe_durations_ms=[2.0] * 24)
-    assert [cause.cause for cause in find_causes(now, before, {"zk2"})] == ["network"]
+    assert [cause.kind for cause in find_causes(now, before, {"zk2"})] == ["network"]
 
 
 def test_single_late_write_is_no_slow_disk() -> None:
@@ -238,7 +242,7 @@ def test_few_delayed_writes_are_no_slow_network_if_the_server_may_pause() -> Non
         "sum_proposal_latency": 27.0,
     }
     few["zk2"] = replace(changed(now["zk2"], **slow), probe_durations_ms=[8.0] * 24)
-    assert [cause.cause for cause in find_causes(few, before)] == ["network"]
+    assert [cause.kind for cause in find_causes(few, before)] == ["network"]
     assert find_causes(few | {"zk2": replace(few["zk2"], probe_durations_ms=[8.0] * 23 + [142.0])}, before) == ()
 
 
@@ -248,7 +252,7 @@ def test_busy_server_neither_pauses_nor_has_a_slow_network() -> None:
     slow = {"sum_proposal_latency": 40 * now["zk2"].get_rate("cnt_proposal_latency")}
     load = changed(now["zk2"], packets_received=1441, cnt_readlatency=1419, **slow)
     late = replace(load, probe_durations_ms=[8.0] * 15 + [82.0, 90.0, 99.0, 142.0])
-    assert [cause.cause for cause in find_causes(now | {"zk2": late}, before)] == ["reads"]
+    assert [cause.kind for cause in find_causes(now | {"zk2": late}, before)] == ["reads"]
 
 
 def test_answer_may_have_to_wait_twice_for_cpu_time() -> None:
@@ -256,7 +260,7 @@ def test_answer_may_have_to_wait_twice_for_cpu_time() -> None:
     now, before = activities(*case[4:]), usual(*case[3])
     waited = [3, 12, 14, 18, 19, 23, 25, 28, 32, 42, 50, 51, 51, 59, 61, 68, 72, 75, 76, 79, 97, 123, 195]
     (cause,) = find_causes(now | {"zk3": replace(now["zk3"], probe_durations_ms=waited)}, before)
-    assert (cause.cause, cause.servers) == ("cpu", ("zk3",))
+    assert (cause.kind, cause.servers) == ("cpu", ("zk3",))
 
 
 def test_server_that_answers_late_is_no_slow_network() -> None:
@@ -264,7 +268,7 @@ def test_server_that_answers_late_is_no_slow_network() -> None:
     case = next(case for case in CASES if case[0] == "slow link")
     now, before = activities(*case[4:]), usual(*case[3])
     late = {server: replace(now[server], probe_durations_ms=[3.0] * 14 + [60.0] * 10) for server in now}
-    assert [cause.cause for cause in find_causes(now, before)] == ["network"]
+    assert [cause.kind for cause in find_causes(now, before)] == ["network"]
     assert find_causes(late, before) == ()
 
 
@@ -274,10 +278,10 @@ def test_reads_after_notifications_are_caused_by_watches() -> None:
     fired = {"sum_node_children_watch_count": 1900.0, "cnt_node_children_watch_count": 10.0}
     load = changed(now["zk2"], packets_received=2045, cnt_readlatency=2020, **fired)
     (cause,) = find_causes(now | {"zk2": load}, before)
-    assert cause.cause == "watches"
+    assert cause.kind == "watches"
     assert "zk2 notifies watchers 1,900 times per second, 190 for each change" in to_full_text(cause.to_phrases())
     few = changed(load, sum_node_children_watch_count=200)
-    assert [cause.cause for cause in find_causes(now | {"zk2": few}, before)] == ["reads"]
+    assert [cause.kind for cause in find_causes(now | {"zk2": few}, before)] == ["reads"]
 
 
 def test_clock_that_was_set_is_no_slow_network() -> None:
@@ -305,7 +309,7 @@ def test_observers_do_not_make_up_for_slow_disks() -> None:
         now[server] = changed(now[server], sum_fsynctime=45 * now[server].get_rate("cnt_fsynctime"))
     observer = replace(quiet()[0]["zk1"], role=ServerRole.OBSERVER)
     (disk,) = find_causes(now | {"zk4": observer, "zk5": observer}, before)
-    assert disk.felt
+    assert disk.makes_clients_wait
 
 
 def test_servers_that_do_not_count_reads_get_requests() -> None:

@@ -47,7 +47,7 @@ async def fire_slow(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     async def find_load(*_: object) -> tuple[Slowness, ...]:
         return (LOAD,)
 
-    monkeypatch.setattr(site.client.app[SLOWNESS], "_causes", find_load)  # type: ignore[index]  # a running site has an app
+    monkeypatch.setattr(site.client.app[SLOWNESS], "_find_all_causes", find_load)  # type: ignore[index]  # a running site has an app
     site.platform.config = replace(site.platform.config, rules=RulesConfig({"slow": RuleConfig()}, {}))
 
     async def has_fired() -> bool:

@@ -40,43 +40,45 @@ UNUSUAL_DURATION_FACTOR = 3
 
 @dataclass(frozen=True, slots=True)
 class Activity:
-    """What a server does. `rates` are the increases of its counters per second. Paths are top-level znodes.
+    """What a server does. `rate_by_counter` has the increases per second. Paths are top-level znodes.
 
-    `probe_durations_ms` are those of zkdash's quick probes. `rate_by_client` has requests per second, if known.
+    `probe_durations_ms` are those of zkdash's quick probes. `requests_per_s_by_client` is empty if unknown.
     `longest_sync_ms` is the longest write to its transaction log since it started, 0 if unknown.
     """
 
-    rates: Mapping[str, float] = field(default_factory=dict)
+    rate_by_counter: Mapping[str, float] = field(default_factory=dict)
     role: ServerRole = ServerRole.UNKNOWN
     probe_durations_ms: Sequence[float] = ()
     load_by_path: Mapping[str, PathLoad] = field(default_factory=dict)
-    rate_by_client: Mapping[str, float] = field(default_factory=dict)
+    requests_per_s_by_client: Mapping[str, float] = field(default_factory=dict)
     longest_sync_ms: float = 0.0
 
     def get_rate(self, counter: str) -> float:
-        return self.rates.get(counter, 0.0)
+        return self.rate_by_counter.get(counter, 0.0)
 
     @property
     def writes_per_s(self) -> float:
         """The writes of this server's own clients."""
         return self.get_rate("cnt_updatelatency")  # the count of ZooKeeper's summary of write latencies
 
-    def get_unusual_threshold(self, counter: str, *, at_least: float) -> float:
+    def compute_unusual_threshold(self, counter: str, *, at_least: float) -> float:
         """Return from which rate on a counter is unusual, if this activity is the usual one; infinite if unknown."""
-        if counter not in self.rates:
-            return math.inf
-        usual_rate = max(self.rates[counter], 1.0)
+        if counter not in self.rate_by_counter:
+            return math.inf  # without a usual rate, no rate is unusual
+        usual_rate = max(self.rate_by_counter[counter], 1.0)  # a multiple of 0 would make any rate unusual
         return max(at_least, UNUSUAL_LOAD_FACTOR * usual_rate)
 
     def get_mean(self, metric: str) -> float:
         """Return the average of a duration (ms) or number, 0 if there was none."""
-        count = self.get_rate(f"cnt_{metric}")
-        return self.get_rate(f"sum_{metric}") / count if count > 0 else 0.0
+        # For each such metric, ZooKeeper has two counters: the sum of its values, and how many there were.
+        sum_per_s = self.get_rate(f"sum_{metric}")
+        count_per_s = self.get_rate(f"cnt_{metric}")
+        return sum_per_s / count_per_s if count_per_s > 0 else 0.0
 
     def get_probe_quantile_ms(self, fraction: float) -> float:
         """Return the duration (ms) that this fraction of the quick probes stayed below; 0 if there were too few."""
         if len(self.probe_durations_ms) < MIN_PROBES:
-            return 0.0
+            return 0.0  # too few to tell, so the server never seems late
         index = min(int(fraction * len(self.probe_durations_ms)), len(self.probe_durations_ms) - 1)
         return sorted(self.probe_durations_ms)[index]
 
@@ -92,50 +94,53 @@ class Activity:
 Activities = Mapping[str, Activity]
 """Activities by server."""
 IDLE_ACTIVITY = Activity(dict.fromkeys(COUNTERS, 0.0))
-IDLE_BASELINES = (IDLE_ACTIVITY, Activity({**IDLE_ACTIVITY.rates, "cnt_proposal_latency": 1.0}))
+IDLE_BASELINES = (IDLE_ACTIVITY, Activity({**IDLE_ACTIVITY.rate_by_counter, "cnt_proposal_latency": 1.0}))
 """Two servers without load, the second with messages from the leader that take no time. Nothing is slow that isn't slow
 compared with any of them.
 """
 
 
-def measure_activity(before: Sample, after: Sample, probe_durations_ms: Sequence[float] = ()) -> Activity | None:
+def measure_activity(
+    earlier_sample: Sample, later_sample: Sample, probe_durations_ms: Sequence[float] = ()
+) -> Activity | None:
     """Return what a server did between two full samples, None if it has restarted or doesn't report it."""
-    elapsed_s = (after.at - before.at) / 1000
+    elapsed_s = (later_sample.at - earlier_sample.at) / 1000
     if elapsed_s <= 0:
         return None
 
-    rates = {}
+    rate_by_counter = {}
     for counter in COUNTERS:
-        old_value = get_metric(before.metrics, counter)
-        new_value = get_metric(after.metrics, counter)
+        old_value = get_metric(earlier_sample.metrics, counter)
+        new_value = get_metric(later_sample.metrics, counter)
         if old_value is not None and new_value is not None:
-            rates[counter] = (new_value - old_value) / elapsed_s
+            rate_by_counter[counter] = (new_value - old_value) / elapsed_s
 
     # Only counts show a restart. A sum of durations may fall while the server runs: seen with ZooKeeper 3.8.0.
-    count_rates = [rate for counter, rate in rates.items() if not counter.startswith("sum_")]
+    count_rates = [rate for counter, rate in rate_by_counter.items() if not counter.startswith("sum_")]
     has_restarted = any(rate < 0 for rate in count_rates)
     if not count_rates or has_restarted:
         return None
 
     return Activity(
-        rates=rates,
-        role=after.role,
+        rate_by_counter=rate_by_counter,
+        role=later_sample.role,
         probe_durations_ms=probe_durations_ms,
-        load_by_path=_measure_load_by_path(before, after, elapsed_s),
-        longest_sync_ms=after.metrics.get(LONGEST_SYNC_METRIC, 0.0),
+        load_by_path=_measure_load_by_path(earlier_sample, later_sample, elapsed_s),
+        longest_sync_ms=later_sample.metrics.get(LONGEST_SYNC_METRIC, 0.0),
     )
 
 
-def _measure_load_by_path(before: Sample, after: Sample, elapsed_s: float) -> dict[str, PathLoad]:
+def _measure_load_by_path(earlier_sample: Sample, later_sample: Sample, elapsed_s: float) -> dict[str, PathLoad]:
     """Return the load per second below each top-level znode. A server lists one only after its first request."""
-    # If the earlier list was complete, a path that it lacks had no requests until then.
-    reports_paths = bool(before.paths or get_metric(before.metrics, "cnt_readlatency"))
-    was_list_complete = reports_paths and len(before.paths) < MAX_PATHS
+    # An empty list is only meaningful from a server that is new enough to count its reads.
+    reports_paths = bool(earlier_sample.paths or get_metric(earlier_sample.metrics, "cnt_readlatency"))
+    was_list_complete = reports_paths and len(earlier_sample.paths) < MAX_PATHS
 
     load_by_path = {}
-    for path, load in after.paths.items():
-        if path in before.paths or was_list_complete:
-            earlier_load = before.paths.get(path, PathLoad())
+    for path, load in later_sample.paths.items():
+        # If the earlier list was complete, a path that it lacks had no requests until then.
+        if path in earlier_sample.paths or was_list_complete:
+            earlier_load = earlier_sample.paths.get(path, PathLoad())
             load_by_path[path] = PathLoad(
                 reads=(load.reads - earlier_load.reads) / elapsed_s,
                 writes=(load.writes - earlier_load.writes) / elapsed_s,

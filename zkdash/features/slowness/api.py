@@ -44,7 +44,10 @@ async def explain_slowness(request: web.Request) -> Causes:
     reader = visible_to(request).reader
     causes = [
         SlownessJson.from_object(
-            slowness, cause=slowness.cause, felt=slowness.felt, text=describe_cause(slowness, cluster, reader)
+            slowness,
+            cause=slowness.kind,
+            felt=slowness.makes_clients_wait,
+            text=describe_cause(slowness, cluster, reader),
         )
         for slowness in service.get_causes(cluster.name)
     ]

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from zkdash.common.sentences import Phrase, to_phrases
 from zkdash.common.words import listed
 
-ADVICE_BY_CAUSE = {
+ADVICE_BY_KIND = {
     "disk": "what else writes to the disk of dataLogDir",
     "stalls": "what else writes to the disk of dataLogDir, the limits of its volume, and the kernel's log",
     "pauses": "the log of the garbage collector, swapping, and the load of the machine that it runs on",
@@ -26,10 +26,10 @@ ADVICE_BY_CAUSE = {
     "watches": "which clients watch these znodes: Clients can count the watches",
     "throttling": "the setting request_throttle_max_requests, and the client that sends the most",
 }
-"""What to check next, by cause."""
-CLIENT_CAUSES = frozenset({"reads", "writes", "replies", "throttling"})
+"""What to check next, by the kind of cause."""
+SINGLE_CLIENT_KINDS = frozenset({"reads", "writes", "replies", "throttling"})
 """The causes behind which there may be a single client that sends the most requests."""
-DISK_CAUSES = frozenset({"disk", "stalls"})
+DISK_KINDS = frozenset({"disk", "stalls"})
 MAX_NAMED_ZNODES = 3
 
 CLIENT_SLOT = "{client}"
@@ -42,26 +42,28 @@ _SLOT_PATTERN = re.compile(r"(\{client\}|\{below\})")
 
 @dataclass(frozen=True, slots=True)
 class Slowness:
-    """A cause of slowness. `weight` is how strong the evidence is: the measured value divided by its limit.
+    """A cause of slowness."""
 
-    `felt` is whether clients may have to wait because of it; with `affects_all_servers`, on any server. In
-    `text`, CLIENT_SLOT is replaced by the `client`, and PATH_SLOT by `below` with the `path` in it.
-    People recognise the client by its `client_ephemerals`.
-    """
-
-    cause: str
+    kind: str
+    """A key of ADVICE_BY_KIND."""
     servers: tuple[str, ...]
     text: str
-    weight: float
-    felt: bool = True
+    """A sentence in which CLIENT_SLOT stands for the `client`, and PATH_SLOT for the `path_phrase`."""
+    ratio_to_limit: float
+    """How strong the evidence is: the measured value divided by its limit."""
+    makes_clients_wait: bool = True
     client: str = ""
     path: str = ""
-    below: str = ""
+    path_phrase: str = ""
+    """The words around the `path`, such as DEFAULT_PATH_PHRASE."""
     affects_all_servers: bool = False
+    """Whether clients wait on any server."""
     client_ephemerals: tuple[str, ...] = ()
+    """People recognise the client by these znodes."""
 
     def to_phrases(self, *, with_path: bool = True) -> tuple[Phrase, ...]:
         """Return the cause in words. Paths are those of the servers, and mean nothing to a cluster with a chroot."""
+        # The text has slots for the client and the path, because not every reader may see them.
         replacement_by_slot: dict[str, str | Phrase] = {CLIENT_SLOT: "a client", PATH_SLOT: ""}
         if self.client:
             client = self.client
@@ -70,15 +72,17 @@ class Slowness:
             replacement_by_slot[CLIENT_SLOT] = Phrase.about_clients(client, instead="a client")
         if self.path and with_path:
             replacement_by_slot[PATH_SLOT] = Phrase(
-                self.below.replace("{path}", self.path), path=self.path, is_shared=True
+                self.path_phrase.replace("{path}", self.path), path=self.path, is_shared=True
             )
-        return to_phrases(*(replacement_by_slot.get(part, part) for part in _SLOT_PATTERN.split(self.text)))
+
+        words_and_slots = _SLOT_PATTERN.split(self.text)
+        return to_phrases(*(replacement_by_slot.get(part, part) for part in words_and_slots))
 
     @property
     def reaches_limit(self) -> bool:
         """Whether the evidence is enough to report it."""
-        return self.weight >= 1  # the weight is the measured value divided by its limit
+        return self.ratio_to_limit >= 1
 
     @property
     def advice(self) -> str:
-        return ADVICE_BY_CAUSE[self.cause]
+        return ADVICE_BY_KIND[self.kind]

@@ -13,8 +13,10 @@ from zkdash.features.slowness.causes import Slowness
 from zkdash.zookeeper.admin import Command, FailureReason
 
 MAX_NAMED_SERVERS = 3
+DURATIONS_METRIC = "cnt_readlatency"
+"""A server that has this metric reports all durations of requests and disks."""
 TOO_FEW_PROBES_REASON = "there aren't enough probes yet"
-LOAD_CAUSES = frozenset({"reads", "writes", "sessions"})
+LOAD_KINDS = frozenset({"reads", "writes", "sessions"})
 """The causes that need no more than `srvr` and the history."""
 SLOWNESS_CHECK = CheckResult(
     check="slowness", title="Causes of slowness", outcome=Outcome.NOT_CHECKED, reason=TOO_FEW_PROBES_REASON
@@ -28,18 +30,18 @@ def check_slowness(
     status: EnsembleStatus,
     causes: Sequence[Slowness],
     *,
-    compared_servers: Collection[str],
+    servers_with_enough_samples: Collection[str],
     servers_without_history: Collection[str],
 ) -> list[CheckResult]:
-    """Return the results. The `compared_servers` are those with enough samples."""
+    """Return for each group of causes whether zkdash has found one, has found none, or couldn't look."""
     results = [
-        _check_server_causes(status, causes, compared_servers),
-        _check_load_causes(causes, compared_servers, servers_without_history),
+        _summarize_search_for_server_causes(status, causes, servers_with_enough_samples),
+        _summarize_search_for_load_causes(causes, servers_with_enough_samples, servers_without_history),
     ]
 
     servers_without_reply_sizes = set(_find_servers_without_metric(status, "response_bytes"))
-    # The first result names these.
-    servers_without_durations = set(_find_servers_without_metric(status, "cnt_readlatency"))
+    servers_without_durations = set(_find_servers_without_metric(status, DURATIONS_METRIC))
+    # Servers without any durations are already named in the result about the servers.
     lacking_only_reply_sizes = sorted(servers_without_reply_sizes - servers_without_durations)
     if lacking_only_reply_sizes:
         reason = f"the size of replies isn't reported by {listed(lacking_only_reply_sizes, MAX_NAMED_SERVERS)}"
@@ -47,30 +49,30 @@ def check_slowness(
     return results
 
 
-def _check_server_causes(
-    status: EnsembleStatus, causes: Sequence[Slowness], compared_servers: Collection[str]
+def _summarize_search_for_server_causes(
+    status: EnsembleStatus, causes: Sequence[Slowness], servers_with_enough_samples: Collection[str]
 ) -> CheckResult:
-    if any(cause.cause not in LOAD_CAUSES for cause in causes):
+    if any(cause.kind not in LOAD_KINDS for cause in causes):
         return replace(SLOWNESS_CHECK, outcome=Outcome.FINDING, reason="zkdash has found a cause")
 
-    servers_without_durations = _find_servers_without_metric(status, "cnt_readlatency")
+    servers_without_durations = _find_servers_without_metric(status, DURATIONS_METRIC)
     if refusing_servers := [server for server in servers_without_durations if _refuses_mntr(status, server)]:
         return SLOWNESS_CHECK.needs_word("mntr", refusing_servers)
     if servers_without_durations:
         names = listed(servers_without_durations, MAX_NAMED_SERVERS)
         reason = f"zkdash gets no durations of requests and disks from {names}"
         return SLOWNESS_CHECK.not_checked(reason, remedy="This needs the metrics of ZooKeeper 3.6 or newer.")
-    if not compared_servers:
+    if not servers_with_enough_samples:
         return SLOWNESS_CHECK.not_checked(TOO_FEW_PROBES_REASON)
     return replace(SLOWNESS_CHECK, outcome=Outcome.FINE, reason="")
 
 
-def _check_load_causes(
-    causes: Sequence[Slowness], compared_servers: Collection[str], servers_without_history: Collection[str]
+def _summarize_search_for_load_causes(
+    causes: Sequence[Slowness], servers_with_enough_samples: Collection[str], servers_without_history: Collection[str]
 ) -> CheckResult:
-    if any(cause.cause in LOAD_CAUSES for cause in causes):
+    if any(cause.kind in LOAD_KINDS for cause in causes):
         return replace(LOAD_CHECK, outcome=Outcome.FINDING, reason="a server gets far more requests than usual")
-    if not compared_servers:
+    if not servers_with_enough_samples:
         return LOAD_CHECK.not_checked(TOO_FEW_PROBES_REASON)
     if servers_without_history:
         return LOAD_CHECK.not_checked(

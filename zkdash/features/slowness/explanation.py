@@ -2,35 +2,45 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 
 from zkdash.features.slowness.activity import Activities
 from zkdash.features.slowness.causes import Slowness
-from zkdash.features.slowness.loads import find_large_writes, weigh_loads
-from zkdash.features.slowness.servers import find_pauses, find_slow_disks, weigh_links
+from zkdash.features.slowness.loads import assess_loads, find_large_writes
+from zkdash.features.slowness.servers import assess_network_links, find_pauses, find_slow_disks
 
 
-def find_causes(current: Activities, usual: Activities, pausing_servers: Collection[str] = ()) -> tuple[Slowness, ...]:
-    """Return the causes: first those that clients feel, the clearest first. What isn't known is missing in `usual`.
+def find_causes(
+    current_by_server: Activities, usual_by_server: Activities, pausing_servers: Collection[str] = ()
+) -> tuple[Slowness, ...]:
+    """Return the causes: first those that clients feel, the clearest first.
 
-    `pausing_servers` have stopped again and again until now: one more late answer shows that it isn't over.
-    Their causes come last while they are below their limit.
+    What isn't known is missing in `usual_by_server`. `pausing_servers` have stopped again and again until now.
     """
-    load_causes = [cause for cause in weigh_loads(current, usual) if cause.reaches_limit]
+    load_causes = [cause for cause in assess_loads(current_by_server, usual_by_server) if cause.reaches_limit]
     # A busy server answers late and passes messages on late, which looks like pauses or a slow network.
     busy_servers = {server for cause in load_causes for server in cause.servers}
     pause_causes = [
-        cause for cause in find_pauses(current, usual, pausing_servers) if busy_servers.isdisjoint(cause.servers)
+        cause
+        for cause in find_pauses(current_by_server, usual_by_server, pausing_servers)
+        if busy_servers.isdisjoint(cause.servers)
     ]
     paused_servers = {server for cause in pause_causes for server in cause.servers}
 
     causes = [
         *load_causes,
-        *find_large_writes(current, usual),
+        *find_large_writes(current_by_server, usual_by_server),
         *pause_causes,
-        *find_slow_disks(current, usual, paused_servers),
-        *weigh_links(current, usual, busy_servers | paused_servers),
+        *find_slow_disks(current_by_server, usual_by_server, paused_servers),
+        *assess_network_links(current_by_server, usual_by_server, busy_servers | paused_servers),
     ]
+    # For a server that has been pausing, one late answer shows that it isn't over, even below the limit.
     continued_pauses = [cause for cause in pause_causes if cause.servers[0] in pausing_servers]
     reported_causes = [cause for cause in causes if cause.reaches_limit or cause in continued_pauses]
-    return tuple(sorted(reported_causes, key=lambda cause: (not cause.reaches_limit, not cause.felt, -cause.weight)))
+    reported_causes.sort(key=lambda cause: cause.ratio_to_limit, reverse=True)
+    return sort_by_importance(reported_causes)
+
+
+def sort_by_importance(causes: Iterable[Slowness]) -> tuple[Slowness, ...]:
+    """Put causes first that reach their limit, and among them those that clients feel. Equal ones keep their order."""
+    return tuple(sorted(causes, key=lambda cause: (cause.reaches_limit, cause.makes_clients_wait), reverse=True))

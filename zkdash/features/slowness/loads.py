@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
+from typing import NamedTuple
 
 from zkdash.common.spans import MINUTE_MS
 from zkdash.common.words import count
@@ -39,29 +40,33 @@ MANY_NOTIFICATIONS_PER_S = 500
 MIN_NOTIFICATIONS_PER_REQUEST = 0.5
 MANY_RECONNECTS_PER_MINUTE = 6
 """A Java client whose request ends its connection reconnects after a second or two."""
+NO_NAME = ""
+"""In place of a client or a path, if none stands out."""
 
 
 @dataclass(frozen=True, slots=True)
 class RequestRates:
     """A server's requests per second. Those that open and close sessions are neither reads nor writes."""
 
-    reads: float
-    writes: float
-    new_sessions: float
+    reads_per_s: float
+    writes_per_s: float
+    new_sessions_per_s: float
 
     @classmethod
     def from_activity(cls, activity: Activity) -> RequestRates:
-        """Servers count opening and closing a session as writes, or as reads if it's a local session."""
-        new_sessions = max(0.0, activity.get_rate(CONNECTS_METRIC) - activity.get_rate(RESUMED_SESSIONS_METRIC))
-        updates = activity.writes_per_s
+        # A connection that doesn't resume its session opens a new one.
+        new_sessions_per_s = max(0.0, activity.get_rate(CONNECTS_METRIC) - activity.get_rate(RESUMED_SESSIONS_METRIC))
+        session_requests_per_s = REQUESTS_PER_SESSION * new_sessions_per_s
 
-        # Opening and closing a session count as updates, but as reads if sessions are local.
-        session_requests = REQUESTS_PER_SESSION * new_sessions
-        are_sessions_local = updates < new_sessions / 2
-        session_updates = min(updates, session_requests)
-        session_reads = session_requests if are_sessions_local else 0.0
-        reads = max(0.0, activity.get_rate("cnt_readlatency") - session_reads)
-        return cls(reads=reads, writes=updates - session_updates, new_sessions=new_sessions)
+        # Servers count opening and closing a session as writes, but as reads if sessions are local.
+        are_sessions_local = activity.writes_per_s < new_sessions_per_s / 2
+        session_writes_per_s = min(activity.writes_per_s, session_requests_per_s)
+        session_reads_per_s = session_requests_per_s if are_sessions_local else 0.0
+        return cls(
+            reads_per_s=max(0.0, activity.get_rate("cnt_readlatency") - session_reads_per_s),
+            writes_per_s=activity.writes_per_s - session_writes_per_s,
+            new_sessions_per_s=new_sessions_per_s,
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,151 +84,169 @@ class _ServerLoad:
         return self.current.get_rate(REQUESTS_METRIC)
 
     @property
-    def unusual_threshold_per_s(self) -> float:
-        return self.expected.get_unusual_threshold(REQUESTS_METRIC, at_least=MIN_BUSY_REQUESTS_PER_S)
+    def request_limit_per_s(self) -> float:
+        # `expected` is the usual activity, plus that of servers whose clients may have moved here.
+        return self.expected.compute_unusual_threshold(REQUESTS_METRIC, at_least=MIN_BUSY_REQUESTS_PER_S)
 
     @property
     def dominant_client(self) -> str:
-        """The client that sends more than half of the requests; "" if there is none."""
-        return _find_name_with_majority(self.current.rate_by_client, self.requests_per_s)
+        """The client that sends more than half of the requests, or NO_NAME."""
+        return _find_name_with_majority(self.current.requests_per_s_by_client, self.requests_per_s)
 
     @property
     def notifications_per_s(self) -> float:
+        # For each change of a znode, these metrics record how many watches it has triggered.
         return sum(self.current.get_rate(f"sum_{name}") for name in WATCH_METRICS)
 
 
-def weigh_loads(current: Activities, usual: Activities) -> Iterator[Slowness]:
-    """Yield each kind of load on each server. Those with a weight below 1 aren't unusual."""
+def assess_loads(current_by_server: Activities, usual_by_server: Activities) -> Iterator[Slowness]:
+    """Yield each kind of load on each server, even if it doesn't reach its limit."""
     # The clients of a server that restarts connect to another one, and stay there.
-    usual_of_deserted_servers = []
-    for server, usual_activity in usual.items():
-        current_requests_per_s = current.get(server, IDLE_ACTIVITY).get_rate(REQUESTS_METRIC)
-        is_deserted = usual_activity.get_rate(REQUESTS_METRIC) > UNUSUAL_LOAD_FACTOR * current_requests_per_s
-        if is_deserted:
-            usual_of_deserted_servers.append(usual_activity)
-    writes_by_server = {server: RequestRates.from_activity(activity).writes for server, activity in current.items()}
+    loads_that_moved = _find_usual_activity_of_deserted_servers(current_by_server, usual_by_server)
+    writes_per_s_by_server = {
+        server: RequestRates.from_activity(activity).writes_per_s for server, activity in current_by_server.items()
+    }
 
-    for server, activity in current.items():
-        usual_activity = usual.get(server, Activity())
-        expected = _add_rates(usual_activity, usual_of_deserted_servers)
+    for server, activity in current_by_server.items():
+        usual_activity = usual_by_server.get(server, Activity())
         load = _ServerLoad(
             server=server,
             current=activity,
             usual=usual_activity,
-            expected=expected,
-            other_servers_writes_per_s=sum(writes_by_server.values()) - writes_by_server[server],
+            expected=_add_rates(usual_activity, loads_that_moved),
+            other_servers_writes_per_s=sum(writes_per_s_by_server.values()) - writes_per_s_by_server[server],
         )
-        yield _weigh_throttling(load)
-        yield _weigh_requests(load)
-        yield _weigh_replies(load)
-        yield _weigh_watches(load)
+        # Each is only a cause if it reaches its limit, which the caller checks.
+        yield _assess_throttling(load)
+        yield _assess_requests(load)
+        yield _assess_replies(load)
+        yield _assess_watches(load)
+
+
+def _find_usual_activity_of_deserted_servers(
+    current_by_server: Activities, usual_by_server: Activities
+) -> list[Activity]:
+    usual_activities = []
+    for server, usual_activity in usual_by_server.items():
+        current_requests_per_s = current_by_server.get(server, IDLE_ACTIVITY).get_rate(REQUESTS_METRIC)
+        have_clients_left = usual_activity.get_rate(REQUESTS_METRIC) > UNUSUAL_LOAD_FACTOR * current_requests_per_s
+        if have_clients_left:
+            usual_activities.append(usual_activity)
+    return usual_activities
 
 
 def _add_rates(activity: Activity, others: Sequence[Activity]) -> Activity:
     rate_by_counter = {}
-    for counter, rate in activity.rates.items():
+    for counter, rate in activity.rate_by_counter.items():
         rate_by_counter[counter] = rate + sum(other.get_rate(counter) for other in others)
     return Activity(rate_by_counter)
 
 
-def _weigh_throttling(load: _ServerLoad) -> Slowness:
+def _assess_throttling(load: _ServerLoad) -> Slowness:
     text = f"{load.server} makes all clients wait, because it takes only a few requests at a time"
-    weight = load.current.get_rate("request_throttle_wait_count") / MANY_THROTTLED_REQUESTS_PER_S
+    throttled_per_s = load.current.get_rate("request_throttle_wait_count")
+    ratio_to_limit = throttled_per_s / MANY_THROTTLED_REQUESTS_PER_S
     return Slowness(
-        cause="throttling",
+        kind="throttling",
         servers=(load.server,),
         text=f"{text}; {CLIENT_SLOT} sends the most",
-        weight=weight,
+        ratio_to_limit=ratio_to_limit,
         client=load.dominant_client,
     )
 
 
-def _weigh_requests(load: _ServerLoad) -> Slowness:
+def _assess_requests(load: _ServerLoad) -> Slowness:
     # Most clients read a znode again when they are notified that it has changed. That is the watches' load.
-    unprompted_per_s = load.requests_per_s - load.notifications_per_s
-    weight = unprompted_per_s / load.unusual_threshold_per_s
+    requests_without_rereads_per_s = load.requests_per_s - load.notifications_per_s
+    ratio_to_limit = requests_without_rereads_per_s / load.request_limit_per_s
 
     requests = RequestRates.from_activity(load.current)
-    session_requests_per_s = REQUESTS_PER_SESSION * requests.new_sessions
-    if session_requests_per_s > max(requests.reads, requests.writes):
-        return _describe_many_sessions(load, requests, weight)
-    return _describe_many_requests(load, requests, weight)
+    session_requests_per_s = REQUESTS_PER_SESSION * requests.new_sessions_per_s
+    if session_requests_per_s > max(requests.reads_per_s, requests.writes_per_s):
+        return _build_many_sessions_cause(load, requests, ratio_to_limit)
+    return _build_many_requests_cause(load, requests, ratio_to_limit)
 
 
-def _describe_many_requests(load: _ServerLoad, requests: RequestRates, weight: float) -> Slowness:
-    kind = "writes" if requests.writes > requests.reads else "reads"
-    is_kind_dominant = max(requests.reads, requests.writes) >= DOMINANT_FRACTION * load.requests_per_s
+def _build_many_requests_cause(load: _ServerLoad, requests: RequestRates, ratio_to_limit: float) -> Slowness:
+    kind = "writes" if requests.writes_per_s > requests.reads_per_s else "reads"
+    is_kind_dominant = max(requests.reads_per_s, requests.writes_per_s) >= DOMINANT_FRACTION * load.requests_per_s
     noun = kind if is_kind_dominant else "requests"
-    usual_rate = round(load.usual.get_rate(REQUESTS_METRIC))
+    usual_requests_per_s = round(load.usual.get_rate(REQUESTS_METRIC))
 
     if load.dominant_client:
-        sent_per_s = min(load.current.rate_by_client[load.dominant_client], load.requests_per_s)
+        sent_per_s = min(load.current.requests_per_s_by_client[load.dominant_client], load.requests_per_s)
         text = (
             f"{CLIENT_SLOT} sends {sent_per_s:,.0f} {noun} per second{PATH_SLOT} to {load.server}, "
-            f"which usually gets {count(usual_rate, 'request')} per second"
+            f"which usually gets {count(usual_requests_per_s, 'request')} per second"
         )
         path_phrase = ", most of them below {path},"
     else:
         sent_per_s = load.requests_per_s
-        text = f"{load.server} gets {sent_per_s:,.0f} {noun} per second instead of {usual_rate:,}{PATH_SLOT}"
+        text = f"{load.server} gets {sent_per_s:,.0f} {noun} per second instead of {usual_requests_per_s:,}{PATH_SLOT}"
         path_phrase = ", most of them below {path}"
 
     return Slowness(
-        cause=kind,
+        kind=kind,
         servers=(load.server,),
         text=text,
-        weight=weight,
+        ratio_to_limit=ratio_to_limit,
         client=load.dominant_client,
         path=_find_dominant_path(load, sent_per_s, are_writes=kind == "writes"),
-        below=path_phrase,
+        path_phrase=path_phrase,
         affects_all_servers=kind == "writes",
     )
 
 
 def _find_dominant_path(load: _ServerLoad, sent_per_s: float, *, are_writes: bool) -> str:
-    """Return the top-level znode that most of these requests must be below; "" if there is none."""
+    """Return the top-level znode that most of these requests must be below, or NO_NAME."""
     load_by_path = load.current.load_by_path
-    others_per_s = load.requests_per_s - sent_per_s
+    other_requests_per_s = load.requests_per_s - sent_per_s
     if are_writes:
-        others_per_s += load.other_servers_writes_per_s  # each server counts the writes of all servers
+        other_requests_per_s += load.other_servers_writes_per_s  # each server counts the writes of all servers
         rate_by_path = {path: path_load.writes for path, path_load in load_by_path.items()}
     else:
         rate_by_path = {path: path_load.reads for path, path_load in load_by_path.items()}
 
-    # All requests of other clients may be below the same path, so it needs these plus half of those that were sent.
-    return _find_name_with_majority(rate_by_path, total=sent_per_s + 2 * others_per_s)
+    # All other requests may be below the same path, so it needs more than these plus half of the sent ones. That is
+    # the majority of this total.
+    total_per_s = sent_per_s + 2 * other_requests_per_s
+    return _find_name_with_majority(rate_by_path, total=total_per_s)
 
 
-def _describe_many_sessions(load: _ServerLoad, requests: RequestRates, weight: float) -> Slowness:
+def _build_many_sessions_cause(load: _ServerLoad, requests: RequestRates, ratio_to_limit: float) -> Slowness:
     text = (
-        f"clients open {requests.new_sessions:,.0f} sessions per second on {load.server}, "
+        f"clients open {requests.new_sessions_per_s:,.0f} sessions per second on {load.server}, "
         f"which usually gets {count(round(load.usual.get_rate(REQUESTS_METRIC)), 'request')} per second"
     )
-    return Slowness(cause="sessions", servers=(load.server,), text=text, weight=weight, affects_all_servers=True)
+    return Slowness(
+        kind="sessions", servers=(load.server,), text=text, ratio_to_limit=ratio_to_limit, affects_all_servers=True
+    )
 
 
-def _weigh_replies(load: _ServerLoad) -> Slowness:
+def _assess_replies(load: _ServerLoad) -> Slowness:
     bytes_per_s = load.current.get_rate("response_bytes")
     text = (
         f"{load.server} sends {bytes_per_s / 1e6:,.0f} MB per second: "
         f"{CLIENT_SLOT} reads large znodes or long lists{PATH_SLOT}"
     )
-    weight = bytes_per_s / load.expected.get_unusual_threshold("response_bytes", at_least=MANY_REPLY_BYTES_PER_S)
+    ratio_to_limit = bytes_per_s / load.expected.compute_unusual_threshold(
+        "response_bytes", at_least=MANY_REPLY_BYTES_PER_S
+    )
 
     bytes_by_path = {path: path_load.read_bytes for path, path_load in load.current.load_by_path.items()}
     path = _find_name_with_majority(bytes_by_path, total=bytes_per_s)
     return Slowness(
-        cause="replies",
+        kind="replies",
         servers=(load.server,),
         text=text,
-        weight=weight,
+        ratio_to_limit=ratio_to_limit,
         client=load.dominant_client,
         path=path,
-        below=DEFAULT_PATH_PHRASE,
+        path_phrase=DEFAULT_PATH_PHRASE,
     )
 
 
-def _weigh_watches(load: _ServerLoad) -> Slowness:
+def _assess_watches(load: _ServerLoad) -> Slowness:
     notifications_per_s = load.notifications_per_s
     changes_per_s = sum(load.current.get_rate(f"cnt_{name}") for name in WATCH_METRICS)
     text = (
@@ -234,93 +257,102 @@ def _weigh_watches(load: _ServerLoad) -> Slowness:
     reads_by_path = {path: path_load.reads for path, path_load in load.current.load_by_path.items()}
     path = _find_name_with_majority(reads_by_path, total=notifications_per_s)
     return Slowness(
-        cause="watches",
+        kind="watches",
         servers=(load.server,),
         text=text,
-        weight=max(_weigh_data_watches(load), _weigh_requests_after_notifications(load)),
+        ratio_to_limit=max(_compare_data_notifications_with_limit(load), _compare_rereads_with_limit(load)),
         path=path,
-        below=DEFAULT_PATH_PHRASE,
+        path_phrase=DEFAULT_PATH_PHRASE,
     )
 
 
-def _weigh_data_watches(load: _ServerLoad) -> float:
-    """Compare the notifications about changed data with the history. It has none about changed children."""
+def _compare_data_notifications_with_limit(load: _ServerLoad) -> float:
+    # The history only has the notifications about changed data, not those about changed children.
     counter = "sum_node_changed_watch_count"
-    threshold = load.expected.get_unusual_threshold(counter, at_least=MANY_NOTIFICATIONS_PER_S)
+    threshold = load.expected.compute_unusual_threshold(counter, at_least=MANY_NOTIFICATIONS_PER_S)
     return load.current.get_rate(counter) / threshold
 
 
-def _weigh_requests_after_notifications(load: _ServerLoad) -> float:
-    """Return at least 1 if there are unusually many requests, and notifications explain half of them.
-
-    Most clients read a znode again after each notification. This works for every kind of watch.
-    """
+def _compare_rereads_with_limit(load: _ServerLoad) -> float:
+    """Return at least 1 if there are unusually many requests, and notifications explain half of them."""
+    # Most clients read a znode again after each notification, whatever the kind of watch.
     notifications_per_request = load.notifications_per_s / max(load.requests_per_s, 1)
-    weight_of_notifications = notifications_per_request / MIN_NOTIFICATIONS_PER_REQUEST
-    weight_of_requests = load.requests_per_s / load.unusual_threshold_per_s
-    return min(weight_of_notifications, weight_of_requests)
+    notifications_ratio_to_limit = notifications_per_request / MIN_NOTIFICATIONS_PER_REQUEST
+    requests_ratio_to_limit = load.requests_per_s / load.request_limit_per_s
+    return min(notifications_ratio_to_limit, requests_ratio_to_limit)  # both must reach their limits
 
 
 def _find_name_with_majority(rate_by_name: Mapping[str, float], total: float) -> str:
-    """Return the name with more than half of the `total`, and of all `rate_by_name`; "" if there is none."""
-    top_name = max(rate_by_name, key=lambda name: rate_by_name[name], default="")
-    half = max(total, sum(rate_by_name.values())) / 2
-    return top_name if top_name and rate_by_name[top_name] > half else ""
+    """Return the client or path with more than half of the `total`, or NO_NAME."""
+    if not rate_by_name:
+        return NO_NAME
+
+    top_name = max(rate_by_name, key=lambda name: rate_by_name[name])
+    # The rates are measured apart from the total, so they may add up to more.
+    half_of_total = max(total, sum(rate_by_name.values())) / 2
+    return top_name if rate_by_name[top_name] > half_of_total else NO_NAME
 
 
-def find_large_writes(current: Activities, usual: Activities) -> Iterator[Slowness]:
-    """Yield the top-level znode with the most written bytes, if its writes are large. Every server has to log them.
+class _PathWrites(NamedTuple):
+    path: str
+    writes_per_s: float
+    bytes_per_s: float
 
-    The history doesn't know the usual size of writes, so they only count as felt if writes take longer than usual.
-    """
-    large_loads = []
-    for activity in current.values():
-        large_loads += [(path, load) for path, load in activity.load_by_path.items() if _has_large_writes(load)]
-    if not large_loads:
+
+def find_large_writes(current_by_server: Activities, usual_by_server: Activities) -> Iterator[Slowness]:
+    """Yield the top-level znode with the most written bytes, if its writes are large."""
+    paths_with_large_writes = []
+    for activity in current_by_server.values():
+        for path, load_per_s in activity.load_by_path.items():
+            if _has_large_writes(load_per_s):
+                paths_with_large_writes.append(_PathWrites(path, load_per_s.writes, load_per_s.written_bytes))
+    if not paths_with_large_writes:
         return
 
-    path, load = max(large_loads, key=lambda path_and_load: path_and_load[1].written_bytes)
+    busiest = max(paths_with_large_writes, key=lambda path_writes: path_writes.bytes_per_s)
     text = (
-        f"clients write {load.written_bytes / 1e6:,.1f} MB per second{PATH_SLOT}, "
-        f"{load.written_bytes / load.writes / 1e3:,.0f} kB in each write on average"
+        f"clients write {busiest.bytes_per_s / 1e6:,.1f} MB per second{PATH_SLOT}, "
+        f"{busiest.bytes_per_s / busiest.writes_per_s / 1e3:,.0f} kB in each write on average"
     )
-    is_felt = any(_has_slow_writes(activity, usual.get(server, IDLE_ACTIVITY)) for server, activity in current.items())
-    weight = load.written_bytes / MANY_WRITTEN_BYTES_PER_S
+    # The history doesn't know the usual size of writes, so they only matter to clients if they take longer than usual.
+    are_writes_slow = any(
+        _has_slow_writes(activity, usual_by_server.get(server, IDLE_ACTIVITY))
+        for server, activity in current_by_server.items()
+    )
     yield Slowness(
-        cause="large-writes",
-        servers=tuple(current),
+        kind="large-writes",
+        servers=tuple(current_by_server),  # every server has to log them
         text=text,
-        weight=weight,
-        felt=is_felt,
-        path=path,
-        below=DEFAULT_PATH_PHRASE,
+        ratio_to_limit=busiest.bytes_per_s / MANY_WRITTEN_BYTES_PER_S,
+        makes_clients_wait=are_writes_slow,
+        path=busiest.path,
+        path_phrase=DEFAULT_PATH_PHRASE,
     )
 
 
-def _has_large_writes(load: PathLoad) -> bool:
-    return load.writes > 0 and load.written_bytes >= max(MANY_WRITTEN_BYTES_PER_S, LARGE_WRITE_BYTES * load.writes)
+def _has_large_writes(load_per_s: PathLoad) -> bool:
+    has_many_bytes = load_per_s.written_bytes >= MANY_WRITTEN_BYTES_PER_S
+    is_average_write_large = load_per_s.written_bytes >= LARGE_WRITE_BYTES * load_per_s.writes
+    return load_per_s.writes > 0 and has_many_bytes and is_average_write_large
 
 
 def _has_slow_writes(current: Activity, usual: Activity) -> bool:
-    return current.get_mean("updatelatency") > max(
-        SLOW_WRITE_MS, UNUSUAL_DURATION_FACTOR * usual.get_mean("updatelatency")
-    )
+    limit_ms = max(SLOW_WRITE_MS, UNUSUAL_DURATION_FACTOR * usual.get_mean("updatelatency"))
+    return current.get_mean("updatelatency") > limit_ms
 
 
 def find_reconnects(samples_by_server: Mapping[str, Sequence[Sample]]) -> Slowness | None:
-    """Return the cause if sessions were resumed between every two of these full samples, which are given by server.
-
-    After a restart or an election, all clients reconnect, but only once.
-    """
+    """Return the cause if sessions were resumed between every two of these full samples, which are given by server."""
     resumes_per_round_by_server: dict[str, list[float]] = {}
     resumes_per_minute = 0.0
     for server, server_samples in samples_by_server.items():
-        resume_totals = [sample.metrics.get(RESUMED_SESSIONS_METRIC, 0.0) for sample in server_samples]
-        if resume_totals[-1] > resume_totals[0]:
-            resumes_per_round_by_server[server] = [after - before for before, after in pairwise(resume_totals)]
+        resumed_session_totals = [sample.metrics.get(RESUMED_SESSIONS_METRIC, 0.0) for sample in server_samples]
+        if resumed_session_totals[-1] > resumed_session_totals[0]:
+            resumes_per_round_by_server[server] = [after - before for before, after in pairwise(resumed_session_totals)]
             elapsed_ms = server_samples[-1].at - server_samples[0].at
-            resumes_per_minute += (resume_totals[-1] - resume_totals[0]) * MINUTE_MS / elapsed_ms
+            resumes_per_minute += (resumed_session_totals[-1] - resumed_session_totals[0]) * MINUTE_MS / elapsed_ms
 
+    # After a restart or an election, all clients reconnect, but only in one round of probes.
     rounds = zip(*resumes_per_round_by_server.values(), strict=True)
     has_resumes_in_each_round = all(sum(resumes_of_servers) > 0 for resumes_of_servers in rounds)
     if resumes_per_minute < MANY_RECONNECTS_PER_MINUTE or not has_resumes_in_each_round:
@@ -330,8 +362,8 @@ def find_reconnects(samples_by_server: Mapping[str, Sequence[Sample]]) -> Slowne
         f"sessions are resumed {resumes_per_minute:,.0f} times per minute"
     )
     return Slowness(
-        cause="reconnects",
+        kind="reconnects",
         servers=tuple(resumes_per_round_by_server),
         text=text,
-        weight=resumes_per_minute / MANY_RECONNECTS_PER_MINUTE,
+        ratio_to_limit=resumes_per_minute / MANY_RECONNECTS_PER_MINUTE,
     )

@@ -11,7 +11,7 @@ from markupsafe import Markup
 from zkdash.common.checks import CheckResult
 from zkdash.common.sentences import Sentence
 from zkdash.common.words import as_sentence
-from zkdash.features.slowness.causes import CLIENT_CAUSES, Slowness
+from zkdash.features.slowness.causes import SINGLE_CLIENT_KINDS, Slowness
 from zkdash.features.slowness.service import SlownessService
 from zkdash.web.core.reader import Reader
 from zkdash.web.core.rendering import fragment
@@ -41,11 +41,16 @@ async def render_section(request: web.Request, cluster: ClusterReader) -> Markup
         CauseRow(
             text=describe_cause(cause, cluster, reader),
             advice=cause.advice,
-            links_to_clients=cause.cause in CLIENT_CAUSES and cluster.may_see_clients(),
+            links_to_clients=cause.kind in SINGLE_CLIENT_KINDS and cluster.may_see_clients(),
         )
         for cause in causes
     ]
-    return fragment("slowness/_section.html", cluster=cluster, causes=rows, felt=any(cause.felt for cause in causes))
+    return fragment(
+        "slowness/_section.html",
+        cluster=cluster,
+        causes=rows,
+        makes_clients_wait=any(cause.makes_clients_wait for cause in causes),
+    )
 
 
 def describe_cause(cause: Slowness, cluster: ClusterReader, reader: Reader) -> str:

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from zkdash.config.rules import RuleConfig
-from zkdash.features.slowness.causes import ADVICE_BY_CAUSE
+from zkdash.features.slowness.causes import ADVICE_BY_KIND
 from zkdash.features.slowness.stalls import Stall
 from zkdash.rules.probes import WINDOW_MS
 from zkdash.rules.rule import UNKNOWN, CauseGroup, Evaluation, Evaluations, Explanations, Rule
@@ -18,8 +18,9 @@ WHOLE_CLUSTER = ""
 
 def _evaluate_slow(explanations: Explanations | None, _settings: RuleConfig) -> Evaluations:
     if explanations is None:
-        return {WHOLE_CLUSTER: UNKNOWN}
-    if WHOLE_CLUSTER in explanations:
+        return {WHOLE_CLUSTER: UNKNOWN}  # there aren't enough samples, or no history to compare them with
+    do_clients_wait = WHOLE_CLUSTER in explanations  # other causes are only listed for their servers
+    if do_clients_wait:
         return {
             WHOLE_CLUSTER: Evaluation(
                 is_true=True, severity=Severity.INFO, summary="the servers are slower or busier than usual"
@@ -42,12 +43,12 @@ class LastStalls:
 def _evaluate_stalls(stalls: LastStalls, _settings: RuleConfig) -> Evaluations:
     evaluation_by_server = {}
     for server, stall in stalls.by_server.items():
-        if stall is not None and stalls.now - stall.at < WINDOW_MS:
-            severity = Severity.WARNING if stall.felt else Severity.INFO
+        if stall is not None and stalls.now - stall.noticed_at < WINDOW_MS:
+            severity = Severity.WARNING if stall.makes_clients_wait else Severity.INFO
             evaluation_by_server[server] = Evaluation(
-                is_true=True, severity=severity, summary=stall.describe(), advice=ADVICE_BY_CAUSE["stalls"]
+                is_true=True, severity=severity, summary=stall.describe(), advice=ADVICE_BY_KIND["stalls"]
             )
-        elif stalls.watched_ms >= WINDOW_MS:
+        elif stalls.watched_ms >= WINDOW_MS:  # before that, zkdash may have missed a stall
             evaluation_by_server[server] = Evaluation(
                 is_true=False, summary=f"zkdash has seen no stall on {server} for 5 minutes"
             )

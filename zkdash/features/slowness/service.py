@@ -29,9 +29,9 @@ from zkdash.features.slowness.activity import (
     Activity,
     measure_activity,
 )
-from zkdash.features.slowness.causes import CLIENT_CAUSES, DISK_CAUSES, Slowness
+from zkdash.features.slowness.causes import DISK_KINDS, SINGLE_CLIENT_KINDS, Slowness
 from zkdash.features.slowness.checks import RESULTS_WITHOUT_PROBES, check_slowness
-from zkdash.features.slowness.explanation import find_causes
+from zkdash.features.slowness.explanation import find_causes, sort_by_importance
 from zkdash.features.slowness.loads import MIN_BUSY_REQUESTS_PER_S, find_reconnects
 from zkdash.features.slowness.rules import WHOLE_CLUSTER
 from zkdash.features.slowness.senders import Senders, find_senders
@@ -85,16 +85,23 @@ class _Observations:
     explaining_task: asyncio.Task[None] | None = None
 
     def add_sample(self, sample: Sample) -> None:
+        # One server's disk may make the requests of all servers wait.
         any_server_stuck_at = max((watch.requests_stuck_at for watch in self.stall_watch_by_server.values()), default=0)
         self.stall_watch_by_server[sample.server].add_sample(sample, any_server_stuck_at)
         if not sample.ok:
             self.full_samples_by_server.pop(sample.server, None)
-        elif sample.full:
+        elif sample.full:  # only the compared metrics are kept, to save memory
             value_by_metric = {name: get_metric(sample.metrics, name) for name in (*COUNTERS, LONGEST_SYNC_METRIC)}
             metrics = {name: value for name, value in value_by_metric.items() if value is not None}
             self.full_samples_by_server[sample.server].append(replace(sample, metrics=metrics))
         else:
             self.quick_probes_by_server[sample.server].append(_QuickProbe(sample.at, sample.took_ms))
+
+    def drop_older_samples(self, *, except_servers: Collection[str]) -> None:
+        """Keep only the latest full sample of each server."""
+        for server, samples in self.full_samples_by_server.items():
+            if server not in except_servers:
+                self.full_samples_by_server[server] = deque([samples[-1]], maxlen=COMPARED_SAMPLES)
 
     @property
     def comparable_samples_by_server(self) -> dict[str, deque[Sample]]:
@@ -106,9 +113,14 @@ class _Observations:
         }
 
     @property
+    def can_rule_out_causes(self) -> bool:
+        """Whether finding no cause means that there is none."""
+        return bool(self.comparable_samples_by_server) and not self.servers_without_history
+
+    @property
     def pausing_servers(self) -> set[str]:
         """The servers that have stopped again and again until now."""
-        return {server for cause in self.causes if cause.cause == "pauses" for server in cause.servers}
+        return {server for cause in self.causes if cause.kind == "pauses" for server in cause.servers}
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,17 +132,16 @@ class _ActivityWindows:
     earlier_rounds: dict[str, Activity] = field(default_factory=dict)
 
     def may_be_slow_throughout(self, pausing_servers: Collection[str]) -> bool:
-        """Return whether anything would be slow compared with servers without load, in each of the windows.
-
-        A load that has ended is still one on average, and so is a single write that took very long.
-        """
+        """Return whether anything would be slow compared with servers without load, in each of the windows."""
+        # A load that has ended still shows in the average of all rounds, and so does a single very long write.
         windows = (self.all_rounds, self.last_round, self.earlier_rounds)
-        return all(self._is_slower_than_idle(activities, pausing_servers) for activities in windows)
+        return all(self._has_causes_compared_with_idle_servers(activities, pausing_servers) for activities in windows)
 
-    def _is_slower_than_idle(self, activities: Activities, pausing_servers: Collection[str]) -> bool:
+    def _has_causes_compared_with_idle_servers(self, activities: Activities, pausing_servers: Collection[str]) -> bool:
+        # What isn't slow even compared with idle servers needs no look at the history.
         for idle_activity in IDLE_BASELINES:
             idle_servers = dict.fromkeys(self.all_rounds, idle_activity)
-            if find_causes(activities, usual=idle_servers, pausing_servers=pausing_servers):
+            if find_causes(activities, usual_by_server=idle_servers, pausing_servers=pausing_servers):
                 return True
         return False
 
@@ -156,6 +167,7 @@ class SlownessService(Service):
         self._history = history
         self._on_stall = on_stall
         self._observations_by_cluster: dict[str, _Observations] = {}
+        # Samples from before and after the clock was set can't be compared.
         self._clock_watch = ClockWatch(lambda _moved_ms: self._observations_by_cluster.clear())
         self._senders_cache = TimedCache[Senders]()
 
@@ -192,7 +204,7 @@ class SlownessService(Service):
         """Return what the cluster's page says about each server's disk."""
         explanations: dict[str, tuple[Text, str]] = {}
         for cause in self.get_causes(cluster):
-            if cause.cause in DISK_CAUSES:
+            if cause.kind in DISK_KINDS:
                 explanations |= dict.fromkeys(cause.servers, (cause.to_phrases(), cause.advice))
         return explanations
 
@@ -203,10 +215,7 @@ class SlownessService(Service):
         }
 
     def get_path_loads(self, cluster: str) -> dict[str, PathLoad]:
-        """Return the requests per second below each top-level znode of the servers in the last minute.
-
-        Each server counts its own reads, but the writes of all.
-        """
+        """Return the requests per second below each top-level znode of the servers in the last minute."""
         total_by_path: dict[str, PathLoad] = {}
         for samples in self._get_observations(cluster).full_samples_by_server.values():
             server_activity = measure_activity(samples[0], samples[-1])
@@ -214,6 +223,7 @@ class SlownessService(Service):
                 continue
             for path, load in server_activity.load_by_path.items():
                 total = total_by_path.get(path, PathLoad())
+                # Each server counts its own reads, but the writes of all.
                 total_by_path[path] = PathLoad(
                     reads=total.reads + load.reads,
                     writes=max(total.writes, load.writes),
@@ -223,13 +233,16 @@ class SlownessService(Service):
         return total_by_path
 
     def _get_observations(self, cluster: str) -> _Observations:
-        return self._observations_by_cluster.get(self._get_first_cluster_of_ensemble(cluster)) or _Observations()
+        # Clusters that share their servers are observed once, under the name of the first.
+        first_cluster = self._get_first_cluster_of_ensemble(cluster)
+        return self._observations_by_cluster.get(first_cluster) or _Observations()
 
     def _get_first_cluster_of_ensemble(self, cluster: str) -> str:
         """Return the first of the clusters that are paths of the same ensemble."""
         return next(iter(self._clusters.on_same_ensemble(cluster)), cluster)
 
     def _on_clusters_changed(self, _message: str) -> None:
+        # Forget the clusters that were removed.
         self._observations_by_cluster = {
             name: observations
             for name, observations in self._observations_by_cluster.items()
@@ -251,7 +264,9 @@ class SlownessService(Service):
             if observations.stall_watch_by_server[sample.server].last_stall != last_stall:
                 self._on_stall()
 
-        needs_explaining = not observations.full_samples_by_server or any(sample.full for sample in samples)
+        # Only full samples change the causes, but if no server answers, the old ones must go too.
+        has_new_full_samples = any(sample.full for sample in samples)
+        needs_explaining = has_new_full_samples or not observations.full_samples_by_server
         is_explaining = observations.explaining_task is not None and not observations.explaining_task.done()
         if needs_explaining and not is_explaining:
             observations.explaining_task = asyncio.get_running_loop().create_task(
@@ -260,22 +275,15 @@ class SlownessService(Service):
 
     async def _explain_and_publish(self, cluster: str, observations: _Observations) -> None:
         try:
-            observations.causes = await self._causes(cluster, observations)
+            observations.causes = await self._find_all_causes(cluster, observations)
         except Exception:
             L.exception("The causes of slowness could not be found.", struct_data={"cluster": cluster})
         self._update_checks(cluster, observations)
 
         explanations = self._choose_main_explanations(cluster, observations)
-        can_rule_out_causes = observations.comparable_samples_by_server and not observations.servers_without_history
-        if explanations or can_rule_out_causes:
-            observations.main_explanations = explanations
-            plain_text_by_server = {}
-            for server, (text, advice) in explanations.items():
-                plain_text_by_server[server] = (to_full_text(to_phrases(text)), advice)
-            self._bus.publish(SLOWNESS_EXPLAINED, cluster, plain_text_by_server)
-        else:
-            observations.main_explanations = None
-            self._bus.publish(SLOWNESS_EXPLAINED, cluster, None)
+        is_known = bool(explanations) or observations.can_rule_out_causes
+        observations.main_explanations = explanations if is_known else None
+        self._bus.publish(SLOWNESS_EXPLAINED, cluster, _to_plain_texts(explanations) if is_known else None)
 
     def _update_checks(self, cluster: str, observations: _Observations) -> None:
         status = self._ensemble.latest(cluster)
@@ -284,12 +292,13 @@ class SlownessService(Service):
         results = check_slowness(
             status,
             observations.causes,
-            compared_servers=observations.comparable_samples_by_server,
+            servers_with_enough_samples=observations.comparable_samples_by_server,
             servers_without_history=observations.servers_without_history,
         )
         observations.checks = carry_over_since(results, observations.checks, now_ms())
 
     def _choose_main_explanations(self, cluster: str, observations: _Observations) -> Explanations:
+        # The servers' paths mean nothing to a cluster with a chroot.
         containers = map(self._clusters.get, self._clusters.on_same_ensemble(cluster))
         has_no_chroot = all(container is not None and container.config.path == "/" for container in containers)
 
@@ -298,29 +307,32 @@ class SlownessService(Service):
         # The causes are sorted, so the first one for each subject is the clearest.
         explanations: dict[str, tuple[Text, str]] = {}
         for cause in observations.causes:
-            subjects = [WHOLE_CLUSTER] if cause.felt else []
-            if cause.cause != "reconnects":  # they don't slow a server down
+            subjects = [WHOLE_CLUSTER] if cause.makes_clients_wait else []
+            if cause.kind != "reconnects":  # they don't slow a server down
                 subjects += all_servers if cause.affects_all_servers else cause.servers
             for subject in subjects:
                 explanations.setdefault(subject, (cause.to_phrases(with_path=has_no_chroot), cause.advice))
         return explanations
 
-    async def _causes(self, cluster: str, observations: _Observations) -> tuple[Slowness, ...]:
-        causes = await self._find_unusual_activity(cluster, observations)
+    async def _find_all_causes(self, cluster: str, observations: _Observations) -> tuple[Slowness, ...]:
+        activity_causes = await self._find_unusual_activity(cluster, observations)
 
-        stall_causes = [stall.to_cause() for stall in _find_recent_stalls(observations)]
-        stalled_servers = {server for cause in stall_causes for server in cause.servers}
-        # The average of a disk that has stalled says nothing about its other writes.
-        causes = [cause for cause in causes if cause.cause != "disk" or not stalled_servers.issuperset(cause.servers)]
+        causes = [stall.to_cause() for stall in _find_recent_stalls(observations)]
+        stalled_servers = {server for cause in causes for server in cause.servers}
+        for cause in activity_causes:
+            # The average of a disk that has stalled says nothing about its other writes.
+            is_explained_by_stalls = cause.kind == "disk" and stalled_servers.issuperset(cause.servers)
+            if not is_explained_by_stalls:
+                causes.append(cause)
 
-        causes = [*stall_causes, *causes]
         if reconnect_cause := find_reconnects(observations.comparable_samples_by_server):
             causes.append(await self._add_reconnecting_client(cluster, observations, reconnect_cause))
-        return tuple(sorted(causes, key=lambda cause: (not cause.reaches_limit, not cause.felt)))
+        return sort_by_importance(causes)
 
     async def _find_unusual_activity(self, cluster: str, observations: _Observations) -> list[Slowness]:
-        pausing_servers = observations.pausing_servers
         windows = _measure_activity_windows(observations)
+        observations.drop_older_samples(except_servers=windows.all_rounds.keys())  # the others have restarted
+        pausing_servers = observations.pausing_servers
         if not windows.may_be_slow_throughout(pausing_servers):
             observations.unusual_since = None
             observations.servers_without_history = ()
@@ -328,50 +340,53 @@ class SlownessService(Service):
         if observations.unusual_since is None:
             observations.unusual_since = now_ms()
 
-        current = windows.all_rounds
-        usual = await self._read_baseline(cluster, observations, current)
-        busy_servers = [
-            server for server in current if current[server].get_rate(REQUESTS_METRIC) >= MIN_BUSY_REQUESTS_PER_S
-        ]
-        servers_with_history = {server for server in usual if REQUESTS_METRIC in usual[server].rates}
-        observations.servers_without_history = [server for server in busy_servers if server not in servers_with_history]
+        current_by_server = windows.all_rounds
+        await self._refresh_baseline_if_outdated(cluster, observations, current_by_server)
+        usual_by_server = observations.baseline.by_server
+        observations.servers_without_history = _find_busy_servers_without_history(current_by_server, usual_by_server)
 
-        causes = find_causes(current, usual, pausing_servers)
-        servers_and_client_causes = frozenset(
-            (cause.servers[0], cause.cause) for cause in causes if cause.cause in CLIENT_CAUSES
-        )
-        if not servers_and_client_causes:
+        causes = find_causes(current_by_server, usual_by_server, pausing_servers)
+        single_client_causes = [cause for cause in causes if cause.kind in SINGLE_CLIENT_KINDS]
+        if not single_client_causes:
             return list(causes)
 
         # A single client may be behind them, so explain them again with the busiest one of each server.
-        find_busiest_senders = partial(self._find_senders, cluster, {server for server, _ in servers_and_client_causes})
-        cache_key = (cluster, observations.unusual_since, servers_and_client_causes)
-        senders = await self._senders_cache.get(cache_key, find_busiest_senders, CLIENT_COUNT_TTL_S)
-        for server, sender in senders.busiest_by_server.items():
-            if server in current:
-                current[server] = replace(current[server], rate_by_client={sender.name: sender.requests_per_s})
-
-        causes = find_causes(current, usual, pausing_servers)
+        senders = await self._find_senders_behind_causes(cluster, observations, single_client_causes)
+        causes = find_causes(_add_busiest_clients(current_by_server, senders), usual_by_server, pausing_servers)
         return [
             replace(cause, client_ephemerals=senders.ephemerals_by_client.get(cause.client, ())) for cause in causes
         ]
 
-    async def _add_reconnecting_client(self, cluster: str, observations: _Observations, slowness: Slowness) -> Slowness:
-        find_reconnecting_sender = partial(self._find_senders, cluster, set(observations.full_samples_by_server))
-        cache_key = (cluster, slowness.cause)
+    async def _find_senders_behind_causes(
+        self, cluster: str, observations: _Observations, causes: Sequence[Slowness]
+    ) -> Senders:
+        servers = {cause.servers[0] for cause in causes}  # each of these causes is about one server
+        find_busiest_senders = partial(self._find_senders_on_servers, cluster, servers)
+
+        # Clients are counted again at once if the load has ended and begun again, or is of another kind.
+        servers_and_kinds = frozenset((cause.servers[0], cause.kind) for cause in causes)
+        cache_key = (cluster, observations.unusual_since, servers_and_kinds)
+        return await self._senders_cache.get(cache_key, find_busiest_senders, CLIENT_COUNT_TTL_S)
+
+    async def _add_reconnecting_client(self, cluster: str, observations: _Observations, cause: Slowness) -> Slowness:
+        find_reconnecting_sender = partial(
+            self._find_senders_on_servers, cluster, set(observations.full_samples_by_server)
+        )
+        cache_key = (cluster, cause.kind)
         senders = await self._senders_cache.get(cache_key, find_reconnecting_sender, CLIENT_COUNT_TTL_S)
         if senders.reconnecting_sender is None:
-            return slowness
+            return cause
         client = senders.reconnecting_sender.name
-        return replace(slowness, client=client, client_ephemerals=senders.ephemerals_by_client.get(client, ()))
+        return replace(cause, client=client, client_ephemerals=senders.ephemerals_by_client.get(client, ()))
 
-    async def _read_baseline(self, cluster: str, observations: _Observations, current: Activities) -> Activities:
+    async def _refresh_baseline_if_outdated(
+        self, cluster: str, observations: _Observations, current_by_server: Activities
+    ) -> None:
         if now_ms() >= observations.baseline.valid_until:
-            with suppress(StoreUnavailable):
-                observations.baseline = await read_baseline(self._history, cluster, current, now_ms())
-        return observations.baseline.by_server
+            with suppress(StoreUnavailable):  # the old one serves meanwhile
+                observations.baseline = await read_baseline(self._history, cluster, current_by_server, now_ms())
 
-    async def _find_senders(self, cluster: str, servers: Collection[str]) -> Senders:
+    async def _find_senders_on_servers(self, cluster: str, servers: Collection[str]) -> Senders:
         container = self._clusters.get(cluster)
         if container is None or container.members is None:
             return Senders()
@@ -379,8 +394,33 @@ class SlownessService(Service):
         return await find_senders(targets, CLIENT_COUNT_DURATION_S)
 
 
+def _find_busy_servers_without_history(current_by_server: Activities, usual_by_server: Activities) -> list[str]:
+    servers = []
+    for server, activity in current_by_server.items():
+        is_busy = activity.get_rate(REQUESTS_METRIC) >= MIN_BUSY_REQUESTS_PER_S
+        has_history = server in usual_by_server and REQUESTS_METRIC in usual_by_server[server].rate_by_counter
+        if is_busy and not has_history:
+            servers.append(server)
+    return servers
+
+
+def _add_busiest_clients(current_by_server: Activities, senders: Senders) -> Activities:
+    activity_by_server = dict(current_by_server)
+    for server, sender in senders.busiest_by_server.items():
+        if server in activity_by_server:
+            activity_by_server[server] = replace(
+                activity_by_server[server], requests_per_s_by_client={sender.name: sender.requests_per_s}
+            )
+    return activity_by_server
+
+
+def _to_plain_texts(explanations: Explanations) -> dict[str, tuple[str, str]]:
+    """Return the explanations with all names in them, for plugins."""
+    return {subject: (to_full_text(to_phrases(text)), advice) for subject, (text, advice) in explanations.items()}
+
+
 def _measure_activity_windows(observations: _Observations) -> _ActivityWindows:
-    """Return what the servers have done. The older samples of a server that has restarted are dropped."""
+    """Return what the servers have done, except those that have restarted or have only one sample."""
     windows = _ActivityWindows()
     pausing_servers = observations.pausing_servers
     # Late answers are compared with those of the other servers at the same time.
@@ -396,8 +436,9 @@ def _measure_activity_windows(observations: _Observations) -> _ActivityWindows:
         ]
         overall_activity = measure_activity(samples[0], samples[-1], probe_durations_ms)
         if overall_activity is None:  # it has restarted, or there's only one sample
-            observations.full_samples_by_server[server] = deque([samples[-1]], maxlen=COMPARED_SAMPLES)
             continue
+
+        # With only two samples, there are no earlier rounds to tell apart.
         windows.all_rounds[server] = overall_activity
         windows.last_round[server] = measure_activity(samples[-2], samples[-1], probe_durations_ms) or overall_activity
         windows.earlier_rounds[server] = (
@@ -411,5 +452,5 @@ def _find_recent_stalls(observations: _Observations) -> list[Stall]:
     return [
         watch.last_stall
         for watch in observations.stall_watch_by_server.values()
-        if watch.last_stall is not None and watch.last_stall.at > since
+        if watch.last_stall is not None and watch.last_stall.noticed_at > since
     ]

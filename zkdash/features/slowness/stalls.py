@@ -15,25 +15,25 @@ MIN_STALL_MS = 1000
 
 @dataclass(frozen=True, slots=True)
 class Stall:
-    """A write that took up to `longest_ms`, noticed `at` this time (UTC ms). If it was `felt`, clients had to wait."""
+    """A write that took up to `longest_ms`, and when (UTC ms) zkdash noticed it."""
 
     server: str
-    at: int
+    noticed_at: int
     longest_ms: float
-    felt: bool
+    makes_clients_wait: bool
 
     def describe(self) -> str:
-        longest = format_duration(round(self.longest_ms, -2))
+        longest = format_duration(round(self.longest_ms, -2))  # to tenths of a second
         text = f"the disk of {self.server} has stalled: a single write took up to {longest}"
-        return f"{text}, and clients had to wait" if self.felt else text
+        return f"{text}, and clients had to wait" if self.makes_clients_wait else text
 
     def to_cause(self) -> Slowness:
         return Slowness(
-            cause="stalls",
+            kind="stalls",
             servers=(self.server,),
             text=self.describe(),
-            weight=self.longest_ms / MIN_STALL_MS,
-            felt=self.felt,
+            ratio_to_limit=self.longest_ms / MIN_STALL_MS,
+            makes_clients_wait=self.makes_clients_wait,
         )
 
 
@@ -57,24 +57,28 @@ class StallWatch:
         self.last_stall: Stall | None = None
         self.requests_stuck_at = 0
         self._last_sync_times: _SyncTimes | None = None
-        self._first_waiting_sample: Sample | None = None
+        self._first_sample_with_waiting_requests: Sample | None = None
         """The first of the latest quick samples with waiting requests and the same zxid."""
 
     def add_sample(self, sample: Sample, any_server_stuck_at: int = 0) -> None:
         """Add a sample. `any_server_stuck_at` is the last `requests_stuck_at` of all servers."""
-        if not sample.ok:
-            self._first_waiting_sample = None
-        elif sample.full:
+        if not sample.ok:  # it's not known whether requests went on waiting
+            self._first_sample_with_waiting_requests = None
+        elif sample.full:  # it has all metrics
             self._add_full_sample(sample, max(any_server_stuck_at, self.requests_stuck_at))
         else:
             self._add_quick_sample(sample)
 
     def _add_quick_sample(self, sample: Sample) -> None:
         if sample.zxid is None or not sample.metrics.get("outstanding_requests"):
-            self._first_waiting_sample = None
-        elif self._first_waiting_sample is None or self._first_waiting_sample.zxid != sample.zxid:
-            self._first_waiting_sample = sample
-        elif sample.at - self._first_waiting_sample.at >= MIN_STALL_MS:
+            self._first_sample_with_waiting_requests = None
+            return
+
+        # Requests are stuck if they keep waiting while the last transaction (zxid) stays the same.
+        first_sample = self._first_sample_with_waiting_requests
+        if first_sample is None or first_sample.zxid != sample.zxid:
+            self._first_sample_with_waiting_requests = sample
+        elif sample.at - first_sample.at >= MIN_STALL_MS:
             self.requests_stuck_at = sample.at
 
     def _add_full_sample(self, sample: Sample, any_server_stuck_at: int) -> None:
@@ -82,18 +86,31 @@ class StallWatch:
         if total_ms is None:
             return
 
-        before = self._last_sync_times
-        after = _SyncTimes(at=sample.at, total_ms=total_ms, longest_ms=sample.metrics.get(LONGEST_SYNC_METRIC))
-        self._last_sync_times = after
-        if before is None:
-            return
+        sync_times = _SyncTimes(at=sample.at, total_ms=total_ms, longest_ms=sample.metrics.get(LONGEST_SYNC_METRIC))
+        if self._last_sync_times is not None:
+            self._note_stall_if_any(sample, self._last_sync_times, sync_times, any_server_stuck_at)
+        self._last_sync_times = sync_times
 
-        sync_ms_in_between = after.total_ms - before.total_ms
-        longest_ms = sync_ms_in_between if after.longest_ms is None else min(sync_ms_in_between, after.longest_ms)
-        is_new_maximum = (after.longest_ms or 0) > (before.longest_ms or 0)
+    def _note_stall_if_any(
+        self, sample: Sample, earlier_times: _SyncTimes, later_times: _SyncTimes, any_server_stuck_at: int
+    ) -> None:
+        # A write in between took no longer than all of them together, or than the longest since the server started.
+        longest_write_ms = later_times.total_ms - earlier_times.total_ms
+        if later_times.longest_ms is not None:
+            longest_write_ms = min(longest_write_ms, later_times.longest_ms)
+
         # A write is counted when it ends, so it may have begun before the last full sample.
-        stall_began_after = max(before.at - longest_ms, self.last_stall.at if self.last_stall else 0)
+        last_stall_at = self.last_stall.noticed_at if self.last_stall else 0
+        stall_began_after = max(earlier_times.at - longest_write_ms, last_stall_at)
+
+        # Many quick writes add up too, so it takes one of these signs that it was a single one.
+        is_new_maximum = (later_times.longest_ms or 0) > (earlier_times.longest_ms or 0)
         were_requests_stuck = self.requests_stuck_at > stall_began_after
-        if longest_ms >= MIN_STALL_MS and (is_new_maximum or were_requests_stuck):
-            felt = any_server_stuck_at > stall_began_after or sample.role is ServerRole.STANDALONE
-            self.last_stall = Stall(server=sample.server, at=sample.at, longest_ms=longest_ms, felt=felt)
+        if longest_write_ms >= MIN_STALL_MS and (is_new_maximum or were_requests_stuck):
+            is_only_server = sample.role is ServerRole.STANDALONE
+            self.last_stall = Stall(
+                server=sample.server,
+                noticed_at=sample.at,
+                longest_ms=longest_write_ms,
+                makes_clients_wait=is_only_server or any_server_stuck_at > stall_began_after,
+            )

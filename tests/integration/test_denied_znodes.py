@@ -75,7 +75,9 @@ async def site(tmp_path: Path, tree: Tree, monkeypatch: pytest.MonkeyPatch) -> A
 
         async def says_what_is_recorded() -> bool:
             recorder = running.find(RECORDER)
-            return bool(recorder.list_problems("shop")) or not await recorder.unknown_at("shop", "/", now_ms())
+            return bool(recorder.list_problems("shop")) or not await recorder.explain_unknown_state(
+                "shop", "/", now_ms()
+            )
 
         await until(says_what_is_recorded, what="recording to begin, or to be impossible")  # pages say which
         yield running

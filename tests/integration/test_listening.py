@@ -34,7 +34,7 @@ from zkdash.config.values import servers as connection_string
 from zkdash.demo import free_port
 from zkdash.features.recorder import listening, queries
 from zkdash.features.recorder.listening import ListeningRecorder
-from zkdash.features.recorder.writers import Writers
+from zkdash.features.recorder.writers import WriterLookup
 from zkdash.store import Store
 from zkdash.store.rows import Row
 from zkdash.znodes.masking.rules import MaskingRules
@@ -408,11 +408,11 @@ async def test_dropped_changes_are_found_by_reading_again(
     recorder = ListeningRecorder(
         container,
         store=store,
-        writers=Writers(container),
+        writer_lookup=WriterLookup(container),
         get_masking_rules=lambda: MaskingRules(MaskingConfig()),
         now=now_ms,
-        last_alive=None,
-        on_recorded=lambda: None,
+        previous_run_ended_at=None,
+        publish_update=lambda: None,
     )
     task = asyncio.create_task(recorder.run())
 

@@ -39,11 +39,11 @@ async def recording(tmp_path: Path, tree: Tree) -> AsyncIterator[SubtreeRecorder
             site.platform.clusters.all["prod"],
             "/",
             store=site.platform.store,
-            writers=Mock(find_by_zxid=AsyncMock(return_value={}), find_addresses=AsyncMock(return_value={})),
+            writer_lookup=Mock(find_by_zxid=AsyncMock(return_value={}), find_addresses=AsyncMock(return_value={})),
             get_masking_rules=lambda: MaskingRules(MaskingConfig()),
             now=now_ms,
-            last_alive=None,
-            on_recorded=Mock(),
+            previous_run_ended_at=None,
+            publish_update=Mock(),
         )
         task = asyncio.create_task(recorder.run())
         try:
@@ -78,7 +78,7 @@ async def test_deletion_gets_its_parents_pzxid_only_from_apache_zookeeper(
     if not is_apache:
         monkeypatch.setattr(features, "find_zookeeper_version", lambda _answer: None)
     add = AsyncMock()
-    monkeypatch.setattr("zkdash.features.recorder.queries.add", add)
+    monkeypatch.setattr("zkdash.features.recorder.queries.insert_changes", add)
 
     def deletions() -> list[int | None]:
         rows = (row for call in add.call_args_list for row in call.args[1])
@@ -86,7 +86,7 @@ async def test_deletion_gets_its_parents_pzxid_only_from_apache_zookeeper(
 
     path = tree.root + tree.make("/a")
     async with recording(tmp_path, tree) as recorder:
-        await until(lambda: recorder.on_recorded.called, what="the first read")
+        await until(lambda: recorder.publish_update.called, what="the first read")
         await asyncio.to_thread(tree.client.delete, path)
         await until(lambda: bool(deletions()), what="the deletion")
 

@@ -20,4 +20,4 @@ def change(path: str, operation: Operation, value: bytes | None = None, at: int 
 
 async def record(site: Site, *changes: Change) -> None:
     async with site.platform.store.begin() as connection:
-        await queries.add(connection, [change_to_row(one) for one in changes])
+        await queries.insert_changes(connection, [change_to_row(one) for one in changes])

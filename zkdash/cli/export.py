@@ -23,7 +23,7 @@ from zkdash.config import Config
 from zkdash.config.alerts import parse_time
 from zkdash.config.clusters import ClusterConfig
 from zkdash.config.masking import MaskingConfig
-from zkdash.features.recorder.restore import describe_unrecorded_children, past_znodes
+from zkdash.features.recorder.restore import describe_unrecorded_children, to_exported_znodes
 from zkdash.features.recorder.service import RecordedChanges
 from zkdash.store import Store
 from zkdash.store.errors import StoreUnavailable
@@ -125,13 +125,13 @@ async def _export_recorded_tree(config: Config, export_options: ExportOptions, a
     recorded = RecordedChanges(store)
     await store.open_read_only()
     try:
-        if reason := await recorded.unknown_at(export_options.cluster, export_options.path, at):
+        if reason := await recorded.explain_unknown_state(export_options.cluster, export_options.path, at):
             raise StartError(reason.rstrip("."))
         changes = await recorded.read_subtree_at(export_options.cluster, export_options.path, at)
         parents_with_unrecorded_children = await recorded.find_parents_with_unrecorded_children(
             export_options.cluster, export_options.path, at, changes
         )
-        znodes = past_znodes(changes)
+        znodes = to_exported_znodes(changes)
         deletion = await recorded.find_last_deletion(export_options.cluster, export_options.path, at)
     except StoreUnavailable as error:
         raise StartError(f"{error}") from None
@@ -140,7 +140,7 @@ async def _export_recorded_tree(config: Config, export_options: ExportOptions, a
 
     deletion_hint = ""
     if deletion is not None:
-        deletion_hint = f"; for what was deleted shortly before, use --at {format_iso_time(deletion.before)}"
+        deletion_hint = f"; for what was deleted shortly before, use --at {format_iso_time(deletion.last_intact_at)}"
     if not znodes:
         reason = (
             describe_unrecorded_children(parents_with_unrecorded_children).rstrip(".")

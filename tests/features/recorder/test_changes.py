@@ -25,7 +25,7 @@ from zkdash.features.recorder.changes import (
     value_to_columns,
 )
 from zkdash.features.recorder.frequent import MAX_CHILDREN_PER_MINUTE, FrequentChanges, RateLimit
-from zkdash.features.recorder.writers import Writers
+from zkdash.features.recorder.writers import WriterLookup
 from zkdash.zookeeper.admin import Command, CommandAnswer, Transport
 from zkdash.zookeeper.admin.answers import ClientConnection, parse_connections
 from zkdash.zookeeper.watches import ChangeKind, ZnodeChange
@@ -125,7 +125,7 @@ def test_flood_ends_after_a_minute() -> None:
 def test_new_children_beyond_the_limit_wait_for_the_sample_or_are_counted() -> None:
     sample: FrequentChanges[str] = FrequentChanges()
     assert not any(sample.try_hold_creation(f"/a/{number}", "", 5) for number in range(MAX_CHILDREN_PER_MINUTE))
-    assert sample.due_at == math.inf
+    assert sample.flush_due_at == math.inf
     assert sample.try_hold_creation("/a/stays", "kept", 6)
     assert sample.try_hold_creation("/a/goes", "", 7)
     assert sample.try_count_deletion("/a/goes", was_recorded=False)
@@ -133,8 +133,8 @@ def test_new_children_beyond_the_limit_wait_for_the_sample_or_are_counted() -> N
     assert sample.held_by_path == {"/a/stays": "kept"}
     (counted,) = sample.child_counts.to_changes("prod", 9)
     assert (counted.path, counted.operation, counted.writes, counted.since) == ("/a", "children", 1, 6)
-    assert sample.due_at < math.inf
-    following = sample.start_next()
+    assert sample.flush_due_at < math.inf
+    following = sample.copy_without_changes()
     assert following.held_by_path == {}
     assert following.try_hold_creation("/a/next", "", 8)
 
@@ -143,14 +143,14 @@ async def test_busy_client_is_found_by_a_transaction_that_is_asked_for_later(mon
     # By the time a server lists the connection, the client has written again.
     lines = [b" /10.0.0.7:45946[1](sid=0x1b,lop=SETD,lzxid=0x%x)\n" % zxid for zxid in (7, 9)]
     cluster = SimpleNamespace(name="prod", label="prod", config=None)
-    writers = Writers(cluster)  # type: ignore[arg-type]  # no server is asked
+    writers = WriterLookup(cluster)  # type: ignore[arg-type]  # no server is asked
 
     async def ask() -> tuple[ClientConnection, ...]:
         return (
             parse_connections(CommandAnswer("zk1:2181", Command.CONS, Transport.WORD, lines.pop(0), 0)) if lines else ()
         )
 
-    monkeypatch.setattr(writers, "_list_connections", ask)
+    monkeypatch.setattr(writers, "_poll_connections", ask)
     assert await writers.find_by_zxid({5, 6}) == {}
     assert {zxid: one.session for zxid, one in (await writers.find_by_zxid({7, 8})).items()} == {7: 0x1B}
     assert {zxid: one.session for zxid, one in (await writers.find_by_zxid({9})).items()} == {9: 0x1B}

@@ -73,7 +73,9 @@ async def test_the_clients_that_write_most_are_named(site: Site) -> None:
 async def test_clients_are_named_by_their_role_in_applications(site: Site) -> None:
     kafka = await statuses_of(tree("kafka-broker-down"), "kafka")
     site.platform.apps._get_state(site["prod"]).applications = ClusterApplications(tuple(kafka), at=1)
-    site.find(RECORDER)._running["prod"].recorders[0]._known_znodes = {"/kafka/brokers/ids/3": KnownZnode(owner=7)}
+    site.find(RECORDER)._recording_by_cluster["prod"].recorders[0]._known_znodes = {
+        "/kafka/brokers/ids/3": KnownZnode(owner=7)
+    }
     await record(site, change("/a", Operation.SET, b"1"), change("/b", Operation.SET, b"1", session=8))
     await record(site, change("/kafka/controller", Operation.DELETE, session=9, owner=9))
     by = re.findall(r'class="change__who">by ([^<]*)<a', await site.text("/clusters/prod/changes"))
@@ -154,7 +156,7 @@ async def test_a_recorder_that_fails_is_named_wherever_its_changes_are_expected(
 ) -> None:
     caplog.set_level("INFO")
     site.add(config_of("fails", record=("/config",)))
-    recorder = site.find(RECORDER)._running["fails"].recorders[0]
+    recorder = site.find(RECORDER)._recording_by_cluster["fails"].recorders[0]
     recorder.problem = "zkdash may not read /config."
     for _ in range(3):
         site.bus.PubSub.publish("Application.tick!")
@@ -218,8 +220,8 @@ async def test_pruned_changes_move_the_start_of_the_list(site: Site) -> None:
     site.platform.config = replace(site.platform.config, store=replace(site.platform.config.store, record_bytes=300))
     await site.find(RECORDER).apply_retention()
     assert [one.value for one in await site.find(RECORDER).find_changes("prod", path="/a")] == [b"3"]
-    assert "Nothing is recorded before" in await site.find(RECORDER).unknown_at("prod", "/", NOW - 6000)
-    assert await site.find(RECORDER).unknown_at("prod", "/", NOW) == ""
+    assert "Nothing is recorded before" in await site.find(RECORDER).explain_unknown_state("prod", "/", NOW - 6000)
+    assert await site.find(RECORDER).explain_unknown_state("prod", "/", NOW) == ""
     await site.find(RECORDER).apply_retention()
 
 
@@ -330,7 +332,7 @@ async def test_unrelated_deletions_are_not_grouped(site: Site) -> None:
         moved = [replace(one, path=f"{path}/{number}") for number, one in enumerate(before)]
         await record(site, *moved, change(path, Operation.DELETE, at=NOW))
         found = await site.find(RECORDER).find_last_deletion("prod", path, NOW)
-        return None if found is None else (found.znodes, NOW - found.before)
+        return None if found is None else (found.znode_count, NOW - found.last_intact_at)
 
     child = change("/", Operation.DELETE, at=NOW - 5000)
     assert await deletion(child) == (2, 5001)

@@ -19,13 +19,13 @@ async def test_changes_are_found_by_subtree_and_recorded_once(store: Store) -> N
     made += [change("/a", Operation.SET, 4, b"\0\xff", 9), change("/a/b", Operation.DELETE, None, at=9)]
     for _ in range(2):  # as if another replica recorded the same
         async with store.begin() as connection:
-            await queries.add(connection, [change_to_row(one) for one in made])
+            await queries.insert_changes(connection, [change_to_row(one) for one in made])
     async with store.connect() as connection:
         stored = [change_from_row(row) for row in await queries.find_changes(connection, "prod", path="/a", limit=9)]
-        before = await queries.find_previous(connection, [one.id for one in stored])
-        then = await queries.find_last_changes(connection, "prod", below="/a", at=8)
+        before = await queries.find_previous_by_id(connection, [one.id for one in stored])
+        then = await queries.find_last_changes(connection, "prod", root="/a", at=8)
         known = await queries.find_existing_znodes(connection, "prod", "/")
-        size = await queries.estimate_size(connection)
+        size = await queries.estimate_total_bytes(connection)
     assert [(one.path, str(one.operation)) for one in stored] == [
         ("/a/b", "delete"), ("/a", "set"), ("/a/b", "create"), ("/a", "set"),
     ]  # fmt: skip
@@ -41,7 +41,7 @@ async def test_pruning_moves_the_start_of_the_recording(store: Store) -> None:
         await queries.open_gap(connection, "prod", "/", 0)
         await queries.close_gaps(connection, "prod", "/", 1)
         rows = [change_to_row(change("/a", Operation.SET, at, b"x", at)) for at in (2, 4, 6)]
-        await queries.add(connection, rows)
+        await queries.insert_changes(connection, rows)
         assert await queries.prune_changes(connection, 5, 10) == 1
         (gap,) = await queries.find_gaps(connection, "prod", 0, 10)
         assert (gap["since"], gap["until"]) == (0, 4)
@@ -53,7 +53,7 @@ async def test_children_that_were_only_counted_are_unknown_until_their_parent_is
     async with store.begin() as connection:
         short_lived = replace(change("/a", Operation.CHILDREN, None, at=6), since=4)
         lasting = change("/a/b", Operation.CHILDREN, None, at=10)
-        await queries.add(connection, [change_to_row(one) for one in (short_lived, lasting)])
+        await queries.insert_changes(connection, [change_to_row(one) for one in (short_lived, lasting)])
 
         async def counted(path: str, *times: int) -> list[list[str]]:
             return [await queries.find_parents_with_unrecorded_children(connection, "prod", path, at) for at in times]

@@ -5,7 +5,13 @@ from __future__ import annotations
 from dataclasses import replace
 
 from zkdash.features.recorder.changes import Change, Operation
-from zkdash.features.recorder.restore import build_change_commands, compare, past_znodes, python_script, shell_script
+from zkdash.features.recorder.restore import (
+    build_change_commands,
+    build_python_script,
+    build_shell_script,
+    find_differences,
+    to_exported_znodes,
+)
 
 
 def change(id: int, path: str, value: bytes | None = b"old", **more: object) -> Change:
@@ -29,15 +35,15 @@ NOW = [
 
 
 def test_restore_lists_parents_first() -> None:
-    found = [(one.path, str(one.since)) for one in compare(THEN, NOW)]
+    found = [(one.path, str(one.kind)) for one in find_differences(THEN, NOW)]
     assert found == [
         ("/a", "deleted"), ("/a/b", "deleted"), ("/a-b", "changed"), ("/e", "deleted"), ("/n", "created"),
     ]  # fmt: skip
 
 
 def test_scripts_check_versions_and_name_what_they_leave_out() -> None:
-    wanted = [*compare(THEN, NOW), *compare([change(1, "/s", "x=••••••".encode())], [])]
-    shell, python = (script(wanted, "zk1:2181", "/base") for script in (shell_script, python_script))
+    wanted = [*find_differences(THEN, NOW), *find_differences([change(1, "/s", "x=••••••".encode())], [])]
+    shell, python = (script(wanted, "zk1:2181", "/base") for script in (build_shell_script, build_python_script))
     assert "zkCli.sh -server zk1:2181 create /base/a/b 'it'\"'\"'s' \"$ACL\"" in shell
     assert "zkCli.sh -server zk1:2181 set -v 13 /base/a-b old" in shell
     assert "change.set_data('/base/a-b', b'old', version=13)" in python
@@ -52,7 +58,7 @@ def test_scripts_check_versions_and_name_what_they_leave_out() -> None:
 def test_a_parent_whose_data_is_lost_is_created_for_its_children() -> None:
     masked = "password=••••••".encode()
     then = [change(1, "/a", masked), change(2, "/a/b"), change(3, "/a/b/c", masked), change(4, "/kept", masked)]
-    differences = compare([*then, change(5, "/kept/d")], [change(6, "/kept", b"new")])
+    differences = find_differences([*then, change(5, "/kept/d")], [change(6, "/kept", b"new")])
     assert {one.path: (one.skip_reason, one.no_data_reason) for one in differences} == {
         "/a": ("", "parts of its data are masked"),
         "/a/b": ("", ""),
@@ -60,7 +66,7 @@ def test_a_parent_whose_data_is_lost_is_created_for_its_children() -> None:
         "/kept": ("parts of its data are masked", ""),
         "/kept/d": ("", ""),
     }
-    shell, python = (script(differences, "zk1:2181", "/") for script in (shell_script, python_script))
+    shell, python = (script(differences, "zk1:2181", "/") for script in (build_shell_script, build_python_script))
     assert "create /a '' \"$ACL\"" in shell
     assert "change.create('/a', b'', ACL)" in python
     for text in (shell, python):
@@ -70,42 +76,44 @@ def test_a_parent_whose_data_is_lost_is_created_for_its_children() -> None:
 
 def test_a_parent_that_was_only_counted_is_created_for_its_children() -> None:
     then = [change(1, "/top/a"), change(2, "/top/a/counted/b/c"), gone(3, "/top/a/gone")]
-    differences = compare(then, [gone(4, "/top/a"), gone(5, "/top/a/counted/b/c")])
+    differences = find_differences(then, [gone(4, "/top/a"), gone(5, "/top/a/counted/b/c")])
     assert [(one.path, one.skip_reason, one.no_data_reason) for one in differences] == [
         ("/top/a", "", ""),
         ("/top/a/counted", "", "its data isn't known"),
         ("/top/a/counted/b", "", "its data isn't known"),
         ("/top/a/counted/b/c", "", ""),
     ]
-    assert [one.path for one in past_znodes(then)] == [one.path for one in differences]
-    assert compare(then, then) == []
+    assert [one.path for one in to_exported_znodes(then)] == [one.path for one in differences]
+    assert find_differences(then, then) == []
 
 
 def test_zkcli_never_empties_a_znode_whose_data_it_cannot_write() -> None:
     then = [change(1, "/a", b"\xff"), change(2, "/a/b"), change(3, "/gone", b"\xff"), change(4, "/gone/b")]
-    script = shell_script(compare(then, [change(5, "/a", b"new")]), "zk1:2181", "/")
+    script = build_shell_script(find_differences(then, [change(5, "/a", b"new")]), "zk1:2181", "/")
     assert "# /a: zkCli.sh can't write this data" in script
     assert " set -v " not in script
     assert "create /gone '' " in script
 
 
 def test_transactions_of_many_small_znodes_stay_below_the_limit_of_servers() -> None:
-    script = python_script(compare([change(1, f"/{number:0200}") for number in range(3000)], []), "zk1:2181", "/")
+    script = build_python_script(
+        find_differences([change(1, f"/{number:0200}") for number in range(3000)], []), "zk1:2181", "/"
+    )
     assert script.count("zk.transaction()") == 3
 
 
 def test_python_script_closes_its_session_although_a_transaction_fails() -> None:
-    script = python_script(compare([change(1, "/a")], []), "zk1:2181", "/")
+    script = build_python_script(find_differences([change(1, "/a")], []), "zk1:2181", "/")
     assert script.index("atexit.register(zk.stop)") < script.index("zk.transaction()")
 
 
 def test_znode_paths_in_script_comments_are_escaped() -> None:
-    script = shell_script(compare([change(1, "/a\nrm -r /", owner=1)], []), "zk1", "/")
+    script = build_shell_script(find_differences([change(1, "/a\nrm -r /", owner=1)], []), "zk1", "/")
     assert "\nrm" not in script
 
 
 def test_past_subtree_marks_incomplete_data() -> None:
-    found = past_znodes([*THEN, change(6, "/cut", hash="x"), change(7, "/unknown", None, size=None)])
+    found = to_exported_znodes([*THEN, change(6, "/cut", hash="x"), change(7, "/unknown", None, size=None)])
     assert [one.path for one in found][:3] == ["/a", "/a/b", "/a-b"]
     assert {one.path: one.read_error for one in found if one.read_error} == {
         "/cut": "only its beginning was kept", "/unknown": "its data isn't known",

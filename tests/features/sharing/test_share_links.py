@@ -194,7 +194,7 @@ async def test_changes_are_shared_with_their_filters_and_clients(own_site: Site)
     async with own_site.platform.store.begin() as connection:
         await queries.open_gap(connection, "prod", "/", 0)
         await queries.close_gaps(connection, "prod", "/", at - 60_000)
-        await queries.add(connection, rows)
+        await queries.insert_changes(connection, rows)
     maker = own_site.platform.access.person
     shown = await own_site.text(await share(own_site, "/clusters/prod/changes?client=10.0.0.7"))
     assert ("10.0.0.7:1" in shown, "10.0.0.8" in shown, "Restore the data" in shown) == (True, False, False)

@@ -90,7 +90,7 @@ def sample_after(after_s: float) -> None:
     """Make the recorder record frequent changes after this time instead of 10 seconds."""
     from zkdash.features.recorder import frequent
 
-    frequent.SAMPLE_S = after_s
+    frequent.FLUSH_INTERVAL_S = after_s
 
 
 def wait_for_ever() -> None:

@@ -16,7 +16,7 @@ from tests.support.limited import get_killed, mask_slowly
 from tests.support.until import until
 from zkdash.common.worker import PROCESSES, SLOW_PROCESSES, run_limited_async
 from zkdash.config.masking import MaskingConfig
-from zkdash.features.recorder.changes import Change, Operation
+from zkdash.features.recorder.changes import Change, ChangeWithData, Operation
 from zkdash.features.recorder.masked_rows import to_masked_rows
 from zkdash.znodes.data_view import UNAVAILABLE_NOTE, TextPosition, build_data_view_async
 from zkdash.znodes.masking import MARK_BYTES, NOT_CHECKED, list_applied_rules, mask
@@ -140,6 +140,6 @@ async def test_passing_failure_is_neither_recorded_nor_shown_as_a_fact(monkeypat
     monkeypatch.setattr("zkdash.znodes.data_view._decode_view", get_killed)
     write = ZnodeWrite(WriteKind.CREATE, "/a", value=value("recorded"))
 
-    (row,) = await to_masked_rows([(Change("prod", "/a", Operation.CREATE, 1), write)], RULES)
+    (row,) = await to_masked_rows([ChangeWithData(Change("prod", "/a", Operation.CREATE, 1), write)], RULES)
     assert (row["value"], row["size"]) == (None, None)
     assert (await build_data_view_async(b"\xff", None, TextPosition())).note == UNAVAILABLE_NOTE

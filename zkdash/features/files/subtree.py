@@ -17,7 +17,7 @@ from zkdash.features.files.when import find_moment
 from zkdash.features.files.znodes import OPEN_ACL, encode_text, parent_path
 from zkdash.features.recorder import restore
 from zkdash.features.recorder.changes import Change, Operation
-from zkdash.features.recorder.restore import Restorable, Since
+from zkdash.features.recorder.restore import DifferenceKind, ZnodeDifference
 
 
 def write_restore_scripts(files: ServerFiles, when: str | None, folder: Path, path: str, servers: str) -> str:
@@ -35,16 +35,16 @@ def write_restore_scripts(files: ServerFiles, when: str | None, folder: Path, pa
         raise FileError(f"{escape_invisible(path)} didn't exist at {moment.describe()}")
 
     past = _read_znodes(moment.tree, path)
-    differences = restore.compare(past, _read_znodes(last_moment.tree, path))
+    differences = restore.find_differences(past, _read_znodes(last_moment.tree, path))
     if differences:
         past += _read_deleted_ancestors(moment.tree, last_moment.tree, path)
-        differences = restore.compare(past, _read_znodes(last_moment.tree, path))
+        differences = restore.find_differences(past, _read_znodes(last_moment.tree, path))
         assumption = f"They expect the subtree as it was at the end of the files: {last_moment.describe()}."
     else:
-        differences = restore.compare(past, [])
+        differences = restore.find_differences(past, [])
         assumption = "The files show no later change of the subtree, so the scripts expect that it has been deleted."
 
-    for name, make_script in (("restore.py", restore.python_script), ("restore.sh", restore.shell_script)):
+    for name, make_script in (("restore.py", restore.build_python_script), ("restore.sh", restore.build_shell_script)):
         with create_private_file(folder / name) as file:
             file.write(encode_text(make_script(differences, servers, "/")))
 
@@ -90,16 +90,17 @@ def _to_change(tree: Tree, path: str) -> Change:
     )
 
 
-def _describe_work(differences: list[Restorable]) -> str:
-    counts = Counter(znode.since for znode in differences if not znode.skip_reason)
-    sentence = f"They create {count(counts[Since.DELETED], 'znode')}, and set the data of {counts[Since.CHANGED]:,}."
+def _describe_work(differences: list[ZnodeDifference]) -> str:
+    counts = Counter(znode.kind for znode in differences if not znode.skip_reason)
+    deleted_count = counts[DifferenceKind.DELETED]
+    sentence = f"They create {count(deleted_count, 'znode')}, and set the data of {counts[DifferenceKind.CHANGED]:,}."
     if skipped_count := len(differences) - counts.total():
         sentence += f" They skip {skipped_count:,}, such as ephemeral or later ones, and say why."
     return sentence
 
 
-def _describe_acls(moment: Moment, differences: list[Restorable]) -> list[str]:
-    created = [znode.path for znode in differences if znode.since is Since.DELETED and not znode.skip_reason]
+def _describe_acls(moment: Moment, differences: list[ZnodeDifference]) -> list[str]:
+    created = [znode.path for znode in differences if znode.kind is DifferenceKind.DELETED and not znode.skip_reason]
     if not created:
         return []
 

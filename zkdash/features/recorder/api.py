@@ -141,14 +141,14 @@ async def list_changes(request: web.Request) -> Changes:
         recording=recording,
         changes=[to_change_json(row) for row in change_list.changes],
         gaps=[ChangesGap.from_object(gap, **{"from": gap.since}, to=gap.until) for gap in change_list.gaps],
-        next=change_list.changes[-1].change.id if change_list.more else None,
+        next=change_list.changes[-1].change.id if change_list.has_more else None,
     )
 
 
 def _describe_recording(recorder: RecorderService, cluster: ClusterReader) -> Recording:
     server = ""
     problems = []
-    if cluster.may_see_all():
+    if cluster.may_see_all():  # problems may name znodes that are hidden from others
         server = recorder.get_observed_server(cluster.name)
         problems = recorder.list_problems(cluster.name)
 
@@ -163,8 +163,8 @@ def _describe_recording(recorder: RecorderService, cluster: ClusterReader) -> Re
 def to_change_json(row: ChangeRow) -> ChangeJson:
     """Return a change as JSON."""
     value_before = None
-    if row.before is not None and row.before.operation is not Operation.DELETE:
-        value_before = _to_changed_value(row.before)
+    if row.previous is not None and row.previous.operation is not Operation.DELETE:
+        value_before = _to_changed_value(row.previous)
 
     change = row.change
     return ChangeJson.from_object(

@@ -6,7 +6,7 @@ import enum
 import hashlib
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
-from typing import Any, TypeAlias
+from typing import Any, NamedTuple
 
 from kazoo.protocol.states import ZnodeStat
 
@@ -18,6 +18,8 @@ from zkdash.zookeeper.watches import ChangeKind, ZnodeChange
 
 MAX_VALUE_BYTES = 64 * 1024
 """The maximum size of a recorded value. For longer values, only the beginning and a hash are stored."""
+NO_ZXID = 0
+"""Stands for no transaction. It's lower than the zxid of any change."""
 
 
 class Operation(enum.StrEnum):
@@ -70,18 +72,23 @@ class Change:
     @property
     def was_value_recorded(self) -> bool:
         """Whether the value after the change is known. A known value may be None: the znode has no data."""
-        return self.size is not None
+        return self.size is not None  # `value` is also None for a znode without data
+
+    @property
+    def is_value_truncated(self) -> bool:
+        """Whether only the beginning of the value was kept."""
+        return bool(self.hash)  # only a truncated value has a hash
 
     @property
     def is_value_complete(self) -> bool:
         """Whether the complete value is known."""
-        return self.was_value_recorded and not self.hash
+        return self.was_value_recorded and not self.is_value_truncated
 
 
 def change_to_row(change: Change) -> dict[str, Any]:
     """Return a change as a row without its id."""
     row = to_row(change)
-    del row["id"]
+    del row["id"]  # the store assigns it
     row["path"] = to_storable_text(change.path)
     row["client"] = to_storable_text(change.client)
     row["session"] = signed(change.session)
@@ -118,12 +125,15 @@ class ReadZnode:
     stat: ZnodeStat
 
     @property
-    def state(self) -> KnownZnode:
+    def known_state(self) -> KnownZnode:
         return KnownZnode(self.stat.mzxid, self.stat.version, find_ephemeral_owner(self.stat))
 
 
-ChangeWithData: TypeAlias = tuple[Change, ReadZnode | ZnodeWrite | None]
-"""A change, and the source of its value, which isn't masked yet. The source is None if the value is unknown."""
+class ChangeWithData(NamedTuple):
+    """A change, and the source of its value, which isn't masked yet. The source is None if the value is unknown."""
+
+    change: Change
+    value_source: ReadZnode | ZnodeWrite | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,19 +147,22 @@ class Step:
 
 def find_ephemeral_owner(stat: ZnodeStat) -> int | None:
     """Return the session of an ephemeral znode (unsigned). Clients see 0 for all others, even those with a TTL."""
-    return stat.ephemeralOwner & UNSIGNED_64 or None
+    is_ephemeral = stat.ephemeralOwner != 0
+    return _to_unsigned(stat.ephemeralOwner) if is_ephemeral else None
 
 
-def derive_steps(kinds: Iterable[ChangeKind], before: KnownZnode | None, after: ReadZnode | None) -> list[Step]:
+def derive_steps(
+    reported_kinds: Iterable[ChangeKind], before: KnownZnode | None, after: ReadZnode | None
+) -> list[Step]:
     """Return the operations on a znode, in order.
 
-    `kinds` are the watch's messages since `before` was recorded (None: the znode didn't exist or was never seen), and
-    `after` is the znode after them, None if it couldn't be read or has changed again.
+    `reported_kinds` are the watch's messages since `before` was recorded (None: the znode didn't exist or was never
+    seen), and `after` is the znode after them, None if it couldn't be read or has changed again.
     """
     steps: list[Step] = []
     was_created = False
     set_count = 0
-    for kind in kinds:
+    for kind in reported_kinds:
         if kind is ChangeKind.CREATED:
             was_created = before is None  # otherwise an earlier read already included the creation
             set_count = 0
@@ -166,18 +179,23 @@ def derive_steps(kinds: Iterable[ChangeKind], before: KnownZnode | None, after: 
         return steps
     if after is None:
         return steps + _derive_steps_without_values(was_created, set_count)
-
-    version = after.stat.version
-    if was_created and version == 0:
-        return [*steps, Step(Operation.CREATE, znode_after=after)]
     if was_created:
-        return [*steps, Step(Operation.CREATE), Step(Operation.SET, writes=version, znode_after=after)]
+        return steps + _derive_steps_of_new_znode(after)
     if before is not None and before.zxid == after.stat.mzxid:
         return steps  # an earlier read already included this change
 
     if before is not None and before.version is not None:
-        set_count = version - before.version
+        set_count = after.stat.version - before.version  # the read may include writes that aren't reported yet
     return [*steps, Step(Operation.SET, writes=max(set_count, 1), znode_after=after)]
+
+
+def _derive_steps_of_new_znode(znode: ReadZnode) -> list[Step]:
+    """Return the creation of a znode, and the writes to it before it was read."""
+    set_count = znode.stat.version
+    if set_count == 0:
+        return [Step(Operation.CREATE, znode_after=znode)]
+    # The data that it was created with has been overwritten.
+    return [Step(Operation.CREATE), Step(Operation.SET, writes=set_count, znode_after=znode)]
 
 
 def _derive_steps_without_values(was_created: bool, set_count: int) -> list[Step]:
@@ -190,23 +208,27 @@ def _derive_steps_without_values(was_created: bool, set_count: int) -> list[Step
     return steps
 
 
-def derive_missed_steps(before: KnownZnode | None, after: ReadZnode, newest_zxid: int) -> list[Step]:
-    """Return the operations on a znode during a gap. `newest_zxid` is the newest recorded transaction."""
+def derive_missed_steps(before: KnownZnode | None, after: ReadZnode, newest_recorded_zxid: int) -> list[Step]:
+    """Return the operations on a znode during a gap."""
     stat = after.stat
     if before is None:
-        if not newest_zxid or stat.czxid <= newest_zxid:
+        existed_before_recording = newest_recorded_zxid == NO_ZXID or stat.czxid <= newest_recorded_zxid
+        if existed_before_recording:
             return [Step(Operation.SEEN, znode_after=after)]
-        return derive_steps([ChangeKind.CREATED], None, after)
-    if before.zxid == stat.mzxid:
+        return _derive_steps_of_new_znode(after)
+
+    is_unchanged = before.zxid == stat.mzxid
+    if is_unchanged:
         return []
-    if before.zxid is not None and stat.czxid > before.zxid:
-        return [Step(Operation.DELETE), *derive_steps([ChangeKind.CREATED], None, after)]
+    was_recreated = before.zxid is not None and stat.czxid > before.zxid
+    if was_recreated:
+        return [Step(Operation.DELETE), *_derive_steps_of_new_znode(after)]
     return derive_steps([ChangeKind.CHANGED], before, after)
 
 
 def step_to_change(cluster: str, path: str, step: Step, at: int) -> Change:
     """Return the change for a step that was seen at a time (UTC ms)."""
-    state = KnownZnode() if step.znode_after is None else step.znode_after.state
+    state = KnownZnode() if step.znode_after is None else step.znode_after.known_state
     # Only its owner can have created an ephemeral znode. Others may have written to it later.
     is_written_by_owner = step.operation is Operation.CREATE and state.version == 0
     return Change(
@@ -222,19 +244,20 @@ def step_to_change(cluster: str, path: str, step: Step, at: int) -> Change:
     )
 
 
-def missed_step_to_change(cluster: str, path: str, step: Step, since: int, at: int) -> Change:
-    """Return the change for a step that was discovered at `at`, after a gap that began at `since` (UTC ms).
+def missed_step_to_change(cluster: str, path: str, step: Step, missed_since: int, noticed_at: int) -> Change:
+    """Return the change for a step that happened between two times (UTC ms).
 
     The time comes from the znode's mtime, by a server's clock. If the znode wasn't read, only the range is known.
     """
-    change = step_to_change(cluster, path, step, at)
+    change = step_to_change(cluster, path, step, noticed_at)
     if step.znode_after is None:
-        return replace(change, since=since)
+        return replace(change, since=missed_since)  # without an mtime, only the range is known
 
+    # The server's clock may differ from zkdash's, so keep its time within the range.
     changed_at = step.znode_after.stat.mtime
-    if step.operation is not Operation.SEEN:
-        changed_at = max(changed_at, since)
-    return replace(change, at=min(changed_at, at))
+    if step.operation is not Operation.SEEN:  # an initial state is older than the range
+        changed_at = max(changed_at, missed_since)
+    return replace(change, at=min(changed_at, noticed_at))
 
 
 def rows_to_known_znodes(rows: Iterable[Row]) -> dict[str, KnownZnode]:
@@ -248,13 +271,15 @@ def rows_to_known_znodes(rows: Iterable[Row]) -> dict[str, KnownZnode]:
     return znodes_by_path
 
 
-def value_to_columns(masked: bytes | None) -> dict[str, Any]:
+def value_to_columns(masked_value: bytes | None) -> dict[str, Any]:
     """Return a masked value as columns; a long one as its beginning and a hash."""
-    if masked is None:
-        return {"value": None, "size": 0}
-    if len(masked) <= MAX_VALUE_BYTES:
-        return {"value": bytes(masked), "size": len(masked)}
-    return {"value": bytes(masked[:MAX_VALUE_BYTES]), "size": len(masked), "hash": hashlib.sha256(masked).hexdigest()}
+    if masked_value is None:
+        return {"value": None, "size": 0}  # a znode without data; an unknown value has no size
+
+    columns = {"value": bytes(masked_value[:MAX_VALUE_BYTES]), "size": len(masked_value)}
+    if len(masked_value) > MAX_VALUE_BYTES:
+        columns["hash"] = hashlib.sha256(masked_value).hexdigest()
+    return columns
 
 
 def find_last_changed_children(changes: Iterable[ZnodeChange]) -> dict[str, str]:

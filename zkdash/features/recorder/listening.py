@@ -13,21 +13,29 @@ import contextlib
 import random
 import time
 from collections import deque
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
 from zkdash.common.log import get_logger
 from zkdash.features.recorder import queries
-from zkdash.features.recorder.changes import Change, ChangeWithData, KnownZnode, Operation, rows_to_known_znodes
+from zkdash.features.recorder.changes import (
+    NO_ZXID,
+    Change,
+    ChangeWithData,
+    KnownZnode,
+    Operation,
+    rows_to_known_znodes,
+)
 from zkdash.features.recorder.frequent import MAX_HELD_BYTES, FrequentChanges
 from zkdash.features.recorder.masked_rows import to_masked_rows
+from zkdash.features.recorder.queries import INITIAL_GAP_START
 from zkdash.features.recorder.subtree import (
     RETRY_DELAY_S,
     Recorder,
+    apply_missed_deletions,
     record_differences,
-    remove_deleted_znodes,
 )
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.rows import Row, to_storable_text
@@ -71,42 +79,50 @@ POSITION_SAVE_INTERVAL_S = 5.0
 """How often the position is stored if nothing is recorded."""
 
 
+class _RepeatedWrite(NamedTuple):
+    """The last of a transaction's writes of one kind to one znode, and their number."""
+
+    last_write: ZnodeWrite
+    write_count: int
+
+
 class ListeningRecorder(Recorder):
     """Records the transactions of an ensemble until it's cancelled."""
 
     def __init__(
         self,
         container: ClusterContainer,
-        on_sessions: Callable[[list[Transaction]], object] = lambda _: None,
+        on_session_transactions: Callable[[list[Transaction]], object] = lambda _: None,
         **dependencies: Any,
     ) -> None:
-        """`on_sessions` is called with the transactions that open and close sessions."""
+        """`on_session_transactions` is called with the transactions that open and close sessions."""
         super().__init__(container, **dependencies)
-        self._on_sessions = on_sessions
+        self._on_session_transactions = on_session_transactions
         self._roots = container.config.record
         self._listen_error = ""
         self._record_error = ""
-        self._read_error = ""
+        self._reread_error = ""
 
-        self._received_zxid: int | None = None
+        self._last_received_zxid: int | None = None
         """The last received transaction; None if the ensemble can no longer send what followed it."""
-        self._received_at: int | None = None
+        self._last_received_at: int | None = None
         self._queue: deque[Transaction | Callable[[], Awaitable[object]]] = deque()
         """The queue of transactions to record and functions to run."""
         self._queued_bytes = 0
         self._queue_changed = asyncio.Event()
         self._batch_is_full = asyncio.Event()
 
-        self._stored_zxid = 0
-        """The position: the transaction up to which everything is stored; 0 until the subtrees have been read."""
+        self._stored_resume_zxid = NO_ZXID
+        """The transaction up to which everything is stored; NO_ZXID until the subtrees have been read."""
         self._position_save_due_at = 0.0
-        self._frequent: FrequentChanges[ChangeWithData] = FrequentChanges(_measure_value)
-        self._first_held_zxid = 0
-        """The first transaction in the sample; 0 if it's empty."""
+        self._frequent_changes: FrequentChanges[ChangeWithData] = FrequentChanges(_measure_value_bytes)
+        self._first_held_zxid = NO_ZXID
+        """The first transaction among the frequent changes; NO_ZXID if there are none."""
 
     @property
     def problem(self) -> str:  # type: ignore[override]  # it's computed from several attributes
-        return self._record_error or self._listen_error or self._read_error
+        # The most serious one comes first.
+        return self._record_error or self._listen_error or self._reread_error
 
     async def run(self) -> None:
         while True:
@@ -118,16 +134,16 @@ class ListeningRecorder(Recorder):
             except Exception:
                 self._record_error = "Changes can't be recorded because of an error in zkdash: its log has the details."
                 L.exception("Transactions could not be recorded.", struct_data={"cluster": self._cluster_name})
-            self.server = ""
-            self.on_recorded()
+            self.observed_server = ""
+            self.publish_update()
             await asyncio.sleep(RETRY_DELAY_S)
 
     async def record_gap_start(self) -> None:
-        has_recorded = self._stored_zxid != 0
-        if has_recorded and self._received_at is not None:
+        has_recorded = self._stored_resume_zxid != NO_ZXID
+        if has_recorded and self._last_received_at is not None:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(GAP_STORE_TIMEOUT_S):
-                    await self._store_gap_starts(since=self._received_at)
+                    await self._store_gap_starts(since=self._last_received_at)
 
     async def on_connection_lost(self) -> None:
         """Do nothing: transactions don't arrive through zkdash's session."""
@@ -139,20 +155,20 @@ class ListeningRecorder(Recorder):
             znode_rows = []
             for root in self._roots:
                 znode_rows += await queries.find_existing_znodes(connection, self._cluster_name, root)
-            return await queries.find_position(connection, self._cluster_name), znode_rows
+            return await queries.find_resume_position(connection, self._cluster_name), znode_rows
 
-        position, znode_rows = await self._run_in_store(read_position_and_znodes)
+        position, znode_rows = await self._run_in_store_with_retries(read_position_and_znodes)
         self._known_znodes = rows_to_known_znodes(znode_rows)
         self._clear_queue()
         self._reset_frequent_changes()
 
-        if position is not None and position["paths"] == " ".join(self._roots):
-            self._received_zxid = position["zxid"]
-            self._stored_zxid = position["zxid"]
-            self._received_at = max(position["at"], self.last_alive or 0)
+        if position is not None and position["paths"] == " ".join(self._roots):  # the same subtrees were recorded
+            self._last_received_zxid = position["zxid"]
+            self._stored_resume_zxid = position["zxid"]
+            self._last_received_at = max(position["at"], self.previous_run_ended_at or 0)
         else:
-            self._received_zxid = None
-            self._stored_zxid = 0
+            self._last_received_zxid = None
+            self._stored_resume_zxid = NO_ZXID
 
     def _clear_queue(self) -> None:
         self._queue.clear()
@@ -168,16 +184,17 @@ class ListeningRecorder(Recorder):
             try:
                 await self._listen_to_any_server()
             except TransactionsMissed:
-                self._received_zxid = None
+                self._last_received_zxid = None  # so that the next connection reads the subtrees again
             except CannotListen as error:
                 listen_error = f"zkdash can't listen to the ensemble, and tries again: {error}."
 
-            if self.server and self._received_at is not None:
-                self._enqueue_work(partial(self._store_gap_starts, self._received_at))
-            if self.server or listen_error != self._listen_error:
-                self.server = ""
+            was_connected = bool(self.observed_server)
+            if was_connected and self._last_received_at is not None:
+                self._enqueue_work(partial(self._store_gap_starts, self._last_received_at))
+            if was_connected or listen_error != self._listen_error:
+                self.observed_server = ""
                 self._listen_error = listen_error
-                self.on_recorded()
+                self.publish_update()
 
             if time.monotonic() - began > STABLE_CONNECTION_S:
                 delay_s = MIN_RECONNECT_DELAY_S
@@ -189,16 +206,16 @@ class ListeningRecorder(Recorder):
         members, addresses = await find_quorum_servers(self.container)
         latest_zxid = await fetch_last_zxid(self.container)
 
-        if self._received_zxid is not None and is_recent(self._received_zxid, latest_zxid):
-            after_zxid = self._received_zxid
+        if self._last_received_zxid is not None and is_recent(self._last_received_zxid, latest_zxid):
+            after_zxid = self._last_received_zxid
         else:
             after_zxid = latest_zxid
 
         resolve_gap: Callable[[], Awaitable[None]]
-        if after_zxid == self._received_zxid:
+        if after_zxid == self._last_received_zxid:
             resolve_gap = self._delete_open_gaps  # the ensemble sends everything that was missed
         else:
-            resolve_gap = partial(self._reread_subtrees, after_zxid, since=self._received_at)
+            resolve_gap = partial(self._reread_subtrees, after_zxid, since=self._last_received_at)
 
         config = self.container.config
         errors = []
@@ -207,40 +224,45 @@ class ListeningRecorder(Recorder):
                 messages = listen(address, after_zxid, members, config.observer_tls, config.observer_sasl)
                 async with contextlib.aclosing(messages):
                     async for received in messages:
-                        if not self.server:  # the first message
-                            self.server = address.server
+                        if not self.observed_server:  # the first message
+                            self.observed_server = address.server
                             self._listen_error = ""
                             self._enqueue_work(resolve_gap)
-                            self.on_recorded()
+                            self.publish_update()
+                        self._report_sessions(received.transactions)
                         self._enqueue_transactions(received)
             except CannotListen as error:
                 errors.append(str(error))
-                if self.server:
+                if self.observed_server:
                     break  # the connection had worked, so `after_zxid` is outdated
         raise CannotListen("; ".join(errors))
 
-    def _enqueue_transactions(self, received: NewTransactions) -> None:
-        session_transactions = list(filter(_opens_or_closes_session, received.transactions))
+    def _report_sessions(self, transactions: Iterable[Transaction]) -> None:
+        session_transactions = list(filter(_opens_or_closes_session, transactions))
         if session_transactions:
-            self._on_sessions(session_transactions)
+            self._on_session_transactions(session_transactions)
 
+    def _enqueue_transactions(self, received: NewTransactions) -> None:
         for transaction in received.transactions:
-            recorded = self._select_recorded_writes(transaction)
-            has_unlisted_deletions = recorded.writes is None  # those of a closed session's ephemeral znodes
-            if has_unlisted_deletions or recorded.writes:
-                self._queue.append(recorded)
-                self._queued_bytes += TRANSACTION_OVERHEAD_BYTES + recorded.size
-        self._received_zxid = received.zxid
-        self._received_at = self.now()
+            relevant_part = self._select_recorded_writes(transaction)
+            has_unlisted_deletions = relevant_part.writes is None  # those of a closed session's ephemeral znodes
+            if has_unlisted_deletions or relevant_part.writes:
+                self._queue.append(relevant_part)
+                self._queued_bytes += TRANSACTION_OVERHEAD_BYTES + relevant_part.size
+        self._last_received_zxid = received.zxid
+        self._last_received_at = self.now()
 
         if self._queued_bytes > MAX_QUEUED_BYTES:
-            oldest = next(self._iter_queued_transactions(), None)
-            gap_start = self._received_at if oldest is None else min(oldest.at, self._received_at)
-            self._clear_queue()
-            self._enqueue_work(partial(self._reread_subtrees, received.zxid, since=gap_start))
+            self._replace_queue_with_reread(received.zxid, self._last_received_at)
         self._queue_changed.set()
         if self._queued_bytes > MAX_BATCH_BYTES:
             self._batch_is_full.set()
+
+    def _replace_queue_with_reread(self, received_zxid: int, received_at: int) -> None:
+        oldest_dropped = next(self._iter_queued_transactions(), None)
+        gap_start = received_at if oldest_dropped is None else min(oldest_dropped.at, received_at)
+        self._clear_queue()
+        self._enqueue_work(partial(self._reread_subtrees, received_zxid, since=gap_start))
 
     def _iter_queued_transactions(self) -> Iterator[Transaction]:
         return (item for item in self._queue if isinstance(item, Transaction))
@@ -272,21 +294,20 @@ class ListeningRecorder(Recorder):
 
     async def _record_forever(self) -> None:
         while True:
-            until_due_s = max(self._frequent.due_at - time.monotonic(), 0.0)
-            await _wait_at_most(self._queue_changed, until_due_s)
+            await _wait_at_most(self._queue_changed, self._frequent_changes.until_flush_s)
             self._queue_changed.clear()
             self._batch_is_full.clear()
 
-            unsaved_changes = await self._drain_queue()
-            if self._frequent.due_at <= time.monotonic() or self._frequent.held_bytes > MAX_HELD_BYTES:
+            unsaved_changes = await self._process_queue()
+            if self._frequent_changes.is_flush_due or self._frequent_changes.held_bytes > MAX_HELD_BYTES:
                 unsaved_changes += self._drain_frequent_changes()
             # The queue is empty, so this records everything that was received.
-            await self._save_changes(unsaved_changes, self._received_zxid)
+            await self._save_changes(unsaved_changes, self._last_received_zxid)
 
             if unsaved_changes:  # otherwise record the next change at once, while its client is still connected
                 await _wait_at_most(self._batch_is_full, BATCH_WINDOW_S)
 
-    async def _drain_queue(self) -> list[ChangeWithData]:
+    async def _process_queue(self) -> list[ChangeWithData]:
         """Work through the queue, saving each full batch. Returns the last batch, which isn't saved yet."""
         batch: list[ChangeWithData] = []
         batch_bytes = 0
@@ -303,52 +324,56 @@ class ListeningRecorder(Recorder):
                     continue
                 await self._save_changes(batch, last_zxid)
             else:
+                # Queued work relies on all earlier changes being stored.
                 await self._save_changes(batch + self._drain_frequent_changes(), last_zxid)
                 await transaction_or_work()
 
             batch = []
             batch_bytes = 0
-        return batch
+        return batch  # it isn't full, and is left for the caller to save
 
     def _apply_transaction(self, transaction: Transaction) -> Iterator[ChangeWithData]:
+        """Update the known znodes, and yield the changes to store now."""
         writes = transaction.writes
         if writes is None:  # a session was closed, and the server doesn't list its ephemeral znodes
-            ephemeral_paths = [path for path, znode in self._known_znodes.items() if znode.owner == transaction.session]
-            writes = tuple(ZnodeWrite(WriteKind.DELETE, path, ephemeral=True) for path in ephemeral_paths)
+            writes = self._list_deletions_of_ephemerals(transaction.session)
+        for write, write_count in _merge_repeated_writes(writes):
+            yield from self._apply_write(write, write_count, transaction)
 
-        # A transaction may repeat an operation on a znode: record that as one change.
-        last_write_and_count: dict[tuple[str, WriteKind], tuple[ZnodeWrite, int]] = {}
-        for write in writes:
-            _, count = last_write_and_count.pop((write.path, write.kind), (write, 0))
-            last_write_and_count[write.path, write.kind] = write, count + 1
-        for write, count in last_write_and_count.values():
-            yield from self._apply_write(write, count, transaction)
+    def _list_deletions_of_ephemerals(self, session: int) -> tuple[ZnodeWrite, ...]:
+        ephemeral_paths = [path for path, znode in self._known_znodes.items() if znode.owner == session]
+        return tuple(ZnodeWrite(WriteKind.DELETE, path, ephemeral=True) for path in ephemeral_paths)
 
-    def _apply_write(self, write: ZnodeWrite, repeats: int, transaction: Transaction) -> Iterator[ChangeWithData]:
-        """Update the known znodes, and yield the changes to store now. Frequent ones are held for the next sample."""
+    def _apply_write(self, write: ZnodeWrite, write_count: int, transaction: Transaction) -> Iterator[ChangeWithData]:
+        """Update the known znodes, and yield the changes to store now. Frequent ones are held for the next flush."""
         now = self.now()
-        change = self._to_change(write, repeats, transaction, now)
+        change = self._to_change(write, write_count, transaction, now)
         if write.kind is WriteKind.DELETE:
             yield from self._apply_deletion(change)
             return
 
         path = write.path
         znode = KnownZnode(transaction.zxid, write.version, change.owner)
-        if write.kind is WriteKind.CREATE and self._frequent.try_hold_creation(path, (change, write), now):
-            self._first_held_zxid = self._first_held_zxid or transaction.zxid
-            if path in self._frequent.held_new_paths:
+        change_with_data = ChangeWithData(change, write)
+        if write.kind is WriteKind.CREATE and self._frequent_changes.try_hold_creation(path, change_with_data, now):
+            self._remember_first_held_zxid(transaction.zxid)
+            if path in self._frequent_changes.held_new_paths:  # otherwise it was only counted
                 self._known_znodes[path] = znode
             return
 
-        if write.kind is not WriteKind.ACL:
+        if write.kind is not WriteKind.ACL:  # known znodes have the version of the data, not of the ACL
             self._known_znodes[path] = znode
-        if write.kind is WriteKind.SET and self._frequent.must_hold_write(path, now):
-            self._first_held_zxid = self._first_held_zxid or transaction.zxid
-            self._frequent.hold(path, (self._merge_with_held(change), write), now)
+        if write.kind is WriteKind.SET and not self._frequent_changes.try_admit_write(path, now):
+            self._remember_first_held_zxid(transaction.zxid)
+            self._frequent_changes.hold(path, ChangeWithData(self._merge_with_held(change), write), now)
         else:
-            yield change, write
+            yield change_with_data
 
-    def _to_change(self, write: ZnodeWrite, repeats: int, transaction: Transaction, now: int) -> Change:
+    def _remember_first_held_zxid(self, zxid: int) -> None:
+        if self._first_held_zxid == NO_ZXID:
+            self._first_held_zxid = zxid
+
+    def _to_change(self, write: ZnodeWrite, write_count: int, transaction: Transaction, now: int) -> Change:
         before = self._known_znodes.get(write.path)
         owner = None if before is None else before.owner
         if write.ephemeral:
@@ -359,10 +384,10 @@ class ListeningRecorder(Recorder):
             cluster=self._cluster_name,
             path=write.path,
             operation=Operation(write.kind),
-            at=min(transaction.at, now),
+            at=min(transaction.at, now),  # the leader's clock may be ahead
             zxid=transaction.zxid,
             version=write.version,
-            writes=0 if ended_with_session else repeats,
+            writes=0 if ended_with_session else write_count,  # then no client has written
             session=transaction.session,
             owner=owner,
         )
@@ -371,74 +396,76 @@ class ListeningRecorder(Recorder):
         path = change.path
         was_known = self._known_znodes.pop(path, None) is not None
 
-        has_held_changes = path in self._frequent.held_by_path or path in self._frequent.child_counts
-        if has_held_changes and path not in self._frequent.held_new_paths:
+        has_held_changes = path in self._frequent_changes.held_by_path or path in self._frequent_changes.child_counts
+        if has_held_changes and path not in self._frequent_changes.held_new_paths:
             yield from self._drain_frequent_changes()  # they happened before the deletion
-        if not self._frequent.try_count_deletion(path, was_recorded=was_known):
-            yield change, None
+        if not self._frequent_changes.try_count_deletion(path, was_recorded=was_known):
+            yield ChangeWithData(change)
 
     def _merge_with_held(self, change: Change) -> Change:
         """Return a change that also stands for the one that is held for its znode, if there is one."""
-        if change.path not in self._frequent.held_by_path:
+        if change.path not in self._frequent_changes.held_by_path:
             return change
 
-        earlier, _ = self._frequent.held_by_path[change.path]
+        earlier = self._frequent_changes.held_by_path[change.path].change
         change = replace(change, writes=change.writes + earlier.writes)
-        if change.path in self._frequent.held_new_paths:
+        if (
+            change.path in self._frequent_changes.held_new_paths
+        ):  # its creation isn't recorded yet, so this stands for it
             return replace(change, operation=Operation.CREATE, since=earlier.since or earlier.at)
         return change
 
     def _drain_frequent_changes(self) -> list[ChangeWithData]:
         """Return the held changes: frequent writes, new children that still exist, and the counts of other children."""
-        changes = list(self._frequent.held_by_path.values())
-        changes += [(change, None) for change in self._frequent.child_counts.to_changes(self._cluster_name, self.now())]
+        changes = list(self._frequent_changes.held_by_path.values())
+        changes += map(ChangeWithData, self._frequent_changes.child_counts.to_changes(self._cluster_name, self.now()))
         self._reset_frequent_changes()
         return changes
 
     def _reset_frequent_changes(self) -> None:
-        self._frequent = self._frequent.start_next()
-        self._first_held_zxid = 0
+        self._frequent_changes = self._frequent_changes.copy_without_changes()
+        self._first_held_zxid = NO_ZXID
 
     async def _save_changes(self, changes: list[ChangeWithData], up_to_zxid: int | None = None) -> None:
         """Store changes, and the transaction up to which everything is recorded. Waits until the store accepts them."""
-        position = self._choose_position(up_to_zxid)
-        is_position_due = position != self._stored_zxid and time.monotonic() >= self._position_save_due_at
+        resume_zxid = self._choose_resume_zxid(up_to_zxid)
+        is_position_due = resume_zxid != self._stored_resume_zxid and time.monotonic() >= self._position_save_due_at
         if not changes and not is_position_due:
             return
 
         sessions = {change.session for change, _ in changes if change.session is not None}
-        address_by_session = await self.writers.find_addresses(sessions)
+        address_by_session = await self.writer_lookup.find_addresses(sessions)
         rows = await to_masked_rows(changes, self.get_masking_rules())
         for row, (change, _) in zip(rows, changes, strict=True):
             row["client"] = to_storable_text(address_by_session.get(change.session or 0, ""))
 
-        await self._store_rows(rows, position)
+        await self._store_rows_and_position(rows, resume_zxid)
         if changes:
-            self.on_recorded()
+            self.publish_update()
 
-    def _choose_position(self, up_to_zxid: int | None) -> int:
+    def _choose_resume_zxid(self, up_to_zxid: int | None) -> int:
         """Return the transaction after which recording would have to continue after a crash."""
-        if up_to_zxid is None or not self._stored_zxid:
-            return self._stored_zxid
-        if self._first_held_zxid:
+        if up_to_zxid is None or self._stored_resume_zxid == NO_ZXID:
+            return self._stored_resume_zxid  # nothing new is complete, or the subtrees haven't been read yet
+        if self._first_held_zxid != NO_ZXID:
             return min(up_to_zxid, self._first_held_zxid - 1)  # held changes would have to be received again
         return up_to_zxid
 
-    async def _store_rows(self, rows: Sequence[Row], position: int) -> None:
-        async def write(connection: Connection) -> None:
+    async def _store_rows_and_position(self, rows: Sequence[Row], resume_zxid: int) -> None:
+        async def write_rows_and_position(connection: Connection) -> None:
             if rows:
-                await queries.add(connection, rows)
-            if position:
-                await self._set_position(connection, position)
+                await queries.insert_changes(connection, rows)
+            if resume_zxid != NO_ZXID:
+                await self._set_resume_position(connection, resume_zxid)
 
-        await self._run_in_store(write)
-        self._stored_zxid = position
+        await self._run_in_store_with_retries(write_rows_and_position)
+        self._stored_resume_zxid = resume_zxid
         self._position_save_due_at = time.monotonic() + POSITION_SAVE_INTERVAL_S
 
-    async def _set_position(self, connection: Connection, zxid: int) -> None:
-        await queries.set_position(connection, self._cluster_name, " ".join(self._roots), zxid, self.now())
+    async def _set_resume_position(self, connection: Connection, zxid: int) -> None:
+        await queries.set_resume_position(connection, self._cluster_name, self._roots, zxid=zxid, at=self.now())
 
-    async def _run_in_store(self, work: Callable[[Connection], Awaitable[T]]) -> T:
+    async def _run_in_store_with_retries(self, work: Callable[[Connection], Awaitable[T]]) -> T:
         """Run `work` in a transaction, retry until the store accepts it, and return its result."""
         while True:
             try:
@@ -446,7 +473,7 @@ class ListeningRecorder(Recorder):
                     result = await work(connection)
             except StoreUnavailable as error:
                 self._record_error = f"Changes can't be stored: {error}."
-                self.on_recorded()
+                self.publish_update()
                 await asyncio.sleep(RETRY_DELAY_S)
             else:
                 self._record_error = ""
@@ -456,40 +483,40 @@ class ListeningRecorder(Recorder):
 
     async def _store_gap_starts(self, since: int | None) -> None:
         """Open a gap from a time (UTC ms) on for each subtree, unless one is open."""
-        await self._run_in_store(partial(self._insert_missing_gaps, since))
-        self.on_recorded()
+        await self._run_in_store_with_retries(partial(self._find_or_store_gap_starts, since))
+        self.publish_update()
 
-    async def _insert_missing_gaps(self, since: int | None, connection: Connection) -> dict[str, int]:
-        """Open gaps, and return the start of each subtree's gap (UTC ms); 0 if it has never been recorded."""
-        return {root: await self._ensure_open_gap(connection, root, since) for root in self._roots}
+    async def _find_or_store_gap_starts(self, since: int | None, connection: Connection) -> dict[str, int]:
+        """Return the start (UTC ms) of each subtree's open gap, after opening those that are missing."""
+        return {root: await self._find_or_store_gap_start(connection, root, since) for root in self._roots}
 
-    async def _ensure_open_gap(self, connection: Connection, root: str, since: int | None) -> int:
+    async def _find_or_store_gap_start(self, connection: Connection, root: str, since: int | None) -> int:
         """Return the start (UTC ms) of a subtree's open gap, after opening one if necessary."""
         last_gap = await queries.find_last_gap(connection, self._cluster_name, root)
         if last_gap is not None and last_gap["until"] is None:
             # The initial gap stays open if the subtree can't be read as a whole. Later gaps are stored beside it.
-            is_initial = last_gap["since"] == 0
+            is_initial = last_gap["since"] == INITIAL_GAP_START
             if not is_initial or not since:
                 return int(last_gap["since"])
 
         if last_gap is None:
-            gap_start = 0  # recording begins now
+            gap_start = INITIAL_GAP_START  # recording begins now
         elif since:
             gap_start = since
         else:
-            gap_start = max(last_gap["until"] or 0, self.last_alive or 0)  # an earlier process was killed
+            gap_start = max(last_gap["until"] or 0, self.previous_run_ended_at or 0)  # an earlier process was killed
         await queries.open_gap(connection, self._cluster_name, root, gap_start)
         return gap_start
 
     async def _delete_open_gaps(self) -> None:
         """Delete the gap that was opened when the connection was lost, because no transaction was missed."""
 
-        async def forget(connection: Connection) -> None:
+        async def delete_gaps(connection: Connection) -> None:
             for root in self._roots:
                 await queries.delete_open_gap(connection, self._cluster_name, root)
 
-        await self._run_in_store(forget)
-        self.on_recorded()
+        await self._run_in_store_with_retries(delete_gaps)
+        self.publish_update()
 
     async def _reread_subtrees(self, until_zxid: int, since: int | None) -> None:
         """Read the subtrees and record what has changed since a time (UTC ms).
@@ -498,9 +525,9 @@ class ListeningRecorder(Recorder):
         """
 
         async def open_gaps(connection: Connection) -> tuple[dict[str, int], int]:
-            await queries.delete_position(connection, self._cluster_name)
-            newest_zxid = await queries.find_newest_zxid(connection, self._cluster_name)
-            return await self._insert_missing_gaps(since, connection), newest_zxid
+            await queries.delete_resume_position(connection, self._cluster_name)
+            newest_recorded_zxid = await queries.find_newest_zxid(connection, self._cluster_name)
+            return await self._find_or_store_gap_starts(since, connection), newest_recorded_zxid
 
         async def close_gaps(connection: Connection) -> None:
             for root in self._roots:
@@ -509,60 +536,75 @@ class ListeningRecorder(Recorder):
                     self._cluster_name,
                     root,
                     until=self.now(),
-                    include_time_before_recording=not self._read_error,
+                    include_time_before_recording=not self._reread_error,
                 )
-            await self._set_position(connection, until_zxid)
+            await self._set_resume_position(connection, until_zxid)
 
-        gap_start_by_root, newest_zxid = await self._run_in_store(open_gaps)
-        self._stored_zxid = 0
+        gap_start_by_root, newest_recorded_zxid = await self._run_in_store_with_retries(open_gaps)
+        self._stored_resume_zxid = NO_ZXID  # recording can't resume anywhere until the subtrees have been read
 
         while True:
             try:
                 await fetch_last_zxid(self.container)  # sync: reads must not be older than received transactions
-                self._read_error = ""
+                self._reread_error = ""
                 for root, gap_start in gap_start_by_root.items():
+                    is_first_read = gap_start == INITIAL_GAP_START
                     await self._reread_subtree(
-                        root, until_zxid=until_zxid, gap_start=gap_start, newest_zxid=newest_zxid if gap_start else 0
+                        root,
+                        until_zxid=until_zxid,
+                        gap_start=gap_start,
+                        newest_recorded_zxid=NO_ZXID if is_first_read else newest_recorded_zxid,
                     )
                 break
             except (ClusterUnavailable, CrawlStopped, CannotListen):
                 await asyncio.sleep(RETRY_DELAY_S)
 
-        await self._run_in_store(close_gaps)
-        self._stored_zxid = until_zxid
-        self.on_recorded()
+        await self._run_in_store_with_retries(close_gaps)
+        self._stored_resume_zxid = until_zxid
+        self.publish_update()
 
-    async def _reread_subtree(self, root: str, *, until_zxid: int, gap_start: int, newest_zxid: int) -> None:
-        """Record what has changed in a subtree. `newest_zxid` is the newest transaction recorded before the gap."""
+    async def _reread_subtree(self, root: str, *, until_zxid: int, gap_start: int, newest_recorded_zxid: int) -> None:
+        """Record what has changed in a subtree. `newest_recorded_zxid` is from before the gap."""
         reread = await record_differences(
             self.container,
             root,
             known_znodes=self._known_znodes,
-            newest_zxid=newest_zxid,
+            newest_recorded_zxid=newest_recorded_zxid,
             gap_start=gap_start,
             now=self.now,
             save=self._save_changes,
             until_zxid=until_zxid,
         )
         if reread.problem:
-            self._read_error = reread.problem
+            self._reread_error = reread.problem
 
         # Deletions that have been received meanwhile are recorded from their transactions.
         await self._wait_until_caught_up()
         missing_paths = set(reread.missing_paths)
         for transaction in self._iter_queued_transactions():
             missing_paths -= {write.path for write in transaction.writes or () if write.kind is WriteKind.DELETE}
-        deletions = remove_deleted_znodes(
-            self._cluster_name, self._known_znodes, missing_paths, since=gap_start, at=self.now()
+        deletions = apply_missed_deletions(
+            self._cluster_name, self._known_znodes, missing_paths, gap_start=gap_start, gap_end=self.now()
         )
         await self._save_changes(deletions)
 
     async def _wait_until_caught_up(self) -> None:
         """Wait until every transaction committed so far is received, or the connection is lost."""
         latest_zxid = await fetch_last_zxid(self.container)
-        while self.server and self._received_zxid is not None and self._received_zxid < latest_zxid:
+        # Without a connection or a received transaction, there is nothing to wait for.
+        while self.observed_server and self._last_received_zxid is not None and self._last_received_zxid < latest_zxid:
             self._queue_changed.clear()
             await self._queue_changed.wait()
+
+
+def _merge_repeated_writes(writes: Iterable[ZnodeWrite]) -> Iterable[_RepeatedWrite]:
+    """A transaction may repeat an operation on a znode. Return each only once, in the order of their last writes."""
+    by_path_and_kind: dict[tuple[str, WriteKind], _RepeatedWrite] = {}
+    for write in writes:
+        earlier = by_path_and_kind.pop((write.path, write.kind), None)  # so that it moves to the end
+        earlier_count = 0 if earlier is None else earlier.write_count
+        by_path_and_kind[write.path, write.kind] = _RepeatedWrite(write, earlier_count + 1)
+    return by_path_and_kind.values()
 
 
 def _strip_chroot(write: ZnodeWrite, chroot: str) -> ZnodeWrite:
@@ -578,10 +620,12 @@ async def _wait_at_most(event: asyncio.Event, timeout_s: float) -> None:
 
 
 def _opens_or_closes_session(transaction: Transaction) -> bool:
-    return transaction.timeout is not None or transaction.closed_by is not None
+    opens_session = transaction.timeout is not None  # no other transaction has a session timeout
+    closes_session = transaction.closed_by is not None
+    return opens_session or closes_session
 
 
-def _measure_value(change: ChangeWithData) -> int:
-    """Return the size of a change's value in bytes."""
-    _, znode = change
-    return 0 if znode is None else len(znode.value or b"")
+def _measure_value_bytes(change: ChangeWithData) -> int:
+    if change.value_source is None:
+        return 0
+    return len(change.value_source.value or b"")

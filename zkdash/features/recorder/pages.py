@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import math
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import Any
+from typing import Any, NamedTuple
 
 from aiohttp import web
 from markupsafe import Markup
@@ -44,109 +45,108 @@ MAX_CLIENT_CHARS = 200
 SAME_GAP_TOLERANCE_MS = 5_000
 """Gaps are shown as one if their starts and their ends differ by less than this."""
 MASK_BYTES = MARK.encode()
-ADDRESS = re.compile(
+ADDRESS_PREFIX = re.compile(
     r"\d{1,3}(\.\d{0,3}){0,3}(:\d*)?|\[?[0-9A-Fa-f]{0,4}:[0-9A-Fa-f:.]*(%[\w.-]*)?(\](:\d*)?)?", re.ASCII
 )
 """An IPv4 or IPv6 address with or without a port, or its beginning."""
-SESSION = re.compile(r"0x[0-9A-Fa-f]{1,16}")
+SESSION_ID = re.compile(r"0x[0-9A-Fa-f]{1,16}")
 
 
 @dataclass(frozen=True, slots=True)
 class ChangesQuery:
     """The filters of the list.
 
-    `only` excludes znodes below `path`. `client` is the beginning of an address, or a session id such as 0x1a.
-    `start` and `end` are UTC ms; `before` is the id of a change.
+    `client` is the beginning of an address, or a session id such as 0x1a. `start` and `end` are UTC ms.
     """
 
     cluster: str
     path: str = "/"
-    only: bool = False
+    excludes_descendants: bool = False
     client: str = ""
     operations: tuple[Operation, ...] = ()
     start: int | None = None
     end: int | None = None
-    before: int | None = None
+    before_id: int | None = None
 
     @property
     def session(self) -> int | None:
         """The session id in `client`, if it is one."""
-        return int(self.client, 16) if SESSION.fullmatch(self.client) else None
+        return int(self.client, 16) if SESSION_ID.fullmatch(self.client) else None
 
     @property
     def includes_now(self) -> bool:
         """Whether new changes can appear in the list."""
-        return self.end is None and self.before is None
+        return self.end is None and self.before_id is None
 
-    def parameters(self, **changes: Any) -> Mapping[str, object]:
-        """Return the query parameters with `changes` applied, without defaults."""
-        query = replace(self, **changes)
+    def parameters(self, **overrides: Any) -> Mapping[str, object]:
+        """Return the query parameters with `overrides` applied, without defaults."""
+        query = replace(self, **overrides)
         return {
             "path": query.path if query.path != "/" else "",
-            "only": 1 if query.only else "",
+            "only": 1 if query.excludes_descendants else "",
             "client": query.client,
             "operation": [str(operation) for operation in query.operations],
             "from": format_datetime_local(query.start),
             "to": format_datetime_local(query.end),
-            "before": query.before,
+            "before": query.before_id,
         }
 
-    def url(self, **changes: Any) -> str:
-        """Return the URL of the page with `changes` applied to its query."""
-        return with_query(f"{url_for_cluster(self.cluster)}/changes", self.parameters(**changes))
+    def url(self, **overrides: Any) -> str:
+        """Return the URL of the page with `overrides` applied to its query."""
+        return with_query(f"{url_for_cluster(self.cluster)}/changes", self.parameters(**overrides))
 
 
 def parse_changes_query(cluster: str, query: MultiMapping[str]) -> tuple[ChangesQuery, dict[str, str]]:
     """Parse a query string. Invalid fields are left out and described in the second result."""
-    problems: dict[str, str] = {}
-    path = _parse_path(query.get("path", "/"), problems)
-    client = _parse_client(query.get("client", ""), problems)
-    operations = _parse_operations(query.getall("operation", []), problems)
+    problem_by_field: dict[str, str] = {}
+    path = _parse_path(query.get("path", "/"), problem_by_field)
+    client = _parse_client(query.get("client", ""), problem_by_field)
+    operations = _parse_operations(query.getall("operation", []), problem_by_field)
 
-    start = parse_time(query.get("from", ""), "from", problems)
-    end = parse_time(query.get("to", ""), "to", problems)
+    start = parse_time(query.get("from", ""), "from", problem_by_field)
+    end = parse_time(query.get("to", ""), "to", problem_by_field)
     if start is not None and end is not None and end <= start:
-        problems["to"] = "The end must be after the beginning."
+        problem_by_field["to"] = "The end must be after the beginning."
 
     filters = ChangesQuery(
         cluster=cluster,
         path=path,
-        only=query.get("only", "") == "1",
+        excludes_descendants=query.get("only", "") == "1",
         client=client,
         operations=operations,
         start=start,
         end=end,
-        before=parse_event_id(query.get("before", ""), "before", problems),
+        before_id=parse_event_id(query.get("before", ""), "before", problem_by_field),
     )
-    return filters, problems
+    return filters, problem_by_field
 
 
-def _parse_path(text: str, problems: dict[str, str]) -> str:
+def _parse_path(text: str, problem_by_field: dict[str, str]) -> str:
     try:
         return paths.from_text(text.strip())
     except InvalidPath as error:
-        problems["path"] = str(error)
+        problem_by_field["path"] = str(error)
         return "/"
 
 
-def _parse_client(text: str, problems: dict[str, str]) -> str:
+def _parse_client(text: str, problem_by_field: dict[str, str]) -> str:
     client = text.strip()
     if not client:
         return ""
-    if len(client) <= MAX_CLIENT_CHARS and (ADDRESS.fullmatch(client) or SESSION.fullmatch(client)):
+    if len(client) <= MAX_CLIENT_CHARS and (ADDRESS_PREFIX.fullmatch(client) or SESSION_ID.fullmatch(client)):
         return client
 
-    problems["client"] = (
+    problem_by_field["client"] = (
         "Changes can be filtered by a client's address such as 10.0.0.7, by its beginning, or by a session id such "
         "as 0x300028ef9d20000."
     )
     return ""
 
 
-def _parse_operations(texts: Iterable[str], problems: dict[str, str]) -> tuple[Operation, ...]:
-    names = set(",".join(texts).split(",")) - {""}
+def _parse_operations(texts: Iterable[str], problem_by_field: dict[str, str]) -> tuple[Operation, ...]:
+    names = set(",".join(texts).split(",")) - {""}  # the parameter may be repeated, or a list with commas
     if unknown_names := names - set(FILTERABLE_OPERATIONS):
-        problems["operation"] = (
+        problem_by_field["operation"] = (
             f"There is no operation {min(unknown_names)!r}. Allowed: {', '.join(FILTERABLE_OPERATIONS)}."
         )
     return tuple(operation for operation in FILTERABLE_OPERATIONS if operation in names)
@@ -154,10 +154,10 @@ def _parse_operations(texts: Iterable[str], problems: dict[str, str]) -> tuple[O
 
 @dataclass(frozen=True, slots=True)
 class ChangeRow:
-    """A change as the user may see it. `before` is the znode's previous change, None if it wasn't recorded."""
+    """A change as the user may see it. `previous` is the znode's change before it, None if it wasn't recorded."""
 
     change: Change
-    before: Change | None
+    previous: Change | None
     difference: Difference | None = None
     note: str = ""
     commands: Sequence[ShellCommand] = ()
@@ -166,10 +166,10 @@ class ChangeRow:
     def can_restore(self) -> bool:
         """Whether the data before is known completely, without masked parts, or other znodes were deleted with it."""
         if self.change.operation is Operation.DELETE:
-            return True
-        return (
-            self.before is not None and self.before.is_value_complete and MASK_BYTES not in (self.before.value or b"")
-        )
+            return True  # even without its data, other znodes that were deleted with it may be restorable
+        if self.previous is None or not self.previous.is_value_complete:
+            return False
+        return not _has_masked_parts(self.previous.value)
 
 
 @dataclass(frozen=True, slots=True)
@@ -177,7 +177,7 @@ class ChangeList:
     """Changes and recording gaps, newest first."""
 
     items: tuple[ChangeRow | Gap, ...]
-    more: bool
+    has_more: bool
     may_see_clients: bool
 
     @property
@@ -209,7 +209,7 @@ async def read_changes(
     has_more = len(changes) > limit
     changes = changes[:limit]
 
-    previous_by_id = await recorder.find_previous(changes)
+    previous_by_id = await recorder.find_previous_by_id(changes)
     rows = []
     for change in changes:
         redacted = await _redact(cluster, change, may_see_clients)
@@ -218,30 +218,31 @@ async def read_changes(
             previous = await _redact(cluster, previous, may_see_clients)
         rows.append(ChangeRow(redacted, previous))
 
-    since, until = _find_listed_period(query, changes, has_more)
-    gaps = await recorder.find_gaps(cluster.name, since, until + 1)
+    period = _find_listed_period(query, changes, has_more)
+    gaps = await recorder.find_gaps(cluster.name, period.since, period.until + 1)  # including its last millisecond
     gaps = [gap for gap in gaps if _subtrees_overlap(gap.path, query.path) and cluster.may_list(gap.path)]
-    return ChangeList(items=tuple(merge_with_gaps(rows, gaps)), more=has_more, may_see_clients=may_see_clients)
+    return ChangeList(items=tuple(merge_with_gaps(rows, gaps)), has_more=has_more, may_see_clients=may_see_clients)
 
 
 async def _find_visible_changes(
     recorder: RecorderService, cluster: ClusterReader, query: ChangesQuery, limit: int
 ) -> list[Change]:
     """Return the newest matching changes that the user may see: more than `limit` if there is a further page."""
-    filters = _to_change_filter(query)
+    filters = _to_filters_without_client(query)
+    min_count = limit + 1  # the extra one shows that there is a further page
     if cluster.may_see_clients():
         filters["session"] = query.session
         filters["client"] = query.client if query.session is None else ""
-        changes = await recorder.find_changes(cluster.name, **filters, before=query.before, limit=limit + 1)
+        changes = await recorder.find_changes(cluster.name, **filters, before_id=query.before_id, limit=min_count)
         return [change for change in changes if _is_visible(cluster, change)]
 
     # Many changes may be hidden from this user, so keep reading until the page is full.
     visible_changes: list[Change] = []
-    before_id = query.before
+    before_id = query.before_id
     read_count = 0
-    while len(visible_changes) <= limit and read_count < MAX_READ_CHANGES:
+    while len(visible_changes) < min_count and read_count < MAX_READ_CHANGES:
         batch = await recorder.find_changes(
-            cluster.name, **filters, before=before_id, limit=max(limit + 1, READ_BATCH_SIZE)
+            cluster.name, **filters, before_id=before_id, limit=max(min_count, READ_BATCH_SIZE)
         )
         if not batch:
             break
@@ -251,36 +252,41 @@ async def _find_visible_changes(
     return visible_changes
 
 
-def _to_change_filter(query: ChangesQuery) -> dict[str, Any]:
+def _to_filters_without_client(query: ChangesQuery) -> dict[str, Any]:
     """Return the filters that everybody may use, which are those that say nothing about clients."""
-    default_operations = (
-        () if query.only else CHANGING_OPERATIONS
-    )  # only the history of one znode includes its initial state
+    # Only the history of one znode includes its initial state.
+    default_operations = () if query.excludes_descendants else CHANGING_OPERATIONS
     return {
         "path": query.path,
-        "alone": query.only,
+        "excludes_descendants": query.excludes_descendants,
         "operations": query.operations or default_operations,
         "since": query.start,
         "until": query.end,
     }
 
 
-def _find_listed_period(query: ChangesQuery, changes: Sequence[Change], has_more: bool) -> tuple[int, int]:
+class _Period(NamedTuple):
+    since: int
+    until: int
+
+
+def _find_listed_period(query: ChangesQuery, changes: Sequence[Change], has_more: bool) -> _Period:
     """Return the start and the end (UTC ms) of the period that a page of changes covers."""
     if query.start is not None:
         since = query.start
     elif has_more:
-        since = changes[-1].at
+        since = changes[-1].at  # the oldest on this page
     else:
-        since = 0
+        since = 0  # the last page covers all earlier time
 
-    if query.before is not None and changes:
-        until = changes[0].at
+    is_first_page = query.before_id is None
+    if not is_first_page and changes:
+        until = changes[0].at  # the newest on this page
     elif query.end is not None:
         until = query.end
     else:
         until = now_ms()
-    return since, until
+    return _Period(since, until)
 
 
 def _subtrees_overlap(path: str, other: str) -> bool:
@@ -289,12 +295,13 @@ def _subtrees_overlap(path: str, other: str) -> bool:
 
 def _is_visible(cluster: ClusterReader, change: Change) -> bool:
     """Return whether the user may see a change. Child counts are hidden if they would reveal hidden znodes."""
-    counts_hidden = change.operation is Operation.CHILDREN and cluster.hides_a_child(change.path)
-    return cluster.may_see(change.path) and not counts_hidden
+    counts_hidden_children = change.operation is Operation.CHILDREN and cluster.hides_a_child(change.path)
+    return cluster.may_see(change.path) and not counts_hidden_children
 
 
 async def _redact(cluster: ClusterReader, change: Change, may_see_clients: bool) -> Change:
     """Mask a change's value by the current rules, not those when it was recorded, and hide its client if necessary."""
+    # Mask it again, because the rules may have changed since it was recorded.
     change = replace(change, value=await cluster.mask(change.path, change.value))
     if may_see_clients:
         return change
@@ -304,15 +311,20 @@ async def _redact(cluster: ClusterReader, change: Change, may_see_clients: bool)
 def merge_with_gaps(rows: Sequence[ChangeRow], gaps: Sequence[Gap]) -> list[ChangeRow | Gap]:
     """Merge changes and gaps, newest first. Changes discovered at the end of a gap are listed below it."""
     merged: list[ChangeRow | Gap] = []
-    remaining_gaps = sorted(gaps, key=lambda gap: (gap.until is None, gap.until or 0, gap.since))
+    gaps_oldest_first = sorted(gaps, key=lambda gap: (_get_end_or_infinity(gap), gap.since))
     for row in rows:
-        while remaining_gaps and (remaining_gaps[-1].until is None or remaining_gaps[-1].until >= row.change.at):
-            merged.append(remaining_gaps.pop())
+        # A gap stands above the changes that were discovered at its end.
+        while gaps_oldest_first and _get_end_or_infinity(gaps_oldest_first[-1]) >= row.change.at:
+            merged.append(gaps_oldest_first.pop())
         merged.append(row)
-    return [*merged, *reversed(remaining_gaps)]
+    return [*merged, *reversed(gaps_oldest_first)]
 
 
-def _group_gaps(items: Iterable[ChangeRow | Gap]) -> list[ChangeRow | list[Gap]]:
+def _get_end_or_infinity(gap: Gap) -> float:
+    return math.inf if gap.until is None else gap.until
+
+
+def _group_simultaneous_gaps(items: Iterable[ChangeRow | Gap]) -> list[ChangeRow | list[Gap]]:
     """Combine simultaneous gaps in several subtrees, because one lost connection causes them all."""
     combined: list[ChangeRow | list[Gap]] = []
     for item in items:
@@ -327,61 +339,71 @@ def _group_gaps(items: Iterable[ChangeRow | Gap]) -> list[ChangeRow | list[Gap]]
 
 
 def _are_simultaneous(gap: Gap, other: Gap) -> bool:
+    if abs(gap.since - other.since) >= SAME_GAP_TOLERANCE_MS:
+        return False
     if gap.until is None or other.until is None:
-        return gap.until is other.until and abs(gap.since - other.since) < SAME_GAP_TOLERANCE_MS
-    return abs(gap.since - other.since) < SAME_GAP_TOLERANCE_MS and abs(gap.until - other.until) < SAME_GAP_TOLERANCE_MS
+        return gap.until is None and other.until is None
+    return abs(gap.until - other.until) < SAME_GAP_TOLERANCE_MS
 
 
 def may_be_masked(change: Change) -> bool:
     """Return whether the value has masked parts, or was truncated and may have had some."""
-    return bool(change.hash) or MASK_BYTES in (change.value or b"")
+    return _has_masked_parts(change.value) or change.is_value_truncated  # the part that was cut off may have had some
 
 
-def explain_change(row: ChangeRow) -> ChangeRow:
+def _has_masked_parts(value: bytes | None) -> bool:
+    return value is not None and MASK_BYTES in value
+
+
+def add_difference_or_note(row: ChangeRow) -> ChangeRow:
     """Add the difference from the previous value, or a note that says why there is none."""
     change = row.change
-    previous = row.before if row.before is not None and row.before.was_value_recorded else None
+    previous = row.previous if row.previous is not None and row.previous.was_value_recorded else None
 
     if change.operation is Operation.CHILDREN:
-        if change.since is None:
+        may_still_exist = change.since is None
+        if may_still_exist:
             return replace(row, note="They were created so quickly that they were only counted.")
         return replace(row, note="They were created and deleted so quickly that they were only counted.")
 
     if change.operation is Operation.DELETE:
         if previous is None:
             return replace(row, note="Its last value isn't known.")
-        return _add_difference(row, old_value=previous.value, new_value=b"", source=previous)
+        return _add_difference(row, old_value=previous.value, new_value=b"", displayed_change=previous)
 
     if not change.was_value_recorded:
         return replace(row, note="Its value isn't known: it had changed again before zkdash could read it.")
     if previous is not None and change.operation in (Operation.SET, Operation.ACL):
-        return _add_difference(row, old_value=previous.value, new_value=change.value, source=change)
+        return _add_difference(row, old_value=previous.value, new_value=change.value, displayed_change=change)
 
-    row = _add_difference(row, old_value=b"", new_value=change.value, source=change)
+    row = _add_difference(row, old_value=b"", new_value=change.value, displayed_change=change)
     if change.operation is Operation.SET:
         return replace(row, note="The value before isn't known. This is the new one.")
     return row
 
 
-def _add_difference(row: ChangeRow, *, old_value: bytes | None, new_value: bytes | None, source: Change) -> ChangeRow:
-    """Add the changed lines. `source` is the change that the displayed value comes from."""
+def _add_difference(
+    row: ChangeRow, *, old_value: bytes | None, new_value: bytes | None, displayed_change: Change
+) -> ChangeRow:
+    """Add the changed lines."""
     old_text = data_view.to_text(old_value, view=None) if old_value else ""
     new_text = data_view.to_text(new_value, view=None) if new_value else ""
     text_difference = compare_texts(old_text, new_text)
-    if any(line.sign != " " for line in text_difference.lines):
-        note = "Only the beginning of the value was kept." if source.hash else ""
+    has_changed_lines = any(line.sign != " " for line in text_difference.lines)
+    if has_changed_lines:
+        note = "Only the beginning of the value was kept." if displayed_change.is_value_truncated else ""
         return replace(row, difference=text_difference, note=note)
 
     if row.change.operation is not Operation.SET:
         note = "No data."
-    elif may_be_masked(source) or MASK_BYTES in (old_value or b""):
+    elif may_be_masked(displayed_change) or _has_masked_parts(old_value):
         note = "The visible data hasn't changed. Masked values may have."
     else:
         note = "The same data was written again."
     return replace(row, difference=replace(text_difference, lines=()), note=note)
 
 
-async def render_list(app: web.Application, cluster: ClusterReader, query: ChangesQuery) -> Markup:
+async def _read_and_render_list(app: web.Application, cluster: ClusterReader, query: ChangesQuery) -> Markup:
     """Render the list. Raises StoreUnavailable."""
     recorder = app[RECORDER]
     change_list = await read_changes(recorder, cluster, query)
@@ -396,7 +418,8 @@ def _render_list(
     dashboard = app[ZKDASH]
     recorder = app[RECORDER]
     items = [
-        _add_details(item, cluster) if isinstance(item, ChangeRow) else item for item in _group_gaps(change_list.items)
+        _add_difference_and_commands(item, cluster) if isinstance(item, ChangeRow) else item
+        for item in _group_simultaneous_gaps(change_list.items)
     ]
 
     recorded_roots = [path for path in cluster.config.record if cluster.may_list(path)]
@@ -426,12 +449,12 @@ def _render_list(
     )
 
 
-def _add_details(row: ChangeRow, cluster: ClusterReader) -> ChangeRow:
+def _add_difference_and_commands(row: ChangeRow, cluster: ClusterReader) -> ChangeRow:
     """Add the difference from the previous value, and the commands that undo the change."""
     commands = build_change_commands(
-        row.change, row.before, servers=cluster.connection_string, chroot=cluster.config.path
+        row.change, row.previous, servers=cluster.connection_string, chroot=cluster.config.path
     )
-    return replace(explain_change(row), commands=commands)
+    return replace(add_difference_or_note(row), commands=commands)
 
 
 def find_client_names(
@@ -446,7 +469,7 @@ def find_client_names(
         cluster.name, {change.session for change in changes if change.session}
     )
     for change in changes:
-        if change.owner:
+        if change.owner:  # an ephemeral znode names its client even after it's deleted
             paths_by_session.setdefault(change.owner, []).append(change.path)
     applications = app[ZKDASH].apps.latest(cluster.name)
     return {session: list_owner_roles(applications, owned_paths) for session, owned_paths in paths_by_session.items()}
@@ -454,7 +477,7 @@ def find_client_names(
 
 async def show_changes(request: web.Request) -> web.Response:
     """GET /clusters/{name}/changes?path=&only=&client=&operation=&from=&to=&before="""
-    check_for_unknown_parameters(request, allowed=FIELDS)  # rejects unknown parameters
+    check_for_unknown_parameters(request, allowed=FIELDS)
     cluster = require_cluster(request)
     query, problems = parse_changes_query(cluster.name, request.query)
     return render(
@@ -465,14 +488,14 @@ async def show_changes(request: web.Request) -> web.Response:
         query=query,
         problems=problems,
         operations=FILTERABLE_OPERATIONS,
-        typed={key: request.query.get(key, "") for key in ("from", "to", "path", "client")},
+        typed_fields={key: request.query.get(key, "") for key in ("from", "to", "path", "client")},
         may_see_clients=cluster.may_see_clients(),
-        changes="" if problems else await render_list(request.app, cluster, query),
+        changes="" if problems else await _read_and_render_list(request.app, cluster, query),
         is_filtered=bool(query.client or query.operations or query.start or query.end or query.path != "/"),
     )
 
 
-async def render_section(request: web.Request, cluster: ClusterReader) -> Markup:
+async def render_recording_problems(request: web.Request, cluster: ClusterReader) -> Markup:
     """Render why not all changes of a cluster are recorded; empty if they are."""
     problems = request.app[RECORDER].list_problems(cluster.name) if cluster.may_see_all() else []
     return fragment("recorder/_section.html", cluster=cluster, recording_problems=problems)

@@ -8,40 +8,40 @@ from typing import Any, NamedTuple, TypedDict, Unpack
 from sqlalchemy import delete, func, insert, select, update
 from sqlalchemy.sql import ColumnElement, Select
 
+from zkdash.features.recorder.changes import NO_ZXID
 from zkdash.store.events import take_event_lock
 from zkdash.store.queries import build_conditions, delete_first, fetch, fetch_one, find_row, insert_into
 from zkdash.store.rows import Row
 from zkdash.store.schema import Connection, recorder_gaps, recorder_positions, znode_changes
 
+INITIAL_GAP_START = 0
+"""The start of a subtree's initial gap, which is all the time before its recording began."""
 ROW_BYTES = 250
 """The estimated size of a row without its value, including its share of the indexes."""
 _MAX_PATHS_PER_QUERY = 500
 _DEFAULT_LIMIT = 100
 _change = znode_changes.c
 _gap = recorder_gaps.c
-_newer = znode_changes.alias("newer").c
+_newer_change = znode_changes.alias("newer").c
 _IS_ACL_CHANGE = _change.operation == "acl"
 """Changes of a znode's ACL. Their value is the ACL, and they don't describe the znode's data."""
 _IS_DATA_CHANGE = _change.operation.not_in(("acl", "children"))
 """Changes that record a znode's data, or that it was deleted."""
-_IS_INITIAL_GAP = _gap.since == 0
+_IS_INITIAL_GAP = _gap.since == INITIAL_GAP_START
 """The time before recording."""
-_IS_LATER_GAP = _gap.since > 0
+_IS_LATER_GAP = _gap.since > INITIAL_GAP_START
 
 
-async def add(connection: Connection, rows: Sequence[Row]) -> None:
+async def insert_changes(connection: Connection, rows: Sequence[Row]) -> None:
     """Insert changes in this order, except those that another replica has already recorded."""
-    await take_event_lock(connection)
+    await take_event_lock(connection)  # one writer at a time, so that ids become visible in order
     new_rows = await _drop_repeated_deletions(connection, rows)
     if new_rows:
         await connection.execute(insert_into(connection, znode_changes).on_conflict_do_nothing(), new_rows)
 
 
 async def _drop_repeated_deletions(connection: Connection, rows: Sequence[Row]) -> Sequence[Row]:
-    """Return the rows without deletions of znodes that are already recorded as deleted.
-
-    Comparing zxids isn't enough, because the zxid of a deletion is often unknown.
-    """
+    """Return the rows without deletions of znodes that are already recorded as deleted."""
     deleted_paths_by_cluster: dict[str, set[str]] = {}
     for row in rows:
         if row["operation"] == "delete":
@@ -49,8 +49,9 @@ async def _drop_repeated_deletions(connection: Connection, rows: Sequence[Row]) 
     if not deleted_paths_by_cluster:
         return rows
 
-    already_deleted: set[tuple[str, str]] = set()
-    stored_changes: set[tuple[str, str, int]] = set()
+    # Compare with each znode's last change, because the zxid of a deletion is often unknown.
+    already_deleted: set[tuple[str, str]] = set()  # (cluster, path)
+    stored_changes: set[tuple[str, str, int]] = set()  # (cluster, path, zxid)
     for cluster, deleted_paths in deleted_paths_by_cluster.items():
         last_changes = await find_last_changes(connection, cluster, deleted_paths)
         already_deleted |= {(cluster, row["path"]) for row in last_changes if row["operation"] == "delete"}
@@ -70,11 +71,12 @@ async def _drop_repeated_deletions(connection: Connection, rows: Sequence[Row]) 
     return new_rows
 
 
-def _is_within(path: str) -> ColumnElement[bool]:
-    """Return a condition that matches a znode and its subtree. It doesn't use LIKE, which ignores case in SQLite."""
-    if path == "/":
-        return _change.path != ""
-    return (_change.path == path) | (func.substr(_change.path, 1, len(path) + 1) == f"{path}/")
+def _is_within(root: str) -> ColumnElement[bool]:
+    """Return a condition that matches a znode and its subtree."""
+    if root == "/":
+        return _change.path != ""  # always true
+    is_descendant = func.substr(_change.path, 1, len(root) + 1) == f"{root}/"  # LIKE would ignore case in SQLite
+    return (_change.path == root) | is_descendant
 
 
 def _select_last_data_change_ids(cluster: str, root: str) -> Select[Any]:
@@ -88,11 +90,11 @@ async def find_last_changes(
     cluster: str,
     paths: Collection[str] | None = None,
     *,
-    below: str = "/",
+    root: str = "/",
     at: int | None = None,
 ) -> list[Row]:
     """Return the last data change of each znode, optionally as of a time (UTC ms), sorted by path."""
-    last_ids = _select_last_data_change_ids(cluster, below)
+    last_ids = _select_last_data_change_ids(cluster, root)
     if at is not None:
         last_ids = last_ids.where(_change.at <= at)
     if paths is None:
@@ -126,10 +128,12 @@ async def find_parents_with_unrecorded_children(connection: Connection, cluster:
     )
     path_prefix = func.substr(_change.path + "/", 1, func.length(_gap.path) + 1)
     gap_covers_znode = (_gap.path == "/") | (path_prefix == _gap.path + "/")
+    # At the end of a gap, the whole subtree is read again.
     later_reread = select(_gap.id).where(
         _gap.cluster == _change.cluster, gap_covers_znode, _gap.until >= _change.at, _gap.until <= at
     )
 
+    # A count without `since` is of children that may still exist. With it, they existed from `since` to `at`.
     has_lasting_children = (
         _change.since.is_(None) & (_change.at <= at) & ~later_deletion.exists() & ~later_reread.exists()
     )
@@ -144,52 +148,50 @@ async def find_parents_with_unrecorded_children(connection: Connection, cluster:
     return list(await connection.scalars(query.distinct().order_by(_change.path)))
 
 
-async def find_existing_znodes(connection: Connection, cluster: str, below: str) -> list[Row]:
+async def find_existing_znodes(connection: Connection, cluster: str, root: str) -> list[Row]:
     """Return the last data change of each znode that exists, without its value."""
-    last_ids = _select_last_data_change_ids(cluster, below)
+    last_ids = _select_last_data_change_ids(cluster, root)
     columns = (_change.path, _change.zxid, _change.version, _change.owner, _change.size)
     query = select(*columns).where(_change.id.in_(last_ids), _change.operation != "delete")
     return await fetch(connection, query)
 
 
-async def find_newest_zxid(connection: Connection, cluster: str, below: str = "/") -> int:
-    """Return the highest recorded zxid in a subtree, or 0 if nothing was recorded."""
-    return (
-        await connection.scalar(select(func.max(_change.zxid)).where(_change.cluster == cluster, _is_within(below)))
-        or 0
-    )
+async def find_newest_zxid(connection: Connection, cluster: str, root: str = "/") -> int:
+    """Return the highest recorded zxid in a subtree, or NO_ZXID if nothing was recorded."""
+    query = select(func.max(_change.zxid)).where(_change.cluster == cluster, _is_within(root))
+    return await connection.scalar(query) or NO_ZXID
 
 
 class ChangeFilter(TypedDict, total=False):
-    """Which changes to return, newest first: those of a subtree, or with `alone`, of one znode.
+    """Which changes of the subtree at `path` to return, newest first.
 
-    `client` is the beginning of an address, and `session` a signed id. `since` <= time < `until`, UTC ms. `before` is
-    an id. The default `limit` is 100.
+    `client` is the beginning of an address, and `session` a signed id. `since` <= time < `until`, UTC ms. The default
+    `limit` is 100.
     """
 
     path: str
-    alone: bool
+    excludes_descendants: bool
     client: str
     session: int | None
     operations: Collection[str]
     since: int | None
     until: int | None
-    before: int | None
+    before_id: int | None
     limit: int
 
 
 async def find_changes(connection: Connection, cluster: str, **filters: Unpack[ChangeFilter]) -> list[Row]:
     """Return the changes of a cluster's znodes that match the filter."""
     path = filters.get("path", "/")
-    conditions = build_conditions(
+    conditions = build_conditions(  # each condition applies only if its filter isn't None
         (filters.get("client") or None, lambda client: func.substr(_change.client, 1, len(client)) == client),
         (filters.get("session"), lambda session: _change.session == session),
         (filters.get("operations") or None, _change.operation.in_),
         (filters.get("since"), lambda since: _change.at >= since),
         (filters.get("until"), lambda until: _change.at < until),
-        (filters.get("before"), lambda before: _change.id < before),
+        (filters.get("before_id"), lambda before_id: _change.id < before_id),
     )
-    matches_path = _change.path == path if filters.get("alone") else _is_within(path)
+    matches_path = _change.path == path if filters.get("excludes_descendants") else _is_within(path)
     query = select(znode_changes).where(_change.cluster == cluster, matches_path, *conditions)
     return await fetch(connection, query.order_by(_change.id.desc()).limit(filters.get("limit", _DEFAULT_LIMIT)))
 
@@ -216,13 +218,14 @@ async def count_writes(connection: Connection, cluster: str, since: int, max_cha
     return [WriteCount(client, path, operation, int(writes)) for client, path, operation, writes in rows]
 
 
-async def find_previous(connection: Connection, ids: Collection[int]) -> dict[int, Row]:
+async def find_previous_by_id(connection: Connection, ids: Collection[int]) -> dict[int, Row]:
     """Return the previous change of the same znode and kind (ACL or data), by the id of the later change."""
     earlier = znode_changes.alias("earlier").c
+    is_same_kind = (earlier.operation == "acl") == _IS_ACL_CHANGE  # both are of the ACL, or both of the data
     select_previous_id = (
         select(func.max(earlier.id))
         .where(earlier.cluster == _change.cluster, earlier.path == _change.path, earlier.id < _change.id)
-        .where((earlier.operation == "acl") == _IS_ACL_CHANGE, earlier.operation != "children")
+        .where(is_same_kind, earlier.operation != "children")
         .scalar_subquery()
     )
     id_pairs = (await connection.execute(select(_change.id, select_previous_id).where(_change.id.in_(ids)))).all()
@@ -233,11 +236,11 @@ async def find_previous(connection: Connection, ids: Collection[int]) -> dict[in
     return {later_id: row_by_id[previous_id] for later_id, previous_id in id_pairs if previous_id in row_by_id}
 
 
-async def estimate_size(connection: Connection) -> int:
+async def estimate_total_bytes(connection: Connection) -> int:
     """Return the estimated total size of all recorded changes, in bytes."""
     query = select(func.count(), func.coalesce(func.sum(func.length(_change.value)), 0)).select_from(znode_changes)
-    count, size = (await connection.execute(query)).one()
-    return int(count) * ROW_BYTES + int(size)
+    row_count, value_bytes = (await connection.execute(query)).one()
+    return int(row_count) * ROW_BYTES + int(value_bytes)
 
 
 async def prune_changes(connection: Connection, before: int, limit: int) -> int:
@@ -246,7 +249,7 @@ async def prune_changes(connection: Connection, before: int, limit: int) -> int:
     The last change of each existing znode is kept. The cluster's initial gaps are extended over the time for which the
     history is now incomplete.
     """
-    is_superseded = select(_newer.id).where(_newer_supersedes_change(), _newer.at < before).exists()
+    is_superseded = select(_newer_change.id).where(_is_superseded_by_newer_change(), _newer_change.at < before).exists()
     counts_short_lived_children = (_change.operation == "children") & _change.since.is_not(None)
     is_obsolete = is_superseded | counts_short_lived_children | _change.operation.in_(("delete", "acl"))
     query = select(_change.id).where(_change.at < before, is_obsolete).order_by(_change.id).limit(limit)
@@ -254,30 +257,32 @@ async def prune_changes(connection: Connection, before: int, limit: int) -> int:
     if not ids:
         return 0
 
-    await _extend_initial_gaps(connection, ids)
+    await _extend_initial_gaps(connection, ids)  # without these changes, the state at their time is unknown
     result = await connection.execute(delete(znode_changes).where(_change.id.in_(ids)))
     return result.rowcount
 
 
-def _newer_supersedes_change() -> ColumnElement[bool]:
-    """Return the condition that the row `_newer` makes the row `_change` unnecessary from its own time on."""
+def _is_superseded_by_newer_change() -> ColumnElement[bool]:
+    """Return the condition that the row `_newer_change` makes the row `_change` unnecessary from its own time on."""
     is_later_change_of_znode = (
-        (_newer.cluster == _change.cluster) & (_newer.path == _change.path) & (_newer.id > _change.id)
+        (_newer_change.cluster == _change.cluster)
+        & (_newer_change.path == _change.path)
+        & (_newer_change.id > _change.id)
     )
 
     # A count of children that may still exist is superseded by another such count, or by deleting their parent.
     counts_lasting_children = (_change.operation == "children") & _change.since.is_(None)
-    newer_counts_lasting_children = (_newer.operation == "children") & _newer.since.is_(None)
-    supersedes_count = counts_lasting_children & ((_newer.operation == "delete") | newer_counts_lasting_children)
+    newer_counts_lasting_children = (_newer_change.operation == "children") & _newer_change.since.is_(None)
+    supersedes_count = counts_lasting_children & ((_newer_change.operation == "delete") | newer_counts_lasting_children)
 
-    is_same_kind = ((_newer.operation == "acl") == _IS_ACL_CHANGE) & (_newer.operation != "children")
+    is_same_kind = ((_newer_change.operation == "acl") == _IS_ACL_CHANGE) & (_newer_change.operation != "children")
     supersedes_value = (_change.operation != "children") & is_same_kind
     return is_later_change_of_znode & (supersedes_count | supersedes_value)
 
 
 async def _extend_initial_gaps(connection: Connection, pruned_ids: Collection[int]) -> None:
     """Let the initial gaps last until the time from which the history is complete without these changes."""
-    superseded_at = select(func.min(_newer.at)).where(_newer_supersedes_change()).scalar_subquery()
+    superseded_at = select(func.min(_newer_change.at)).where(_is_superseded_by_newer_change()).scalar_subquery()
     needed_until = func.max(func.coalesce(superseded_at, _change.at))
     query = select(_change.cluster, needed_until).where(_change.id.in_(pruned_ids)).group_by(_change.cluster)
 
@@ -290,9 +295,8 @@ async def delete_oldest_values(connection: Connection, limit: int) -> int:
     """Delete the `limit` oldest znode values but keep their change records. Returns the number deleted."""
     oldest_ids = select(_change.id).where(_change.value.is_not(None)).order_by(_change.id).limit(limit)
     unknown_value = {"value": None, "size": None, "hash": ""}
-    return (
-        await connection.execute(update(znode_changes).where(_change.id.in_(oldest_ids)).values(unknown_value))
-    ).rowcount
+    result = await connection.execute(update(znode_changes).where(_change.id.in_(oldest_ids)).values(unknown_value))
+    return result.rowcount
 
 
 # Gaps
@@ -300,7 +304,8 @@ async def delete_oldest_values(connection: Connection, limit: int) -> int:
 
 async def open_gap(connection: Connection, cluster: str, path: str, since: int) -> None:
     """Record that a subtree hasn't been watched since the given time, unless such a gap is already open."""
-    is_same_kind = _IS_LATER_GAP if since > 0 else ~_IS_LATER_GAP  # the initial gap may be open beside a later one
+    # The initial gap may be open beside a later one.
+    is_same_kind = _IS_LATER_GAP if since > INITIAL_GAP_START else ~_IS_LATER_GAP
     query = select(_gap.id).where(_is_open_gap(cluster, path), is_same_kind).limit(1)
     if await connection.scalar(query) is None:
         await connection.execute(insert(recorder_gaps).values(cluster=cluster, path=path, since=since))
@@ -328,7 +333,8 @@ async def find_last_gap(connection: Connection, cluster: str, path: str) -> Row 
 
 async def find_gaps(connection: Connection, cluster: str, since: int, until: int) -> list[Row]:
     """Return the gaps that overlap a time range, newest first. A gap from 0 is the time before recording."""
-    conditions = (_gap.cluster == cluster, _gap.since < until, _gap.until.is_(None) | (_gap.until > since))
+    ends_after_since = _gap.until.is_(None) | (_gap.until > since)
+    conditions = (_gap.cluster == cluster, _gap.since < until, ends_after_since)
     query = select(recorder_gaps).where(*conditions).order_by(_gap.since.desc(), _gap.id.desc())
     return await fetch(connection, query)
 
@@ -343,10 +349,10 @@ async def prune_gaps(connection: Connection, before: int, limit: int) -> int:
     return await delete_first(connection, _gap.id, _gap.until < before, _IS_LATER_GAP, limit=limit)
 
 
-# Positions of recorders that listen to an ensemble
+# Where recorders that listen to an ensemble resume after a restart
 
 
-async def find_position(connection: Connection, cluster: str) -> Row | None:
+async def find_resume_position(connection: Connection, cluster: str) -> Row | None:
     """Return the last transaction that was recorded by listening to the ensemble.
 
     None if the cluster was never recorded that way, or has been recorded with watches since.
@@ -354,10 +360,12 @@ async def find_position(connection: Connection, cluster: str) -> Row | None:
     return await find_row(connection, recorder_positions, cluster=cluster)
 
 
-async def set_position(connection: Connection, cluster: str, paths: str, zxid: int, at: int) -> None:
-    await delete_position(connection, cluster)
-    await connection.execute(insert(recorder_positions).values(cluster=cluster, paths=paths, zxid=zxid, at=at))
+async def set_resume_position(connection: Connection, cluster: str, roots: Sequence[str], zxid: int, at: int) -> None:
+    await delete_resume_position(connection, cluster)
+    await connection.execute(
+        insert(recorder_positions).values(cluster=cluster, paths=" ".join(roots), zxid=zxid, at=at)
+    )
 
 
-async def delete_position(connection: Connection, cluster: str) -> None:
+async def delete_resume_position(connection: Connection, cluster: str) -> None:
     await connection.execute(delete(recorder_positions).where(recorder_positions.c.cluster == cluster))

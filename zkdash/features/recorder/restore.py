@@ -36,7 +36,7 @@ CONTROL_CHARACTERS = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")
 """Control characters that a terminal takes for keystrokes if a script is pasted. Tabs and lines are safe in quotes."""
 
 
-class Since(enum.StrEnum):
+class DifferenceKind(enum.StrEnum):
     """The kind of change to a znode since a past time."""
 
     CHANGED = "changed"
@@ -45,62 +45,67 @@ class Since(enum.StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Restorable:
+class ZnodeDifference:
     """A znode that has changed since a past time.
 
-    `then` and `now` are its last changes up to that time and up to now, None if it didn't exist. `skip_reason` says why
-    a script can't restore it, empty if it can. It `is_needed_as_parent` if scripts create znodes below it.
+    `past` and `current` are its last changes up to that time and up to now, None if it didn't exist. It
+    `is_needed_as_parent` if scripts create znodes below it.
     """
 
     path: str
-    since: Since
-    then: Change | None
-    now: Change | None
+    kind: DifferenceKind
+    past: Change | None
+    current: Change | None
     is_needed_as_parent: bool = False
 
     @property
     def was_deleted(self) -> bool:
-        return self.since is Since.DELETED
+        return self.kind is DifferenceKind.DELETED
 
     @property
     def skip_reason(self) -> str:
-        then = self.then
-        if then is None:
+        """Why scripts can't restore the znode; "" if they can."""
+        if self.past is None:
             return "it didn't exist then, and scripts never delete znodes"
-        if then.owner:
+        if self.past.owner:
             return "it was ephemeral, and only its client can create it"
-        if self._lost_data_reason and not self.no_data_reason:
+        if self._lost_data_reason and not self._is_created_for_children:
             return self._lost_data_reason
-        is_current_version_known = self.now is not None and self.now.version is not None
-        if self.since is Since.CHANGED and not is_current_version_known:
-            return "its current version isn't known"
+        is_current_version_known = self.current is not None and self.current.version is not None
+        if self.kind is DifferenceKind.CHANGED and not is_current_version_known:
+            return "its current version isn't known"  # a script must fail if the znode has changed again
         return ""
 
     @property
     def no_data_reason(self) -> str:
         """Why scripts create the znode without data, only as a parent for its children; "" if they don't."""
-        return self._lost_data_reason if self.is_needed_as_parent and self.was_deleted else ""
+        return self._lost_data_reason if self._is_created_for_children else ""
 
     @property
-    def value(self) -> bytes | None:
+    def value_to_restore(self) -> bytes | None:
         """The data that scripts write to the znode."""
-        return None if self.then is None or self.no_data_reason else self.then.value
+        if self.past is None or self.no_data_reason:
+            return None
+        return self.past.value
+
+    @property
+    def _is_created_for_children(self) -> bool:
+        return self.was_deleted and self.is_needed_as_parent
 
     @property
     def _lost_data_reason(self) -> str:
-        then = self.then
-        if then is None or not then.was_value_recorded:
+        if self.past is None or not self.past.was_value_recorded:
             return "its data isn't known"
-        if not then.is_value_complete:
-            return f"only the beginning of its data was kept ({then.size:,} bytes)"
-        if MASK_BYTES in (then.value or b""):
+        if self.past.is_value_truncated:
+            return f"only the beginning of its data was kept ({self.past.size:,} bytes)"
+        if MASK_BYTES in (self.past.value or b""):
             return "parts of its data are masked"
         return ""
 
 
-def past_znodes(changes: Iterable[Change]) -> list[WalkedZnode]:
+def to_exported_znodes(changes: Iterable[Change]) -> list[WalkedZnode]:
     """Return recorded znodes for an export, parents first. `read_error` marks incomplete or unknown values."""
-    existing_by_path = _find_existing_znodes(changes)
+    existing_by_path = _index_existing_znodes(changes)
     child_counts = Counter(paths.parent(path) for path in existing_by_path)
 
     znodes = []
@@ -134,33 +139,33 @@ def _describe_missing_data(change: Change) -> str:
     return "only its beginning was kept" if change.was_value_recorded else "its data isn't known"
 
 
-def compare(past_state: Iterable[Change], current_state: Iterable[Change]) -> list[Restorable]:
+def find_differences(past_state: Iterable[Change], current_state: Iterable[Change]) -> list[ZnodeDifference]:
     """Return the znodes that differ, parents first.
 
     `past_state` and `current_state` contain the last change of each path.
     """
-    past_by_path = _find_existing_znodes(past_state)
-    present_by_path = _find_existing_znodes(current_state)
+    past_by_path = _index_existing_znodes(past_state)
+    current_by_path = _index_existing_znodes(current_state)
 
     differences = []
-    for path in _sort_parents_first(past_by_path.keys() | present_by_path.keys()):
+    for path in _sort_parents_first(past_by_path.keys() | current_by_path.keys()):
         old = past_by_path.get(path)
-        new = present_by_path.get(path)
+        new = current_by_path.get(path)
         if old is None:
-            differences.append(Restorable(path, Since.CREATED, then=None, now=new))
+            differences.append(ZnodeDifference(path, DifferenceKind.CREATED, past=None, current=new))
         elif new is None:
-            differences.append(Restorable(path, Since.DELETED, then=old, now=None))
+            differences.append(ZnodeDifference(path, DifferenceKind.DELETED, past=old, current=None))
         elif old.id != new.id and not _have_same_data(old, new):
-            differences.append(Restorable(path, Since.CHANGED, then=old, now=new))
+            differences.append(ZnodeDifference(path, DifferenceKind.CHANGED, past=old, current=new))
 
     return _mark_needed_parents(differences)
 
 
-def _mark_needed_parents(differences: Sequence[Restorable]) -> list[Restorable]:
-    """Set `is_needed_as_parent` wherever scripts create a child. Children come first, so that this spreads upwards."""
+def _mark_needed_parents(differences: Sequence[ZnodeDifference]) -> list[ZnodeDifference]:
+    """Set `is_needed_as_parent` wherever scripts create a child."""
     needed_parents = set()
     children_first = []
-    for znode in reversed(differences):
+    for znode in reversed(differences):  # children first, so that the need spreads up to all ancestors
         if znode.path in needed_parents:
             znode = replace(znode, is_needed_as_parent=True)
         if znode.was_deleted and not znode.skip_reason:
@@ -173,7 +178,7 @@ def _sort_parents_first(znode_paths: Iterable[str]) -> list[str]:
     return sorted(znode_paths, key=lambda path: path.split("/"))
 
 
-def _find_existing_znodes(changes: Iterable[Change]) -> dict[str, Change]:
+def _index_existing_znodes(changes: Iterable[Change]) -> dict[str, Change]:
     """Return the last changes of znodes that exist, by path.
 
     A parent that was only counted must also exist if it has a child. Nothing else is known about it.
@@ -183,6 +188,7 @@ def _find_existing_znodes(changes: Iterable[Change]) -> dict[str, Change]:
         path: change for path, change in last_change_by_path.items() if change.operation is not Operation.DELETE
     }
 
+    # A znode that was only counted has no change of its own, but it must exist if a descendant does.
     for path, change in list(existing_by_path.items()):
         unrecorded_ancestors = []
         parent = paths.parent(path)
@@ -200,7 +206,7 @@ def _find_existing_znodes(changes: Iterable[Change]) -> dict[str, Change]:
 
 def _have_same_data(old: Change, new: Change) -> bool:
     if not old.was_value_recorded or not new.was_value_recorded:
-        return False
+        return False  # unknown data may differ
     return (old.value, old.size, old.hash) == (new.value, new.size, new.hash)
 
 
@@ -217,7 +223,7 @@ def build_change_commands(change: Change, previous: Change | None, servers: str,
         ]
     if change.operation is Operation.DELETE:
         return _build_commands_to_undo_deletion(
-            Restorable(change.path, Since.DELETED, then=previous, now=None), servers, path
+            ZnodeDifference(change.path, DifferenceKind.DELETED, past=previous, current=None), servers, path
         )
 
     commands = [
@@ -228,7 +234,7 @@ def build_change_commands(change: Change, previous: Change | None, servers: str,
         commands += _build_commands_to_undo_creation(change.version, servers, path)
     elif change.operation is Operation.SET:
         commands += _build_commands_to_undo_write(
-            Restorable(change.path, Since.CHANGED, then=previous, now=change), servers, path
+            ZnodeDifference(change.path, DifferenceKind.CHANGED, past=previous, current=change), servers, path
         )
     return commands
 
@@ -240,42 +246,46 @@ def _build_commands_to_undo_creation(version: int, servers: str, path: str) -> l
     ]
 
 
-def _build_commands_to_undo_write(znode: Restorable, servers: str, path: str) -> list[ShellCommand]:
-    if znode.now is None or not _fits_in_command(znode):
+def _build_commands_to_undo_write(znode: ZnodeDifference, servers: str, path: str) -> list[ShellCommand]:
+    if znode.current is None or not _fits_in_command(znode):
         return []
-    value = znode.value or b""
-    version = znode.now.version
+    value = znode.value_to_restore or b""
+    version = znode.current.version
     return [
-        *_append_data(build_zkcli_command("Restore the data before", servers, "set", "-v", f"{version}", path), value),
+        *_append_data_argument(
+            build_zkcli_command("Restore the data before", servers, "set", "-v", f"{version}", path), value
+        ),
         build_kazoo_command("Restore it with Python", servers, f"zk.set({path!r}, {value!r}, version={version})"),
     ]
 
 
-def _build_commands_to_undo_deletion(znode: Restorable, servers: str, path: str) -> list[ShellCommand]:
+def _build_commands_to_undo_deletion(znode: ZnodeDifference, servers: str, path: str) -> list[ShellCommand]:
     if not _fits_in_command(znode):
         return []
-    value = znode.value or b""
+    value = znode.value_to_restore or b""
     return [
-        *_append_data(build_zkcli_command("Create it again, open to everybody", servers, "create", path), value),
+        *_append_data_argument(
+            build_zkcli_command("Create it again, open to everybody", servers, "create", path), value
+        ),
         build_kazoo_command("Create it with Python, open to everybody", servers, f"zk.create({path!r}, {value!r})"),
     ]
 
 
-def _fits_in_command(znode: Restorable) -> bool:
+def _fits_in_command(znode: ZnodeDifference) -> bool:
     """Return whether a command can restore a znode: longer data needs a script."""
-    return not znode.skip_reason and len(znode.value or b"") <= MAX_COMMAND_DATA_BYTES
+    return not znode.skip_reason and len(znode.value_to_restore or b"") <= MAX_COMMAND_DATA_BYTES
 
 
-def _append_data(commands: Iterable[ShellCommand], value: bytes) -> Iterator[ShellCommand]:
+def _append_data_argument(commands: Iterable[ShellCommand], value: bytes) -> Iterator[ShellCommand]:
     """Yield the commands with the value as their last argument, if zkCli.sh can write it."""
     argument = _to_shell_argument(value)
     if argument is None:
-        return
+        return  # zkCli.sh can't write this value
     for command in commands:
         yield from keep_if_safe_to_paste(replace(command, text=f"{command.text} {argument}"))
 
 
-def shell_script(znodes: Sequence[Restorable], servers: str, chroot: str) -> str:
+def build_shell_script(znodes: Sequence[ZnodeDifference], servers: str, chroot: str) -> str:
     """Return a shell script that restores these znodes with zkCli.sh. `chroot` is the cluster's path on the servers."""
     lines = [
         "#!/bin/sh",
@@ -283,7 +293,7 @@ def shell_script(znodes: Sequence[Restorable], servers: str, chroot: str) -> str
         "# It needs zkCli.sh of ZooKeeper 3.5 or later. The Python script works with all versions.",
         "set -e",
     ]
-    if _creates_znodes(znodes):
+    if _will_create_any_znode(znodes):
         lines += [
             "# The ACL of all znodes that this creates. The ones that they had aren't restored.",
             f': "${{ACL:?{CHOOSE_ACL}, such as ACL=world:anyone:cdrwa, which lets everybody read and write them}}"',
@@ -295,7 +305,7 @@ def shell_script(znodes: Sequence[Restorable], servers: str, chroot: str) -> str
         if plan.skip_reason:
             lines.append(_format_skip_comment(znode, plan.skip_reason))
         else:
-            lines.append(_format_shell_command(znode, plan.argument, servers, chroot))
+            lines.append(_format_shell_command(znode, plan.data_argument, servers, chroot))
         if reminder := _describe_remaining_work(znode, plan.skip_reason, plan.no_data_reason):
             reminders.append(f"echo {shlex.quote(reminder)} >&2")
     return "\n".join([*lines, *reminders]) + "\n"
@@ -305,47 +315,47 @@ def shell_script(znodes: Sequence[Restorable], servers: str, chroot: str) -> str
 class _ShellPlan:
     """How zkCli.sh restores a znode. It can do less than kazoo, so it skips more znodes and more data."""
 
-    argument: str = ""
+    data_argument: str = ""
     skip_reason: str = ""
     no_data_reason: str = ""
 
 
-def _plan_shell_command(znode: Restorable) -> _ShellPlan:
+def _plan_shell_command(znode: ZnodeDifference) -> _ShellPlan:
     if znode.skip_reason:
         return _ShellPlan(skip_reason=znode.skip_reason, no_data_reason=znode.no_data_reason)
     if CONTROL_CHARACTERS.search(znode.path):
         skip_reason = "its name has control characters: use the Python script"
         return _ShellPlan(skip_reason=skip_reason, no_data_reason=znode.no_data_reason)
 
-    argument = _to_shell_argument(znode.value)
+    argument = _to_shell_argument(znode.value_to_restore)
     if argument is not None:
-        return _ShellPlan(argument=argument, no_data_reason=znode.no_data_reason)
+        return _ShellPlan(data_argument=argument, no_data_reason=znode.no_data_reason)
 
     reason = "zkCli.sh can't write this data: use the Python script"
-    if znode.is_needed_as_parent and znode.now is None:
+    if znode.is_needed_as_parent and znode.current is None:
         return _ShellPlan(no_data_reason=reason)  # its children need it
     return _ShellPlan(skip_reason=reason)
 
 
-def _format_shell_command(znode: Restorable, argument: str, servers: str, chroot: str) -> str:
-    client = f"zkCli.sh -server {shlex.quote(servers)}"
+def _format_shell_command(znode: ZnodeDifference, data_argument: str, servers: str, chroot: str) -> str:
+    zkcli = f"zkCli.sh -server {shlex.quote(servers)}"
     path = shlex.quote(paths.server_path(chroot, znode.path))
-    if znode.now is None:
-        data = argument or "''"
-        return f'{client} create {path} {data} "$ACL"'
-    return f"{client} set -v {znode.now.version} {path} {argument}".rstrip()
+    if znode.current is None:
+        data = data_argument or "''"  # the ACL must follow an argument for the data
+        return f'{zkcli} create {path} {data} "$ACL"'
+    return f"{zkcli} set -v {znode.current.version} {path} {data_argument}".rstrip()
 
 
 def _to_shell_argument(value: bytes | None) -> str | None:
     """Return a value as a shell argument: "" for no data, and None if zkCli.sh can't write it."""
     if value is None:
-        return ""
+        return ""  # no data, so no argument
     try:
         text = value.decode()
     except UnicodeDecodeError:
-        return None
+        return None  # zkCli.sh takes only text
     if CONTROL_CHARACTERS.search(text) or text.startswith("-"):
-        return None
+        return None  # a terminal would take it for keystrokes, or zkCli.sh for an option
     return shlex.quote(text)
 
 
@@ -362,14 +372,14 @@ def commit(change):
 """Makes the Python script exit with an error if a transaction fails, because kazoo only returns the exceptions."""
 
 
-def python_script(znodes: Sequence[Restorable], servers: str, chroot: str) -> str:
+def build_python_script(znodes: Sequence[ZnodeDifference], servers: str, chroot: str) -> str:
     """Return a Python script that restores these znodes with kazoo, in transactions."""
     lines = [
         "import atexit, sys",
         "from kazoo.client import KazooClient",
         "from kazoo.exceptions import RolledBackError, RuntimeInconsistency",
     ]
-    if _creates_znodes(znodes):
+    if _will_create_any_znode(znodes):
         lines += [
             "from kazoo.security import CREATOR_ALL_ACL, OPEN_ACL_UNSAFE, make_digest_acl",
             "",
@@ -388,7 +398,7 @@ def python_script(znodes: Sequence[Restorable], servers: str, chroot: str) -> st
     return "\n".join(lines) + "\n"
 
 
-def _format_transactions(znodes: Iterable[Restorable], chroot: str) -> Iterator[str]:
+def _format_transactions(znodes: Iterable[ZnodeDifference], chroot: str) -> Iterator[str]:
     """Yield the lines of Python that restore the znodes, with a new transaction whenever one is full."""
     transaction_bytes = 0  # 0 while no transaction is open
     for znode in znodes:
@@ -397,7 +407,7 @@ def _format_transactions(znodes: Iterable[Restorable], chroot: str) -> Iterator[
             continue
 
         path = paths.server_path(chroot, znode.path)
-        value = znode.value or b""
+        value = znode.value_to_restore or b""
         operation_bytes = OPERATION_BYTES + len(path.encode()) + len(value)
         if transaction_bytes and transaction_bytes + operation_bytes > MAX_TRANSACTION_BYTES:
             yield "commit(change)"
@@ -406,34 +416,35 @@ def _format_transactions(znodes: Iterable[Restorable], chroot: str) -> Iterator[
             yield "change = zk.transaction()"
         transaction_bytes += operation_bytes
 
-        if znode.now is None:
+        if znode.current is None:
             yield f"change.create({path!r}, {value!r}, ACL)"
         else:
-            yield f"change.set_data({path!r}, {value!r}, version={znode.now.version})"
+            yield f"change.set_data({path!r}, {value!r}, version={znode.current.version})"
 
     if transaction_bytes:
         yield "commit(change)"
 
 
-def _creates_znodes(znodes: Iterable[Restorable]) -> bool:
-    return any(znode.now is None and not znode.skip_reason for znode in znodes)
+def _will_create_any_znode(znodes: Iterable[ZnodeDifference]) -> bool:
+    return any(znode.current is None and not znode.skip_reason for znode in znodes)
 
 
 def _escape_path(path: str) -> str:
     """Return a path in printable ASCII, so that it can't end a comment of a script."""
-    return ascii(path)[1:-1]  # without the quotes
+    quoted = ascii(path)  # a line break would end a script's comment
+    return quoted[1:-1]
 
 
-def _format_skip_comment(znode: Restorable, skip_reason: str) -> str:
+def _format_skip_comment(znode: ZnodeDifference, skip_reason: str) -> str:
     return f"# {_escape_path(znode.path)}: {skip_reason}"
 
 
-def _describe_remaining_work(znode: Restorable, skip_reason: str, no_data_reason: str) -> str:
+def _describe_remaining_work(znode: ZnodeDifference, skip_reason: str, no_data_reason: str) -> str:
     """Return a reminder of what to do by hand after running a script; "" if nothing is left to do."""
     path = _escape_path(znode.path)
     if no_data_reason:
         return f"{path} was created without data: set it yourself ({no_data_reason})."
-    was_persistent = znode.then is not None and not znode.then.owner
+    was_persistent = znode.past is not None and not znode.past.owner
     if skip_reason and was_persistent:
         return f"{path} was not restored: {skip_reason}."
     return ""

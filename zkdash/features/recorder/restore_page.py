@@ -5,19 +5,20 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field, replace
+from typing import NamedTuple
 
 from aiohttp import web
 
 from zkdash.common.clock import format_iso_time, now_ms
 from zkdash.features.recorder.changes import Change, Operation
-from zkdash.features.recorder.pages import RECORDER, ChangeRow, explain_change, may_be_masked
+from zkdash.features.recorder.pages import RECORDER, ChangeRow, add_difference_or_note, may_be_masked
 from zkdash.features.recorder.restore import (
-    Restorable,
-    Since,
-    compare,
+    DifferenceKind,
+    ZnodeDifference,
+    build_python_script,
+    build_shell_script,
     describe_unrecorded_children,
-    python_script,
-    shell_script,
+    find_differences,
 )
 from zkdash.features.recorder.service import RecorderService
 from zkdash.web.core.query import Query
@@ -34,12 +35,22 @@ MAX_LISTED_DIFFERENCES = 100
 class _Comparison:
     """How a subtree has changed since a past time, or the reason why that isn't known."""
 
-    differences: list[Restorable] = field(default_factory=list)
+    differences: list[ZnodeDifference] = field(default_factory=list)
     masked_paths: list[str] = field(default_factory=list)
     """Znodes that look the same, but whose masked data may have changed."""
     incomplete_parents: list[str] = field(default_factory=list)
     """Znodes whose children weren't all recorded."""
-    why_unknown: str = ""
+    unknown_state_reason: str = ""
+
+
+class _DifferenceRow(NamedTuple):
+    znode: ZnodeDifference
+    as_change: ChangeRow
+
+
+class _Script(NamedTuple):
+    title: str
+    text: str
 
 
 async def show_restore(request: web.Request) -> web.Response:
@@ -56,54 +67,55 @@ async def show_restore(request: web.Request) -> web.Response:
         deletion = await recorder.find_last_deletion(cluster.name, path, at, may_see=cluster.may_see)
         comparison = await _compare_with_now(recorder, cluster, path, at)
 
-    to_restore = [znode for znode in comparison.differences if znode.since is not Since.CREATED]
+    to_restore = [znode for znode in comparison.differences if znode.kind is not DifferenceKind.CREATED]
     restorable_count = sum(not znode.skip_reason for znode in to_restore)
-    rows = await asyncio.to_thread(_explain_differences, comparison.differences[:MAX_LISTED_DIFFERENCES])
+    rows = await asyncio.to_thread(_build_rows, comparison.differences[:MAX_LISTED_DIFFERENCES])
     return render(
         request,
         "recorder/restore.html",
         cluster=cluster,
         path=path,
         at_time=at,
-        typed="" if at is None else format_iso_time(at).removesuffix("Z"),
-        why_unknown=comparison.why_unknown,
+        typed_time="" if at is None else format_iso_time(at).removesuffix("Z"),
+        unknown_state_reason=comparison.unknown_state_reason,
         deletion=deletion,
-        incomplete=describe_unrecorded_children(comparison.incomplete_parents) if comparison.incomplete_parents else "",
+        missing_children_warning=describe_unrecorded_children(comparison.incomplete_parents)
+        if comparison.incomplete_parents
+        else "",
         rows=rows,
-        total=len(comparison.differences),
-        masked=comparison.masked_paths,
-        restorable=restorable_count,
-        without_data=[znode for znode in to_restore if znode.no_data_reason],
-        scripts=_write_scripts(to_restore, cluster) if restorable_count else [],
+        difference_count=len(comparison.differences),
+        masked_paths=comparison.masked_paths,
+        restorable_count=restorable_count,
+        znodes_without_data=[znode for znode in to_restore if znode.no_data_reason],
+        scripts=_build_scripts(to_restore, cluster) if restorable_count else [],
     )
 
 
 async def _compare_with_now(recorder: RecorderService, cluster: ClusterReader, path: str, at: int) -> _Comparison:
-    why_unknown = await recorder.unknown_at(cluster.name, path, at, may_list=cluster.may_list)
-    if why_unknown:
+    unknown_state_reason = await recorder.explain_unknown_state(cluster.name, path, at, may_list=cluster.may_list)
+    if unknown_state_reason:
         problems = recorder.list_problems(cluster.name) if cluster.may_see_all() else []
-        return _Comparison(why_unknown=" ".join([why_unknown, *problems]))
+        return _Comparison(unknown_state_reason=" ".join([unknown_state_reason, *problems]))
 
     past_state, current_state = await asyncio.gather(
         read_visible_state(recorder, cluster, path, at), read_visible_state(recorder, cluster, path, now_ms())
     )
     incomplete_parents = await read_parents_with_unrecorded_children(recorder, cluster, path, at, past_state)
-    differences = await asyncio.to_thread(compare, past_state, current_state)
+    differences = await asyncio.to_thread(find_differences, past_state, current_state)
     masked_paths = find_masked_differences(past_state, current_state, {znode.path for znode in differences})
     return _Comparison(differences=differences, masked_paths=masked_paths, incomplete_parents=incomplete_parents)
 
 
-def _explain_differences(znodes: Iterable[Restorable]) -> list[tuple[Restorable, ChangeRow]]:
-    return [(znode, explain_change(_to_change(znode))) for znode in znodes]
+def _build_rows(znodes: Iterable[ZnodeDifference]) -> list[_DifferenceRow]:
+    return [_DifferenceRow(znode, add_difference_or_note(_to_change_row(znode))) for znode in znodes]
 
 
-def _write_scripts(znodes: list[Restorable], cluster: ClusterReader) -> list[tuple[str, str]]:
-    """Return the title and the text of each script that restores these znodes."""
+def _build_scripts(znodes: list[ZnodeDifference], cluster: ClusterReader) -> list[_Script]:
     servers = cluster.connection_string
     chroot = cluster.config.path
     return [
-        ("zkCli.sh", shell_script(znodes, servers, chroot)),
-        ("Python with kazoo", python_script(znodes, servers, chroot)),
+        _Script("zkCli.sh", build_shell_script(znodes, servers, chroot)),
+        _Script("Python with kazoo", build_python_script(znodes, servers, chroot)),
     ]
 
 
@@ -115,8 +127,10 @@ async def read_requested_time(recorder: RecorderService, cluster: ClusterReader,
         raise web.HTTPBadRequest(text="Give either at or before.")
     if deletion_time is None:
         return at
+
+    # `before` names one deletion, but the user wants the state before all that were deleted with it.
     deletion = await recorder.find_last_deletion(cluster.name, path, deletion_time, cluster.may_see)
-    return deletion_time - 1 if deletion is None else deletion.before
+    return deletion_time - 1 if deletion is None else deletion.last_intact_at
 
 
 async def read_visible_state(recorder: RecorderService, cluster: ClusterReader, path: str, at: int) -> list[Change]:
@@ -140,7 +154,8 @@ def find_masked_differences(
         past = past_by_path.get(current.path)
         if past is None or current.operation is Operation.DELETE or current.path in differing_paths:
             continue
-        was_written = past.id != current.id and (current.zxid is None or current.zxid != past.zxid)
+        is_same_transaction = current.zxid is not None and current.zxid == past.zxid
+        was_written = past.id != current.id and not is_same_transaction
         if was_written and may_be_masked(current):
             masked_paths.append(current.path)
     return masked_paths
@@ -154,11 +169,11 @@ async def read_parents_with_unrecorded_children(
     return [parent for parent in parents if cluster.may_see(parent)]
 
 
-def _to_change(znode: Restorable) -> ChangeRow:
+def _to_change_row(znode: ZnodeDifference) -> ChangeRow:
     """Convert a difference into a change, so that it can be displayed like one."""
-    if znode.now is not None:
-        operation = Operation.CREATE if znode.then is None else Operation.SET
-        return ChangeRow(replace(znode.now, operation=operation), before=znode.then)
-    if znode.then is not None:
-        return ChangeRow(replace(znode.then, operation=Operation.DELETE), before=znode.then)
+    if znode.current is not None:
+        operation = Operation.CREATE if znode.past is None else Operation.SET
+        return ChangeRow(replace(znode.current, operation=operation), previous=znode.past)
+    if znode.past is not None:
+        return ChangeRow(replace(znode.past, operation=Operation.DELETE), previous=znode.past)
     raise ValueError("a znode that exists neither then nor now")

@@ -19,10 +19,10 @@ from zkdash.config import Config
 from zkdash.features.recorder import queries
 from zkdash.features.recorder.changes import Change, Operation, change_from_row
 from zkdash.features.recorder.listening import ListeningRecorder
-from zkdash.features.recorder.queries import ChangeFilter
+from zkdash.features.recorder.queries import INITIAL_GAP_START, ChangeFilter
 from zkdash.features.recorder.subtree import Recorder, SubtreeRecorder
 from zkdash.features.recorder.topics import ZNODES_RECORDED
-from zkdash.features.recorder.writers import Writer, Writers, rank_writers
+from zkdash.features.recorder.writers import Writer, WriterLookup, rank_writers
 from zkdash.store import BATCH, Store, prune
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.rows import Row, from_row
@@ -57,38 +57,45 @@ MAX_PAUSE_AFTER_WRITE_MS = 10_000
 class Gap:
     """A period (UTC ms) in which changes of a subtree may have been missed. `until` is None while it's ongoing.
 
-    `since` is 0 for the time before recording began.
+    `since` is INITIAL_GAP_START for the time before recording began.
     """
 
     path: str
     since: int
     until: int | None
 
+    @property
+    def is_before_recording(self) -> bool:
+        return self.since == INITIAL_GAP_START
+
+    def includes(self, at: int) -> bool:
+        return self.since <= at and (self.until is None or at < self.until)
+
 
 def _describe_gap(gap: Gap, path: str) -> str:
-    if gap.since and gap.until is not None:
-        return f"zkdash didn't watch {path} from {format_iso_time(gap.since)} to {format_iso_time(gap.until)}."
-    if gap.since:
+    if gap.is_before_recording:
+        if gap.until:
+            return f"Nothing is recorded before {format_iso_time(gap.until)}."
+        return f"zkdash doesn't know all of {path}."
+    if gap.until is None:
         return f"zkdash hasn't watched {path} since {format_iso_time(gap.since)}."
-    if gap.until:
-        return f"Nothing is recorded before {format_iso_time(gap.until)}."
-    return f"zkdash doesn't know all of {path}."
+    return f"zkdash didn't watch {path} from {format_iso_time(gap.since)} to {format_iso_time(gap.until)}."
 
 
 @dataclass(frozen=True, slots=True)
 class RecursiveDeletion:
     """The number of znodes deleted in a row, and a time (UTC ms) just before the first deletion."""
 
-    znodes: int
-    before: int
+    znode_count: int
+    last_intact_at: int
 
 
 @dataclass(frozen=True, slots=True)
-class RecordedCluster:
+class ClusterRecording:
     """The recorders of a cluster, with their tasks."""
 
     container: ClusterContainer
-    writers: Writers
+    writer_lookup: WriterLookup
     recorders: tuple[Recorder, ...]
     tasks: tuple[asyncio.Task[None], ...]
 
@@ -101,7 +108,7 @@ class RecordedChanges:
 
     async def read_subtree_at(self, cluster: str, path: str, at: int) -> list[Change]:
         """Return the last change of each znode of a subtree before a time (UTC ms), deletions included."""
-        rows = await self._store.read(queries.find_last_changes, cluster, below=path, at=at)
+        rows = await self._store.read(queries.find_last_changes, cluster, root=path, at=at)
         return [change_from_row(row) for row in rows]
 
     async def find_parents_with_unrecorded_children(
@@ -132,28 +139,31 @@ class RecordedChanges:
         deleting_session = None
         max_pause_ms = MAX_DELETION_PAUSE_MS
 
+        # Clients delete each znode separately, so go back through the deletions until a pause or a creation.
         async with contextlib.aclosing(self._read_writes_backwards(cluster, path, at)) as rows:
             async for row in rows:
                 if began_at - row["at"] > max_pause_ms:
                     break
-                if row["owner"] is not None or not may_see(row["path"]):
+                is_ephemeral = row["owner"] is not None
+                if is_ephemeral or not may_see(row["path"]):
                     continue
 
                 if row["operation"] == Operation.DELETE:
                     if deleting_session is None:
                         deleting_session = row["session"]
-                    if row["session"] in (None, deleting_session):
+                    may_be_same_client = row["session"] in (None, deleting_session)
+                    if may_be_same_client:
                         deleted_count += 1
                         began_at = min(began_at, row["since"] or row["at"])
                         max_pause_ms = MAX_DELETION_PAUSE_MS
                 elif deleted_count and row["operation"] == Operation.CREATE:
                     break
                 elif deleted_count:
-                    max_pause_ms = MAX_PAUSE_AFTER_WRITE_MS
+                    max_pause_ms = MAX_PAUSE_AFTER_WRITE_MS  # restoring an earlier state would lose this write
 
         if not deleted_count:
             return None
-        return RecursiveDeletion(znodes=deleted_count, before=began_at - 1)
+        return RecursiveDeletion(znode_count=deleted_count, last_intact_at=began_at - 1)
 
     async def _read_writes_backwards(self, cluster: str, path: str, at: int) -> AsyncGenerator[Row, None]:
         """Yield the creations, writes and deletions in a subtree up to a time (UTC ms), newest first."""
@@ -165,14 +175,14 @@ class RecordedChanges:
                 path=path,
                 operations=(Operation.CREATE, Operation.SET, Operation.DELETE),
                 until=at + 1,
-                before=last_id,
+                before_id=last_id,
                 limit=BATCH,
             ):
                 for row in rows:
                     yield row
                 last_id = rows[-1]["id"]
 
-    async def unknown_at(
+    async def explain_unknown_state(
         self, cluster: str, path: str, at: int, may_list: Callable[[str], bool] = lambda _: True
     ) -> str:
         """Return the reason if the state of a subtree at a time (UTC ms) is unknown; "" if it's known.
@@ -184,20 +194,20 @@ class RecordedChanges:
             *await self._read_stored_gaps(cluster, since=0, until=now_ms()),
         ]
         covering_gaps = [gap for gap in gaps if paths.is_within(path, gap.path) and may_list(gap.path)]
-        if not covering_gaps:
+        if not covering_gaps:  # every recorded subtree has at least its initial gap
             return f"{path} isn't recorded: name it in the option record."
 
         for gap in covering_gaps:
-            if gap.since <= at and (gap.until is None or at < gap.until):
+            if gap.includes(at):
                 return _describe_gap(gap, path)
-        return ""
+        return ""  # the state is known
 
     async def _read_stored_gaps(self, cluster: str, since: int, until: int) -> list[Gap]:
         return [from_row(Gap, row) for row in await self._store.read(queries.find_gaps, cluster, since, until)]
 
     async def _find_unstored_gaps(self, _cluster: str) -> list[Gap]:
         """Return gaps that aren't stored yet."""
-        return []
+        return []  # only RecorderService, which runs the recorders, knows of any
 
 
 class RecorderService(Service, RecordedChanges):
@@ -211,9 +221,9 @@ class RecorderService(Service, RecordedChanges):
         self._config = config
         self._clusters = clusters
         self._events = events
-        self._running: dict[str, RecordedCluster] = {}
+        self._recording_by_cluster: dict[str, ClusterRecording] = {}
         self._cleanup_tasks: set[asyncio.Task[None]] = set()
-        self._logged_problems: dict[str, str] = {}
+        self._logged_problem_by_cluster: dict[str, str] = {}
         """The last logged problem of each cluster; "" for none."""
 
     def subscribers(self) -> Iterable[Subscriber]:
@@ -228,35 +238,39 @@ class RecorderService(Service, RecordedChanges):
     async def start(self) -> None:
         """Start recording the watched clusters, and others as soon as they are watched."""
         await super().start()
-        self._on_clusters_changed("")
+        self._match_recorders_to_clusters()
 
     async def stop(self) -> None:
         """Stop recording, and open a gap for each subtree."""
         await super().stop()
-        for name in list(self._running):
+        for name in list(self._recording_by_cluster):
             self._stop_recorders(name)
         if self._cleanup_tasks:
             await asyncio.wait(self._cleanup_tasks, timeout=STOP_TIMEOUT_S)
 
     def _on_clusters_changed(self, _message: str) -> None:
+        self._match_recorders_to_clusters()
+
+    def _match_recorders_to_clusters(self) -> None:
         container_by_name = {cluster.name: cluster for cluster in self._clusters}
-        for name, running in list(self._running.items()):
-            if container_by_name.get(name) is not running.container:
+        for name, recording in list(self._recording_by_cluster.items()):
+            was_removed_or_replaced = container_by_name.get(name) is not recording.container
+            if was_removed_or_replaced:
                 self._stop_recorders(name)
         for name, container in container_by_name.items():
             needs_recorder = container.config.record or container.config.observer is not None
-            if needs_recorder and name not in self._running:
-                self._running[name] = self._start_recorders(container)
+            if needs_recorder and name not in self._recording_by_cluster:
+                self._recording_by_cluster[name] = self._start_recorders(container)
 
-    def _start_recorders(self, container: ClusterContainer) -> RecordedCluster:
-        writers = Writers(container)
+    def _start_recorders(self, container: ClusterContainer) -> ClusterRecording:
+        writer_lookup = WriterLookup(container)
         dependencies: dict[str, Any] = {
             "store": self._store,
-            "writers": writers,
+            "writer_lookup": writer_lookup,
             "get_masking_rules": lambda: compile_rules(self._config().masking),
             "now": now_ms,
-            "last_alive": self._events.last_alive,
-            "on_recorded": lambda: self._bus.publish(ZNODES_RECORDED, container.name),
+            "previous_run_ended_at": self._events.last_alive,
+            "publish_update": lambda: self._bus.publish(ZNODES_RECORDED, container.name),
         }
         recorders: tuple[Recorder, ...]
         if container.config.observer is None:
@@ -266,40 +280,42 @@ class RecorderService(Service, RecordedChanges):
             recorders = (ListeningRecorder(container, on_sessions, **dependencies),)
         task_name = "zkdash: record changes of znodes"
         tasks = tuple(asyncio.create_task(recorder.run(), name=task_name) for recorder in recorders)
-        return RecordedCluster(container, writers, recorders, tasks)
+        return ClusterRecording(container, writer_lookup, recorders, tasks)
 
     def _publish_sessions(self, cluster: str, transactions: Sequence[Transaction]) -> None:
         self._bus.publish(SESSIONS_HEARD, cluster, transactions)
 
     def _stop_recorders(self, name: str) -> None:
-        running = self._running.pop(name)
+        recording = self._recording_by_cluster.pop(name)
 
         async def stop_and_open_gaps() -> None:
-            await cancel(*running.tasks)
-            for recorder in running.recorders:
+            await cancel(*recording.tasks)
+            for recorder in recording.recorders:
                 await recorder.record_gap_start()
-            await running.writers.stop()
+            await recording.writer_lookup.stop()
 
         add_task(self._cleanup_tasks, stop_and_open_gaps())
 
     def _on_connection_lost(self, _message: str, container: ClusterFacts) -> None:
-        running = self._running.get(container.name)
-        if running is not None and running.container is container:
-            for recorder in running.recorders:
+        recording = self._recording_by_cluster.get(container.name)
+        if recording is not None and recording.container is container:
+            for recorder in recording.recorders:
                 add_task(self._cleanup_tasks, recorder.on_connection_lost())
 
     def _on_tick(self, _message: str) -> None:
-        for cluster in self._running:
+        for cluster in self._recording_by_cluster:
             if self.get_observed_server(cluster):
                 self._publish_sessions(cluster, transactions=())  # tells subscribers that zkdash is still listening
         self._log_changed_problems()
 
     def _log_changed_problems(self) -> None:
         """Log each problem once, and when it's resolved."""
-        earlier_problems = self._logged_problems
-        self._logged_problems = {cluster: " ".join(self.list_problems(cluster)) for cluster in self._running}
+        earlier_problems = self._logged_problem_by_cluster
+        self._logged_problem_by_cluster = {
+            cluster: " ".join(self.list_problems(cluster)) for cluster in self._recording_by_cluster
+        }
 
-        for cluster, problem in self._logged_problems.items():
+        for cluster, problem in self._logged_problem_by_cluster.items():
             if problem == earlier_problems.get(cluster, ""):
                 continue
             if problem:
@@ -312,42 +328,45 @@ class RecorderService(Service, RecordedChanges):
 
     def list_problems(self, cluster: str) -> list[str]:
         """Return sentences that say which parts of a cluster aren't recorded, and why."""
-        running = self._running.get(cluster)
-        if running is None:
+        recording = self._recording_by_cluster.get(cluster)
+        if recording is None:
             return []
-        return [recorder.problem for recorder in running.recorders if recorder.problem]
+        return [recorder.problem for recorder in recording.recorders if recorder.problem]
 
     def get_observed_server(self, cluster: str) -> str:
         """Return the server that sends a cluster's transactions.
 
         It's "" if the cluster is recorded with watches, or if there is no connection.
         """
-        running = self._running.get(cluster)
-        if running is None:
+        recording = self._recording_by_cluster.get(cluster)
+        if recording is None:
             return ""
-        return next((recorder.server for recorder in running.recorders if recorder.server), "")
+        for recorder in recording.recorders:
+            if recorder.observed_server:
+                return recorder.observed_server
+        return ""  # it's recorded with watches, or there is no connection
 
     def find_ephemerals(self, cluster: str, sessions: Collection[int]) -> dict[int, list[str]]:
         """Return the existing recorded ephemeral znodes of these sessions, by session (unsigned). Thread-safe."""
-        running = self._running.get(cluster)
-        if running is None or not sessions:
+        recording = self._recording_by_cluster.get(cluster)
+        if recording is None or not sessions:
             return {}
 
         paths_by_session: dict[int, list[str]] = {}
-        for recorder in running.recorders:
-            for path, znode in list(recorder.known_znodes.items()):
+        for recorder in recording.recorders:
+            for path, znode in list(recorder.known_znodes.items()):  # a copy, because other threads call this
                 if znode.owner is not None and znode.owner in sessions:
                     paths_by_session.setdefault(znode.owner, []).append(path)
         return paths_by_session
 
     def list_missing_answers(self, cluster: str) -> tuple[MissingAnswer, ...]:
         """Return the servers that didn't list their connections, so that writers may be unknown."""
-        running = self._running.get(cluster)
-        return () if running is None else running.writers.missing_answers
+        recording = self._recording_by_cluster.get(cluster)
+        return () if recording is None else recording.writer_lookup.missing_answers
 
     async def find_changes(self, cluster: str, **filters: Unpack[ChangeFilter]) -> list[Change]:
         """Return changes, newest first. `session` may be unsigned."""
-        filters["session"] = signed(filters.get("session"))
+        filters["session"] = signed(filters.get("session"))  # databases have no unsigned 64-bit integers
         return [change_from_row(row) for row in await self._store.read(queries.find_changes, cluster, **filters)]
 
     async def find_top_writers(self, cluster: str) -> list[Writer]:
@@ -356,27 +375,27 @@ class RecorderService(Service, RecordedChanges):
         write_counts = await self._store.read(queries.count_writes, cluster, since, TOP_WRITERS_MAX_CHANGES)
         return rank_writers(write_counts, MAX_TOP_WRITERS)
 
-    async def find_previous(self, changes: Collection[Change]) -> dict[int, Change]:
+    async def find_previous_by_id(self, changes: Collection[Change]) -> dict[int, Change]:
         """Return the change that preceded each of these changes to the same znode, keyed by the later change's id."""
         if not changes:
             return {}
-        rows = await self._store.read(queries.find_previous, [change.id for change in changes])
+        rows = await self._store.read(queries.find_previous_by_id, [change.id for change in changes])
         return {later_id: change_from_row(row) for later_id, row in rows.items()}
 
     async def find_gaps(self, cluster: str, since: int, until: int) -> list[Gap]:
         """Return the gaps in which changes may have been missed, newest first."""
         gaps = []
-        if self.list_problems(cluster):
+        if self.list_problems(cluster):  # a recorder with a problem may not have stored its gap
             gaps += [gap for gap in await self._find_unstored_gaps(cluster) if gap.since < until]
         return gaps + await self._read_stored_gaps(cluster, since, until)
 
     async def _find_unstored_gaps(self, cluster: str) -> list[Gap]:
         """Return the open gaps that aren't stored yet. They are stored when they end."""
-        running = self._running.get(cluster)
-        if running is None:
+        recording = self._recording_by_cluster.get(cluster)
+        if recording is None:
             return []
 
-        config = running.container.config
+        config = recording.container.config
         is_disconnected_observer = config.observer is not None and not self.get_observed_server(cluster)
         stored_gaps = await self._read_stored_gaps(cluster, since=0, until=now_ms())
 
@@ -385,10 +404,11 @@ class RecorderService(Service, RecordedChanges):
             gap_ends = [gap.until for gap in stored_gaps if gap.path == root]
             has_open_gap = None in gap_ends
             if not gap_ends:
-                gaps.append(Gap(root, since=0, until=None))  # recording hasn't begun
+                gaps.append(Gap(root, since=INITIAL_GAP_START, until=None))  # recording hasn't begun
             elif is_disconnected_observer and not has_open_gap:
                 last_gap_end = max(end or 0 for end in gap_ends)
-                gaps.append(Gap(root, since=max(last_gap_end, self._events.last_alive or 0), until=None))
+                previous_run_ended_at = self._events.last_alive or 0
+                gaps.append(Gap(root, since=max(last_gap_end, previous_run_ended_at), until=None))
         return gaps
 
     # Pruning
@@ -398,15 +418,20 @@ class RecorderService(Service, RecordedChanges):
         config = self._config().store
         cutoff = now_ms() - config.record_days * DAY_MS
         await prune(self._store, cutoff, queries.prune_changes, queries.prune_gaps)
-        total_bytes = await self._store.read(queries.estimate_size)
-        if total_bytes <= config.record_bytes:
-            return
-        while total_bytes > config.record_bytes * SHRINK_TO_FRACTION:
+        total_bytes = await self._store.read(queries.estimate_total_bytes)
+        if total_bytes > config.record_bytes:
+            await self._shrink_changes(total_bytes, target_bytes=config.record_bytes * SHRINK_TO_FRACTION)
+
+    async def _shrink_changes(self, total_bytes: int, target_bytes: float) -> None:
+        """Delete superseded changes of any age. If that isn't enough, delete the oldest values of the others."""
+        while total_bytes > target_bytes:
             async with self._store.begin() as connection:
-                pruned_count = await queries.prune_changes(connection, now_ms(), BATCH)
-                if not pruned_count and not await queries.delete_oldest_values(connection, BATCH):
-                    return
-                total_bytes = await queries.estimate_size(connection)
+                deleted_count = await queries.prune_changes(connection, before=now_ms(), limit=BATCH)
+                if not deleted_count:
+                    deleted_count = await queries.delete_oldest_values(connection, limit=BATCH)
+                if not deleted_count:
+                    return  # nothing else may be deleted
+                total_bytes = await queries.estimate_total_bytes(connection)
 
     async def _apply_retention_regularly(self) -> None:
         while True:

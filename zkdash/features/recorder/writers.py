@@ -30,7 +30,7 @@ WRITE_OPERATIONS = frozenset({"CREA", "CREATE2", "DELE", "SETD", "MULT"})
 """ZooKeeper's names for requests that change znodes. After a read, a server reports an earlier transaction."""
 
 
-class Writers:
+class WriterLookup:
     """Finds the client that made a change or owns a session, by asking the servers of a cluster.
 
     A server knows the last transaction of each connection. If the last request of a client was a write, and its
@@ -41,8 +41,8 @@ class Writers:
     def __init__(self, container: ClusterContainer) -> None:
         self._reader = ClusterReader(container, EVERYTHING, None)
         self._server_queries = ServerQueries(ttl_s=0.0)  # answers from before the change are useless
-        self._paused_until = 0.0
-        self._earlier_writers: list[ClientConnection] = []
+        self._next_poll_at = 0.0
+        self._writers_at_last_poll: list[ClientConnection] = []
         """Connections whose last request was a write."""
         self._address_by_session: dict[int, str] = {}
         self._earlier_address_by_session: dict[int, str] = {}
@@ -54,49 +54,59 @@ class Writers:
         if not zxids:
             return {}
 
-        connections = await self._list_connections()
+        connections = await self._poll_connections()
         writers = [connection for connection in connections if connection.last_operation in WRITE_OPERATIONS]
-        candidates = self._earlier_writers + writers
+        # A server knows only each connection's last transaction, so the previous answer may have some that this lacks.
+        candidates = self._writers_at_last_poll + writers
         if writers:
-            self._earlier_writers = writers  # they may have made the changes of the next batch
-        return match_writers(candidates, zxids)
+            self._writers_at_last_poll = writers  # they may have made the changes of the next batch
+        return _match_writers_to_zxids(candidates, zxids)
 
     async def find_addresses(self, sessions: Collection[int]) -> Mapping[int, str]:
         """Return the client addresses of these sessions, as far as they are known. Never raises."""
         has_expired = time.monotonic() > self._addresses_expire_at
         has_unknown_session = any(session not in self._address_by_session for session in sessions)
         if sessions and (has_expired or has_unknown_session):
-            await self._list_connections()
+            await self._poll_connections()  # updates the addresses
 
         addresses = self._earlier_address_by_session | self._address_by_session  # a closed session is no longer listed
         return {session: addresses[session] for session in sessions if session in addresses}
 
-    async def _list_connections(self) -> list[ClientConnection]:
+    async def _poll_connections(self) -> list[ClientConnection]:
         """Return the servers' lists of connections; nothing if they were asked only a moment ago."""
         began = time.monotonic()
-        if began < self._paused_until:
-            return []
+        if began < self._next_poll_at:
+            return []  # the servers were asked a moment ago
+
         members = await self._server_queries.members(self._reader)
         answers = await self._server_queries.ask_all(self._reader, members, Command.CONS)
         self.missing_answers = find_missing_answers(members, answers)
-        took_s = time.monotonic() - began
-        self._paused_until = began + took_s + min(PAUSE_FACTOR * took_s, MAX_PAUSE_S)
+
+        ended = time.monotonic()
+        # The slower the servers are, the less often they're asked.
+        pause_s = min(PAUSE_FACTOR * (ended - began), MAX_PAUSE_S)
+        self._next_poll_at = ended + pause_s
 
         connections: list[ClientConnection] = []
         for answer in answers:
             if isinstance(answer, CommandAnswer):
                 connections += await _parse_connections(answer)
         if connections:
-            self._earlier_address_by_session = self._address_by_session
-            self._address_by_session = {connection.session: connection.client for connection in connections}
-            self._addresses_expire_at = time.monotonic() + CLIENT_ADDRESS_TTL_S
+            self._remember_addresses(connections)
         return connections
+
+    def _remember_addresses(self, connections: Iterable[ClientConnection]) -> None:
+        self._earlier_address_by_session = self._address_by_session
+        self._address_by_session = {connection.session: connection.client for connection in connections}
+        self._addresses_expire_at = time.monotonic() + CLIENT_ADDRESS_TTL_S
 
     async def stop(self) -> None:
         await self._server_queries.stop()
 
 
-def match_writers(connections: Iterable[ClientConnection], zxids: Collection[int]) -> dict[int, ClientConnection]:
+def _match_writers_to_zxids(
+    connections: Iterable[ClientConnection], zxids: Collection[int]
+) -> dict[int, ClientConnection]:
     """Return the connections whose last write was one of these transactions, by transaction."""
     writer_by_zxid: dict[int, ClientConnection] = {}
     ambiguous_zxids = set()
@@ -104,7 +114,7 @@ def match_writers(connections: Iterable[ClientConnection], zxids: Collection[int
         zxid = connection.last_zxid
         if zxid is not None and zxid in zxids:
             if zxid in writer_by_zxid and writer_by_zxid[zxid].session != connection.session:
-                ambiguous_zxids.add(zxid)
+                ambiguous_zxids.add(zxid)  # several sessions name it, and only one can have made it
             writer_by_zxid[zxid] = connection
     return {zxid: connection for zxid, connection in writer_by_zxid.items() if zxid not in ambiguous_zxids}
 
@@ -113,17 +123,17 @@ def match_writers(connections: Iterable[ClientConnection], zxids: Collection[int
 class Writer:
     """A client's recorded writes.
 
-    `client` is its address without the port, "" if unknown. `busiest_path` is the znode that received most of the
+    `host` is its address without the port, "" if unknown. `busiest_path` is the znode that received most of the
     writes or, with `wrote_to_children`, whose children did.
     """
 
-    client: str
+    host: str
     writes: int
     busiest_path: str
     wrote_to_children: bool
 
 
-class _Target(NamedTuple):
+class _WriteTarget(NamedTuple):
     """What a client wrote to: a znode, or its children."""
 
     path: str
@@ -132,34 +142,34 @@ class _Target(NamedTuple):
 
 def rank_writers(write_counts: Iterable[WriteCount], limit: int) -> list[Writer]:
     """Return the clients with the most writes."""
-    targets_by_host: dict[str, Counter[_Target]] = defaultdict(Counter)
+    targets_by_host: dict[str, Counter[_WriteTarget]] = defaultdict(Counter)
     for write_count in write_counts:
         host, _, _port = write_count.client.rpartition(":")
-        targets_by_host[host][_to_target(write_count)] += write_count.writes
+        targets_by_host[host][_to_write_target(write_count)] += write_count.writes
 
     writers = []
     for host, writes_by_target in targets_by_host.items():
-        busiest, _ = writes_by_target.most_common(1)[0]
+        busiest_target, _ = writes_by_target.most_common(1)[0]
         writers.append(
             Writer(
-                client=host,
+                host=host,
                 writes=writes_by_target.total(),
-                busiest_path=busiest.path,
-                wrote_to_children=busiest.is_children,
+                busiest_path=busiest_target.path,
+                wrote_to_children=busiest_target.is_children,
             )
         )
-    writers.sort(key=lambda writer: (-writer.writes, writer.client))
+    writers.sort(key=lambda writer: (-writer.writes, writer.host))
     return writers[:limit]
 
 
-def _to_target(write_count: WriteCount) -> _Target:
+def _to_write_target(write_count: WriteCount) -> _WriteTarget:
     if write_count.operation in (Operation.CREATE, Operation.DELETE):
         # Clients that constantly create and delete children, as locks do, rarely reuse a name, so count by parent.
-        return _Target(paths.parent(write_count.path) or "/", is_children=True)
-    return _Target(write_count.path, is_children=write_count.operation == Operation.CHILDREN)
+        return _WriteTarget(paths.parent(write_count.path) or "/", is_children=True)
+    return _WriteTarget(write_count.path, is_children=write_count.operation == Operation.CHILDREN)
 
 
 async def _parse_connections(answer: CommandAnswer) -> tuple[ClientConnection, ...]:
     if len(answer.body) <= MAX_PARSED_ON_LOOP_BYTES:
         return parse_connections(answer)
-    return await asyncio.to_thread(parse_connections, answer)
+    return await asyncio.to_thread(parse_connections, answer)  # a long list would block the event loop

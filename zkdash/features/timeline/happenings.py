@@ -118,7 +118,7 @@ async def read_znode_changes(
         changes = await read_changes(recorder, cluster, ChangesQuery(cluster.name, start=since, end=until), MAX_LINES)
         lines += _describe_changes(cluster.name, changes)
         lines += _describe_gaps(cluster.name, changes, since)
-        is_truncated = is_truncated or changes.more
+        is_truncated = is_truncated or changes.has_more
 
     caveat = ""
     if len(recorded_clusters) < len(clusters):
@@ -135,7 +135,7 @@ def _describe_changes(cluster: str, changes: ChangeList) -> Iterator[Happening]:
             cluster=cluster,
             subject=change.path,
             what=f"{operation} by {change.client}." if change.client else f"{operation}.",
-            href=ChangesQuery(cluster, change.path, only=True).url(),
+            href=ChangesQuery(cluster, change.path, excludes_descendants=True).url(),
         )
 
 

@@ -12,7 +12,7 @@ from kazoo.protocol.states import ZnodeStat
 
 from zkdash.common.clock import format_iso_time
 from zkdash.features.recorder.pages import RECORDER
-from zkdash.features.recorder.restore import describe_unrecorded_children, past_znodes
+from zkdash.features.recorder.restore import describe_unrecorded_children, to_exported_znodes
 from zkdash.features.recorder.restore_page import (
     read_parents_with_unrecorded_children,
     read_requested_time,
@@ -344,12 +344,12 @@ async def _stream_recorded_export(
 ) -> web.StreamResponse:
     """Export what was recorded."""
     recorder = request.app[RECORDER]
-    if reason_if_unknown := await recorder.unknown_at(cluster.name, options.path, at, cluster.may_list):
+    if reason_if_unknown := await recorder.explain_unknown_state(cluster.name, options.path, at, cluster.may_list):
         raise web.HTTPNotFound(text=reason_if_unknown)
 
     changes = await read_visible_state(recorder, cluster, options.path, at)
     incomplete_parents = await read_parents_with_unrecorded_children(recorder, cluster, options.path, at, changes)
-    znodes = past_znodes(changes)
+    znodes = to_exported_znodes(changes)
     if not znodes and incomplete_parents:
         raise web.HTTPNotFound(text=describe_unrecorded_children(incomplete_parents))
     if not znodes:

@@ -28,7 +28,7 @@ from zkdash.common.spans import HOUR_MS
 from zkdash.ensemble.samples import ServerRole
 from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict
 from zkdash.features.alerts.silences import next_morning
-from zkdash.features.clusters.pages import choose_range
+from zkdash.features.clusters.pages import choose_time_range
 from zkdash.features.restart.advice import RULES
 from zkdash.features.restart.pages import REASON
 from zkdash.store.incidents import IncidentFilter
@@ -396,7 +396,7 @@ async def test_a_cluster_that_serves_names_what_is_to_be_acknowledged(tmp_path: 
 def test_lanes_start_shortly_before_the_problem(state: State, since_ms: int, watched_ms: int, range_: str) -> None:
     now = 1_800_000_000_000
     container: Any = SimpleNamespace(status=SimpleNamespace(state=state, since=now - since_ms))
-    assert choose_range(container, ClusterAlerts(), watched_ms, now) == range_
+    assert choose_time_range(container, ClusterAlerts(), watched_ms, now) == range_
 
 
 async def test_a_critical_problem_of_an_application_says_who_is_on_it(site: Site) -> None:

@@ -6,7 +6,7 @@ import math
 
 import pytest
 
-from zkdash.features.clusters.metrics import DESCRIPTIONS, GROUPS, OTHER, build_metric_rows, find_description
+from zkdash.features.clusters.metrics import DESCRIPTIONS, GROUPS, OTHER_GROUP, build_metric_rows, find_description
 from zkdash.web.core.formatting import format_value
 
 METRICS = {
@@ -43,7 +43,10 @@ def test_metric_with_a_summary_like_name_stays_plain() -> None:
 
 def test_unknown_metrics_are_shown_last_with_raw_names() -> None:
     assert row("from_the_future") == (("", "1,000,000"),)
-    assert (build_metric_rows(METRICS)[-1].name, build_metric_rows(METRICS)[-1].group) == ("from_the_future", OTHER)
+    assert (build_metric_rows(METRICS)[-1].name, build_metric_rows(METRICS)[-1].group) == (
+        "from_the_future",
+        OTHER_GROUP,
+    )
 
 
 def test_rows_are_found_by_name_explanation_and_group() -> None:

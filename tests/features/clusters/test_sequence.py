@@ -14,7 +14,7 @@ def test_a_loss_that_has_ended_has_one_line_with_its_length() -> None:
         Outage(40_000, 50_000, lost=True, ended=False, event_id=4),
     ]
     (line,) = describe_outages(outages, since=1000)
-    assert (line.at, line.what, line.href) == (26_000, "It was lost for 24 s", "/timeline/events/2")
+    assert (line.at, line.text, line.href) == (26_000, "It was lost for 24 s", "/timeline/events/2")
 
 
 def test_only_the_role_after_an_election_is_listed() -> None:

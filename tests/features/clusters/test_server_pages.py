@@ -144,13 +144,13 @@ async def test_warnings_name_unusual_servers(site: Site) -> None:
 def test_a_servers_state_is_a_word_and_a_shape(stands: str, word: str, display_state: str, role: str, why: str) -> None:
     view = view_of(f"leader, follower, {stands}")
     row = servers.build_row(view, view.servers[2], Sparkline("", ""), None)
-    assert (row.word, row.display_state, row.role, row.why) == (word, display_state, role, why)
+    assert (row.state_text, row.display_state, row.role, row.remarks) == (word, display_state, role, why)
 
 
 def test_leader_that_accepts_no_clients_is_shown_as_leader() -> None:
     view = view_of("follower, follower, not serving")
     row = servers.build_row(view, view.servers[2], Sparkline("", ""), None)
-    assert (row.word, row.role, row.why) == ("serving", "leader", "takes no clients (leaderServes=no)")
+    assert (row.state_text, row.role, row.remarks) == ("serving", "leader", "takes no clients (leaderServes=no)")
 
 
 @READS

@@ -20,15 +20,15 @@ from zkdash.web.core.rendering import render
 
 FIELDS = ("name", "servers", "path", "label")
 MAX_FIELD_LENGTH = 2000
-CONNECTION_TESTS = asyncio.Semaphore(2)
-"""Limits concurrent trials, because each one probes arbitrary servers that a user has entered."""
+CONNECTION_TEST_SLOTS = asyncio.Semaphore(2)
+"""Limits concurrent tests, because each one probes arbitrary servers that a user has entered."""
 
 
 async def show_form(request: web.Request) -> web.Response:
     """GET /add-cluster"""
     _require_trusted_user(request)
     check_for_unknown_parameters(request)
-    return _render_form(request, dict.fromkeys(FIELDS, ""), problems={}, trial=None)
+    return _render_form(request, dict.fromkeys(FIELDS, ""), problems={}, connection_test=None)
 
 
 async def submit_form(request: web.Request) -> web.Response:
@@ -36,58 +36,64 @@ async def submit_form(request: web.Request) -> web.Response:
     _require_trusted_user(request)
     body = await read_form(request, FIELDS)
     problems: dict[str, str] = {}
-    typed = {name: read_text_field(body, name, MAX_FIELD_LENGTH, problems) for name in FIELDS}
-    if any(cluster.name == typed["name"] for cluster in request.app[ZKDASH].config.clusters):
+    field_values = {name: read_text_field(body, name, MAX_FIELD_LENGTH, problems) for name in FIELDS}
+    if any(cluster.name == field_values["name"] for cluster in request.app[ZKDASH].config.clusters):
         problems["name"] = "A cluster with this name already exists."
     if problems:
-        return _render_form(request, typed, problems, trial=None)
+        return _render_form(request, field_values, problems, connection_test=None)
 
     try:
-        cluster = _parse_cluster(typed)
+        cluster = _parse_cluster(field_values)
     except InvalidFields as error:
-        return _render_form(request, typed, error.errors, trial=None)
+        return _render_form(request, field_values, error.errors, connection_test=None)
 
-    async with CONNECTION_TESTS:
-        return _render_form(request, typed, problems={}, trial=await try_cluster(cluster))
+    async with CONNECTION_TEST_SLOTS:
+        return _render_form(request, field_values, problems={}, connection_test=await try_cluster(cluster))
 
 
-def _parse_cluster(typed: dict[str, str]) -> ClusterConfig:
+def _parse_cluster(field_values: dict[str, str]) -> ClusterConfig:
     """Return the configuration that the form describes. Raises InvalidFields."""
     try:
-        values.name(typed["name"])
+        values.name(field_values["name"])  # raises ValueError if it's invalid
     except ValueError as error:
         raise InvalidFields({"name": f"{capitalise(str(error))}."}) from None
 
-    argument = f"{typed['name']}={typed['servers']}"
-    if path := typed["path"].strip("/"):
-        argument += f"/{path}"
+    # Check it like a cluster on the command line: name=servers/path.
+    cluster_argument = f"{field_values['name']}={field_values['servers']}"
+    if path := field_values["path"].strip("/"):
+        cluster_argument += f"/{path}"
     try:
-        return config.load([], {}, [argument], store_url="sqlite:///none.sqlite").clusters[0]
+        loaded = config.load([], {}, [cluster_argument], store_url="sqlite:///none.sqlite")  # the store isn't opened
     except ConfigError as error:
         raise InvalidFields({"servers": f"{capitalise(error.errors[0].allowed)}."}) from None
+    return loaded.clusters[0]
 
 
 def _render_form(
-    request: web.Request, typed: dict[str, str], problems: dict[str, str], trial: ConnectionTest | None
+    request: web.Request, field_values: dict[str, str], problems: dict[str, str], connection_test: ConnectionTest | None
 ) -> web.Response:
+    config_lines = ""
+    if connection_test is not None:
+        config_lines = format_config_section(connection_test.config, field_values["label"])
     return render(
         request,
         "clusters/add.html",
         status=400 if problems else 200,
-        form={"typed": typed, "problems": problems},
-        trial=trial,
-        lines=format_config_section(trial.config, typed["label"]) if trial is not None else "",
+        form={"typed": field_values, "problems": problems},
+        connection_test=connection_test,
+        config_lines=config_lines,
     )
 
 
 def _require_trusted_user(request: web.Request) -> None:
     """Raise 403 unless the user is an admin, or there is no sign-in and zkdash listens only on this machine.
 
-    A trial lets the user connect to any address in zkdash's network, so it requires trust.
+    A connection test lets the user connect to any address in zkdash's network, so it requires trust.
     """
     person = require_person(request)
-    listen = request.app[ZKDASH].config.web.listen
-    if person.via == "none" and not all(values.is_loopback(host) for host, _ in listen):
+    listen_addresses = request.app[ZKDASH].config.web.listen
+    is_signed_in = person.via != "none"
+    if not is_signed_in and not all(values.is_loopback(host) for host, _ in listen_addresses):
         raise web.HTTPForbidden(text="Without sign-in, clusters can be tried only if zkdash listens on this machine.")
-    if person.via != "none" and not person.is_admin:
+    if is_signed_in and not person.is_admin:
         raise web.HTTPForbidden(text="Only admins of all clusters can add a cluster.")

@@ -14,7 +14,7 @@ from zkdash.ensemble.samples import MemberType, Server, ServerRole
 from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict
 from zkdash.features.clusters import chart_data
 from zkdash.features.clusters import servers as server_rows
-from zkdash.features.clusters.chart_data import BY_METRIC, CHARTS, POINTS, ChartKind, ChartSeries
+from zkdash.features.clusters.chart_data import CHART_BY_METRIC, CHARTS, MAX_POINTS, ChartKind, ChartSeries
 from zkdash.features.clusters.pages import MAX_LISTED_OUTAGES, require_server
 from zkdash.features.clusters.views import CLUSTER_VIEWS
 from zkdash.timeline.events import WINDOWS_MS, Availability, Outage
@@ -288,7 +288,7 @@ def _to_cluster_json(cluster: ClusterFacts, verdict: Verdict | None = None) -> C
 def to_health_word(state: State, cause: Cause, verdict: Verdict | None) -> str:
     """Return the health of the servers if the cluster is connected, otherwise the state of zkdash's session."""
     if cause is Cause.STARTING:
-        return Health.UNKNOWN
+        return Health.UNKNOWN  # zkdash is still opening its first connection
     if state is State.CONNECTED and verdict is not None and verdict.health in CONCLUSIVE_HEALTHS:
         return verdict.health
     return HEALTH_BY_STATE[state]
@@ -319,12 +319,12 @@ async def get_server(request: web.Request) -> ServerDetails:
     """Get a server's state and metrics."""
     ensemble, server = require_server(request)
     full_sample = ensemble.full_samples.get(server.name)
-    metrics = server_rows.merge_metrics(ensemble, server.name)
+    metrics = server_rows.merge_latest_metrics(ensemble, server.name)
     refusals = ensemble.refusals.get(server.name, ())
     return ServerDetails(
         _to_server_json(ensemble, server),
         cluster=ensemble.cluster,
-        metrics={name: value for name, value in metrics.items() if math.isfinite(value)},
+        metrics={name: value for name, value in metrics.items() if math.isfinite(value)},  # JSON has no NaN
         metrics_at=None if full_sample is None else format_iso_time(full_sample.at),
         refusals=[ServerRefusal.from_object(refusal, command=refusal.command.title) for refusal in refusals],
     )
@@ -341,7 +341,7 @@ def _to_server_json(ensemble: EnsembleStatus, server: Server) -> ServerJson:
         peer=server.peer,
         configured=server.configured,
         told=server.listed,  # whether the ensemble lists it as a member
-        state=server_rows.determine_state(server.name, sample, ensemble.verdict),
+        state=server_rows.determine_server_state(server.name, sample, ensemble.verdict),
         zxid=None if sample is None or sample.zxid is None else f"0x{sample.zxid:x}",
         reason=server.other_ensemble or failure_reason,
     )
@@ -357,11 +357,11 @@ class SeriesParameters(Fields):
     points: The maximum number of intervals.
     """
 
-    metric: list[Annotated[str, Keywords(enum=list(BY_METRIC))]]
+    metric: list[Annotated[str, Keywords(enum=list(CHART_BY_METRIC))]]
     server: list[str]
     since: Id
     until: Id
-    points: Annotated[int, Keywords(minimum=2, maximum=POINTS, default=POINTS)]
+    points: Annotated[int, Keywords(minimum=2, maximum=MAX_POINTS, default=MAX_POINTS)]
 
 
 @get("/api/v1/clusters/{name}/series", tag="clusters", errors=[HTTPStatus.SERVICE_UNAVAILABLE], query=SeriesParameters)
@@ -370,48 +370,49 @@ async def get_series(request: web.Request) -> SeriesJson:
     query = Query(request)
     cluster = require_cluster(request)
     dashboard = request.app[ZKDASH]
-    charts = [_require_chart(metric) for metric in dict.fromkeys(query.texts("metric"))] or list(CHARTS)
+    requested_metrics = dict.fromkeys(query.texts("metric"))  # without repetitions
+    charts = [_require_chart(metric) for metric in requested_metrics] or list(CHARTS)
 
     until = query.integer("until") or now_ms()
     since = query.integer("since", default=until - DEFAULT_SPAN_MS)
     if since >= until:
         raise web.HTTPBadRequest(text="The parameter since must be before until.")
-    points = query.integer("points", default=POINTS, minimum=2, maximum=POINTS)
+    max_points = query.integer("points", default=MAX_POINTS, minimum=2, maximum=MAX_POINTS)
 
     ensemble = request.app[CLUSTER_VIEWS].latest_status(cluster.name)
     servers = query.texts("server") or [server.name for server in ensemble.servers]
     series = await chart_data.read_series(
-        dashboard.history, cluster.name, servers=servers, charts=charts, since=since, until=until, points=points
+        dashboard.history, cluster.name, servers=servers, charts=charts, since=since, until=until, max_points=max_points
     )
 
     lines: list[Line] = []
     for chart in charts:
-        lines += [_to_line_json(chart, server, series) for server in servers if (server, chart.metric) in series.lines]
+        lines += [_to_line_json(chart, server, series) for server in servers if series.has_points(server, chart.metric)]
     return SeriesJson.from_object(series, cluster=cluster.name, series=lines)
 
 
 def _require_chart(name: str) -> ChartKind:
-    chart = BY_METRIC.get(name)
+    chart = CHART_BY_METRIC.get(name)
     if chart is None:
-        raise web.HTTPBadRequest(text=f"There is no history of {name!r}. Allowed: {', '.join(BY_METRIC)}.")
+        raise web.HTTPBadRequest(text=f"There is no history of {name!r}. Allowed: {', '.join(CHART_BY_METRIC)}.")
     return chart
 
 
 def _to_line_json(chart: ChartKind, server: str, series: ChartSeries) -> Line:
-    points = series.lines[server, chart.metric]
-    triples = [point or (None, None, None) for point in points]
-    lowest = [minimum for minimum, _, _ in triples]
-    average = [mean for _, mean, _ in triples]
-    highest = [maximum for _, _, maximum in triples]
+    points = series.points_by_server_and_metric[server, chart.metric]
+    triples = [point or (None, None, None) for point in points]  # None: no data in this interval
+    minimums = [minimum for minimum, _, _ in triples]
+    averages = [average for _, average, _ in triples]
+    maximums = [maximum for _, _, maximum in triples]
 
-    has_no_spread = lowest == highest
+    has_no_spread = minimums == maximums  # then they only repeat the averages
     return Line(
         server=server,
         metric=chart.metric,
         unit=chart.unit,
-        avg=average,
-        min=None if has_no_spread else lowest,
-        max=None if has_no_spread else highest,
+        avg=averages,
+        min=None if has_no_spread else minimums,
+        max=None if has_no_spread else maximums,
     )
 
 
@@ -419,16 +420,17 @@ def _to_line_json(chart: ChartKind, server: str, series: ChartSeries) -> Line:
 async def get_availability(request: web.Request) -> AvailabilityJson:
     """Get a cluster's availability over the last 24 hours, 7, 30 and 90 days."""
     cluster = require_cluster(request)
-    by_window = await compute_availability_by_window(visible_to(request).events, cluster, now_ms())
+    availability_by_window = await compute_availability_by_window(visible_to(request).events, cluster, now_ms())
     return AvailabilityJson(
-        cluster=cluster.name, windows=[_to_window_json(name, window) for name, window in by_window.items()]
+        cluster=cluster.name,
+        windows=[_to_window_json(window, availability) for window, availability in availability_by_window.items()],
     )
 
 
-def _to_window_json(name: str, availability: Availability) -> WindowJson:
+def _to_window_json(window: str, availability: Availability) -> WindowJson:
     return WindowJson.from_object(
         availability,
-        window=name,
+        window=window,
         up=availability.up_ms / 1000,
         suspended=availability.suspended_ms / 1000,
         lost=availability.lost_ms / 1000,

@@ -13,9 +13,9 @@ from zkdash.history import HistoryService
 from zkdash.web.core.time_range import CUSTOM_RANGE, TimelineQuery, floor_to_second, parse_timeline_query
 from zkdash.web.core.urls import url_for_cluster, with_query
 
-FORMS = {"charts": "Charts", "tables": "Tables"}
+DISPLAY_TITLES = {"charts": "Charts", "tables": "Tables"}
 MIN_SPAN_MS = 5_000
-POINTS = 600
+MAX_POINTS = 600
 """The maximum number of points in a series."""
 Point = tuple[float, float, float] | None
 """(minimum, average, maximum) of an interval; None if there's no data."""
@@ -25,47 +25,51 @@ Point = tuple[float, float, float] | None
 class ChartKind:
     """A chart. `metric` is its name in URLs and the API; `unit` is "ms", "B", "/s", "ms/s" or "".
 
-    Of an `average`, the server reports the sum and the number of values, which are stored instead of `metric` itself.
-    The scale starts at 0, except for a `level`: a large value that hardly changes would look flat, so its scale covers
-    only its range. `full` metrics are only reported by AdminServer or `mntr`.
+    If it `is_average`, the server reports the sum and the number of values, which are stored instead of `metric`.
+    A large value that hardly changes would look flat if the scale started at 0, so its scale covers only its range.
+    Only AdminServer and `mntr` report the metrics that need a full probe.
     """
 
     metric: str
     title: str
     text: str
     unit: str = ""
-    average: bool = False
-    level: bool = False
-    full: bool = True
+    is_average: bool = False
+    scale_starts_at_zero: bool = True
+    needs_full_probe: bool = True
 
     @property
-    def stored(self) -> tuple[str, ...]:
+    def stored_metrics(self) -> tuple[str, ...]:
         """The stored metrics that this chart needs."""
-        return (f"sum_{self.metric}", f"cnt_{self.metric}") if self.average else (self.metric,)
+        if self.is_average:
+            return f"sum_{self.metric}", f"cnt_{self.metric}"
+        return (self.metric,)
 
 
 CHARTS = tuple(ChartKind(metric, **fields) for metric, fields in read_toml(__file__, "charts.toml").items())
-BY_METRIC = {chart.metric: chart for chart in CHARTS}
+CHART_BY_METRIC = {chart.metric: chart for chart in CHARTS}
 
 
 @dataclass(frozen=True, slots=True)
 class ChartQuery:
-    """A selection of charts. Empty `servers` and `metrics` mean all. `form` is one of FORMS."""
+    """A selection of charts. Empty `servers` and `metrics` mean all. `display_as` is one of DISPLAY_TITLES."""
 
     cluster: str
     time: TimelineQuery
     servers: tuple[str, ...] = ()
     metrics: tuple[str, ...] = ()
-    form: str = "charts"
+    display_as: str = "charts"
 
     @property
     def charts(self) -> tuple[ChartKind, ...]:
         """The selected charts, in the same order as CHARTS."""
-        return tuple(chart for chart in CHARTS if not self.metrics or chart.metric in self.metrics)
+        if not self.metrics:
+            return CHARTS
+        return tuple(chart for chart in CHARTS if chart.metric in self.metrics)
 
-    def url(self, **changes: Any) -> str:
-        """Return the URL of this selection, with changes."""
-        return with_query(f"{url_for_cluster(self.cluster)}/charts", replace(self, **changes).parameters())
+    def url(self, **overrides: Any) -> str:
+        """Return the URL of this selection, with some fields replaced."""
+        return with_query(f"{url_for_cluster(self.cluster)}/charts", replace(self, **overrides).parameters())
 
     def parameters(self) -> Mapping[str, object]:
         """Return the query parameters that differ from their defaults."""
@@ -73,7 +77,7 @@ class ChartQuery:
         return {key: time_parameters[key] for key in ("range", "from", "to")} | {
             "server": list(self.servers),
             "metric": list(self.metrics),
-            "as": self.form if self.form != "charts" else None,
+            "as": self.display_as if self.display_as != "charts" else None,
         }
 
     def url_moved_back(self, now: int, fraction: float) -> str:
@@ -83,8 +87,9 @@ class ChartQuery:
         """
         since = self.time.since(now)
         until = self.time.until(now)
-        shift = min(round((until - since) * -fraction), now - until)
-        return self._url_for_range(since + shift, until + shift, now)
+        shift_ms = -round((until - since) * fraction)
+        shift_ms = min(shift_ms, now - until)  # not into the future
+        return self._url_for_range(since + shift_ms, until + shift_ms, now)
 
     def url_zoomed_out(self, now: int) -> str:
         """Return the URL of a range twice as long with the same centre, ending now at the latest."""
@@ -97,41 +102,43 @@ class ChartQuery:
     def _url_for_range(self, since: int, until: int, now: int) -> str:
         """Return the URL of a custom range, rounded to seconds. A range that ends now stays live."""
         start = floor_to_second(since)
-        end = floor_to_second(until) if until < now else None
+        end = floor_to_second(until) if until < now else None  # without an end, the range stays live
         return self.url(time=replace(self.time, range=CUSTOM_RANGE, start=start, end=end))
 
 
 def parse_chart_query(
-    cluster: str, query: MultiMapping[str], servers: Collection[str]
+    cluster: str, query: MultiMapping[str], existing_servers: Collection[str]
 ) -> tuple[ChartQuery, dict[str, str]]:
-    """Return the selection in a query, and errors by field. `servers` are the existing ones; others are an error."""
-    timeline_query, problems = parse_timeline_query(query)
-    period = replace(timeline_query, clusters=(), states=(), before=None)
+    """Return the selection in a query, and errors by field."""
+    timeline_query, problem_by_field = parse_timeline_query(query)
+    period = replace(timeline_query, clusters=(), states=(), before=None)  # charts use only its time range
 
     selected_servers = []
     for server in dict.fromkeys(query.getall("server", [])):
-        if server in servers:
+        if server in existing_servers:
             selected_servers.append(server)
         elif server:
-            problems["server"] = f"{cluster} has no server {server!r}."
+            problem_by_field["server"] = f"{cluster} has no server {server!r}."
 
     selected_metrics = []
     for metric in dict.fromkeys(query.getall("metric", [])):
-        if metric in BY_METRIC:
+        if metric in CHART_BY_METRIC:
             selected_metrics.append(metric)
         elif metric:
-            problems["metric"] = f"There is no chart of {metric!r}. Allowed: {', '.join(BY_METRIC)}."
+            problem_by_field["metric"] = f"There is no chart of {metric!r}. Allowed: {', '.join(CHART_BY_METRIC)}."
 
-    form = query.get("as") or "charts"
-    if form not in FORMS:
-        problems["as"] = f"{form!r} isn't a format. Allowed: {' or '.join(FORMS)}."
-        form = "charts"
+    display_as = query.get("as") or "charts"
+    if display_as not in DISPLAY_TITLES:
+        problem_by_field["as"] = f"{display_as!r} isn't a format. Allowed: {' or '.join(DISPLAY_TITLES)}."
+        display_as = "charts"
 
     if period.end is not None and period.start is not None and period.end - period.start < MIN_SPAN_MS:
-        problems.setdefault("to", f"A custom range must be at least {MIN_SPAN_MS // 1000} s long.")
+        problem_by_field.setdefault("to", f"A custom range must be at least {MIN_SPAN_MS // 1000} s long.")
 
-    selection = ChartQuery(cluster, period, servers=tuple(selected_servers), metrics=tuple(selected_metrics), form=form)
-    return selection, problems
+    selection = ChartQuery(
+        cluster, period, servers=tuple(selected_servers), metrics=tuple(selected_metrics), display_as=display_as
+    )
+    return selection, problem_by_field
 
 
 @dataclass(frozen=True, slots=True)
@@ -141,12 +148,16 @@ class ChartSeries:
     times: Sequence[int]
     step_ms: int
     rolled: bool
-    lines: dict[tuple[str, str], list[Point]]
-    """The points by (server, metric of the chart)."""
+    """Whether the values are stored averages, not single samples."""
+    points_by_server_and_metric: dict[tuple[str, str], list[Point]]
 
-    def line(self, server: str, metric: str) -> list[Point]:
-        """Return a server's points; empty if there's no data."""
-        return self.lines.get((server, metric)) or [None] * len(self.times)
+    def has_points(self, server: str, metric: str) -> bool:
+        return (server, metric) in self.points_by_server_and_metric
+
+    def get_points(self, server: str, metric: str) -> list[Point]:
+        """Return a server's points, one for each of `times`."""
+        no_data: list[Point] = [None] * len(self.times)
+        return self.points_by_server_and_metric.get((server, metric)) or no_data
 
 
 async def read_series(
@@ -156,21 +167,30 @@ async def read_series(
     charts: Collection[ChartKind],
     since: int,
     until: int,
-    points: int = POINTS,
+    max_points: int = MAX_POINTS,
 ) -> ChartSeries:
     """Read the data of these charts. Raises StoreUnavailable."""
-    metrics = list(dict.fromkeys(name for chart in charts for name in chart.stored))
-    recorded = await history.series(cluster, list(servers), metrics, since, until, points)
+    metrics = list(dict.fromkeys(name for chart in charts for name in chart.stored_metrics))
+    recorded = await history.series(cluster, list(servers), metrics, since, until, max_points)
 
-    lines: dict[tuple[str, str], list[Point]] = {}
+    points_by_server_and_metric: dict[tuple[str, str], list[Point]] = {}
     for chart in charts:
         for server in servers:
-            stored_series = [recorded.series.get((server, name)) for name in chart.stored]
-            if any(stored_series):
-                lines[server, chart.metric] = (
-                    _divide_sums_by_counts(*stored_series) if chart.average else list(stored_series[0] or [])
-                )
-    return ChartSeries(recorded.times, recorded.step_ms, recorded.rolled, lines)
+            stored_series = [recorded.series.get((server, name)) for name in chart.stored_metrics]
+            if not any(stored_series):
+                continue
+            if chart.is_average:
+                sums, counts = stored_series
+                points = _divide_sums_by_counts(sums, counts)
+            else:
+                points = list(stored_series[0] or [])
+            points_by_server_and_metric[server, chart.metric] = points
+    return ChartSeries(
+        times=recorded.times,
+        step_ms=recorded.step_ms,
+        rolled=recorded.rolled,
+        points_by_server_and_metric=points_by_server_and_metric,
+    )
 
 
 def _divide_sums_by_counts(sums: Sequence[Point] | None, counts: Sequence[Point] | None) -> list[Point]:
@@ -187,7 +207,7 @@ def _divide_sum_by_count(total: Point, count: Point) -> Point:
     _, average_total, _ = total
     _, average_count, _ = count
     if average_count <= 0:
-        return None
+        return None  # nothing was measured in this interval
 
     mean = average_total / average_count
-    return mean, mean, mean
+    return mean, mean, mean  # the minimum and the maximum aren't known

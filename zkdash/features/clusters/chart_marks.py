@@ -16,7 +16,7 @@ from zkdash.ensemble.server_states import (
     find_elections,
     list_newest_periods,
 )
-from zkdash.features.clusters.servers import element_id
+from zkdash.features.clusters.servers import to_element_id
 from zkdash.rules.catalog import is_about_data
 from zkdash.timeline.events import Event, LaneSegment
 from zkdash.timeline.wording import describe_event, format_event_title
@@ -35,7 +35,7 @@ MAX_LISTED_PERIODS = 100
 FIRST_PROBES_WITHIN_MS = 10_000
 """How long after its start zkdash may take for its first probes."""
 MIN_RANGE_MS = 1000
-TROUBLE_STATES = (
+PROBLEM_STATES = (
     ServerState.READ_ONLY,
     ServerState.NOT_SERVING,
     ServerState.CLOSING,
@@ -43,15 +43,15 @@ TROUBLE_STATES = (
     ServerState.SILENT,
 )
 """The server states that are problems. They are drawn last, so that they lie on top, and have a minimum width."""
-DRAWING_ORDER = (*(state for state in ServerState if state not in TROUBLE_STATES), *TROUBLE_STATES)
+DRAWING_ORDER = (*(state for state in ServerState if state not in PROBLEM_STATES), *PROBLEM_STATES)
 
 
 @dataclass(frozen=True, slots=True)
 class ChartMark:
-    """An event at a time (UTC ms) and at `x` percent of the axis. `kind` selects its shape and colour."""
+    """An event at a time (UTC ms) and its position on the axis. `kind` selects its shape and colour."""
 
     at: int
-    x: float
+    x_percent: float
     kind: str
     text: str
     href: str
@@ -61,9 +61,9 @@ class ChartMark:
 class ClusterLanes:
     """The rendered lanes of a cluster from `since` to `until` (UTC ms), and their axis."""
 
-    session: Markup
-    marks: Markup
-    roles_by_server: Mapping[str, Markup]
+    session_lane: Markup
+    event_lane: Markup
+    role_lane_by_server: Mapping[str, Markup]
     newest_periods: Sequence[tuple[str, StatePeriod]]
     """The servers' states as a list, each with its server."""
     ticks: Sequence[lanes.Tick]
@@ -73,7 +73,7 @@ class ClusterLanes:
     """The full length of a live range; 0 for a fixed one."""
 
     @property
-    def has_max_periods(self) -> bool:
+    def may_lack_older_periods(self) -> bool:
         """Whether older periods may be missing in the list."""
         return len(self.newest_periods) == MAX_LISTED_PERIODS
 
@@ -87,7 +87,8 @@ async def read_lanes(
     """
     name = cluster.name
     session_states = (await visible.events.lanes([name], since, until))[name]
-    if live_span_ms:
+    is_live = live_span_ms != 0
+    if is_live:  # don't show the time before zkdash began to watch
         since = lanes.find_axis_start([session_states], since, until)
 
     events = await visible.events.find(clusters=[name], since=since, until=until, limit=MAX_EVENT_MARKS)
@@ -113,13 +114,9 @@ async def read_lanes_since_first_probe(
     server_changes = await visible.unfiltered.server_states.between(name, since, until)
 
     watched_since = min((segment.start for segment in session_states if segment.state is not None), default=since)
-    if watched_since > since:
-        first_probe_times = [
-            change.at
-            for change in server_changes
-            if change.was is None and change.at < watched_since + FIRST_PROBES_WITHIN_MS
-        ]
-        since = min(max([watched_since, *first_probe_times]), until - MIN_RANGE_MS)
+    if watched_since > since:  # zkdash began to watch within the range
+        all_probed_at = _find_end_of_first_probes(server_changes, watched_since)
+        since = min(all_probed_at, until - MIN_RANGE_MS)
     return render_lanes(
         cluster,
         servers,
@@ -130,6 +127,16 @@ async def read_lanes_since_first_probe(
         until=until,
         live_span_ms=live_span_ms,
     )
+
+
+def _find_end_of_first_probes(server_changes: Iterable[ServerStateChange], watched_since: int) -> int:
+    """Return the time (UTC ms) by which each server had been probed once after zkdash began to watch."""
+    ended_at = watched_since
+    for change in server_changes:
+        is_first_probe = change.was is None
+        if is_first_probe and change.at < watched_since + FIRST_PROBES_WITHIN_MS:
+            ended_at = max(ended_at, change.at)
+    return ended_at
 
 
 def render_lanes(
@@ -145,65 +152,69 @@ def render_lanes(
     """Like `read_lanes`, for data that has been read. Without data, it shows only the session's current state."""
     name = cluster.name
     watched_intervals = [(segment.start, segment.end) for segment in session_states if segment.state is not None]
-    states = build_state_periods(server_changes, _merge_adjacent(watched_intervals), since, until)
-    periods_by_server = {server: states.get(server, ()) for server in servers}
-    lane = build_lane(cluster, session_states, until, to_now=bool(live_span_ms))
-    marks = _list_marks(name, events, states, since=since, until=until)
+    all_periods_by_server = build_state_periods(
+        server_changes, _merge_adjacent_intervals(watched_intervals), since, until
+    )
+    periods_by_server = {server: all_periods_by_server.get(server, ()) for server in servers}
+    is_live = live_span_ms != 0
+    session_lane = build_lane(cluster, session_states, until, to_now=is_live)
+    marks = _list_marks(name, events, all_periods_by_server, since=since, until=until)
 
     return ClusterLanes(
-        session=render_swimlane(name, lane, since, until, live=live_span_ms),
-        marks=fragment("clusters/_chart_marks.html", marks=marks, since=since, until=until, live=live_span_ms),
-        roles_by_server={
+        session_lane=render_swimlane(name, session_lane, since, until, live=live_span_ms),
+        event_lane=fragment("clusters/_chart_marks.html", marks=marks, since=since, until=until, live=live_span_ms),
+        role_lane_by_server={
             server: _render_role_lane(server, periods, since=since, until=until, live_span_ms=live_span_ms)
             for server, periods in periods_by_server.items()
         },
         newest_periods=list_newest_periods(periods_by_server, MAX_LISTED_PERIODS),
-        ticks=lanes.list_ticks(since, until, extends_to_present=bool(live_span_ms)),
+        ticks=lanes.list_ticks(since, until, extends_to_present=is_live),
         since=since,
         until=until,
         live_span_ms=live_span_ms,
     )
 
 
-def _merge_adjacent(intervals: Iterable[tuple[int, int]]) -> list[tuple[int, int]]:
+def _merge_adjacent_intervals(intervals: Iterable[tuple[int, int]]) -> list[tuple[int, int]]:
     """Merge adjacent intervals into one."""
     merged: list[tuple[int, int]] = []
     for start, end in intervals:
-        if merged and merged[-1][1] == start:
-            merged[-1] = merged[-1][0], end
-        else:
-            merged.append((start, end))
+        if merged:
+            previous_start, previous_end = merged[-1]
+            if previous_end == start:
+                merged[-1] = previous_start, end
+                continue
+        merged.append((start, end))
     return merged
 
 
 def _list_marks(
-    cluster: str, events: Iterable[Event], states: Mapping[str, tuple[StatePeriod, ...]], since: int, until: int
+    cluster: str,
+    events: Iterable[Event],
+    periods_by_server: Mapping[str, tuple[StatePeriod, ...]],
+    since: int,
+    until: int,
 ) -> list[ChartMark]:
     """Return the events and elections of a range, oldest first."""
-    span = max(until - since, 1)
+    range_ms = max(until - since, 1)
 
-    def to_percent(at: int) -> float:
-        return round((at - since) * 100 / span, 3)
+    def build_mark(at: int, kind: str, text: str, href: str) -> ChartMark:
+        return ChartMark(at=at, x_percent=round((at - since) * 100 / range_ms, 3), kind=kind, text=text, href=href)
 
-    chart_marks = [
-        ChartMark(event.at, to_percent(event.at), kind, _describe_event(event), url_for_event(event.id))
-        for event in events
-        if (kind := _choose_mark_kind(event)) is not None
-    ]
-
-    for elected_at, server in find_elections(dict(states)):
+    marks = []
+    for event in events:
+        kind = _choose_mark_kind(event)
+        if kind is not None:
+            marks.append(build_mark(event.at, kind, _describe_event(event), url_for_event(event.id)))
+    for elected_at, leader in find_elections(dict(periods_by_server)):
         if since <= elected_at < until:
-            chart_marks.append(
-                ChartMark(
-                    elected_at, to_percent(elected_at), "election", f"{server} leads", url_for_server(cluster, server)
-                )
-            )
-    return sorted(chart_marks, key=lambda mark: mark.at)
+            marks.append(build_mark(elected_at, "election", f"{leader} leads", url_for_server(cluster, leader)))
+    return sorted(marks, key=lambda mark: mark.at)
 
 
 def _describe_event(event: Event) -> str:
     """Describe an event, without the details of applications."""
-    if is_about_data(event.rule):
+    if is_about_data(event.rule):  # leave out its subject and reason, which have details of applications
         return as_sentence(format_event_title(replace(event, subject="")))
     return describe_event(event)
 
@@ -213,19 +224,21 @@ def _choose_mark_kind(event: Event) -> str | None:
     if event.kind == "rule":
         return "resolved" if event.cause == "resolved" else "firing"
     state = words.name_event_state(event)
-    return None if state == "notice" else state
+    return None if state == "notice" else state  # notices get no mark
 
 
 def _render_role_lane(server: str, periods: Sequence[StatePeriod], since: int, until: int, live_span_ms: int) -> Markup:
     """Render a server's states as a lane."""
     spans = [LaneSpan(period.state, period.start, period.end) for period in periods]
-    extends_to_present = bool(live_span_ms and periods and periods[-1].end >= until)
-    summary = ", ".join(dict.fromkeys(period.state for period in periods)) or "nothing recorded"
+    is_live = live_span_ms != 0
+    extends_to_present = is_live and bool(periods) and periods[-1].end >= until
+    distinct_states = dict.fromkeys(period.state for period in periods)
+    summary = ", ".join(distinct_states) or "nothing recorded"
     return fragment(
         "clusters/_role_lane.html",
-        id=f"lane-{element_id(server)}",
-        words=f"{server}: {summary}",
-        bars=lanes.lay_out_bars(spans, since, until, extends_to_present, DRAWING_ORDER, TROUBLE_STATES),
+        id=f"lane-{to_element_id(server)}",
+        label=f"{server}: {summary}",
+        bars=lanes.lay_out_bars(spans, since, until, extends_to_present, DRAWING_ORDER, PROBLEM_STATES),
         since=since,
         until=until,
         live=live_span_ms,

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from typing import NamedTuple
 from urllib.parse import quote
 
 from aiohttp import web
@@ -11,7 +12,7 @@ from aiohttp import web
 from zkdash.common.clock import format_duration, now_ms
 from zkdash.ensemble.verdict import Health
 from zkdash.features.clusters import chart_data
-from zkdash.features.clusters.chart_data import FORMS, ChartKind, ChartQuery, ChartSeries, Point
+from zkdash.features.clusters.chart_data import DISPLAY_TITLES, ChartKind, ChartQuery, ChartSeries, Point
 from zkdash.features.clusters.chart_marks import read_lanes
 from zkdash.web.core import ZKDASH, query
 from zkdash.web.core.formatting import format_value
@@ -28,18 +29,25 @@ MAX_TABLE_ROWS = 600
 class Cell:
     """A table's value, with the minimum and maximum of its interval if they differ."""
 
-    avg: float | None
+    average: float | None
     text: str
-    range: str = ""
+    min_to_max: str = ""
+
+
+class TableRow(NamedTuple):
+    """The start of an interval (UTC ms), and a cell for each server."""
+
+    at: int
+    cells: list[Cell]
 
 
 @dataclass(frozen=True, slots=True)
 class ChartTable:
-    """The numbers of a chart: rows of (UTC ms, a cell for each server), newest first."""
+    """The numbers of a chart, newest first."""
 
     chart: ChartKind
     servers: Sequence[str]
-    rows: list[tuple[int, list[Cell]]]
+    rows: list[TableRow]
     unlisted_count: int
     api_url: str
 
@@ -51,25 +59,26 @@ async def show_charts(request: web.Request) -> web.Response:
     ensemble = dashboard.ensemble.latest(cluster.name)
     all_servers = [server.name for server in ensemble.servers] if ensemble is not None else []
 
-    selection, problems = chart_data.parse_chart_query(cluster.name, request.query, all_servers)
-    servers = list(selection.servers) or all_servers
+    chart_query, problems = chart_data.parse_chart_query(cluster.name, request.query, all_servers)
+    servers = list(chart_query.servers) or all_servers
     now = now_ms()
-    since = selection.time.since(now)
-    until = selection.time.until(now)
+    since = chart_query.time.since(now)
+    until = chart_query.time.until(now)
 
     lanes = None
     tables = []
     if servers and not problems:
         lanes = await read_lanes(
-            visible_to(request), cluster, servers, since=since, until=until, live_span_ms=selection.time.live
+            visible_to(request), cluster, servers, since=since, until=until, live_span_ms=chart_query.time.live
         )
-        since = lanes.since
-        if selection.form == "tables":
+        since = lanes.since  # later than requested if zkdash hasn't watched the cluster that long
+        if chart_query.display_as == "tables":
             series = await chart_data.read_series(
-                dashboard.history, cluster.name, servers=servers, charts=selection.charts, since=since, until=until
+                dashboard.history, cluster.name, servers=servers, charts=chart_query.charts, since=since, until=until
             )
             tables = [
-                _build_table(selection, chart, servers, series, since=since, until=until) for chart in selection.charts
+                _build_table(chart_query, chart, servers, series, since=since, until=until)
+                for chart in chart_query.charts
             ]
 
     typed_range = {key: request.query.get(key, "") for key in ("from", "to")}
@@ -78,50 +87,51 @@ async def show_charts(request: web.Request) -> web.Response:
         "clusters/charts.html",
         status=400 if problems else 200,
         cluster=cluster,
-        view=selection,
+        chart_query=chart_query,
         problems=problems,
-        typed_range=typed_range | _format_custom_range(selection),
+        typed_range=typed_range | _format_custom_range(chart_query),
         ranges=RANGE_WORDS,
-        forms=FORMS,
+        forms=DISPLAY_TITLES,
         servers=all_servers,
         selected_servers=servers,
-        probed=ensemble is None or ensemble.verdict.health is not Health.NOT_PROBED,
-        history_trouble=dashboard.history.trouble,
-        size=dashboard.history.size(),
+        is_probed=ensemble is None or ensemble.verdict.health is not Health.NOT_PROBED,
+        history_error=dashboard.history.trouble,
+        history_size=dashboard.history.size(),
         resolution=f"{format_duration(until - since)}; drag to zoom",
         lanes=lanes,
         tables=tables,
     )
 
 
-def _format_custom_range(selection: ChartQuery) -> dict[str, str]:
+def _format_custom_range(chart_query: ChartQuery) -> dict[str, str]:
     """Return the values of the form's fields for a custom time range."""
     fields = {
-        "from": query.format_datetime_local(selection.time.start),
-        "to": query.format_datetime_local(selection.time.end),
+        "from": query.format_datetime_local(chart_query.time.start),
+        "to": query.format_datetime_local(chart_query.time.end),
     }
     return {key: text for key, text in fields.items() if text}
 
 
 def _build_table(
-    selection: ChartQuery, chart: ChartKind, servers: Sequence[str], series: ChartSeries, since: int, until: int
+    chart_query: ChartQuery, chart: ChartKind, servers: Sequence[str], series: ChartSeries, since: int, until: int
 ) -> ChartTable:
     """Return a chart's numbers as a table, leaving out times without data."""
-    lines = [series.line(server, chart.metric) for server in servers]
-    rows = [
-        (at, [_to_cell(line[index], chart.unit) for line in lines])
-        for index, at in enumerate(series.times)
-        if any(line[index] is not None for line in lines)
-    ]
+    points_of_servers = [series.get_points(server, chart.metric) for server in servers]
+    rows = []
+    for index, at in enumerate(series.times):
+        points_at_time = [points[index] for points in points_of_servers]
+        if any(point is not None for point in points_at_time):
+            rows.append(TableRow(at, [_to_cell(point, chart.unit) for point in points_at_time]))
+    rows.reverse()  # newest first
 
     api_url = with_query(
-        url_for(f"/api/v1/clusters/{quote(selection.cluster, safe='')}/series"),
-        {"metric": chart.metric, "server": list(selection.servers), "since": since, "until": until},
+        url_for(f"/api/v1/clusters/{quote(chart_query.cluster, safe='')}/series"),
+        {"metric": chart.metric, "server": list(chart_query.servers), "since": since, "until": until},
     )
     return ChartTable(
         chart=chart,
         servers=servers,
-        rows=rows[::-1][:MAX_TABLE_ROWS],
+        rows=rows[:MAX_TABLE_ROWS],
         unlisted_count=max(len(rows) - MAX_TABLE_ROWS, 0),
         api_url=api_url,
     )
@@ -131,10 +141,14 @@ def _to_cell(point: Point, unit: str) -> Cell:
     """Format a data point as a table cell."""
     if point is None:
         return Cell(None, "–")
-    low, average, high = point
-    bounds = "" if low == high else f"{_format_value(low, unit)} to {_format_value(high, unit)}"
-    return Cell(average, _format_value(average, unit), bounds)
+
+    minimum, average, maximum = point
+    min_to_max = (
+        "" if minimum == maximum else f"{_format_cell_value(minimum, unit)} to {_format_cell_value(maximum, unit)}"
+    )
+    return Cell(average, _format_cell_value(average, unit), min_to_max)
 
 
-def _format_value(value: float, unit: str) -> str:
+def _format_cell_value(value: float, unit: str) -> str:
+    # The table's heading names the unit. Only bytes keep theirs, because they may be shown as KiB or MiB.
     return format_value(value, "B" if unit == "B" else "")

@@ -42,17 +42,17 @@ class ClientsQuery:
     address: str = ""
     counts_watches: bool = False
 
-    def url(self, **changes: Any) -> str:
-        """Return the URL of the same page with changes."""
+    def url(self, **overrides: Any) -> str:
+        """Return the URL of the same page with some parameters replaced."""
         parameters = {
             "sort": self.sort if self.sort is not ClientSort.CONNECTIONS else "",
             "find": self.search_text,
             "address": self.address,
             "watches": 1 if self.counts_watches else "",
         }
-        return with_query(f"{url_for_cluster(self.cluster)}/clients", parameters | changes)
+        return with_query(f"{url_for_cluster(self.cluster)}/clients", parameters | overrides)
 
-    def select(self, connected: ConnectedClients) -> list[Client]:
+    def filter_and_sort(self, connected: ConnectedClients) -> list[Client]:
         """Return the clients that match the query, sorted."""
         clients = [client for client in connected.clients if self.search_text in client.address]
         if self.address:
@@ -66,7 +66,7 @@ class ClientsView:
 
     clients: list[Client]
     matching_count: int
-    near_limit: tuple[Client, ...]
+    near_connection_limit: tuple[Client, ...]
     idle_count: int
     roles_by_address: dict[str, tuple[str, ...]]
 
@@ -95,12 +95,12 @@ async def show_clients(request: web.Request) -> web.Response:
 
 
 def _build_view(connected: ConnectedClients, query: ClientsQuery, applications: ClusterApplications) -> ClientsView:
-    matching = query.select(connected)
+    matching = query.filter_and_sort(connected)
     listed_clients = matching[:MAX_LISTED]
     return ClientsView(
         clients=listed_clients,
         matching_count=len(matching),
-        near_limit=connected.near,
+        near_connection_limit=connected.near,
         idle_count=sum(client.only_pings for client in connected.clients),
         roles_by_address={
             client.address: _find_client_roles(client.sessions, connected, applications) for client in listed_clients
@@ -112,8 +112,12 @@ def _find_client_roles(
     sessions: Sequence[ClientSession], connected: ConnectedClients, applications: ClusterApplications
 ) -> tuple[str, ...]:
     """Return the roles that the ephemeral znodes of these sessions show, and "zkdash" if one is its own."""
-    roles = list_owner_roles(applications, connected.list_ephemeral_paths(sessions)) if applications.statuses else ()
-    return (*roles, "zkdash") if any(session.connection.is_own for session in sessions) else roles
+    roles: tuple[str, ...] = ()
+    if applications.statuses:
+        roles = list_owner_roles(applications, connected.list_ephemeral_paths(sessions))
+    if any(session.connection.is_own for session in sessions):
+        roles += ("zkdash",)
+    return roles
 
 
 def read_clients_query(request: web.Request) -> ClientsQuery:

@@ -207,14 +207,17 @@ async def get_holder(request: web.Request) -> Holder:
     """
     cluster, path = require_znode(request)
     report = await request.app[SERVER_QUERIES].find_owner(cluster, path)
+    connections = [
+        SessionConnectionJson.from_object(listed.connection, server=listed.server) for listed in report.seats
+    ]
     return Holder.from_object(
         report,
-        kind=report.kind.partition(":")[0],
+        kind=report.kind.partition(":")[0],  # without the explanation after the colon
         session_id=report.session,
-        connections=[SessionConnectionJson.from_object(seat.connection, server=seat.server) for seat in report.seats],
+        connections=connections,
         others_outside=report.outside,
-        servers=report.heard,
-        not_told=report.gaps,
+        servers=report.heard,  # those that answered
+        not_told=report.gaps,  # the missing answers
     )
 
 
@@ -229,7 +232,11 @@ async def get_watchers(request: web.Request) -> Watchers:
     report = await request.app[SERVER_QUERIES].find_watchers(cluster, path)
     watchers = [_to_watcher_json(watcher) for watcher in report.watchers]
     return Watchers.from_object(
-        report, exists=report.there, watchers=watchers, servers=report.heard, not_told=report.gaps
+        report,
+        exists=report.there,
+        watchers=watchers,
+        servers=report.heard,  # those that answered
+        not_told=report.gaps,  # the missing answers
     )
 
 
@@ -256,14 +263,17 @@ async def get_clients(request: web.Request) -> Clients:
     connected = await fetch_clients(
         request.app[SERVER_QUERIES], request.app[REQUEST_COUNTS], cluster, watches=query.counts_watches
     )
-    away = [{"session_id": hex_id(session), "ephemerals": count} for session, count in sorted(connected.away.items())]
+    sessions_without_connection = [
+        {"session_id": hex_id(session), "ephemerals": ephemeral_count}
+        for session, ephemeral_count in sorted(connected.away.items())
+    ]
     return Clients.from_object(
         connected,
-        clients=[_to_client_json(client) for client in query.select(connected)],
+        clients=[_to_client_json(client) for client in query.filter_and_sort(connected)],
         addresses=len(connected.clients),
-        sessions_away=away,
-        servers=connected.heard,
-        not_told=connected.gaps,
+        sessions_away=sessions_without_connection,
+        servers=connected.heard,  # those that answered
+        not_told=connected.gaps,  # the missing answers
     )
 
 

@@ -5,32 +5,41 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from zkdash.common.files import read_toml
 from zkdash.web.core.formatting import format_value
 
 STATISTICS = ("cnt", "avg", "min", "p50", "p95", "p99", "p999", "max", "sum")
-STATISTIC_WORDS = {"cnt": "count", "p999": "p99.9"}
-OTHER = "Others"
+STATISTIC_LABELS = {"cnt": "count", "p999": "p99.9"}
+OTHER_GROUP = "Others"
+
+
+class LabelledValue(NamedTuple):
+    """A formatted value. The label names a statistic of a summary, and is "" for a plain metric."""
+
+    label: str
+    text: str
 
 
 @dataclass(frozen=True, slots=True)
 class MetricRow:
-    """A metric or summary. `values` are (label, formatted value); the label of a plain metric is ""."""
+    """A metric or summary."""
 
     name: str
     group: str
-    text: str
-    values: tuple[tuple[str, str], ...]
+    description: str
+    values: tuple[LabelledValue, ...]
 
     def matches(self, search: str) -> bool:
         """Return whether a metric's name, description or group contains every word of `search`."""
-        searched = f"{self.name} {self.name.replace('_', ' ')} {self.text} {self.group}".casefold()
-        return all(word in searched for word in search.casefold().split())
+        searchable_text = f"{self.name} {self.name.replace('_', ' ')} {self.description} {self.group}".casefold()
+        return all(word in searchable_text for word in search.casefold().split())
 
 
 def build_metric_rows(metrics: Mapping[str, float]) -> list[MetricRow]:
     """Return all metrics sorted by group, known ones before unknown ones, then by name."""
+    # ZooKeeper reports a summary as one metric for each statistic: cnt_fsynctime, avg_fsynctime, and so on.
     summary_names = {name.removeprefix("cnt_") for name in metrics if name.startswith("cnt_")}
 
     metric_rows = []
@@ -41,24 +50,28 @@ def build_metric_rows(metrics: Mapping[str, float]) -> list[MetricRow]:
             metric_rows.append(_to_plain_row(name, value))
     metric_rows += [_to_summary_row(name, metrics) for name in summary_names]
 
-    return sorted(metric_rows, key=lambda row: (GROUPS.index(row.group), row.text == "", row.name))
+    return sorted(metric_rows, key=lambda row: (GROUPS.index(row.group), not row.description, row.name))
 
 
 def _to_plain_row(name: str, value: float) -> MetricRow:
-    description = find_description(name) or MetricDescription(OTHER, "")
-    return MetricRow(name, description.group, description.text, (("", format_value(value, description.unit)),))
+    description = find_description(name) or MetricDescription(OTHER_GROUP, "")
+    only_value = LabelledValue(label="", text=format_value(value, description.unit))
+    return MetricRow(name, description.group, description.text, (only_value,))
 
 
 def _to_summary_row(summary_name: str, metrics: Mapping[str, float]) -> MetricRow:
-    description = find_description(summary_name) or MetricDescription(OTHER, "")
+    description = find_description(summary_name) or MetricDescription(OTHER_GROUP, "")
     measurement_count = metrics.get(f"cnt_{summary_name}", 0)
     values = []
     for statistic in STATISTICS:
         value = metrics.get(f"{statistic}_{summary_name}")
-        if value is None or (not measurement_count and statistic != "cnt"):
+        if value is None:
+            continue
+        is_count = statistic == "cnt"
+        if not measurement_count and not is_count:
             continue  # without measurements, ZooKeeper reports 0 for every statistic
-        unit = "" if statistic == "cnt" else description.unit
-        values.append((STATISTIC_WORDS.get(statistic, statistic), format_value(value, unit)))
+        unit = "" if is_count else description.unit
+        values.append(LabelledValue(STATISTIC_LABELS.get(statistic, statistic), format_value(value, unit)))
     return MetricRow(summary_name, description.group, description.text, tuple(values))
 
 
@@ -73,7 +86,7 @@ class MetricDescription:
 
 _TEXTS_BY_GROUP: dict[str, dict[str, str]] = read_toml(__file__, "metrics.toml")
 """Each text is a description, optionally followed by "|" and the unit."""
-GROUPS = (*_TEXTS_BY_GROUP, OTHER)
+GROUPS = (*_TEXTS_BY_GROUP, OTHER_GROUP)
 DESCRIPTIONS: dict[str, MetricDescription] = {
     name: MetricDescription(group, *text.split("|", 1))
     for group, table in _TEXTS_BY_GROUP.items()
@@ -91,5 +104,6 @@ def find_description(name: str) -> MetricDescription | None:
         return DESCRIPTIONS[name]
     for pattern, text, unit in _PER_SERVER_METRICS:
         if match := pattern.fullmatch(name):
-            return MetricDescription("Quorum and replication", text.format(match[1]), unit)
+            server_id = match[1]
+            return MetricDescription("Quorum and replication", text.format(server_id), unit)
     return None

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 from itertools import groupby
+from typing import NamedTuple
 
 from aiohttp import web
 from markupsafe import Markup
@@ -17,8 +18,8 @@ from zkdash.features.clusters import chart_marks
 from zkdash.features.clusters.chart_data import ChartQuery
 from zkdash.features.clusters.chart_marks import ClusterLanes
 from zkdash.features.clusters.metrics import build_metric_rows
-from zkdash.features.clusters.sequence import LOOK_BACK_MS, render_recent_events
-from zkdash.features.clusters.servers import list_refusing_servers, merge_metrics
+from zkdash.features.clusters.sequence import RECENT_EVENTS_PERIOD_MS, render_recent_events
+from zkdash.features.clusters.servers import format_refusing_servers, merge_latest_metrics
 from zkdash.features.clusters.views import CLUSTER_VIEWS
 from zkdash.features.clusters.vitals import list_vitals
 from zkdash.timeline.events import WINDOW_WORDS, WINDOWS_MS, Availability, drop_redundant_windows
@@ -37,7 +38,7 @@ from zkdash.web.core.urls import url_for_server
 from zkdash.web.core.visibility import require_cluster, visible_to
 from zkdash.web.core.words import display_state
 from zkdash.znodes.reader import ClusterReader
-from zkdash.zookeeper.states import State
+from zkdash.zookeeper.states import CheckStatus, State
 
 MAX_RANGE_WITHOUT_PROBLEM = "6h"
 RANGE_TO_PROBLEM_RATIO = 1.3
@@ -60,42 +61,55 @@ class StoredParts:
     outage: OutageContext | None
 
 
+class WriteCheckLine(NamedTuple):
+    """A check of whether the cluster accepts writes, with its words: "commits confirmed", "sync answered"."""
+
+    title: str
+    success_verb: str
+    status: CheckStatus
+    latency: str
+
+
 async def show_cluster(request: web.Request) -> web.Response:
     """GET /clusters/{name}"""
     cluster = require_cluster(request)
     dashboard = request.app[ZKDASH]
     views = request.app[CLUSTER_VIEWS]
     stored = await read_or_none(dashboard, _read_stored_parts(request, cluster))
-    if stored is None:
+    if stored is None:  # the store can't be read
         stored = _build_placeholders(request, cluster)
 
     ensemble = views.latest_status(cluster.name)
     numbers = compute_numbers(ensemble)
-    writes = cluster.writes
     return render(
         request,
         "clusters/page.html",
         cluster=cluster,
         verdict=views.render_verdict(visible_to(request), cluster, stored.outage),
         lanes=stored.lanes,
-        vitals=list_vitals(numbers, views.cached_history(cluster.name)),
+        vitals=list_vitals(numbers, views.get_sparkline_history(cluster.name)),
         versions=numbers.versions,
         recent_events=stored.recent_events,
         display_state=display_state(cluster.status.state, cluster.status.cause),
         checks=[
-            (title, verb, check, format_value(round(check.latency_ms or 0.0, 1), "ms"))
-            for title, verb, check in (("commits", "confirmed", writes.commits), ("sync", "answered", writes.sync))
+            _to_check_line("commits", "confirmed", cluster.writes.commits),
+            _to_check_line("sync", "answered", cluster.writes.sync),
         ],
-        probed=ensemble.verdict.health is not Health.NOT_PROBED,
+        is_probed=ensemble.verdict.health is not Health.NOT_PROBED,
         probed_at=max((sample.at for sample in ensemble.samples.values()), default=None),
         rows=[views.build_row(ensemble, server) for server in ensemble.servers],
-        refusals=list_refusing_servers(ensemble),
+        refusing_servers=format_refusing_servers(ensemble),
         windows=stored.availability,
         window_words=WINDOW_WORDS,
         applications=render_applications_section(dashboard.apps.latest(cluster.name), cluster),
         warnings=await render_slot(request, CLUSTER_WARNINGS, cluster),
         sections=await render_slot(request, CLUSTER_PAGE, cluster),
     )
+
+
+def _to_check_line(title: str, success_verb: str, status: CheckStatus) -> WriteCheckLine:
+    latency = format_value(round(status.latency_ms or 0.0, 1), "ms")
+    return WriteCheckLine(title=title, success_verb=success_verb, status=status, latency=latency)
 
 
 async def _read_stored_parts(request: web.Request, cluster: ClusterReader) -> StoredParts:
@@ -108,20 +122,20 @@ async def _read_stored_parts(request: web.Request, cluster: ClusterReader) -> St
 
     availability = await compute_availability_by_window(visible.events, cluster, now)
     watched_ms = availability["24h"].known_ms
-    await views.read_history(cluster.name, watched_ms)
+    await views.refresh_sparkline_history(cluster.name, watched_ms)  # the sparklines are drawn from this cache
 
-    period = TimelineQuery(range=choose_range(cluster, alerts, watched_ms, now))
+    period = TimelineQuery(range=choose_time_range(cluster, alerts, watched_ms, now))
     lanes = await chart_marks.read_lanes_since_first_probe(
         visible, cluster, servers, since=period.since(now), until=now, live_span_ms=period.live
     )
 
     outages = availability["30d"].outages
-    changes = await visible.unfiltered.server_states.between(cluster.name, now - LOOK_BACK_MS, now)
+    server_changes = await visible.unfiltered.server_states.between(cluster.name, now - RECENT_EVENTS_PERIOD_MS, now)
     return StoredParts(
         availability=drop_redundant_windows(availability),
         lanes=lanes,
-        outage=await views.read_outage(cluster, outages, changes),
-        recent_events=await render_recent_events(visible, cluster.name, changes, outages),
+        outage=await views.read_outage(cluster, outages, server_changes),
+        recent_events=await render_recent_events(visible, cluster.name, server_changes, outages),
     )
 
 
@@ -130,7 +144,7 @@ def _build_placeholders(request: web.Request, cluster: ClusterReader) -> StoredP
     now = now_ms()
     servers = [server.name for server in request.app[CLUSTER_VIEWS].latest_status(cluster.name).servers]
     alerts = request.app[ZKDASH].alerts.current(cluster.name)
-    period = TimelineQuery(range=choose_range(cluster, alerts, watched_ms=0, now=now))
+    period = TimelineQuery(range=choose_time_range(cluster, alerts, watched_ms=0, now=now))
 
     lanes = chart_marks.render_lanes(
         cluster,
@@ -142,30 +156,37 @@ def _build_placeholders(request: web.Request, cluster: ClusterReader) -> StoredP
         until=now,
         live_span_ms=period.live,
     )
-    recent_events = fragment("clusters/_recent_events.html", unreadable=True)
+    recent_events = fragment("clusters/_recent_events.html", is_store_unavailable=True)
     return StoredParts(availability={}, lanes=lanes, recent_events=recent_events, outage=None)
 
 
-async def render_verdict(request: web.Request, cluster: ClusterReader, others: Iterable[ClusterReader]) -> Markup:
-    """Render a cluster's state. Its outage also affects `others`, whose applications are named too."""
+async def render_verdict(
+    request: web.Request, cluster: ClusterReader, also_affected: Iterable[ClusterReader]
+) -> Markup:
+    """Render a cluster's state. The applications of `also_affected` are named too."""
     views = request.app[CLUSTER_VIEWS]
     visible = visible_to(request)
     now = now_ms()
 
     async def read_outage() -> OutageContext | None:
         outages = (await compute_availability_by_window(visible.events, cluster, now))[DEFAULT_WINDOW].outages
-        changes = await visible.unfiltered.server_states.between(cluster.name, now - LOOK_BACK_MS, now)
-        return await views.read_outage(cluster, outages, changes)
+        server_changes = await visible.unfiltered.server_states.between(
+            cluster.name, now - RECENT_EVENTS_PERIOD_MS, now
+        )
+        return await views.read_outage(cluster, outages, server_changes)
 
-    return views.render_verdict(visible, cluster, await read_or_none(request.app[ZKDASH], read_outage()), others)
+    outage = await read_or_none(request.app[ZKDASH], read_outage())
+    return views.render_verdict(visible, cluster, outage, also_affected)
 
 
-def choose_range(cluster: ClusterReader, alerts: ClusterAlerts, watched_ms: int, now: int) -> str:
+def choose_time_range(cluster: ClusterReader, alerts: ClusterAlerts, watched_ms: int, now: int) -> str:
     """Return the shortest range that shows the whole current problem, or the recorded time if there is no problem.
 
     `watched_ms` is how long zkdash has watched the cluster within the last 24 hours.
     """
-    problem_starts = [group.first.opened_at for group in alerts.groups[:1]]
+    problem_starts = []
+    if alerts.groups:
+        problem_starts.append(alerts.groups[0].first.opened_at)  # the most important group comes first
     if cluster.status.state is not State.CONNECTED:
         problem_starts.append(cluster.status.since)
 
@@ -173,7 +194,11 @@ def choose_range(cluster: ClusterReader, alerts: ClusterAlerts, watched_ms: int,
         needed_ms = round((now - min(problem_starts)) * RANGE_TO_PROBLEM_RATIO)
     else:
         needed_ms = min(watched_ms, RANGES_MS[MAX_RANGE_WITHOUT_PROBLEM])
-    return next((name for name, span in RANGES_MS.items() if span >= needed_ms), list(RANGES_MS)[-1])
+
+    for range_name, length_ms in RANGES_MS.items():  # shortest first
+        if length_ms >= needed_ms:
+            return range_name
+    return list(RANGES_MS)[-1]
 
 
 async def show_availability(request: web.Request) -> web.Response:
@@ -183,15 +208,15 @@ async def show_availability(request: web.Request) -> web.Response:
     if window not in WINDOWS_MS:
         raise web.HTTPBadRequest(text=f"The window is one of {', '.join(WINDOWS_MS)}.")
 
-    by_window = await compute_availability_by_window(visible_to(request).events, cluster, now_ms())
-    outages = by_window[window].outages
+    availability_by_window = await compute_availability_by_window(visible_to(request).events, cluster, now_ms())
+    outages = availability_by_window[window].outages
     return render(
         request,
         "clusters/availability.html",
         cluster=cluster,
-        windows=drop_redundant_windows(by_window),
+        windows=drop_redundant_windows(availability_by_window),
         window=window,
-        availability=by_window[window],
+        availability=availability_by_window[window],
         window_words=WINDOW_WORDS,
         outages=outages[:MAX_LISTED_OUTAGES],
         unlisted_count=max(len(outages) - MAX_LISTED_OUTAGES, 0),
@@ -206,15 +231,17 @@ async def show_server(request: web.Request) -> web.Response:
     ensemble, server = require_server(request)
     search_text = Query(request, ("q",)).text("q").strip()
 
-    charts = ChartQuery(cluster.name, TimelineQuery(range=SERVER_RANGE), (server.name,), SERVER_CHART_METRICS)
-    since = charts.time.since(now)
+    chart_query = ChartQuery(
+        cluster.name, TimelineQuery(range=SERVER_RANGE), servers=(server.name,), metrics=SERVER_CHART_METRICS
+    )
+    since = chart_query.time.since(now)
 
     full_sample = ensemble.full_samples.get(server.name)
-    metrics = merge_metrics(ensemble, server.name)
+    metrics = merge_latest_metrics(ensemble, server.name)
     if not metrics and full_sample is not None:
-        metrics = full_sample.metrics  # it's silent now, so show its last data with their time
+        metrics = full_sample.metrics  # the server doesn't answer now, so show its last data with their time
     metric_rows = build_metric_rows(metrics)
-    matching = [row for row in metric_rows if row.matches(search_text)]
+    matching_rows = [row for row in metric_rows if row.matches(search_text)]
     return render(
         request,
         "clusters/server.html",
@@ -223,18 +250,18 @@ async def show_server(request: web.Request) -> web.Response:
         row=request.app[CLUSTER_VIEWS].build_row(ensemble, server),
         sample=ensemble.samples.get(server.name),
         refusals=ensemble.refusals.get(server.name, ()),
-        restarted=ensemble.restarts.get(server.name),
-        groups=[(group, [*group_rows]) for group, group_rows in groupby(matching, key=lambda row: row.group)],
-        total=len(metric_rows),
+        restarted_at=ensemble.restarts.get(server.name),
+        groups=[(group, [*group_rows]) for group, group_rows in groupby(matching_rows, key=lambda row: row.group)],
+        metric_count=len(metric_rows),
         search_text=search_text,
-        here=url_for_server(cluster.name, server.name),
-        full_at=full_sample.at if full_sample is not None else None,
-        view=charts,
+        unfiltered_url=url_for_server(cluster.name, server.name),
+        full_sample_at=full_sample.at if full_sample is not None else None,
+        chart_query=chart_query,
         range_words=RANGE_WORDS[SERVER_RANGE],
         lanes=await chart_marks.read_lanes(
-            visible_to(request), cluster, [server.name], since=since, until=now, live_span_ms=charts.time.live
+            visible_to(request), cluster, [server.name], since=since, until=now, live_span_ms=chart_query.time.live
         ),
-        history_trouble=dashboard.history.trouble,
+        history_error=dashboard.history.trouble,
     )
 
 

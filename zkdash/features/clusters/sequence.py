@@ -20,23 +20,25 @@ from zkdash.web.core.words import TEXTS, choose_event_symbol
 from zkdash.zookeeper.states import CAUSE_WORDS, Cause, EventKind, State
 
 MAX_LINES = 8
-LOOK_BACK_MS = 24 * 3_600_000
+MAX_READ_EVENTS = 4 * MAX_LINES
+"""More events are read than listed, because some get no line."""
+RECENT_EVENTS_PERIOD_MS = 24 * 3_600_000
 ROLE_SETTLING_MS = 5000
 """A role that a server keeps for less than this is only a step of an election."""
-SERVER_WORDS = TEXTS["server_changes"]
+SERVER_CHANGE_TEXTS = TEXTS["server_changes"]
 
 
 @dataclass(frozen=True, slots=True)
 class EventLine:
-    """A line about an event, with its time (UTC ms). `who` is the server that it's about, if any.
+    """A line about an event, with its time (UTC ms). `server` is "" unless it's about one.
 
     It's shown with `icon`, or else with the shape of `display_state`.
     """
 
     at: int
-    what: str
+    text: str
     href: str
-    who: str = ""
+    server: str = ""
     display_state: str = "unknown"
     icon: str = ""
 
@@ -45,8 +47,8 @@ async def render_recent_events(
     visible: Visible, cluster: str, changes: Sequence[ServerStateChange], outages: Iterable[Outage]
 ) -> Markup:
     """Render a cluster's latest events, with its servers' changes and its outages. Raises StoreUnavailable."""
-    since = now_ms() - LOOK_BACK_MS
-    events = await visible.events.find(clusters=[cluster], since=since, limit=4 * MAX_LINES)
+    since = now_ms() - RECENT_EVENTS_PERIOD_MS
+    events = await visible.events.find(clusters=[cluster], since=since, limit=MAX_READ_EVENTS)
     alerts = visible.unfiltered.alerts.current(cluster)
 
     lines = [
@@ -57,13 +59,14 @@ async def render_recent_events(
         *_describe_acknowledgements(alerts),
     ]
     newest = sorted(lines, key=lambda line: line.at, reverse=True)[:MAX_LINES]
-    return fragment("clusters/_recent_events.html", lines=newest, unreadable=False)
+    return fragment("clusters/_recent_events.html", lines=newest, is_store_unavailable=False)
 
 
 def describe_outages(outages: Iterable[Outage], since: int) -> Iterator[EventLine]:
     """Yield a line for each loss that has ended since then. It stands at its end, above the steps that led to it."""
     for outage in outages:
-        if outage.lost and outage.ended and outage.end >= since and outage.event_id is not None:
+        is_recently_ended_loss = outage.lost and outage.ended and outage.end >= since
+        if is_recently_ended_loss and outage.event_id is not None:
             text = f"It was lost for {format_duration(outage.lasted_ms)}"
             yield EventLine(outage.end, text, url_for_event(outage.event_id), display_state="lost")
 
@@ -72,10 +75,11 @@ def drop_transient_roles(lines: Iterable[EventLine]) -> list[EventLine]:
     """Leave out that a server served, if it said so again moments later: after an election, only the result counts."""
     lasting_lines = []
     next_line_by_server: dict[str, EventLine] = {}
-    for line in sorted(lines, key=lambda line: line.at)[::-1]:
-        if not _is_transient_role(line, next_line_by_server.get(line.who)):
+    oldest_first = sorted(lines, key=lambda line: line.at)
+    for line in reversed(oldest_first):
+        if not _is_transient_role(line, next_line_by_server.get(line.server)):
             lasting_lines.append(line)
-        next_line_by_server[line.who] = line
+        next_line_by_server[line.server] = line
     return lasting_lines
 
 
@@ -83,6 +87,7 @@ def _is_transient_role(line: EventLine, next_line: EventLine | None) -> bool:
     if next_line is None:
         return False
     both_serve = line.display_state == "connected" and next_line.display_state == "connected"
+    # During an election, a server passes through several roles within moments.
     return both_serve and next_line.at - line.at < ROLE_SETTLING_MS
 
 
@@ -91,22 +96,29 @@ def describe_events(events: Iterable[Event]) -> Iterator[EventLine]:
     for event in events:
         href = url_for_event(event.id)
         if event.kind is EventKind.RULE:
-            if get_cause_name(event.rule) != "outage" and is_worth_listing(event):
+            repeats_server_states = get_cause_name(event.rule) == "outage"
+            if not repeats_server_states and is_worth_listing(event):
                 yield EventLine(event.at, describe_event(event), href, display_state=choose_event_symbol(event))
         elif event.kind is EventKind.APPLICATION:
             yield EventLine(event.at, describe_event(event), href)
-        elif event.cause in (Cause.STARTING, Cause.STOPPED) or event.to_state is None:
-            new_addresses = f": {event.reason}" if event.cause is Cause.STARTING and event.reason else ""
-            text = f"{CAUSE_WORDS[event.cause]}{new_addresses}"
-            yield EventLine(event.at, text, href, display_state=choose_event_symbol(event))
-        elif event.to_state is State.CONNECTED:
-            server = f" to {event.server}" if event.server else ""
-            yield EventLine(event.at, f"zkdash is connected{server}", href, display_state="connected")
         else:
-            state = event.to_state.lower()
-            yield EventLine(
-                event.at, f"zkdash's session is {state}: {CAUSE_WORDS[event.cause]}", href, display_state=state
-            )
+            yield _describe_session_event(event, href)
+
+
+def _describe_session_event(event: Event, href: str) -> EventLine:
+    """Describe a change of zkdash's own session, or a notice such as its start."""
+    if event.cause in (Cause.STARTING, Cause.STOPPED) or event.to_state is None:
+        text = CAUSE_WORDS[event.cause]
+        if event.cause is Cause.STARTING and event.reason:
+            text += f": {event.reason}"  # it names the cluster's new addresses
+        return EventLine(event.at, text, href, display_state=choose_event_symbol(event))
+
+    if event.to_state is State.CONNECTED:
+        text = f"zkdash is connected to {event.server}" if event.server else "zkdash is connected"
+        return EventLine(event.at, text, href, display_state="connected")
+
+    state = event.to_state.lower()
+    return EventLine(event.at, f"zkdash's session is {state}: {CAUSE_WORDS[event.cause]}", href, display_state=state)
 
 
 def describe_server_changes(cluster: str, changes: Sequence[ServerStateChange]) -> Iterator[EventLine]:
@@ -114,17 +126,18 @@ def describe_server_changes(cluster: str, changes: Sequence[ServerStateChange]) 
     stayed_leader_by_change = find_resumed_leaders(changes)
     for change in changes:
         is_unchanged = change.was is change.now and not change.restarted
-        if change.was is None or change.now is ServerState.NOT_PROBED or is_unchanged:
+        is_first_probe = change.was is None
+        if is_first_probe or change.now is ServerState.NOT_PROBED or is_unchanged:
             continue
 
-        description = SERVER_WORDS[change.now]
-        if change in stayed_leader_by_change:
-            description = SERVER_WORDS["still leader" if stayed_leader_by_change[change] else "former leader"]
+        description = SERVER_CHANGE_TEXTS[change.now]
+        if change in stayed_leader_by_change:  # it answers as the leader again, without an election
+            description = SERVER_CHANGE_TEXTS["still leader" if stayed_leader_by_change[change] else "former leader"]
         yield EventLine(
             at=change.at,
-            what=f"was restarted and {description}" if change.restarted else description,
+            text=f"was restarted and {description}" if change.restarted else description,
             href=url_for_server(cluster, change.server),
-            who=change.server,
+            server=change.server,
             display_state=_to_display_state(change.now),
         )
 
@@ -145,7 +158,7 @@ def _describe_notifications(alerts: ClusterAlerts) -> Iterator[EventLine]:
         if progress is None or progress.first_sent_at is None:
             continue
 
-        message = (notification.route, progress.first_sent_at)
+        message = (notification.route, progress.first_sent_at)  # one message may be about several incidents
         if message not in described_messages:
             described_messages.add(message)
             href = url_for_incident(notification.incident_id)
@@ -154,7 +167,7 @@ def _describe_notifications(alerts: ClusterAlerts) -> Iterator[EventLine]:
 
 def _describe_acknowledgements(alerts: ClusterAlerts) -> Iterator[EventLine]:
     """Yield a line for each acknowledgement of open incidents. One may cover several."""
-    incident_by_acknowledgement = {}
+    incident_by_acknowledgement = {}  # by (person, time), because one acknowledgement may cover several incidents
     for group in alerts.groups:
         for incident in group.incidents:
             if incident.acknowledged_at is not None:

@@ -17,7 +17,9 @@ from zkdash.zookeeper.admin import FailureReason
 
 SERVER_DISPLAY_STATES = TEXTS["server_display_states"]
 """The display state (shape and colour) for each state of a server."""
-PAGE_WORDS = {"not told": "unknown", "not reachable from zkdash": "not reachable"}
+UNKNOWN_STATE = "not told"
+"""The state of a server that doesn't say enough."""
+PAGE_TEXT_BY_STATE = {UNKNOWN_STATE: "unknown", "not reachable from zkdash": "not reachable"}
 """Words for states on pages, where they differ from the API."""
 STATE_BY_FAILURE = {
     FailureReason.NEVER_REACHED: "not reachable from zkdash",
@@ -32,110 +34,123 @@ HIGH_OUTSTANDING_REQUESTS = 20
 
 @dataclass(frozen=True, slots=True)
 class ServerRow:
-    """The content of a server's row. `started` is when the server started serving (UTC ms)."""
+    """The content of a server's row. `serving_since` is UTC ms."""
 
     id: str
     url: str
     name: str
     number: int | None
-    word: str
+    state_text: str
     display_state: str
     role: ServerRole
-    why: str
+    remarks: str
     latency: str
     outstanding: str
     connections: str
     znodes: str
     watches: str
     zxid: str
-    started: int | None
+    serving_since: int | None
     version: str
-    spark: str
-    spark_words: str
-    high: frozenset[str]
+    sparkline_path: str
+    sparkline_label: str
+    high_columns: frozenset[str]
 
 
-def element_id(server: str) -> str:
+def to_element_id(server: str) -> str:
     """Return a unique id for a server's row that needs no escaping."""
-    return "server-" + re.sub(r"[^A-Za-z0-9-]", lambda character: f"_{ord(character[0]):x}_", server)
+    # Other characters are replaced by their code, not dropped, so that different servers get different ids.
+    escaped_name = re.sub(r"[^A-Za-z0-9-]", lambda match: f"_{ord(match[0]):x}_", server)
+    return f"server-{escaped_name}"
 
 
-def determine_state(name: str, sample: Sample | None, verdict: Verdict) -> str:
+def determine_server_state(server_name: str, sample: Sample | None, verdict: Verdict) -> str:
     """Return a server's state, one of SERVER_DISPLAY_STATES."""
     if sample is None:
         return "not checked yet"
 
     if not sample.ok:  # the other servers' answers may say more
-        if name == verdict.leader:
+        if server_name == verdict.leader:
             return "serving"
-        if name in verdict.unreachable:
+        if server_name in verdict.unreachable:
             return "not reachable from zkdash"
-        if name in verdict.unknown:
-            return "not told"
+        if server_name in verdict.unknown:
+            return UNKNOWN_STATE
 
-    if name in verdict.foreign:
+    if server_name in verdict.foreign:
         return "other ensemble"
     if sample.role is ServerRole.READ_ONLY:
         return "read-only"
-    if name in verdict.out_of_quorum:
+    if server_name in verdict.out_of_quorum:
         return "out of quorum"
     if sample.ok:
-        return "behind" if (verdict.lag or {}).get(name, 0) >= MIN_NOTABLE_LAG else "serving"
+        return "behind" if _count_transactions_behind(server_name, verdict) >= MIN_NOTABLE_LAG else "serving"
 
     failure = sample.refusal.kind if sample.refusal is not None else FailureReason.SILENT
-    return STATE_BY_FAILURE.get(failure, "not told")
+    return STATE_BY_FAILURE.get(failure, UNKNOWN_STATE)
 
 
-def merge_metrics(ensemble: EnsembleStatus, name: str) -> Mapping[str, float]:
+def merge_latest_metrics(ensemble: EnsembleStatus, server_name: str) -> Mapping[str, float]:
     """Return all metrics of a server: those of its last full probe, updated by later probes."""
-    latest = ensemble.samples.get(name)
+    latest = ensemble.samples.get(server_name)
     if latest is None or not latest.ok:
         return {}
-    full = ensemble.full_samples.get(name, latest)
-    return {**full.metrics, **latest.metrics}
+    last_full = ensemble.full_samples.get(server_name, latest)  # most probes read only a few metrics
+    return {**last_full.metrics, **latest.metrics}
 
 
-def build_row(ensemble: EnsembleStatus, server: Server, spark: Sparkline, started: int | None) -> ServerRow:
+def build_row(ensemble: EnsembleStatus, server: Server, sparkline: Sparkline, serving_since: int | None) -> ServerRow:
     """Return the table row for a server."""
     sample = ensemble.samples.get(server.name)
     verdict = ensemble.verdict
-    state = determine_state(server.name, sample, verdict)
+    state = determine_server_state(server.name, sample, verdict)
     is_serving = sample is not None and sample.ok
 
-    metrics = merge_metrics(ensemble, server.name)
-    latency = metrics.get("avg_latency")
-    outstanding = metrics.get("outstanding_requests")
-    high_values = set()
-    if latency is not None and latency > HIGH_LATENCY_MS:
-        high_values.add("latency")
-    if outstanding is not None and outstanding > HIGH_OUTSTANDING_REQUESTS:
-        high_values.add("outstanding")
+    metrics = merge_latest_metrics(ensemble, server.name)
+    latency_ms = metrics.get("avg_latency")
+    outstanding_requests = metrics.get("outstanding_requests")
+    zxid = sample.zxid if sample is not None and is_serving else None
 
     role = sample.role if sample is not None else ServerRole.UNKNOWN
     if role is ServerRole.LOOKING and server.name == verdict.leader:
-        role = ServerRole.LEADER
+        role = ServerRole.LEADER  # a leader that takes no clients answers like a server without a quorum
 
     return ServerRow(
-        id=element_id(server.name),
+        id=to_element_id(server.name),
         url=url_for_server(ensemble.cluster, server.name),
         name=server.name,
         number=server.number,
-        word=PAGE_WORDS.get(state, state),
+        state_text=PAGE_TEXT_BY_STATE.get(state, state),
         display_state=SERVER_DISPLAY_STATES[state],
         role=role,
-        why=_explain_anomalies(server, sample, verdict),
-        latency=_format_metric(latency, "ms"),
-        outstanding=_format_metric(outstanding),
+        remarks=_explain_anomalies(server, sample, verdict),
+        latency=_format_metric(latency_ms, "ms"),
+        outstanding=_format_metric(outstanding_requests),
         connections=_format_metric(metrics.get("num_alive_connections")),
         znodes=_format_metric(metrics.get("znode_count")),
         watches=_format_metric(metrics.get("watch_count")),
-        zxid=f"0x{sample.zxid:x}" if is_serving and sample is not None and sample.zxid is not None else "–",
-        started=started if is_serving else None,
+        zxid="–" if zxid is None else f"0x{zxid:x}",
+        serving_since=serving_since if is_serving else None,
         version=sample.version if sample is not None else "",
-        spark=spark.path,
-        spark_words=spark.words,
-        high=frozenset(high_values),
+        sparkline_path=sparkline.path,
+        sparkline_label=sparkline.words,
+        high_columns=_find_high_columns(latency_ms, outstanding_requests),
     )
+
+
+def _find_high_columns(latency_ms: float | None, outstanding_requests: float | None) -> frozenset[str]:
+    """Return the columns whose values are high enough to be highlighted."""
+    columns = set()
+    if latency_ms is not None and latency_ms > HIGH_LATENCY_MS:
+        columns.add("latency")
+    if outstanding_requests is not None and outstanding_requests > HIGH_OUTSTANDING_REQUESTS:
+        columns.add("outstanding")
+    return frozenset(columns)
+
+
+def _count_transactions_behind(server_name: str, verdict: Verdict) -> int:
+    lag_by_server = verdict.lag or {}
+    return lag_by_server.get(server_name, 0)
 
 
 def _explain_anomalies(server: Server, sample: Sample | None, verdict: Verdict) -> str:
@@ -144,14 +159,15 @@ def _explain_anomalies(server: Server, sample: Sample | None, verdict: Verdict) 
     if server.balanced:
         remarks.append("several servers answer here in turn, as behind a load balancer")
 
-    if sample is not None and not sample.ok and server.name == verdict.leader:
-        remarks.append("takes no clients (leaderServes=no)")
-    elif sample is not None and not sample.ok and sample.refusal is not None:
-        remarks.append(sample.refusal.reason)
+    if sample is not None and not sample.ok:
+        if server.name == verdict.leader:  # the others follow it, although it says that it isn't serving
+            remarks.append("takes no clients (leaderServes=no)")
+        elif sample.refusal is not None:
+            remarks.append(sample.refusal.reason)
 
-    behind = (verdict.lag or {}).get(server.name, 0)
-    if behind >= MIN_NOTABLE_LAG:
-        remarks.append(f"{count(behind, 'transaction')} behind the leader")
+    lag = _count_transactions_behind(server.name, verdict)
+    if lag >= MIN_NOTABLE_LAG:
+        remarks.append(f"{count(lag, 'transaction')} behind the leader")
 
     if server.peer.value == "observer":
         remarks.append("has no vote")
@@ -162,12 +178,11 @@ def _explain_anomalies(server: Server, sample: Sample | None, verdict: Verdict) 
     return "; ".join(remarks)
 
 
-def list_refusing_servers(ensemble: EnsembleStatus) -> str:
+def format_refusing_servers(ensemble: EnsembleStatus) -> str:
     """List the serving servers that refuse commands; "" if there are none."""
-    serving = [name for name, sample in ensemble.samples.items() if sample.ok]
-    return listed(
-        server.name for server in ensemble.servers if server.name in serving and ensemble.refusals.get(server.name)
-    )
+    serving_names = {name for name, sample in ensemble.samples.items() if sample.ok}
+    refusing_names = {name for name in serving_names if ensemble.refusals.get(name)}
+    return listed(server.name for server in ensemble.servers if server.name in refusing_names)
 
 
 def _format_metric(value: float | None, unit: str = "") -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 from zkdash.history.rollups import Series
@@ -18,7 +19,13 @@ from zkdash.web.components.numbers import (
 from zkdash.web.components.sparkline import to_trend_path
 from zkdash.web.core.formatting import format_value
 
-TITLES = {LATENCY: "Latency", REQUESTS: "Requests", CONNECTIONS: "Connections", ZNODES: "Znodes", DATA: "Data"}
+VITAL_TITLE_BY_METRIC = {
+    LATENCY: "Latency",
+    REQUESTS: "Requests",
+    CONNECTIONS: "Connections",
+    ZNODES: "Znodes",
+    DATA: "Data",
+}
 UNITS = {LATENCY: "ms", DATA: "B"}
 RECENT_POINTS = 2
 """The requests count as current if they are among this many last points, because samples are written late."""
@@ -30,34 +37,45 @@ class Vital:
 
     metric: str
     title: str
-    value: str
-    line: str
+    formatted_value: str
+    sparkline_path: str
 
 
-def list_vitals(numbers: Numbers, recorded: Series | None) -> list[Vital]:
+def list_vitals(numbers: Numbers, history: Series | None) -> list[Vital]:
     """Return the numbers from the servers' latest answers, with their recorded history."""
-    histories = {metric: combine_history(recorded, metric) if recorded else [] for metric in TITLES}
-    recent_rates = [rate for rate in histories[REQUESTS][-RECENT_POINTS:] if rate is not None]
-    values = {
+    history_by_metric = {
+        metric: combine_history(history, metric) if history else [] for metric in VITAL_TITLE_BY_METRIC
+    }
+    is_any_server_answering = numbers.connections is not None
+    value_by_metric = {
         LATENCY: numbers.latency_ms,
-        REQUESTS: recent_rates[-1] if recent_rates and numbers.connections is not None else None,
+        # Servers report only a counter of requests, so their rate comes from the history.
+        REQUESTS: _find_current_rate(history_by_metric[REQUESTS]) if is_any_server_answering else None,
         CONNECTIONS: numbers.connections,
         ZNODES: numbers.znodes,
         DATA: numbers.data_bytes,
     }
-    return [
-        Vital(
-            metric,
-            title,
-            _format_vital(metric, values[metric], numbers),
-            to_trend_path(histories[metric] or [values[metric]]),
+
+    vitals = []
+    for metric, title in VITAL_TITLE_BY_METRIC.items():
+        value = value_by_metric[metric]
+        vital = Vital(
+            metric=metric,
+            title=title,
+            formatted_value="" if value is None else _format_vital(metric, value, numbers),
+            sparkline_path=to_trend_path(history_by_metric[metric] or [value]),
         )
-        for metric, title in TITLES.items()
-    ]
+        vitals.append(vital)
+    return vitals
 
 
-def _format_vital(metric: str, value: float | None, numbers: Numbers) -> str:
-    if value is None:
-        return ""
-    text = format_value(round(value, 1 if value < 10 else 0), UNITS.get(metric, ""))
-    return f"≥ {text}" if numbers.is_partial and metric in SUMMED_METRICS else text
+def _find_current_rate(rates: Sequence[float | None]) -> float | None:
+    recent_rates = [rate for rate in rates[-RECENT_POINTS:] if rate is not None]
+    return recent_rates[-1] if recent_rates else None
+
+
+def _format_vital(metric: str, value: float, numbers: Numbers) -> str:
+    decimals = 1 if value < 10 else 0
+    text = format_value(round(value, decimals), UNITS.get(metric, ""))
+    is_lower_bound = numbers.is_partial and metric in SUMMED_METRICS  # the sum lacks some servers
+    return f"≥ {text}" if is_lower_bound else text

@@ -192,7 +192,7 @@ def _list_short_steps(evidence: Evidence) -> list[StoryLine]:
     server_lines = sequence.drop_transient_roles(sequence.describe_server_changes(cluster, evidence.changes))
 
     return [
-        StoryLine(at=line.at, who=line.who, what=line.what, is_bad=line.display_state != "connected")
+        StoryLine(at=line.at, who=line.server, what=line.text, is_bad=line.display_state != "connected")
         for line in (*session_lines, *server_lines)
         if story_report.is_near_outage(line.at, evidence)
     ]

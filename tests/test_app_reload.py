@@ -34,7 +34,7 @@ class Reloading:
         self.platform: Any = SimpleNamespace(
             bus=self.bus, config=CONFIG, reload_trouble="", clusters=self.clusters,
             access=mock.Mock(), server_rules=mock.Mock(), alerts=mock.Mock(),
-            replicas=mock.Mock(is_active=True, difference="", present=()), store=mock.Mock(is_file=True),
+            replicas=mock.Mock(is_active=True, what_differs="", running_replicas=()), store=mock.Mock(is_file=True),
         )  # fmt: skip
         for name in ("apply", "_close_incidents_of_unwatched_clusters"):
             setattr(self.platform, name, partial(getattr(Platform, name), self.platform))
@@ -151,14 +151,14 @@ async def test_with_postgresql_incidents_are_closed_only_after_replicas_have_agr
     app, closed = reload.platform, reload.platform.alerts.watch_only
     app.store.is_sqlite = False
     await reload(CONFIG)
-    await Platform.replicas_changed(app)  # one that knew more clusters may have stopped
+    await Platform.on_replicas_changed(app)  # one that knew more clusters may have stopped
     Platform._on_minute(app, "")
     closed.assert_not_called()
     monkeypatch.setattr("zkdash.platform.RESTART_GRACE_S", -1.0)
-    app.replicas.difference = "configurations"
+    app.replicas.what_differs = "configurations"
     Platform._on_minute(app, "")
     closed.assert_not_called()
-    app.replicas.difference = ""
+    app.replicas.what_differs = ""
     Platform._on_minute(app, "")
     closed.assert_called_once()
 

@@ -32,7 +32,7 @@ from zkdash.replicas.relay import Relay
 from zkdash.replicas.rule_service import ZoneRules
 from zkdash.replicas.service import RESTART_GRACE_S, ReplicaService
 from zkdash.replicas.topics import REPLICAS_CHANGED
-from zkdash.replicas.zones import get_local_state
+from zkdash.replicas.zones import get_local_cluster_state
 from zkdash.rules.engine import FiringRule, RuleEngine, RuleLog
 from zkdash.rules.service import ServerRules
 from zkdash.store import Store, access, events, incidents, server_history
@@ -93,8 +93,8 @@ class Platform:
         self.events = EventService(
             self.bus,
             self.store,
-            now=self.replicas.now,
-            clock_offset_ms=lambda: self.replicas.clock_offset_ms,
+            now=self.replicas.read_event_clock_ms,
+            clock_offset_ms=lambda: self.replicas.event_clock_offset_ms,
             active_replica_error=lambda: self.replicas.active_replica_error,
         )
         self.alerts = AlertService(
@@ -108,12 +108,12 @@ class Platform:
             replicas=self.replicas,
             may_send=self.replicas.may_send,
             is_watched=self._is_watched,
-            now=self.replicas.now,
+            now=self.replicas.read_event_clock_ms,
         )
         self.server_states = ServerStateLog(self.bus, self.store, self.clusters, self.ensemble)
         self.history = HistoryService(self.bus, self.store, self.config.store.samples)
 
-        self.retention = Retention(self.bus, self.store, self._get_config, now=self.replicas.now)
+        self.retention = Retention(self.bus, self.store, self._get_config, now=self.replicas.read_event_clock_ms)
         self.retention.add(events.prune, events.prune_runs, days=lambda config: config.store.keep_events_days)
         self.retention.add(server_history.prune_state_changes, days=lambda config: config.store.keep_events_days)
         self.retention.add(
@@ -269,7 +269,7 @@ class Platform:
 
     def _close_incidents_of_unwatched_clusters(self) -> None:
         """Close the incidents of clusters that no replica watches any more."""
-        if self.replicas.difference or not self.config.kubernetes.is_known:
+        if self.replicas.what_differs or not self.config.kubernetes.is_known:
             return
 
         replicas_are_stable = time.monotonic() - self._replicas_changed_at > RESTART_GRACE_S
@@ -281,20 +281,20 @@ class Platform:
             self._close_incidents_of_unwatched_clusters()
 
     @property
-    def offline(self) -> str:
+    def offline_reason(self) -> str:
         return self.ensemble.offline
 
     @property
-    def recording_trouble(self) -> str:
+    def recording_error(self) -> str:
         return self.events.trouble
 
     def get_cluster_state(self, cluster: str) -> str:
-        return get_local_state(self.clusters.get(cluster))
+        return get_local_cluster_state(self.clusters.get(cluster))
 
     async def forget_stored_observations(self) -> None:
         await self.events.forget_stored_observations()
 
-    async def replicas_changed(self) -> None:
+    async def on_replicas_changed(self) -> None:
         self._replicas_changed_at = time.monotonic()
         self.alerts.recheck()
         self.bus.publish(REPLICAS_CHANGED)

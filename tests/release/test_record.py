@@ -28,4 +28,4 @@ async def test_recorded_replicas_can_be_read_and_one_of_them_holds_the_lease(tmp
         await store.close()
 
     by_id = {row["id"]: replica_from_row(row) for row in rows}
-    assert by_id[holder].clusters == {"edge", "ens"}
+    assert by_id[holder].watched_clusters == {"edge", "ens"}

@@ -40,7 +40,7 @@ class Dash:
 
     def __init__(self, url: str, name: str) -> None:
         self.did: list[str] = []
-        self.offline = self.recording_trouble = ""
+        self.offline_reason = self.recording_error = ""
         self.state = "CONNECTED"
         self.config = CONFIG
         self.store = Store(url)
@@ -71,7 +71,7 @@ class Dash:
     async def forget_stored_observations(self) -> None:
         """Do nothing."""
 
-    async def replicas_changed(self) -> None:
+    async def on_replicas_changed(self) -> None:
         """Do nothing."""
 
 
@@ -101,7 +101,7 @@ async def test_the_first_one_records_until_it_stops_and_the_next_one_continues(m
     await first.write()
     with pytest.raises(LeaseLost):
         await second.write()
-    await until(lambda: [one.name for one in first.replicas.present] == ["first", "second"])
+    await until(lambda: [one.name for one in first.replicas.running_replicas] == ["first", "second"])
     assert first.replicas.may_send()
     assert not second.replicas.may_send()
     await first.replicas.hand_over()
@@ -129,14 +129,14 @@ async def test_replica_that_lost_the_lease_can_neither_send_nor_write(
 
 async def test_offline_replica_gives_up_the_lease(make: Callable[[str], Dash]) -> None:
     first, second = make("first"), make("second")
-    first.offline = "all clusters are silent"
+    first.offline_reason = "all clusters are silent"
     await first.start()
     assert first.replicas.is_active  # there is no other replica
     await second.start()
     await until(lambda: second.replicas.is_active)
     assert first.did[-1] == "follow"
-    second.offline = "all clusters are silent"
-    first.offline = ""
+    second.offline_reason = "all clusters are silent"
+    first.offline_reason = ""
     await until(lambda: first.replicas.is_active)
 
 
@@ -145,10 +145,17 @@ async def test_replica_without_connections_gives_up_the_lease(make: Callable[[st
     for dash in (first, second):
         dash.config = replace(CONFIG, clusters=(config_of("a"), config_of("b")))
         await dash.start()
-    await until(lambda: len(first.replicas.present) == 2)
+    await until(lambda: len(first.replicas.running_replicas) == 2)
 
     def away(of: Dash) -> set[str]:
-        return next((set(replica.away) for replica in first.replicas.present if replica.id == of.replicas.id), set())
+        return next(
+            (
+                set(replica.state_by_disconnected_cluster)
+                for replica in first.replicas.running_replicas
+                if replica.id == of.replicas.id
+            ),
+            set(),
+        )
 
     for dash in (second, first):
         dash.state = "LOST"
@@ -157,17 +164,19 @@ async def test_replica_without_connections_gives_up_the_lease(make: Callable[[st
     second.state = "CONNECTED"
     await until(lambda: second.replicas.is_active)
     assert first.did[-1] == "follow"
-    await until(lambda: any("another one reaches them" in one.offline for one in second.replicas.offline_replicas))
+    await until(
+        lambda: any("another one reaches them" in one.offline_reason for one in second.replicas.offline_replicas)
+    )
 
 
 async def test_stopping_replica_always_hands_over(
     make: Callable[[str], Dash],
 ) -> None:
     first, second = make("first"), make("second")
-    second.offline = "zkdash was stopped"
+    second.offline_reason = "zkdash was stopped"
     await first.start()
     await second.start()
-    await until(lambda: [one.offline for one in first.replicas.present] == ["", "zkdash was stopped"])
+    await until(lambda: [one.offline_reason for one in first.replicas.running_replicas] == ["", "zkdash was stopped"])
     await first.replicas.hand_over()
     assert first.did[-1] == "hand over"
     await until(lambda: second.replicas.is_active)
@@ -202,7 +211,7 @@ async def test_replica_that_stood_still_lets_another_one_record(
     first, second = make("first"), make("second")
     await first.start()
     await second.start()
-    await until(lambda: len(first.replicas.present) == 2)
+    await until(lambda: len(first.replicas.running_replicas) == 2)
     time.sleep(1.0)  # noqa: ASYNC251  # it blocks the event loop, like a pause of the process
     await until(lambda: "hand over" not in first.did and "follow" in first.did[1:])
     await until(lambda: "begin" in (first.did[-1], second.did[-1]))  # both stood still, so nobody was watching
@@ -214,11 +223,11 @@ async def test_replica_that_is_paused_while_it_takes_the_lease_begins_a_new_run(
     first, second = make("first"), make("second")
     await first.start()
     await second.start()
-    await until(lambda: len(first.replicas.present) == 2)
+    await until(lambda: len(first.replicas.running_replicas) == 2)
     take = service.rows.take_lease
 
     async def take_with_pause(*arguments: Any) -> Lease | None:
-        second.replicas._awake_since = 0  # as when it notices a pause
+        second.replicas._unpaused_since_ms = 0  # as when it notices a pause
         return await take(*arguments)
 
     monkeypatch.setattr(service.rows, "take_lease", take_with_pause)
@@ -231,7 +240,7 @@ async def test_trouble_of_the_recording_replica_is_known_to_the_others(make: Cal
     first, second = make("first"), make("second")
     await first.start()
     await second.start()
-    first.recording_trouble = "the disk is full"
+    first.recording_error = "the disk is full"
     await until(lambda: second.replicas.active_replica_error == "first: the disk is full")
     assert first.replicas.active_replica_error == ""  # its own pages say so anyway
 
@@ -242,7 +251,7 @@ async def test_replica_keeps_a_lease_that_it_has_taken_without_an_answer(
     first, second = make("first"), make("second")
     await first.start()
     await second.start()
-    await until(lambda: len(first.replicas.present) == 2)  # it hands over only to one that it knows
+    await until(lambda: len(first.replicas.running_replicas) == 2)  # it hands over only to one that it knows
     take, lost = service.rows.take_lease, list[Lease | None]()
 
     async def lose_answer(*arguments: Any) -> Lease | None:
@@ -264,7 +273,7 @@ async def test_replica_that_waited_for_its_turn_sees_who_has_taken_the_lease_mea
 ) -> None:
     first = make("first")
     await first.start()
-    for task in first.replicas._tasks:
+    for task in first.replicas._background_tasks:
         task.cancel()
     async with first.store.begin() as earlier:
         await take_event_lock(earlier)
@@ -298,10 +307,10 @@ async def test_another_configuration_is_remembered_for_a_while_after_its_replica
     first.config = replace(CONFIG, clusters=(config_of("a"),))
     await first.start()
     await second.start()
-    await until(lambda: second.replicas.difference == "configurations")
+    await until(lambda: second.replicas.what_differs == "configurations")
     await first.replicas.hand_over()
     await first.replicas.stop()
-    await until(lambda: second.replicas.may_send() and not second.replicas.difference)
+    await until(lambda: second.replicas.may_send() and not second.replicas.what_differs)
     assert second.replicas.config_differed_recently
     monkeypatch.setattr(service, "RESTART_GRACE_S", 0.0)
     assert not second.replicas.config_differed_recently
@@ -312,7 +321,7 @@ async def test_clusters_that_the_recording_replica_does_not_watch_are_named(make
     for dash, name in ((first, "a"), (second, "b")):
         dash.config = replace(CONFIG, clusters=(config_of(name),), store=StoreConfig(dash.store._configured_url))
         await dash.start()
-    await until(lambda: first.replicas.unrecorded == second.replicas.unrecorded == ["b"])
+    await until(lambda: first.replicas.unrecorded_clusters == second.replicas.unrecorded_clusters == ["b"])
     assert (
         await describe_unwatched_clusters(first.config)
         == "first records events and sends alerts about all of these clusters"
@@ -326,8 +335,10 @@ async def test_clusters_that_the_recording_replica_does_not_watch_are_named(make
         "with another configuration: only its own routes are notified"
     )
     second.state = "LOST"
-    await until(lambda: any("b" in replica.away for replica in first.replicas.present))
-    assert first.replicas.unrecorded == ["b"]
+    await until(
+        lambda: any("b" in replica.state_by_disconnected_cluster for replica in first.replicas.running_replicas)
+    )
+    assert first.replicas.unrecorded_clusters == ["b"]
 
 
 async def test_the_log_keeps_its_time_when_a_replica_with_another_clock_takes_over(
@@ -336,11 +347,13 @@ async def test_the_log_keeps_its_time_when_a_replica_with_another_clock_takes_ov
     first, second = make("first"), make("second")
     began = now_ms()
     await first.start()
-    first.replicas._tasks[0].cancel()  # it shares the clock of this process
+    first.replicas._background_tasks[0].cancel()  # it shares the clock of this process
     monkeypatch.setattr(service, "now_ms", lambda: now_ms() + HOUR_MS)
     await second.start()
-    assert abs(second.replicas.now() - now_ms()) <= now_ms() - began  # clocks are compared during the starts
-    assert abs(second.replicas.clock_offset_ms + HOUR_MS) <= now_ms() - began
+    assert (
+        abs(second.replicas.read_event_clock_ms() - now_ms()) <= now_ms() - began
+    )  # clocks are compared during the starts
+    assert abs(second.replicas.event_clock_offset_ms + HOUR_MS) <= now_ms() - began
 
 
 def test_configuration_fingerprint_excludes_options_of_single_replicas() -> None:

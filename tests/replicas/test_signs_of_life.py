@@ -11,7 +11,7 @@ from zkdash.replicas.lease import (
     LEASE_TRUST_S,
     SignsOfLife,
     choose_clock_offset_ms,
-    slew_clock_offset_ms,
+    step_offset_towards_zero,
     update_signs_of_life,
 )
 
@@ -64,4 +64,4 @@ def test_clocks_are_compared_twice() -> None:
 
 
 def test_the_time_of_the_log_approaches_the_clock_of_the_recording_replica() -> None:
-    assert [slew_clock_offset_ms(one) for one in (30_000, -30_000, 7, 0)] == [29_980, -29_980, 0, 0]
+    assert [step_offset_towards_zero(one) for one in (30_000, -30_000, 7, 0)] == [29_980, -29_980, 0, 0]

@@ -25,11 +25,11 @@ def test_best_state_in_a_zone_counts() -> None:
     seen = [("a", State.LOST), ("a", State.CONNECTED), ("b", State.LOST), ("b", State.SUSPENDED), ("c", State.LOST)]
     states = group_zones_by_state([*seen, ("d", UNKNOWN_STATE), ("e", State.LOST)])
     assert states == ZoneStates(connected=("a",), suspended=("b",), lost=("c", "e"), unknown=("d",))
-    assert states.disagree
+    assert states.has_disagreement
     assert str(states) == "lost from c and e, connected from a"
     assert not group_zones_by_state(
         [("a", State.CONNECTED), ("b", State.SUSPENDED)]
-    ).disagree  # b may just notice it first
+    ).has_disagreement  # b may just notice it first
 
 
 @pytest.mark.parametrize(

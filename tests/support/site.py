@@ -225,7 +225,7 @@ class LoneHost:
     """The process of a replica without others."""
 
     config = Config((), WebConfig(), StoreConfig(""))
-    offline = recording_trouble = ""
+    offline_reason = recording_error = ""
 
     def get_cluster_state(self, _cluster: str) -> str:
         return State.CONNECTED
@@ -239,7 +239,7 @@ class LoneHost:
     async def forget_stored_observations(self) -> None:
         """Do nothing."""
 
-    async def replicas_changed(self) -> None:
+    async def on_replicas_changed(self) -> None:
         """Do nothing."""
 
 

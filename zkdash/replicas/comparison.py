@@ -20,13 +20,13 @@ async def describe_unwatched_clusters(config: Config) -> str:
 
     if active_replica is None:
         return "No zkdash records events and sends alerts now"
-    if not active_replica.clusters:
+    if not active_replica.watched_clusters:  # version 1.0 doesn't list them
         return f"{active_replica.name} records events and sends alerts now, but doesn't say which clusters it watches"
 
-    unwatched = sorted({cluster.name for cluster in config.clusters} - active_replica.clusters)
+    unwatched = sorted({cluster.name for cluster in config.clusters} - active_replica.watched_clusters)
     if unwatched:
         return f"Until {active_replica.name} has this configuration, nobody is notified about {', '.join(unwatched)}"
-    if active_replica.config != hash_shared_config(config):
+    if active_replica.config_hash != hash_shared_config(config):
         return f"{active_replica.name} records events, with another configuration: only its own routes are notified"
     return f"{active_replica.name} records events and sends alerts about all of these clusters"
 
@@ -37,13 +37,13 @@ async def _read_active_replica(store_url: str) -> Replica | None:
         await store.open_read_only()
         async with store.connect() as connection:
             lease = await rows.read_lease(connection)
-            now = await rows.read_clock(connection)
+            database_now_ms = await rows.read_clock(connection)
             replica_rows = await rows.find_all(connection)
     finally:
         await store.close()
 
     for row in replica_rows:
-        is_alive = now - row["seen_at"] < LEASE_MS
+        is_alive = database_now_ms - row["seen_at"] < LEASE_MS
         if row["id"] == lease.holder and is_alive:
             return replica_from_row(row)
     return None

@@ -20,7 +20,7 @@ class ZoneRules(Service):
         self, bus: Bus, config: Callable[[], Config], clusters: Clusters, replicas: ReplicaService, engine: RuleEngine
     ) -> None:
         self._bus = bus
-        self._config = config
+        self._get_config = config
         self._clusters = clusters
         self._replicas = replicas
         self._rule_tracker = engine.track(RULES)
@@ -29,24 +29,32 @@ class ZoneRules(Service):
         yield TICK.subscriber(self._bus, self._on_tick)
 
     def _on_tick(self, _message: str) -> None:
-        # The first cluster on an ensemble owns its rules, but zones may only disagree about another one.
-        disputed_cluster_by_rule_owner = {
-            self._clusters.on_same_ensemble(cluster)[0]: cluster for cluster in self._replicas.zone_disagreements
-        }
-        clusters_with_rule_states = [
-            cluster for cluster, states in self._rule_tracker.states_by_cluster.items() if states
+        self._evaluate_zone_rule()
+
+    def _evaluate_zone_rule(self) -> None:
+        # Clusters on the same ensemble share one alert, which is filed under the first of them. The zones may disagree
+        # about any of them.
+        disputed_cluster_by_first_cluster = {}
+        for disputed_cluster in self._replicas.zone_disagreements:
+            first_cluster = self._clusters.on_same_ensemble(disputed_cluster)[0]
+            disputed_cluster_by_first_cluster[first_cluster] = disputed_cluster
+
+        # These are evaluated too, so that their alerts can resolve.
+        pending_or_firing_clusters = [
+            cluster for cluster, rule_states in self._rule_tracker.states_by_cluster.items() if rule_states
         ]
 
-        for cluster in {*clusters_with_rule_states, *disputed_cluster_by_rule_owner}:
-            if self._clusters.get(cluster) is not None:
-                comparison = self._compare_zones(disputed_cluster_by_rule_owner.get(cluster, cluster))
-                self._rule_tracker.evaluate(cluster, comparison)
+        for cluster in {*pending_or_firing_clusters, *disputed_cluster_by_first_cluster}:
+            if self._clusters.get(cluster) is None:
+                continue  # it isn't configured any more
+            compared_cluster = disputed_cluster_by_first_cluster.get(cluster, cluster)
+            self._rule_tracker.evaluate(cluster, self._compare_zones(compared_cluster))
 
     def _compare_zones(self, cluster: str) -> ZoneComparison:
-        zones = self._replicas.get_zone_states(cluster)
-        required_zones = self._config().alerting.lost_from  # "any", "majority" or "all"
+        zone_states = self._replicas.get_zone_states(cluster)
+        zone_requirement = self._get_config().alerting.lost_from  # "any", "majority" or "all"
         return ZoneComparison(
-            disagreement=self._replicas.zone_disagreements.get(cluster),
-            may_disagree=zones.disagree or bool(zones.unknown),
-            counts_as_lost=zones.is_lost_in_enough_zones(required_zones),
+            lasting_disagreement=self._replicas.zone_disagreements.get(cluster),
+            may_disagree_now=zone_states.has_disagreement or bool(zone_states.unknown),
+            counts_as_lost=zone_states.is_lost_in_enough_zones(zone_requirement),
         )

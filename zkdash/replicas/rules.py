@@ -14,29 +14,28 @@ _WHOLE_CLUSTER = ""
 
 @dataclass(frozen=True, slots=True)
 class ZoneComparison:
-    """How the zones see a cluster.
+    """How the zones see a cluster."""
 
-    `disagreement` describes how they differ, and is None until that has lasted. `may_disagree` is whether they differ
-    right now, or a zone doesn't know yet.
-    """
-
-    disagreement: str | None
-    may_disagree: bool
+    lasting_disagreement: str | None
+    """A description of how they differ. None until that has lasted for a while."""
+    may_disagree_now: bool
+    """Whether they differ right now, or a zone doesn't know yet."""
     counts_as_lost: bool
 
 
-def _evaluate_zones(zones: ZoneComparison, _settings: RuleConfig) -> Evaluations:
-    if zones.disagreement is None:
-        is_true = None if zones.may_disagree else False
-        return {_WHOLE_CLUSTER: Evaluation(is_true, summary="The zones no longer disagree")}
-
-    severity = Severity.CRITICAL if zones.counts_as_lost else Severity.WARNING
-    summary = f"The cluster is {zones.disagreement}"
-    return {
-        _WHOLE_CLUSTER: Evaluation(
-            is_true=True, severity=severity, summary=summary, advice="the network between the zones"
+def _evaluate_zone_disagreement(comparison: ZoneComparison, _settings: RuleConfig) -> Evaluations:
+    if comparison.lasting_disagreement is None:
+        # None means "can't tell yet", so the rule neither fires nor resolves.
+        do_zones_disagree = None if comparison.may_disagree_now else False
+        evaluation = Evaluation(is_true=do_zones_disagree, summary="The zones no longer disagree")
+    else:
+        evaluation = Evaluation(
+            is_true=True,
+            severity=Severity.CRITICAL if comparison.counts_as_lost else Severity.WARNING,
+            summary=f"The cluster is {comparison.lasting_disagreement}",
+            advice="the network between the zones",
         )
-    }
+    return {_WHOLE_CLUSTER: evaluation}
 
 
 RULES = (
@@ -48,7 +47,7 @@ RULES = (
         ),
         severity="warning or critical",
         default="for 1m",
-        condition=_evaluate_zones,
+        condition=_evaluate_zone_disagreement,
         firing="is lost from some zones, and connected from others",
         resolved="looks the same from all zones again",
         cause=CauseGroup.OUTAGE,

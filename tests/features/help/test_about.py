@@ -47,8 +47,8 @@ async def test_warnings_about_the_configuration_are_listed(site: Site) -> None:
 
 async def test_several_zkdash_are_listed_with_what_they_do_and_how_they_differ(site: Site) -> None:
     replica = Replica(site.platform.replicas.id, "east:2180", "0.1.0", "11aa22bb", "", 3, now_ms())
-    other = replace(replica, id="other", name="west:2180", zone="west", clock_ms=-90_000)
-    site.platform.replicas.present = (replica, other)
+    other = replace(replica, id="other", name="west:2180", zone="west", clock_minus_database_ms=-90_000)
+    site.platform.replicas.running_replicas = (replica, other)
     recording, ready = rows(await site.text("/about"))
     assert "east:2180" in recording
     assert "(this one)" in recording
@@ -58,19 +58,22 @@ async def test_several_zkdash_are_listed_with_what_they_do_and_how_they_differ(s
     site.bus.PubSub.publish("Replicas.changed!")
     assert "banner-replicas" not in await site.text("/")
 
-    site.platform.replicas.present = (replica, replace(other, offline="zkdash is offline: all clusters are silent"))
+    site.platform.replicas.running_replicas = (
+        replica,
+        replace(other, offline_reason="zkdash is offline: all clusters are silent"),
+    )
     site.bus.PubSub.publish("Replicas.changed!")
     assert "zone west: zkdash can't see the clusters from there." in await site.text("/")
 
-    site.platform.replicas.present = (replica, replace(other, config="33cc44dd"))
+    site.platform.replicas.running_replicas = (replica, replace(other, config_hash="33cc44dd"))
     site.bus.PubSub.publish("Replicas.changed!")
     assert "The replicas on this database have different configurations." in await site.text("/")
     assert "Nobody is notified about clusters that it doesn't watch." in await site.text("/")
 
     known = frozenset({"prod"})
-    site.platform.replicas.present = (
-        replace(replica, clusters=known),
-        replace(other, config="33cc44dd", clusters=known | {"new"}),
+    site.platform.replicas.running_replicas = (
+        replace(replica, watched_clusters=known),
+        replace(other, config_hash="33cc44dd", watched_clusters=known | {"new"}),
     )
     site.bus.PubSub.publish("Replicas.changed!")
     assert "Nobody is notified about new, because it doesn't watch it." in await site.text("/")

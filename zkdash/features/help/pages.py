@@ -67,7 +67,7 @@ async def show_about(request: web.Request) -> web.Response:
         store_location=dashboard.store.where if sees_everything else "",
         warnings=dashboard.config.warnings if sees_everything else (),
         warning_places=dashboard.config.warning_places if person and person.is_admin else (),
-        replicas=dashboard.replicas.present if sees_everything else (),
+        replicas=dashboard.replicas.running_replicas if sees_everything else (),
         active_replica_id=dashboard.replicas.active_id,
         own_replica_id=dashboard.replicas.id,
         is_store_unavailable=dashboard.store.is_unavailable,

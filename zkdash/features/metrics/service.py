@@ -134,9 +134,11 @@ class Metrics(SitePart, Collector):
         delivery_counts = dashboard.alerts.count_deliveries()
         yield build_family("zkdash_deliveries", {(state,): delivery_counts.get(state, 0) for state in DeliveryState})
 
-        replicas = dashboard.replicas.present
+        replicas = dashboard.replicas.running_replicas
         if replicas:
-            replica_info = {(replica.name, replica.zone, replica.version, replica.config): 1 for replica in replicas}
+            replica_info = {
+                (replica.name, replica.zone, replica.version, replica.config_hash): 1 for replica in replicas
+            }
             yield build_family("zkdash_replica_info", replica_info)
         yield build_family("zkdash_build_info", {(zkdash.__version__, platform.python_version()): 1})
 

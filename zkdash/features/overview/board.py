@@ -580,8 +580,8 @@ def _collect_own_problems(dashboard: Dashboard, viewer: Permissions) -> dict[str
     return for_everybody | {
         "reload_trouble": "\n".join(error for error in reload_errors if error),
         "kubernetes": dashboard.config.kubernetes,
-        "replicas_differ": replicas.difference,
-        "unrecorded": replicas.unrecorded,
+        "replicas_differ": replicas.what_differs,
+        "unrecorded": replicas.unrecorded_clusters,
         "blind": replicas.offline_replicas,
         "held": hold_reason,
         "failing": failing_routes,

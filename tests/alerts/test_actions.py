@@ -416,7 +416,7 @@ async def test_two_hundred_simultaneous_losses_cause_few_messages(store: Store, 
 
 @ONE_ENGINE
 async def test_loss_during_a_pause_is_sent_ten_seconds_after_it(store: Store, clock: Clock, there: Receiver) -> None:
-    problem = find_own_problem((), late_s=5.0, late_ago_s=0.0)
+    problem = find_own_problem((), loop_delay_s=5.0, since_loop_delay_s=0.0)
     async with alerting(store, clock, route(there)) as here:
         here.alerts.set_hold(problem)
         await here.record(lost("a"))

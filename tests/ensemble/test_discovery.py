@@ -99,7 +99,7 @@ def test_servers_on_one_host_are_distinguished_by_id() -> None:
     assert [server.number for server in numbered.servers] == [3, 2, 1]
     fewer = found(*ports[:2], listed=listed)
     assert (len(fewer.servers), fewer.voter_count) == (2, 3)
-    assert fewer.unnamed == (("1 more of the ensemble, on 127.0.0.1", "their client ports aren't known"),)
+    assert fewer.unprobed_members == (("1 more of the ensemble, on 127.0.0.1", "their client ports aren't known"),)
 
 
 # One name, several addresses
@@ -203,14 +203,16 @@ def test_internal_addresses_of_an_ensemble_add_no_servers() -> None:
         ("10.0.0.2:2181", True),
         ("10.0.0.3:2181", True),
     ]
-    assert servers.unnamed == ()
+    assert servers.unprobed_members == ()
 
 
 def test_members_with_internal_addresses_are_counted_once() -> None:
     listed = tuple((Member(f"zoo{n}", 2181, n), "") for n in (1, 2, 3))
     servers = found(("localhost", 12181), names={"localhost": ("127.0.0.1",)}, listed=listed)
     assert (names(servers), servers.voter_count) == (["localhost:12181"], 3)
-    assert servers.unnamed == (("2 more of the ensemble (among zoo1, zoo2, zoo3)", "not reachable from zkdash"),)
+    assert servers.unprobed_members == (
+        ("2 more of the ensemble (among zoo1, zoo2, zoo3)", "not reachable from zkdash"),
+    )
     # Its AdminServer says which one it is.
     numbered = found(
         ("localhost", 12181),

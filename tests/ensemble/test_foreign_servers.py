@@ -70,8 +70,8 @@ def test_a_removed_member_is_not_of_another_ensemble() -> None:
     )
     for known, why in ((ForeignServers(), {}), (ForeignServers(), {"c": "it runs standalone"})):
         if not why:
-            known.check_samples(members, together, {})
-        known.check_samples([*members[:2], Server("c", "c", 2181)], apart, {})
+            known.update_evidence(members, together, {})
+        known.update_evidence([*members[:2], Server("c", "c", 2181)], apart, {})
         assert known.evidence_by_server == why
 
 

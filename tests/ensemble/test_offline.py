@@ -36,7 +36,7 @@ def pulses(*seconds_ago: float | None, silent: bool = True, hosts: int = 3) -> l
 
 
 def said(found: list[Reachability], late_s: float = 0.0, late_ago_s: float = 0.0) -> str:
-    problem = find_own_problem(found, late_s=late_s, late_ago_s=late_ago_s)
+    problem = find_own_problem(found, loop_delay_s=late_s, since_loop_delay_s=late_ago_s)
     return "" if problem is None else problem.reason
 
 

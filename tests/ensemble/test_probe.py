@@ -489,7 +489,7 @@ async def test_lack_of_open_files_is_named_though_zkdash_was_late_before(monkeyp
     async with watched() as probing:
         probing.service.check_for_own_problem(7.0)
         for shortage in ("too many open files", ""):
-            monkeypatch.setattr(service, "check_for_file_shortage", lambda shortage=shortage: shortage)
+            monkeypatch.setattr(service, "describe_file_shortage", lambda shortage=shortage: shortage)
             probing.service.check_for_own_problem(0.0)
         assert probing.held[1:] == ["too many open files", probing.held[0]]
 
@@ -536,7 +536,7 @@ class AdminOnly(ProbeClient):
 def probe_by(client: ProbeClient, monkeypatch: pytest.MonkeyPatch, now: list[float]) -> Probe:
     target = CommandTarget("zk1", "127.0.0.1", 1, "127.0.0.1", admin="http://127.0.0.1:1/commands")
     probed = Probe("c", Server("zk1", "127.0.0.1", 1), [target], client)
-    monkeypatch.setattr(probed, "_was_serving", True)
+    monkeypatch.setattr(probed, "_was_serving_last_time", True)
     monkeypatch.setattr(probed, "_refused_commands", RefusedCommands(lambda: now[0]))
     return probed
 

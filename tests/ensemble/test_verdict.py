@@ -58,11 +58,11 @@ def sample(name: str, what: What, *, epoch: int = 1, count: int = 9, **more: obj
 
 
 def verdict_on(*whats: What, voters: int | None = -1, observers: int = 0, **more: object) -> Verdict:
-    """Return the verdict on servers in these states. The last `observers` don't vote; `voters` is as in `judge`."""
+    """Return the verdict on servers in these states. The last `observers` don't vote; `voters` is the listed number."""
     voting = len(whats) - observers
     servers = [server(number, observer=number > voting) for number in range(1, len(whats) + 1)]
     samples = {one.name: said for one, what in zip(servers, whats, strict=True) if (said := sample(one.name, what))}
-    return assess_ensemble(servers, samples, NOW, voters=voting if voters == -1 else voters, **more)
+    return assess_ensemble(servers, samples, NOW, listed_voter_count=voting if voters == -1 else voters, **more)
 
 
 def test_standalone_server_counts_alone_even_if_it_is_down() -> None:
@@ -71,7 +71,7 @@ def test_standalone_server_counts_alone_even_if_it_is_down() -> None:
         (A, Health.HEALTHY, "standalone server, serving"),
         (DOWN, Health.NO_QUORUM, "zk1 is down"),
     ):
-        verdict = assess_ensemble([alone], {alone.name: sample(alone.name, what)}, NOW, voters=1)
+        verdict = assess_ensemble([alone], {alone.name: sample(alone.name, what)}, NOW, listed_voter_count=1)
         assert (verdict.health, verdict.sentence, verdict.servers) == (health, sentence, 1)
 
 
@@ -92,7 +92,12 @@ def test_an_observer_that_never_answered_is_down_even_if_all_voters_are_in_sync(
     samples = {each.name: sample(each.name, what) for each, what in zip(servers, (L, F, F, DOWN), strict=True)}
     full = {"zk1:2181": replace(samples["zk1:2181"], metrics={"synced_followers": 2})}
     verdict = assess_ensemble(
-        servers, samples, NOW, voters=3, full=full, answered=dict.fromkeys(list(samples)[:3], NOW)
+        servers,
+        samples,
+        NOW,
+        listed_voter_count=3,
+        full_samples=full,
+        last_answered_at=dict.fromkeys(list(samples)[:3], NOW),
     )
     assert (verdict.health, verdict.down, verdict.unreachable) == (Health.DEGRADED, ("zk4:2181",), ())
 
@@ -101,7 +106,7 @@ def test_leader_with_the_newer_epoch_counts() -> None:
     servers = [server(number) for number in range(1, 6)]
     samples = {one.name: sample(one.name, what) for one, what in zip(servers, (L, F, L, F, F), strict=True)}
     samples["zk3:2181"] = sample("zk3:2181", L, epoch=2)
-    verdict = assess_ensemble(servers, samples, NOW, voters=5)
+    verdict = assess_ensemble(servers, samples, NOW, listed_voter_count=5)
     assert (verdict.leader, verdict.out_of_quorum) == ("zk3:2181", ("zk1:2181",))
     assert verdict.sentence == "4 of 5 serving, leader zk3, 1 more may fail; out of the quorum: zk1"
 
@@ -111,14 +116,14 @@ def test_leader_with_more_followers_wins_within_one_epoch() -> None:
         f"zk{number}:2181": sample(f"zk{number}:2181", L, metrics={"synced_followers": followers})
         for number, followers in ((1, 0), (3, 2))
     }
-    assert verdict_on(L, F, L, F, F, full=full).leader == "zk3:2181"
+    assert verdict_on(L, F, L, F, F, full_samples=full).leader == "zk3:2181"
     tied = verdict_on(L, F, L, F, F)
     assert (tied.leader, tied.health, tied.out_of_quorum) == (None, Health.UNKNOWN, ("zk1:2181", "zk3:2181"))
     assert "can't tell who leads" in tied.sentence
 
 
 def test_leader_denied_by_its_adminserver_does_not_count() -> None:
-    verdict = verdict_on(L, F, L, F, F, leads={"zk1:2181": False, "zk3:2181": True})
+    verdict = verdict_on(L, F, L, F, F, is_leader_by_admin={"zk1:2181": False, "zk3:2181": True})
     assert (verdict.leader, verdict.out_of_quorum) == ("zk3:2181", ("zk1:2181",))
 
 
@@ -129,17 +134,17 @@ def counted(in_sync: int, age_ms: int = 0) -> dict[str, Sample]:
 
 def test_a_leaders_count_of_its_followers_proves_a_quorum_for_20_seconds() -> None:
     long_silent = {"zk1:2181": NOW, "zk2:2181": NOW - 60_000, "zk3:2181": NOW - 60_000}
-    fresh = verdict_on(L, SILENT, SILENT, full=counted(3, 5_000), answered=long_silent)
+    fresh = verdict_on(L, SILENT, SILENT, full_samples=counted(3, 5_000), last_answered_at=long_silent)
     assert (fresh.health, fresh.quorum, fresh.synced, fresh.may_fail) == (Health.DEGRADED, True, 3, 1)
-    assert verdict_on(L, SILENT, SILENT, full=counted(3, 60_000)).health is Health.UNKNOWN
-    assert verdict_on(L, DOWN, DOWN, full=counted(3, 5_000)).health is Health.NO_QUORUM
+    assert verdict_on(L, SILENT, SILENT, full_samples=counted(3, 60_000)).health is Health.UNKNOWN
+    assert verdict_on(L, DOWN, DOWN, full_samples=counted(3, 5_000)).health is Health.NO_QUORUM
 
 
 def test_a_server_that_only_zkdash_has_lost_does_not_put_the_quorum_at_risk() -> None:
     def after(seconds: int, **settings: str) -> Verdict:
         answered = {"zk1:2181": NOW, "zk2:2181": NOW, "zk3:2181": NOW - seconds * 1000}
         facts = {"zk1:2181": ServerConfig(settings=settings)}
-        return verdict_on(L, F, SILENT, full=counted(3), answered=answered, facts=facts)
+        return verdict_on(L, F, SILENT, full_samples=counted(3), last_answered_at=answered, server_configs=facts)
 
     assert (after(5).health, after(5).may_fail) == (Health.AT_RISK, 0)  # its leader may not have noticed yet
     assert (after(15).health, after(15).may_fail) == (Health.DEGRADED, 1)
@@ -147,7 +152,7 @@ def test_a_server_that_only_zkdash_has_lost_does_not_put_the_quorum_at_risk() ->
 
 
 def test_own_session_proves_that_the_server_serves() -> None:
-    verdict = verdict_on(L, F, DOWN, session="zk3:2181")
+    verdict = verdict_on(L, F, DOWN, session_server="zk3:2181")
     assert (verdict.health, verdict.down, verdict.unknown) == (Health.HEALTHY, (), ("zk3:2181",))
 
 
@@ -164,28 +169,28 @@ def test_server_not_listed_by_the_ensemble_has_no_vote() -> None:
     servers = [server(1), server(2), server(3), server(4, listed=False)]
     whats = (L, F, F, LOOKING)
     verdict = assess_ensemble(
-        servers, {s.name: sample(s.name, w) for s, w in zip(servers, whats, strict=True)}, NOW, voters=3
+        servers, {s.name: sample(s.name, w) for s, w in zip(servers, whats, strict=True)}, NOW, listed_voter_count=3
     )
     assert (verdict.voters, verdict.may_fail, verdict.looking) == (3, 1, ("zk4:2181",))
 
 
 def test_leader_reports_voters_if_configuration_is_unavailable() -> None:
     full = {"zk1:2181": sample("zk1:2181", L, metrics={"quorum_size": 5.0})}
-    assert verdict_on(L, F, F, voters=None, full=full).quorum_size == 3
+    assert verdict_on(L, F, F, voters=None, full_samples=full).quorum_size == 3
     assert verdict_on(L, F, F, voters=None).quorum_size == 2
-    more = verdict_on(L, F, F, voters=None, full=counted(5))
+    more = verdict_on(L, F, F, voters=None, full_samples=counted(5))
     assert (more.voters, more.may_fail, more.health) == (None, None, Health.HEALTHY)
 
 
 def test_fault_tolerance_is_unknown_with_weighted_voters() -> None:
-    verdict = verdict_on(L, F, DOWN, majority=False)
+    verdict = verdict_on(L, F, DOWN, has_majority_quorum=False)
     assert (verdict.health, verdict.quorum_size, verdict.may_fail) == (Health.DEGRADED, None, None)
 
 
 def test_server_at_a_guessed_port_is_not_reported_as_down() -> None:
     servers = [server(1), server(2), replace(server(3), guessed=True)]
     samples = {s.name: sample(s.name, w) for s, w in zip(servers, (L, F, DOWN), strict=True)}
-    assert assess_ensemble(servers, samples, NOW, voters=3).unreachable == ("zk3:2181",)
+    assert assess_ensemble(servers, samples, NOW, listed_voter_count=3).unreachable == ("zk3:2181",)
 
 
 def test_a_server_of_another_ensemble_is_named_and_does_not_count() -> None:
@@ -195,7 +200,7 @@ def test_a_server_of_another_ensemble_is_named_and_does_not_count() -> None:
     )
     samples = {one.name: sample(one.name, role) for one, role in zip((*own, other), (L, F, F, A), strict=True)}
     samples[other.name] = sample(other.name, A, version="3.9.2")
-    verdict = assess_ensemble([*own, other], samples, NOW, voters=3)
+    verdict = assess_ensemble([*own, other], samples, NOW, listed_voter_count=3)
     assert (verdict.servers, verdict.serving, verdict.foreign, verdict.skew) == (3, 3, ("zk4:2181",), {})
     assert verdict.sentence == "3 of 3 serving, leader zk1, 1 more may fail; of another ensemble: zk4"
 
@@ -211,7 +216,7 @@ def test_differences_between_servers_are_reported() -> None:
         "zk3:2181": sample("zk3:2181", F, count=90),
     }
     facts = {f"zk{n}:2181": ServerConfig(n, {"tick_time": str(tick)}) for n, tick in ((1, 2000), (2, 2000), (3, 500))}
-    verdict = assess_ensemble(servers, samples, NOW, voters=3, facts=facts)
+    verdict = assess_ensemble(servers, samples, NOW, listed_voter_count=3, server_configs=facts)
     assert verdict.skew == {"3.8.4": ("zk1:2181", "zk3:2181"), "3.9.2": ("zk2:2181",)}
     assert verdict.drift == {"tick_time": {"2000": ("zk1:2181", "zk2:2181"), "500": ("zk3:2181",)}}
     assert verdict.lag == {"zk2:2181": 2}
@@ -229,17 +234,17 @@ def test_different_data_at_the_same_zxid_means_divergence() -> None:
         "zk2:2181": hashes((128, 5), (256, 8)),
         "zk3:2181": hashes((384, 9)),
     }
-    verdict = verdict_on(L, F, F, facts=facts)
+    verdict = verdict_on(L, F, F, server_configs=facts)
     assert verdict.diverged == {"v2:7": ("zk1:2181",), "v2:8": ("zk2:2181",)}
     assert verdict.health is Health.DEGRADED
     same = {"zk1:2181": hashes((128, 5)), "zk2:2181": hashes((128, 6), version=3)}
-    assert verdict_on(L, F, F, facts=same).diverged == {}
+    assert verdict_on(L, F, F, server_configs=same).diverged == {}
 
 
 def test_a_server_that_computes_no_digests_has_no_different_data() -> None:
     """With zookeeper.digest.enabled=false, all of its digests are 0."""
     facts = {"zk1:2181": hashes((128, 5)), "zk2:2181": hashes((128, 0)), "zk3:2181": hashes((128, 5))}
-    verdict = verdict_on(L, F, F, facts=facts)
+    verdict = verdict_on(L, F, F, server_configs=facts)
     assert (verdict.diverged, verdict.health) == ({}, Health.HEALTHY)
 
 
@@ -303,7 +308,7 @@ def test_every_server_is_in_one_group_and_the_numbers_agree(
     whats: list[What], voters: int | None, leads: dict[int, bool]
 ) -> None:
     denied = {f"zk{number}:2181": value for number, value in leads.items()}
-    verdict = verdict_on(*whats, voters=voters, leads=denied)
+    verdict = verdict_on(*whats, voters=voters, is_leader_by_admin=denied)
     groups = [
         *(verdict.followers, verdict.observers, verdict.standalone, verdict.looking, verdict.down, verdict.silent),
         *(
@@ -330,7 +335,7 @@ def test_every_server_is_in_one_group_and_the_numbers_agree(
 @pytest.mark.slow
 @given(ENSEMBLES, st.booleans())
 def test_a_quorum_is_claimed_and_denied_only_on_evidence(whats: list[What], reads: bool) -> None:
-    verdict = verdict_on(*whats, session="zk1:2181" if reads else None)
+    verdict = verdict_on(*whats, session_server="zk1:2181" if reads else None)
     needed = len(whats) // 2 + 1
     failed = sum(what in (DOWN, LOOKING, R) for what in whats)
     if verdict.quorum:

@@ -118,9 +118,9 @@ async def test_outsider_is_compared_with_the_leader(difference: int, is_foreign:
     for now_s, zxid in ((0, 0x100000200), (30, 0x100000210)):
         status = view_of("leader, follower, follower")
         status = replace(status, samples={name: replace(one, zxid=zxid) for name, one in status.samples.items()})
-        outsiders.compare([replace(sample("zk4", "follower"), zxid=zxid + difference)], status, now_s)
+        outsiders.compare_with_member([replace(sample("zk4", "follower"), zxid=zxid + difference)], status, now_s)
     await client.close()
-    assert ("zk4" in outsiders.foreign) is is_foreign
+    assert ("zk4" in outsiders.evidence_by_foreign_server) is is_foreign
 
 
 def test_notifications_promise_no_other_server_and_no_service() -> None:

@@ -129,7 +129,14 @@ def view_of(words: str, known: str = "") -> EnsembleStatus:
         if word not in NEVER_ANSWERED
     }
     verdict = assess_ensemble(
-        servers, samples, NOW, full=full, voters=voters, session=session, answered=answered, outsiders=outsiders
+        servers,
+        samples,
+        NOW,
+        full_samples=full,
+        listed_voter_count=voters,
+        session_server=session,
+        last_answered_at=answered,
+        outsiders=outsiders,
     )
     return EnsembleStatus("c", tuple(servers), samples, full, account_for_stuck_writes(verdict, writes), writes=writes)
 

@@ -284,7 +284,7 @@ class MessageWriter:
 
         quorum_loss = wording.find_quorum_loss(incident, self.cluster_lookup)
         if quorum_loss is not None:
-            return [quorum_loss.why]
+            return [quorum_loss.explanation]
 
         is_connection_problem = not incident.is_from_rule
         if is_one_of_several and is_connection_problem and incident.reason:

@@ -51,7 +51,7 @@ def describe_known_impact(incident: Incident, cluster_lookup: ClusterLookup) -> 
     """Return what an incident means for clients as a sentence; empty if nothing specific is known."""
     loss = find_quorum_loss(incident, cluster_lookup)
     if loss is not None:
-        return loss.clients
+        return loss.effect_on_clients
 
     incident_type = incident_types().get(incident.rule)
     return "" if incident_type is None else incident_type.affected
@@ -76,7 +76,7 @@ def format_advice_as_instruction(incident: Incident, cluster_lookup: ClusterLook
 def _find_advice_for_rule(incident: Incident, cluster_lookup: ClusterLookup) -> str:
     loss = find_quorum_loss(incident, cluster_lookup)
     if loss is not None:
-        return loss.look_at
+        return loss.advice
     is_lost = incident.rule in (LOST, NO_ANSWER)
     if is_lost and cluster_lookup.has_single_server(incident.cluster):
         # The usual advice is about the quorum, which a single server doesn't have.

@@ -7,7 +7,6 @@ import enum
 import ipaddress
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cached_property
 from itertools import islice
@@ -43,13 +42,15 @@ REQUEST_COUNTING_S = 1.0
 REQUEST_COUNT_MAX_AGE_MS = 10_000
 _AFTER_ALL_IP_VERSIONS = 9
 """Sorts host names after IPv4 and IPv6 addresses."""
+_NO_ANSWER_TIME = 0
+"""The time of a count for which no server has answered."""
 
 ConnectionKey = tuple[str, str]
 """(server, "address:port" of the client)."""
 
 
 class PacketCounts(NamedTuple):
-    """The packets received from each connection so far, `at` a time (UTC ms; 0 if no server has answered)."""
+    """The packets received from each connection so far, `at` a time (UTC ms, or _NO_ANSWER_TIME)."""
 
     at: int
     by_connection: Mapping[ConnectionKey, int]
@@ -65,7 +66,9 @@ async def fetch_clients(
     """
     members = await server_queries.members(cluster)
     if rates and not counts.has_recent_rates(cluster.name):
-        first_count = await asyncio.to_thread(count_received_packets, await ask_for_connections(members.targets))
+        # A rate takes two counts: this one, and the one in the answers below.
+        first_answers = await ask_for_connections(members.targets)
+        first_count = await asyncio.to_thread(count_received_packets, first_answers)
         await asyncio.to_thread(counts.update_rates, cluster.name, first_count)
         await asyncio.sleep(REQUEST_COUNTING_S)
 
@@ -86,9 +89,10 @@ async def fetch_clients(
 
     def combine_answers() -> ConnectedClients:
         request_rates = counts.update_rates(cluster.name, answers.count_received_packets())
-        return build_client_list(answers, find_missing_answers(members, ()), cluster.config.path, request_rates)
+        unasked_servers = find_missing_answers(members, ())
+        return build_client_list(answers, unasked_servers, chroot=cluster.config.path, rates=request_rates)
 
-    return await asyncio.to_thread(combine_answers)
+    return await asyncio.to_thread(combine_answers)  # parsing many connections would block the event loop
 
 
 async def ask_for_connections(targets: Iterable[CommandTarget]) -> Sequence[CommandAnswer | CommandFailure]:
@@ -101,16 +105,21 @@ def count_received_packets(answers: Sequence[CommandAnswer | CommandFailure]) ->
     packets_by_connection: dict[ConnectionKey, int] = {}
     for answer in _drop_failures(answers):
         packets_by_connection |= {(answer.server, client): packets for client, packets in parse_received_counts(answer)}
-    return PacketCounts(max((answer.at for answer in _drop_failures(answers)), default=0), packets_by_connection)
+    return PacketCounts(at=_find_latest_answer_time(answers), by_connection=packets_by_connection)
+
+
+def _find_latest_answer_time(answers: Iterable[CommandAnswer | CommandFailure]) -> int:
+    return max((answer.at for answer in _drop_failures(answers)), default=_NO_ANSWER_TIME)
 
 
 def compute_request_rates(before: PacketCounts, after: PacketCounts) -> dict[ConnectionKey, float]:
     """Return the requests per second of each connection between two counts. New connections count from 0."""
     elapsed_s = (after.at - before.at) / 1000
-    return {
-        connection: max(0, packets - before.by_connection.get(connection, 0)) / elapsed_s
-        for connection, packets in after.by_connection.items()
-    }
+    rate_by_connection = {}
+    for connection, packet_count in after.by_connection.items():
+        earlier_count = before.by_connection.get(connection, 0)  # a new connection starts at 0
+        rate_by_connection[connection] = max(0, packet_count - earlier_count) / elapsed_s
+    return rate_by_connection
 
 
 class ClientSort(enum.StrEnum):
@@ -180,7 +189,7 @@ class Client:
     def last_requests(self) -> tuple[str, ...]:
         """The type of each connection's last request, except requests that only open a session or keep it open."""
         operations = {session.connection.last_operation for session in self.sessions}
-        return tuple(sorted(operations - KEEP_ALIVE_OPERATIONS - {""}))
+        return tuple(sorted(operations - KEEP_ALIVE_OPERATIONS - {""}))  # "" is an unknown operation
 
     @property
     def only_pings(self) -> bool:
@@ -213,9 +222,7 @@ class ServerAnswers:
             for connection in connections:
                 if connection.received is not None:
                     packets_by_connection[server, connection.client] = connection.received
-        return PacketCounts(
-            max((answer.at for answer in _drop_failures(self.connections)), default=0), packets_by_connection
-        )
+        return PacketCounts(at=_find_latest_answer_time(self.connections), by_connection=packets_by_connection)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -241,13 +248,15 @@ class ConnectedClients(ServersReport):
     @property
     def near(self) -> tuple[Client, ...]:
         """The clients that are near a connection limit, sorted by how close they are."""
-        return tuple(sort_clients((client for client in self.clients if client.near_limit), ClientSort.CONNECTIONS))
+        clients_near_limit = [client for client in self.clients if client.near_limit]
+        return tuple(sort_clients(clients_near_limit, ClientSort.CONNECTIONS))
 
     def list_ephemeral_paths(self, sessions: Iterable[ClientSession]) -> list[str]:
         """Return up to MAX_PATHS_PER_SESSION ephemeral znodes of each session, within the cluster's path."""
         paths: list[str] = []
         for session in sessions:
             owned_paths = self.ephemeral_paths_by_session.get(session.connection.session, ())
+            # Paths outside the chroot have no relative path, and must not be shown.
             relative_paths = filter(None, (to_relative_path(path, self.chroot) for path in owned_paths))
             paths += islice(relative_paths, MAX_PATHS_PER_SESSION)
         return paths
@@ -264,15 +273,16 @@ def build_client_list(
     `unasked_servers` are servers that couldn't be queried, `chroot` is the cluster's path, and `rates` are requests per
     second.
     """
-    connection_lists = _drop_failures(answers.connections)
+    connection_answers = _drop_failures(answers.connections)
     dumps = _drop_failures(answers.ephemerals)
+    # Every server knows all ephemeral znodes, so one dump is enough. Watches are only known to the session's server.
     ephemeral_paths_by_session = _group_ephemerals_by_session(dumps[0]) if dumps else {}
     watch_counts_per_server = [count_watches(answer) for answer in _drop_failures(answers.watches or ())]
     watch_counts = sum(watch_counts_per_server, Counter[int]()) if watch_counts_per_server else None
     limit_by_server = _parse_connection_limits(answers.limits)
 
     sessions_by_address: dict[str, list[ClientSession]] = defaultdict(list)
-    unconnected_owners = dict(ephemeral_paths_by_session)
+    paths_by_unconnected_session = dict(ephemeral_paths_by_session)
     for server, connections in sorted(answers.connections_by_server, key=itemgetter(0)):
         for connection in sorted(connections, key=lambda connection: connection.since or 0):
             ephemeral_count = len(ephemeral_paths_by_session.get(connection.session, ())) if dumps else None
@@ -280,24 +290,24 @@ def build_client_list(
             sessions_by_address[get_client_address(connection)].append(
                 ClientSession(server, connection, ephemeral_count, watch_count)
             )
-            unconnected_owners.pop(connection.session, None)
+            paths_by_unconnected_session.pop(connection.session, None)
 
     all_answers = [*answers.connections, *answers.ephemerals, *answers.limits, *(answers.watches or ())]
     failures = [MissingAnswer.from_failure(answer) for answer in all_answers if isinstance(answer, CommandFailure)]
     return ConnectedClients(
         clients=tuple(
-            _summarize_client(address, sessions, limit_by_server, rates)
+            _build_client(address, sessions, limit_by_server, rates)
             for address, sessions in sorted(sessions_by_address.items())
         ),
-        heard=tuple(answer.server for answer in connection_lists),
+        heard=tuple(answer.server for answer in connection_answers),
         gaps=(*unasked_servers, *failures),
         limits=limit_by_server,
         ephemeral_paths_by_session=ephemeral_paths_by_session,
         chroot=chroot,
-        away={session: len(paths) for session, paths in unconnected_owners.items()},
-        one_port=any(answer.transport is Transport.WORD for answer in connection_lists),
+        away={session: len(paths) for session, paths in paths_by_unconnected_session.items()},
+        one_port=any(answer.transport is Transport.WORD for answer in connection_answers),
         with_watches=watch_counts is not None,
-        at=min((answer.at for answer in connection_lists), default=None),
+        at=min((answer.at for answer in connection_answers), default=None),
     )
 
 
@@ -335,26 +345,29 @@ def sort_clients(clients: Iterable[Client], order: ClientSort) -> list[Client]:
 
 
 def _sort_highest_first(clients: Iterable[Client], get_value: Callable[[Client], float | None]) -> list[Client]:
-    def get_value_or_lowest(client: Client) -> float:
+    def get_sort_value(client: Client) -> float:
         value = get_value(client)
-        return -1 if value is None else value
+        return -1 if value is None else value  # unknown values come last
 
-    return sorted(clients, key=get_value_or_lowest, reverse=True)
+    return sorted(clients, key=get_sort_value, reverse=True)
 
 
 def get_client_address(connection: ClientConnection) -> str:
     """Return the client's address without its port. ZooKeeper writes IPv6 addresses without brackets."""
-    return connection.client.rpartition(":")[0].strip("[]") or connection.client
+    address, _, _port = connection.client.rpartition(":")
+    return address.strip("[]") or connection.client
 
 
 def to_zookeeper_notation(address: str) -> str:
     """Return an address as ZooKeeper writes it, which never shortens IPv6 addresses: 2001:db8:0:0:0:0:0:1."""
-    with suppress(ValueError):
-        address = ":".join(f"{int(part, 16):x}" for part in ipaddress.IPv6Address(address).exploded.split(":"))
-    return address
+    try:
+        hex_groups = ipaddress.IPv6Address(address).exploded.split(":")
+        return ":".join(f"{int(group, 16):x}" for group in hex_groups)  # all eight, without leading zeros
+    except ValueError:
+        return address  # IPv4 addresses and host names are written as they are
 
 
-def _summarize_client(
+def _build_client(
     address: str, sessions: list[ClientSession], limits: Mapping[str, int], rates: Mapping[ConnectionKey, float]
 ) -> Client:
     """Sum up the connections of an address, which are sorted by server and age."""
@@ -390,8 +403,8 @@ def _group_ephemerals_by_session(dump: CommandAnswer) -> dict[int, list[str]]:
 
 def _sum_known_values(values: Iterable[Number | None]) -> Number | None:
     """Return the sum of the known values, or None if all are unknown."""
-    known = [value for value in values if value is not None]
-    return sum(known) if known else None
+    known_values = [value for value in values if value is not None]
+    return sum(known_values) if known_values else None
 
 
 def _drop_failures(answers: Iterable[CommandAnswer | CommandFailure]) -> list[CommandAnswer]:
@@ -402,7 +415,7 @@ def _address_sort_key(address: str) -> tuple[int, int, str]:
     try:
         parsed = ipaddress.ip_address(address)
     except ValueError:
-        return (_AFTER_ALL_IP_VERSIONS, 0, address)
+        return (_AFTER_ALL_IP_VERSIONS, 0, address)  # a host name
     return (parsed.version, int(parsed), "")
 
 
@@ -422,9 +435,10 @@ class RequestCounts:
 
     def update_rates(self, cluster: str, count: PacketCounts) -> dict[ConnectionKey, float]:
         """Add a count of requests. Return each connection's requests per second since the previous count."""
+        # A cluster's first count is compared with itself, which gives no rates.
         previous_count, rates = self._count_and_rates_by_cluster.get(cluster, (count, {}))
         before, after = sorted((previous_count, count), key=attrgetter("at"))  # counts may be added out of order
-        has_earlier_answer = before.at > 0
+        has_earlier_answer = before.at > _NO_ANSWER_TIME
         if has_earlier_answer and before.at < after.at:
             rates = compute_request_rates(before, after)
         self._count_and_rates_by_cluster[cluster] = after, rates

@@ -73,9 +73,10 @@ ServerKey = Member | Endpoint
 class DiscoveredServers:
     """The servers of a cluster.
 
-    `targets` maps each server's name to its addresses, and `lookup_errors` to the reason why it has none. `unnamed` are
-    (description, reason) of members that can't be identified or probed. `voter_count` is the number of voting servers
-    according to the ensemble, None if unknown; `has_majority_quorum` is whether all votes have the same weight.
+    `targets` maps each server's name to its addresses, and `lookup_errors` to the reason why it has none.
+    `unprobed_members` are (description, reason) of members that can't be identified or probed. `voter_count` is the
+    number of voting servers according to the ensemble, None if unknown; `has_majority_quorum` is whether all votes have
+    the same weight.
     `targets_to_identify` are addresses that must be probed to find out which server they belong to.
     `possible_duplicates` are the names of servers that haven't been compared with the others yet, and may be
     duplicates. `outsider_endpoints` are configured servers that aren't members of the ensemble, with their addresses,
@@ -85,7 +86,7 @@ class DiscoveredServers:
     servers: tuple[Server, ...]
     targets: Mapping[str, tuple[CommandTarget, ...]]
     lookup_errors: Mapping[str, str]
-    unnamed: tuple[UnprobedMembers, ...] = ()
+    unprobed_members: tuple[UnprobedMembers, ...] = ()
     voter_count: int | None = None
     has_majority_quorum: bool = True
     targets_to_identify: tuple[CommandTarget, ...] = ()
@@ -127,14 +128,18 @@ class ServerSearch:
         self._dynamic_config = b""
         self._last_member_list = b""
         self._last_knowledge = ServerKnowledge()
-        self._suspect_endpoints: set[Endpoint] = set()
+        self._endpoints_to_recheck: set[Endpoint] = set()
+        """Addresses that may belong to a different server now."""
         self._member_id_by_endpoint: dict[Endpoint, int] = {}
         """The ids of members that have been listed at their configured address, even if they aren't any more."""
         self._silent_since_by_server: dict[str, float] = {}
         self._unidentified_since_by_endpoint: dict[Endpoint, float] = {}
 
-    def note_samples(
-        self, previous: Mapping[str, Sample], samples: Mapping[str, Sample], targets: Mapping[str, CommandTarget]
+    def note_signs_of_change(
+        self,
+        previous_samples: Mapping[str, Sample],
+        samples: Mapping[str, Sample],
+        targets: Mapping[str, CommandTarget],
     ) -> None:
         """Check the latest samples for signs that servers or addresses have changed.
 
@@ -148,28 +153,27 @@ class ServerSearch:
         for name, sample in samples.items():
             endpoint = to_endpoint(targets[name])
             if endpoint in identities.load_balancers:
-                continue
+                continue  # different servers always answer there
             # An address that answers for the first time may be a known server's second address.
             is_first_answer = (
                 sample.ok
                 and endpoint in self._unidentified_since_by_endpoint
                 and endpoint not in identities.uncompared_endpoints
             )
-            if is_first_answer or may_be_from_different_servers(previous.get(name), sample):
-                self._suspect_endpoints.add(endpoint)
+            if is_first_answer or may_be_from_different_servers(previous_samples.get(name), sample):
+                self._endpoints_to_recheck.add(endpoint)
 
     def is_due(self, foreign_servers: Collection[str]) -> bool:
         """Return whether it's time to search again, because addresses or servers may have changed.
 
         `foreign_servers` are the names of servers of other ensembles, which can't be members.
-
-        The longer a server has been silent, the less often names are looked up: the interval is a quarter of that time.
         """
-        if self.discovered is None or self._suspect_endpoints:
+        if self.discovered is None or self._endpoints_to_recheck:
             return True
         if set(foreign_servers) != set(self._last_knowledge.foreign_servers):
             return True
 
+        # A silent server may have a new address. The longer it has been silent, the less often it's looked up.
         now = time.monotonic()
         last_fell_silent_at = max(
             [*self._silent_since_by_server.values(), *self._unidentified_since_by_endpoint.values()], default=0.0
@@ -178,20 +182,20 @@ class ServerSearch:
         interval_s = min(MAX_LOOKUP_INTERVAL_S, max(MIN_LOOKUP_INTERVAL_S, silent_s * LOOKUP_INTERVAL_SHARE_OF_SILENCE))
         return now - self._searched_at > interval_s
 
-    async def run(
-        self, cluster: ClusterContainer, voters_by_admin: bytes, knowledge: ServerKnowledge
+    async def search_if_needed(
+        self, cluster: ClusterContainer, member_list_from_admin_servers: bytes, knowledge: ServerKnowledge
     ) -> DiscoveredServers | None:
         """Return the current servers, or None if no new search is needed. Raises nothing.
 
-        `voters_by_admin` is the AdminServers' list of members, which is used until the ensemble's own has been read.
+        `member_list_from_admin_servers` is used until the ensemble's own has been read.
         """
         self.has_asked_for_members |= cluster.is_connected()
         dynamic_config = await read_dynamic_config(cluster)
         if dynamic_config is not None:
             self._dynamic_config = dynamic_config
-        member_list = self._dynamic_config or voters_by_admin
+        member_list = self._dynamic_config or member_list_from_admin_servers
 
-        knowledge = self._add_knowledge_from_searches(knowledge)
+        knowledge = self._add_knowledge_from_earlier_searches(knowledge)
         is_unchanged = member_list == self._last_member_list and knowledge.server_ids == self._last_knowledge.server_ids
         if is_unchanged and not self.is_due(knowledge.foreign_servers):
             return None
@@ -202,11 +206,11 @@ class ServerSearch:
 
         self._last_member_list = member_list
         self._last_knowledge = replace(knowledge, identities=identities)
-        self._suspect_endpoints.difference_update(knowledge.suspect_endpoints)
-        self._remember_result(discovered, identities)
+        self._endpoints_to_recheck.difference_update(knowledge.suspect_endpoints)
+        self._remember_search_result(discovered, identities)
         return discovered
 
-    def _add_knowledge_from_searches(self, knowledge: ServerKnowledge) -> ServerKnowledge:
+    def _add_knowledge_from_earlier_searches(self, knowledge: ServerKnowledge) -> ServerKnowledge:
         gone_endpoints = self._find_gone_endpoints()
         return replace(
             knowledge,
@@ -217,7 +221,7 @@ class ServerSearch:
                 if endpoint not in gone_endpoints
             },
             identities=self._last_knowledge.identities,
-            suspect_endpoints=frozenset(self._suspect_endpoints),
+            suspect_endpoints=frozenset(self._endpoints_to_recheck),
             gone_member_ids={
                 endpoint: server_id
                 for endpoint, server_id in self._member_id_by_endpoint.items()
@@ -225,7 +229,7 @@ class ServerSearch:
             },
         )
 
-    def _remember_result(self, discovered: DiscoveredServers, identities: Identities) -> None:
+    def _remember_search_result(self, discovered: DiscoveredServers, identities: Identities) -> None:
         now = time.monotonic()
         self.discovered = discovered
         self._searched_at = now
@@ -246,14 +250,14 @@ class ServerSearch:
         if self.discovered is None:
             return set()
 
-        gone: set[Endpoint] = set()
+        gone_endpoints: set[Endpoint] = set()
         cutoff = time.monotonic() - GONE_AFTER_S
         for name, silent_since in self._silent_since_by_server.items():
             if silent_since < cutoff:
-                gone.update(to_endpoint(target) for target in self.discovered.targets.get(name, ()))
+                gone_endpoints.update(to_endpoint(target) for target in self.discovered.targets.get(name, ()))
         for endpoints in self.discovered.outsider_endpoints.values():
-            gone.update(endpoints)
-        return gone
+            gone_endpoints.update(endpoints)
+        return gone_endpoints
 
 
 async def discover_servers(
@@ -271,13 +275,14 @@ async def discover_servers(
     has_majority_quorum = uses_majority_quorum(dynamic_config)
 
     servers = match_servers_with_members(
-        config, configured_dns_results, listed_members, knowledge, majority=has_majority_quorum
+        config, configured_dns_results, listed_members, knowledge, has_majority_quorum=has_majority_quorum
     )
     if servers.targets_to_identify:
+        # It's unclear which server is at these addresses: find out, and match again.
         new_identities = await identify_servers(client, servers.targets_to_identify, timeout_s)
         knowledge = replace(knowledge, identities=knowledge.identities.merge_newer(new_identities))
         servers = match_servers_with_members(
-            config, configured_dns_results, listed_members, knowledge, majority=has_majority_quorum
+            config, configured_dns_results, listed_members, knowledge, has_majority_quorum=has_majority_quorum
         )
     return servers, knowledge.identities
 
@@ -288,10 +293,11 @@ def _replace_loopback_hosts(config: ClusterConfig, members: Sequence[Member]) ->
     if len(configured_hosts) != 1 or len(members) < 2:
         return members
 
-    have_own_ports = len({member.port for member in members}) == len(members)
-    if not have_own_ports or not all(is_local_only(member.host) for member in members):
+    have_distinct_ports = len({member.port for member in members}) == len(members)
+    if not have_distinct_ports or not all(is_local_only(member.host) for member in members):
         return members
 
+    # All members run on one machine, which zkdash reaches under the configured name.
     host = configured_hosts.pop()
     return [replace(member, host=host, other_hosts=()) for member in members]
 
@@ -357,7 +363,7 @@ def match_servers_with_members(
     listed_members: Sequence[ListedMember],
     knowledge: ServerKnowledge,
     *,
-    majority: bool = True,
+    has_majority_quorum: bool = True,
 ) -> DiscoveredServers:
     """Combine the configured servers with the members that the ensemble lists. Pure.
 
@@ -372,7 +378,7 @@ def match_servers_with_members(
     matching.match_by_elimination()
     matching.set_aside_unlisted_servers()
     matching.add_unconfigured_members()
-    return matching.build_result(has_majority_quorum=majority)
+    return matching.build_result(has_majority_quorum=has_majority_quorum)
 
 
 class _Matching:
@@ -389,11 +395,12 @@ class _Matching:
         self._listed_members = listed_members
         self._knowledge = knowledge
         self._identities = knowledge.identities
-        self._common_port = _find_common_port(config)
+        self._shared_client_port = _find_port_shared_by_all_servers(config)
 
         self._unmatched_members = list(listed_members)
         self._candidates: list[_Candidate] = []
         self._outsiders: list[_Candidate] = []
+        """Configured servers that aren't members of the ensemble."""
         self._unprobed_members: list[UnprobedMembers] = []
         self._addresses_to_identify: list[Address] = []
         """Addresses that must be probed to find out which server they belong to."""
@@ -429,6 +436,7 @@ class _Matching:
             for endpoint in self._find_member_endpoints(member, _get_ips(dns_result), configured_endpoints):
                 self._member_by_endpoint.setdefault(endpoint, member)
 
+        # The id that a server has reported itself overrides the list.
         member_by_id = {member.number: member for member, _ in self._listed_members}
         for endpoint, server_id in self._knowledge.server_ids.items():
             if endpoint in configured_endpoints and server_id in member_by_id:
@@ -447,8 +455,8 @@ class _Matching:
         if len(members_on_host) != 1 or len(ports_on_host) > 1:
             return []
 
-        if not configured_on_host and self._common_port is not None:
-            return [(ip, self._common_port) for ip in ips]
+        if not configured_on_host and self._shared_client_port is not None:
+            return [(ip, self._shared_client_port) for ip in ips]
         return configured_on_host
 
     def _add_configured_name(self, host: str, port: int, dns_result: DnsResult) -> None:
@@ -465,7 +473,7 @@ class _Matching:
         addresses_by_server = self._group_by_server(addresses, port)
         for key, server_addresses in addresses_by_server.items():
             existing = self._candidate_by_key.get(key)
-            if existing is not None:
+            if existing is not None:  # another configured name leads to the same server
                 existing.addresses += [new for new in server_addresses if to_endpoint(new) not in existing.endpoints]
                 continue
 
@@ -478,6 +486,7 @@ class _Matching:
         has_unmatched_endpoint = any(endpoint not in self._member_by_endpoint for endpoint in endpoints)
         if len(endpoints) > 1 and has_unmatched_endpoint:
             return True  # the name may stand for one server or for several
+        # The server at these addresses may have changed since they were identified.
         return any(
             endpoint in self._knowledge.suspect_endpoints or endpoint in self._identities.load_balancers
             for endpoint in endpoints
@@ -486,7 +495,7 @@ class _Matching:
     def _group_by_server(self, addresses: list[Address], port: int) -> dict[ServerKey, list[Address]]:
         addresses_by_server: dict[ServerKey, list[Address]] = {}
         for address in addresses:
-            key = self._find_server_key((address.ip, port))
+            key = self._find_member_or_first_address((address.ip, port))
             if key is not None:
                 addresses_by_server.setdefault(key, []).append(address)
         if len(addresses_by_server) > 1:
@@ -496,27 +505,29 @@ class _Matching:
         only_key = next(iter(addresses_by_server), (addresses[0].ip, port))
         return {only_key: addresses}
 
-    def _find_server_key(self, endpoint: Endpoint) -> ServerKey | None:
+    def _find_member_or_first_address(self, endpoint: Endpoint) -> ServerKey | None:
         """Return None if nothing is known about the server at this address."""
         if endpoint in self._member_by_endpoint:
             return self._member_by_endpoint[endpoint]
 
-        server = self._identities.server_by_endpoint.get(endpoint)
-        for other_endpoint, other_server in self._identities.server_by_endpoint.items():
-            if other_server == server and other_endpoint in self._member_by_endpoint:
+        # The member may be listed at another address of the same server.
+        first_address = self._identities.server_by_endpoint.get(endpoint)
+        for other_endpoint, other_first_address in self._identities.server_by_endpoint.items():
+            is_same_server = other_first_address == first_address
+            if is_same_server and other_endpoint in self._member_by_endpoint:
                 return self._member_by_endpoint[other_endpoint]
-        return server
+        return first_address
 
     def _add_configured_candidate(self, key: ServerKey, candidate: _Candidate) -> None:
         self._candidates.append(candidate)
         self._candidate_by_key[key] = candidate
         candidate.is_load_balancer = not self._identities.load_balancers.isdisjoint(candidate.endpoints)
         if not isinstance(key, Member):
-            return
+            return  # the key is only an address, so a later step has to find its member
 
         member = key
         candidate.assign_member(member)
-        is_port_known = member.port is not None or self._common_port is not None
+        is_port_known = member.port is not None or self._shared_client_port is not None
         candidate.is_listed_at_address = is_port_known and any(
             endpoint in self._member_by_endpoint for endpoint in candidate.endpoints
         )
@@ -537,9 +548,9 @@ class _Matching:
         """Match servers and members with the same host name, even if it can't be looked up."""
         still_unmatched = []
         for member, dns_result in self._unmatched_members:
-            namesakes = [candidate for candidate in self._candidates if _has_same_name(candidate, member)]
-            if len(namesakes) == 1 and not namesakes[0].is_matched:
-                namesakes[0].assign_member(member)
+            same_name_servers = [candidate for candidate in self._candidates if _has_same_name(candidate, member)]
+            if len(same_name_servers) == 1 and not same_name_servers[0].is_matched:
+                same_name_servers[0].assign_member(member)
             else:
                 still_unmatched.append((member, dns_result))
         self._unmatched_members = still_unmatched
@@ -570,7 +581,8 @@ class _Matching:
     def set_aside_former_members(self) -> None:
         former_endpoints = self._find_former_endpoints()
         for candidate in self._candidates:
-            if not candidate.is_matched and candidate.endpoints and former_endpoints.issuperset(candidate.endpoints):
+            has_only_former_endpoints = bool(candidate.endpoints) and former_endpoints.issuperset(candidate.endpoints)
+            if has_only_former_endpoints and not candidate.is_matched:
                 self._outsiders.append(candidate)
 
     def _find_former_endpoints(self) -> set[Endpoint]:
@@ -583,7 +595,8 @@ class _Matching:
 
         endpoints_by_id = {}
         for member, dns_result in self._listed_members:
-            endpoints_by_id[member.number] = {(ip, member.port or self._common_port) for ip in _get_ips(dns_result)}
+            port = member.port or self._shared_client_port
+            endpoints_by_id[member.number] = {(ip, port) for ip in _get_ips(dns_result)}
 
         former_endpoints = set()
         for endpoint, server_id in self._knowledge.gone_member_ids.items():
@@ -602,7 +615,7 @@ class _Matching:
         With mapped ports, NAT or servers that list themselves as 0.0.0.0, a server's address here differs from the
         listed one.
         """
-        unmatched_servers = self._get_unmatched_servers()
+        unmatched_servers = self._list_unmatched_candidates()
         if not unmatched_servers or not self._unmatched_members:
             return
 
@@ -614,10 +627,12 @@ class _Matching:
         answering, unreached = self._split_into_answering_and_unreached(members_with_address, unmatched_servers)
 
         if len(unmatched_servers) == len(members_without_address):
+            # The numbers fit, so these must be the same servers.
             _assign_members(unmatched_servers, members_without_address)
             self._unmatched_members = answering + unreached
             return
 
+        # Otherwise, a member that never answered at its listed address may be one of them, too.
         members = members_without_address + [member for member, _ in unreached]
         _assign_members(unmatched_servers, members)
         self._unmatched_members = answering
@@ -641,6 +656,7 @@ class _Matching:
         local_only_hosts = [member.host for member, _ in self._listed_members if is_local_only(member.host)]
         runs_on_same_machine = any(is_loopback(ip) for ip, _ in _collect_endpoints(self._candidates))
         if len(local_only_hosts) > 1 and runs_on_same_machine:
+            # zkdash shares the servers' machine, so it can use loopback addresses, but not 0.0.0.0.
             return {host for host in local_only_hosts if host in WILDCARD_HOSTS}
         return set(local_only_hosts)
 
@@ -648,9 +664,7 @@ class _Matching:
         self, listed_members: Iterable[ListedMember], unmatched_servers: Iterable[_Candidate]
     ) -> tuple[list[ListedMember], list[ListedMember]]:
         # A slow server may be any of the members until it has been compared with them.
-        is_any_server_uncompared = not self._identities.uncompared_endpoints.isdisjoint(
-            _collect_endpoints(unmatched_servers)
-        )
+        is_any_server_uncompared = self._is_any_uncompared(unmatched_servers)
 
         answering = []
         unreached = []
@@ -664,35 +678,37 @@ class _Matching:
     def _answers_at_listed_address(self, member: Member, dns_result: DnsResult) -> bool:
         endpoints = {to_endpoint(address) for address in self._get_client_addresses(member, dns_result)}
         if endpoints & self._identities.uncompared_endpoints:
-            return False
+            return False  # what answers there may be another server
 
-        name = server_name(member.host, member.port or self._common_port or 0)
-        return name in self._knowledge.reached_servers or not endpoints.isdisjoint(self._identities.server_by_endpoint)
+        name = server_name(member.host, member.port or self._shared_client_port or 0)
+        has_answered_probe = name in self._knowledge.reached_servers
+        has_answered_identification = not endpoints.isdisjoint(self._identities.server_by_endpoint)
+        return has_answered_probe or has_answered_identification
 
     def _get_client_addresses(self, member: Member, dns_result: DnsResult) -> list[Address]:
-        port = member.port or self._common_port
+        port = member.port or self._shared_client_port
         if not port:
             return []
         return [replace(address, port=port) for address in _get_addresses(dns_result)]
 
     # Servers that aren't members, and members that aren't configured
 
-    def _get_servers_without_outsiders(self) -> list[_Candidate]:
+    def _list_candidates_without_outsiders(self) -> list[_Candidate]:
         return [candidate for candidate in self._candidates if candidate not in self._outsiders]
 
-    def _get_unmatched_servers(self) -> list[_Candidate]:
+    def _list_unmatched_candidates(self) -> list[_Candidate]:
         """Return the servers that haven't been matched with a member, and don't belong to another ensemble."""
         foreign = self._knowledge.foreign_servers
         return [
             server
-            for server in self._get_servers_without_outsiders()
+            for server in self._list_candidates_without_outsiders()
             if not server.is_matched and server.host_and_port not in foreign
         ]
 
     def set_aside_unlisted_servers(self) -> None:
         """Take the servers that the ensemble doesn't list for outsiders, unless there is any doubt."""
-        servers = self._get_servers_without_outsiders()
-        unmatched_servers = [server for server in self._get_unmatched_servers() if not server.is_load_balancer]
+        servers = self._list_candidates_without_outsiders()
+        unmatched_servers = [server for server in self._list_unmatched_candidates() if not server.is_load_balancer]
         if not self._listed_members:
             return
         if any(server.is_matched and server.member is None for server in servers):
@@ -716,14 +732,18 @@ class _Matching:
         matched_servers = [server for server in self._candidates if server.is_matched]
         has_answered = any(endpoint in self._identities.server_by_endpoint for endpoint in candidate.endpoints)
         if matched_servers and not has_answered:
-            return True
-        return not self._identities.uncompared_endpoints.isdisjoint(_collect_endpoints([candidate, *matched_servers]))
+            return True  # it may be a second address of one of them
+        return self._is_any_uncompared([candidate, *matched_servers])
+
+    def _is_any_uncompared(self, candidates: Iterable[_Candidate]) -> bool:
+        """Return whether any of their addresses hasn't been compared with the others yet."""
+        return bool(self._identities.uncompared_endpoints & _collect_endpoints(candidates))
 
     def add_unconfigured_members(self) -> None:
         for member, dns_result in self._unmatched_members:
-            port = member.port or self._common_port
+            port = member.port or self._shared_client_port
             addresses = [Address(address.host, port or 0, address.ip) for address in _get_addresses(dns_result)]
-            taken_endpoints = _collect_endpoints(self._get_servers_without_outsiders())
+            taken_endpoints = _collect_endpoints(self._list_candidates_without_outsiders())
             is_taken = any(to_endpoint(address) in taken_endpoints for address in addresses)
             if port is None or member.host in WILDCARD_HOSTS or is_taken:
                 self._unprobed_members.append((f"1 more of the ensemble, on {member.host}", NO_CLIENT_PORT))
@@ -743,7 +763,7 @@ class _Matching:
     # The result
 
     def build_result(self, *, has_majority_quorum: bool) -> DiscoveredServers:
-        candidates = self._get_servers_without_outsiders()[:MAX_TARGETS]
+        candidates = self._list_candidates_without_outsiders()[:MAX_TARGETS]
         named_candidates = list(zip(_choose_unique_names(candidates), candidates, strict=True))
         targets_by_name = self._build_targets(named_candidates)
 
@@ -760,15 +780,15 @@ class _Matching:
             possible_duplicates = possible_duplicates[1:]  # they can't all be duplicates
 
         voter_count = sum(not member.is_observer for member, _ in self._listed_members)
-        doubtful_addresses = list(dict.fromkeys(self._addresses_to_identify))
+        addresses_to_identify = list(dict.fromkeys(self._addresses_to_identify))
         return DiscoveredServers(
             servers=tuple(servers),
             targets=targets_by_name,
             lookup_errors=lookup_error_by_name,
-            unnamed=tuple(self._unprobed_members),
+            unprobed_members=tuple(self._unprobed_members),
             voter_count=voter_count or None,
             has_majority_quorum=has_majority_quorum,
-            targets_to_identify=tuple(build_command_targets(self._config, doubtful_addresses)),
+            targets_to_identify=tuple(build_command_targets(self._config, addresses_to_identify)),
             possible_duplicates=frozenset(possible_duplicates),
             outsider_endpoints={server.name: tuple(server.endpoints) for server in self._outsiders},
             outsider_targets={
@@ -812,6 +832,7 @@ def _assign_members(candidates: Sequence[_Candidate], members: Sequence[Member])
         candidates[0].assign_member(members[0])
         return
 
+    # It's unclear which is which, so only their type is set, if all members have the same.
     member_types = {_get_member_type(member) for member in members}
     common_type = member_types.pop() if len(member_types) == 1 else MemberType.UNKNOWN
     for candidate in candidates[: len(members)]:
@@ -851,14 +872,14 @@ def _get_lookup_error(dns_result: DnsResult) -> str:
     if _get_addresses(dns_result):
         return ""
 
-    for entry in dns_result:
+    for entry in dns_result:  # an entry is an address, or (name, the reason why it has none)
         if not isinstance(entry, Address):
             _name, reason = entry
             return reason
     return ""
 
 
-def _find_common_port(config: ClusterConfig) -> int | None:
+def _find_port_shared_by_all_servers(config: ClusterConfig) -> int | None:
     ports = {port for _, port in config.servers}
     return ports.pop() if len(ports) == 1 else None
 

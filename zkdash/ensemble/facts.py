@@ -29,7 +29,7 @@ _SETTING_BY_CONF_KEY = {
     b"maxSessionTimeout": "max_session_timeout",
 }
 """Settings in the answer to `conf`. AdminServer doesn't report the limits."""
-_MAX_DIGITS = 10
+_MAX_SETTING_DIGITS = 10
 """The settings are Java's ints."""
 _MAX_PORT = 65_535
 _ZXIDS_PER_EPOCH = 1 << 32
@@ -39,7 +39,7 @@ MAX_DIGESTS = 64
 MAX_VOTERS = 64
 MAX_READING_SKEW_S = 10.0
 """Information that was read within this time is compared."""
-_ADDRESS = re.compile(r"[A-Za-z0-9._:%\[\]-]{1,260}:[0-9]{1,5}", re.ASCII)
+_HOST_AND_PORT = re.compile(r"[A-Za-z0-9._:%\[\]-]{1,260}:[0-9]{1,5}", re.ASCII)
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,9 +79,9 @@ def parse_server_config(answers: Mapping[Command, Mapping[str, Any]], zxid: int 
     if not isinstance(voting_view, dict):
         voting_view = {}
     voter_lines = {}
-    if 0 < len(voting_view) <= MAX_VOTERS and all(re.fullmatch("[0-9]{1,9}", key) for key in voting_view):
+    if _is_plausible_voting_view(voting_view):
         settings[VOTERS_SETTING] = ", ".join(str(voter_id) for voter_id in sorted(map(int, voting_view)))
-        voter_lines = _to_config_lines(voting_view)
+        voter_lines = _to_dynamic_config_lines(voting_view)
 
     return ServerConfig(
         number=server_id if _is_64_bit_integer(server_id) else None,
@@ -96,15 +96,21 @@ def parse_server_config(answers: Mapping[Command, Mapping[str, Any]], zxid: int 
     )
 
 
+def _is_plausible_voting_view(voting_view: Mapping[str, Any]) -> bool:
+    if not 0 < len(voting_view) <= MAX_VOTERS:
+        return False
+    return all(re.fullmatch("[0-9]{1,9}", server_id) for server_id in voting_view)
+
+
 def parse_conf_settings(answer: bytes) -> dict[str, str]:
     """Return the settings in an answer to the four-letter word `conf`, under AdminServer's names."""
-    pairs = (line.partition(b"=") for line in answer.splitlines())
-    numeric_value_by_key = {key: value for key, _, value in pairs if value.isdigit() and len(value) <= _MAX_DIGITS}
-    return {
-        _SETTING_BY_CONF_KEY[key]: value.decode()
-        for key, value in numeric_value_by_key.items()
-        if key in _SETTING_BY_CONF_KEY
-    }
+    value_by_setting = {}
+    for line in answer.splitlines():
+        key, _, value = line.partition(b"=")
+        is_number = value.isdigit() and len(value) <= _MAX_SETTING_DIGITS
+        if key in _SETTING_BY_CONF_KEY and is_number:
+            value_by_setting[_SETTING_BY_CONF_KEY[key]] = value.decode()
+    return value_by_setting
 
 
 def add_conf_answer(config: ServerConfig, answer: bytes) -> ServerConfig:
@@ -124,18 +130,20 @@ def add_conf_answer(config: ServerConfig, answer: bytes) -> ServerConfig:
 
 
 def _parse_conf_disk_bytes(value_by_key: Mapping[bytes, bytes]) -> int | None:
-    data_bytes, log_bytes = value_by_key.get(b"dataDirSize", b""), value_by_key.get(b"dataLogSize", b"")
-    if not all(size.isdigit() and len(size) <= _MAX_SIZE_DIGITS for size in (data_bytes, log_bytes)):
+    data_size = value_by_key.get(b"dataDirSize", b"")
+    log_size = value_by_key.get(b"dataLogSize", b"")
+    if not all(size.isdigit() and len(size) <= _MAX_SIZE_DIGITS for size in (data_size, log_size)):
         return None
     if value_by_key.get(b"dataDir") == value_by_key.get(b"dataLogDir"):
-        return int(data_bytes)
-    return int(data_bytes) + int(log_bytes)
+        return int(data_size)  # both sizes are those of the same directory
+    return int(data_size) + int(log_size)
 
 
 def _parse_conf_election_port(value_by_key: Mapping[bytes, bytes]) -> int | None:
-    """Return the first port: a server with several addresses lists them as 3888|3889."""
+    # A server with several addresses lists its ports as 3888|3889. Take the first.
     port = value_by_key.get(b"electionPort", b"").partition(b"|")[0]
-    return int(port) if re.fullmatch(b"[0-9]{1,5}", port) and int(port) <= _MAX_PORT else None
+    is_valid = re.fullmatch(b"[0-9]{1,5}", port) and int(port) <= _MAX_PORT
+    return int(port) if is_valid else None
 
 
 def _count_transactions_since_snapshot(snapshot_zxid_hex: object, last_zxid: int | None) -> int | None:
@@ -150,7 +158,8 @@ def _count_transactions_since_snapshot(snapshot_zxid_hex: object, last_zxid: int
 
 
 def _sum_disk_bytes(sizes: Mapping[str, Any], configuration: Mapping[str, Any]) -> int | None:
-    data_bytes, log_bytes = sizes.get("datadir_size"), sizes.get("logdir_size")
+    data_bytes = sizes.get("datadir_size")
+    log_bytes = sizes.get("logdir_size")
     if not _is_64_bit_integer(data_bytes) or not _is_64_bit_integer(log_bytes):
         return None
     is_same_directory = configuration.get("data_dir") == configuration.get("data_log_dir")
@@ -159,29 +168,38 @@ def _sum_disk_bytes(sizes: Mapping[str, Any], configuration: Mapping[str, Any]) 
 
 def to_config_metrics(config: ServerConfig, at: int) -> dict[str, float]:
     """Return the known facts about a server as metrics at a time (UTC ms)."""
+    days_until_expiry = None if config.certificate_expiry is None else (config.certificate_expiry - at) / DAY_MS
     metrics = {
         "transactions_since_snapshot": config.transactions_since_snapshot,
         "disk_bytes": config.disk_bytes,
-        "certificate_days": None if config.certificate_expiry is None else (config.certificate_expiry - at) / DAY_MS,
+        "certificate_days": days_until_expiry,
     }
     return {name: value for name, value in metrics.items() if value is not None}
 
 
 def _parse_election_port(voter: object) -> int | None:
-    addresses = voter.get("election_addresses") if isinstance(voter, dict) else None
-    address = f"{addresses[0]}" if isinstance(addresses, list) and addresses else ""
-    return int(address.rpartition(":")[2]) if _ADDRESS.fullmatch(address) else None
+    if not isinstance(voter, dict):
+        return None
+    address = _get_first_address(voter.get("election_addresses"))
+    if not _HOST_AND_PORT.fullmatch(address):
+        return None
+    _host, _, port = address.rpartition(":")
+    return int(port)
 
 
-def _to_config_lines(voting_view: Mapping[str, Any]) -> dict[int, str]:
+def _get_first_address(addresses: object) -> str:
+    """Return the first entry of a list in AdminServer's JSON; "" if there is none."""
+    return f"{addresses[0]}" if isinstance(addresses, list) and addresses else ""
+
+
+def _to_dynamic_config_lines(voting_view: Mapping[str, Any]) -> dict[int, str]:
     line_by_server_id: dict[int, str] = {}
     for server_id, entry in voting_view.items():
         voter = entry if isinstance(entry, dict) else {}
-        quorum_addresses = voter.get("server_addresses")
-        quorum_address = quorum_addresses[0] if isinstance(quorum_addresses, list) and quorum_addresses else ""
+        quorum_address = _get_first_address(voter.get("server_addresses"))
         client_address = voter.get("client_address")
-        if _ADDRESS.fullmatch(f"{quorum_address}"):
-            client_suffix = f";{client_address}" if _ADDRESS.fullmatch(f"{client_address}") else ""
+        if _HOST_AND_PORT.fullmatch(quorum_address):
+            client_suffix = f";{client_address}" if _HOST_AND_PORT.fullmatch(f"{client_address}") else ""
             line_by_server_id[int(server_id)] = f"server.{int(server_id)}={quorum_address}{client_suffix}"
     return line_by_server_id
 
@@ -195,15 +213,19 @@ def _parse_digests(entries: object) -> dict[int, str]:
         if not isinstance(entry, dict):
             continue
         zxid = entry.get("zxid")
-        digest = entry.get("digest")  # 0 without zookeeper.digest.enabled
+        digest = entry.get("digest")
+        if digest == 0:
+            continue  # zookeeper.digest.enabled is off
         version = entry.get("digest_version")
-        if _is_64_bit_integer(zxid) and _is_64_bit_integer(digest) and _is_64_bit_integer(version) and digest != 0:
+        if _is_64_bit_integer(zxid) and _is_64_bit_integer(digest) and _is_64_bit_integer(version):
             digest_by_zxid[zxid] = f"v{version}:{digest:x}"
     return digest_by_zxid
 
 
 def _is_64_bit_integer(value: object) -> TypeGuard[int]:
-    return isinstance(value, int) and not isinstance(value, bool) and -(1 << 63) <= value < 1 << 64
+    if not isinstance(value, int) or isinstance(value, bool):
+        return False
+    return -(1 << 63) <= value < (1 << 64)  # signed or unsigned
 
 
 def find_outdated_voter_lists(configs: Mapping[str, ServerConfig]) -> set[str]:
@@ -213,6 +235,7 @@ def find_outdated_voter_lists(configs: Mapping[str, ServerConfig]) -> set[str]:
         if config.settings and config.settings.get(VOTERS_SETTING):
             time_and_voters_by_server[server] = (config.read_at, config.settings[VOTERS_SETTING])
 
+    # A list that differs from a much newer one has probably been changed by `reconfig` since it was read.
     newest_read_at, newest_voters = max(time_and_voters_by_server.values(), default=(0.0, ""))
     return {
         server
@@ -231,7 +254,7 @@ def find_config_drift(configs: Mapping[str, ServerConfig]) -> dict[str, dict[str
     for server, config in configs.items():
         for setting, value in (config.settings or {}).items():
             if setting == VOTERS_SETTING and server in outdated_servers:
-                continue
+                continue  # voters can change while servers run, so an old list proves no drift
             servers_by_value = values_by_setting.setdefault(setting, {})
             servers_by_value[value] = (*servers_by_value.get(value, ()), server)
     return {
@@ -251,7 +274,9 @@ def find_diverged_digests(configs: Mapping[str, ServerConfig]) -> dict[str, tupl
         for zxid, digest in (config.digests or {}).items():
             servers_by_digest = digests_by_zxid.setdefault(zxid, {})
             servers_by_digest[digest] = (*servers_by_digest.get(digest, ()), server)
-    for _, servers_by_digest in sorted(digests_by_zxid.items(), reverse=True):
+
+    for zxid in sorted(digests_by_zxid, reverse=True):  # the newest difference counts
+        servers_by_digest = digests_by_zxid[zxid]
         # Digests of different versions can't be compared.
         versions = {digest.partition(":")[0] for digest in servers_by_digest}
         if len(servers_by_digest) > 1 and len(versions) == 1:

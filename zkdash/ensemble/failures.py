@@ -20,8 +20,8 @@ class _FailedGroup(NamedTuple):
     """Servers that have failed in the same way, and what to say about one of them or about several."""
 
     names: Sequence[str]
-    singular: str
-    plural: str
+    singular_phrase: str
+    plural_phrase: str
 
 
 def _list_failed_groups(verdict: Verdict) -> list[_FailedGroup]:
@@ -39,7 +39,7 @@ def describe_failed_servers(verdict: Verdict, short_names: Mapping[str, str]) ->
     """Yield what is wrong with the servers of each kind: "zk1 and zk2 refuse connections"."""
     for group in _list_failed_groups(verdict):
         subject = listed(short_names.get(name, name) for name in group.names)
-        predicate = group.singular if len(group.names) == 1 else group.plural
+        predicate = group.singular_phrase if len(group.names) == 1 else group.plural_phrase
         yield f"{subject} {predicate}"
 
 
@@ -47,7 +47,8 @@ def are_all_members_known(verdict: Verdict) -> bool:
     """Return whether the servers can simply be counted, because all are known to belong to this ensemble."""
     has_unseen_members = verdict.unreachable or verdict.nameless or verdict.balanced
     may_have_non_members = verdict.foreign or verdict.outsiders or verdict.diverged
-    return bool(verdict.voters) and not has_unseen_members and not may_have_non_members
+    is_voter_count_known = bool(verdict.voters)
+    return is_voter_count_known and not has_unseen_members and not may_have_non_members
 
 
 class SentenceParts(NamedTuple):
@@ -64,16 +65,16 @@ def explain_lost_quorum(status: EnsembleStatus) -> SentenceParts:
     clauses = list(describe_failed_servers(verdict, shorten_server_names(status.servers)))
     if verdict.servers != 1:
         return SentenceParts(
-            start=f"{_compare_answers_with_quorum(verdict)}: ", problem="; ".join(clauses) or "no server leads"
+            start=f"{_describe_answering_count(verdict)}: ", problem="; ".join(clauses) or "no server leads"
         )
 
     failed_groups = _list_failed_groups(verdict)
-    predicate = failed_groups[0].singular if failed_groups else "doesn't serve"
+    predicate = failed_groups[0].singular_phrase if failed_groups else "doesn't serve"
     other_clauses = clauses[1:]  # about load balancers, which don't count as servers
     return SentenceParts(start="Its only server ", problem="; ".join([predicate, *other_clauses]))
 
 
-def _compare_answers_with_quorum(verdict: Verdict) -> str:
+def _describe_answering_count(verdict: Verdict) -> str:
     answering_count = len(verdict.looking) + len(verdict.out_of_quorum)
     if answering_count == 0:
         text = f"None of {verdict.servers} servers answers"
@@ -107,6 +108,7 @@ def choose_first_step(status: EnsembleStatus, advice: str, fallback_address: tup
     """
     verdict = status.verdict
     short_names = shorten_server_names(status.servers)
+    # Only one kind of failure is advised on: the first of these that occurs.
     failed_servers = verdict.down or verdict.silent or verdict.closing or verdict.looking
     if not failed_servers:
         host, port = fallback_address
@@ -115,9 +117,7 @@ def choose_first_step(status: EnsembleStatus, advice: str, fallback_address: tup
     address_by_server = {server.name: (server.host, server.port) for server in status.servers}
     host, port = address_by_server.get(failed_servers[0], fallback_address)
     host = shlex.quote(host)
-    server_names = " or ".join(short_names.get(name, name) for name in failed_servers[:MAX_NAMED_SERVERS])
-    if len(failed_servers) > MAX_NAMED_SERVERS:
-        server_names += f" or {len(failed_servers) - MAX_NAMED_SERVERS} more"
+    server_names = _join_names_with_or([short_names.get(name, name) for name in failed_servers])
 
     command = f"echo srvr | nc {host} {port}"
     if verdict.down:
@@ -132,7 +132,15 @@ def choose_first_step(status: EnsembleStatus, advice: str, fallback_address: tup
         what = f"The log of {server_names}."
     else:
         what = f"The log of {server_names}, and the network between the servers."
-    return FirstStep(what, _describe_servers_needed_for_quorum(verdict, len(failed_servers)), command)
+    return FirstStep(what, why=_describe_servers_needed_for_quorum(verdict, len(failed_servers)), command=command)
+
+
+def _join_names_with_or(names: Sequence[str]) -> str:
+    """Return "a or b or c or 2 more"."""
+    text = " or ".join(names[:MAX_NAMED_SERVERS])
+    if len(names) > MAX_NAMED_SERVERS:
+        text += f" or {len(names) - MAX_NAMED_SERVERS} more"
+    return text
 
 
 def _describe_servers_needed_for_quorum(verdict: Verdict, failed_count: int) -> str:
@@ -155,9 +163,9 @@ def count_answering_servers(verdict: Verdict) -> int:
 class QuorumLoss:
     """What probes know about a lost quorum, in sentences: why, what clients can't do, and what to check first."""
 
-    why: str
-    clients: str
-    look_at: str
+    explanation: str
+    effect_on_clients: str
+    advice: str
 
 
 def describe_quorum_loss(status: EnsembleStatus | None) -> QuorumLoss | None:
@@ -168,5 +176,7 @@ def describe_quorum_loss(status: EnsembleStatus | None) -> QuorumLoss | None:
     step = choose_first_step(status, advice="The logs of the servers.", fallback_address=unused_address)
     advice = f"{step.what} {step.why}".rstrip()
     return QuorumLoss(
-        why="".join(explain_lost_quorum(status)), clients=describe_effect_on_clients(status.verdict), look_at=advice
+        explanation="".join(explain_lost_quorum(status)),
+        effect_on_clients=describe_effect_on_clients(status.verdict),
+        advice=advice,
     )

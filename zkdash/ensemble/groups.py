@@ -73,6 +73,7 @@ class AllGroups(ServerGroups):
     @property
     def has_followers(self) -> bool:
         """Whether any server follows a leader."""
+        # Servers that serve behind a load balancer count as followers, because their roles can't be told apart.
         return bool(self.followers or self.observers or self.balanced)
 
     @property
@@ -86,16 +87,16 @@ def group_servers(
     samples: Mapping[str, Sample],
     *,
     session_server: str | None,
-    corrections: Mapping[str, Group],
+    corrected_group_by_server: Mapping[str, Group],
 ) -> AllGroups:
     """Put each server into the group that its latest sample suggests.
 
-    `session_server` is the server that zkdash's own session reads from. `corrections` are the groups of servers for
-    which there is better evidence than their samples.
+    `session_server` is the server that zkdash's own session reads from. `corrected_group_by_server` has the
+    servers for which there is better evidence than their samples.
     """
     names_by_group: dict[Group, list[str]] = {group: [] for group in Group}
     for server in servers:
-        group = corrections.get(server.name)
+        group = corrected_group_by_server.get(server.name)
         if group is None:
             group = _choose_group(server, samples.get(server.name), serves_own_session=server.name == session_server)
         names_by_group[group].append(server.name)
@@ -113,7 +114,7 @@ def _choose_group(server: Server, sample: Sample | None, *, serves_own_session: 
     has_reported_status = sample.ok or state is ServerState.NOT_SERVING
     if not has_reported_status:
         if serves_own_session:
-            return Group.UNKNOWN
+            return Group.UNKNOWN  # it can't be down, because zkdash's session has just read from it
         if server.guessed:
-            return Group.UNREACHABLE  # it may listen on another port
+            return Group.UNREACHABLE  # its port is only a guess, so it may listen on another one
     return GROUP_BY_STATE[state]

@@ -78,17 +78,7 @@ class Identities:
         """
         answering_endpoints = newer.server_by_endpoint.keys()
 
-        # A server is known by its first address, which may be another one now.
-        new_key_by_old = {
-            self.server_by_endpoint[endpoint]: key
-            for endpoint, key in newer.server_by_endpoint.items()
-            if endpoint in self.server_by_endpoint
-        }
-        new_key_by_old.update(newer.server_by_endpoint)
-        server_by_endpoint = {
-            endpoint: new_key_by_old.get(key, key) for endpoint, key in self.server_by_endpoint.items()
-        }
-        server_by_endpoint.update(newer.server_by_endpoint)
+        server_by_endpoint = self._merge_servers_by_endpoint(newer)
         compared_pairs = self.compared_pairs | {
             frozenset(pair) for pair in itertools.combinations(answering_endpoints, 2)
         }
@@ -109,6 +99,21 @@ class Identities:
             compared_pairs=compared_pairs,
         )
 
+    def _merge_servers_by_endpoint(self, newer: Identities) -> dict[Endpoint, Endpoint]:
+        # A server is known by its first address, which may be another one now.
+        new_server_by_old = {
+            self.server_by_endpoint[endpoint]: new_server
+            for endpoint, new_server in newer.server_by_endpoint.items()
+            if endpoint in self.server_by_endpoint
+        }
+        new_server_by_old.update(newer.server_by_endpoint)
+
+        earlier_entries = {
+            endpoint: new_server_by_old.get(old_server, old_server)
+            for endpoint, old_server in self.server_by_endpoint.items()
+        }
+        return {**earlier_entries, **newer.server_by_endpoint}
+
 
 async def identify_servers(
     client: ProbeClient, targets: Sequence[CommandTarget], timeout_s: float = ANSWER_TIMEOUT_S
@@ -117,20 +122,21 @@ async def identify_servers(
 
     The timeout for each answer is ANSWER_TIMEOUT_S, or `timeout_s` once the connection is established.
     """
-    slow_endpoints: set[Endpoint] = set()
+    slow_endpoints: set[Endpoint] = set()  # `_fetch_report` adds those that connect but don't answer in time
     first_reports = await asyncio.gather(
         *(_fetch_report(client, target, timeout_s, slow_endpoints) for target in targets)
     )
-    answering = [report.target for report in first_reports if report is not None]
-    reports = await _collect_reports(client, answering, timeout_s, slow_endpoints)
+    answering_targets = [report.target for report in first_reports if report is not None]
+    reports = await _collect_reports(client, answering_targets, timeout_s, slow_endpoints)
     identities = group_addresses_by_server(reports)
 
+    # Nothing is concluded about an address that has answered fewer requests than one round has.
     report_counts = Counter(to_endpoint(report.target) for report in reports)
-    reachable = slow_endpoints.union(map(to_endpoint, answering))
+    reachable = slow_endpoints.union(map(to_endpoint, answering_targets))
     with_too_few_reports = {endpoint for endpoint in reachable if report_counts[endpoint] < PASSES_PER_ROUND}
     uncompared = with_too_few_reports - identities.load_balancers
     server_by_endpoint = {
-        endpoint: key for endpoint, key in identities.server_by_endpoint.items() if endpoint not in uncompared
+        endpoint: server for endpoint, server in identities.server_by_endpoint.items() if endpoint not in uncompared
     }
     return Identities(server_by_endpoint, identities.load_balancers, frozenset(uncompared))
 
@@ -153,9 +159,11 @@ async def _collect_reports(
         is_out_of_time = time.monotonic() - started_at > ANSWER_TIMEOUT_S
         if is_out_of_time:
             break
+
+        # Counts may rise in turn by chance, so addresses that seem to share a server are asked again.
         server_by_endpoint = group_addresses_by_server(reports).server_by_endpoint
         address_counts = Counter(server_by_endpoint.values())
-        sharing_a_server = {endpoint for endpoint, key in server_by_endpoint.items() if address_counts[key] > 1}
+        sharing_a_server = {endpoint for endpoint, server in server_by_endpoint.items() if address_counts[server] > 1}
         targets = [target for target in targets if to_endpoint(target) in sharing_a_server]
     return reports
 
@@ -169,29 +177,40 @@ async def _fetch_report(
     added to `slow_endpoints`.
     """
     for command, parse_stats in ((Command.SRVR, parse_srvr), (Command.MNTR, parse_mntr)):
-        answer = client.send_four_letter_word(target, command)
-        try:
-            await asyncio.wait({answer}, timeout=ANSWER_TIMEOUT_S)
-            if not answer.done() and isinstance(answer, RawSocketAnswer) and answer.connected:
-                await asyncio.wait({answer}, timeout=timeout_s - ANSWER_TIMEOUT_S)
-                if not answer.done():
-                    slow_endpoints.add(to_endpoint(target))
-            if not answer.done():
-                return None
-            body = answer.result()
-        except CommandError:
+        body = await _send_word_and_wait(client, target, command, timeout_s=timeout_s, slow_endpoints=slow_endpoints)
+        if body is None:
             return None
-        finally:
-            answer.cancel()
+
         try:
             stats = parse_stats(validate_answer(command.word, body))
         except CommandError as failure:
             if failure.kind is FailureReason.NOT_SERVING:
                 return None
-            continue
+            continue  # it may allow the other command
         if stats is not None:
-            return Report(target, stats.state, stats.metrics.get("packets_received"))
-    return Report(target)
+            return Report(target, role=stats.state, packets_received=stats.metrics.get("packets_received"))
+    return Report(target)  # it answers, but says nothing about itself
+
+
+async def _send_word_and_wait(
+    client: ProbeClient, target: CommandTarget, command: Command, *, timeout_s: float, slow_endpoints: set[Endpoint]
+) -> bytes | None:
+    """Return the answer to a four-letter word; None if there is none in time."""
+    request = client.send_four_letter_word(target, command)
+    try:
+        await asyncio.wait({request}, timeout=ANSWER_TIMEOUT_S)
+
+        # Only a server that has accepted the connection gets the longer timeout.
+        is_connected_but_slow = not request.done() and isinstance(request, RawSocketAnswer) and request.connected
+        if is_connected_but_slow:
+            await asyncio.wait({request}, timeout=timeout_s - ANSWER_TIMEOUT_S)
+            if not request.done():
+                slow_endpoints.add(to_endpoint(target))
+        return request.result() if request.done() else None
+    except CommandError:
+        return None
+    finally:
+        request.cancel()
 
 
 def group_addresses_by_server(reports: Sequence[Report]) -> Identities:
@@ -204,15 +223,18 @@ def group_addresses_by_server(reports: Sequence[Report]) -> Identities:
     )
 
     def is_same_server(endpoint: Endpoint, other: Endpoint) -> bool:
+        own_reports = reports_by_endpoint[endpoint]
+        other_reports = reports_by_endpoint[other]
         if endpoint in load_balancers or other in load_balancers:
-            have_same_name = reports_by_endpoint[endpoint][0].target.host == reports_by_endpoint[other][0].target.host
+            # The counts behind a load balancer prove nothing, so only its name can tell.
+            have_same_name = own_reports[0].target.host == other_reports[0].target.host
             return endpoint in load_balancers and other in load_balancers and have_same_name
-        if _have_packet_counts(reports_by_endpoint[endpoint]) and _have_packet_counts(reports_by_endpoint[other]):
-            return _may_be_from_one_server(
-                [report for report in reports if to_endpoint(report.target) in (endpoint, other)]
-            )
+        if _have_changing_packet_counts(own_reports) and _have_changing_packet_counts(other_reports):
+            reports_of_both = [report for report in reports if to_endpoint(report.target) in (endpoint, other)]
+            return _may_be_from_one_server(reports_of_both)
         return _look_like_dual_stack_host(endpoint, other, reports_by_endpoint)
 
+    # A server is known by the first of its addresses.
     server_by_endpoint: dict[Endpoint, Endpoint] = {}
     for endpoint in reports_by_endpoint:
         earlier_servers = dict.fromkeys(server_by_endpoint.values())
@@ -228,6 +250,7 @@ def may_be_from_different_servers(before: Sample | None, after: Sample) -> bool:
     are_both_from_client_port = before.way is Transport.WORD and after.way is Transport.WORD
     if not are_both_from_client_port:
         return False
+    # One server's count of packets only rises, unless it restarts.
     has_fewer_packets = after.metrics.get("packets_received", 0.0) < before.metrics.get("packets_received", 0.0)
     return before.role is not after.role or has_fewer_packets
 
@@ -255,21 +278,22 @@ def _look_like_dual_stack_host(
 
 
 def _are_from_several_servers(reports: Sequence[Report]) -> bool:
-    if _have_packet_counts(reports):
+    if _have_changing_packet_counts(reports):
         return not _may_be_from_one_server(reports)
     return len({report.role for report in reports}) > 1
 
 
 def _may_be_from_one_server(reports: Sequence[Report]) -> bool:
     """Return whether one server may have sent these reports: the count rises, and the role changes at most once."""
+    # A server counts each of these requests. Its role may change once, if there is an election meanwhile.
     counts = [report.packets_received or 0.0 for report in reports]
     is_count_rising = all(before < after for before, after in itertools.pairwise(counts))
     role_changes = sum(before.role != after.role for before, after in itertools.pairwise(reports))
     return is_count_rising and role_changes <= 1
 
 
-def _have_packet_counts(reports: Sequence[Report]) -> bool:
-    """Return whether the server counts these requests. Some servers that only imitate ZooKeeper don't."""
+def _have_changing_packet_counts(reports: Sequence[Report]) -> bool:
+    # A count that never changes is from a server that only imitates ZooKeeper, and doesn't count these requests.
     distinct_counts = {report.packets_received for report in reports}
     return None not in distinct_counts and len(distinct_counts) > 1
 
@@ -285,26 +309,35 @@ class ForeignServers:
         self._earlier_samples: Mapping[str, Sample] = {}
         self._earlier_samples_at = -math.inf
 
-    def check_samples(
+    def update_evidence(
         self, servers: Iterable[Server], samples: Mapping[str, Sample], configs: Mapping[str, ServerConfig]
     ) -> None:
         """Check the latest samples for servers of other ensembles. Evidence is kept, because it may disappear."""
         now = time.monotonic()
         servers = tuple(servers)
-        earlier_samples: Mapping[str, Sample] = {}
-        if now - self._earlier_samples_at >= MAX_MEMBER_LAG_S:
-            earlier_samples = self._earlier_samples
-            self._earlier_samples = samples
-            self._earlier_samples_at = now
+        earlier_samples = self._swap_earlier_samples_if_old_enough(samples, now)
         new_evidence_by_server = find_foreign_servers(servers, samples, earlier_samples, configs)
 
+        # A member that was removed from the ensemble may fall behind, which doesn't make it foreign.
         serving = {name for name, sample in samples.items() if sample.ok and name not in new_evidence_by_server}
         self._past_members |= {server.name for server in servers if server.confirmed and server.name in serving}
         removed_members = self._past_members.difference(server.name for server in servers if server.listed)
         new_evidence_by_server = {
             name: evidence for name, evidence in new_evidence_by_server.items() if name not in removed_members
         }
+        self._add_and_expire_evidence(new_evidence_by_server, now)
 
+    def _swap_earlier_samples_if_old_enough(self, samples: Mapping[str, Sample], now: float) -> Mapping[str, Sample]:
+        """Return the stored samples and store these instead; or return {} if the stored ones are too recent."""
+        if now - self._earlier_samples_at < MAX_MEMBER_LAG_S:
+            return {}  # even a member may not have caught up with them yet
+
+        earlier_samples = self._earlier_samples
+        self._earlier_samples = samples
+        self._earlier_samples_at = now
+        return earlier_samples
+
+    def _add_and_expire_evidence(self, new_evidence_by_server: dict[str, str], now: float) -> None:
         self._evidence_seen_at_by_server |= dict.fromkeys(new_evidence_by_server, now)
         all_evidence = self.evidence_by_server | new_evidence_by_server
         self.evidence_by_server = {
@@ -313,7 +346,7 @@ class ForeignServers:
             if now - self._evidence_seen_at_by_server[name] < EVIDENCE_TTL_S
         }
 
-    def mark_servers(self, servers: Iterable[Server]) -> tuple[Server, ...]:
+    def mark_foreign_servers(self, servers: Iterable[Server]) -> tuple[Server, ...]:
         """Return the servers, with `other_ensemble` set on those that belong to another ensemble."""
         return tuple(replace(server, other_ensemble=self.evidence_by_server.get(server.name, "")) for server in servers)
 
@@ -331,10 +364,11 @@ def find_foreign_servers(
     the first.
     """
 
-    def find_evidence_of_other_data(name: str, ensemble: Iterable[str]) -> str:
+    def find_evidence_against_ensemble(name: str, ensemble: Iterable[str]) -> str:
         for member in ensemble:
             may_be_member = not _have_different_member_lists(configs.get(name), configs.get(member))
-            if evidence := compare_with_member(name, member, samples, earlier_samples, may_be_member=may_be_member):
+            evidence = find_evidence_of_other_data(name, member, samples, earlier_samples, may_be_member=may_be_member)
+            if evidence:
                 return evidence
         return ""
 
@@ -344,29 +378,33 @@ def find_foreign_servers(
     if all(samples[name].role is ServerRole.STANDALONE for name in serving):
         return {}  # they form no ensemble at all
 
+    # Each server joins the first ensemble from which nothing sets it apart.
     ensembles: list[list[str]] = []
     for name in serving:
-        matching = next((ensemble for ensemble in ensembles if not find_evidence_of_other_data(name, ensemble)), None)
-        if matching is None:
-            ensembles.append([name])
+        for ensemble in ensembles:
+            if not find_evidence_against_ensemble(name, ensemble):
+                ensemble.append(name)
+                break
         else:
-            matching.append(name)
+            ensembles.append([name])
 
+    # The cluster's own ensemble is the one with the most configured servers, then the largest.
     configured = {server.name for server in servers if server.configured}
     own_ensemble = max(ensembles, key=lambda names: (len(configured.intersection(names)), len(names)))
     ensembles.remove(own_ensemble)
-    return {name: find_evidence_of_other_data(name, own_ensemble) for name in itertools.chain.from_iterable(ensembles)}
+    foreign_names = itertools.chain.from_iterable(ensembles)
+    return {name: find_evidence_against_ensemble(name, own_ensemble) for name in foreign_names}
 
 
 def _have_different_member_lists(config: ServerConfig | None, other_config: ServerConfig | None) -> bool:
-    """Members may list each other under different names, so this alone proves nothing."""
+    # This is only a hint, because members may list each other under different names.
     addresses = _get_quorum_addresses(config)
     other_addresses = _get_quorum_addresses(other_config)
     common_ids = addresses.keys() & other_addresses.keys()
     return bool(common_ids) and all(addresses[server_id] != other_addresses[server_id] for server_id in common_ids)
 
 
-def compare_with_member(
+def find_evidence_of_other_data(
     server: str,
     member: str,
     samples: Mapping[str, Sample],
@@ -435,8 +473,11 @@ def _lags_too_far_behind(
     if other_earlier_zxid & ZXID_COUNTER_MASK == 0:
         return False  # a leader's own zxid isn't meaningful before its first transaction
     if zxid >= other_earlier_zxid:
-        return False
+        return False  # it has caught up
+    if not may_be_slow:
+        return True
 
-    is_in_older_epoch = zxid >> ZXID_COUNTER_BITS < other_earlier_zxid >> ZXID_COUNTER_BITS
+    # A stuck follower may report an old zxid for long. It doesn't stay in an older epoch, and a leader is never behind.
+    is_in_older_epoch = (zxid >> ZXID_COUNTER_BITS) < (other_earlier_zxid >> ZXID_COUNTER_BITS)
     has_led_throughout = samples[lagging_server].role is earlier_samples[lagging_server].role is ServerRole.LEADER
-    return not may_be_slow or is_in_older_epoch or has_led_throughout
+    return is_in_older_epoch or has_led_throughout

@@ -13,7 +13,8 @@ def guess_network(address: str, v4_bits: int = 24, v6_bits: int = 64) -> str:
     It's a guess that others in it are neighbours, because clouds also place them elsewhere.
     """
     try:
-        ip = ipaddress.ip_address(address.partition("%")[0])
+        ip = ipaddress.ip_address(address.partition("%")[0])  # without the scope of an IPv6 address
     except ValueError:
-        return ""
-    return str(ipaddress.ip_network((ip, v4_bits if ip.version == 4 else v6_bits), strict=False))
+        return ""  # a host name
+    prefix_bits = v4_bits if ip.version == 4 else v6_bits
+    return str(ipaddress.ip_network((ip, prefix_bits), strict=False))

@@ -13,6 +13,7 @@ def may_send_names(access: AccessConfig, clusters: Collection[str]) -> bool:
 
     They may if everybody who sees any part of one of the clusters sees all of them completely.
     """
+    # Anybody who sees one of these clusters may read the notification, so it must hide nothing from any of them.
     cluster_names = set(clusters)
     if any(access.limits_paths(name) for name in cluster_names):
         return False

@@ -40,25 +40,28 @@ class OwnProblem:
     is_pause: bool = False
 
 
-def find_own_problem(clusters: Collection[Reachability], *, late_s: float, late_ago_s: float) -> OwnProblem | None:
+def find_own_problem(
+    clusters: Collection[Reachability], *, loop_delay_s: float, since_loop_delay_s: float
+) -> OwnProblem | None:
     """Return why zkdash can't judge the clusters, or None if it can.
 
-    `late_s` is the last long delay of the event loop, which ended `late_ago_s` ago.
+    `loop_delay_s` is the last long delay of the event loop, which ended `since_loop_delay_s` ago.
     """
-    was_loop_delayed_recently = late_s > MAX_LOOP_DELAY_S and late_ago_s < LOOP_DELAY_AFTEREFFECT_S
+    was_loop_delayed_recently = loop_delay_s > MAX_LOOP_DELAY_S and since_loop_delay_s < LOOP_DELAY_AFTEREFFECT_S
     if was_loop_delayed_recently:
-        return OwnProblem(f"zkdash is overloaded, or was stopped: it was late by {late_s:.0f} s", is_pause=True)
+        return OwnProblem(f"zkdash is overloaded, or was stopped: it was late by {loop_delay_s:.0f} s", is_pause=True)
     reason = find_connectivity_problem(clusters)
     return OwnProblem(reason) if reason else None
 
 
 def find_connectivity_problem(clusters: Collection[Reachability]) -> str:
     """Return why zkdash seems to be offline, or "" if it doesn't."""
+    # If many clusters on several hosts fall silent at once, zkdash's own network is the likelier cause.
     if len(clusters) < MIN_CLUSTERS or not all(cluster.is_silent for cluster in clusters):
         return ""
     all_hosts = frozenset().union(*(cluster.hosts for cluster in clusters))
     if len(all_hosts) < MIN_HOSTS:
-        return ""
+        return ""  # their common host may have failed
 
     answer_times = [cluster.answered_at for cluster in clusters if cluster.answered_at is not None]
     if not answer_times:
@@ -66,7 +69,10 @@ def find_connectivity_problem(clusters: Collection[Reachability]) -> str:
 
     # Clusters that had stopped answering earlier don't count.
     last_answer_at = max(answer_times)
-    simultaneous = sum(last_answer_at - at <= SIMULTANEOUS_FAILURE_WINDOW_MS for at in answer_times)
-    if simultaneous < MIN_CLUSTERS:
+    simultaneous_count = sum(last_answer_at - at <= SIMULTANEOUS_FAILURE_WINDOW_MS for at in answer_times)
+    if simultaneous_count < MIN_CLUSTERS:
         return ""
-    return f"zkdash is offline: all {len(clusters)} clusters are silent, {simultaneous} of them since the same moment"
+    return (
+        f"zkdash is offline: all {len(clusters)} clusters are silent, "
+        f"{simultaneous_count} of them since the same moment"
+    )

@@ -51,7 +51,7 @@ ADMIN_TIMEOUT_S = 0.9
 """The timeout for AdminServer in a cheap probe."""
 ADMIN_TIMEOUT_SHARE = 0.6
 """The share of a full probe's timeout that AdminServer may use."""
-PROOF_PACKET_COUNT = 3
+ADMIN_CHECK_PACKET_COUNT = 3
 """How many packets to a TLS port an AdminServer must count to prove that both belong to the same server."""
 WORD_SRVR: StatsRequest = (Transport.WORD, Command.SRVR)
 ADMIN_STATS: StatsRequest = (Transport.ADMIN, Command.SRVR)
@@ -97,22 +97,22 @@ class Probe:
         self._cluster = cluster
         self._client = client
         self._refused_commands = RefusedCommands()
-        self._first_failure = CommandError(FailureReason.SILENT, "not asked yet")
+        self._first_attempt_failure = CommandError(FailureReason.SILENT, "not asked yet")
         """Why the first attempt of the last cheap probe failed."""
-        self.was_reached = False
+        self.has_ever_accepted_connection = False
         """Whether its host has ever accepted a connection. Frozen and slow servers do that, too."""
-        self._was_serving = False
+        self._was_serving_last_time = False
         self._has_ever_served = False
-        self._did_hang_up = False
+        self._did_last_probe_hang_up = False
         self._wrong_server_reason = ""
         """Why the port doesn't seem to be ZooKeeper's, if no ZooKeeper server has answered there yet; "" if unknown."""
-        self._started_at = 0.0
+        self._cheap_probe_started_at = 0.0
         self._config_read_at = _LONG_AGO
-        self._is_admin_url_verified = not self.target.guessed
+        self._is_admin_url_verified = not self.target.guessed  # a configured URL is trusted
         self._does_admin_answer = False
         self._last_srvr_at = _LONG_AGO
-        self._zxid: int | None = None
-        self._packets_received = 0.0
+        self._last_zxid: int | None = None
+        self._last_packet_count = 0.0
 
     @property
     def refusals(self) -> tuple[CommandFailure, ...]:
@@ -122,9 +122,8 @@ class Probe:
     @property
     def verified_target(self) -> CommandTarget:
         """The address that answered last, without its AdminServer if that may belong to another server."""
-        is_admin_url_safe = (
-            self.target.tls is None or self._is_admin_url_verified
-        )  # without TLS, each request compares the ports
+        # A guessed AdminServer may be another server's. Without TLS, each request notices that by comparing the ports.
+        is_admin_url_safe = self.target.tls is None or self._is_admin_url_verified
         return self.target if is_admin_url_safe else replace(self.target, admin="")
 
     # The cheap probe
@@ -137,25 +136,26 @@ class Probe:
 
         Returns None if the server has no address.
         """
-        self._started_at = time.monotonic()
+        self._cheap_probe_started_at = time.monotonic()
         if self.lookup_error:
-            return None
-        requests = self._list_cheap_requests()
-        is_address_uncertain = len(self.targets) > 1 and not self._was_serving
+            return None  # it has no address
+
+        requests = self._list_usable_cheap_requests()
+        is_address_uncertain = len(self.targets) > 1 and not self._was_serving_last_time
         if requests[0] != WORD_SRVR:
             if is_address_uncertain:
                 self._switch_to_next_address()
-            return asyncio.ensure_future(self._try_requests(requests))
+            return asyncio.ensure_future(self._try_requests_in_turn(requests))
 
         if is_address_uncertain:
-            return asyncio.ensure_future(self._ask_all_addresses())
-        return self._client.send_four_letter_word(self.target, Command.SRVR)
+            return asyncio.ensure_future(self._ask_all_addresses_and_keep_fastest())
+        return self._client.send_four_letter_word(self.target, Command.SRVR)  # the usual case, which needs no task
 
     def _switch_to_next_address(self) -> None:
         next_index = (self.targets.index(self.target) + 1) % len(self.targets)
         self.target = self.targets[next_index]
 
-    async def _ask_all_addresses(self) -> bytes:
+    async def _ask_all_addresses_and_keep_fastest(self) -> bytes:
         """Return the first answer from any address, and use that address from now on. Raises CommandError."""
         target_by_future = {self._client.send_four_letter_word(target, Command.SRVR): target for target in self.targets}
         failures: list[CommandError] = []
@@ -173,46 +173,51 @@ class Probe:
                         return body
         finally:
             for future in target_by_future:
-                self.was_reached |= isinstance(future, RawSocketAnswer) and future.connected and not future.done()
+                if _has_connected(future) and not future.done():
+                    self.has_ever_accepted_connection = True
                 discard_request(future)
         # A failure after the connection was accepted says more about the server than a refused connection.
         raise next((failure for failure in failures if failure.kind is not FailureReason.UNREACHABLE), failures[0])
 
     def finish_cheap_probe(self, future: asyncio.Future[Any] | None) -> Sample | None:
         """Return the result, or None if `probe_with_fallbacks` should be tried. A pending task counts as timed out."""
-        if future is None:
+        if future is None:  # nothing was sent, because the server has no address
             return self._record_failure(CommandError(FailureReason.UNREACHABLE, self.lookup_error))
         if not future.done():
             future.cancel()
-            self.was_reached |= isinstance(future, RawSocketAnswer) and future.connected
+            if _has_connected(future):
+                self.has_ever_accepted_connection = True
             return self._record_timeout()
 
         try:
             answer = future.result()
             if isinstance(answer, Sample):
-                return answer
-            answered_at = future.answered_at if isinstance(future, RawSocketAnswer) else 0.0
+                return answer  # a task has already parsed and recorded it
+            answered_at = future.answered_at if isinstance(future, RawSocketAnswer) else None
             stats = _require_stats(parse_srvr(validate_answer("srvr", answer)))
             return self._record_success(WORD_SRVR, stats, answered_at)
         except CommandError as failure:
-            self._first_failure = failure
+            self._first_attempt_failure = failure
             self._refused_commands.add(WORD_SRVR, failure)
-            return None if self._has_fallback(failure) else self._record_failure(failure)
+            if self._can_try_other_request(failure):
+                return None  # the caller continues with `probe_with_fallbacks`
+            return self._record_failure(failure)
 
     async def probe_with_fallbacks(self, timeout_s: float) -> Sample:
         """Repeat the cheap probe with other commands after the first one has failed."""
-        requests = [request for request in self._list_cheap_requests() if request != WORD_SRVR]
+        requests = [request for request in self._list_usable_cheap_requests() if request != WORD_SRVR]
         try:
             async with asyncio.timeout(timeout_s):
-                return await self._try_requests(requests, self._first_failure)
+                return await self._try_requests_in_turn(requests, self._first_attempt_failure)
         except TimeoutError:
             return self._record_timeout()
 
     async def ask_other_backends(self, timeout_s: float) -> Sample | None:
         """Send several requests to a load balancer, and return the first answer; None if there is none."""
-        request = next(
-            (request for request in self._list_cheap_requests() if request in (WORD_SRVR, WORD_MNTR)), WORD_SRVR
-        )
+        client_port_requests = [request for request in self._list_usable_cheap_requests() if request != ADMIN_STATS]
+        request = client_port_requests[0] if client_port_requests else WORD_SRVR
+
+        # The load balancer probably passes each of these to another server.
         futures = [
             asyncio.ensure_future(self._fetch_stats(request, timeout_s)) for _ in range(PARALLEL_BALANCER_REQUESTS)
         ]
@@ -227,6 +232,7 @@ class Probe:
 
     def make_pending_sample(self) -> Sample:
         """Return the sample of a server that may just be slow, so that its previous status is kept."""
+        # NOT_ASKED makes the prober keep the server's previous status.
         refusal = to_command_failure(self.target, Command.SRVR, [ProbeTimeout(FailureReason.NOT_ASKED, TIMEOUT_REASON)])
         return Sample(self._cluster, self.server.name, now_ms(), ok=False, refusal=refusal)
 
@@ -234,30 +240,36 @@ class Probe:
         """Note that the server didn't answer in time, and return its sample."""
         return self._record_failure(ProbeTimeout(FailureReason.SILENT, TIMEOUT_REASON))
 
-    def _list_cheap_requests(self) -> list[StatsRequest]:
-        prefers_admin = self._does_admin_answer and self._started_at - self._last_srvr_at < CLIENT_PORT_INTERVAL_S
-        requests = [ADMIN_STATS, WORD_SRVR, WORD_MNTR] if prefers_admin else [WORD_SRVR, ADMIN_STATS, WORD_MNTR]
-        return [request for request in requests if self._may_ask(request)] or [WORD_SRVR]
+    def _list_usable_cheap_requests(self) -> list[StatsRequest]:
+        # AdminServer comes first if it answers, because the server logs a line for each four-letter word.
+        was_client_port_probed_lately = self._cheap_probe_started_at - self._last_srvr_at < CLIENT_PORT_INTERVAL_S
+        if self._does_admin_answer and was_client_port_probed_lately:
+            requests = [ADMIN_STATS, WORD_SRVR, WORD_MNTR]
+        else:
+            requests = [WORD_SRVR, ADMIN_STATS, WORD_MNTR]
 
-    def _has_fallback(self, failure: CommandError) -> bool:
+        usable_requests = [request for request in requests if self._may_send(request)]
+        return usable_requests or [WORD_SRVR]  # even a refusal shows that the server runs
+
+    def _can_try_other_request(self, failure: CommandError) -> bool:
         if failure.kind is FailureReason.NOT_SERVING:
             # A leader with leaderServes=no isn't serving on its client port, but its AdminServer reports its role.
-            return self._may_ask(ADMIN_STATS) and self._is_admin_url_verified
+            return self._may_send(ADMIN_STATS) and self._is_admin_url_verified
         # AdminServer still answers when the server accepts no more clients.
         may_answer_otherwise = failure.kind in (
             FailureReason.NOT_ALLOWED,
             FailureReason.NONSENSE,
             FailureReason.HUNG_UP,
         )
-        return may_answer_otherwise and (self._may_ask(ADMIN_STATS) or self._may_ask(WORD_MNTR))
+        return may_answer_otherwise and (self._may_send(ADMIN_STATS) or self._may_send(WORD_MNTR))
 
-    async def _try_requests(self, requests: list[StatsRequest], failure: CommandError | None = None) -> Sample:
+    async def _try_requests_in_turn(self, requests: list[StatsRequest], failure: CommandError | None = None) -> Sample:
         """Return the sample from the first answer. `failure` is that of an earlier attempt."""
         for request in requests:
             transport, _ = request
             is_not_serving = failure is not None and failure.kind is FailureReason.NOT_SERVING
             if is_not_serving and transport is Transport.WORD:
-                break
+                break  # the client port would only say that again
 
             admin_timeout_s = KNOWN_ADMIN_TIMEOUT_S if self._does_admin_answer else ADMIN_TIMEOUT_S
             try:
@@ -283,8 +295,9 @@ class Probe:
             sample = await self._add_all_metrics(cheap_sample, timeout_s)
 
         is_zookeeper = sample.ok or self._has_ever_served or sample.role is ServerRole.LOOKING
-        is_something_listening = self.was_reached or self._did_hang_up
+        is_something_listening = self.has_ever_accepted_connection or self._did_last_probe_hang_up
         if is_something_listening and not is_zookeeper:
+            # Find out what listens there, so that later failures can say it.
             address = Address(self.target.host, self.target.port, self.target.ip)
             self._wrong_server_reason = await explain_wrong_server(address, uses_tls=self.target.tls is not None)
 
@@ -296,11 +309,11 @@ class Probe:
         started_at = time.monotonic()
         for request in (ADMIN_MONITOR, WORD_MNTR):
             remaining_s = timeout_s - (time.monotonic() - started_at)
-            if not self._may_ask(request) or remaining_s <= 0:
+            if not self._may_send(request) or remaining_s <= 0:
                 continue
 
             request_timeout_s = remaining_s * ADMIN_TIMEOUT_SHARE if request is ADMIN_MONITOR else remaining_s
-            stats = await self._try_fetch_metrics(request, request_timeout_s)
+            stats = await self._fetch_metrics_or_note_refusal(request, request_timeout_s)
             if stats is None:
                 continue
 
@@ -312,7 +325,7 @@ class Probe:
             return _merge_stats(cheap_sample, transport, stats, took_ms=(time.monotonic() - started_at) * 1000)
         return cheap_sample
 
-    async def _try_fetch_metrics(self, request: StatsRequest, timeout_s: float) -> ServerStats | None:
+    async def _fetch_metrics_or_note_refusal(self, request: StatsRequest, timeout_s: float) -> ServerStats | None:
         try:
             async with asyncio.timeout(timeout_s):
                 stats = await self._fetch_stats(request, timeout_s)
@@ -331,22 +344,30 @@ class Probe:
     async def read_config(self, timeout_s: float, *, force: bool = False) -> None:
         """Read rarely changing information, if it's due or `force`. Raises nothing."""
         is_due = force or time.monotonic() - self._config_read_at > CONFIG_READ_INTERVAL_S
-        if not is_due or not self._was_serving:
+        if not is_due or not self._was_serving_last_time:
             return
-        with contextlib.suppress(TimeoutError, CommandError):
+        with contextlib.suppress(TimeoutError, CommandError):  # the next full round tries again
             async with asyncio.timeout(timeout_s):
                 expiry = await self._client.fetch_certificate_expiry(self.target)
                 self.server_config = replace(self.server_config, certificate_expiry=expiry)
-                if self._may_ask(ADMIN_MONITOR) or self._refused_commands.was_late(ADMIN_MONITOR):
-                    await self._verify_admin_url()
-                    answers = {command: await self._ask_admin_if_supported(command) for command in CONFIG_COMMANDS}
-                    config = parse_server_config(answers, self._zxid)
-                    self.server_config = replace(config, certificate_expiry=expiry, read_at=time.monotonic())
-                else:
-                    # An old size must not pass for today's.
-                    self.server_config = replace(self.server_config, disk_bytes=None)
-                self._config_read_at = time.monotonic() + random.uniform(0, CONFIG_READ_INTERVAL_S / 10)  # noqa: S311 - jitter, no secret
+                await self._read_config_from_admin_server(certificate_expiry=expiry)
+
+                jitter_s = random.uniform(0, CONFIG_READ_INTERVAL_S / 10)  # noqa: S311 - no secret
+                self._config_read_at = time.monotonic() + jitter_s
                 await self._read_config_from_client_port()
+
+    async def _read_config_from_admin_server(self, *, certificate_expiry: int | None) -> None:
+        # An AdminServer that is too slow for all metrics may still answer these smaller commands.
+        is_admin_server_usable = self._may_send(ADMIN_MONITOR) or self._refused_commands.was_late(ADMIN_MONITOR)
+        if not is_admin_server_usable:
+            # An old size must not pass for today's.
+            self.server_config = replace(self.server_config, disk_bytes=None)
+            return
+
+        await self._verify_admin_url()
+        answers = {command: await self._ask_admin_if_supported(command) for command in CONFIG_COMMANDS}
+        config = parse_server_config(answers, self._last_zxid)
+        self.server_config = replace(config, certificate_expiry=certificate_expiry, read_at=time.monotonic())
 
     async def _read_config_from_client_port(self) -> None:
         try:
@@ -358,7 +379,7 @@ class Probe:
 
     async def ask_whether_leader(self, timeout_s: float) -> bool | None:
         """Return whether the server is the leader, according to its AdminServer (None: unknown). Raises nothing."""
-        is_admin_server_usable = self._may_ask(ADMIN_MONITOR) and self._is_admin_url_verified
+        is_admin_server_usable = self._may_send(ADMIN_MONITOR) and self._is_admin_url_verified
         if not is_admin_server_usable:
             return None
         try:
@@ -372,7 +393,7 @@ class Probe:
 
     # Sending commands
 
-    def _may_ask(self, request: StatsRequest) -> bool:
+    def _may_send(self, request: StatsRequest) -> bool:
         transport, _ = request
         if transport is Transport.ADMIN and not self.target.admin:
             return False
@@ -383,7 +404,7 @@ class Probe:
         if transport is Transport.WORD:
             body = validate_answer(command.word, await self._client.send_four_letter_word(self.target, command))
             parse_body = parse_srvr if command is Command.SRVR else parse_mntr
-            return _require_stats(await _parse_without_blocking(parse_body, body))
+            return _require_stats(await _parse_in_thread_if_large(parse_body, body))
         try:
             async with asyncio.timeout(admin_timeout_s):
                 await self._verify_admin_url()
@@ -392,7 +413,7 @@ class Probe:
             reason = f"its AdminServer at {self.target.admin} gave no complete answer in time"
             raise LateAnswer(FailureReason.NO_ADMIN_SERVER, reason) from None
         parse_answer = parse_server_stats if command is Command.SRVR else parse_monitor
-        return _require_stats(await _parse_without_blocking(parse_answer, answer))
+        return _require_stats(await _parse_in_thread_if_large(parse_answer, answer))
 
     async def _verify_admin_url(self) -> None:
         """Check that the AdminServer belongs to this server, because several may share an address."""
@@ -413,9 +434,10 @@ class Probe:
         async def fetch_admin_stats() -> ServerStats | None:
             return parse_server_stats(await self._client.ask_admin_server(self.target, Command.SRVR))
 
+        # If both belong to one server, the client port's counts lie between AdminServer's two.
         admin_count_before = _get_packets_received(await fetch_admin_stats())
         port_counts = []
-        for _ in range(PROOF_PACKET_COUNT):
+        for _ in range(ADMIN_CHECK_PACKET_COUNT):
             body = await self._client.send_four_letter_word(self.target, Command.SRVR)
             port_counts.append(_get_packets_received(parse_srvr(validate_answer("srvr", body))))
         admin_count_after = _get_packets_received(await fetch_admin_stats())
@@ -429,34 +451,37 @@ class Probe:
         try:
             return await self._client.ask_admin_server(self.target, command)
         except CommandRejected:
-            return {}
+            return {}  # this version doesn't have the command
 
     # Restarts
 
     def forget_settings(self) -> None:
-        """Try refused commands and read the facts again, because the server may have restarted with other settings."""
+        """Try refused commands and read the configuration again."""
+        # The server may have restarted with other settings, such as another whitelist.
         self._refused_commands.forget_all_but_srvr()
-        self._config_read_at = _LONG_AGO
+        self._config_read_at = _LONG_AGO  # so that it's due
 
-    def _detect_restart_by_packet_count(self, stats: ServerStats) -> None:
-        """A lower count suggests a restart between two probes, also of a server that doesn't report its uptime."""
-        received = stats.metrics.get("packets_received", self._packets_received)
-        has_count_dropped = received < self._packets_received
+    def _forget_settings_if_packet_count_dropped(self, stats: ServerStats) -> None:
+        # A lower count suggests a restart between two probes, also of a server that doesn't report its uptime.
+        packet_count = stats.metrics.get("packets_received", self._last_packet_count)
+        has_count_dropped = packet_count < self._last_packet_count
         if has_count_dropped and not self.server.balanced:  # a load balancer's count jumps between servers
             self.forget_settings()
-        self._packets_received = received
+        self._last_packet_count = packet_count
 
     # Samples
 
-    def _record_success(self, request: StatsRequest, stats: ServerStats, answered_at: float = 0.0) -> Sample:
-        self.was_reached = self._has_ever_served = True
-        if not self._was_serving:
-            self._was_serving = True
+    def _record_success(self, request: StatsRequest, stats: ServerStats, answered_at: float | None = None) -> Sample:
+        self.has_ever_accepted_connection = True
+        self._has_ever_served = True
+        if not self._was_serving_last_time:
+            # It may have restarted meanwhile, so what is known about it must be checked again.
+            self._was_serving_last_time = True
             self._is_admin_url_verified = not self.target.guessed
             self.forget_settings()
-        self._detect_restart_by_packet_count(stats)
+        self._forget_settings_if_packet_count_dropped(stats)
         self._refused_commands.note_answer(request)
-        self._zxid = stats.zxid
+        self._last_zxid = stats.zxid
         if request == WORD_SRVR:
             self._last_srvr_at = time.monotonic()
 
@@ -472,27 +497,34 @@ class Probe:
             zxid=stats.zxid,
             uptime_ms=stats.uptime_ms,
             metrics=stats.metrics,
-            took_ms=((answered_at or time.monotonic()) - self._started_at) * 1000,
+            took_ms=((answered_at or time.monotonic()) - self._cheap_probe_started_at) * 1000,
         )
 
     def _record_failure(self, failure: CommandError) -> Sample:
-        self._was_serving = self._does_admin_answer = False
-        self._did_hang_up = failure.kind is FailureReason.HUNG_UP
+        self._was_serving_last_time = False
+        self._does_admin_answer = False
+        self._did_last_probe_hang_up = failure.kind is FailureReason.HUNG_UP
         if self._wrong_server_reason and not self._has_ever_served:
+            # That this isn't a ZooKeeper server says more than how the request has failed.
             failure = CommandError(FailureReason.NONSENSE, self._wrong_server_reason)
-        self.was_reached |= failure.kind not in FAILURES_WITHOUT_ANSWER
-        is_looking = failure.kind is FailureReason.NOT_SERVING
+        if failure.kind not in FAILURES_WITHOUT_ANSWER:
+            self.has_ever_accepted_connection = True
+        is_looking_for_leader = failure.kind is FailureReason.NOT_SERVING
 
         return Sample(
             cluster=self._cluster,
             server=self.server.name,
             at=now_ms(),
             ok=False,
-            way=Transport.WORD if is_looking else None,
-            role=ServerRole.LOOKING if is_looking else ServerRole.UNKNOWN,
+            way=Transport.WORD if is_looking_for_leader else None,
+            role=ServerRole.LOOKING if is_looking_for_leader else ServerRole.UNKNOWN,
             refusal=to_command_failure(self.target, Command.SRVR, [failure]),
-            took_ms=(time.monotonic() - self._started_at) * 1000,
+            took_ms=(time.monotonic() - self._cheap_probe_started_at) * 1000,
         )
+
+
+def _has_connected(request: asyncio.Future[Any]) -> bool:
+    return isinstance(request, RawSocketAnswer) and request.connected
 
 
 def discard_request(future: asyncio.Future[Any]) -> None:
@@ -522,17 +554,18 @@ def mark_never_reached(
         is_at_answering_site = guess_network(probe.target.ip, *SITE_PREFIX_BITS) in answering_sites
         return rejects_connections and probe.server.configured and is_at_answering_site
 
+    # A server that has never answered may be serving, but behind NAT or a firewall. So it doesn't count as failed.
     marked_samples = []
     for probe in probes:
         sample = samples[probe.server.name]
         has_never_answered = is_silent(sample) and probe.server.name not in reached_servers
         if has_never_answered and not is_known_to_be_down(probe, sample):
-            sample = _with_failure_reason(sample, FailureReason.NEVER_REACHED)
+            sample = _replace_failure_kind(sample, FailureReason.NEVER_REACHED)
         marked_samples.append(sample)
     return marked_samples
 
 
-def _with_failure_reason(sample: Sample, reason: FailureReason) -> Sample:
+def _replace_failure_kind(sample: Sample, reason: FailureReason) -> Sample:
     if sample.refusal is None:
         return sample
     return replace(sample, refusal=replace(sample.refusal, kind=reason))
@@ -543,10 +576,12 @@ def is_silent(sample: Sample) -> bool:
     return not sample.ok and sample.refusal is not None and sample.refusal.kind in FAILURES_WITHOUT_ANSWER
 
 
-async def _parse_without_blocking(parse: Callable[[T], ServerStats | None], answer: T) -> ServerStats | None:
+async def _parse_in_thread_if_large(parse: Callable[[T], ServerStats | None], answer: T) -> ServerStats | None:
     """Parse an answer, on another thread if there are thousands of top-level znodes with metrics of their own."""
-    is_large = len(answer) > (MAX_PARSED_ON_LOOP_BYTES if isinstance(answer, bytes) else MAX_PARSED_ON_LOOP_METRICS)
-    return await asyncio.to_thread(parse, answer) if is_large else parse(answer)
+    max_length = MAX_PARSED_ON_LOOP_BYTES if isinstance(answer, bytes) else MAX_PARSED_ON_LOOP_METRICS
+    if len(answer) > max_length:
+        return await asyncio.to_thread(parse, answer)  # it would block the event loop
+    return parse(answer)
 
 
 def _get_packets_received(stats: ServerStats | None) -> float:
@@ -580,6 +615,12 @@ class _Refusal:
     retry_at: float
 
 
+def _choose_retry_delay_s(failure: CommandError, retry_count: int) -> float:
+    if failure.kind in DELIBERATE_REFUSALS or retry_count >= len(RETRY_DELAYS_S):
+        return RETRY_DELAYS_S[-1]
+    return RETRY_DELAYS_S[retry_count]
+
+
 class RefusedCommands:
     """The commands that one server has refused."""
 
@@ -605,9 +646,7 @@ class RefusedCommands:
             return  # a server that hangs up on srvr may answer again at any time
         previous_refusal = self._refusal_by_request.get(request)
         retry_count = previous_refusal.retry_count + 1 if previous_refusal else 0
-        last_index = len(RETRY_DELAYS_S) - 1
-        delay_index = last_index if failure.kind in DELIBERATE_REFUSALS else min(retry_count, last_index)
-        delay_s = RETRY_DELAYS_S[delay_index]
+        delay_s = _choose_retry_delay_s(failure, retry_count)
         retry_at = self._monotonic() + delay_s * random.uniform(0.9, 1.1)  # noqa: S311 - jitter, no secret
         self._refusal_by_request[request] = _Refusal(failure, retry_count, retry_at)
 
@@ -620,7 +659,7 @@ class RefusedCommands:
         self._refusal_by_request = {
             request: refusal
             for request, refusal in self._refusal_by_request.items()
-            if request in (WORD_SRVR, ADMIN_STATS)
+            if request in (WORD_SRVR, ADMIN_STATS)  # srvr on the client port, and AdminServer's counterpart
         }
 
     def list_failures(self, target: CommandTarget) -> tuple[CommandFailure, ...]:

@@ -83,14 +83,14 @@ class _VoterLine(NamedTuple):
     text: str
 
 
-class _MoveTest(NamedTuple):
+class _SessionMoveTest(NamedTuple):
     """Whether sessions can move to a member that isn't configured, and when (monotonic) to test that again."""
 
     has_passed: bool
     repeat_at: float
 
 
-NOT_TESTED = _MoveTest(has_passed=False, repeat_at=-math.inf)
+NOT_TESTED = _SessionMoveTest(has_passed=False, repeat_at=-math.inf)
 
 
 class EnsembleProber:
@@ -111,14 +111,14 @@ class EnsembleProber:
         self.name = config.name
         self.clusters = clusters
         self.status = EnsembleStatus(self.name)
-        self._healthy_status: EnsembleStatus | None = None
+        self._last_healthy_status: EnsembleStatus | None = None
         """The status after the last round if it was healthy. Until something else changes it, a round in which all
         servers serve as before can't change the verdict.
         """
-        self.answered_at: int | None = None
+        self._any_server_answered_at: int | None = None
         self._client = client
         self._on_sampled = on_sampled
-        self._clock = ClockWatch(self._shift_times)
+        self._clock_jump_watch = ClockWatch(self._shift_times)
         self._interval_s = config.probe_every_s
         self._full_interval_s = config.probe_full_every_s
         self._round_timeout_s = _choose_round_timeout_s(self._interval_s)
@@ -143,26 +143,30 @@ class EnsembleProber:
         self._last_uptime_samples: dict[str, Sample] = {}
         self._full_round_task: asyncio.Task[None] | None = None
         self._search_task: asyncio.Task[None] | None = None
-        self._move_test_task: asyncio.Task[None] | None = None
-        self._move_test_by_address: dict[Address, _MoveTest] = {}
-        self._task = asyncio.get_running_loop().create_task(self._run(), name=f"probes of {self.name}")
+        self._session_move_test_task: asyncio.Task[None] | None = None
+        self._session_move_test_by_address: dict[Address, _SessionMoveTest] = {}
+        self._loop_task = asyncio.get_running_loop().create_task(self._probe_forever(), name=f"probes of {self.name}")
 
     async def stop(self) -> None:
         """Stop immediately."""
         for cluster in self.clusters:
+            # Withdraw the servers that this prober has offered for commands and for sessions.
             cluster.members = None
             cluster.connection.others = ()
-        await cancel(*filter(None, (self._task, self._full_round_task, self._search_task, self._move_test_task)))
+        tasks = (self._loop_task, self._full_round_task, self._search_task, self._session_move_test_task)
+        await cancel(*(task for task in tasks if task is not None))
         for request in self._overdue_requests.values():
             discard_request(request)
 
     def get_reachability(self) -> Reachability | None:
         """Return the reachability of the ensemble's servers, or None before the first round."""
-        self._clock.check_for_jump()
+        self._clock_jump_watch.check_for_jump()
         if not self.status.samples:
             return None
         hosts = frozenset(probe.target.ip for probe in self._probes)
-        return Reachability(answered_at=self.answered_at, is_silent=not self.has_any_server_answered(), hosts=hosts)
+        return Reachability(
+            answered_at=self._any_server_answered_at, is_silent=not self.has_any_server_answered(), hosts=hosts
+        )
 
     def has_any_server_answered(self) -> bool:
         """Return whether any server answered in the last round."""
@@ -171,6 +175,7 @@ class EnsembleProber:
     @property
     def writes(self) -> WriteStatus:
         """Whether the ensemble accepts writes, according to the checks of its clusters."""
+        # If writes are stuck for any of the clusters, they are for the ensemble.
         stuck_statuses = (cluster.writes for cluster in self.clusters if cluster.writes.stuck_since)
         return next(stuck_statuses, self.clusters[0].writes)
 
@@ -194,13 +199,14 @@ class EnsembleProber:
         self._answered_at_by_server = shift_timestamps(self._answered_at_by_server)
         self._last_uptime_samples = shift_samples(self._last_uptime_samples)
         self._failures_by_balancer = {}
-        if self.answered_at:
-            self.answered_at += by_ms
+        if self._any_server_answered_at:
+            self._any_server_answered_at += by_ms
 
-    def _prepare_samples(self, samples: Iterable[Sample]) -> list[Sample]:
+    def _clamp_times_and_add_latency(self, samples: Iterable[Sample]) -> list[Sample]:
         """Return new samples with their recent latency. None is from the future, even if the clock was just set."""
-        self._clock.check_for_jump()
+        self._clock_jump_watch.check_for_jump()
         now = now_ms()
+        # A sample is from the future if the clock was set back since it was taken.
         not_from_future = (sample if sample.at <= now else replace(sample, at=now) for sample in samples)
         return [add_recent_latency(sample, self.status.full_samples.get(sample.server)) for sample in not_from_future]
 
@@ -209,7 +215,7 @@ class EnsembleProber:
         """The first cluster with a connected session, or the first of all if none is connected."""
         return next((cluster for cluster in self.clusters if cluster.is_connected()), self.clusters[0])
 
-    async def _run(self) -> None:
+    async def _probe_forever(self) -> None:
         await asyncio.sleep(self._initial_delay_s)
         round_due_at = time.monotonic()
         full_round_due_at = round_due_at
@@ -220,35 +226,39 @@ class EnsembleProber:
             try:
                 is_full_round_due = time.monotonic() >= full_round_due_at
                 if self._server_search.discovered is None:
-                    await self._find_servers()
-                elif (is_full_round_due or self._is_search_due()) and _is_finished(self._search_task):
-                    self._search_task = self._start_background_task(self._find_servers)
+                    await self._search_servers_and_update_probes()  # there is nothing to probe until it's done
+                elif is_full_round_due or self._is_search_due():
+                    self._start_search_unless_running()
 
                 await self._run_round()
-                self._offer_unconfigured_members()
+                self._offer_unconfigured_members_to_sessions()
 
-                if is_full_round_due and _is_finished(self._full_round_task):
+                if is_full_round_due and _is_absent_or_done(self._full_round_task):
                     full_round_due_at = time.monotonic() + full_interval_s
                     full_interval_s = self._full_interval_s
                     self._full_round_task = self._start_background_task(self._run_full_round)
             except Exception:
                 L.exception("A round of probes failed.", struct_data={"cluster": self.name})
 
-            round_due_at = self._schedule_next_round(round_due_at)
+            round_due_at = self._choose_next_round_time(round_due_at)
             await wait_for_tick(round_due_at)
+
+    def _start_search_unless_running(self) -> None:
+        if _is_absent_or_done(self._search_task):
+            self._search_task = self._start_background_task(self._search_servers_and_update_probes)
 
     def _is_search_due(self) -> bool:
         has_just_connected = not self._server_search.has_asked_for_members and self._connected_cluster.is_connected()
         return has_just_connected or self._server_search.is_due(self._foreign_servers.evidence_by_server)
 
-    def _schedule_next_round(self, last_due_at: float) -> float:
+    def _choose_next_round_time(self, last_due_at: float) -> float:
         """Return when (monotonic) the next round is due. After a slow round, the missed ones are skipped."""
         elapsed_intervals = max(1, math.ceil((time.monotonic() - last_due_at) / self._interval_s))
         # The jitter adds up: it keeps the clusters out of step, and the probes out of step with a server's pauses.
         jitter_s = random.uniform(-1, 1) * min(MAX_ROUND_JITTER_S, self._interval_s / 4)  # noqa: S311 - no secret
         return last_due_at + elapsed_intervals * self._interval_s + jitter_s
 
-    async def _find_servers(self) -> None:
+    async def _search_servers_and_update_probes(self) -> None:
         """Search for servers, and update the list of servers to probe."""
         server_ids = {
             to_endpoint(probe.target): probe.server_config.number
@@ -260,11 +270,15 @@ class EnsembleProber:
             reached_servers=frozenset(self._answered_at_by_server),
             foreign_servers=self._foreign_servers.evidence_by_server.keys(),
         )
-        discovered = await self._server_search.run(self._connected_cluster, self._merge_voter_lists(), knowledge)
+        discovered = await self._server_search.search_if_needed(
+            self._connected_cluster, self._merge_voter_lists(), knowledge
+        )
         if discovered is None:
-            return
+            return  # nothing has changed
 
         self._probes = [self._reuse_or_create_probe(server, discovered) for server in discovered.servers]
+
+        # Forget the servers that are gone.
         server_names = {server.name for server in discovered.servers}
         self._answered_at_by_server = {
             name: at for name, at in self._answered_at_by_server.items() if name in server_names
@@ -273,9 +287,9 @@ class EnsembleProber:
             name: role for name, role in self._last_role_by_server.items() if name in server_names
         }
 
-        self.status = replace(self.status, unprobed_members=discovered.unnamed)
+        self.status = replace(self.status, unprobed_members=discovered.unprobed_members)
         self._update_visible_servers(hidden_names=discovered.possible_duplicates)
-        self._avoid_non_members()
+        self._keep_sessions_off_non_members()
 
     def _reuse_or_create_probe(self, server: Server, discovered: DiscoveredServers) -> Probe:
         targets = discovered.targets.get(server.name, ())
@@ -291,7 +305,7 @@ class EnsembleProber:
 
     def _update_visible_servers(self, hidden_names: Collection[str] = ()) -> None:
         """Update the servers in `status`. Those in `hidden_names` are left out, because they may be duplicates."""
-        servers = self._foreign_servers.mark_servers(
+        servers = self._foreign_servers.mark_foreign_servers(
             probe.server.with_member_type_from_role(self._last_role_by_server.get(probe.server.name))
             for probe in self._probes
             if probe.server.name not in hidden_names
@@ -320,6 +334,7 @@ class EnsembleProber:
                 )
                 lines_by_id.setdefault(server_id, []).append(line)
 
+        # A line is better if its address can be used from here, and then if it's from that server itself.
         best_lines = [max(lines_by_id[server_id]) for server_id in sorted(lines_by_id)]
         return "\n".join(line.text for line in best_lines).encode()
 
@@ -330,7 +345,8 @@ class EnsembleProber:
         once if a server turns out to belong to another ensemble.
         """
         probes = self._probes
-        samples = {sample.server: sample for sample in self._prepare_samples(await self._run_cheap_probes(probes))}
+        raw_samples = await self._run_cheap_probes(probes)
+        samples = {sample.server: sample for sample in self._clamp_times_and_add_latency(raw_samples)}
         if self._is_still_healthy(samples):
             self._finish_unchanged_round(samples)
             return
@@ -341,34 +357,35 @@ class EnsembleProber:
                 samples[name] = await self._sample_load_balancer(probe, samples[name])
             self._note_whether_answered(probe, samples[name])
         self._last_role_by_server |= {name: sample.role for name, sample in samples.items() if sample.ok}
-        self._server_search.note_samples(
+        self._server_search.note_signs_of_change(
             self.status.samples, samples, {probe.server.name: probe.target for probe in probes}
         )
 
-        have_foreign_servers_changed = self._detect_foreign_servers(probes, samples)
-        if have_foreign_servers_changed and may_repeat and _is_finished(self._search_task):
-            # Without that server, the search matches other servers with the ensemble's members.
-            await self._find_servers()
-            await self._run_round(may_repeat=False)
-            return
+        if self._detect_change_of_foreign_servers(probes, samples):
+            self._session_move_test_by_address = {}  # zkdash's session may have been connected to one of them
+            self._keep_sessions_off_non_members()
+            if may_repeat and _is_absent_or_done(self._search_task):
+                # Without that server, the search matches other servers with the ensemble's members.
+                await self._search_servers_and_update_probes()
+                await self._run_round(may_repeat=False)
+                return
 
         self._update_visible_servers(hidden_names=self._find_possible_duplicates(samples))
         await self._confirm_quorum_and_update(mark_never_reached(probes, samples, self._answered_at_by_server))
-        self._healthy_status = self.status if self.status.verdict.health is Health.HEALTHY else None
+        self._last_healthy_status = self.status if self.status.verdict.health is Health.HEALTHY else None
 
     def _is_still_healthy(self, samples: Mapping[str, Sample]) -> bool:
-        is_last_healthy_status = self.status is self._healthy_status
-        if not is_last_healthy_status:
-            return False
-        previous = self.status.samples
-        return all(serves_as_before(previous.get(name), sample) for name, sample in samples.items())
+        if self.status is not self._last_healthy_status:
+            return False  # the last round wasn't healthy, or something has changed the status since
+        previous_samples = self.status.samples
+        return all(serves_as_before(previous_samples.get(name), sample) for name, sample in samples.items())
 
     def _note_whether_answered(self, probe: Probe, sample: Sample) -> None:
         """Remember when a server last answered. If it has only served a session, its first failure counts instead."""
         for cluster in self.clusters:
             if any(has_address(probe, address) for address in cluster.connection.addresses):
-                probe.was_reached = True
-        if not probe.was_reached:
+                probe.has_ever_accepted_connection = True  # that of a session
+        if not probe.has_ever_accepted_connection:
             return
 
         # A server that accepts connections but has never answered a probe may just be slow, so a timeout doesn't count.
@@ -377,65 +394,66 @@ class EnsembleProber:
         if is_first_failure or not is_silent(sample):
             self._answered_at_by_server[probe.server.name] = sample.at
 
-    def _detect_foreign_servers(self, probes: Sequence[Probe], samples: Mapping[str, Sample]) -> bool:
+    def _detect_change_of_foreign_servers(self, probes: Sequence[Probe], samples: Mapping[str, Sample]) -> bool:
         """Find out which servers belong to another ensemble. Return whether that has changed."""
         foreign_before = set(self._foreign_servers.evidence_by_server)
-        self._foreign_servers.check_samples(
+        self._foreign_servers.update_evidence(
             [probe.server for probe in probes], samples, self._get_server_configs(probes)
         )
-        if foreign_before == set(self._foreign_servers.evidence_by_server):
-            return False
-
-        self._move_test_by_address = {}  # zkdash's session may have been connected to one of them
-        self._avoid_non_members()
-        return True
+        return foreign_before != set(self._foreign_servers.evidence_by_server)
 
     def _finish_unchanged_round(self, samples: Mapping[str, Sample]) -> None:
         """Process a round in which all servers serve as before. Of the verdict, only the lag may differ."""
-        self.answered_at = now_ms()
+        self._any_server_answered_at = now_ms()
         self._answered_at_by_server |= {name: sample.at for name, sample in samples.items()}
         verdict = self.status.verdict
         if (current_lag := compute_lag(verdict.leader, samples)) != verdict.lag:
             verdict = replace(verdict, lag=current_lag)
-        self.status = self._healthy_status = replace(self.status, samples=samples, verdict=verdict, writes=self.writes)
+        self.status = replace(self.status, samples=samples, verdict=verdict, writes=self.writes)
+        self._last_healthy_status = self.status
         has_verdict_changed = False
         self._on_sampled(self, list(samples.values()), has_verdict_changed)
 
     def _find_possible_duplicates(self, samples: Mapping[str, Sample]) -> list[str]:
         """Return the servers that may be duplicates of others, and so aren't shown yet."""
-        uncompared = (
-            self._server_search.discovered.possible_duplicates if self._server_search.discovered else frozenset()
-        )
-        duplicates = [name for name in sorted(uncompared) if name not in samples or samples[name].ok]
-        if any(sample.ok for name, sample in samples.items() if name not in uncompared):
+        discovered = self._server_search.discovered or NOTHING_DISCOVERED
+        uncompared_names = discovered.possible_duplicates  # they haven't been compared with the other servers yet
+        duplicates = [name for name in sorted(uncompared_names) if name not in samples or samples[name].ok]
+
+        is_any_other_serving = any(sample.ok for name, sample in samples.items() if name not in uncompared_names)
+        if is_any_other_serving:
             return duplicates
         return duplicates[1:]  # no other server answers, so one of these is real
 
     async def _run_cheap_probes(self, probes: Sequence[Probe]) -> list[Sample]:
         """Send a cheap command to all servers at once, and return their samples."""
-        overdue = self._overdue_requests
+        overdue_by_probe = self._overdue_requests
         self._overdue_requests = {}
-        for removed_probe in overdue.keys() - set(probes):
-            discard_request(overdue[removed_probe])
+        for removed_probe in overdue_by_probe.keys() - set(probes):
+            discard_request(overdue_by_probe[removed_probe])
 
-        requests = {probe: overdue[probe] if probe in overdue else probe.start_cheap_probe() for probe in probes}
+        # A server that hasn't answered the last round's request gets no new one.
+        requests = {
+            probe: overdue_by_probe[probe] if probe in overdue_by_probe else probe.start_cheap_probe()
+            for probe in probes
+        }
         await _wait_for_requests(
             [request for request in requests.values() if request is not None], self._round_timeout_s
         )
 
         samples = []
-        needing_fallback = []
+        probes_needing_fallback = []
         for probe, request in requests.items():
-            if request is not None and not request.done() and probe not in overdue:
+            if request is not None and not request.done() and probe not in overdue_by_probe:
                 self._overdue_requests[probe] = request  # it has another round to answer
                 samples.append(probe.make_pending_sample())
             elif (sample := probe.finish_cheap_probe(request)) is not None:
                 samples.append(sample)
             else:
-                needing_fallback.append(probe)
+                probes_needing_fallback.append(probe)
 
         fallback_samples = await asyncio.gather(
-            *(probe.probe_with_fallbacks(self._round_timeout_s) for probe in needing_fallback)
+            *(probe.probe_with_fallbacks(self._round_timeout_s) for probe in probes_needing_fallback)
         )
         return samples + fallback_samples
 
@@ -456,21 +474,23 @@ class EnsembleProber:
             recent_failures.append(sample)
             previous = self.status.samples.get(sample.server)
             if previous is None or previous.ok:
+                # Only one of the servers behind it may have failed.
                 sample = await probe.ask_other_backends(BALANCER_TIMEOUT_S) or sample
         self._failures_by_balancer[sample.server] = recent_failures if sample.ok else []
 
         if len(recent_failures) > 1:
+            # Even if this request was answered, report that others weren't.
             sample = replace(sample, refusal=recent_failures[-1].refusal)
         return drop_values_of_single_server(sample)
 
     async def _find_server_that_answers_read(self) -> str | None:
-        """Return the server that zkdash's own session can read from, which proves a quorum; None if it can't read.
-
-        If the leader doesn't answer syncs, a successful read proves nothing.
-        """
+        """Return the server that zkdash's own session can read from, which proves a quorum; None if it can't read."""
         cluster = self._connected_cluster
-        if not cluster.is_connected() or cluster.writes.sync.answered is False:
+        if not cluster.is_connected():
             return None
+        if cluster.writes.sync.answered is False:
+            return None  # the leader doesn't answer, so a successful read would prove nothing
+
         try:
             async with asyncio.timeout(SESSION_READ_TIMEOUT_S):
                 await cluster.ZooKeeper.Client.exists_async("/")
@@ -487,15 +507,16 @@ class EnsembleProber:
         probes = [probe for probe in self._probes if probe.server.name in self.status.samples]
         samples = await self._collect_full_samples(probes)
         self._is_leader_by_admin = await _ask_admin_servers_who_leads(probes, samples)
-        self._note_restarts_and_refusals(samples)
+        self._note_restarts(samples)
+        self._note_refused_commands()
         await self._confirm_quorum_and_update(self._add_write_latency(samples))
 
         await self._read_server_configs(probes)
-        members = self._list_members()
+        members = self._list_members_for_commands()
         for cluster in self.clusters:
             cluster.members = members
 
-        self._avoid_non_members()
+        self._keep_sessions_off_non_members()
         if self._server_search.discovered is not None:
             await self._check_outsiders(self._server_search.discovered)
 
@@ -503,13 +524,14 @@ class EnsembleProber:
         requests = [
             probe.run_full_probe(self.status.samples[probe.server.name], FULL_PROBE_TIMEOUT_S) for probe in probes
         ]
-        samples = self._prepare_samples(await asyncio.gather(*requests))
+        samples = self._clamp_times_and_add_latency(await asyncio.gather(*requests))
         balancers = {probe.server.name for probe in probes if probe.server.balanced}
         return [drop_values_of_single_server(sample) if sample.server in balancers else sample for sample in samples]
 
     async def _read_server_configs(self, probes: Sequence[Probe]) -> None:
         await asyncio.gather(*(probe.read_config(FULL_PROBE_TIMEOUT_S) for probe in probes))
 
+        # A list of voters that differs from a newer one is read again, so that `reconfig` doesn't look like drift.
         outdated = find_outdated_voter_lists(self._get_server_configs(probes))
         await asyncio.gather(
             *(probe.read_config(FULL_PROBE_TIMEOUT_S, force=True) for probe in probes if probe.server.name in outdated)
@@ -517,13 +539,12 @@ class EnsembleProber:
         self.status = replace(self.status, server_configs=self._get_server_configs(probes))
 
     async def _check_outsiders(self, discovered: DiscoveredServers) -> None:
-        foreign_before = set(self._outsiders.foreign)
-        await self._outsiders.check(discovered.outsider_targets, self.status)
-        if foreign_before != self._outsiders.foreign.keys():
-            self.update(samples=[])
+        foreign_before = set(self._outsiders.evidence_by_foreign_server)
+        await self._outsiders.probe_and_compare(discovered.outsider_targets, self.status)
+        if foreign_before != self._outsiders.evidence_by_foreign_server.keys():
+            self.update(samples=[])  # publishes the new verdict
 
-    def _note_restarts_and_refusals(self, samples: Iterable[Sample]) -> None:
-        """Update what `status` says about the servers' processes: their restarts, and the commands that they refuse."""
+    def _note_restarts(self, samples: Iterable[Sample]) -> None:
         restarted_at_by_server = dict(self.status.restarts)
         first_sample_by_server = dict(self.status.first_full_samples)
         for sample in samples:
@@ -538,25 +559,28 @@ class EnsembleProber:
             )
             self._last_uptime_samples[sample.server] = sample
 
+        # A server that was unavailable may have restarted, until it has reported its uptime again.
         uptime_reported_at = {name: sample.at for name, sample in self._last_uptime_samples.items()}
         maybe_restarted = {
             name: at for name, at in self.status.last_unavailable_at.items() if uptime_reported_at.get(name, 0) <= at
         }
-        refusals = {probe.server.name: probe.refusals for probe in self._probes if probe.refusals}
         self.status = replace(
             self.status,
             restarts=restarted_at_by_server,
             first_full_samples=first_sample_by_server,
             last_unavailable_at=maybe_restarted,
-            refusals=refusals,
         )
+
+    def _note_refused_commands(self) -> None:
+        refusals = {probe.server.name: probe.refusals for probe in self._probes if probe.refusals}
+        self.status = replace(self.status, refusals=refusals)
 
     def _forget_server_settings(self, server: str) -> None:
         for probe in self._probes:
             if probe.server.name == server:
                 probe.forget_settings()
 
-    def _avoid_non_members(self) -> None:
+    def _keep_sessions_off_non_members(self) -> None:
         """Keep zkdash's sessions away from servers that don't belong to the ensemble."""
         endpoints = self._list_endpoints_of_other_ensembles() | self._list_endpoints_of_unlisted_servers()
         for cluster in self.clusters:
@@ -576,37 +600,43 @@ class EnsembleProber:
             return frozenset()
         return frozenset().union(*discovered.outsider_endpoints.values())
 
-    def _offer_unconfigured_members(self) -> None:
-        """Let zkdash's sessions use members that aren't configured, in case the configured servers fail.
+    def _offer_unconfigured_members_to_sessions(self) -> None:
+        """Let zkdash's sessions use members that aren't configured, in case the configured servers fail."""
+        addresses = self._list_serving_unconfigured_addresses()
+        # From here, a member's name may lead to another ensemble. So it's only offered after a test.
+        tested_addresses = tuple(address for address in addresses if self._get_session_move_test(address).has_passed)
+        for cluster in self.clusters:
+            cluster.connection.others = tested_addresses
+        self._start_due_session_move_tests(addresses)
 
-        From here, a member's name may resolve to a server of another ensemble. So a member is only used after a test
-        has shown that sessions can move to it.
-        """
-        serving = {name for name, sample in self.status.samples.items() if sample.ok}
-        serving -= self._foreign_servers.evidence_by_server.keys()
-        addresses = [
+    def _list_serving_unconfigured_addresses(self) -> list[Address]:
+        serving_members = {name for name, sample in self.status.samples.items() if sample.ok}
+        serving_members -= self._foreign_servers.evidence_by_server.keys()
+        return [
             Address(probe.target.host, probe.target.port, probe.target.ip)
             for probe in self._probes
-            if not probe.server.configured and probe.server.name in serving
+            if not probe.server.configured and probe.server.name in serving_members
         ]
-        usable_addresses = tuple(
-            address for address in addresses if self._move_test_by_address.get(address, NOT_TESTED).has_passed
-        )
-        for cluster in self.clusters:
-            cluster.connection.others = usable_addresses
 
+    def _get_session_move_test(self, address: Address) -> _SessionMoveTest:
+        return self._session_move_test_by_address.get(address, NOT_TESTED)
+
+    def _start_due_session_move_tests(self, addresses: Iterable[Address]) -> None:
         now = time.monotonic()
-        addresses_to_test = [
-            address for address in addresses if now > self._move_test_by_address.get(address, NOT_TESTED).repeat_at
-        ]
-        if addresses_to_test and self._connected_cluster.is_connected() and _is_finished(self._move_test_task):
-            self._move_test_task = self._start_background_task(partial(self._test_session_moves, addresses_to_test))
+        due_addresses = [address for address in addresses if now > self._get_session_move_test(address).repeat_at]
+        if not due_addresses:
+            return
+        if self._connected_cluster.is_connected() and _is_absent_or_done(self._session_move_test_task):
+            self._session_move_test_task = self._start_background_task(partial(self._test_session_moves, due_addresses))
 
     async def _test_session_moves(self, addresses: Sequence[Address]) -> None:
         results = await asyncio.gather(*map(self._connected_cluster.can_move_to, addresses))
         for address, can_move in zip(addresses, results, strict=True):
+            # A test that has passed is never repeated.
             repeat_at = math.inf if can_move else time.monotonic() + MOVE_TEST_RETRY_DELAY_S
-            self._move_test_by_address[address] = _MoveTest(has_passed=bool(can_move), repeat_at=repeat_at)
+            self._session_move_test_by_address[address] = _SessionMoveTest(
+                has_passed=bool(can_move), repeat_at=repeat_at
+            )
 
     def _add_write_latency(self, samples: Sequence[Sample]) -> list[Sample]:
         """Return the samples, with the write latency added to the leader's metrics, or else to a serving server's."""
@@ -616,6 +646,7 @@ class EnsembleProber:
             if check.answered and check.latency_ms is not None:
                 latencies[metric_name] = check.latency_ms
 
+        # The latency is the whole ensemble's, but metrics belong to a server: the leader, or else any that is serving.
         serving = {sample.server for sample in samples if sample.ok}
         leader = self.status.verdict.leader
         chosen_server = leader if leader in serving else min(serving, default=None)
@@ -624,7 +655,7 @@ class EnsembleProber:
             for sample in samples
         ]
 
-    def _list_members(self) -> Members:
+    def _list_members_for_commands(self) -> Members:
         """Return the servers to query for users' requests, each with one address at which it answers."""
         samples = self.status.samples
         unreachable_with_reasons = list(self.status.unprobed_members)
@@ -639,7 +670,7 @@ class EnsembleProber:
 
     async def _confirm_quorum_and_update(self, samples: Sequence[Sample]) -> None:
         """Process new samples. If they alone don't prove a healthy ensemble, zkdash's session has to read first."""
-        status = self._assess_status(self._keep_usable_samples(samples), session_server=None)
+        status = self._assess_status(self._drop_unusable_samples(samples), session_server=None)
         if status.verdict.health is Health.HEALTHY:
             self._server_that_answered_read = None
             self.update(samples, status)
@@ -651,14 +682,14 @@ class EnsembleProber:
 
     def update(self, samples: Sequence[Sample], status: EnsembleStatus | None = None) -> None:
         """Process new samples, if there are any, and publish the verdict. Pass `status` if it's already assessed."""
-        samples = self._keep_usable_samples(samples)
+        samples = self._drop_unusable_samples(samples)
         if any(map(is_host_reachable, samples)):
-            self.answered_at = now_ms()
+            self._any_server_answered_at = now_ms()
 
-        previous = self.status
-        last_unavailable_at = dict(previous.last_unavailable_at)
+        previous_status = self.status
+        last_unavailable_at = dict(previous_status.last_unavailable_at)
         for sample in samples:
-            if not sample.full and may_have_restarted(previous.samples.get(sample.server), sample):
+            if not sample.full and may_have_restarted(previous_status.samples.get(sample.server), sample):
                 last_unavailable_at[sample.server] = sample.at
 
         status = status or self._assess_status(samples, session_server=self._server_that_answered_read)
@@ -668,10 +699,11 @@ class EnsembleProber:
             self._was_standalone = bool(verdict.standalone) and verdict.servers == 1
         self.status = replace(status, verdict=verdict, last_unavailable_at=last_unavailable_at, writes=writes)
 
-        has_verdict_changed = replace(previous.verdict, lag=verdict.lag) != verdict  # the lag changes all the time
+        # The lag changes all the time, so it's left out of the comparison.
+        has_verdict_changed = replace(previous_status.verdict, lag=verdict.lag) != verdict
         self._on_sampled(self, samples, has_verdict_changed)
 
-    def _keep_usable_samples(self, samples: Sequence[Sample]) -> list[Sample]:
+    def _drop_unusable_samples(self, samples: Sequence[Sample]) -> list[Sample]:
         current_servers = {server.name for server in self.status.servers}
         return [sample for sample in samples if sample.server in current_servers and was_asked(sample)]
 
@@ -691,22 +723,23 @@ class EnsembleProber:
         discovered = self._server_search.discovered or NOTHING_DISCOVERED
         voter_count = discovered.voter_count
         if voter_count is None and self._was_standalone:
-            voter_count = 1
+            voter_count = 1  # a standalone server lists no members
         server_names = [server.name for server in status.servers]
+        server_configs = {name: status.server_configs[name] for name in server_names if name in status.server_configs}
         verdict = assess_ensemble(
             status.servers,
             status.samples,
             now_ms(),
-            full=status.full_samples,
-            facts={name: status.server_configs[name] for name in server_names if name in status.server_configs},
-            leads=self._is_leader_by_admin,
-            voters=voter_count,
-            majority=discovered.has_majority_quorum,
-            session=session_server,
-            sessions=self._find_servers_with_sessions(),
-            answered=self._answered_at_by_server,
+            full_samples=status.full_samples,
+            server_configs=server_configs,
+            is_leader_by_admin=self._is_leader_by_admin,
+            listed_voter_count=voter_count,
+            has_majority_quorum=discovered.has_majority_quorum,
+            session_server=session_server,
+            servers_with_sessions=self._find_servers_with_sessions(),
+            last_answered_at=self._answered_at_by_server,
             outsiders=tuple(discovered.outsider_endpoints),
-            foreign_outsiders=self._outsiders.foreign,
+            foreign_outsiders=self._outsiders.evidence_by_foreign_server,
         )
         return replace(status, verdict=verdict)
 
@@ -760,7 +793,8 @@ async def _ask_admin_servers_who_leads(probes: Sequence[Probe], samples: Sequenc
 
 
 def is_host_reachable(sample: Sample) -> bool:
-    """Return whether the server's host can be reached: a refused connection is an answer."""
+    """Return whether the server's host can be reached."""
+    # Even a refused connection is an answer from the host.
     return was_asked(sample) and to_server_state(sample) not in (ServerState.SILENT, ServerState.NOT_REACHABLE)
 
 
@@ -775,5 +809,5 @@ def was_asked(sample: Sample) -> bool:
     return sample.refusal is None or sample.refusal.kind is not FailureReason.NOT_ASKED
 
 
-def _is_finished(task: asyncio.Task[None] | None) -> bool:
+def _is_absent_or_done(task: asyncio.Task[None] | None) -> bool:
     return task is None or task.done()

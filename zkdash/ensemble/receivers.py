@@ -22,9 +22,10 @@ async def any_receiver_answers(alerts: Iterable[AlertConfig]) -> bool:
 def list_receiver_endpoints(alerts: Iterable[AlertConfig]) -> set[tuple[str, int]]:
     """Return host and port of the receivers that have a URL. One on zkdash's own host proves nothing."""
     configured_urls: list[str] = []
-    for alert in alerts:
+    for alert in alerts:  # each type of receiver has its own settings: one URL, several or none
         configured_urls.append(getattr(alert.settings, "url", ""))
         configured_urls += getattr(alert.settings, "urls", ())
 
     urls = [URL(text) for text in configured_urls if text.startswith("http")]
+    # A receiver on zkdash's own host says nothing about the network.
     return {(url.host, url.port) for url in urls if url.host and url.port and not is_local_only(url.host)}

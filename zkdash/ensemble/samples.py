@@ -68,8 +68,10 @@ class Server:
     def with_member_type_from_role(self, role: ServerRole | None) -> Server:
         """Return the server with its member type set according to its last role, unless it's listed as an observer."""
         member_roles = ServerRole.LEADER, ServerRole.FOLLOWER, ServerRole.OBSERVER
-        if self.balanced or self.peer is MemberType.OBSERVER or role not in member_roles:
-            return self
+        if self.balanced or role not in member_roles:
+            return self  # the role says nothing about this server's type
+        if self.peer is MemberType.OBSERVER:
+            return self  # the ensemble lists it as an observer, which counts more than its last role
         return replace(self, peer=MemberType.OBSERVER if role is ServerRole.OBSERVER else MemberType.PARTICIPANT)
 
 
@@ -153,11 +155,9 @@ def may_have_restarted(before: Sample | None, after: Sample) -> bool:
     """Return whether a server may have restarted between two cheap samples: it isn't serving, or its count is lower."""
     if not after.ok:
         return True
-    earlier_packet_count = None if before is None else before.metrics.get("packets_received")
-    return (
-        earlier_packet_count is not None
-        and after.metrics.get("packets_received", earlier_packet_count) < earlier_packet_count
-    )
+    if before is None or "packets_received" not in before.metrics or "packets_received" not in after.metrics:
+        return False
+    return after.metrics["packets_received"] < before.metrics["packets_received"]  # a restart resets the count
 
 
 def serves_as_before(before: Sample | None, after: Sample) -> bool:
@@ -177,6 +177,7 @@ def can_show_restarts(sample: Sample) -> bool:
     """Return whether comparing other samples with this one can show a restart of the process."""
     if sample.uptime_ms is None:
         return False
+    # In an ensemble, an election also resets the uptime, so a counter of the process is needed as well.
     return sample.role is ServerRole.STANDALONE or any(name in sample.metrics for name in PROCESS_COUNTERS)
 
 
@@ -189,13 +190,17 @@ def has_restarted(before: Sample | None, after: Sample, slack_ms: int = 2_000) -
     """
     if before is None or before.uptime_ms is None or after.uptime_ms is None:
         return False
-    start_shift_ms = (after.at - after.uptime_ms) - (before.at - before.uptime_ms)
+
+    serving_since_before = before.at - before.uptime_ms
+    serving_since_after = after.at - after.uptime_ms
+    start_shift_ms = serving_since_after - serving_since_before
     has_kept_serving = after.uptime_ms >= before.uptime_ms and start_shift_ms <= slack_ms + after.took_ms
     if has_kept_serving:
         return False
     if before.role is after.role is ServerRole.STANDALONE:
         return True
 
+    # In an ensemble, an election also resets the uptime. Only a counter that was reset proves a restart.
     for name in PROCESS_COUNTERS:
         if name in before.metrics and name in after.metrics and after.metrics[name] < before.metrics[name]:
             return True
@@ -205,27 +210,27 @@ def has_restarted(before: Sample | None, after: Sample, slack_ms: int = 2_000) -
     return False
 
 
-def choose_first_sample_of_process(first: Sample | None, before: Sample | None, after: Sample) -> Sample:
+def choose_first_sample_of_process(first_so_far: Sample | None, before: Sample | None, after: Sample) -> Sample:
     """Return the first known sample of the process that has sent `after`. Of its metrics, only looking_count is kept.
 
-    `first` is the result for the previous sample, `before`. There is no slack, because a server that has only just
-    started may restart within it, and a sample that wrongly counts as the first one still has the right uptime. For the
-    same reason, every sample counts that can't show a restart.
+    `first_so_far` is the result for the previous sample, `before`.
     """
+    # In doubt, assume a new process: a sample that wrongly counts as the first one still has the right uptime. There is
+    # no slack, because a server that has only just started may restart within it.
     is_same_process = can_show_restarts(after) and not has_restarted(before, after, slack_ms=0)
-    if first is not None and is_same_process:
-        return first
+    if first_so_far is not None and is_same_process:
+        return first_so_far
     election_metrics = {name: value for name, value in after.metrics.items() if name == "looking_count"}
     return replace(after, metrics=election_metrics)  # the other metrics would only take memory
 
 
-def add_recent_latency(sample: Sample, before: Sample | None) -> Sample:
-    """Return a sample whose `avg_latency` is the average since the full sample `before`, instead of since the start.
+def add_recent_latency(sample: Sample, last_full_sample: Sample | None) -> Sample:
+    """Return a sample whose `avg_latency` is the average since `last_full_sample`, instead of since the start.
 
-    `recent_latency` is that of reads or writes, whichever is higher. A sample that isn't full gets the values of
-    `before`. Servers before 3.6 report only the average since their start, which says nothing about the present.
+    `recent_latency` is that of reads or writes, whichever is higher. A sample that isn't full gets the values of the
+    last full one. Servers before 3.6 report only the average since their start, which says nothing about the present.
     """
-    earlier_metrics = before.metrics if before is not None else {}
+    earlier_metrics = last_full_sample.metrics if last_full_sample is not None else {}
     latest_metrics = sample.metrics if sample.full else earlier_metrics
     has_summaries = any(_get_summary(latest_metrics, name) for name in LATENCY_SUMMARIES)
     if not sample.ok or not has_summaries:
@@ -234,6 +239,7 @@ def add_recent_latency(sample: Sample, before: Sample | None) -> Sample:
     if sample.full:
         recent_latencies = _compute_latencies_between(earlier_metrics, sample.metrics)
     else:
+        # A cheap sample has no sums to compare, so it repeats the last result.
         recent_latencies = {name: earlier_metrics[name] for name in RECENT_LATENCY_METRICS if name in earlier_metrics}
     other_metrics = {name: value for name, value in sample.metrics.items() if name not in RECENT_LATENCY_METRICS}
     return replace(sample, metrics=other_metrics | recent_latencies)
@@ -245,14 +251,14 @@ def _compute_latencies_between(earlier: Mapping[str, float], later: Mapping[str,
         before = _get_summary(earlier, name)
         after = _get_summary(later, name)
         if before and after and not _was_reset(before, after):
-            increases.append(_Summary(after.measurements - before.measurements, after.total - before.total))
+            increases.append(_Summary(after.measurement_count - before.measurement_count, after.total - before.total))
 
-    averages = [growth.total / growth.measurements for growth in increases if growth.measurements]
+    averages = [growth.total / growth.measurement_count for growth in increases if growth.measurement_count]
     if not averages:
         return {}
     total_ms = sum(growth.total for growth in increases)
-    requests = sum(growth.measurements for growth in increases)
-    return {"recent_latency": max(averages), "avg_latency": total_ms / requests}
+    request_count = sum(growth.measurement_count for growth in increases)
+    return {"recent_latency": max(averages), "avg_latency": total_ms / request_count}
 
 
 LATENCY_SUMMARIES = ("readlatency", "updatelatency")
@@ -260,22 +266,26 @@ RECENT_LATENCY_METRICS = ("avg_latency", "recent_latency")
 
 
 class _Summary(NamedTuple):
-    measurements: float
+    """One of ZooKeeper's summary metrics: how many values were measured, and their sum."""
+
+    measurement_count: float
     total: float
 
 
 def _get_summary(metrics: Mapping[str, float], name: str) -> _Summary | None:
-    measurements = get_metric(metrics, f"cnt_{name}")
+    measurement_count = get_metric(metrics, f"cnt_{name}")
     total = get_metric(metrics, f"sum_{name}")
-    if measurements is None or total is None:
+    if measurement_count is None or total is None:
         return None
-    return _Summary(measurements, total)
+    return _Summary(measurement_count, total)
 
 
 def get_metric(metrics: Mapping[str, float], name: str) -> float | None:
-    """Return a metric, None if unknown. With Prometheus as metrics provider, `sum_x` and `cnt_x` have other names."""
+    """Return a metric, None if unknown."""
     if name in metrics:
         return metrics[name]
+
+    # With Prometheus as metrics provider, sum_x is called x_sum, and cnt_x is called x_count.
     prefix, _, summary_name = name.partition("_")
     if prefix not in _PROMETHEUS_SUFFIX_BY_PREFIX:
         return None
@@ -289,9 +299,9 @@ def _was_reset(before: _Summary | None, after: _Summary | None) -> bool:
     """Return whether a summary was reset: it has decreased, or the sum has changed without a new measurement."""
     if before is None or after is None:
         return False
-    if after.measurements == before.measurements:
-        return after.total != before.total
-    return after.measurements < before.measurements or after.total < before.total
+    if after.measurement_count == before.measurement_count:
+        return after.total != before.total  # without a reset, the sum only changes with a new measurement
+    return after.measurement_count < before.measurement_count or after.total < before.total
 
 
 MAX_GAP_MS = 300_000
@@ -317,7 +327,9 @@ COUNTERS = frozenset(name for name in CHARTED_METRICS if name.startswith(_COUNTE
 
 def compute_counter_increase(before: float, after: float) -> float:
     """Return the increase of a counter. A value lower than before means that the counter was reset to 0."""
-    return after - before if after >= before else after
+    if after < before:
+        return after  # it was reset, and has counted from 0 since
+    return after - before
 
 
 class _CounterValues(NamedTuple):
@@ -325,11 +337,18 @@ class _CounterValues(NamedTuple):
     by_name: Mapping[str, float]
 
 
+class CounterGrowth(NamedTuple):
+    """By how much a counter has grown (None if unknown), and in what time."""
+
+    amount: float | None
+    observed_ms: int
+
+
 class Counters:
     """Keeps the recent values of some counters, for all servers of one cluster."""
 
     def __init__(self, names: Collection[str]) -> None:
-        self._names = tuple(names)
+        self._counter_names = tuple(names)
         self._history_by_server: dict[str, deque[_CounterValues]] = {}
 
     def add(self, sample: Sample) -> None:
@@ -338,7 +357,7 @@ class Counters:
         if history and sample.at <= history[-1].at:
             return
 
-        values = {name: sample.metrics[name] for name in self._names if name in sample.metrics}
+        values = {name: sample.metrics[name] for name in self._counter_names if name in sample.metrics}
         history.append(_CounterValues(sample.at, values))
         while history[0].at < sample.at - COUNTER_RETENTION_MS:
             history.popleft()
@@ -356,8 +375,8 @@ class Counters:
             server: history for server, history in self._history_by_server.items() if server in servers
         }
 
-    def compute_growth(self, server: str, name: str, window_ms: int, now: int) -> tuple[float | None, int]:
-        """Return a counter's growth in the last `window_ms`, None if unknown, and the observed time in ms.
+    def compute_growth(self, server: str, name: str, window_ms: int, now: int) -> CounterGrowth:
+        """Return a counter's growth in the last `window_ms`.
 
         The growth is never negative, because a lower value means that the counter has restarted.
         """
@@ -365,8 +384,8 @@ class Counters:
         count_before_window = sum(at <= now - window_ms for at, _ in points)
         points = points[max(count_before_window - 1, 0) :]  # the last one before the window is the baseline
         if len(points) < 2:
-            return None, 0
+            return CounterGrowth(amount=None, observed_ms=0)
 
         times, values = zip(*points, strict=True)
         growth = sum(compute_counter_increase(before, after) for before, after in pairwise(values))
-        return growth, times[-1] - times[0]
+        return CounterGrowth(amount=growth, observed_ms=times[-1] - times[0])

@@ -8,8 +8,7 @@ from dataclasses import dataclass, replace
 from itertools import pairwise
 from typing import TYPE_CHECKING
 
-from zkdash.ensemble.samples import ServerRole, can_show_restarts
-from zkdash.ensemble.samples import has_restarted as process_restarted
+from zkdash.ensemble.samples import ServerRole, can_show_restarts, has_restarted
 from zkdash.zookeeper.admin import FailureReason
 
 if TYPE_CHECKING:
@@ -50,7 +49,8 @@ class ServerState(enum.StrEnum):
     @property
     def fails(self) -> bool:
         """Whether its clients are known to have a problem."""
-        return not self.serves and self not in (ServerState.NOT_REACHABLE, ServerState.NOT_PROBED)
+        is_unknown = self in (ServerState.NOT_REACHABLE, ServerState.NOT_PROBED)
+        return not self.serves and not is_unknown
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,12 +97,12 @@ def advance_server_status(
 ) -> tuple[ServerStatus, ServerStateChange | None]:
     """Update a server's status with a new sample. Return the new status, and the state change, if any."""
     current = to_server_status(sample)
-    has_restarted = False
+    is_restart = False
     if previous is not None:
-        has_restarted = current.restart_baseline is not None and process_restarted(previous.restart_baseline, sample)
+        is_restart = current.restart_baseline is not None and has_restarted(previous.restart_baseline, sample)
         current = _fill_in_missing_values(current, previous)
-        if not has_restarted and not _has_changed(previous, current):
-            return current, None
+        if not is_restart and not _has_changed(previous, current):
+            return current, None  # there is no change to record
 
     change = ServerStateChange(
         cluster=sample.cluster,
@@ -110,7 +110,7 @@ def advance_server_status(
         at=sample.at,
         was=None if previous is None else previous.state,
         now=current.state,
-        restarted=has_restarted,
+        restarted=is_restart,
         epoch=current.epoch,
         version=current.version,
         why="" if sample.ok or sample.refusal is None else sample.refusal.reason,
@@ -128,7 +128,7 @@ def _fill_in_missing_values(current: ServerStatus, previous: ServerStatus) -> Se
 
 
 def _has_changed(previous: ServerStatus, current: ServerStatus) -> bool:
-    """A value that becomes known for the first time isn't a change."""
+    # A value that becomes known for the first time isn't a change.
     has_new_epoch = previous.epoch is not None and previous.epoch != current.epoch
     has_new_version = previous.version != "" and previous.version != current.version
     return previous.state is not current.state or has_new_epoch or has_new_version
@@ -143,11 +143,15 @@ def find_resumed_leaders(changes: Iterable[ServerStateChange]) -> dict[ServerSta
     last_epoch_by_leader: dict[str, int] = {}
     still_leads_by_change = {}
     for change in changes:
-        if change.now is ServerState.LEADER and change.epoch is not None:
-            has_led_in_this_epoch = last_epoch_by_leader.get(change.server) == change.epoch
-            if change.was is not ServerState.LEADER and has_led_in_this_epoch:
-                still_leads_by_change[change] = change.epoch == max(last_epoch_by_leader.values())
-            last_epoch_by_leader[change.server] = change.epoch
+        if change.now is not ServerState.LEADER or change.epoch is None:
+            continue
+
+        # Each election starts a new epoch. So in the same epoch, the server was only frozen or cut off for a while.
+        has_led_in_this_epoch = last_epoch_by_leader.get(change.server) == change.epoch
+        if change.was is not ServerState.LEADER and has_led_in_this_epoch:
+            newest_epoch = max(last_epoch_by_leader.values())
+            still_leads_by_change[change] = change.epoch == newest_epoch
+        last_epoch_by_leader[change.server] = change.epoch
     return still_leads_by_change
 
 
@@ -224,13 +228,14 @@ def build_state_periods(
     changes_by_server: dict[str, list[ServerStateChange]] = {}
     for change in changes:
         changes_by_server.setdefault(change.server, []).append(change)
+
     periods_by_server: dict[str, tuple[StatePeriod, ...]] = {}
     for server, server_changes in changes_by_server.items():
         server_periods: list[StatePeriod] = []
-        ends = [change.at for change in server_changes[1:]] + [until]
-        for change, end in zip(server_changes, ends, strict=True):
+        next_change_times = [change.at for change in server_changes[1:]] + [until]
+        for change, next_change_at in zip(server_changes, next_change_times, strict=True):
             start = max(change.at, since)
-            end = _cut_at_end_of_watching(watched_periods, start, min(end, until))
+            end = _limit_end_to_watched_period(watched_periods, start, min(next_change_at, until))
             if end > start and change.now is not ServerState.NOT_PROBED:
                 server_periods.append(StatePeriod(change.now, start, end))
         periods_by_server[server] = tuple(server_periods)
@@ -274,7 +279,7 @@ def _merge_adjacent_periods(periods: Iterable[StatePeriod]) -> list[StatePeriod]
     return merged
 
 
-def _cut_at_end_of_watching(watched_periods: Sequence[tuple[int, int]], start: int, end: int) -> int:
+def _limit_end_to_watched_period(watched_periods: Sequence[tuple[int, int]], start: int, end: int) -> int:
     """Return the time until which a state observed at `start` is known, at most `end`."""
     for watched_from, watched_until in watched_periods:
         if watched_from <= start < watched_until:

@@ -46,6 +46,7 @@ SELF_CHECK_INTERVAL_S = 1.0
 """How often zkdash checks itself."""
 RECEIVER_CHECK_INTERVAL_S = 10.0
 """How often to check whether a receiver of alerts can be reached while no cluster answers."""
+_ONLY_CACHE_KEY = ""
 SESSION_HEAD_START_S = 0.1
 START_STAGGER_S = 0.005
 """The delay between the first rounds of two clusters, so that a thousand don't all start at once."""
@@ -79,7 +80,7 @@ class EnsembleService(Service):
         self._last_loop_delay_s = 0.0
         self._last_loop_delay_at = -math.inf
         """When (monotonic) the last long delay of the event loop ended."""
-        self._file_shortage = ""
+        self._file_shortage_reason = ""
         self._receiver_check_cache = TimedCache[bool]()
 
     def subscribers(self) -> Iterable[Subscriber]:
@@ -108,12 +109,14 @@ class EnsembleService(Service):
         """Return the latest status of a cluster's servers from memory, or None if the cluster doesn't exist."""
         prober = self._prober_by_cluster.get(cluster)
         if prober is not None:
+            # Clusters on the same ensemble share a prober, whose status has the name of only one of them.
             return prober.status if prober.status.cluster == cluster else replace(prober.status, cluster=cluster)
+
         container = self._clusters.get(cluster)
         if container is None:
             return None
         if container.config.probe:
-            return EnsembleStatus(cluster)
+            return EnsembleStatus(cluster)  # its prober hasn't been started yet
         return EnsembleStatus(
             cluster, verdict=account_for_stuck_writes(NOT_PROBED, container.writes), writes=container.writes
         )
@@ -127,27 +130,34 @@ class EnsembleService(Service):
         for container in self._clusters:
             if container.config.probe:
                 clusters_by_ensemble.setdefault(container.config.ensemble, []).append(container)
+
         for ensemble in self._prober_by_ensemble.keys() - clusters_by_ensemble.keys():
             add_task(self._stopping_tasks, self._prober_by_ensemble.pop(ensemble).stop())
+
         started_count = 0
         for ensemble, clusters in clusters_by_ensemble.items():
             if ensemble in self._prober_by_ensemble:
                 self._prober_by_ensemble[ensemble].clusters = clusters
                 continue
-            # zkdash's session connects first, because it reads the list of servers.
-            max_stagger_s = 2 * clusters[0].config.probe_every_s
-            initial_delay_s = SESSION_HEAD_START_S + (started_count * START_STAGGER_S) % max_stagger_s
-            prober = EnsembleProber(clusters, self._client, self._on_sampled, initial_delay_s=initial_delay_s)
-            prober.status = replace(prober.status, restarts=self.earlier_restarts.get(prober.name, {}))
-            self._prober_by_ensemble[ensemble] = prober
+            self._prober_by_ensemble[ensemble] = self._start_prober(clusters, stagger_s=started_count * START_STAGGER_S)
             started_count += 1
+
         self._prober_by_cluster = {
             cluster.name: prober for prober in self._prober_by_ensemble.values() for cluster in prober.clusters
         }
 
+    def _start_prober(self, clusters: Sequence[ClusterContainer], *, stagger_s: float) -> EnsembleProber:
+        max_stagger_s = 2 * clusters[0].config.probe_every_s
+        # zkdash's session connects first, because it reads the list of servers.
+        initial_delay_s = SESSION_HEAD_START_S + stagger_s % max_stagger_s
+        prober = EnsembleProber(clusters, self._client, self._on_sampled, initial_delay_s=initial_delay_s)
+        prober.status = replace(prober.status, restarts=self.earlier_restarts.get(prober.name, {}))
+        return prober
+
     def _on_writes_checked(self, _message: str, clusters: Sequence[str], writes: WriteStatus) -> None:
         prober = self._prober_by_cluster.get(clusters[0])
         if prober is None:
+            # These clusters aren't probed, so there are no samples, but subscribers must see the result of the check.
             self._bus.publish(SERVERS_SAMPLED, clusters, [])
             return
 
@@ -155,7 +165,7 @@ class EnsembleService(Service):
         if not published_stuck_since and not writes.stuck_since:
             return  # the usual case, in which `prober.writes` needn't look at all clusters of the ensemble
         if published_stuck_since != prober.writes.stuck_since:
-            prober.update(samples=[])
+            prober.update(samples=[])  # publishes the new verdict
 
     def _on_sampled(self, prober: EnsembleProber, samples: list[Sample], has_verdict_changed: bool) -> None:
         if self._prober_by_cluster.get(prober.clusters[0].name) is not prober:
@@ -174,11 +184,18 @@ class EnsembleService(Service):
             await asyncio.sleep(SELF_CHECK_INTERVAL_S)
             loop_delay_s = time.monotonic() - due_at if has_started else 0.0  # delays during startup don't matter
 
-            receiver_answers = False
-            if not self._has_any_server_answered() and find_connectivity_problem(self._collect_reachabilities()):
-                ask_receivers = partial(any_receiver_answers, self._config().alerts)
-                receiver_answers = await self._receiver_check_cache.get("", ask_receivers, RECEIVER_CHECK_INTERVAL_S)
-            self.check_for_own_problem(loop_delay_s, receiver_answers)
+            does_receiver_answer = self._seems_offline() and await self._does_any_receiver_answer()
+            self.check_for_own_problem(loop_delay_s, does_receiver_answer)
+
+    def _seems_offline(self) -> bool:
+        if self._has_any_server_answered():
+            return False
+        return bool(find_connectivity_problem(self._collect_reachabilities()))
+
+    async def _does_any_receiver_answer(self) -> bool:
+        """Return whether a receiver of alerts can be reached, which shows that zkdash is online."""
+        ask_receivers = partial(any_receiver_answers, self._config().alerts)
+        return await self._receiver_check_cache.get(_ONLY_CACHE_KEY, ask_receivers, RECEIVER_CHECK_INTERVAL_S)
 
     def _collect_reachabilities(self) -> list[Reachability]:
         reachabilities = (prober.get_reachability() for prober in self._prober_by_ensemble.values())
@@ -187,35 +204,37 @@ class EnsembleService(Service):
     def _has_any_server_answered(self) -> bool:
         return any(prober.has_any_server_answered() for prober in self._prober_by_ensemble.values())
 
-    def check_for_own_problem(self, loop_delay_s: float, receiver_answers: bool = False) -> None:
+    def check_for_own_problem(self, loop_delay_s: float, does_receiver_answer: bool = False) -> None:
         """Check whether zkdash itself has a problem, and hold or release the alerts accordingly."""
         if loop_delay_s > MAX_LOOP_DELAY_S:
             self._last_loop_delay_s = loop_delay_s
             self._last_loop_delay_at = time.monotonic()
 
-        is_online = receiver_answers or self._has_any_server_answered()
+        is_online = does_receiver_answer or self._has_any_server_answered()
         reachabilities = [] if is_online else self._collect_reachabilities()
-        late_ago_s = time.monotonic() - self._last_loop_delay_at
-        problem = find_own_problem(reachabilities, late_s=self._last_loop_delay_s, late_ago_s=late_ago_s)
-        shortage = check_for_file_shortage()
-        if shortage:
-            problem = OwnProblem(shortage)
+        since_loop_delay_s = time.monotonic() - self._last_loop_delay_at
+        problem = find_own_problem(
+            reachabilities, loop_delay_s=self._last_loop_delay_s, since_loop_delay_s=since_loop_delay_s
+        )
+        file_shortage_reason = describe_file_shortage()
+        if file_shortage_reason:
+            problem = OwnProblem(file_shortage_reason)
 
         reason = "" if problem is None else problem.reason
         has_begun_or_ended = bool(reason) != bool(self.offline)
-        if not has_begun_or_ended and shortage == self._file_shortage:
+        if not has_begun_or_ended and file_shortage_reason == self._file_shortage_reason:
             return  # keep the first reason, unless a shortage of open files begins or ends
         self.offline = reason
-        self._file_shortage = shortage
+        self._file_shortage_reason = file_shortage_reason
         L.log(NOTICE, reason or "zkdash can reach the clusters again.")
         self._bus.publish(OFFLINE_CHANGED, reason)
         self._hold_alerts(problem)
 
 
-def check_for_file_shortage() -> str:
+def describe_file_shortage() -> str:
     """Return the reason why zkdash can't open more connections, such as too many open files, or "" if it can."""
     try:
-        os.close(os.open(os.devnull, os.O_RDONLY))
+        os.close(os.open(os.devnull, os.O_RDONLY))  # only tests whether a file descriptor is left
     except OSError as error:
         return describe_local_shortage(error)
     return ""

@@ -45,55 +45,66 @@ class ConnectionTest:
 
 async def try_cluster(config: ClusterConfig) -> ConnectionTest:
     """Connect to a cluster, read its path and probe its servers. Takes at most about 17 seconds."""
+    fast_probing_config = replace(
+        config, probe=True, probe_every_s=PROBE_INTERVAL_S, probe_full_every_s=PROBE_INTERVAL_S
+    )
     try:
-        fast_probing_config = replace(
-            config, probe=True, probe_every_s=PROBE_INTERVAL_S, probe_full_every_s=PROBE_INTERVAL_S
-        )
         async with temporary_container(fast_probing_config, CONNECT_TIMEOUT_S) as container:
-            findings = [f"Connected to {container.status.server}."]
-            problems = []
-            try:
-                children, _ = await container.children("/")
-                findings.append(f"{config.path} has {len(children):,} {'child' if len(children) == 1 else 'children'}.")
-            except NoNodeError:
-                problems.append(
-                    f"{config.path} doesn't exist in this cluster. zkdash never creates it: check the path."
-                )
-            except NoAuthError:
-                problems.append(f"The ACL of {config.path} doesn't allow zkdash to read it: set auth or sasl.")
-            except (KazooException, ClusterUnavailable, OSError) as error:
-                problems.append(f"{config.path} can't be read: {error or type(error).__name__}.")
+            connected_sentence = f"Connected to {container.status.server}."
+            path_test = await _try_reading_path(config, container)
             status = await _probe_until_complete(container)
     except ClusterUnavailable as error:
-        host, port = config.servers[0]
         reason = (error.reason or "no server answered").rstrip(".")
-        advice = "This isn't ZooKeeper. Use the port for ZooKeeper's clients, usually 2181."
-        if error.diagnosis is not Diagnosis.NOT_ZOOKEEPER:
-            advice = f"To check the network from this machine, run: nc -vz {host} {port}. "
-            advice += f"If {server_name(host, port)} expects TLS or authentication, add the option tls, auth or sasl."
-        return ConnectionTest(config, problems=(f"No connection: {reason}.", advice))
+        return ConnectionTest(config, problems=(f"No connection: {reason}.", _advise_on_connecting(config, error)))
+
     return ConnectionTest(
         config,
-        found=(*findings, *_describe_servers(status)),
-        problems=(*problems, *_advise_on_refused_commands(status)),
+        found=(connected_sentence, *path_test.found, *_describe_servers(status)),
+        problems=(*path_test.problems, *_advise_on_refused_commands(status)),
         status=status,
+    )
+
+
+async def _try_reading_path(config: ClusterConfig, container: ClusterContainer) -> ConnectionTest:
+    try:
+        children, _stat = await container.children("/")  # relative to the cluster's path
+    except NoNodeError:
+        problem = f"{config.path} doesn't exist in this cluster. zkdash never creates it: check the path."
+    except NoAuthError:
+        problem = f"The ACL of {config.path} doesn't allow zkdash to read it: set auth or sasl."
+    except (KazooException, ClusterUnavailable, OSError) as error:
+        problem = f"{config.path} can't be read: {error or type(error).__name__}."
+    else:
+        finding = f"{config.path} has {len(children):,} {'child' if len(children) == 1 else 'children'}."
+        return ConnectionTest(config, found=(finding,))
+    return ConnectionTest(config, problems=(problem,))
+
+
+def _advise_on_connecting(config: ClusterConfig, error: ClusterUnavailable) -> str:
+    if error.diagnosis is Diagnosis.NOT_ZOOKEEPER:
+        return "This isn't ZooKeeper. Use the port for ZooKeeper's clients, usually 2181."
+
+    host, port = config.servers[0]
+    return (
+        f"To check the network from this machine, run: nc -vz {host} {port}. "
+        f"If {server_name(host, port)} expects TLS or authentication, add the option tls, auth or sasl."
     )
 
 
 async def _probe_until_complete(container: ClusterContainer) -> EnsembleStatus:
     """Probe the servers until their status is complete, for at most PROBE_TIMEOUT_S."""
-    is_complete = asyncio.Event()
+    completed = asyncio.Event()
 
     def on_sampled(prober: EnsembleProber, _samples: list[Sample], _changed: bool) -> None:
         if is_probing_complete(prober.status):
-            is_complete.set()
+            completed.set()
 
     client = ProbeClient()
     prober = EnsembleProber([container], client, on_sampled, initial_delay_s=0)
     try:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(PROBE_TIMEOUT_S):
-                await is_complete.wait()
+                await completed.wait()
         return prober.status
     finally:
         await prober.stop()
@@ -101,11 +112,13 @@ async def _probe_until_complete(container: ClusterContainer) -> EnsembleStatus:
 
 
 def is_probing_complete(status: EnsembleStatus) -> bool:
-    """Return whether each server has answered or failed in a full round. A silent one may only be slow for a moment."""
+    """Return whether each server has answered or failed in a full round."""
     for server in status.servers:
         for sample in (status.samples.get(server.name), status.full_samples.get(server.name)):
-            if sample is None or (sample.refusal is not None and sample.refusal.is_probe_timeout):
+            if sample is None:
                 return False
+            if sample.refusal is not None and sample.refusal.is_probe_timeout:
+                return False  # it may only be slow for a moment
     return bool(status.servers)
 
 

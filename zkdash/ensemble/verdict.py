@@ -114,7 +114,8 @@ class Verdict(ServerGroups):
     @property
     def is_behind_balancer(self) -> bool:
         """Whether zkdash only sees the servers through a load balancer, and can't tell them apart."""
-        return bool(self.balanced) and not (self.leader or self.followers or self.observers)
+        is_any_member_seen_directly = bool(self.leader or self.followers or self.observers)
+        return bool(self.balanced) and not is_any_member_seen_directly
 
 
 NOT_ASKED = Verdict(Health.UNKNOWN, "no server has been asked yet")
@@ -158,48 +159,46 @@ def assess_ensemble(
     samples: Mapping[str, Sample],
     now: int,
     *,
-    full: Mapping[str, Sample] = MappingProxyType({}),
-    facts: Mapping[str, ServerConfig] = MappingProxyType({}),
-    leads: Mapping[str, bool] = MappingProxyType({}),
-    voters: int | None = None,
-    majority: bool = True,
-    session: str | None = None,
-    sessions: Collection[str] = (),
-    answered: Mapping[str, int] | None = None,
+    full_samples: Mapping[str, Sample] = MappingProxyType({}),
+    server_configs: Mapping[str, ServerConfig] = MappingProxyType({}),
+    is_leader_by_admin: Mapping[str, bool] = MappingProxyType({}),
+    listed_voter_count: int | None = None,
+    has_majority_quorum: bool = True,
+    session_server: str | None = None,
+    servers_with_sessions: Collection[str] = (),
+    last_answered_at: Mapping[str, int] | None = None,
     outsiders: Names = (),
     foreign_outsiders: Mapping[str, str] = MappingProxyType({}),
 ) -> Verdict:
     """Return the verdict at `now` (UTC ms), from the latest sample of each server.
 
-    `full` are the latest full samples, and `leads` is whether each server leads according to its AdminServer. `voters`
-    is the number of voting servers in the ensemble's own list, and `majority` whether any majority of them is a quorum.
-    `session` is the server that zkdash's own session has just read from, None if it couldn't. `sessions` are all
-    servers with which zkdash has a session: if one of them closes other connections, it's serving but accepts no more.
-    `answered` is the time (UTC ms) of each server's last answer, without servers that have never answered; None means
-    that all of them have just answered. For `outsiders` and `foreign_outsiders`, see `Verdict`.
+    `servers_with_sessions` are all servers with which zkdash has a session: if one of them closes other connections,
+    it's serving but accepts no more. For `outsiders` and `foreign_outsiders`, see `Verdict`, and for the others
+    `Evidence`.
     """
     evidence = Evidence(
         now=now,
         servers=servers,
         samples=samples,
-        full_samples=full,
-        is_leader_by_admin=leads,
-        listed_voter_count=voters,
-        has_majority_quorum=majority,
-        session_server=session,
-        last_answered_at=answered,
-        sync_limit_ms=_find_longest_sync_limit_ms(facts.values()),
+        full_samples=full_samples,
+        is_leader_by_admin=is_leader_by_admin,
+        listed_voter_count=listed_voter_count,
+        has_majority_quorum=has_majority_quorum,
+        session_server=session_server,
+        last_answered_at=last_answered_at,
+        sync_limit_ms=_find_longest_sync_limit_ms(server_configs.values()),
     )
-    groups = group_servers(servers, samples, session_server=session, corrections={})
+    groups = group_servers(servers, samples, session_server=session_server, corrected_group_by_server={})
     votes = count_votes(groups, evidence)
 
-    corrections = _find_corrections(groups, votes, evidence, servers_with_sessions=sessions)
+    # The count may contradict a sample, such as "down" for a server that the leader has in sync.
+    corrections = _find_group_corrections(groups, votes, evidence, servers_with_sessions=servers_with_sessions)
     if corrections:
-        groups = group_servers(servers, samples, session_server=session, corrections=corrections)
+        groups = group_servers(servers, samples, session_server=session_server, corrected_group_by_server=corrections)
         votes = count_votes(groups, evidence)
 
     verdict = _conclude_from_votes(groups, votes, evidence)
-    verdict = _add_differences_between_servers(verdict, samples, facts)
+    verdict = _add_differences_between_servers(verdict, samples, server_configs)
     verdict = replace(
         verdict,
         outsiders=outsiders,
@@ -218,7 +217,7 @@ def _find_longest_sync_limit_ms(configs: Iterable[ServerConfig]) -> int:
     return longest_ms
 
 
-def _find_corrections(
+def _find_group_corrections(
     groups: AllGroups, votes: Votes, evidence: Evidence, *, servers_with_sessions: Collection[str]
 ) -> dict[str, Group]:
     """Return the real groups of servers that seem to be down or closing, if other evidence contradicts that."""
@@ -235,10 +234,10 @@ def _find_corrections(
 
     if votes.is_service_proven or groups.standalone:
         # It may be an old or a second address of a serving member.
-        confirmed = {server.name for server in evidence.servers if server.confirmed}
-        corrections |= dict.fromkeys(never_answered - confirmed, Group.UNREACHABLE)
+        listed_at_configured_address = {server.name for server in evidence.servers if server.confirmed}
+        corrections |= dict.fromkeys(never_answered - listed_at_configured_address, Group.UNREACHABLE)
 
-    if votes.voter_count and votes.are_all_synced and votes.is_synced_up_to_date:
+    if votes.voter_count and votes.are_all_synced and votes.is_synced_count_current:
         # They're serving, but accept no more connections, or none at this port any more.
         corrections |= dict.fromkeys(closing - observers, Group.UNKNOWN)
         corrections |= dict.fromkeys(down - observers, Group.UNREACHABLE)
@@ -270,7 +269,7 @@ def _conclude_from_votes(groups: AllGroups, votes: Votes, evidence: Evidence) ->
 
     all_names = [server.name for server in evidence.servers]
     return Verdict(
-        health=Health.UNKNOWN,
+        health=Health.UNKNOWN,  # the caller sets the health and the sentence
         sentence="",
         quorum=has_quorum,
         leader=leader,
@@ -293,7 +292,7 @@ def _conclude_from_votes(groups: AllGroups, votes: Votes, evidence: Evidence) ->
         voters=votes.voter_count,
         quorum_size=votes.quorum_size,
         synced=votes.synced_count if leader else None,
-        may_fail=tolerance.failures,
+        may_fail=tolerance.tolerated_failures,
         at_least=tolerance.is_lower_bound,
         contested=is_contested,
         losing=has_quorum is None and votes.are_too_few_left,
@@ -301,10 +300,10 @@ def _conclude_from_votes(groups: AllGroups, votes: Votes, evidence: Evidence) ->
 
 
 def _count_servers(servers: Sequence[Server], groups: AllGroups, votes: Votes) -> int:
-    """A load balancer isn't a server, but counts as one if no other server is known."""
     own_servers = [server for server in servers if server.name not in groups.foreign]
-    without_balancers = sum(not server.balanced for server in own_servers) + votes.nameless_count
-    return without_balancers or len(own_servers)
+    count_without_balancers = sum(not server.balanced for server in own_servers) + votes.nameless_count
+    # A load balancer isn't a server, but counts as one if no other server is known.
+    return count_without_balancers or len(own_servers)
 
 
 def _add_differences_between_servers(
@@ -354,7 +353,7 @@ def _describe_verdict(verdict: Verdict, groups: AllGroups, votes: Votes, evidenc
     if not own_servers:
         return f"of another ensemble: {_format_names([short_names[name] for name in verdict.foreign])}"
 
-    leader_remark = _remark_on_leader(verdict, groups, votes)
+    leader_remark = _choose_remark_on_leader(verdict, groups, votes)
     if verdict.servers == 1:
         failure_reason = _get_failure_reason_of_only_server(own_servers, evidence.samples)
         clauses = [_describe_only_server(verdict, short_names[own_servers[0]], leader_remark, failure_reason)]
@@ -370,14 +369,14 @@ def _describe_verdict(verdict: Verdict, groups: AllGroups, votes: Votes, evidenc
     return "; ".join(clauses)
 
 
-def _remark_on_leader(verdict: Verdict, groups: AllGroups, votes: Votes) -> str:
+def _choose_remark_on_leader(verdict: Verdict, groups: AllGroups, votes: Votes) -> str:
     """Return the words that follow the leader's name, if any."""
     if verdict.leader is not None and verdict.leader not in groups.leaders:
-        return " (takes no clients)"
+        return " (takes no clients)"  # with leaderServes=no, it doesn't report that it leads
 
     # If zkdash itself sees too few servers for a quorum, the leader's own count explains why there is one.
     if votes.synced_count and votes.serving_count < (votes.quorum_size or votes.synced_count):
-        follower_count = votes.synced_count - 1
+        follower_count = votes.synced_count - 1  # without the leader
         return " with 1 follower in sync" if follower_count == 1 else f" with {follower_count} followers in sync"
     return ""
 
@@ -428,14 +427,14 @@ def _describe_ensemble(verdict: Verdict, short_names: Mapping[str, str], leader_
         return "serving through a load balancer"
 
     phrases = (
-        _describe_serving(verdict),
+        _describe_serving_count(verdict),
         _describe_leader(verdict, short_names, leader_remark),
         _describe_quorum(verdict),
     )
     return ", ".join(phrase for phrase in phrases if phrase)
 
 
-def _describe_serving(verdict: Verdict) -> str:
+def _describe_serving_count(verdict: Verdict) -> str:
     if not verdict.serving:
         if verdict.quorum is None:
             return ""

@@ -52,11 +52,11 @@ class CountRange(NamedTuple):
 class Tolerance(NamedTuple):
     """How many more voters can fail without losing the quorum (None if unknown), and whether it may be more."""
 
-    failures: int | None
+    tolerated_failures: int | None
     is_lower_bound: bool = False
 
 
-UNKNOWN_TOLERANCE = Tolerance(failures=None)
+UNKNOWN_TOLERANCE = Tolerance(tolerated_failures=None)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -83,17 +83,18 @@ class Votes:
     have_all_failed: bool
     synced_count: int | None
     """The leader's own count of voters in sync."""
-    is_synced_up_to_date: bool
+    is_synced_count_current: bool
     """Whether the leader has counted after the last failure of a server."""
     is_service_proven: bool
     """Whether zkdash's session can read, or a server follows a leader."""
 
     @property
-    def max_remaining(self) -> int:
-        """How many voters may be in the quorum. The leader may count some that refuse connections from zkdash."""
-        not_failed = (self.voter_count or 0) - self.failed_count
-        counted_by_leader = (self.synced_count or 0) if self.is_synced_up_to_date else 0
-        return max(not_failed, counted_by_leader)
+    def max_voters_in_quorum(self) -> int:
+        """How many voters may be in the quorum."""
+        not_failed_count = (self.voter_count or 0) - self.failed_count
+        # The leader may have voters in sync that only refuse zkdash's connections.
+        counted_by_leader = (self.synced_count or 0) if self.is_synced_count_current else 0
+        return max(not_failed_count, counted_by_leader)
 
     @property
     def are_too_few_left(self) -> bool:
@@ -101,13 +102,13 @@ class Votes:
         if self.voter_count is None:
             return False  # there may be servers that zkdash doesn't know
         if self.quorum_size is None:
-            return self.have_all_failed
-        return self.max_remaining < self.quorum_size
+            return self.have_all_failed  # with weighted votes, nothing less is certain
+        return self.max_voters_in_quorum < self.quorum_size
 
     @property
     def are_all_synced(self) -> bool:
         if not self.synced_count:
-            return False
+            return False  # no leader has reported its count
         return self.voter_count is None or self.synced_count >= self.voter_count
 
     @property
@@ -116,7 +117,7 @@ class Votes:
         # A leader keeps serving until it notices that it's alone.
         if self.are_too_few_left:
             return None if self.is_service_proven else False
-        depends_on_silent_voters = self.max_remaining - self.recently_silent_count < (self.quorum_size or 0)
+        depends_on_silent_voters = self.max_voters_in_quorum - self.recently_silent_count < (self.quorum_size or 0)
         if depends_on_silent_voters:
             return None
 
@@ -124,8 +125,8 @@ class Votes:
             return True
 
         # A server's claim to lead proves nothing, but its count of followers does.
-        supporters = max(self.serving_count, self.synced_count or 0)
-        if self.leader is not None and supporters >= (self.quorum_size or SMALLEST_QUORUM):
+        supporter_count = max(self.serving_count, self.synced_count or 0)
+        if self.leader is not None and supporter_count >= (self.quorum_size or SMALLEST_QUORUM):
             return True
         return None
 
@@ -137,13 +138,14 @@ class Votes:
 
         # A server that refuses zkdash's connections may serve others, at another port or behind a firewall.
         # So a leader that has counted since knows better.
-        closing_count = 0 if self.is_synced_up_to_date else self.closing_count
-        down_or_silent_count = 0 if self.is_synced_up_to_date else self.down_or_silent_count
+        closing_count = 0 if self.is_synced_count_current else self.closing_count
+        down_or_silent_count = 0 if self.is_synced_count_current else self.down_or_silent_count
 
         certainly_serving = min(self.serving_count, self.voter_count - closing_count)
         minimum = max(certainly_serving, self.quorum_size)
         maximum = self.voter_count - self.out_of_quorum_count - down_or_silent_count
         if self.synced_count is not None and not closing_count:
+            # The leader's own count narrows the range to one number.
             minimum = max(minimum, min(self.synced_count, maximum))
             maximum = min(maximum, minimum)
 
@@ -193,13 +195,13 @@ def count_votes(groups: AllGroups, evidence: Evidence) -> Votes:
     down = voting_servers.intersection(groups.down)
     silent = voting_servers.intersection(groups.silent)
     closing = voting_servers.intersection(groups.closing)
-    failed = (out_of_quorum | down) & _find_certain_voters(evidence)
+    failed = (out_of_quorum | down) & _find_servers_known_to_vote(evidence)
     hidden_leader_count = 1 if leader_candidates and leader is None else 0  # one of those that seem to be out
 
-    is_synced_up_to_date = False
+    is_synced_count_current = False
     if leader is not None and synced_count is not None:
         counted_at = evidence.full_samples[leader].at
-        is_synced_up_to_date = _has_leader_noticed(down | silent | closing, counted_at, evidence)
+        is_synced_count_current = _must_leader_have_noticed(down | silent | closing, counted_at, evidence)
 
     leader_count = 1 if leader is not None or groups.has_followers else 0
     return Votes(
@@ -211,12 +213,12 @@ def count_votes(groups: AllGroups, evidence: Evidence) -> Votes:
         out_of_quorum_count=len(out_of_quorum) - hidden_leader_count,
         failed_count=len(failed) - hidden_leader_count,
         down_or_silent_count=len(down | silent),
-        recently_silent_count=sum(not _has_leader_noticed([name], evidence.now, evidence) for name in silent),
+        recently_silent_count=sum(not _must_leader_have_noticed([name], evidence.now, evidence) for name in silent),
         closing_count=len(closing),
         nameless_count=nameless_count,
         have_all_failed=len(voting_servers) > 1 and failed == voting_servers,
         synced_count=synced_count,
-        is_synced_up_to_date=is_synced_up_to_date,
+        is_synced_count_current=is_synced_count_current,
         is_service_proven=evidence.session_server is not None or groups.has_followers,
     )
 
@@ -239,9 +241,9 @@ def _find_voting_servers(evidence: Evidence) -> set[str]:
     return voting_servers
 
 
-def _find_certain_voters(evidence: Evidence) -> set[str]:
-    """An ensemble may list observers by names that can't be matched with the configured servers."""
+def _find_servers_known_to_vote(evidence: Evidence) -> set[str]:
     if _has_member_list(evidence):
+        # A server of unknown type may be an observer that the ensemble lists under another name.
         return {server.name for server in evidence.servers if server.peer is MemberType.PARTICIPANT}
     return {server.name for server in evidence.servers}
 
@@ -264,12 +266,14 @@ def _choose_leader(claimants: Names, evidence: Evidence) -> str | None:
     def rank_claim(name: str) -> tuple[int, float]:
         epoch = evidence.samples[name].epoch
         synced_followers = _count_synced_followers(evidence.full_samples.get(name))
-        return -1 if epoch is None else epoch, synced_followers
+        epoch_rank = -1 if epoch is None else epoch  # an unknown epoch ranks lowest
+        return epoch_rank, synced_followers
 
     candidates = [name for name in claimants if evidence.is_leader_by_admin.get(name) is not False]
     if not candidates:
         return None
 
+    # The newest epoch wins, then the most followers in sync.
     best_rank = max(map(rank_claim, candidates))
     winners = [name for name in candidates if rank_claim(name) == best_rank]
     return winners[0] if len(winners) == 1 else None
@@ -295,8 +299,10 @@ def _count_synced_voters(leader: str | None, evidence: Evidence) -> int | None:
     if is_other_product:
         return None  # ClickHouse Keeper's leader keeps counting followers that are down
 
-    followers = _count_synced_followers(sample)
-    return int(followers) + 1 if 0 <= followers < MAX_PLAUSIBLE_FOLLOWERS else None
+    follower_count = _count_synced_followers(sample)
+    if not 0 <= follower_count < MAX_PLAUSIBLE_FOLLOWERS:
+        return None
+    return int(follower_count) + 1  # with the leader itself
 
 
 def _count_voters(
@@ -324,9 +330,9 @@ def _count_voters(
     return len(voting_servers)
 
 
-def _has_leader_noticed(failed_servers: Collection[str], at: int, evidence: Evidence) -> bool:
+def _must_leader_have_noticed(failed_servers: Collection[str], at: int, evidence: Evidence) -> bool:
     """Return whether a leader must have noticed by a time (UTC ms) that all of these servers are gone."""
     if evidence.last_answered_at is None:
-        return not failed_servers
-    failed_at = max((evidence.last_answered_at.get(name, 0) for name in failed_servers), default=0)
-    return at - failed_at > evidence.sync_limit_ms
+        return not failed_servers  # all have just answered, so any failure is too recent
+    last_failure_at = max((evidence.last_answered_at.get(name, 0) for name in failed_servers), default=0)
+    return at - last_failure_at > evidence.sync_limit_ms

@@ -57,7 +57,7 @@ def status_of(
         servers,
         samples,
         samples,
-        verdict=assess_ensemble(servers, samples, NOW, full=samples, voters=len(roles)),
+        verdict=assess_ensemble(servers, samples, NOW, full_samples=samples, listed_voter_count=len(roles)),
         restarts={f"zk{number}": at for number, at in restarted.items()},
         last_unavailable_at={f"zk{number}": at for number, at in away.items()},
     )
@@ -66,7 +66,14 @@ def status_of(
 def test_a_restart_is_only_called_safe_if_the_quorum_is_known_to_survive_it() -> None:
     status = status_of(L, F, F)
     assert advise(status, BEGAN).sentence == "It's safe to restart zk2 next."
-    weighted = assess_ensemble(status.servers, status.samples, NOW, full=status.full_samples, voters=3, majority=False)
+    weighted = assess_ensemble(
+        status.servers,
+        status.samples,
+        NOW,
+        full_samples=status.full_samples,
+        listed_voter_count=3,
+        has_majority_quorum=False,
+    )
     assert "zkdash can't tell" in advise(replace(status, verdict=weighted), BEGAN).sentence
     assert advice(L, F, ServerRole.OBSERVER, restarted={2: NOW - 9}).sentence == "It's safe to restart zk3 next."
 

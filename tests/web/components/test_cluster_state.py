@@ -40,7 +40,9 @@ def ensemble(*roles: ServerRole | None) -> EnsembleStatus:
         else Sample("a", server.name, NOW, ok=False, role=role or ServerRole.UNKNOWN, refusal=refusal)
         for server, role in zip(servers, roles, strict=True)
     }
-    return EnsembleStatus("a", servers, samples, verdict=assess_ensemble(servers, samples, NOW, voters=len(roles)))
+    return EnsembleStatus(
+        "a", servers, samples, verdict=assess_ensemble(servers, samples, NOW, listed_voter_count=len(roles))
+    )
 
 
 def said(state: ClusterState) -> tuple[DisplayState, str, str]:

@@ -110,7 +110,7 @@ async def main() -> None:
     loop = asyncio.get_running_loop()
     async with server as (port, change):
         sys.setswitchinterval(THREAD_SWITCH_INTERVAL_S)  # both as in a real zkdash
-        GarbageTuner().start()
+        await GarbageTuner().start()
         print(port, flush=True)
         while await loop.run_in_executor(None, sys.stdin.readline):
             busy = time.process_time()

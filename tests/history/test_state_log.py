@@ -171,7 +171,7 @@ async def test_an_address_that_worked_before_a_restart_of_zkdash_is_not_question
     store: Store, servers: tuple[str, ...], known: bool
 ) -> None:
     bus = Bus("Cluster.reason!")
-    ServerStateLog(bus, store, bus.late("clusters"), bus.late("ensemble"))
+    _log = ServerStateLog(bus, store, bus.late("clusters"), bus.late("ensemble"))  # the bus holds it only weakly
     events = EventService(bus, store)
     await events.start()
     up = Observation("prod", T0, EventKind.STATE, Cause.CONNECTED, State.LOST, State.CONNECTED, 1, "zk2:2181")

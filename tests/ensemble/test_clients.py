@@ -91,7 +91,7 @@ def test_connection_limit_applies_to_each_server_separately() -> None:
     ]
     near, free = taken(cons("zk1", *lines), limits=limits), taken(cons("zk2", *lines), limits=limits)
     assert (near.clients[0].tightest.share_of_limit, near.clients[0].near_limit) == (NEAR_LIMIT, True)
-    assert (near.near, free.near) == (near.clients, ())
+    assert (near.clients_near_limit, free.clients_near_limit) == (near.clients, ())
     assert (free.clients[0].tightest.limit, free.clients[0].near_limit) == (0, False)
     assert taken(cons("zk3", *lines), limits=limits).clients[0].tightest.limit is None
 

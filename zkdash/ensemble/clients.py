@@ -246,10 +246,10 @@ class ConnectedClients(ServersReport):
         return sum(len(client.sessions) for client in self.clients)
 
     @property
-    def near(self) -> tuple[Client, ...]:
+    def clients_near_limit(self) -> tuple[Client, ...]:
         """The clients that are near a connection limit, sorted by how close they are."""
-        clients_near_limit = [client for client in self.clients if client.near_limit]
-        return tuple(sort_clients(clients_near_limit, ClientSort.CONNECTIONS))
+        clients = [client for client in self.clients if client.near_limit]
+        return tuple(sort_clients(clients, ClientSort.CONNECTIONS))
 
     def list_ephemeral_paths(self, sessions: Iterable[ClientSession]) -> list[str]:
         """Return up to MAX_PATHS_PER_SESSION ephemeral znodes of each session, within the cluster's path."""

@@ -664,7 +664,7 @@ class _Matching:
         self, listed_members: Iterable[ListedMember], unmatched_servers: Iterable[_Candidate]
     ) -> tuple[list[ListedMember], list[ListedMember]]:
         # A slow server may be any of the members until it has been compared with them.
-        is_any_server_uncompared = self._is_any_uncompared(unmatched_servers)
+        is_any_server_uncompared = self._has_address_not_yet_identified(unmatched_servers)
 
         answering = []
         unreached = []
@@ -733,9 +733,9 @@ class _Matching:
         has_answered = any(endpoint in self._identities.server_by_endpoint for endpoint in candidate.endpoints)
         if matched_servers and not has_answered:
             return True  # it may be a second address of one of them
-        return self._is_any_uncompared([candidate, *matched_servers])
+        return self._has_address_not_yet_identified([candidate, *matched_servers])
 
-    def _is_any_uncompared(self, candidates: Iterable[_Candidate]) -> bool:
+    def _has_address_not_yet_identified(self, candidates: Iterable[_Candidate]) -> bool:
         """Return whether any of their addresses hasn't been compared with the others yet."""
         return bool(self._identities.uncompared_endpoints & _collect_endpoints(candidates))
 

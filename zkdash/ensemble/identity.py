@@ -366,8 +366,10 @@ def find_foreign_servers(
 
     def find_evidence_against_ensemble(name: str, ensemble: Iterable[str]) -> str:
         for member in ensemble:
-            may_be_member = not _have_different_member_lists(configs.get(name), configs.get(member))
-            evidence = find_evidence_of_other_data(name, member, samples, earlier_samples, may_be_member=may_be_member)
+            member_lists_agree = not _have_different_member_lists(configs.get(name), configs.get(member))
+            evidence = find_evidence_of_other_data(
+                name, member, samples, earlier_samples, member_lists_agree=member_lists_agree
+            )
             if evidence:
                 return evidence
         return ""
@@ -410,19 +412,20 @@ def find_evidence_of_other_data(
     samples: Mapping[str, Sample],
     earlier_samples: Mapping[str, Sample],
     *,
-    may_be_member: bool = False,
+    member_lists_agree: bool = False,
 ) -> str:
     """Return what shows that `server` has other data than the member `member`, or "" if nothing does. Pure.
 
-    It takes more evidence if `server` `may_be_member` according to the lists of members.
+    If nothing in their lists of members differs (`member_lists_agree`), it takes more evidence.
     """
     if samples[server].role is ServerRole.STANDALONE:
         return "it runs standalone"
     if samples[member].role is ServerRole.STANDALONE:
         return f"it is in an ensemble, and {member} runs standalone"
 
-    is_behind = _lags_too_far_behind(server, member, samples, earlier_samples, may_be_slow=may_be_member)
-    is_ahead = _lags_too_far_behind(member, server, samples, earlier_samples, may_be_slow=may_be_member)
+    # With the same list of members, one of them may only be slow to replicate.
+    is_behind = _lags_too_far_behind(server, member, samples, earlier_samples, may_be_slow=member_lists_agree)
+    is_ahead = _lags_too_far_behind(member, server, samples, earlier_samples, may_be_slow=member_lists_agree)
     if is_behind or is_ahead:
         return f"its transactions ({samples[server].zxid:#x}) aren't those of {member} ({samples[member].zxid:#x})"
     return ""

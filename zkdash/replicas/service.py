@@ -220,11 +220,11 @@ class ReplicaService(Service):
         self._lease_trusted_until = _ALREADY_EXPIRED
         """Until when (monotonic) no other replica can have taken the lease."""
         self._next_cycle_delay_s = LEASE_RENEWAL_INTERVAL_S
-        self._sign_of_life_by_key: SignsOfLife = {}
+        self._sign_of_life_by_replica_or_lease: SignsOfLife = {}
 
         self._clock_minus_database_ms = 0
         """How far this machine's clock is ahead of PostgreSQL's."""
-        self._last_measured_offset_ms: int | None = None
+        self._last_measured_clock_offset_ms: int | None = None
         self._unpaused_since_ms = _RESET_BY_PAUSE
         """Since when this replica has been running without a pause, by PostgreSQL's clock."""
 
@@ -232,7 +232,7 @@ class ReplicaService(Service):
         """For how many lease cycles in a row only this replica has lost all of its clusters."""
         self._fewer_clusters_cycle_count = 0
         """For how many lease cycles in a row another replica has watched more clusters."""
-        self._replicas_last_differed_at = -RESTART_GRACE_S  # monotonic, and long enough ago not to count
+        self._setup_last_differed_at = -RESTART_GRACE_S  # monotonic, and long enough ago not to count
         self._disagree_since_by_cluster: dict[str, float] = {}
 
     @property
@@ -288,7 +288,7 @@ class ReplicaService(Service):
     def config_differed_recently(self) -> bool:
         """Whether another replica has or recently had a different configuration, with routes that this one lacks."""
         replicas_differ_now = bool(self.what_differs)  # in their versions or configurations
-        seconds_since_difference = time.monotonic() - self._replicas_last_differed_at
+        seconds_since_difference = time.monotonic() - self._setup_last_differed_at
         return replicas_differ_now or seconds_since_difference < RESTART_GRACE_S
 
     @property
@@ -563,8 +563,8 @@ class ReplicaService(Service):
         # A replica shows that it's alive by updating its row, and the lease's holder by renewing it.
         timestamp_by_key = {row["id"]: row["seen_at"] for row in heartbeat.replica_rows}
         timestamp_by_key[_LEASE_KEY] = heartbeat.lease.renewed_at
-        self._sign_of_life_by_key = update_signs_of_life(
-            self._sign_of_life_by_key,
+        self._sign_of_life_by_replica_or_lease = update_signs_of_life(
+            self._sign_of_life_by_replica_or_lease,
             timestamp_by_key,
             database_now_ms=heartbeat.database_now_ms,
             monotonic_now_s=heartbeat.sent_at_monotonic,
@@ -579,7 +579,7 @@ class ReplicaService(Service):
     def _compare_with_other_replicas(self) -> None:
         """Note in what, and for how long, this replica has differed from the others."""
         if self.what_differs:
-            self._replicas_last_differed_at = time.monotonic()
+            self._setup_last_differed_at = time.monotonic()
 
         if self._has_lost_all_clusters_alone():
             self._cut_off_cycle_count += 1
@@ -595,7 +595,7 @@ class ReplicaService(Service):
 
     def _get_seconds_since_sign_of_life(self, replica_id_or_lease_key: str, heartbeat: _Heartbeat) -> float:
         """Return the time since the last sign of life of a replica, or of the lease."""
-        last_sign = self._sign_of_life_by_key[replica_id_or_lease_key]
+        last_sign = self._sign_of_life_by_replica_or_lease[replica_id_or_lease_key]
         return heartbeat.sent_at_monotonic - last_sign.monotonic_s
 
     def _get_lease_age_s(self, heartbeat: _Heartbeat) -> float:
@@ -673,15 +673,15 @@ class ReplicaService(Service):
 
         # Both replicas know how their clocks differ from PostgreSQL's, which tells how they differ from each other.
         measured_offset_ms = active.event_clock_minus_database_ms - self._clock_minus_database_ms
-        if self._last_measured_offset_ms is None:
-            self._last_measured_offset_ms = measured_offset_ms  # the first measurement needs no confirmation
+        if self._last_measured_clock_offset_ms is None:
+            self._last_measured_clock_offset_ms = measured_offset_ms  # the first measurement needs no confirmation
 
         self.event_clock_offset_ms = choose_clock_offset_ms(
             current_offset_ms=self.event_clock_offset_ms,
-            previous_measurement_ms=self._last_measured_offset_ms,
+            previous_measurement_ms=self._last_measured_clock_offset_ms,
             latest_measurement_ms=measured_offset_ms,
         )
-        self._last_measured_offset_ms = measured_offset_ms
+        self._last_measured_clock_offset_ms = measured_offset_ms
 
     def _has_lost_all_clusters_alone(self) -> bool:
         """Return whether this replica has lost all of its clusters (at least two) while another one reaches some."""
@@ -742,11 +742,11 @@ class ReplicaService(Service):
         self.active_id = self.id
         self._lease_trusted_until = asked_at + LEASE_TRUST_S
 
-        was_standby = self._was_standby_at(previous_lease.renewed_at)
+        was_standby = self._has_run_without_pause_since(previous_lease.renewed_at)
         # This can take long, so it runs in a task while the lease keeps being renewed.
         self._takeover_task = asyncio.create_task(self._host.become_active(was_standby), name="zkdash: take over")
 
-    def _was_standby_at(self, database_time_ms: int) -> bool:
+    def _has_run_without_pause_since(self, database_time_ms: int) -> bool:
         """Return whether this replica has been watching the clusters without a pause since this time."""
         is_still_starting = not self._background_tasks
         if is_still_starting or self._was_just_paused:

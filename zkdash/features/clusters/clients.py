@@ -68,7 +68,7 @@ class ClientsView:
     matching_count: int
     near_connection_limit: tuple[Client, ...]
     idle_count: int
-    roles_by_address: dict[str, tuple[str, ...]]
+    application_roles_by_address: dict[str, tuple[str, ...]]
 
 
 async def show_clients(request: web.Request) -> web.Response:
@@ -100,9 +100,9 @@ def _build_view(connected: ConnectedClients, query: ClientsQuery, applications: 
     return ClientsView(
         clients=listed_clients,
         matching_count=len(matching),
-        near_connection_limit=connected.near,
+        near_connection_limit=connected.clients_near_limit,
         idle_count=sum(client.only_pings for client in connected.clients),
-        roles_by_address={
+        application_roles_by_address={
             client.address: _find_client_roles(client.sessions, connected, applications) for client in listed_clients
         },
     )

@@ -298,13 +298,14 @@ class ListeningRecorder(Recorder):
             self._queue_changed.clear()
             self._batch_is_full.clear()
 
-            unsaved_changes = await self._process_queue()
+            changes = await self._process_queue()
             if self._frequent_changes.is_flush_due or self._frequent_changes.held_bytes > MAX_HELD_BYTES:
-                unsaved_changes += self._drain_frequent_changes()
+                changes += self._drain_frequent_changes()
             # The queue is empty, so this records everything that was received.
-            await self._save_changes(unsaved_changes, self._last_received_zxid)
+            await self._save_changes(changes, self._last_received_zxid)
 
-            if unsaved_changes:  # otherwise record the next change at once, while its client is still connected
+            # After changes, gather more. After none, record the next one at once, while its client is still connected.
+            if changes:
                 await _wait_at_most(self._batch_is_full, BATCH_WINDOW_S)
 
     async def _process_queue(self) -> list[ChangeWithData]:
@@ -496,7 +497,8 @@ class ListeningRecorder(Recorder):
         if last_gap is not None and last_gap["until"] is None:
             # The initial gap stays open if the subtree can't be read as a whole. Later gaps are stored beside it.
             is_initial = last_gap["since"] == INITIAL_GAP_START
-            if not is_initial or not since:
+            needs_separate_gap = is_initial and bool(since)
+            if not needs_separate_gap:
                 return int(last_gap["since"])
 
         if last_gap is None:

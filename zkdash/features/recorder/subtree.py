@@ -350,7 +350,8 @@ class SubtreeRecorder(Recorder):
         if last_gap is not None and last_gap["until"] is None:
             # The initial gap stays open if the subtree can't be read as a whole. Later gaps are stored beside it.
             is_initial = last_gap["since"] == INITIAL_GAP_START
-            if not is_initial or self._nothing_missed_until is None:
+            needs_separate_gap = is_initial and self._nothing_missed_until is not None
+            if not needs_separate_gap:
                 return int(last_gap["since"])
 
         if self._nothing_missed_until is not None:
@@ -443,11 +444,11 @@ class SubtreeRecorder(Recorder):
         for path, kinds in chunk.kinds_by_path.items():
             znode = None if path in maybe_recreated_paths else chunk.znodes.get(path)
             steps = derive_steps(kinds, self._known_znodes.get(path), znode)
-            held_since = None
+            missed_since = None
             if due_changes is not None and path in due_changes.held_new_paths:
-                held_since = due_changes.child_counts.counting_since
+                missed_since = due_changes.child_counts.counting_since
             changes += self._steps_to_changes(
-                path, steps, held_since=held_since, deletion_zxid=deletion_zxids.get(path)
+                path, steps, missed_since=missed_since, deletion_zxid=deletion_zxids.get(path)
             )
 
             if path in deleted_paths:
@@ -462,17 +463,17 @@ class SubtreeRecorder(Recorder):
             self.publish_update()
 
     def _steps_to_changes(
-        self, path: str, steps: Sequence[Step], *, held_since: int | None, deletion_zxid: int | None
+        self, path: str, steps: Sequence[Step], *, missed_since: int | None, deletion_zxid: int | None
     ) -> list[ChangeWithData]:
-        """Return a znode's steps as changes. `held_since` (UTC ms) is set for a new child that waited for a flush."""
+        """Return a znode's steps as changes. `missed_since` (UTC ms) is set for a new child that waited for a flush."""
         known_before = self._known_znodes.get(path)
         changes: list[ChangeWithData] = []
         for index, step in enumerate(steps):
-            if held_since is None:
+            if missed_since is None:
                 change = step_to_change(self._cluster_name, path, step, at=self.now())
             else:
                 change = missed_step_to_change(
-                    self._cluster_name, path, step, missed_since=held_since, noticed_at=self.now()
+                    self._cluster_name, path, step, missed_since=missed_since, noticed_at=self.now()
                 )
 
             if step.operation is Operation.DELETE:

@@ -204,7 +204,7 @@ class SessionTracker:
 
     def guess_opening_server(self, session_id: int) -> str:
         """Return the server that probably opened a session, or UNKNOWN_SERVER."""
-        # A session's id only has the server's id. Its name is that of the server that usually lists such ids first.
+        # A session's id contains a server's id, but no name. Take the server on which most such sessions appeared.
         count_by_name = self._name_counts_by_server_id.get(_extract_server_id(session_id))
         if not count_by_name:
             return UNKNOWN_SERVER

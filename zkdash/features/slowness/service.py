@@ -127,20 +127,20 @@ class _Observations:
 class _ActivityWindows:
     """What the servers have done in all compared rounds, in the last one, and in the earlier ones."""
 
-    all_rounds: dict[str, Activity] = field(default_factory=dict)
-    last_round: dict[str, Activity] = field(default_factory=dict)
-    earlier_rounds: dict[str, Activity] = field(default_factory=dict)
+    overall_by_server: dict[str, Activity] = field(default_factory=dict)
+    last_round_by_server: dict[str, Activity] = field(default_factory=dict)
+    earlier_by_server: dict[str, Activity] = field(default_factory=dict)
 
     def may_be_slow_throughout(self, pausing_servers: Collection[str]) -> bool:
         """Return whether anything would be slow compared with servers without load, in each of the windows."""
         # A load that has ended still shows in the average of all rounds, and so does a single very long write.
-        windows = (self.all_rounds, self.last_round, self.earlier_rounds)
+        windows = (self.overall_by_server, self.last_round_by_server, self.earlier_by_server)
         return all(self._has_causes_compared_with_idle_servers(activities, pausing_servers) for activities in windows)
 
     def _has_causes_compared_with_idle_servers(self, activities: Activities, pausing_servers: Collection[str]) -> bool:
         # What isn't slow even compared with idle servers needs no look at the history.
         for idle_activity in IDLE_BASELINES:
-            idle_servers = dict.fromkeys(self.all_rounds, idle_activity)
+            idle_servers = dict.fromkeys(self.overall_by_server, idle_activity)
             if find_causes(activities, usual_by_server=idle_servers, pausing_servers=pausing_servers):
                 return True
         return False
@@ -331,7 +331,8 @@ class SlownessService(Service):
 
     async def _find_unusual_activity(self, cluster: str, observations: _Observations) -> list[Slowness]:
         windows = _measure_activity_windows(observations)
-        observations.drop_older_samples(except_servers=windows.all_rounds.keys())  # the others have restarted
+        # A server without overall activity has restarted, so its older samples can't be compared.
+        observations.drop_older_samples(except_servers=windows.overall_by_server.keys())
         pausing_servers = observations.pausing_servers
         if not windows.may_be_slow_throughout(pausing_servers):
             observations.unusual_since = None
@@ -340,7 +341,7 @@ class SlownessService(Service):
         if observations.unusual_since is None:
             observations.unusual_since = now_ms()
 
-        current_by_server = windows.all_rounds
+        current_by_server = windows.overall_by_server
         await self._refresh_baseline_if_outdated(cluster, observations, current_by_server)
         usual_by_server = observations.baseline.by_server
         observations.servers_without_history = _find_busy_servers_without_history(current_by_server, usual_by_server)
@@ -369,11 +370,9 @@ class SlownessService(Service):
         return await self._senders_cache.get(cache_key, find_busiest_senders, CLIENT_COUNT_TTL_S)
 
     async def _add_reconnecting_client(self, cluster: str, observations: _Observations, cause: Slowness) -> Slowness:
-        find_reconnecting_sender = partial(
-            self._find_senders_on_servers, cluster, set(observations.full_samples_by_server)
-        )
+        find_senders = partial(self._find_senders_on_servers, cluster, set(observations.full_samples_by_server))
         cache_key = (cluster, cause.kind)
-        senders = await self._senders_cache.get(cache_key, find_reconnecting_sender, CLIENT_COUNT_TTL_S)
+        senders = await self._senders_cache.get(cache_key, find_senders, CLIENT_COUNT_TTL_S)
         if senders.reconnecting_sender is None:
             return cause
         client = senders.reconnecting_sender.name
@@ -439,9 +438,11 @@ def _measure_activity_windows(observations: _Observations) -> _ActivityWindows:
             continue
 
         # With only two samples, there are no earlier rounds to tell apart.
-        windows.all_rounds[server] = overall_activity
-        windows.last_round[server] = measure_activity(samples[-2], samples[-1], probe_durations_ms) or overall_activity
-        windows.earlier_rounds[server] = (
+        windows.overall_by_server[server] = overall_activity
+        windows.last_round_by_server[server] = (
+            measure_activity(samples[-2], samples[-1], probe_durations_ms) or overall_activity
+        )
+        windows.earlier_by_server[server] = (
             measure_activity(samples[0], samples[-2], probe_durations_ms) or overall_activity
         )
     return windows

@@ -63,8 +63,12 @@ def test_every_snapshot_leads_to_the_same_tree_and_agrees_with_every_digest(reco
         tree = Tree(read_snapshot(file))
         for transaction in archive.read_transactions(file.zxid + 1):
             tree.apply(transaction)
-            assert tree.zxid < tree.snapshot.last_seen_zxid or not tree.is_contradicted, hex(tree.zxid)
+            assert tree.zxid <= tree.snapshot.last_seen_zxid or not tree.is_contradicted, hex(tree.zxid)
         assert to_seen_znodes(tree) == recording.moments["last"].znodes, file.name
+
+        # A snapshot may have a part of the next transaction. This moment then comes from the snapshot before.
+        if tree.snapshot.recorded_digest is not None:
+            assert archive.moment_at(tree.snapshot.recorded_digest.zxid).is_confirmed, file.name
 
 
 def test_history_names_the_session_that_deleted_a_znode(recording: Recording) -> None:

@@ -258,7 +258,10 @@ class Snapshot:
 
     @cached_property
     def last_seen_zxid(self) -> int:
-        """The last transaction that the server is known to have applied before it finished this snapshot."""
+        """The last transaction that the server is known to have applied before it finished this snapshot.
+
+        The snapshot may also have a part of the next one: a server changes the znodes before it notes the digest.
+        """
         if self.recorded_digest is not None:
             return max(self.zxid, self.recorded_digest.zxid)
 

@@ -150,7 +150,7 @@ class Meaning:
     @property
     def describes_member(self) -> bool:
         """Whether such a znode is ephemeral, and stands for a member or the holder of a role."""
-        return bool(self.holder)
+        return bool(self.holder)  # only members' ephemeral znodes have an owner to describe
 
 
 @dataclass(frozen=True, slots=True)
@@ -253,12 +253,14 @@ def keep_applications_without_members(
     """
     applications_by_key = {application.key: application for application in current}
     for old in earlier:
-        if old.type.lasting:  # it's still there when all its members have failed
-            new = applications_by_key.get(old.key, old)
-            subtree_by_path = {subtree.path: subtree for subtree in (*old.places, *new.places)}
-            applications_by_key[old.key] = replace(
-                new, places=tuple(subtree_by_path[path] for path in sorted(subtree_by_path))
-            )
+        outlives_its_members = old.type.lasting
+        if not outlives_its_members:
+            continue
+
+        new = applications_by_key.get(old.key, old)
+        subtree_by_path = {subtree.path: subtree for subtree in (*old.places, *new.places)}
+        merged_subtrees = tuple(subtree_by_path[path] for path in sorted(subtree_by_path))
+        applications_by_key[old.key] = replace(new, places=merged_subtrees)
     return list(applications_by_key.values())
 
 
@@ -346,7 +348,8 @@ class ApplicationStatus:
     def severity(self) -> Severity | None:
         """The severity of the worst problem; None if there are no problems."""
         severities = {problem.severity for problem in self.problems}
-        return next((severity for severity in Severity if severity in severities), None)
+        worst_first = list(Severity)
+        return next((severity for severity in worst_first if severity in severities), None)
 
 
 @dataclass(frozen=True, slots=True)
@@ -369,7 +372,8 @@ class ClusterApplications:
     def without_timestamps(self) -> ClusterApplications:
         """Return a copy for comparisons: if two of them differ, the pages need an update."""
         statuses = tuple(replace(status, at=0) for status in self.statuses)
-        return replace(self, statuses=statuses, at=None if self.at is None else 0)
+        was_searched = self.at is not None
+        return replace(self, statuses=statuses, at=0 if was_searched else None)
 
 
 def sort_worst_first(statuses: Sequence[ApplicationStatus]) -> tuple[ApplicationStatus, ...]:

@@ -81,4 +81,5 @@ def _find_new_failures(before: Model, after: Model) -> list[Problem]:
 
 def _extract_member_id(member: str) -> str:
     """Return "2" for "broker 2"."""
-    return member.rpartition(" ")[2]
+    _kind, _, member_id = member.rpartition(" ")
+    return member_id

@@ -115,10 +115,7 @@ class ApplicationReader:
             partial_matches += [_begin_pattern_match(subtree, pattern) for pattern in subtree.read_patterns]
 
         while partial_matches:
-            # "*" needs the names of the children, and so does the "" after a final slash.
-            parents = dict.fromkeys(
-                path for path, pattern_rest in partial_matches if pattern_rest and pattern_rest[0] in ("*", "")
-            )
+            parents = dict.fromkeys(path for path, pattern_rest in partial_matches if _needs_child_names(pattern_rest))
             await self._read_child_names(reads, [path for path in parents if path not in self._child_names_by_path])
             plan.child_names |= {path: self._child_names_by_path[path] for path in parents}
 
@@ -126,11 +123,7 @@ class ApplicationReader:
             partial_matches = self._match_next_part(partial_matches)
 
             remaining_znode_budget = MAX_ZNODES - len(plan.paths)
-            # Patterns may share paths, so only different ones count.
-            if (
-                len(partial_matches) > remaining_znode_budget
-                and len({path for path, _ in partial_matches}) > remaining_znode_budget
-            ):
+            if _has_more_paths_than(partial_matches, remaining_znode_budget):
                 partial_matches = partial_matches[:remaining_znode_budget]
                 plan.is_complete = False
         return plan
@@ -140,8 +133,8 @@ class ApplicationReader:
         for path, pattern_rest in partial_matches:
             if not pattern_rest or not pattern_rest[0]:
                 continue  # the pattern is complete, or ends with a slash
-            names = self._child_names_by_path[path] if pattern_rest[0] == "*" else pattern_rest[:1]
-            remaining_parts = pattern_rest[1:]
+            next_part, *remaining_parts = pattern_rest
+            names = self._child_names_by_path[path] if next_part == "*" else (next_part,)
             next_matches += [(paths.join(path, name), remaining_parts) for name in names]
         return next_matches
 
@@ -182,6 +175,20 @@ def _begin_pattern_match(subtree: Subtree, pattern: str) -> _PartialMatch:
         return subtree.path, []
     start = "/" if pattern.startswith("/") else subtree.path
     return start, pattern.removeprefix("/").split("/")
+
+
+def _needs_child_names(pattern_rest: list[str]) -> bool:
+    if not pattern_rest:
+        return False
+    next_part = pattern_rest[0]
+    return next_part in ("*", "")  # "" is what follows a final slash
+
+
+def _has_more_paths_than(partial_matches: list[_PartialMatch], limit: int) -> bool:
+    if len(partial_matches) <= limit:
+        return False
+    distinct_paths = {path for path, _ in partial_matches}  # patterns may share paths
+    return len(distinct_paths) > limit
 
 
 def _split_into_batches(znode_paths: list[str]) -> Iterator[list[str]]:
@@ -292,5 +299,5 @@ class ApplicationWatcher:
 
 
 def _may_miss_changes(subscriptions: Iterable[Subscription]) -> bool:
-    """Return whether the server is too old for recursive watches."""
+    # Old servers have no recursive watches, so they don't report changes further down.
     return any(subscription.shallow for subscription in subscriptions)

@@ -85,6 +85,8 @@ def _is_renamed(old_key: RuleKey, new_key: RuleKey, *, may_name_paths: bool) -> 
     new_rule, new_subject = new_key
     if old_rule != new_rule:
         return False
+
+    # A subject is "kafka /prod/kafka" if paths may be named, and otherwise "kafka".
     if may_name_paths:
         return new_subject.startswith(f"{old_subject} ")
     return old_subject.startswith(f"{new_subject} ")
@@ -160,7 +162,9 @@ class ContentRules(Service, ABC):
             if evaluation.is_true is False:
                 self._last_false_at[cluster, key] = evaluation.at
             elif evaluation.is_true:
-                began_at = max(evaluation.since or evaluation.at, self._last_false_at.get((cluster, key), 0))
+                # The data may tell when the problem began, but that can't be before it was last seen to be absent.
+                last_false_at = self._last_false_at.get((cluster, key), 0)
+                began_at = max(evaluation.since or evaluation.at, last_false_at)
                 new_state = RuleState(since=min(began_at, evaluation.at), last_seen_at=now)
                 state = self.tracker.states_by_cluster[cluster].setdefault(key, new_state)
                 was_read_after_delay = evaluation.at - state.since >= 1000 * settings.for_s

@@ -187,8 +187,9 @@ class _Search:
         subtree_by_root = {}
         for path, match in self._matches_by_path.items():
             # Other applications may be below a lock, which can be anywhere.
-            owns_its_subtree = match.type.tree is not None or not match.type.is_one_per_cluster
-            if match.type.certain and owns_its_subtree:  # certain: names alone identify it
+            can_be_anywhere = match.type.tree is None and match.type.is_one_per_cluster
+            is_identified_by_names = match.type.certain
+            if is_identified_by_names and not can_be_anywhere:
                 subtree_by_root[path] = match.subtree
         return subtree_by_root
 
@@ -214,11 +215,12 @@ class _Search:
     def _merge_matches(self, matches: Sequence[_Match]) -> Application:
         """Return the one application that all subtrees of a type form."""
         app_type = matches[0].type
+        needs_deep_search = app_type.tree is not None
         return Application(
             type=app_type,
             root="/",
             places=tuple(match.subtree for match in matches),
-            complete=app_type.tree is None or self._is_deep_search_complete,
+            complete=not needs_deep_search or self._is_deep_search_complete,
         )
 
     def _has_searched_everything(self) -> bool:

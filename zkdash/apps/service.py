@@ -353,7 +353,7 @@ class ApplicationService(Service):
         new_status = await self._build_status(container, application, snapshot)
         state = self._states_by_cluster.get(key.cluster)
         if new_status is None or state is None or self._clusters.get(key.cluster) is not container:
-            return
+            return  # it's no longer such an application, or a reload has replaced the cluster meanwhile
 
         statuses = [
             new_status if old.application.key == application.key else old for old in state.applications.statuses

@@ -66,7 +66,8 @@ def evaluate_znode_rule(rule: ZnodeRuleConfig, snapshot: Snapshot, now: int) -> 
     """Return a rule's evaluations by path: one for each matching znode, or a single one for "missing" and "scarce"."""
     patterns = rule.path.split("/")
     matching_paths = [path for path in snapshot.znodes if _matches_patterns(path, patterns)]
-    if rule.condition.kind in ("missing", "scarce"):
+    is_about_match_count = rule.condition.kind in ("missing", "scarce")
+    if is_about_match_count:
         may_have_missed_some = bool(snapshot.listing_errors) or not snapshot.complete
         return {rule.path: _check_match_count(rule, len(matching_paths), may_have_missed_some=may_have_missed_some)}
 
@@ -83,7 +84,7 @@ def _matches_patterns(path: str, patterns: list[str]) -> bool:
 
 
 def _check_match_count(rule: ZnodeRuleConfig, match_count: int, *, may_have_missed_some: bool) -> Evaluation:
-    min_count = int(rule.condition.limit) or 1
+    min_count = int(rule.condition.limit) or 1  # "missing" has no limit: one znode is enough
     has_too_few = match_count < min_count
 
     if rule.condition.kind == "scarce":
@@ -170,15 +171,14 @@ class _ZnodeTracker(RuleTracker[None]):
     def record_change(self, cluster: str, change: RuleTransition, now: int) -> None:
         phrases = to_phrases(change.reason)
         if RENAMED_REASON not in phrases:  # the rule hasn't resolved then, and no znode is named
-            rule_name, _, path = change.subject.partition(" ")
-            without_path = (
-                f"The rule {rule_name} is firing." if change.firing else f"The rule {rule_name} has resolved."
-            )
-            reason = Phrase(
-                to_full_text(phrases), instead=without_path, path=path or self._find_root_of_rule(cluster, rule_name)
-            )
-            change = replace(change, reason=reason)
+            change = replace(change, reason=self._restrict_to_viewers_of_znode(cluster, change, to_full_text(phrases)))
         super().record_change(cluster, change, now)
+
+    def _restrict_to_viewers_of_znode(self, cluster: str, change: RuleTransition, reason: str) -> Phrase:
+        """Return the reason with a replacement for people who may not see the znode that it names."""
+        rule_name, _, path = change.subject.partition(" ")
+        without_path = f"The rule {rule_name} is firing." if change.firing else f"The rule {rule_name} has resolved."
+        return Phrase(reason, instead=without_path, path=path or self._find_root_of_rule(cluster, rule_name))
 
     def _find_root_of_rule(self, cluster: str, rule: str) -> str:
         """Return the deepest znode whose subtree contains all that a rule can match."""

@@ -93,9 +93,8 @@ class ClickHouse(Model):
         return (NamedPart("table", table.path, table.path) for table in self.tables)
 
     def membership(self) -> Membership:
-        return Membership(
-            frozenset(f"server {server}" for server, alive in _find_liveness_by_server(self.tables).items() if alive)
-        )
+        is_alive_by_server = _find_liveness_by_server(self.tables)
+        return Membership(frozenset(f"server {server}" for server, is_alive in is_alive_by_server.items() if is_alive))
 
 
 def _find_liveness_by_server(tables: Iterable[ReplicatedTable]) -> dict[str, bool]:
@@ -134,9 +133,7 @@ def _read_model(reading: Reading) -> ClickHouse:
 
 
 def _read_table(znodes: Znodes, previous_table: ReplicatedTable | None) -> ReplicatedTable:
-    log_numbers = [
-        number for name in znodes.names("log") if (number := parse_integer(name.rpartition("-")[2])) is not None
-    ]
+    log_numbers = _read_log_numbers(znodes)
     replicas = tuple(_read_replica(znodes, name, log_numbers) for name in znodes.names("replicas"))
     if any(replica.active for replica in replicas):
         return ReplicatedTable(znodes.root, replicas)
@@ -148,6 +145,15 @@ def _read_table(znodes: Znodes, previous_table: ReplicatedTable | None) -> Repli
     return ReplicatedTable(
         znodes.root, replicas, dropped=_was_replica_removed_after_others_went_down(znodes, remaining_names)
     )
+
+
+def _read_log_numbers(znodes: Znodes) -> list[int]:
+    numbers = []
+    for name in znodes.names("log"):
+        _, _, digits = name.rpartition("-")  # log-0000000042
+        if (number := parse_integer(digits)) is not None:
+            numbers.append(number)
+    return numbers
 
 
 def _saw_replica_removed_while_others_were_down(
@@ -166,7 +172,7 @@ def _was_replica_removed_after_others_went_down(znodes: Znodes, remaining_names:
     replica_list = znodes.stat("replicas")
     if replica_list is None or not znodes.pzxid_counts_deletions:
         return False  # it isn't known when a replica was removed
-    was_any_replica_removed = replica_list.cversion != replica_list.numChildren
+    was_any_replica_removed = replica_list.cversion != replica_list.numChildren  # cversion counts deletions, too
     if not was_any_replica_removed:
         return False
 

@@ -33,7 +33,9 @@ class Endpoint:
     def can_use(self, provider: Endpoint) -> bool:
         """Return whether a consumer accepts a provider's group and version. It may list several groups."""
         groups = [group.strip() for group in self.group.split(",")]
-        return (self.group == WILDCARD or provider.group in groups) and self.version in (WILDCARD, provider.version)
+        accepts_group = self.group == WILDCARD or provider.group in groups
+        accepts_version = self.version in (WILDCARD, provider.version)
+        return accepts_group and accepts_version
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,8 +59,10 @@ class Interface:
     @property
     def unserved_consumers(self) -> list[Endpoint]:
         """The consumers without a provider. Instances of `applications` may serve any: their groups aren't known."""
-        if any(self.applications.values()):
-            return []
+        instance_counts = self.applications.values()
+        if any(instance_counts):
+            return []  # their groups and versions aren't known, so they may serve any consumer
+
         distinct_providers = {(provider.group, provider.version): provider for provider in self.providers}.values()
         return [consumer for consumer in self.consumers if not any(map(consumer.can_use, distinct_providers))]
 

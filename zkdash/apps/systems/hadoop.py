@@ -35,9 +35,9 @@ def _read_model(reading: Reading) -> Hadoop:
     name = paths.last_name(znodes.root)
     active, address = _read_id_and_address(znodes, LOCK_ZNODE)
     last_active, last_address = _read_id_and_address(znodes, BREADCRUMB_ZNODE)
-    role = "name node" if address or last_address else "resource manager"
+    role = "name node" if address or last_address else "resource manager"  # only name nodes write their address
     if not active and not last_active and isinstance(reading.before, Hadoop):
-        role = reading.before.role
+        role = reading.before.role  # no znode tells it any more
 
     problems = []
     if not znodes.has(LOCK_ZNODE):

@@ -50,6 +50,7 @@ class HBase(Model):
 
 def _read_model(reading: Reading) -> HBase:
     znodes = reading.root
+    # Both messages have the server's name in their first field.
     master = _parse_address(znodes.message("master").message(field_number=1))
     meta_server = _parse_address(znodes.message("meta-region-server").message(field_number=1))
     backups = tuple(_parse_server_name(name) for name in znodes.names("backup-masters"))

@@ -290,7 +290,8 @@ def _read_controller(znodes: Znodes, now: int) -> tuple[int | None, str]:
     controller_id = controller.number("brokerid")
     kraft_epoch = controller.number("kraftControllerEpoch")
 
-    if kraft_epoch is None or kraft_epoch < 0:
+    is_controller_a_broker = kraft_epoch is None or kraft_epoch < 0
+    if is_controller_a_broker:
         return controller_id, ""
 
     has_stopped_writing = migration_stat is not None and now - migration_stat.mtime > MAX_MIGRATION_SILENCE_MS
@@ -350,7 +351,10 @@ def _read_topic(
             removing=removing.numbers(key),
             since=0 if stat is None else stat.mtime,
         )
-        partitions.append(partition if live_ids is None else _correct_for_dead_brokers(partition, live_ids))
+        if live_ids is not None:
+            partition = _correct_for_dead_brokers(partition, live_ids)
+            partition = _explain_stalled_reassignment(partition, live_ids)
+        partitions.append(partition)
     partitions.sort(key=lambda partition: partition.number)
 
     min_isr = settings.number("min.insync.replicas")
@@ -362,11 +366,21 @@ def _read_topic(
 def _correct_for_dead_brokers(partition: Partition, live_ids: frozenset[int]) -> Partition:
     """Compare a partition's state with the live brokers: one may have died before a controller has noticed."""
     if partition.leader in live_ids:
-        partition = replace(partition, isr=tuple(id for id in partition.isr if id in live_ids))
-    elif partition.leader not in (None, NO_LEADER):  # its leader has died
-        partition = replace(partition, leader=NO_LEADER, electing=not live_ids.isdisjoint(partition.isr))
-    elif partition.leader is None and partition.replicas and live_ids.isdisjoint(partition.replicas):
-        partition = replace(partition, leader=NO_LEADER)
+        return replace(partition, isr=tuple(broker_id for broker_id in partition.isr if broker_id in live_ids))
+
+    has_leader_died = partition.leader not in (None, NO_LEADER)
+    if has_leader_died:
+        has_live_replica_in_sync = not live_ids.isdisjoint(partition.isr)
+        return replace(partition, leader=NO_LEADER, electing=has_live_replica_in_sync)
+
+    are_all_replicas_dead = bool(partition.replicas) and live_ids.isdisjoint(partition.replicas)
+    if partition.leader is None and are_all_replicas_dead:  # its state is unknown, but nobody can lead it
+        return replace(partition, leader=NO_LEADER)
+    return partition
+
+
+def _explain_stalled_reassignment(partition: Partition, live_ids: frozenset[int]) -> Partition:
+    """Add the reason why a partition's new replicas can't be copied, if there is one."""
     if not partition.adding:
         return partition
     if dead_ids := sorted({*partition.adding} - live_ids):
@@ -450,9 +464,8 @@ def _check_controller(znodes: Znodes, kafka: Kafka) -> Iterator[Problem]:
 def _check_offline_partitions(znodes: Znodes, kafka: Kafka) -> Iterator[Problem]:
     offline_by_topic = {}
     for topic in kafka.topics_in_use:
-        if partitions := [
-            partition for partition in topic.partitions if partition.is_offline and not partition.electing
-        ]:
+        partitions = [partition for partition in topic.partitions if partition.is_offline and not partition.electing]
+        if partitions:
             offline_by_topic[topic.name] = partitions
 
     for name, partitions in list(offline_by_topic.items())[:MAX_TOPIC_PROBLEMS]:
@@ -487,7 +500,7 @@ def _check_replication(znodes: Znodes, kafka: Kafka) -> Iterator[Problem]:
 def _check_deletions(znodes: Znodes, kafka: Kafka) -> Iterator[Problem]:
     """Report deletions that wait for a missing broker."""
     if kafka.kraft:
-        return
+        return  # during a migration to KRaft, nobody knows which brokers are missing
     live_ids = {broker.id for broker in kafka.brokers if broker.live}
 
     waiting_topic_count = 0
@@ -569,7 +582,8 @@ def _read_settings(znodes: Znodes, entity_types: Iterable[str], *prefixes: str) 
             path = f"config/{entity_type}/{name}"
             settings = znodes.json(path).fields("config")
             for key in sorted(key for key in settings if key.startswith(prefixes)):
-                value = "" if entity_type == "users" else f" = {settings.text(key)[:MAX_QUOTED_VALUE_CHARS]}"
+                is_secret = entity_type == "users"
+                value = "" if is_secret else f" = {settings.text(key)[:MAX_QUOTED_VALUE_CHARS]}"
                 yield KafkaSetting(f"{entity_type.removesuffix('s')} {unquote(name)}: {key}{value}", znodes.path(path))
 
 

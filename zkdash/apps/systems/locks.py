@@ -96,7 +96,9 @@ class Queue:
 
     @property
     def waiting(self) -> tuple[Entry, ...]:
-        return tuple(entry for entry in self.entries if not entry.holds and self.kind is not QueueKind.QUEUE)
+        if self.kind is QueueKind.QUEUE:
+            return ()  # its recipe is unknown, so its clients may just have registered
+        return tuple(entry for entry in self.entries if not entry.holds)
 
     @property
     def waiting_since(self) -> int | None:
@@ -281,6 +283,8 @@ def _add_hold_times(queue: Queue, znodes: Znodes, previous_queue: Queue | None, 
     stat = znodes.stat()
     if stat is not None and stat.cversion == stat.numChildren:  # no child was ever removed
         return replace(queue, held_since=first_holder.since, held_earliest=first_holder.since)
+
+    # The holder may have waited first, and no znode tells for how long: only zkdash's own reads narrow that down.
     if previous_queue is None or previous_queue.held_since is None:
         return replace(queue, held_since=reading.at, at_least=True, held_earliest=first_holder.since)
 
@@ -368,19 +372,23 @@ def find_deadlocks(queues: Sequence[Queue]) -> Iterator[list[tuple[Entry, Queue]
             if holder.session != entry.session:
                 wait_by_edge[entry.session, holder.session] = (entry, queue)
 
-    while True:
-        holders_by_waiter: dict[str, set[str]] = defaultdict(set)
-        for session, holder_session in wait_by_edge:
-            holders_by_waiter[session].add(holder_session)
-        try:
-            TopologicalSorter(holders_by_waiter).prepare()
-        except CycleError as error:
-            _message, cycle_sessions = error.args
-            cycle_edges = list(pairwise(reversed(cycle_sessions)))
-            yield [wait_by_edge[edge] for edge in cycle_edges]
-            del wait_by_edge[cycle_edges[0]]  # break this cycle to find the next one
-        else:
-            return
+    while cycle_edges := _find_cycle(wait_by_edge):
+        yield [wait_by_edge[edge] for edge in cycle_edges]
+        del wait_by_edge[cycle_edges[0]]  # break this cycle to find the next one
+
+
+def _find_cycle(edges: Iterable[tuple[str, str]]) -> list[tuple[str, str]]:
+    """Return the edges of one cycle, each from a waiting session to a holder's; none if there is no cycle."""
+    holders_by_waiter: dict[str, set[str]] = defaultdict(set)
+    for waiter, holder in edges:
+        holders_by_waiter[waiter].add(holder)
+
+    try:
+        TopologicalSorter(holders_by_waiter).prepare()
+    except CycleError as error:
+        _message, cycle_sessions = error.args
+        return list(pairwise(reversed(cycle_sessions)))  # graphlib lists each holder before its waiter
+    return []
 
 
 APPLICATION = application_type(__file__, _read_model, fits=_looks_like_root, children_max=MAX_ENTRIES)

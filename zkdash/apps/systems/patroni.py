@@ -134,14 +134,11 @@ def _read_failovers(znodes: Znodes) -> Iterator[Failover]:
     for entry in reversed(znodes.array("history")):
         if not isinstance(entry, list) or len(entry) < 3:
             continue
-        timeline = parse_integer(str(entry[0]))
+        padded_entry = [*entry, "", ""]
+        timeline_text, _last_lsn, reason, time_text, leader, *_ = padded_entry
+        timeline = parse_integer(str(timeline_text))
         if timeline is not None:
-            yield Failover(
-                timeline=timeline,
-                reason=str(entry[2]),
-                at=parse_iso_time(str(entry[3])) if len(entry) > 3 else None,
-                leader=str(entry[4]) if len(entry) > 4 else "",
-            )
+            yield Failover(timeline=timeline, reason=str(reason), at=parse_iso_time(str(time_text)), leader=str(leader))
 
 
 APPLICATION = application_type(__file__, _read_model)

@@ -43,13 +43,15 @@ def _read_model(reading: Reading) -> Spark:
     applications = _read_ids(znodes, prefix="app_")
     drivers = _read_ids(znodes, prefix="driver_")
 
-    text = "No master is running: no application can be started."
-    no_master = Problem(Rule.UNAVAILABLE, text, "master", Severity.CRITICAL, znodes.path("leader_election"))
-    parts = [count(len(masters), "master") if masters else "no master", count(len(workers), "worker")]
+    problems = []
+    if not masters:
+        text = "No master is running: no application can be started."
+        problems.append(Problem(Rule.UNAVAILABLE, text, "master", Severity.CRITICAL, znodes.path("leader_election")))
 
+    masters_summary = count(len(masters), "master") if masters else "no master"
     return Spark(
-        summary=", ".join([*parts, count(len(applications), "application")]),
-        problems=() if masters else (no_master,),
+        summary=f"{masters_summary}, {count(len(workers), 'worker')}, {count(len(applications), 'application')}",
+        problems=tuple(problems),
         masters=masters,
         workers=workers,
         applications=applications,

@@ -141,7 +141,8 @@ def users_file(files: Iterable[Path], environ: Mapping[str, str]) -> Path | None
 
 def needs_restart(old: Config, new: Config) -> list[str]:
     """Return the changed sections that require a restart, because SIGHUP can't apply them."""
-    changed = {section for section, _, _ in set(old.asab) ^ set(new.asab)}
+    changed_asab_options = set(old.asab) ^ set(new.asab)
+    changed = {section for section, _key, _value in changed_asab_options}
     for name, section in SECTIONS.items():
         if section.restart and getattr(old, name, None) != getattr(new, name, None):
             changed.add(name)
@@ -160,14 +161,15 @@ def _find_possible_cluster_names(document: Document, arguments: Iterable[str]) -
         may_be_listed_later = uses_kubernetes and prefix == "rules"
 
         if prefix == "zookeeper":
-            yield name or prefix
+            yield name or prefix  # [zookeeper] itself may be a cluster called "zookeeper"
         elif name and (may_be_misspelt_cluster or may_be_listed_later):
             yield name
         if uses_kubernetes:
             yield from values.words(options.get("clusters") or "")
 
     for argument in arguments:
-        yield argument.partition("=")[0]
+        name, _, _servers = argument.partition("=")
+        yield name
 
 
 def _sort_errors(document: Document) -> tuple[ConfigProblem, ...]:
@@ -226,9 +228,11 @@ class SourceWatch(Service):
         states = {}
         for (folder, pattern), old_files in self.includes.items():
             files = read_file_states(folder, pattern)
-            if old_files and not files and not old_files[0].path.parent.is_dir():
-                self._warn_of_missing_folder(folder=str(old_files[0].path.parent))
-                files = old_files
+            if old_files and not files:
+                included_folder = old_files[0].path.parent
+                if not included_folder.is_dir():
+                    self._warn_of_missing_folder(folder=str(included_folder))
+                    files = old_files  # so that their clusters stay
             states[folder, pattern] = files
         return states
 

@@ -191,7 +191,8 @@ class AccessConfig:
         """Normalize the name of a user or group to the spelling that zkdash compares and shows."""
         name = unicodedata.normalize("NFC", name)
         folded = name.casefold()
-        return folded if self.ignore_case and folded not in self.apart else name
+        is_shared_by_several_users = folded in self.apart  # such as Ada and ada
+        return folded if self.ignore_case and not is_shared_by_several_users else name
 
     def with_users(self, users: tuple[User, ...]) -> AccessConfig:
         """Return this configuration with the current content of the users file."""
@@ -308,6 +309,8 @@ def _read_denial(reader: SectionReader, grant: GrantConfig) -> GrantConfig:
     denied_by_key = {
         key: read_deny_or_mask_list(reader, key, list_type, "denied") for key, list_type in GRANT_LIST_TYPES.items()
     }
+
+    # What older versions read from these lines stays denied.
     legacy_items = find_legacy_items(
         reader, GRANT_LIST_TYPES | {"clusters": NameList(_parse_name)}, denied_by_key | {"clusters": grant.clusters}
     )

@@ -93,7 +93,7 @@ def _parse_triggers(text: str) -> frozenset[str]:
         if word.upper() in TRIGGERS or word.lower() in SEVERITIES:
             triggers.add(word.upper())
         elif word.islower() or word == "*" or word.lower() in STATE_RULES:
-            triggers.add(word.lower())  # other upper-case words are rejected, because they may be typos of OCCASIONS
+            triggers.add(word.lower())  # other upper-case words are rejected, because they may be typos of TRIGGERS
         else:
             raise ValueError(f"{word} is unknown; {_ADVICE_ON_TRIGGERS}")
     if not triggers:
@@ -194,6 +194,7 @@ class AlertConfig:
         """
         if self.send_resolved is not None:
             return self.send_resolved
+        # Whoever writes LOST without RECOVERED has left it out on purpose.
         return "RECOVERED" in self.on or "LOST" not in self.on
 
 
@@ -280,8 +281,9 @@ def _warn_of_missing_time_zone(reader: SectionReader, *keys: str) -> None:
 def _has_no_time_zone(text: str) -> bool:
     try:
         return datetime.fromisoformat(text.strip()).tzinfo is None
-    except ValueError:
-        return re.search(r":\d\d\s*(?:[;,\n]|$)", text) is not None
+    except ValueError:  # windows such as "Mon 08:00-18:00", or a time with the name of its zone
+        time_without_zone = re.search(r":\d\d\s*(?:[;,\n]|$)", text)
+        return time_without_zone is not None
 
 
 def parse_time(text: str) -> int | None:
@@ -291,7 +293,8 @@ def parse_time(text: str) -> int | None:
         return None
 
     iso_time, _, zone = text.rpartition(" ")
-    if not zone[:1].isalpha():
+    ends_with_zone_name = zone[:1].isalpha()
+    if not ends_with_zone_name:
         iso_time = text
         zone = "UTC"
 
@@ -344,7 +347,7 @@ def _read_silence(document: Document, section: str) -> SilenceConfig:
     silence = SilenceConfig(reader.name(SILENCE_PREFIX), **reader.fields(SilenceConfig))
 
     _warn_of_missing_time_zone(reader, "starts", "ends", "window")
-    _check_end(reader, silence)
+    _check_end_of_silence(reader, silence)
     if not silence.reason.strip():
         reader.error("reason", "say why")
     if not silence.author.strip():
@@ -352,7 +355,7 @@ def _read_silence(document: Document, section: str) -> SilenceConfig:
     return silence
 
 
-def _check_end(reader: SectionReader, silence: SilenceConfig) -> None:
+def _check_end_of_silence(reader: SectionReader, silence: SilenceConfig) -> None:
     if silence.ends_at is None:
         if not silence.window and not reader.has("ends"):
             reader.error("ends", "set when it ends, or a window")

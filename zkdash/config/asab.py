@@ -111,7 +111,7 @@ def _to_option(key: str, default: str, kind: str, description: str = "") -> Opti
         parse=PARSER_BY_KIND[kind],
         words=description,
         secret=kind == "secret",
-        unset="" if kind == "url" else ...,
+        unset="" if kind == "url" else ...,  # an empty URL would fail to parse; ... means that the default is parsed
         form=FORM_BY_KIND.get(kind),
     )
 
@@ -148,7 +148,7 @@ def pass_options_to_asab(options: Iterable[tuple[str, str, str]], *, verbose: bo
 
     sections: dict[str, dict[str, str]] = {}
     for section, key, value in options:
-        sections.setdefault(section, {})[key] = value.replace("$", "$$")
+        sections.setdefault(section, {})[key] = value.replace("$", "$$")  # its variables are expanded already
     if verbose:
         sections.setdefault("logging", {})["verbose"] = "yes"
     asab.Config.read_dict(sections)

@@ -45,17 +45,17 @@ ONE_VALUE_PER_LINE = "the text after the comma or semicolon belongs to the value
 DOUBLED_DOLLAR = "$$ stands for a single $ here: write $$$$ for two"
 
 _QUOTED = r"""(?<![^\s,;])(?:"[^"\n]*"|'[^'\n]*'|[“„][^“”\n]*[“”]|[‘‚][^‘’\n]*[‘’])(?![^\s,;])"""
-_ALL_IN_QUOTES = re.compile(r"""\A(["'“„‘‚])([^"'“”]*)["'“”‘’](?:\s+[#;].*)?\Z""")
+_ALL_IN_QUOTES = re.compile(r"""\A(["'“„‘‚])(?P<content>[^"'“”]*)["'“”‘’](?:\s+[#;].*)?\Z""")
 _PART_IN_QUOTES = re.compile(r"""^(?:[\w-]+\s*[=:]\s*)?(?:(["'])[^"'\n]*\1|[“„‘‚].*[“”‘’])$""", re.MULTILINE)
 _SEVERAL_PAIRS = re.compile(r"^[\w.-]+\s*([:=])\s*[^\s\"',;{}]+[,;]\s*[\w.-]+\1(?!/)", re.MULTILINE)
 """Two pairs with the same sign. In "Content-Type: text/plain; charset=utf-8", the second is a parameter."""
 _DOT_BEFORE_THOUSANDS = re.compile(r"(?<![\w.:-])[1-9]\d{0,2}\.\d{3}(?![\d.-])")
 _XML_COMMENT = re.compile(r"<!--.*?-->", re.DOTALL)
 _YAML_DASHES = re.compile(r"^\s*-\s+", re.MULTILINE)
-_COMMENT_IN_LIST = re.compile(rf"({_QUOTED})|(?<!\S)(?:#|//(?!\S)).*")
-_COMMENT_AFTER_WORD = re.compile(rf"({_QUOTED})|(?<!\S)[#;].*")
+_COMMENT_IN_LIST = re.compile(rf"(?P<quoted>{_QUOTED})|(?<!\S)(?:#|//(?!\S)).*")
+_COMMENT_AFTER_WORD = re.compile(rf"(?P<quoted>{_QUOTED})|(?<!\S)[#;].*")
 _CHARACTER_RARE_IN_PROSE = re.compile(r"[*?/:.@$=\d]")
-_TIMES = re.compile(r"\d:\d\d\s*[-–]")
+_TIME_RANGE = re.compile(r"\d:\d\d\s*[-–]")
 _URL_OR_SIGNING_KEY = re.compile("[\"'“„]?(?:[a-z][a-z0-9+.-]*://|whsec_)", re.IGNORECASE)
 _PATH_AFTER_SERVERS = re.compile(r"(?<![/:<])/(?!/)[^\s\"'“”‘’]*")
 _PLAIN_SPACES = str.maketrans({"\xa0": " ", "\u202f": " ", "\u3000": " ", "\u200b": None, "\ufeff": None})
@@ -67,7 +67,7 @@ def clean_value(text: str, form: Form) -> tuple[str, str]:
     match form:
         case Form.WORD:
             text = _clean_word(text)
-            return text, _advise_on_number(text)
+            return text, _advise_on_ambiguous_dot(text)
         case Form.LIST:
             return clean_list(text), ""
         case Form.SERVERS:
@@ -96,23 +96,35 @@ def clean_value(text: str, form: Form) -> tuple[str, str]:
 
 
 def _clean_word(text: str) -> str:
-    text = _COMMENT_AFTER_WORD.sub(r"\1", text.translate(_PLAIN_SPACES)).strip()
-    return _ALL_IN_QUOTES.sub(r"\2", text)
+    without_comment = _COMMENT_AFTER_WORD.sub(r"\g<quoted>", text.translate(_PLAIN_SPACES)).strip()
+    return _remove_enclosing_quotes(without_comment)
+
+
+def _remove_enclosing_quotes(line: str) -> str:
+    return _ALL_IN_QUOTES.sub(r"\g<content>", line)
 
 
 def _clean_text(text: str) -> str:
     text = unicodedata.normalize("NFC", text.translate(_PLAIN_SPACES))  # macOS may separate letters and accents
-    return "\n".join(_ALL_IN_QUOTES.sub(r"\2", line) for line in text.split("\n"))
+    return "\n".join(_remove_enclosing_quotes(line) for line in text.split("\n"))
 
 
 def _clean_servers(text: str) -> str:
     """Clean a list of servers, but keep the characters of the path after them."""
     text = _XML_COMMENT.sub("<!---->", text)  # a # or ; in it begins no comment of ours
     servers = clean_list(text)
-    path = _PATH_AFTER_SERVERS.search(text)
-    if path is None or re.search(r"[:：]\d+/", path[0]):  # the path may be repeated after each server
+    path_match = _PATH_AFTER_SERVERS.search(text)
+    if path_match is None:
         return servers
-    return servers.replace(path[0].translate(_PLAIN_SEPARATORS), path[0])
+
+    written_path = path_match.group()
+    is_repeated_after_each_server = re.search(r"[:：]\d+/", written_path) is not None
+    if is_repeated_after_each_server:
+        return servers
+
+    # Cleaning has replaced full-width commas and colons, but in a path they belong to a znode's name.
+    cleaned_path = written_path.translate(_PLAIN_SEPARATORS)
+    return servers.replace(cleaned_path, written_path)
 
 
 def clean_list(text: str, *, keeps_names: bool = False) -> str:
@@ -121,7 +133,7 @@ def clean_list(text: str, *, keeps_names: bool = False) -> str:
     Raises ValueError if a semicolon may begin either a comment or an item.
     """
     text = text.translate(_PLAIN_SPACES).translate(_PLAIN_SEPARATORS)
-    lines = _COMMENT_IN_LIST.sub(r"\1", text).split("\n")
+    lines = _COMMENT_IN_LIST.sub(r"\g<quoted>", text).split("\n")
     text = "\n".join(map(_remove_comment_after_semicolon, lines)).strip()
 
     in_brackets = re.fullmatch(r"\[([^\[\]]*)\]", text)
@@ -135,7 +147,8 @@ def clean_list(text: str, *, keeps_names: bool = False) -> str:
 
 
 def _quote_each_name(text: str) -> str:
-    names = [text] if "=" in text else re.split(r"\s*[,;]\s*", text)
+    is_ldap_name = "=" in text  # cn=ops,dc=example is one name
+    names = [text] if is_ldap_name else re.split(r"\s*[,;]\s*", text)
     return ", ".join(f'"{name}"' for name in names)
 
 
@@ -143,10 +156,12 @@ def _remove_comment_after_semicolon(line: str) -> str:
     kept_text, *parts = re.split(r"(?<!\S);", line)
     for part in filter(str.strip, parts):
         words = re.split(r"[\s,;]+", part.strip(" ,;"))
-        if all(map(_CHARACTER_RARE_IN_PROSE.search, words)) or _TIMES.search(part):
+        looks_like_items = all(map(_CHARACTER_RARE_IN_PROSE.search, words))
+        has_several_words = re.search(r"[^\s,;]\s+[^\s,;]", part) is not None
+        if looks_like_items or _TIME_RANGE.search(part):
             kept_text += f";{part}"
-        elif re.search(r"[^\s,;]\s+[^\s,;]", part):
-            break  # several words of prose: the comment begins here
+        elif has_several_words:
+            break  # prose: the comment begins here
         else:
             raise ValueError(COMMENT_OR_ITEM.format(part.strip()))
     return kept_text
@@ -154,13 +169,15 @@ def _remove_comment_after_semicolon(line: str) -> str:
 
 def _remove_yaml_dashes(text: str) -> str:
     is_template = "{{" in text
-    if text.startswith("\n") and not is_template:
+    begins_below_key = text.startswith("\n")  # as a list in YAML does
+    if begins_below_key and not is_template:
         return _YAML_DASHES.sub("", text)
     return text
 
 
 def _advise_on_path(path: grammar.Item) -> str:
-    if not path.is_bare or not re.search(r"[\s,;|]|:/", path.text):
+    looks_like_several_items = re.search(r"[\s,;|]|:/", path.text) is not None
+    if not path.is_bare or not looks_like_several_items:
         return ""
     advice = f"all of this is a single path. To be clear, write {grammar.write_item(path.text)}"
     if grammar.split_comment(path.text).possible_comment:
@@ -178,7 +195,7 @@ def _advise_on_doubtful_comment(text: str) -> str:
     )
 
 
-def _advise_on_number(text: str) -> str:
+def _advise_on_ambiguous_dot(text: str) -> str:
     match = _DOT_BEFORE_THOUSANDS.search(text)
     if match is None:
         return ""
@@ -193,16 +210,16 @@ def _advise_on_number(text: str) -> str:
 def _advise_on_text(text: str) -> str:
     """Within quotes, # and ; can't be meant as a comment."""
     lines = text.translate(_PLAIN_SPACES).split("\n")
-    return _advise_on_comment("\n".join(line for line in lines if not _ALL_IN_QUOTES.match(line)))
+    return _advise_on_comment_sign("\n".join(line for line in lines if not _ALL_IN_QUOTES.match(line)))
 
 
-def _advise_on_comment(text: str) -> str:
-    sign = re.search(r"\s([#;])|^([#;])\s", text)
-    return COMMENT_STAYS.format(sign[1] or sign[2]) if sign else ""
+def _advise_on_comment_sign(text: str) -> str:
+    sign = re.search(r"\s(?P<after_space>[#;])|^(?P<at_start>[#;])\s", text)
+    return COMMENT_STAYS.format(sign["after_space"] or sign["at_start"]) if sign else ""
 
 
 def _advise_on_exact_value(text: str) -> str:
-    if advice := _advise_on_comment(text):
+    if advice := _advise_on_comment_sign(text):
         return advice
     if _SEVERAL_PAIRS.search(text):
         return ONE_VALUE_PER_LINE

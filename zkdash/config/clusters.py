@@ -57,6 +57,7 @@ def _parse_z_path(text: str) -> ConnectionString:
             "write zookeeper://, and tls = yes for TLS (only zookeepers:///path, without servers, is accepted)"
         )
 
+    # Called only for their errors.
     if connection.servers:
         values.servers(connection.servers)
     values.znode_path(connection.path or relative_path.removeprefix("."))
@@ -92,7 +93,8 @@ def _parse_applications(text: str) -> tuple[tuple[str, str], ...] | None:
 
 
 def _begins_application(_before: str, _separator: str, part: str) -> bool:
-    return re.match(r"[\w-]+[:：]", part, re.ASCII) is not None
+    type_and_colon = re.match(r"[\w-]+[:：]", part, re.ASCII)  # as in kafka:/prod
+    return type_and_colon is not None
 
 
 def _split_application_type(item: str) -> tuple[str, str | None]:
@@ -383,7 +385,9 @@ def read_clusters(document: Document, environ: Mapping[str, str]) -> tuple[Clust
 def _needs_servers_from_environment(document: Document, cluster_sections: Collection[str]) -> bool:
     if document.has(DEFAULTS, "servers"):
         return False
-    return not cluster_sections or not all(document.has(section, "servers") for section in cluster_sections)
+    if not cluster_sections:
+        return True  # [zookeeper] itself may be the cluster
+    return any(not document.has(section, "servers") for section in cluster_sections)
 
 
 def _is_default_section_a_cluster(
@@ -392,13 +396,16 @@ def _is_default_section_a_cluster(
     """Return whether [zookeeper] is watched itself. Its servers are "written" unless they're from the environment."""
     document = defaults.document
     if cluster_sections:
-        are_all_arguments = all(document.location(section) == COMMAND_LINE for section in cluster_sections)
-        return has_written_servers and are_all_arguments
+        # Beside named clusters in the files, it only holds their defaults.
+        are_all_from_command_line = all(document.location(section) == COMMAND_LINE for section in cluster_sections)
+        return has_written_servers and are_all_from_command_line
     if has_written_servers:
         return True
 
     describes_cluster = defaults.read("path") != "/" or defaults.has("label")
-    return defaults.has("servers") or (describes_cluster and not document.has("kubernetes", "labels"))
+    has_servers_from_environment = defaults.has("servers")
+    uses_kubernetes = document.has("kubernetes", "labels")  # then these are defaults for the clusters that it lists
+    return has_servers_from_environment or (describes_cluster and not uses_kubernetes)
 
 
 def _share_admin_urls(document: Document, clusters: Collection[ClusterConfig]) -> Iterator[ClusterConfig]:
@@ -428,7 +435,7 @@ def _normalize_servers(document: Document, section: str) -> None:
     section_values = document.values.get(section, {})
     for key in ("servers", "path"):
         if section_values.get(key) == "":
-            del section_values[key]
+            del section_values[key]  # so that it's inherited
 
     if text := section_values.get("servers"):
         _apply_connection_string(document, section, text)
@@ -484,7 +491,8 @@ def _apply_connection_string(document: Document, section: str, text: str) -> Non
 def _turn_tls_on(document: Document, section: str, key: str) -> None:
     """Use TLS for the servers in this option, unless tls says no, or clusters with other servers would inherit it."""
     has_named_clusters = bool(document.list_sections(CLUSTER_PREFIX))
-    if section != DEFAULTS or not has_named_clusters:
+    would_be_inherited = section == DEFAULTS and has_named_clusters
+    if not would_be_inherited:
         document.values[section].setdefault("tls", "yes")
     if not SectionReader(document, section, OPTIONS).read("tls"):
         document.warning(section, key, "these servers are marked as secure, but TLS is off: write tls = yes")
@@ -541,11 +549,11 @@ def _read_cluster(reader: SectionReader, *, needs_servers: bool = True) -> Clust
     _check_admin_urls(reader, config)
     _check_probe_intervals(reader, config)
     _warn_of_timeout_without_unit(reader)
-    _warn_of_patterns(reader)
+    _warn_of_wildcards_in_paths(reader)
 
     if not reader.is_valid or not servers:
         return None
-    if config.applications is None:
+    if config.applications is None:  # app = off
         return replace(config, applications_every_s=0.0)
     return config
 
@@ -570,11 +578,12 @@ def _warn_of_timeout_without_unit(reader: SectionReader) -> None:
     """Four digits are probably milliseconds, as in ZooKeeper's own settings."""
     for key in ("session_timeout", "timeout"):
         timeout = reader.text(key)
-        if reader.has(key) and re.fullmatch("[0-9]{4}", timeout):
+        looks_like_milliseconds = re.fullmatch("[0-9]{4}", timeout) is not None
+        if reader.has(key) and looks_like_milliseconds:
             reader.document.warning(reader.section, key, f"this is in seconds: write {timeout}s, or {timeout}ms")
 
 
-def _warn_of_patterns(reader: SectionReader) -> None:
+def _warn_of_wildcards_in_paths(reader: SectionReader) -> None:
     """Warn of a * in options that take only exact paths. ZooKeeper allows it in a name, so it's no error."""
     advice = (
         "* is no pattern here, but a part of a znode's name. A path includes everything below it, so write /config "
@@ -582,7 +591,8 @@ def _warn_of_patterns(reader: SectionReader) -> None:
     )
     for key in ("path", "record", "app"):
         raw_text = grammar.remove_comments(reader.document.raw_lists.get((reader.section, key), ""))
-        if "*" in re.sub("`[^`]*`", "", raw_text) and key not in reader.invalid and reader.has(key):
+        outside_backticks = re.sub("`[^`]*`", "", raw_text)
+        if "*" in outside_backticks and key not in reader.invalid and reader.has(key):
             reader.document.warning(reader.section, key, advice)
 
 

@@ -166,33 +166,34 @@ def _parse_clickhouse(text: str) -> ConnectionString:
         # Within an element, no DOCTYPE is allowed, so there are no entities that could expand.
         document = ElementTree.fromstring(f"<pasted>{_XML_DECLARATION.sub('', text)}</pasted>")  # noqa: S314
     except ElementTree.ParseError:
-        return _guess_clickhouse(text)
+        return _parse_incomplete_clickhouse_xml(text)
 
     section = next(document.iter("zookeeper"), document)
     nodes = [element for element in section.iter() if element.tag.startswith("node")]
     has_other_hosts = len(section.findall(".//host")) != len(nodes)
-    if not nodes or has_other_hosts or not all(map(_has_address, nodes)):
-        return _guess_clickhouse(text)
+    if not nodes or has_other_hosts or not all(map(_has_literal_address, nodes)):
+        return _parse_incomplete_clickhouse_xml(text)
 
-    servers = ",".join(format_server(_read_child(node, "host"), _read_child(node, "port")) for node in nodes)
-    path = _read_child(section, ".//root")
-    secure = [_read_child(node, "secure").lower() in {"1", "true", "yes", "on"} for node in nodes]
+    servers = ",".join(format_server(_read_child_text(node, "host"), _read_child_text(node, "port")) for node in nodes)
+    path = _read_child_text(section, ".//root")
+    secure = [_read_child_text(node, "secure").lower() in {"1", "true", "yes", "on"} for node in nodes]
     if any(secure) and not all(secure):
         return ConnectionString(servers, path, PARTLY_SECURE)
     return ConnectionString(servers, path, needs_tls=all(secure))
 
 
-def _read_child(element: ElementTree.Element, name: str) -> str:
+def _read_child_text(element: ElementTree.Element, name: str) -> str:
     return element.findtext(name, "").strip()
 
 
-def _has_address(node: ElementTree.Element) -> bool:
+def _has_literal_address(node: ElementTree.Element) -> bool:
     """Return False if a substitution such as from_env stands for the host or the port."""
-    has_port = node.find("port") is None or _read_child(node, "port").isdecimal()
-    return has_port and _read_child(node, "host") != ""
+    # An element is empty if a substitution such as from_env stands for its text.
+    is_port_default_or_number = node.find("port") is None or _read_child_text(node, "port").isdecimal()
+    return is_port_default_or_number and _read_child_text(node, "host") != ""
 
 
-def _guess_clickhouse(text: str) -> ConnectionString:
+def _parse_incomplete_clickhouse_xml(text: str) -> ConnectionString:
     """Take each <host> and the <port> right after it, as released versions did, and say what came of it."""
     text = re.sub(r"<!--.*?-->", "", text, flags=re.DOTALL)
     servers = ",".join(format_server(host, port) for host, port in _XML_HOST_AND_PORT.findall(text))

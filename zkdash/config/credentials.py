@@ -92,9 +92,9 @@ def _are_servers_verified(document: Document, section: str, source: _Source, tls
 
     if source is _Source.FOLDER:
         has_own_tls_settings = any(key in document.section(section) for key in (tls_key, "verify", "ca"))
-        return not has_own_tls_settings
+        return not has_own_tls_settings  # with them, the file's writer could trust a server of their own
     if source is _Source.KUBERNETES:
-        return document.has("kubernetes", "namespaces")
+        return document.has("kubernetes", "namespaces")  # otherwise, a Service in any namespace would count
     return True
 
 

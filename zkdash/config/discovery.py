@@ -36,7 +36,8 @@ async def _resolve(name: str) -> Servers:
         L.warning("No servers found in DNS.", struct_data={"name": name, "why": str(error) or type(error).__name__})
         return ()
     servers = {(record.target.to_text(omit_final_dot=True).lower(), int(record.port)) for record in records}
-    return tuple(sorted(server for server in servers if server[0] != "."))  # "." means that the service isn't available
+    # The host "." means that the service isn't available.
+    return tuple(sorted((host, port) for host, port in servers if host != "."))
 
 
 def _create_resolver() -> dns.asyncresolver.Resolver:

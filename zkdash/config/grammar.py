@@ -81,7 +81,7 @@ BeginsItem: TypeAlias = Callable[[str, str, str], bool]
 def split_comment(line: str) -> Line:
     """Remove the comment from a line, and find the part that may be one."""
     start_of_comment = len(line)
-    doubtful_signs = []
+    possible_comment_starts = []
     end_of_quotes = None
     for match in _ENCLOSED_OR_COMMENT_SIGN.finditer(line):
         sign = match["sign"]
@@ -98,10 +98,10 @@ def split_comment(line: str) -> Line:
         if follows_quotes or _is_certainly_comment(before, sign, after):
             start_of_comment = match.start()
             break
-        doubtful_signs.append(match.start())
+        possible_comment_starts.append(match.start())
 
-    start_of_doubt = min(doubtful_signs, default=start_of_comment)
-    return Line(certain_part=line[:start_of_doubt], possible_comment=line[start_of_doubt:start_of_comment])
+    end_of_certain_part = min(possible_comment_starts, default=start_of_comment)
+    return Line(certain_part=line[:end_of_certain_part], possible_comment=line[end_of_certain_part:start_of_comment])
 
 
 def _is_list_of_more_items(after_semicolon: str) -> bool:
@@ -151,7 +151,9 @@ def _is_character_class(text: str) -> bool:
     """Return whether what stands in brackets is a pattern, as in [ab] and [a-f], and not a list."""
     if re.search(r"[\s,\"']", text):
         return False
-    return len(text) < 3 or "-" in text or ":" in text
+    is_too_short_for_name = len(text) < 3  # [ab]
+    has_range_or_colon = "-" in text or ":" in text  # [a-f], [::1]
+    return is_too_short_for_name or has_range_or_colon
 
 
 def split_items(text: str, begins_item: BeginsItem) -> list[Item]:
@@ -174,9 +176,9 @@ def split_items(text: str, begins_item: BeginsItem) -> list[Item]:
 
 def _continues_item(item: Item, separator: str, part: Item, begins_item: BeginsItem) -> bool:
     if not item.is_bare:
-        return False
+        return False  # its closing quote or backtick has ended it
     if part.is_verbatim and "," in separator:
-        return False
+        return False  # backticks after a comma always begin an item
     return not begins_item(item.text, separator, part.text)
 
 
@@ -205,7 +207,8 @@ def split_paths(text: str, begins_path: BeginsItem) -> Iterator[Item]:
 def split_names(text: str) -> Iterator[Item]:
     """Split a line into names. In quotes, a name may contain spaces; a name of LDAP, which has a =, also commas."""
     for item in split_items(text, always_begins_item):
-        if not item.is_quoted or "=" in item.text:
+        is_ldap_name = "=" in item.text  # cn=ops,dc=example is one name
+        if not item.is_quoted or is_ldap_name:
             yield item
             continue
         for name in re.split(r"\s*[,;，、；]\s*", item.text):
@@ -223,7 +226,7 @@ def read_single_item(text: str) -> Item:
     enclosed = re.fullmatch(_ENCLOSED, line.certain_part.strip())
     if enclosed:
         return _to_item(enclosed)
-    return Item(line.text.strip("\u200b\ufeff"))
+    return Item(line.text.strip("\u200b\ufeff"))  # invisible characters that come with pasted text
 
 
 def remove_enclosed(text: str) -> str:
@@ -256,5 +259,5 @@ def format_list(items: Collection[str], *, are_patterns: bool = True) -> str:
 
 
 def _format_verbatim(text: str) -> str:
-    escaped = text.replace("`", "``").replace("$", "$$")
+    escaped = text.replace("`", "``").replace("$", "$$")  # a single $ would begin a variable
     return f"`{escaped}`"

@@ -42,9 +42,12 @@ def _read_file_state(path: Path) -> FileState:
 
 def find_included_files(folder: Path, pattern: str) -> list[Path]:
     """Return the files that match a pattern, next to the including file or else in the working directory."""
-    for base in (glob.escape(str(folder)), ""):
+    working_directory = ""
+    for base in (glob.escape(str(folder)), working_directory):
         if files := [file for file in _glob(base, pattern) if not _is_skipped(file, pattern)]:
             return files
+
+    # A file that is named without wildcards must exist: reading it will report the error.
     return [] if glob.has_magic(pattern) else [folder / pattern]
 
 
@@ -56,16 +59,16 @@ def _glob(base: str, pattern: str) -> list[Path]:
 def _is_skipped(file: Path, pattern: str) -> bool:
     if _is_pattern_for_copies(pattern):
         return False
-    if _may_be_copy(file):
-        return file.suffix != ".example"
-    return _is_copy(file)
+    if _is_doubtful_copy(file):
+        return file.suffix != ".example"  # it may be named after a host, such as zk.corp.example
+    return _is_certainly_copy(file)
 
 
 def _is_pattern_for_copies(pattern: str) -> bool:
     return pattern.endswith(_SUFFIXES_OF_COPIES) or _LEFT_BY_EDITOR.search(pattern) is not None
 
 
-def _is_copy(file: Path) -> bool:
+def _is_certainly_copy(file: Path) -> bool:
     """Return whether a file is certainly a copy: a.conf~, a.conf.old, or a.old beside a."""
     if _LEFT_BY_EDITOR.search(file.name):
         return True
@@ -75,16 +78,16 @@ def _is_copy(file: Path) -> bool:
     return original.suffix in _CONFIGURATION_SUFFIXES or os.path.lexists(original)
 
 
-def _may_be_copy(file: Path) -> bool:
+def _is_doubtful_copy(file: Path) -> bool:
     """Return whether only the end of a file's name speaks for a copy, as in zk.corp.example."""
-    return file.suffix in _SUFFIXES_OF_COPIES and not _is_copy(file)
+    return file.suffix in _SUFFIXES_OF_COPIES and not _is_certainly_copy(file)
 
 
 def advise_on_doubtful_copies(folder: Path, pattern: str) -> Iterator[str]:
     if _is_pattern_for_copies(pattern):
         return
     files = _glob(glob.escape(str(folder)), pattern) or _glob("", pattern)
-    for file in filter(_may_be_copy, files):
+    for file in filter(_is_doubtful_copy, files):
         result = "it's skipped" if _is_skipped(file, pattern) else "it's read"
         yield (
             f"{file.name} may be a copy, and {result}. To be clear, call it {file.name}.conf to have it read, or"

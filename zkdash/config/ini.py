@@ -133,7 +133,7 @@ class _Variables:
         """Return an option's value with its variables replaced. If that fails, note the error and return None."""
         try:
             value = self.expand(section, key)
-            value.encode()
+            value.encode()  # fails if a variable has bytes that aren't UTF-8
         except KeyError:
             message = (
                 "unknown variable: $NAME and ${NAME} are environment variables, and this one isn't set;"
@@ -188,7 +188,7 @@ def _save_raw_list(document: Document, variables: _Variables, section: str, key:
     """Keep a list as it's written. If a variable in it isn't set, what may be a comment is one."""
     try:
         document.raw_lists[section, key] = variables.expand(section, key)
-    except KeyError:
+    except KeyError:  # the unknown variable may be in a comment, such as #$OLD
         document.values[section][key] = remove_doubtful_comments(document.values[section][key] or "")
 
 
@@ -242,6 +242,7 @@ def _expand_option(document: Document, variables: _Variables, section: str, key:
     if form in (Form.NAME, Form.PATH) and "$$" in text:
         return value  # its backticks are gone already
 
+    # Clean it again, because env files leave quotes around the values of variables.
     if form and value and "$" in text:
         with contextlib.suppress(ValueError):
             value, _ = clean_value(value, form)
@@ -395,7 +396,8 @@ class _FileParser:
 
 def _continues_value(value_lines: list[str], line: str) -> bool:
     """Return whether a line belongs to the value before it, although it isn't indented."""
-    if not line or line.startswith("- "):
+    is_yaml_item = line.startswith("- ")
+    if not line or is_yaml_item:
         return True
 
     first_text = next((text for text in value_lines if text), "")
@@ -504,7 +506,7 @@ def redact(value: str) -> str:
         return HIDDEN  # a private key was pasted instead of its file name
     if "<identity>" in value or "<password>" in value:
         return HIDDEN  # ClickHouse's credentials were pasted with its servers
-    value = re.sub(r"^([\w+.-]+://)?.*@", r"\1***@", value, flags=re.DOTALL)
+    value = re.sub(r"^([\w+.-]+://)?.*@", r"\1***@", value, flags=re.DOTALL)  # user:password@, but not the scheme
     value = printable(value)
     return value if len(value) <= MAX_SHOWN_CHARS else value[: MAX_SHOWN_CHARS - 1] + "…"
 
@@ -517,4 +519,4 @@ def printable(text: str) -> str:
 def _escape_unprintable(character: str) -> str:
     if character.isprintable() or character == ZERO_WIDTH_JOINER:
         return character
-    return ascii(character)[1:-1]
+    return ascii(character)[1:-1]  # without the quotes that ascii() adds

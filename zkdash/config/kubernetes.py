@@ -156,7 +156,7 @@ class Kubernetes:
             return False  # the configuration was reloaded in the meantime
 
         if error_message:
-            self._set_error(error_message)
+            self._set_or_clear_error(error_message)
         else:
             await self._accept_list(clusters)
         return (self.clusters, self.trouble) != state_before
@@ -164,11 +164,12 @@ class Kubernetes:
     async def _accept_list(self, clusters: Mapping[str, str]) -> None:
         """Take over a valid list. An empty one only counts once it has been repeated for a while."""
         self._consecutive_empty_answers = 0 if clusters else self._consecutive_empty_answers + 1
-        if self.clusters and 0 < self._consecutive_empty_answers < MIN_EMPTY_ANSWERS:
-            self._set_error(EMPTY_LIST_ERROR)
+        is_only_briefly_empty = 0 < self._consecutive_empty_answers < MIN_EMPTY_ANSWERS
+        if self.clusters and is_only_briefly_empty:
+            self._set_or_clear_error(EMPTY_LIST_ERROR)
             return
 
-        self._set_error("")
+        self._set_or_clear_error("")
         if clusters != self.clusters:
             added_names = sorted(clusters.keys() - self.clusters.keys())
             removed_names = sorted(self.clusters.keys() - clusters.keys())
@@ -176,14 +177,15 @@ class Kubernetes:
             self.clusters = clusters
             await asyncio.to_thread(self._save_list)
 
-    def _set_error(self, message: str) -> None:
+    def _set_or_clear_error(self, message: str) -> None:
         if message and not self.trouble:
             self.since = now_ms()
             L.warning("The clusters in Kubernetes can't be listed.", struct_data={"why": message})
         elif self.trouble and not message:
             L.log(NOTICE, "The clusters in Kubernetes can be listed again.")
         self.trouble = message
-        self.is_known = self.is_known or not message
+        if not message:
+            self.is_known = True  # there has been a valid list
 
     def _save_list(self) -> None:
         if self._saved_list_file is None:
@@ -432,7 +434,7 @@ def _group_into_clusters(services: Iterable[_Service]) -> Mapping[str, str]:
         if not client_service.port:
             continue
 
-        resource = max(service.resource for service in group)
+        resource = max(service.resource for service in group)  # "" only if none of them belongs to a ZookeeperCluster
         name = _shorten_name(f"{client_service.namespace}.{resource or client_service.name}")
         if name in addresses:
             name = _shorten_name(f"{client_service.namespace}.{client_service.name}")
@@ -462,11 +464,13 @@ def _find_first_creation(services: Iterable[_Service]) -> float:
 
 def _rank_as_client_service(service: _Service) -> tuple[bool, bool, int, str]:
     """The lowest has a client port, isn't headless, and has the shortest name."""
-    return not service.port, service.is_headless, len(service.name), service.name
+    lacks_client_port = not service.port
+    return lacks_client_port, service.is_headless, len(service.name), service.name
 
 
 def _choose_address(group: Iterable[_Service], client_service: _Service) -> str:
     """Return HOST:PORT of a headless Service, if there is one, because that lets zkdash find each server."""
+    # A headless Service is preferred, because its name resolves to each server; then one with a client port.
     chosen = min(group, key=lambda service: (not service.is_headless, not service.port, service.name))
     port = chosen.port
     if chosen.is_headless:

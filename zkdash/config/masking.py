@@ -44,7 +44,12 @@ def _parse_masked_path(item: Item) -> str:
 
 def _begins_masked_path(previous_item: str, separator: str, part: str) -> bool:
     """A name may also follow another name after a comma."""
-    return part.startswith(("/", "*")) or ("/" not in previous_item and separator.strip() != "")
+    if part.startswith(("/", "*")):
+        return True
+
+    follows_name = "/" not in previous_item
+    is_separated_by_punctuation = separator.strip() != ""
+    return follows_name and is_separated_by_punctuation
 
 
 def _begins_json_path(_before: str, _separator: str, part: str) -> bool:
@@ -86,6 +91,7 @@ def _parse_masked_paths(text: str) -> tuple[str, ...]:
 
 def _parse_expressions(text: str) -> tuple[str, ...]:
     expressions = list(lines(_parse_expression)(text))
+    # What version 1.1 masked stays masked.
     with contextlib.suppress(ValueError):
         expressions += lines(_parse_expression)(released.clean_expressions_like_v1_1(text))
     return unique(expressions)
@@ -148,6 +154,7 @@ def read_masking(document: Document) -> MaskingConfig:
     }
 
     legacy_items_by_key = dict(find_legacy_items(reader, MASKING_LIST_TYPES, masked_items_by_key))
+    # An older version's reading may only mask more, so its exceptions (!name) are dropped.
     legacy_items_by_key["fields"] = tuple(
         name for name in legacy_items_by_key.get("fields", ()) if not name.startswith("!")
     )

@@ -62,7 +62,8 @@ class Option:
     @property
     def value(self) -> Any:
         """The value to use if the option isn't set."""
-        return self.parse(self.default) if self.unset is ... else self.unset
+        has_value_for_unset = self.unset is not ...  # None is a possible value
+        return self.unset if has_value_for_unset else self.parse(self.default)
 
 
 def option(key: str, default: str, parse: Callable[[str], Any], words: str = "", **more: Any) -> Any:
@@ -138,6 +139,7 @@ class SectionReader:
         """Note an error in an option, or in the section itself if `key` is "". `section` is the one that sets it."""
         declared = self._options.get(key)
         names_file = declared is None and key.removesuffix("_file") in self._options
+        # The path in KEY_file is no secret, but the value of an unknown option may be one.
         is_secret = not names_file and (declared is None or declared.secret)
         self.document.error(section or self.section, key, allowed, show=show, secret=is_secret)
 
@@ -241,9 +243,12 @@ class SectionReader:
 
     def _clean_file_content(self, section: str, key: str, declared: Option, text: str) -> str:
         """Return a value from a file of its own, without its lines of comments. Only a template keeps everything."""
-        if "{{" in text:
+        is_template = "{{" in text
+        if is_template:
             return text
-        text, advice = clean_value(re.sub(r"(?m)^#[ \t].*\n", "", text), declared.reads_as)
+
+        without_comment_lines = re.sub(r"(?m)^#[ \t].*\n", "", text)
+        text, advice = clean_value(without_comment_lines, declared.reads_as)
         if advice:
             self.document.warning(section, key, advice)
         return text
@@ -257,5 +262,5 @@ def path(text: str) -> Path | None:
 def readable_file(text: str) -> Path | None:
     """Parse the path of a file that must be readable; None if it's empty."""
     if text:
-        file_text(Path(text))
+        file_text(Path(text))  # raises ValueError if it can't be read
     return path(text)

@@ -64,7 +64,8 @@ class PathList:
         if self.split_like_v1_1:
             readings += _read_like_v1_1(self.split_like_v1_1, line)
         if _begins_with_unclosed_quote(whole_line):
-            readings.append(self._split(line.certain_part.strip()[1:]))
+            without_opening_quote = line.certain_part.strip()[1:]
+            readings.append(self._split(without_opening_quote))
 
         possible_readings = _parse_readings(self.parse, readings)
         return Readings(
@@ -109,8 +110,8 @@ class NameList:
         whole_line = list(grammar.split_names(line.text))
         without_comment = list(grammar.split_names(line.certain_part))
         readings = [whole_line, without_comment]
-        if self._may_have_long_names(line.certain_part):
-            readings.append(_join_long_names(line.certain_part))
+        if self._may_have_multiword_names(line.certain_part):
+            readings.append(_split_into_multiword_names(line.certain_part))
         looks_mistyped = len(_parse_readings(self.parse, readings)) > 1
 
         readings += _read_like_v1_1(self.split_like_v1_1, line)
@@ -123,9 +124,9 @@ class NameList:
             line.text, items_if_granting=granted, possible_readings=possible_readings, looks_mistyped=looks_mistyped
         )
 
-    def _may_have_long_names(self, text: str) -> bool:
+    def _may_have_multiword_names(self, text: str) -> bool:
         """Without a comma, "ada bob" is an ordinary list. Whoever uses quotes knows what they are for."""
-        return (self.may_contain_spaces or "," in text) and _is_all_bare(text)
+        return (self.may_contain_spaces or "," in text) and _has_only_unquoted_items(text)
 
     def find_legacy_items(self, raw_text: str) -> Items:
         """Return the names that older versions covered, such as "a;b", and those with spaces or commas.
@@ -136,7 +137,7 @@ class NameList:
         names = _find_bare_names_of_v1_0(raw_text)
         names += _split_like_v1_1(self.split_like_v1_1, raw_text)
         for line in grammar.split_lines(raw_text):
-            names += [item.text for item in _join_long_names(line.text)]
+            names += [item.text for item in _split_into_multiword_names(line.text)]
         return _parse_ignoring_errors(self.parse, names)
 
 
@@ -161,7 +162,7 @@ def parse_restricting_list(list_type: ListType, text: str) -> Items:
 def begins_path(_before: str, separator: str, part: str) -> bool:
     """A slash alone only means the root after a comma: "/R&D / QA" must not give everything."""
     if part == "/":
-        return separator.strip() != ""
+        return separator.strip() != ""  # the root in "/a, /", but not in "/R&D / QA"
     return part.startswith("/")
 
 
@@ -235,20 +236,20 @@ def _parse_ignoring_errors(parse: Callable[[Item], str], texts: Iterable[str]) -
     return unique(items)
 
 
-def _join_long_names(text: str) -> list[Item]:
+def _split_into_multiword_names(text: str) -> list[Item]:
     """Split only at commas and semicolons, and leave a name of LDAP and what is in quotes whole."""
-    if not _is_all_bare(text):
+    if not _has_only_unquoted_items(text):
         return grammar.split_items(text, grammar.always_begins_item)
-    return grammar.split_items(text, _begins_long_name)
+    return grammar.split_items(text, _begins_multiword_name)
 
 
-def _begins_long_name(previous_item: str, separator: str, part: str) -> bool:
+def _begins_multiword_name(previous_item: str, separator: str, part: str) -> bool:
     is_only_space = separator.strip() == ""
     continues_ldap_name = "=" in previous_item and "=" in part and "," in separator
     return not is_only_space and not continues_ldap_name
 
 
-def _is_all_bare(text: str) -> bool:
+def _has_only_unquoted_items(text: str) -> bool:
     return all(item.is_bare for item in grammar.split_items(text, grammar.always_begins_item))
 
 

@@ -63,7 +63,8 @@ def split_json_paths_like_v1_1(line: str) -> list[str]:
 
 def clean_expressions_like_v1_1(text: str) -> str:
     """Version 1.1 removed comments and quotes from expressions that begin like a URL."""
-    return clean_value(text, Form.EXACT)[0]
+    cleaned_text, _advice = clean_value(text, Form.EXACT)
+    return cleaned_text
 
 
 def _split_before_each_item(line: str, item_start_pattern: str) -> list[str]:

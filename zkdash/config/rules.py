@@ -175,7 +175,8 @@ def _parse_limit(rule: RuleOption, text: str) -> float | None:
         return None
     if rule.unit is Unit.DURATION:
         return values.seconds(text, 1, 100 * MAX_FOR_S)
-    if re.search(r"\d[,'’_ ]\d|\d\.\d+\.\d", text):
+    has_separator_between_digits = re.search(r"\d[,'’_ ]\d|\d\.\d+\.\d", text) is not None  # 10,000 or 1.000.000
+    if has_separator_between_digits:
         raise ValueError("write numbers as 10000 or 1.5, and a / between the limits for warning and critical")
     if rule.unit is Unit.BYTES:
         return float(values.size(text, 0, 1 << 60))
@@ -199,7 +200,8 @@ def parse_znode_condition(text: str) -> ZnodeCondition:
         return ZnodeCondition(text)
 
     if match := re.fullmatch(r"children ?([<>]) ?(\d{1,9})", text):
-        return ZnodeCondition("fewer" if match[1] == "<" else "more", float(match[2]))
+        sign, limit = match.groups()
+        return ZnodeCondition("fewer" if sign == "<" else "more", float(limit))
     if match := re.fullmatch(r"znodes ?< ?([1-9]\d{0,8})", text):
         return ZnodeCondition("scarce", float(match[1]))
     if match := re.fullmatch(r"age ?> ?(\S+)", text):
@@ -246,6 +248,7 @@ def _read_znode_rule(document: Document, section: str) -> ZnodeRuleConfig:
         reader.error("path", "set the path of a znode, such as /services/orders")
 
     rule = ZnodeRuleConfig(reader.name(ZNODE_RULE_PREFIX), **reader.fields(ZnodeRuleConfig))
-    if re.fullmatch(r"""(["']).*\1""", rule.condition.expression):
+    is_expression_in_quotes = re.fullmatch(r"""(["']).*\1""", rule.condition.expression) is not None
+    if is_expression_in_quotes:
         document.warning(section, "when", QUOTES_STAY)
     return rule

@@ -85,7 +85,7 @@ def find_section_kind(section: str) -> str:
     if not colon:
         return section
     if prefix in ("zookeeper", "rules"):
-        return prefix
+        return prefix  # [rules:prod] has the same options as [rules]
     if f"{prefix}:NAME" in SECTIONS:
         return f"{prefix}:NAME"
     return section
@@ -101,7 +101,7 @@ def check_names(document: Document) -> None:
     for section, settings in document.values.items():
         if not is_valid_section(section):
             document.error(section, "", _advise_on_section(section))
-        elif section != "passwords":
+        elif section != "passwords":  # its keys can have any name
             allowed_keys = _list_allowed_keys(section, settings)
             for key in settings:
                 if key not in allowed_keys:
@@ -117,6 +117,7 @@ def find_forms(section: str, settings: Mapping[str, str | None]) -> dict[str, Fo
     for option in _list_options(section, settings):
         forms[option.key] = option.reads_as
 
+    # In a [rule:NAME], the condition may contain a regular expression, in which # and ; begin no comment.
     condition = settings.get("when") or ""
     if "data matches" in condition:
         is_in_quotes = not condition.startswith("data")
@@ -153,7 +154,7 @@ def check_references(document: Document, clusters: Iterable[str]) -> None:
             continue
 
         if not document.has("kubernetes", "labels"):
-            _check_labels(document, section, labels)
+            _split_and_check_labels(document, section, labels)
         for key, message in _find_unmatched_names(settings, cluster_names):
             if kind == "alert:NAME":
                 document.error(section, key, message)
@@ -189,13 +190,14 @@ def _find_unmatched_names(settings: Mapping[str, str | None], clusters: list[str
             yield "on", message
 
 
-def _check_labels(document: Document, section: str, labels: list[str]) -> None:
+def _split_and_check_labels(document: Document, section: str, labels: list[str]) -> None:
     """Warn of a label that no cluster has. A line may list several, unless it's itself a label."""
     settings = document.values[section]
     lines = [line for line in (settings.get("label") or "").split("\n") if line]
     if not values.unmatched(lines, labels, "label"):
         return
 
+    # A line that is no cluster's label may be a list of labels.
     parts = []
     for line in lines:
         parts += [part for part in re.split(r"[\s\"']*[,;][\s\"']*", line) if part]

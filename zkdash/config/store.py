@@ -96,15 +96,16 @@ def _parse_options(query: str) -> _UrlOptions:
         raise ValueError(f"there is no option {min(unknown)}: after the ? you can write {', '.join(_LIBPQ_OPTIONS)}")
     if "dsn" in options and options.keys() & set(_ONLY_IN_DSN):
         raise ValueError("write the options either in dsn or after the ?, not both")
+
+    # Repeated hosts and ports name several servers. Of any other option, the last value counts.
     return {key: texts if key in ("host", "port") else texts[-1:] for key, texts in options.items()}
 
 
 def _choose_certificate_authorities(options: _UrlOptions, environ: Mapping[str, str]) -> None:
     """Verify the server with the system's certificate authorities, unless the driver has others."""
     verifies_server = options.get("sslmode", [""])[0].startswith("verify")
-    if options.get("sslrootcert") == ["system"] or (
-        verifies_server and not _has_own_certificate_authorities(options, environ)
-    ):
+    asks_for_system_authorities = options.get("sslrootcert") == ["system"]
+    if asks_for_system_authorities or (verifies_server and not _has_own_certificate_authorities(options, environ)):
         options["sslrootcert"] = [ssl.get_default_verify_paths().cafile or ""]
 
 
@@ -128,6 +129,7 @@ def _to_driver_query(options: _UrlOptions) -> str:
     if options.keys().isdisjoint(_ONLY_IN_DSN):
         return urlencode(options, doseq=True)
 
+    # asyncpg has no arguments for some options, and only reads them from a URL in its argument dsn.
     in_dsn = {key: texts for key, texts in options.items() if key in (*_ONLY_IN_DSN, "sslmode")}
     arguments = {key: texts for key, texts in options.items() if key not in in_dsn}
     arguments["dsn"] = [f"postgresql://?{urlencode(in_dsn, doseq=True)}"]

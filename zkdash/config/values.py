@@ -217,14 +217,15 @@ def listen(text: str) -> tuple[tuple[str, int], ...]:
     for word in _split_addresses(text):
         if re.fullmatch("[0-9]+", word):
             word = f"{LOOPBACK}:{word}"
-        if re.match(r"\*?:[^:]*$", word):
+        lacks_host = re.match(r"\*?:[^:]*$", word) is not None  # :2180 or *:2180
+        if lacks_host:
             bare_port = _parse_port(word.partition(":")[2])
             raise ValueError(f"write 0.0.0.0:{bare_port} for all addresses, or {LOOPBACK}:{bare_port} for this machine")
 
         address, port = host_port(word)
         if port is None:
             raise ValueError(f"{word} has no port: write {word}:2180")
-        if (address, port) in addresses and port:
+        if (address, port) in addresses and port:  # port 0 takes another free one each time
             raise ValueError(f"{word} is listed twice")
         addresses.append((address, port))
     if not addresses:
@@ -236,13 +237,22 @@ def _split_addresses(text: str) -> Iterator[str]:
     """Split `text` into addresses, and join ADDRESS PORT to ADDRESS:PORT."""
     for part in re.split(r"[,;\n]", text):
         pieces = part.split()
-        if len(pieces) == 2 and pieces[1].isdecimal() and not pieces[0].isdecimal():
-            is_ipv6 = pieces[0].count(":") > 1 and not pieces[0].startswith("[")
-            address = f"[{pieces[0]}]" if is_ipv6 else pieces[0]
-            if host_port(address)[1] is None:
-                yield f"{address}:{pieces[1]}"
-                continue
-        yield from pieces
+        if len(pieces) == 2 and (address := _join_host_and_port(*pieces)):
+            yield address
+        else:
+            yield from pieces
+
+
+def _join_host_and_port(host_text: str, port_text: str) -> str | None:
+    """Return HOST:PORT; None if the two words are addresses of their own, as in "2180 2181" or "a:2180 2181"."""
+    if host_text.isdecimal() or not port_text.isdecimal():
+        return None
+
+    is_bare_ipv6 = host_text.count(":") > 1 and not host_text.startswith("[")
+    if is_bare_ipv6:
+        host_text = f"[{host_text}]"
+    _, own_port = host_port(host_text)
+    return f"{host_text}:{port_text}" if own_port is None else None
 
 
 def is_loopback(address: str) -> bool:
@@ -276,19 +286,26 @@ def host_port(text: str) -> tuple[str, int | None]:
     if "@" in text:
         raise ValueError("write HOST:PORT, without a user and a password")
     if text.startswith("["):
-        address, bracket, rest = text[1:].partition("]")
-        try:
-            address = str(ipaddress.IPv6Address(address))
-        except ValueError:
-            bracket = ""
-        if not bracket or rest[:1] not in {"", ":"}:
-            raise ValueError("write an IPv6 address as [2001:db8::1]:2181")
-        return address, _parse_port(rest[1:]) if rest else None
+        return _parse_ipv6_and_port(text)
 
     address, colon, port_text = text.partition(":")
     if ":" in port_text:
         raise ValueError("put an IPv6 address into brackets: [2001:db8::1]:2181")
     return host(address), _parse_port(port_text) if colon else None
+
+
+def _parse_ipv6_and_port(text: str) -> tuple[str, int | None]:
+    advice = "write an IPv6 address as [2001:db8::1]:2181"
+    address, closing_bracket, after_bracket = text.removeprefix("[").partition("]")
+    if not closing_bracket or (after_bracket and not after_bracket.startswith(":")):
+        raise ValueError(advice)
+    try:
+        address = str(ipaddress.IPv6Address(address))
+    except ValueError:
+        raise ValueError(advice) from None
+
+    port = _parse_port(after_bracket.removeprefix(":")) if after_bracket else None
+    return address, port
 
 
 def host(text: str) -> str:
@@ -316,7 +333,7 @@ def http_url(text: str) -> str:
         raise ValueError(f"{allowed}; other characters are written as %XX")
     try:
         url = urlsplit(text)
-        _ = url.port
+        _ = url.port  # raises ValueError if it's invalid
     except ValueError:
         raise ValueError(allowed) from None
 
@@ -324,8 +341,10 @@ def http_url(text: str) -> str:
         raise ValueError(f"{allowed}: http:// or https://, and a host")
     if url.fragment:
         raise ValueError(f"{allowed}, without a #")
-    host_port(url.netloc.rpartition("@")[2])
-    return url.scheme + text[len(url.scheme) :]
+
+    _login, _, address = url.netloc.rpartition("@")
+    host_port(address)  # only for its errors
+    return url.scheme + text[len(url.scheme) :]  # as it's written, but with the scheme in lower case
 
 
 def url_template(text: str, **examples: str) -> str:

@@ -14,7 +14,8 @@ _ALL_ADDRESSES = {"", "0.0.0.0", "[::]", "[0:0:0:0:0:0:0:0]"}  # noqa: S104 - no
 
 def is_zoo_cfg(text: str) -> bool:
     """Return whether a file is a zoo.cfg, or its dynamic part."""
-    if re.search(r"^\s*\[", text, re.MULTILINE):
+    has_ini_section = re.search(r"^\s*\[", text, re.MULTILINE) is not None
+    if has_ini_section:
         return False
     return any(key in _KEYS_OF_ZOOKEEPER or _SERVER_KEY.fullmatch(key) for key in _read_settings(text))
 
@@ -26,6 +27,7 @@ def suggest_section(text: str) -> str:
     if not members and "dynamicConfigFile" in settings:
         return f"Its servers are in another file. To see them, run: zkdash check -c {settings['dynamicConfigFile']}"
 
+    # A member's client port follows a semicolon: zk1:2888:3888;2181.
     has_client_port = "clientPort" in settings or any(re.match(r"[^;]*;[^;]", member) for member in members)
     needs_tls = "secureClientPort" in settings and not has_client_port
     port = settings["secureClientPort"] if needs_tls else settings.get("clientPort", "2181")

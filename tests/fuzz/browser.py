@@ -9,16 +9,18 @@ import logging
 import tempfile
 from collections.abc import AsyncIterator, Coroutine
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any, NoReturn, TypeVar
 from urllib.parse import quote
 
 import aiohttp
 from yarl import URL
 
-from tests.support.site import running_site
+from tests.support.site import Cluster, running_site
 from tests.support.until import until
 from zkdash.web.live.service import LIVE_PAGES
 from zkdash.zookeeper import ClusterUnavailable
+from zkdash.zookeeper.read_only_client import CrawlLimiter
 from zkdash.zookeeper.states import State
 
 T = TypeVar("T")
@@ -74,9 +76,20 @@ class Troubles(logging.Handler):
         self.lines.append(record.getMessage())
 
 
-async def _out_of_reach(path: str) -> NoReturn:
+def _out_of_reach(path: str) -> NoReturn:
     """Raise the error of a read from a lost cluster."""
     raise ClusterUnavailable("a", State.LOST, 0, "out of reach")
+
+
+def _let_reads_fail(cluster: Cluster) -> None:
+    """Let reads of single znodes, searches and comparisons find the cluster lost."""
+
+    async def read(path: str) -> NoReturn:
+        _out_of_reach(path)
+
+    cluster.stat = cluster.data = cluster.children = cluster.acl = read
+    cluster._to_server_path = _out_of_reach
+    cluster.ZooKeeper = SimpleNamespace(Client=SimpleNamespace(crawls=CrawlLimiter()))
 
 
 @contextlib.asynccontextmanager
@@ -97,9 +110,8 @@ class Browser:
         logging.getLogger().addHandler(self._troubles)
         self._site = self._run(self._stack.enter_async_context(running_site(folder, *CLUSTERS)))
         self._session = self._run(self._stack.enter_async_context(_session()))
-        for name in ("stat", "data", "children", "acl"):
-            for cluster in CLUSTERS:
-                setattr(self._site[cluster], name, _out_of_reach)
+        for name in CLUSTERS:
+            _let_reads_fail(self._site[name])
 
     def close(self) -> None:
         logging.getLogger().removeHandler(self._troubles)

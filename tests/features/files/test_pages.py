@@ -305,6 +305,8 @@ async def test_moments_cannot_be_shared(site: Site) -> None:
         f"/compare?left=/&left_in={BEFORE}&right=prod:/",
     ):
         assert "/shares/new" not in (await fetch(site, page)).html, page
+        actions = await site.text("/go?q=this+view", headers={"HX-Current-URL": f"http://zkdash.example{page}"})
+        assert ("Save this view" in actions, "Share this view" in actions) == (True, False), page
 
         form = {"of": page, "title": "past", "lasts": "7d", "kind": "fixed"}
         async with site.client.post("/shares", data=form, headers=OURS) as response:

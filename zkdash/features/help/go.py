@@ -16,6 +16,7 @@ from kazoo.exceptions import NoAuthError, NoNodeError
 from zkdash.access.permissions import Role
 from zkdash.apps.application import ApplicationStatus
 from zkdash.common.invisible import escape_invisible
+from zkdash.common.moments import is_moment
 from zkdash.features.help.manual import ManualPage, load_manual_pages
 from zkdash.features.help.pages import GLOSSARY, GlossaryEntry
 from zkdash.features.help.switching import url_for_same_page
@@ -24,6 +25,7 @@ from zkdash.store.incidents import IncidentFilter
 from zkdash.web.components.applications import build_application_url, visible_applications
 from zkdash.web.components.client_finder import CLIENT_FINDER, FoundClient, FoundClients
 from zkdash.web.core import CHILDREN, SHARE_MODES, Dashboard, menus, urls
+from zkdash.web.core.page_address import resolve_page
 from zkdash.web.core.permissions import current_person, get_permissions, get_route, safe_return_url
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import is_partial, render
@@ -341,15 +343,16 @@ def _read_current_page_url(request: web.Request) -> str:
 
 
 async def _can_share_page(request: web.Request, page_url: str) -> bool:
-    if not page_url:
+    page = await resolve_page(request, page_url)
+    if page is None:
         return False
 
-    shareable_routes = request.app[SHARE_MODES]
     try:
         request_for_page = await build_content_request(request, page_url)  # only built, not sent
-        return get_route(request_for_page) in shareable_routes
+        shows_past_moment = any(is_moment(cluster) for cluster, _path in page.list_znodes())
     except ValueError:
         return False
+    return get_route(request_for_page) in request.app[SHARE_MODES] and not shows_past_moment
 
 
 def _list_action_hits(

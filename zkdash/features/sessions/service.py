@@ -27,7 +27,7 @@ from zkdash.features.sessions import queries
 from zkdash.features.sessions.counter import Expiries, ExpiryCounter, merge_into_loss_row, reports_expired_sessions
 from zkdash.features.sessions.coverage import Coverage, SessionVisibility
 from zkdash.features.sessions.facts import RECONNECT_WINDOW_MS, LossFacts
-from zkdash.features.sessions.losses import MAX_STORED_SESSIONS, ExplainedLoss, explain_as_rows
+from zkdash.features.sessions.losses import ExplainedLoss, explain_as_rows
 from zkdash.features.sessions.revision import LossRowsById, Revision
 from zkdash.features.sessions.rules import RULES, ClientCount, ClientCounts
 from zkdash.features.sessions.topics import SESSION_VISIBILITY_CHANGED, SESSIONS_LOST
@@ -77,6 +77,7 @@ MAX_ANNOUNCEMENT_DELAY_MS = 60_000
 EXPLANATION_DELAYS_MS = (0, 3_000, ANNOUNCE_AFTER_QUIET_MS + 1000, 15_000, 30_000, RECONNECT_WINDOW_MS + 5000)
 """When losses are explained after the last one. Later, more is known: whether clients came back, or servers failed."""
 LAST_EXPLANATION_DELAY_MS = EXPLANATION_DELAYS_MS[-1]
+MAX_LOADED_LOSSES = 1000
 RULE_WINDOW_MS = 300_000
 TICKS_PER_EVALUATION = 5
 ALL_SERVERS = ()
@@ -725,7 +726,7 @@ class SessionService(Service):
 
     async def _read_stored_losses(self, cluster: str) -> LossRowsById:
         """Return the latest losses."""
-        rows = await self._store.read(queries.find_losses, [cluster], limit=MAX_STORED_SESSIONS)
+        rows = await self._store.read(queries.find_losses, [cluster], limit=MAX_LOADED_LOSSES)
         return {row["id"]: dict(row) for row in rows}
 
     async def _gather_facts(self, ensemble: TrackedEnsemble, now: int) -> LossFacts:

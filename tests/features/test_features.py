@@ -6,6 +6,7 @@ import ast
 import pkgutil
 import subprocess
 import sys
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -39,6 +40,7 @@ PAGES = {
 }
 
 
+@cache
 def imported_by(feature: str) -> set[str]:
     trees = [ast.parse(file.read_text()) for file in (FOLDER / feature).glob("*.py")]
     modules = {node.module for tree in trees for node in ast.walk(tree) if isinstance(node, ast.ImportFrom)}

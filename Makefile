@@ -20,7 +20,9 @@ OR_SAY_WHY = $(if $(ARGS),|| { status=$$?; case $$status in \
 	esac; exit $$status; })
 
 # A supported Python that really runs: version managers leave commands on the PATH that don't.
-PYTHON ?= $(shell for name in python3 python3.14 python3.13 python3.12 python3.11; do \
+# The system's comes first if it can create environments, because it's optimized; one that pyenv has built is much slower.
+SYSTEM_PYTHON = $(shell /usr/bin/python3 -c 'import ensurepip' 2>/dev/null && echo /usr/bin/python3)
+PYTHON ?= $(shell for name in $(SYSTEM_PYTHON) python3 python3.14 python3.13 python3.12 python3.11; do \
 	$$name -c 'import sys; sys.exit(not (3, 11) <= sys.version_info < (3, 15))' 2>/dev/null && echo $$name && break; done)
 export PYTHON
 UV ?= $(shell command -v uv)

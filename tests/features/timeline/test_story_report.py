@@ -7,6 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -169,6 +170,7 @@ async def test_uptime_must_be_known_before_and_after(tmp_path: Path, last_s: int
     ]
     async with running_site(tmp_path, "prod") as site:
         stored = sources()
+        stored.server_states.between = AsyncMock(return_value=evidence().changes)
         stored.history = site.platform.history
         await stored.history._save([("prod", sample) for sample in samples])
         seen = await read_own_evidence(stored, SUSPENDED, T0 + 60_000)

@@ -207,15 +207,18 @@ async def read_own_evidence(sources: Sources, event: Event, now: int) -> Evidenc
     newest_first = await sources.events.find(clusters=[cluster], since=since, until=until, limit=MAX_EVIDENCE_EVENTS)
     changes = await sources.server_states.between(cluster, since, until)
 
-    with_uptime_before = await _read_servers_with_uptime(sources.history, cluster, evidence.start - METRICS_WINDOW_MS)
-    with_uptime_after = await _read_servers_with_uptime(sources.history, cluster, evidence.end or evidence.start)
+    # The timeline reads this for each outage, and only a server that has served reports an uptime.
+    servers_with_uptime: frozenset[str] = frozenset()
+    if any(change.now.serves for change in changes):
+        servers_with_uptime = await _read_servers_with_uptime_around(sources.history, cluster, evidence)
+
     return replace(
         evidence,
         changes=tuple(changes),
         rule_events=tuple(candidate for candidate in reversed(newest_first) if candidate.kind is EventKind.RULE),
         notices=tuple(notice for notice in reversed(newest_first) if notice.kind is EventKind.NOTICE),
         is_probed_often=_is_probed_often(sources.clusters.get(cluster)),
-        servers_with_uptime=with_uptime_before & with_uptime_after,
+        servers_with_uptime=servers_with_uptime,
     )
 
 
@@ -281,6 +284,12 @@ def _is_probed_often(cluster: ClusterFacts | None) -> bool:
     interval_ms = 1000 * cluster.config.probe_every_s
     full_interval_ms = 1000 * cluster.config.probe_full_every_s
     return 2 * interval_ms <= FAILURE_DETECTION_MS and full_interval_ms < RESTART_DETECTION_MS
+
+
+async def _read_servers_with_uptime_around(history: HistoryService, cluster: str, outage: Evidence) -> frozenset[str]:
+    before = await _read_servers_with_uptime(history, cluster, outage.start - METRICS_WINDOW_MS)
+    after = await _read_servers_with_uptime(history, cluster, outage.end or outage.start)
+    return before & after
 
 
 async def _read_servers_with_uptime(history: HistoryService, cluster: str, since: int) -> frozenset[str]:

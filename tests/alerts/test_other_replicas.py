@@ -10,6 +10,7 @@ from tests.support.alerting import alerting, route
 from tests.support.clock import Clock
 from tests.support.observations import T0, connected, lost
 from tests.support.receiver import Receiver, receiver, status
+from tests.support.until import until
 from zkdash.alerts.deliveries import DeliveryState
 from zkdash.store import Store
 
@@ -64,3 +65,25 @@ async def test_replica_that_takes_over_sends_new_alerts_before_it_checks_everyth
         clock.advance(10)
         await here.rests()
         assert [hit.json()["data"]["route"] for hit in there.hits] == ["old", "old", "new"]
+
+
+async def test_replica_that_loses_its_lease_while_it_prepares_a_message_does_not_send_it(
+    store: Store, there: Receiver, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    clock = Clock(T0)
+    async with alerting(store, clock, route(there)) as here:
+        start_attempt = here.alerts._sender._start_attempt
+
+        async def lose_lease_and_start_attempt(*arguments):
+            here.has_lease = False
+            await start_attempt(*arguments)
+
+        monkeypatch.setattr(here.alerts._sender, "_start_attempt", lose_lease_and_start_attempt)
+        await here.record(lost("a"))
+        await until(lambda: not here.has_lease)
+        await here.rests()
+    assert there.hits == []
+
+    async with alerting(store, clock, route(there)) as successor:
+        await successor.tried(1)
+    assert len(there.hits) == 1

@@ -406,6 +406,12 @@ def test_lost_cluster_inhibits_its_server_incidents_until_it_recovers() -> None:
     assert story.told[2:] == [(60, "ops", "resolved", ["a lost"]), (70, "ops", "firing", ["a server-down"])]
 
 
+def test_resolved_notice_is_sent_although_the_cluster_is_lost_by_then() -> None:
+    story = Story(to(on=EVERYTHING, group_wait_s=0.0)).see(rule("a", "server-down")).at(60).lose("a")
+    story.at(120).see(rule("a", "server-down", fires=False)).at(HOUR)
+    assert [what for _, _, kind, what in story.told if kind == "resolved"] == [["a server-down"]]
+
+
 def test_notifications_are_held_for_five_minutes_while_zkdash_may_be_offline() -> None:
     story = Story()
     story.past.hold = AlertHold("no network", T0)

@@ -235,6 +235,21 @@ def test_page_says_how_old_it_is_although_heartbeats_arrive(site: ZkDashProcess,
     expect(page).to_have_title(re.compile("^1 lost"))
 
 
+@pytest.mark.main_way
+def test_page_is_not_live_while_only_the_websocket_of_its_znode_is_behind(
+    site: ZkDashProcess, open_page: OpenPage
+) -> None:
+    def make_old(socket: WebSocketRoute) -> None:
+        server = socket.connect_to_server()
+        server.on_message(lambda message: socket.send(re.sub(r'"age_ms":\d+', '"age_ms":1800000', message)))
+
+    page = open_page(own=True)
+    page.route_web_socket(re.compile(r"/live\?.*znodes"), make_old)
+    page.goto(site.url("/clusters/prod/znodes/apps"))
+
+    expect(page.locator("#live")).to_have_text("not live: 30 min old")
+
+
 def test_page_whose_content_is_not_updated_does_not_say_live(site: ZkDashProcess, page: Page) -> None:
     open_live(page, site, "/alerts/history")
     expect(page.locator("#live")).to_have_text(re.compile(r"^as of \d\d:\d\d:\d\d$"))

@@ -29,6 +29,7 @@ def ms(text: str) -> int:
         ("Sat 22:00-04:00", "2025-06-14 23:00", True),
         ("Sat 22:00-04:00", "2025-06-15 03:59", True),  # the window continues after midnight
         ("Sat 22:00-04:00", "2025-06-14 03:00", False),
+        ("Sun 22:00-04:00", "2025-06-16 03:59", True),  # and into the next week
         ("Fri-Mon 00:00-24:00", "2025-06-15 12:00", True),
         ("Fri-Mon 00:00-24:00", "2025-06-17 12:00", False),
         ("Mon 08:00-09:00; Sun 15:00-16:00", "2025-06-15 15:30", True),

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
+from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock, call
 
 import pytest
 
@@ -12,7 +14,7 @@ from tests.support.broken_store import away
 from tests.support.bus import Bus
 from tests.support.deadlines import patience_s
 from tests.support.observations import connected, lost
-from tests.support.stores import PostgreSQL
+from tests.support.stores import PostgreSQL, sqlite_store
 from tests.support.until import until
 from zkdash.access.audit import AuditLog
 from zkdash.access.service import AccessService
@@ -117,3 +119,19 @@ async def test_events_are_published_once_even_if_a_notice_was_missed(
     first.bus.observe(connected("a"))
     await until(lambda: len(other.bus.heard["Event.recorded!"]) == 2)
     assert other.bus.heard["Event.recorded!"] == first.bus.heard["Event.recorded!"]
+
+
+async def test_silence_is_announced_although_it_changes_no_incident(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    channel = AsyncMock(spec=relay.NoticeChannel)
+    monkeypatch.setattr(relay, "NoticeChannel", lambda *_: channel)
+    channel.open.return_value = False
+    dash = Dash()
+    await dash.start(sqlite_store(tmp_path), "one", records=True)
+    try:
+        silence = SilenceDraft(Matchers(clusters=("a",)), "maintenance", "Ada", ends_at=now_ms() + 3_600_000)
+        await dash.alerts.add_silence(silence)
+        await until(lambda: call("one Silence.changed!") in channel.send.await_args_list)
+    finally:
+        await dash.stop()

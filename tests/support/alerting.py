@@ -25,6 +25,7 @@ class AlertingServices:
         self.store = store
         self.clock = clock
         self.routes = routes
+        self.has_lease = True
         self.bus = Bus(
             "Event.recorded!",
             "Delivery.changed!",
@@ -38,7 +39,7 @@ class AlertingServices:
         self.events = EventService(self.bus, self.store, **times)
         await self.events.start()
         self.alerts = self.bus.alert_service(
-            self.store, self.events, self.routes, may_send=lambda: True, chance=lambda: 0.5, **times
+            self.store, self.events, self.routes, may_send=lambda: self.has_lease, chance=lambda: 0.5, **times
         )
         await self.alerts.start(sends=not alongside)
         if alongside:

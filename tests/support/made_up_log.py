@@ -15,7 +15,7 @@ from zkdash.features.files.znodes import INT, LONG, OPEN_ACL, Acl, encode_acl, e
 BEGINS_AT = 1_766_545_200_000
 """2025-12-24 03:00 UTC. Each transaction is a second after the one before."""
 SESSION = 0x100000A0B0C0001
-_CREATE, _DELETE, _SET_DATA, _SET_ACL = 1, 2, 5, 7
+_CREATE, _DELETE, _SET_DATA, _SET_ACL, _CLOSE_SESSION = 1, 2, 5, 7, -11
 
 
 class MadeUpLog:
@@ -50,6 +50,10 @@ class MadeUpLog:
             self.delete(f"{path}/{name}")
         return self._append(_DELETE, path, b"")
 
+    def close_session(self) -> int:
+        """Close the session without naming its ephemeral znodes, as servers without digests do."""
+        return self._append_transaction(_CLOSE_SESSION, b"")
+
     def lose(self, zxid: int) -> None:
         """Leave a transaction out of the files."""
         del self._records[zxid]
@@ -65,10 +69,13 @@ class MadeUpLog:
         return folder
 
     def _append(self, opcode: int, path: str, fields: bytes) -> int:
+        return self._append_transaction(opcode, encode_buffer(path.encode()) + fields)
+
+    def _append_transaction(self, opcode: int, body: bytes) -> int:
         self.zxid += 1
         self.time += 1000
         header = TRANSACTION_HEADER.pack(self.session, 0, self.zxid, self.time, opcode)
-        record = header + encode_buffer(path.encode()) + fields
+        record = header + body
 
         self._tree.apply(parse_transaction(record))
         if self._has_digests:

@@ -19,6 +19,7 @@ from tests.support.receiver import Receiver, receiver, status
 from tests.support.replay import tree
 from tests.support.site import Site, message, message_with, running_site
 from tests.support.until import until
+from zkdash.access.permissions import Role
 from zkdash.alerts.deliveries import Delivery
 from zkdash.alerts.incidents import Incident
 from zkdash.alerts.notifiers.webhook import WebhookSettings
@@ -614,3 +615,14 @@ async def test_only_operators_are_offered_a_test_message(site: Site) -> None:
     site.platform.access = door = Door(site.platform.access)
     door.person = may(grant())
     assert "Send a test" not in await site.text("/alerts/routes/ops")
+
+
+async def test_operator_of_one_cluster_cannot_acknowledge_incidents_of_another(site: Site) -> None:
+    own, foreign = await incident(site, "a"), await incident(site, "b", "zk3:2181")
+    site.platform.access = door = Door(site.platform.access)
+    door.person = may(grant(Role.VIEWER), replace(grant(Role.OPERATOR), clusters=("a",)))
+
+    for opened_incident, is_allowed in ((own, True), (foreign, False)):
+        code, _, _ = await post(site, f"/alerts/incidents/{opened_incident.id}/acknowledge", "note=mine")
+        assert code == (303 if is_allowed else 403)
+        assert (await site.platform.alerts.incident(opened_incident.id)).is_acknowledged == is_allowed

@@ -146,3 +146,13 @@ def test_the_acl_of_a_changed_znode_can_be_read() -> None:
     found = build_change_commands(change(4, "/a", operation=Operation.ACL), None, "zk1:2181", "/base")
     assert found[0].text == "zkCli.sh -server zk1:2181 getAcl /base/a"
     assert "zk.get_acls('/base/a')" in found[1].text
+
+
+def test_scripts_never_write_a_value_of_which_only_the_beginning_was_kept() -> None:
+    truncated = change(1, "/large", b"first bytes", size=500_000, hash="abc")
+    differences = find_differences([truncated], [change(2, "/large", b"new")])
+
+    for build_script in (build_shell_script, build_python_script):
+        script = build_script(differences, "zk1:2181", "/")
+        assert "first bytes" not in script
+        assert "/large was not restored: only the beginning of its data was kept (500,000 bytes)." in script

@@ -199,3 +199,11 @@ def test_a_restart_has_settled_some_minutes_after_the_last_server_has_restarted(
     assert has_settled(status_of(L, F, F, restarted=restarted), BEGAN, NOW + SETTLING_TIME_MS)
     assert not has_settled(status_of(L, F, DOWN, restarted=restarted), BEGAN, NOW + SETTLING_TIME_MS)
     assert not has_settled(status_of(L, F, F, restarted={2: NOW - 1000}), BEGAN, NOW + SETTLING_TIME_MS)
+
+
+@pytest.mark.parametrize("group", ["closing", "unreachable", "unknown"])
+def test_no_restart_is_called_safe_while_a_server_cannot_be_observed(group: str) -> None:
+    status = status_of(L, F, F, F, F)
+    status = replace(status, verdict=replace(status.verdict, **{group: ("zk5",)}))
+
+    assert advise(status, BEGAN).sentence.startswith("zkdash can't reach zk5. Check it yourself")

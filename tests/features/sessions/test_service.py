@@ -714,3 +714,23 @@ async def test_longest_timeout_and_the_start_of_each_server_are_among_the_facts(
         facts = await ensemble.service._gather_facts(followed, T0)
         assert facts.start_times_by_server == {"zk1": [T0 - 9000]}
         assert (facts.tick_ms, facts.max_timeout_ms_by_server) == (500, {"zk1": 10_000})
+
+
+async def test_sessions_with_the_most_ephemeral_znodes_are_kept_if_not_all_can_be_stored(
+    store: Store, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("zkdash.features.sessions.losses.MAX_STORED_SESSIONS", 2)
+    znode_count_by_session = {7: 2, 8: 1, 9: 3}
+    async with following(store) as ensemble:
+        for session_id in znode_count_by_session:
+            ensemble.send(session_id, timeout=6000)
+        ensemble.clock.advance(20)
+        for session_id, znode_count in znode_count_by_session.items():
+            ensemble.send(session_id, closed_by=0)
+            session = ensemble.service._ensemble_by_cluster["prod"].tracker.session_by_id[session_id]
+            session.address = "10.0.3.14"
+            session.ephemeral_paths = tuple(f"/ids/{session_id}-{number}" for number in range(znode_count))
+        await ensemble.tick()
+
+        (loss,) = await ensemble.losses()
+    assert [session["ephemerals"] for session in json.loads(loss["sessions"])] == [3, 2]

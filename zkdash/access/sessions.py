@@ -146,13 +146,18 @@ class _Entries(Generic[Entry]):
     async def refresh(self) -> bool:
         """Load all entries, with the changes of other replicas. Returns whether another replica has ended any."""
         previous_hashes = set(self._by_secret_hash)  # entries that are created while the store is read must stay
+        previous_ids = self._ids_to_delete | {entry.id for entry in self._by_secret_hash.values()}
         stored_entries = [self._from_row(row) for row in await self._store.read(access.all_rows, self.TABLE)]
 
         for stored in stored_entries:
             cached = self._by_secret_hash.get(stored.secret_hash)
             if cached is not None:
                 self._update_from_store(cached, stored)
-            elif stored.id not in self._ids_to_delete:
+                continue
+
+            # The read may still have a row that this replica has deleted meanwhile.
+            was_ended_here = stored.id in previous_ids or stored.id in self._ids_to_delete
+            if not was_ended_here:
                 self._normalize_and_cache(stored)
 
         ended_hashes = previous_hashes - {stored.secret_hash for stored in stored_entries}

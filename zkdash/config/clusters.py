@@ -40,18 +40,19 @@ _MISSPELT_Z_PATH = re.compile(r"(?!zk://)[a-z]+:/|zookeepers?:|[./]", re.IGNOREC
 _DIGEST_PREFIX = re.compile(r"^\s*(?:addauth\s+)?digest[:\s]\s*(?=[^:]+:)", re.IGNORECASE)
 
 
-def _parse_z_path(text: str) -> ConnectionString:
+def _parse_asab_url(text: str) -> ConnectionString:
     """Parse the three forms that asab documents. A path that starts with ./ is relative to the path in [zookeeper]."""
     match = _Z_PATH.fullmatch(text)
     if match is None and _MISSPELT_Z_PATH.match(text):
         raise ValueError("write zookeeper://h1:2181,h2:2181/path, zookeeper:///path or zookeeper:./path")
     if match:
-        scheme, absolute, relative_path = match.groups(default="")
+        scheme, servers_and_path, relative_path = match.groups(default="")
     else:
-        scheme, absolute, relative_path = "", text, ""
+        scheme, servers_and_path, relative_path = "", text, ""
 
-    is_only_path = absolute.startswith("/")
-    connection = split_servers_and_path(absolute) if is_only_path else parse_connection_string(absolute)
+    is_only_path = servers_and_path.startswith("/")
+    parse = split_servers_and_path if is_only_path else parse_connection_string
+    connection = parse(servers_and_path)
     if scheme.lower() == "zookeepers" and (connection.servers or relative_path):
         raise ValueError(
             "write zookeeper://, and tls = yes for TLS (only zookeepers:///path, without servers, is accepted)"
@@ -216,7 +217,7 @@ class ClusterConfig:
     # fmt: off
     servers: tuple[tuple[str, int], ...] = combined(
         Option(
-            "z_path", "", _parse_z_path,
+            "z_path", "", _parse_asab_url,
             "Servers and path in one: zookeeper://h1:2181,h2:2181/path, or zookeeper:///path for the servers "
             "below, or zookeeper:./path for the servers and a path under that of [zookeeper]. It overrides "
             "servers and path.",

@@ -190,8 +190,10 @@ def _read_like_v1_1(split: Callable[[str], list[str]], line: Line) -> list[list[
     if not items:
         return []
 
-    verbatim = [item for item in grammar.split_items(line.text, grammar.always_begins_item) if item.is_verbatim]
-    return [items + verbatim]
+    # That has left out what is in backticks, which version 1.1 didn't know.
+    in_backticks = [item for item in grammar.split_items(line.text, grammar.always_begins_item) if item.is_verbatim]
+    reading = items + in_backticks
+    return [reading]
 
 
 def _split_like_v1_1(split: Callable[[str], list[str]], text: str) -> list[str]:

@@ -229,7 +229,7 @@ def group_addresses_by_server(reports: Sequence[Report]) -> Identities:
             # The counts behind a load balancer prove nothing, so only its name can tell.
             have_same_name = own_reports[0].target.host == other_reports[0].target.host
             return endpoint in load_balancers and other in load_balancers and have_same_name
-        if _have_changing_packet_counts(own_reports) and _have_changing_packet_counts(other_reports):
+        if _are_packet_counts_usable(own_reports) and _are_packet_counts_usable(other_reports):
             reports_of_both = [report for report in reports if to_endpoint(report.target) in (endpoint, other)]
             return _may_be_from_one_server(reports_of_both)
         return _look_like_dual_stack_host(endpoint, other, reports_by_endpoint)
@@ -278,9 +278,9 @@ def _look_like_dual_stack_host(
 
 
 def _are_from_several_servers(reports: Sequence[Report]) -> bool:
-    if _have_changing_packet_counts(reports):
+    if _are_packet_counts_usable(reports):
         return not _may_be_from_one_server(reports)
-    return len({report.role for report in reports}) > 1
+    return len({report.role for report in reports}) > 1  # without counts, only different roles show it
 
 
 def _may_be_from_one_server(reports: Sequence[Report]) -> bool:
@@ -292,7 +292,7 @@ def _may_be_from_one_server(reports: Sequence[Report]) -> bool:
     return is_count_rising and role_changes <= 1
 
 
-def _have_changing_packet_counts(reports: Sequence[Report]) -> bool:
+def _are_packet_counts_usable(reports: Sequence[Report]) -> bool:
     # A count that never changes is from a server that only imitates ZooKeeper, and doesn't count these requests.
     distinct_counts = {report.packets_received for report in reports}
     return None not in distinct_counts and len(distinct_counts) > 1

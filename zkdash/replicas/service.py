@@ -70,7 +70,7 @@ _LEASE_KEY = "the lease"
 """Stands beside the replicas' ids in the signs of life."""
 _CONNECTED_CLUSTERS_KEY = ""
 """In the column `away`, the connected clusters are listed under this name, which no cluster has."""
-_RESET_BY_PAUSE = 0
+_UNKNOWN_UNTIL_HEARTBEAT = 0
 """Stands for the time since which a replica has been running, until its next heartbeat sets that again."""
 _NO_TERM = 0
 _ALREADY_EXPIRED = 0.0
@@ -225,7 +225,7 @@ class ReplicaService(Service):
         self._clock_minus_database_ms = 0
         """How far this machine's clock is ahead of PostgreSQL's."""
         self._last_measured_clock_offset_ms: int | None = None
-        self._unpaused_since_ms = _RESET_BY_PAUSE
+        self._unpaused_since_ms = _UNKNOWN_UNTIL_HEARTBEAT
         """Since when this replica has been running without a pause, by PostgreSQL's clock."""
 
         self._cut_off_cycle_count = 0
@@ -247,7 +247,7 @@ class ReplicaService(Service):
     @property
     def _was_just_paused(self) -> bool:
         """Whether no lease cycle has run since this replica stood still."""
-        return self._unpaused_since_ms == _RESET_BY_PAUSE
+        return self._unpaused_since_ms == _UNKNOWN_UNTIL_HEARTBEAT
 
     def read_event_clock_ms(self) -> int:
         """Return the time that an event would get now (UTC ms)."""
@@ -489,7 +489,7 @@ class ReplicaService(Service):
 
     def _distrust_lease_after_pause(self) -> None:
         """Let another replica become active after this one stood still: it may only have lost its own sessions."""
-        self._unpaused_since_ms = _RESET_BY_PAUSE
+        self._unpaused_since_ms = _UNKNOWN_UNTIL_HEARTBEAT
         self._lease_trusted_until = _ALREADY_EXPIRED
         if self._holds_lease and self._list_other_online_replicas():
             # Write no more events. The replica that takes over compares what it has seen with the recorded ones.

@@ -87,7 +87,7 @@ def _read_instances(znodes: Znodes) -> Iterator[SqlServer]:
         yield SqlServer(
             address=fields[address_key],
             version=fields.get("version", ""),
-            engine="refId" in fields,
+            engine="refId" in fields,  # only the engines of Kyuubi have this field
             path=znodes.path(name),
         )
 

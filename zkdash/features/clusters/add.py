@@ -63,7 +63,12 @@ def _parse_cluster(field_values: dict[str, str]) -> ClusterConfig:
     if path := field_values["path"].strip("/"):
         cluster_argument += f"/{path}"
     try:
-        loaded = config.load([], {}, [cluster_argument], store_url="sqlite:///none.sqlite")  # the store isn't opened
+        loaded = config.load(
+            files=[],
+            environ={},
+            clusters_from_command_line=[cluster_argument],
+            store_url="sqlite:///none.sqlite",  # the store isn't opened
+        )
     except ConfigError as error:
         raise InvalidFields({"servers": f"{capitalise(error.errors[0].allowed)}."}) from None
     return loaded.clusters[0]

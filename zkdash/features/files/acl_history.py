@@ -62,7 +62,7 @@ class AclHistory:
                 continue
 
             self._add_unreadable_paths(snapshot)
-            last_reachable = self._archive.find_last_reachable(file.zxid)
+            last_reachable = self._archive.find_last_zxid_before_gap(file.zxid)
             self._known_zxids.append(range(snapshot.last_seen_zxid + 1, last_reachable + 1))
 
     def _add_unreadable_paths(self, snapshot: Snapshot) -> None:
@@ -77,7 +77,7 @@ class AclHistory:
 
     def _read_logs(self) -> None:
         if self._archive.goes_back_to_beginning:
-            self._known_zxids.append(range(self._archive.find_last_reachable(0) + 1))
+            self._known_zxids.append(range(self._archive.find_last_zxid_before_gap(0) + 1))
 
         for transaction in self._archive.read_transactions():
             for write in transaction.writes:

@@ -212,16 +212,16 @@ class Archive:
         position = bisect.bisect_left(self.zxids, zxid)
         return position if position < len(self.zxids) and self.zxids[position] == zxid else None
 
-    def find_last_reachable(self, zxid: int) -> int:
+    def find_last_zxid_before_gap(self, zxid: int) -> int:
         """Return how far the logs lead from a zxid without a gap; that zxid itself if they don't go on from it."""
         position = bisect.bisect_right(self.zxids, zxid)
         if position == len(self.zxids) or not can_follow(self.zxids[position], zxid):
             return zxid
 
-        next_gap = bisect.bisect_right(self._gap_positions, position)
-        if next_gap == len(self._gap_positions):
+        next_gap_index = bisect.bisect_right(self._gap_positions, position)
+        if next_gap_index == len(self._gap_positions):
             return self.zxids[-1]
-        return self.zxids[self._gap_positions[next_gap] - 1]
+        return self.zxids[self._gap_positions[next_gap_index] - 1]
 
     def zxid_before(self, zxid: int) -> int:
         """Return the zxid of the moment just before a transaction. Raises MomentNotKnown."""
@@ -339,7 +339,7 @@ class Archive:
         best: Moment | None = None
         reasons = []
         for file in self._list_starting_points():
-            last_zxid = self.find_last_reachable(0 if file is None else file.zxid)
+            last_zxid = self.find_last_zxid_before_gap(0 if file is None else file.zxid)
             if best is not None and last_zxid <= best.zxid:
                 continue
 
@@ -380,7 +380,7 @@ class Archive:
     def replay(self, file: StoredFile | None, zxid: int) -> Moment:
         """Apply the transactions up to a zxid to a snapshot or the empty tree. Raises MomentNotKnown."""
         name = "the empty tree" if file is None else file.name
-        last_reachable = self.find_last_reachable(0 if file is None else file.zxid)
+        last_reachable = self.find_last_zxid_before_gap(0 if file is None else file.zxid)
         if last_reachable < zxid:
             raise MomentNotKnown(f"transactions are missing after {last_reachable:#x}")
 

@@ -47,7 +47,7 @@ class _AclTable:
         self._use_counts = Counter({number: use_counts[number] for number in self._acls})
         self._last_number = max(0, *stored_acls)
 
-    def look_up(self, number: int) -> None:
+    def raise_if_missing(self, number: int) -> None:
         if number not in self._acls:
             raise _MissingAcl
 
@@ -74,35 +74,35 @@ class _ReplayingServer:
         self._snapshot = snapshot
         self._table = table
         self._repairs_znodes = repairs_znodes
-        self._changed_numbers: dict[str, int | None] = {}
+        self._changed_acl_number_by_path: dict[str, int | None] = {}
 
     def _find_acl_number(self, path: str) -> int | None:
         """Return the number of a znode's ACL; None if the znode doesn't exist."""
-        if path in self._changed_numbers:
-            return self._changed_numbers[path]
+        if path in self._changed_acl_number_by_path:
+            return self._changed_acl_number_by_path[path]
         row = self._snapshot.find_row(path)
         return None if row is None else self._snapshot.read_acl_number(row)
 
     def apply(self, write: Write) -> None:
-        number = self._find_acl_number(write.path)
-        parents_number = self._find_acl_number(parent_path(write.path))
-        if parents_number is None:
+        acl_number = self._find_acl_number(write.path)
+        parent_acl_number = self._find_acl_number(parent_path(write.path))
+        if parent_acl_number is None:
             return
 
         if write.operation is Operation.CREATE:
-            self._table.look_up(parents_number)
+            self._table.raise_if_missing(parent_acl_number)
             new_number = self._table.add_use(write.acl)
-            if number is None or self._repairs_znodes:
-                self._changed_numbers[write.path] = new_number
-        elif number is None:
+            if acl_number is None or self._repairs_znodes:
+                self._changed_acl_number_by_path[write.path] = new_number
+        elif acl_number is None:
             return
         elif write.operation is Operation.SET:
-            self._table.look_up(number)
+            self._table.raise_if_missing(acl_number)
         elif write.operation is Operation.ACL:
-            self._table.remove_use(number)
-            self._changed_numbers[write.path] = self._table.add_use(write.acl)
-        else:
-            self._table.look_up(number)
-            self._table.remove_use(number)
-            self._table.look_up(parents_number)
-            self._changed_numbers[write.path] = None
+            self._table.remove_use(acl_number)
+            self._changed_acl_number_by_path[write.path] = self._table.add_use(write.acl)
+        elif write.operation is Operation.DELETE:
+            self._table.raise_if_missing(acl_number)
+            self._table.remove_use(acl_number)
+            self._table.raise_if_missing(parent_acl_number)
+            self._changed_acl_number_by_path[write.path] = None

@@ -304,7 +304,7 @@ async def delete_oldest_values(connection: Connection, limit: int) -> int:
 
 async def open_gap(connection: Connection, cluster: str, path: str, since: int) -> None:
     """Record that a subtree hasn't been watched since the given time, unless such a gap is already open."""
-    # The initial gap may be open beside a later one.
+    # The initial gap is all the time before recording began. It may be open beside a later interruption.
     is_same_kind = _IS_LATER_GAP if since > INITIAL_GAP_START else ~_IS_LATER_GAP
     query = select(_gap.id).where(_is_open_gap(cluster, path), is_same_kind).limit(1)
     if await connection.scalar(query) is None:

@@ -532,8 +532,8 @@ class SubtreeRecorder(Recorder):
 
 def _choose_batch_window_s(message_count: int) -> float:
     """Return how long to gather changes after a batch of this size."""
-    window_s = min(message_count / BUSY_BATCH_SIZE, BUSY_BATCH_WINDOW_S)  # the busier the subtree, the longer
-    return max(window_s, MIN_BATCH_WINDOW_S)
+    busy_fraction = min(message_count / BUSY_BATCH_SIZE, 1)
+    return max(busy_fraction * BUSY_BATCH_WINDOW_S, MIN_BATCH_WINDOW_S)
 
 
 def _get_zxid_for_writer_lookup(change: Change) -> int:

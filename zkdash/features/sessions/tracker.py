@@ -466,33 +466,33 @@ class SessionTracker:
 
             # If sessions that expire earlier are still open, it wasn't due.
             due_at = expiry.due_at if are_clocks_comparable else UNKNOWN_DUE_AT
-            was_due = _is_earlier_time_of_day(due_at, than=earliest_open_due_at + CLOCK_PRECISION_MS)
+            was_due_to_expire = _is_earlier_time_of_day(due_at, than=earliest_open_due_at + CLOCK_PRECISION_MS)
             # Each ping moves its time of expiry. If that had moved lately, the client has probably closed it.
             tolerated_ms = self._compute_tolerated_silence_ms(session.timeout_ms or assumed_timeout_ms)
             was_silent = previous_dump.at - expiry.unchanged_since > tolerated_ms
             had_time_to_expire = dump.at - expiry.changed_after >= session.timeout_ms
 
-            if was_silent and was_due and had_time_to_expire:
+            if was_silent and was_due_to_expire and had_time_to_expire:
                 session.has_expired = True
             else:
                 session.has_expired = self._has_expired_without_seeming_silent(
-                    session, previous_dump, dump, was_due=was_due
+                    session, previous_dump, dump, was_due_to_expire=was_due_to_expire
                 )
 
             if session.has_expired:
                 self.last_loss_noticed_at = dump.at
-            if self._is_expiry_in_doubt(session, expiry, was_due=was_due):
+            if self._is_expiry_in_doubt(session, expiry, was_due_to_expire=was_due_to_expire):
                 self._maybe_expired_ids.add(session.id)
 
-    def _is_expiry_in_doubt(self, session: Session, expiry: Expiry, *, was_due: bool) -> bool:
+    def _is_expiry_in_doubt(self, session: Session, expiry: Expiry, *, was_due_to_expire: bool) -> bool:
         if session.has_expired is None:  # the dumps couldn't tell
-            return was_due
+            return was_due_to_expire
         # After an election, a client that seems silent may have come back just to close its session.
         was_silent_since_election = expiry.unchanged_since < self._leader_resumed_at
         return session.has_expired and was_silent_since_election
 
     def _has_expired_without_seeming_silent(
-        self, session: Session, previous_dump: CommandAnswer, dump: CommandAnswer, *, was_due: bool
+        self, session: Session, previous_dump: CommandAnswer, dump: CommandAnswer, *, was_due_to_expire: bool
     ) -> bool | None:
         """Return whether a session expired without having seemed silent; None if the answers can't tell."""
         gap_ms = dump.at - previous_dump.at
@@ -503,7 +503,7 @@ class SessionTracker:
 
         time_to_show_silence_ms = 2 * gap_ms + self._compute_tolerated_silence_ms(session.timeout_ms)
         has_short_timeout = 0 < session.timeout_ms < time_to_show_silence_ms
-        if was_due and has_short_timeout:
+        if was_due_to_expire and has_short_timeout:
             return None  # not known: it can expire before the dumps show its silence
         return False  # its client has closed it
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from pathlib import Path
 
@@ -47,6 +48,8 @@ def test_deleted_subtree_is_found_and_compared_with_the_live_cluster(dash: ZkDas
     page.locator("#transactions").get_by_role("link", name="/shop/coupons", exact=True).first.click()
     page.get_by_role("link", name="Open the moment before the deletion").click()
     expect(page.locator("#moments")).to_contain_text("The server's digest confirms it")
+    zxid = re.search(r"~(0x\w+)/", page.url)[1]
+    expect(page.get_by_role("link", name=f"Restore with --at {zxid}")).to_be_visible()
 
     page.locator("#tree").get_by_role("link", name="winter", exact=True).click()
     expect(page.locator("#value")).to_contain_text("20 % off")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import signal
+import socket
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -80,10 +81,18 @@ def test_each_folder_gets_a_name_and_one_that_has_the_moment_is_shown_first(tmp_
 
 
 def test_command_ends_if_there_is_nothing_to_show(tmp_path: Path) -> None:
-    no_files = run_zkdash("files", "open", str(tmp_path))
+    no_files = run_zkdash("files", "open", str(tmp_path), "--port", "0")
     assert (no_files.returncode, "has no snapshot.* or log.* files" in no_files.stderr) == (1, True)
 
     log = MadeUpLog()
     log.create("/only")
-    too_late = run_zkdash("files", "open", str(log.write_to(tmp_path)), "--at", "2026-01-01 00:00")
+    too_late = run_zkdash("files", "open", str(log.write_to(tmp_path)), "--at", "2026-01-01 00:00", "--port", "0")
     assert (too_late.returncode, "isn't known: the logs end with 0x1" in too_late.stderr) == (1, True)
+
+
+def test_taken_port_is_reported_with_the_option_of_this_command(tmp_path: Path) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as other_program:
+        refused = run_zkdash("files", "open", str(tmp_path), "--port", str(other_program.getsockname()[1]))
+
+    assert refused.returncode == 1
+    assert "another program listens there; choose another port with --port" in refused.stderr

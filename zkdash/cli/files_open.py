@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import re
+import socket
 import sys
 import tempfile
 from dataclasses import replace
@@ -55,6 +56,7 @@ def run_open(options: argparse.Namespace) -> int:
 
     if options.logs and len(options.folders) > 1:
         raise StartError("--logs belongs to one server: name only one folder with it")
+    _check_port(options.port)
     folders = _open_folders(options)
 
     with tempfile.TemporaryDirectory(prefix="zkdash-files-") as state_folder:
@@ -63,6 +65,17 @@ def run_open(options: argparse.Namespace) -> int:
         masking = replace(defaults.masking, unmask_without_sign_in=True)
         with_folders = replace(defaults, folders=tuple(folders), masking=masking)
         return app.run(with_folders, reload=lambda: with_folders)
+
+
+def _check_port(port: int) -> None:
+    """Raise StartError if the port can't be used, before the files are read, which may take minutes."""
+    from zkdash.web.server import explain_listen_error
+
+    try:
+        socket.create_server(("127.0.0.1", port)).close()
+    except OSError as error:
+        reason = explain_listen_error(error, port)
+        raise StartError(f"can't listen on 127.0.0.1:{port}: {reason}; choose another port with --port") from None
 
 
 def _open_folders(options: argparse.Namespace) -> list[FolderConfig]:

@@ -12,6 +12,7 @@ import pytest
 from kazoo.client import KazooClient
 
 from tests.support.deadlines import patience_s
+from tests.support.made_up_log import MadeUpLog
 from tests.support.server_files import (
     SESSION_TIMEOUT_S,
     Recording,
@@ -112,3 +113,16 @@ def test_nothing_is_written_among_a_servers_files_or_for_an_unknown_moment(
         assert main(["files", "snapshot", str(source), *options]) == 1
         assert message in capsys.readouterr().err
     assert sorted(tmp_path.rglob("*")) == names
+
+
+def test_moment_during_or_after_a_deletion_leads_to_the_one_before(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    log = MadeUpLog()
+    before = log.create("/config/only")
+    after = log.delete("/config")
+    command = ["files", "snapshot", str(log.write_to(tmp_path / "files")), "--subtree", "/config"]
+
+    for zxid, exit_code, has_advice in ((before, 0, False), (after - 1, 0, True), (after, 1, True)):
+        assert main([*command, "--at", hex(zxid), "--output", str(tmp_path / hex(zxid))]) == exit_code
+        assert ("give that zxid to --at" in "".join(capsys.readouterr())) == has_advice

@@ -12,12 +12,15 @@ from zkdash.features.files.errors import FileError
 from zkdash.features.files.folders import ServerFiles, show_path
 from zkdash.features.files.output import check_output_folder, create_private_file
 from zkdash.features.files.progress import TerminalProgress
+from zkdash.features.files.transactions import Operation as WriteOperation
 from zkdash.features.files.tree import Tree
 from zkdash.features.files.when import find_moment
 from zkdash.features.files.znodes import OPEN_ACL, encode_text, parent_path
 from zkdash.features.recorder import restore
 from zkdash.features.recorder.changes import Change, Operation
 from zkdash.features.recorder.restore import DifferenceKind, ZnodeDifference
+
+HOW_TO_FIND_MOMENT = "In zkdash files open, its history leads to the moment before a deletion: give that zxid to --at."
 
 
 def write_restore_scripts(files: ServerFiles, when: str | None, folder: Path, path: str, servers: str) -> str:
@@ -31,8 +34,9 @@ def write_restore_scripts(files: ServerFiles, when: str | None, folder: Path, pa
         archive = Archive(files, progress)
         moment = find_moment(archive, when)
         last_moment = archive.last_moment()
+        warnings = _warn_of_begun_deletion(archive, moment, last_moment, path)
     if moment.tree.get(path) is None:
-        raise FileError(f"{escape_invisible(path)} didn't exist at {moment.describe()}")
+        raise FileError(f"{escape_invisible(path)} didn't exist at {moment.describe()}. {HOW_TO_FIND_MOMENT}")
 
     past = _read_znodes(moment.tree, path)
     differences = restore.find_differences(past, _read_znodes(last_moment.tree, path))
@@ -53,12 +57,25 @@ def write_restore_scripts(files: ServerFiles, when: str | None, folder: Path, pa
         f"for {escape_invisible(path)} as of {moment.describe()}.",
         *moment.describe_certainty(),
         _describe_work(differences),
+        *warnings,
         assumption,
         *_describe_acls(moment, differences),
         f"Read one of them, and run it. It writes to {escape_invisible(servers)}, "
         "and stops at a znode that has changed again.",
     ]
     return "\n".join(lines)
+
+
+def _warn_of_begun_deletion(archive: Archive, moment: Moment, last_moment: Moment, path: str) -> list[str]:
+    """Clients delete a subtree from its leaves up, so the moment before its root's deletion lacks all the rest."""
+    if last_moment.tree.get(path) is not None:
+        return []
+
+    for transaction in archive.read_transactions(moment.zxid, moment.zxid):
+        deleted_paths = [write.path for write in transaction.writes if write.operation is WriteOperation.DELETE]
+        if any(deleted_path.startswith(f"{path}/") for deleted_path in deleted_paths):
+            return [f"Warning: a part of the subtree had just been deleted at this moment. {HOW_TO_FIND_MOMENT}"]
+    return []
 
 
 def _read_znodes(tree: Tree, top: str) -> list[Change]:

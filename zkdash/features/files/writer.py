@@ -79,7 +79,10 @@ def read_members(zoo_cfg: Path) -> bytes:
             address += ":participant"
         lines.append(f"{name}={address}{client_address}")
     if not lines:
-        raise FileError(f"{show_path(zoo_cfg)} has no server.N lines. With a dynamicConfigFile, name that file")
+        raise FileError(
+            f"{show_path(zoo_cfg)} has no server.N lines. With a dynamicConfigFile, name that file. "
+            "For a standalone server, leave out --zoo-cfg"
+        )
     return "\n".join([*lines, "version=0"]).encode()
 
 

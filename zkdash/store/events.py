@@ -79,10 +79,11 @@ async def find_notices_about(connection: Connection, event_id: int) -> list[Row]
 class EventFilter(TypedDict, total=False):
     """Which events to return: newest first, or with `after`, oldest first. The default `limit` is 200.
 
-    For `clusters`, `subjects` and `states` (those after transitions), None matches all and an empty collection nothing.
-    `since` <= time < `until`, UTC ms. `before` and `after` are ids, exclusive.
+    For `ids`, `clusters`, `subjects` and `states` (those after transitions), None matches all and an empty collection
+    nothing. `since` <= time < `until`, UTC ms. `before` and `after` are ids, exclusive.
     """
 
+    ids: Collection[int] | None
     clusters: Collection[str] | None
     states: Collection[str] | None
     subjects: Collection[str] | None
@@ -97,6 +98,7 @@ async def find(connection: Connection, **filters: Unpack[EventFilter]) -> list[R
     """Return the events that match the filter."""
     after = filters.get("after")
     conditions = build_conditions(
+        (filters.get("ids"), events.c.id.in_),
         (filters.get("clusters"), events.c.cluster.in_),
         (filters.get("states"), events.c.to_state.in_),
         (filters.get("subjects"), events.c.subject.in_),

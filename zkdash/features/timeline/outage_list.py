@@ -15,7 +15,7 @@ from zkdash.features.timeline.outages import ClusterOutage, OutageRow, group_int
 from zkdash.features.timeline.story_report import SIMULTANEOUS_OUTAGE_MS, StoryLine, StoryReport
 from zkdash.store.deliveries import DeliveryFilter
 from zkdash.store.incidents import IncidentFilter
-from zkdash.timeline.events import LaneSegment, Outage, find_outages
+from zkdash.timeline.events import Event, LaneSegment, Outage, find_outages
 from zkdash.web.components.notified import describe_delivery
 from zkdash.web.core.visibility import Visible
 from zkdash.zookeeper.states import State
@@ -134,7 +134,7 @@ class OutageReader:
 
         page = [*ongoing_rows, *past_rows[:OUTAGES_PER_PAGE]]
         page.sort(key=lambda row: (row.first.is_ongoing, row.first.start), reverse=True)
-        causes = {row.id: await self._read_cause(visible, row.first, now) for row in page if not row.is_repeated}
+        causes = await self._read_causes(visible, [row.id for row in page if not row.is_repeated], now)
 
         selected_row = _find_row(rows, address.outage) or next(iter(page), None)
         return OutageList(
@@ -144,12 +144,17 @@ class OutageReader:
             selected=None if selected_row is None else await _read_explanation(visible, selected_row, now),
         )
 
-    async def _read_cause(self, visible: Visible, outage: ClusterOutage, now: int) -> str:
-        if outage.event_id in self._causes_by_event_id:
-            return self._causes_by_event_id[outage.event_id]
+    async def _read_causes(self, visible: Visible, event_ids: Sequence[int], now: int) -> dict[int, str]:
+        """Return the cause of the outage that began with each event; "" if the event is no longer stored."""
+        causes = {event_id: self._causes_by_event_id.get(event_id, "") for event_id in event_ids}
+        uncached_ids = [event_id for event_id in event_ids if event_id not in self._causes_by_event_id]
+        if uncached_ids:
+            for event in await visible.events.find(ids=uncached_ids, limit=len(uncached_ids)):
+                causes[event.id] = await self._read_cause(visible, event, now)
+        return causes
 
-        event = await visible.events.get(outage.event_id)
-        evidence = None if event is None else await story_report.read_own_evidence(visible.unfiltered, event, now)
+    async def _read_cause(self, visible: Visible, event: Event, now: int) -> str:
+        evidence = await story_report.read_own_evidence(visible.unfiltered, event, now)
         if evidence is None:
             return ""
 
@@ -158,7 +163,7 @@ class OutageReader:
         if is_settled:
             if len(self._causes_by_event_id) >= MAX_CACHED_CAUSES:
                 self._causes_by_event_id.clear()
-            self._causes_by_event_id[outage.event_id] = cause
+            self._causes_by_event_id[event.id] = cause
         return cause
 
 

@@ -248,7 +248,8 @@ async def _read_outage_transitions(events: EventService, event: Event) -> list[E
     # Watching starts in LOST. That's an outage only if a notice says that no server answered in the session timeout.
     first, *others = transitions
     is_first_attempt = first.cause is Cause.STARTING and (not others or others[0].to_state is State.CONNECTED)
-    if is_first_attempt and not await events.find_notices_about(first.id):
+    has_read_its_notice = any(later.about == first.id for later in later_events)
+    if is_first_attempt and not has_read_its_notice and not await events.find_notices_about(first.id):
         return []
     return transitions
 

@@ -14,7 +14,8 @@ from kazoo.security import OPEN_ACL_UNSAFE
 
 from zkdash.demo import LOOPBACK
 
-SESSION_TIMEOUT_S = 6
+SESSION_TIMEOUT_S = 20
+"""Four times the 5 s in which zkdash asks for sessions. With a shorter one, it may not know how this one ended."""
 PING_DURATION_S = 8
 """How long it sends pings, so that zkdash knows its session."""
 PAUSE_S = 300

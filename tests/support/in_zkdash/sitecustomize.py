@@ -79,6 +79,13 @@ def hold_outages(file: Path) -> None:
     run.Demo._cause_outage, run.Demo._wait = held_outage, short_wait
 
 
+def avoid_ports_of_workers() -> None:
+    """Give the demo its own ports. One that seems free may belong to a test's server, which needs it to restart."""
+    from zkdash import demo
+
+    demo.PORTS = range(demo.PORTS.start - 2000, demo.PORTS.start)
+
+
 def expect_quick_commits() -> None:
     """Treat a server as silent if it hasn't committed anything for a second."""
     from zkdash.zookeeper import write_checks
@@ -128,3 +135,4 @@ if "ZKDASH_TEST_CRAWLS" in os.environ:
     hold_crawls(Path(os.environ["ZKDASH_TEST_CRAWLS"]))
 if "ZKDASH_TEST_OUTAGES" in os.environ:
     hold_outages(Path(os.environ["ZKDASH_TEST_OUTAGES"]))
+    avoid_ports_of_workers()

@@ -12,6 +12,8 @@ from zkdash.access.permissions import Role
 from zkdash.access.sessions import LAST_USE_SAVE_INTERVAL_MS, Sessions, Tokens
 from zkdash.common.clock import now_ms
 from zkdash.store import Store
+from zkdash.store.errors import StoreUnavailable
+from zkdash.store.queries import find_row
 
 IDLE_S = 3600.0
 Pair = tuple[Store, Store]
@@ -74,3 +76,24 @@ async def test_a_session_that_is_used_elsewhere_is_not_idle(stores: Pair) -> Non
     here._saved_last_use_by_id[session.id] = 0
     await here.save_changes()
     assert await there.select_ended_everywhere([known], IDLE_S) == [known]
+
+
+@pytest.mark.parametrize("is_same_session", [True, False])
+async def test_deletion_during_a_look_up_ends_only_the_deleted_session(
+    stores: Pair, monkeypatch: pytest.MonkeyPatch, is_same_session: bool
+) -> None:
+    here, there = Sessions(stores[0]), Sessions(stores[1])
+    ended, ended_secret = await here.begin("ada", (), "basic", lifetime_s=IDLE_S)
+    other, other_secret = await there.begin("bob", (), "basic", lifetime_s=IDLE_S)
+    with away(stores[0]), pytest.raises(StoreUnavailable):
+        await here.end([ended])
+
+    async def find_row_and_then_delete(*arguments, **columns):
+        row = await find_row(*arguments, **columns)
+        await here.save_changes()
+        return row
+
+    monkeypatch.setattr("zkdash.access.sessions.find_row", find_row_and_then_delete)
+    await here.cache_from_store(ended_secret if is_same_session else other_secret)
+
+    assert here.list_entries() == ([] if is_same_session else [other])

@@ -121,6 +121,7 @@ class _Entries(Generic[Entry]):
         self._by_secret_hash: dict[str, Entry] = {}
         self._saved_last_use_by_id: dict[str, int] = {}
         self._ids_to_delete: set[str] = set()
+        self._finished_deletions = 0
         self._look_up_lock = asyncio.Lock()
         """Held during a look-up, so that a flood of invalid secrets uses only one connection."""
 
@@ -131,11 +132,17 @@ class _Entries(Generic[Entry]):
             return
         try:
             async with self._look_up_lock, self._store.connect() as connection:
+                deletions_before = self._finished_deletions
                 row = await find_row(connection, self.TABLE, key=secret_hash)
         except StoreUnavailable:
             return  # the secret stays unknown for now
-        if row is not None and row["id"] not in self._ids_to_delete:
+        if row is None or row["id"] in self._ids_to_delete:
+            return
+
+        if self._finished_deletions == deletions_before:
             self._normalize_and_cache(self._from_row(row))
+        else:
+            await self.cache_from_store(secret)  # this row may have been deleted since it was read
 
     def set_normalizer(self, normalize: Callable[[str], str]) -> None:
         """Compare names of users as `normalize` returns them. The store keeps their spelling."""
@@ -225,6 +232,7 @@ class _Entries(Generic[Entry]):
         if entry_ids:
             await self._store.write(access.remove_rows, self.TABLE, entry_ids)
             self._ids_to_delete.difference_update(entry_ids)
+            self._finished_deletions += 1
 
     def _normalize_and_cache(self, entry: Entry) -> None:
         self._stored_name_by_id[entry.id] = entry.who

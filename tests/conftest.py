@@ -218,6 +218,7 @@ def renew(own: ZooKeeperServer | Ensemble) -> None:
         server.thaw()
         if not server.running:
             server.launch()
+    own.wait_ready()  # a server that is still starting may never answer `mode`
     roles = ["follower", "follower", "leader"] if isinstance(own, Ensemble) else ["standalone"]
     block_until(lambda: sorted(server.mode() for server in servers) == roles, "all servers to serve")
     with kazoo_client(own.hosts, auth_data=[("digest", "super:user")]) as client:

@@ -8,7 +8,7 @@ import pytest
 from kazoo.security import make_digest_acl
 
 from tests.conftest import Tree
-from tests.support.deadlines import IMPATIENT, SESSION_TIMEOUT_S
+from tests.support.deadlines import IMPATIENT
 from tests.support.faults import Proxy
 from tests.support.html import Page
 from tests.support.http import Answer
@@ -82,7 +82,7 @@ def test_missing_configured_path_is_reported_and_not_created(tree: Tree, zkdash:
 
 @pytest.mark.realtime
 def test_lost_or_silent_cluster_returns_503_within_two_seconds(link: Proxy, zkdash: MakeProcess) -> None:
-    config = f"[zookeeper]\nsession_timeout = {2 * SESSION_TIMEOUT_S}s\n"  # enough time for a request in each state
+    config = "[zookeeper]\nsession_timeout = 8s\n"  # enough time for a request in each state
     process = zkdash(f"prod={link.address}", config=config, environment=IMPATIENT).start()
     process.wait_state("prod", "CONNECTED", 10)
     # The silence is noticed some time after the last answer, which should therefore be recent.

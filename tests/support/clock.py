@@ -1,7 +1,8 @@
-"""A clock that stands still until a test moves it."""
+"""Clocks that a test moves: one that stands still otherwise, and that of the event loop."""
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
@@ -45,3 +46,10 @@ class Clock:
     def waits_s(self) -> list[float]:
         """Return the remaining delays, shortest first."""
         return sorted((timer.at_ms - self.at) / 1000 for timer in self.timers if not timer.cancelled)
+
+
+def skip_ahead(seconds: float) -> None:
+    """Advance the clock of the running event loop: sleeps and timeouts that have begun end this much earlier."""
+    loop = asyncio.get_running_loop()
+    earlier_clock = loop.time
+    loop.time = lambda: earlier_clock() + seconds

@@ -102,9 +102,13 @@ class PostgreSQL:
         self.psql(f"CREATE DATABASE {name} TEMPLATE {database}")
         return name
 
+    def drop(self, database: str) -> None:
+        """Delete a database, and end its connections."""
+        self.psql(f"DROP DATABASE {database} WITH (FORCE)")
+
     def restore(self, database: str, copy: str) -> None:
         """Replace a database by an earlier copy, like a failover that has lost the last transactions."""
-        self.psql(f"DROP DATABASE {database} WITH (FORCE)")
+        self.drop(database)
         self.psql(f"ALTER DATABASE {copy} RENAME TO {database}")
 
     def set_clock(self, database: str, seconds: float) -> None:
@@ -217,12 +221,17 @@ def postgresql_server(binaries: Path) -> Iterator[PostgreSQL]:
 
 
 @pytest.fixture(params=ENGINES)
-def store_url(request: pytest.FixtureRequest, tmp_path: Path) -> str:
+def store_url(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[str]:
     """The URL of an empty store, once for each engine."""
     if request.param == "sqlite":
-        return sqlite_store(tmp_path)
+        yield sqlite_store(tmp_path)
+        return
+
     server: PostgreSQL = request.getfixturevalue("postgresql")
-    return server.new_database()
+    url = server.new_database()
+    yield url
+    # Deleting its hundreds of files takes much longer once they have reached the disk.
+    server.drop(url.rpartition("/")[2])
 
 
 @pytest.fixture

@@ -436,6 +436,7 @@ async def test_only_a_leader_proves_that_an_ensemble_was_recreated(
     async def behind(wire: Wire) -> None:
         wanted.append(struct.unpack("!iqiq", (await wire.frame())[:24])[3])
 
+    monkeypatch.setattr(connection, "MAX_RETRY_DELAY_S", connection.FIRST_RETRY_DELAY_S)
     monkeypatch.setattr(four_letter, "ask", AsyncMock(return_value=SRVR.format(role=role).encode()))
     async with scripted_server(stay_briefly, behind) as server, watching(server.port) as (client, signals):
         await until(seen(signals, Connected))

@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 
 from tests.support.alerting import route
+from tests.support.clock import skip_ahead
 from tests.support.ensembles import dead, serving
 from tests.support.models import statuses_of
 from tests.support.receiver import Receiver, receiver
@@ -31,6 +32,7 @@ from zkdash.features.alerts.silences import next_morning
 from zkdash.features.clusters.pages import choose_time_range
 from zkdash.features.restart.advice import RULES
 from zkdash.features.restart.pages import REASON
+from zkdash.history import GATHER_S
 from zkdash.store.incidents import IncidentFilter
 from zkdash.web.components.cluster_state import describe_situation, list_server_marks
 from zkdash.zookeeper.states import Cause, ClusterStatus, EventKind, Observation, Severity, State
@@ -438,6 +440,7 @@ async def test_a_warning_of_an_application_does_not_take_the_headline_from_a_dea
 
 async def test_the_impact_stays_with_the_outage_and_after_the_recovery(site: Site) -> None:
     """The servers' later answers have no numbers, so they must come from the history."""
+    skip_ahead(GATHER_S)
     await until(lambda: site.platform.history.waiting == 0)
     site.platform.ensemble.judged("a", NO_QUORUM, full_samples={})
     assert "there were 36 connections" in await site.text("/clusters/a")

@@ -15,6 +15,7 @@ from aiohttp.test_utils import make_mocked_request
 from markupsafe import Markup
 from sqlalchemy import text as sql
 
+from tests.support.clock import skip_ahead
 from tests.support.deadlines import patience_s
 from tests.support.fake_access import FakeAccess, someone
 from tests.support.routes import ROUTES
@@ -280,6 +281,7 @@ async def test_live_view_shows_the_present_state(own_site: Site) -> None:
         own_site["prod"].drop()
         assert 'href="' not in await message_with(socket, 'data-state="SUSPENDED"')
         own_site.platform.access.permissions_of.clear()
+        skip_ahead(viewer.RENDER_INTERVAL_S)
         await message_with(socket, "This link has expired")
 
 

@@ -7,11 +7,13 @@ from zlib import adler32
 
 import pytest
 
+from zkdash.features.files.archive import Archive
 from zkdash.features.files.check import Outcome, check_files
 from zkdash.features.files.folders import LOG_MAGIC, find_server_files
+from zkdash.features.files.missing_acls import fails_on_missing_acl
 from zkdash.features.files.releases import parse_release
 from zkdash.features.files.snapshots import END_MARK, HEADER, OPEN_ACL_NUMBER, STORED_STAT
-from zkdash.features.files.transactions import TRANSACTION_HEADER
+from zkdash.features.files.transactions import TRANSACTION_HEADER, Operation, Write
 from zkdash.features.files.znodes import INT, LONG, AclEntry, encode_acl, encode_buffer
 
 CREATE = 1
@@ -53,3 +55,37 @@ def test_server_refuses_if_it_looks_up_the_acl(tmp_path: Path, acl_number: int, 
     files = find_server_files(write_files(tmp_path / "files", acl_number))
 
     assert check_files(files, parse_release(release)).outcome is outcome
+
+
+ADA = (AclEntry(1, "sasl", "ada"),)
+BOB = (AclEntry(1, "sasl", "bob"),)
+CREATE_A = Write(Operation.CREATE, "/a", acl=ADA)
+CREATE_B = Write(Operation.CREATE, "/b", acl=ADA)
+DELETE_A = Write(Operation.DELETE, "/a")
+SET_JOB = Write(Operation.SET, "/job")
+
+
+@pytest.mark.parametrize(
+    ("writes", "fails"),
+    [
+        pytest.param([Write(Operation.DELETE, "/job")], True, id="deletion looks it up"),
+        pytest.param([Write(Operation.CREATE, "/job/step", acl=ADA)], True, id="creation of a child looks it up"),
+        pytest.param([Write(Operation.ACL, "/job", acl=BOB), SET_JOB], False, id="replaced before it's looked up"),
+        pytest.param([CREATE_A, DELETE_A, SET_JOB], True, id="number is forgotten with its last use"),
+        pytest.param([CREATE_A, CREATE_B, DELETE_A, SET_JOB], False, id="number is still in use"),
+        pytest.param([Write(Operation.SET, "/gone")], False, id="znode is gone"),
+        pytest.param([Write(Operation.CREATE, "/gone/a", acl=ADA), SET_JOB], True, id="failed creation has no number"),
+    ],
+)
+def test_replayed_writes_decide_whether_the_acl_is_missed(tmp_path: Path, writes: list[Write], fails: bool) -> None:
+    archive = Archive(find_server_files(write_files(tmp_path / "files", acl_number=1)))
+    snapshot = archive.open_snapshot(archive.files.snapshots[0])
+    transaction = next(archive.read_transactions())._replace(writes=tuple(writes))
+
+    assert fails_on_missing_acl(snapshot, [transaction], repairs_znodes=False) is fails
+
+
+def test_refusal_names_the_release_that_repairs_the_acl(tmp_path: Path) -> None:
+    files = find_server_files(write_files(tmp_path / "files", acl_number=5))
+
+    assert check_files(files, parse_release("3.9")).main_finding.condition.endswith(", before 3.9.4")

@@ -1,0 +1,33 @@
+"""A moment is a zxid or a time, and what could mean several moments is refused."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.support.made_up_log import BEGINS_AT
+from zkdash.features.files.when import Time, parse_when
+
+
+@pytest.mark.parametrize("time", ["3:00", "04:00 Europe/Prague", "04:00+01", "08:30 +05:30", "01:00 -0200"])
+def test_time_is_converted_from_its_zone(time: str) -> None:
+    assert parse_when(f"2025-12-24 {time}") == Time(BEGINS_AT)
+
+
+@pytest.mark.parametrize(
+    ("text", "error"),
+    [
+        ("1000", "could be decimal, hexadecimal or a time"),
+        ("2025-12-24", "is a whole day: add the time"),
+        ("03:10", "could be on any day: add the date"),
+        ("yesterday", "write a time such as"),
+        ("2025-02-30 03:10", "there is no time 2025-02-30 03:10"),
+        ("2025-10-26 02:30 Europe/Prague", "the clocks of Europe/Prague changed"),
+        ("2025-03-30 02:30 Europe/Prague", "the clocks of Europe/Prague changed"),
+        ("2025-12-24 03:10 CST", "CST can mean different times"),
+        ("2025-12-24 03:10 Europe/Atlantis", "there is no time zone Europe/Atlantis"),
+        ("2025-12-24 03:10 +25:00", "there is no time zone"),
+    ],
+)
+def test_unclear_moment_is_refused_with_the_reason(text: str, error: str) -> None:
+    with pytest.raises(ValueError, match=error):
+        parse_when(text)

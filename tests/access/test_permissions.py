@@ -17,9 +17,11 @@ from zkdash.access.permissions import (
     Person,
     RequiredRole,
     Role,
+    Scope,
     ZnodePermissions,
     decide,
     permissions_for,
+    restrict_to_scope,
     sees_no_less,
 )
 
@@ -170,3 +172,30 @@ def test_sees_no_less_compares_every_visible_znode(before: frozenset[Grant], aft
     every = ("/", "/a", "/a/b", "/a/b/c", "/a/c", "/ab", "/ab/c", "/c")
     lost = [path for path in every if then.sees("prod", path) and not now.sees("prod", path)]
     assert sees_no_less(now, then, ("prod",)) is (lost == [])
+
+
+def test_denial_in_one_cluster_applies_to_files_of_an_unknown_cluster() -> None:
+    strict = permissions(RUNS_APPS, replace(NO_SECRETS, clusters=("prod",)))
+    assert not strict.sees("~backup~0x1", "/apps/secret")
+    assert strict.sees("~backup~0x1", "/apps/shop")
+    assert strict.sees("test~backup~0x1", "/apps/secret")
+
+
+def test_scope_never_widens_a_grant() -> None:
+    wider = restrict_to_scope(permissions(RUNS_APPS), Scope(path="/"))
+    assert (wider.role("prod", "/apps"), wider.role("prod", "/other")) == (Role.VIEWER, None)
+    assert not restrict_to_scope(permissions(RUNS_APPS), Scope(path="/other")).sees_cluster("prod")
+
+
+def test_operator_who_is_capped_at_viewer_has_no_grants_of_an_operator() -> None:
+    assert permissions(RUNS_APPS).capped_at(Role.VIEWER).at_least(Role.OPERATOR) == NO_PERMISSIONS
+
+
+def test_limit_to_some_clusters_adds_none() -> None:
+    limited = permissions(SEES_PROD).within(["prod-1", "test"])
+    assert [name for name in ("prod-1", "prod-2", "test") if limited.sees_cluster(name)] == ["prod-1"]
+
+
+def test_past_moment_shows_no_clients() -> None:
+    assert ZnodePermissions(OPERATOR_OF_ALL, "prod").sees_clients()
+    assert not ZnodePermissions(OPERATOR_OF_ALL, "prod~backup~0x1").sees_clients()

@@ -91,3 +91,34 @@ def test_silence_calls_only_servers_servers() -> None:
     assert describe_matchers(Matchers(rules=("znode",), subjects=("jobs /jobs/x",)))[1][0] == "rule and znode"
     assert describe_matchers(Matchers(subjects=("kafka /kafka",)))[0][0] == "applications or znodes"
     assert describe_matchers(Matchers(subjects=("zk1:2181",)))[0][0] == "servers"
+
+
+def test_long_paragraph_loses_its_middle_and_keeps_its_link() -> None:
+    paragraph = "\n".join(["title", "opening", *["detail"] * 20, "harm", "advice", "link"])
+    shortened = "title\nopening\ndetail\n…\nharm\nadvice\nlink"
+    assert fit_paragraphs([paragraph], len(shortened)) == shortened
+
+
+@pytest.mark.parametrize(
+    ("clusters", "size", "text"),
+    [
+        ("a", 5, "a is…"),
+        ("abc", 35, "a is lost\nb is lost\nc is lost"),
+        ("abcde", 35, "a is lost\nb is lost\n… and 3 more."),
+    ],
+)
+def test_tiny_message_keeps_headlines_and_counts_the_rest(clusters: str, size: int, text: str) -> None:
+    paragraphs = [f"{cluster} is lost\nzkdash couldn't reconnect in time." for cluster in clusters]
+    assert fit_paragraphs(paragraphs, size) == text
+
+
+def test_reminder_does_not_call_an_acknowledged_incident_unacknowledged() -> None:
+    acknowledged = outage("orders", acknowledged_at=LOST_AT + 1000, acknowledged_by="ada")
+    assert "unacknowledged" not in " ".join(lines(DeliveryKind.REPEAT, acknowledged))
+
+
+def test_reasons_that_are_not_listed_are_counted() -> None:
+    lost = [replace(one, reason=f"refused by {one.cluster}") for one in outage(*(f"c{at}" for at in range(30)))]
+    text = lines(DeliveryKind.FIRING, lost)
+    listed_count = sum(": Refused by" in line for line in text)
+    assert f"… and {30 - listed_count} more." in text

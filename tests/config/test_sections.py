@@ -235,3 +235,45 @@ def test_cluster_error_is_not_repeated_for_alerts_that_name_it(configured: Confi
     assert "did you mean [zookeeper:prod]?" in line
     line = configured.error("[zookeeper:prod]\nservers = h:0\n[alert:ops]\nurl = http://h\nclusters = prod\n")
     assert "a port is from 1 to 65535" in line
+
+
+OPS_ALERT = f"{CLUSTER}[alert:ops]\nurl = https://hooks.example/ops\n"
+
+
+@pytest.mark.parametrize(
+    ("options", "said"),
+    [
+        ("severity = fatal", "or some of them"),
+        ("escalate_after = 15m", "escalate_after and escalate_to go together"),
+        ("escalate_after = 15m\nescalate_to = boss", "write another alert's name: there are none"),
+        ("escalate_after = 15m\nescalate_to = ops", "write another alert's name: there are none"),
+        ("proxy = http://proxy.example:3128/proxy.pac", "write http://HOST:PORT, or off"),
+        ("headers = X-Team: Küche", "a header's value may only contain printable ASCII characters"),
+    ],
+)
+def test_alert_that_could_not_work_is_refused(configured: Configured, options: str, said: str) -> None:
+    assert said in configured.error(OPS_ALERT + options)
+
+
+@pytest.mark.parametrize(("written", "proxy"), [("No", "off"), ("http://proxy.example:80", "http://proxy.example:80")])
+def test_alert_has_its_own_proxy_or_none(configured: Configured, written: str, proxy: str) -> None:
+    (alert,) = configured(f"{OPS_ALERT}proxy = {written}").alerts
+    assert alert.settings.connection.proxy == proxy
+
+
+def test_reminders_and_resolved_notices_can_be_turned_off(configured: Configured) -> None:
+    (alert,) = configured(f"{OPS_ALERT}repeat_interval = never\nsend_resolved = no").alerts
+    assert (alert.repeat_interval_s, alert.notifies_resolved) == (None, False)
+
+
+@pytest.mark.parametrize(
+    ("options", "said"),
+    [
+        ("author = ada\nreason =\nends = 2099-01-01T00:00Z", "say why"),
+        ("author =\nreason = move\nends = 2099-01-01T00:00Z", "set who created it"),
+        ("author = ada\nreason = move", "set when it ends, or a window"),
+        ("author = ada\nreason = move\nstarts = 2099-01-02T00:00Z\nends = 2099-01-01T00:00Z", "ends before it starts"),
+    ],
+)
+def test_silence_needs_a_reason_an_author_and_an_end(configured: Configured, options: str, said: str) -> None:
+    assert said in configured.error(f"{CLUSTER}[silence:move]\nclusters = prod-1\n{options}")

@@ -405,3 +405,72 @@ def test_another_server_that_failed_in_the_same_way_is_still_a_reason() -> None:
     story = explain_outage(evidence(*stops, *starts, first=five))
     assert story.sentence == "zk1, which the session was connected to, was restarted."
     assert "zk3 was restarted." in story.further_reasons
+
+
+def fall_silent(*servers: str) -> list[ServerStateChange]:
+    return [change(1, server, LEADING[server], ServerState.SILENT) for server in servers]
+
+
+def test_silence_is_only_claimed_of_servers_that_zkdash_can_reach() -> None:
+    story = explain_outage(evidence(*fall_silent("zk1", "zk2"), first=LEADING | {"zk3": ServerState.NOT_REACHABLE}))
+    assert story.sentence.startswith("All 2 servers that zkdash can reach stopped answering.")
+
+
+@pytest.mark.parametrize(
+    ("affected", "reason"),
+    [((), "3 other clusters weren't affected."), (("a",), "Within seconds, a lost its connection too.")],
+)
+def test_own_network_is_not_blamed_if_most_clusters_stay_connected(affected: tuple[str, ...], reason: str) -> None:
+    others = {name: name for name in "abc"}
+    story = explain_outage(evidence(*fall_silent(*LEADING), other_clusters=others, also_affected=affected))
+    assert (story.whose, story.why) == (FaultLocation.UNREACHABLE, (reason,))
+
+
+def test_silent_majority_is_not_called_down() -> None:
+    changes = [*fall_silent("zk1", "zk2"), change(2, "zk3", ServerState.FOLLOWER, ServerState.NOT_SERVING)]
+    ongoing = explain_outage(evidence(*changes, transitions=(SUSPENDED, LOST)))
+    over = explain_outage(evidence(*changes))
+    assert ongoing.sentence == "The ensemble has no quorum: 2 of 3 servers don't answer, and 2 are needed."
+    assert over.sentence == "The ensemble lost its quorum: 2 of 3 servers didn't answer, and 2 are needed."
+
+
+def test_no_election_is_claimed_without_a_sign_of_it() -> None:
+    changes = [change(1, server, state, ServerState.NOT_SERVING) for server, state in LEADING.items()]
+    assert explain_outage(evidence(*changes)).sentence == "The ensemble had no leader for a while."
+
+
+def test_new_leader_shows_an_election_without_its_epoch() -> None:
+    story = explain_outage(evidence(change(2, "zk3", ServerState.FOLLOWER, ServerState.LEADER, epoch=None)))
+    assert (story.whose, story.why) == (FaultLocation.ELECTION, ("zk3 became the leader.",))
+
+
+def test_connection_is_not_blamed_if_the_leader_was_silent() -> None:
+    story = explain_outage(evidence(*fall_silent("zk2")))
+    assert story.whose is FaultLocation.UNKNOWN
+    assert "zk2 was the leader, so there may have been an election." in story.why
+
+
+def test_connection_is_not_blamed_if_an_election_would_be_invisible() -> None:
+    without_epochs = tuple(replace(one, epoch=None) for one in evidence().changes)
+    assert explain_outage(replace(evidence(), changes=without_epochs)).whose is FaultLocation.UNKNOWN
+
+
+@pytest.mark.parametrize(
+    ("third", "subject"),
+    [(ServerState.FOLLOWER, "every server"), (ServerState.NOT_REACHABLE, "every server that zkdash can reach")],
+)
+def test_session_through_another_address_is_compared_with_every_server(third: ServerState, subject: str) -> None:
+    transitions = (replace(SUSPENDED, server="relay"), LOST, BACK)
+    story = explain_outage(evidence(first=LEADING | {"zk3": third}, transitions=transitions))
+    assert story.sentence.startswith(f"The connection to relay broke, although {subject} answered all probes")
+
+
+def test_expiry_after_a_broken_connection_is_explained() -> None:
+    story = explain_outage(evidence(transitions=(SUSPENDED, replace(LOST, cause=Cause.SESSION_EXPIRED), BACK)))
+    assert story.whose is FaultLocation.LINK
+    assert story.why[0].startswith("The session expired on the servers, because they received nothing from zkdash")
+
+
+def test_unknown_server_of_the_session_is_not_named() -> None:
+    story = explain_outage(evidence(transitions=(replace(SUSPENDED, server=None), LOST, BACK), is_probed_often=False))
+    assert story.sentence == "zkdash can't tell why it had no connection."

@@ -11,7 +11,7 @@ import pytest
 from tests.support.replay import tree
 from tests.support.znode_data import HBASE, JAVA, text_of, views
 from zkdash.znodes.data_view import find_page
-from zkdash.znodes.formats import Confidence, Facts, Lines
+from zkdash.znodes.formats import Confidence, Facts, Lines, java
 from zkdash.znodes.formats.json import indent_json
 from zkdash.znodes.formats.registry import detect, render_body
 from zkdash.znodes.formats.text import CHARSETS
@@ -276,3 +276,33 @@ def test_message_pack_and_cbor_are_shown_as_json(data: str, text: object) -> Non
 def test_unknown_format_raises_key_error() -> None:
     with pytest.raises(KeyError):
         render_body(detect(b"text"), "xml")
+
+
+def java_class(name: bytes, flags: int = java.SERIALIZABLE, fields: tuple[bytes, ...] = ()) -> bytes:
+    """Return the description of a class without a superclass."""
+    header = struct.pack(f">BH{len(name)}sqBH", java.CLASS_DESC, len(name), name, 1, flags, len(fields))
+    return header + b"".join(fields) + bytes([java.END_BLOCK, java.NULL])
+
+
+def test_java_object_that_writes_itself_is_shown_with_what_it_wrote() -> None:
+    description = java_class(b"Peer", java.EXTERNALIZABLE | java.BLOCK_DATA)
+    stream = bytes([java.OBJECT, *description, java.BLOCK, 5, *b"\0\3zk1", java.END_BLOCK])
+    assert text_of(java.MAGIC + stream) == 'Peer\n  "zk1"'
+
+
+@pytest.mark.parametrize(
+    ("item", "reason"),
+    [
+        ([java.EXCEPTION], "an exception was written here"),
+        ([java.OBJECT, *java_class(b"Peer", java.EXTERNALIZABLE)], "only Peer can read what it wrote"),
+        ([java.ARRAY, *java_class(b"[I"), 0, 0, 0, 9], "an array is longer than the data"),
+        ([java.OBJECT, java.REFERENCE, *java.FIRST_HANDLE.to_bytes(4)], "a class leads to something else"),
+        ([java.OBJECT, *java_class(b"Peer", fields=(b"X\0\2id",))], "a field has the unknown type 0x58"),
+        ([java.ENUM, *java_class(b"Role"), java.NULL], "0x70 was found instead of a string"),
+    ],
+)
+def test_unreadable_java_item_ends_the_text_with_the_reason(item: list[int], reason: str) -> None:
+    shown = render_body(detect(java.MAGIC + bytes([java.STRING, *b"\0\2ok", *item])), "java")
+    assert isinstance(shown, Lines)
+    assert shown.text.startswith('"ok"')
+    assert shown.note.endswith(f"{reason}.")

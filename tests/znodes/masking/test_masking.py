@@ -647,3 +647,22 @@ def test_ordinary_data_of_real_systems_is_not_masked() -> None:
     assert changed["/kafka/config/users/alice"].decode() == (
         f'{{"version":1,"config":{{"SCRAM-SHA-256":"{MARK}","consumer_byte_rate":"1048576"}}}}'
     )
+
+
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "CREATE USER ada IDENTIFIED WITH plaintext_password BY 'it''s SECRET'",
+        "CREATE USER ada IDENTIFIED WITH plaintext_password BY 'it\\'s SECRET'",
+        "CREATE USER ada IDENTIFIED WITH plaintext_password BY 'cut off SECRET",
+        "ada IDENTIFIED BY 'a identified by \"b\" SECRET'",
+        "INSERT INTO users (name, password) VALUES ('ada, (\"the first\")', 'SECRET')",
+        "INSERT INTO users (name, password) VALUES ('ada', 'SECRET'), ('cut off",
+        "SELECT * FROM mysql('ada:3306', 'shop', 'orders :)', 'bob', 'SECRET')",
+        "SELECT * FROM mysql(concat('ada', ':3306'), 'shop', 'orders', 'bob', 'SECRET')",
+    ],
+)
+def test_quotes_and_brackets_in_sql_do_not_uncover_a_secret(statement: str) -> None:
+    shown = masked(statement.replace("SECRET", SECRET))
+    assert SECRET not in shown
+    assert "ada" in shown

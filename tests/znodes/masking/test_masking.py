@@ -658,6 +658,8 @@ def test_ordinary_data_of_real_systems_is_not_masked() -> None:
         "ada IDENTIFIED BY 'a identified by \"b\" SECRET'",
         "INSERT INTO users (name, password) VALUES ('ada, (\"the first\")', 'SECRET')",
         "INSERT INTO users (name, password) VALUES ('ada', 'SECRET'), ('cut off",
+        r"INSERT INTO users (name, home, password) VALUES ('ada O\'Brien', 'C:\\', 'SECRET')",
+        r"SELECT * FROM mysql('ada:3306', 'bob\'s', 'orders\\', 'bob', 'SECRET')",
         "SELECT * FROM mysql('ada:3306', 'shop', 'orders :)', 'bob', 'SECRET')",
         "SELECT * FROM mysql(concat('ada', ':3306'), 'shop', 'orders', 'bob', 'SECRET')",
     ],

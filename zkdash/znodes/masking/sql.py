@@ -39,6 +39,12 @@ _ROW_TOKEN = re.compile(r"""((?<!\\)\\*+['"])|[(),;]""")
 def find_secrets_in_sql(text: str, find_rule: Callable[[str], FieldRule | None]) -> Iterator[SecretInSql]:
     """Find passwords and keys in statements. `find_rule` returns the rule for the name of a column."""
     text = to_valid_utf8(text)
+    yield from _find_in_statements(text, find_rule)
+    if "\\\\'" in text or '\\\\"' in text:  # check both: \\' ends a string, unless the statement is itself in a string
+        yield from _find_in_statements(text.replace("\\\\", "__"), find_rule)
+
+
+def _find_in_statements(text: str, find_rule: Callable[[str], FieldRule | None]) -> Iterator[SecretInSql]:
     yield from _find_in_credential_clauses(text)
     yield from _find_in_inserts(text, find_rule)
 

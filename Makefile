@@ -125,7 +125,8 @@ else
 	@$(FAST) $(FIRST_HALF) & second=$$($(FAST) $(FIRST_HALF:%=--ignore=%) 2>&1); status=$$?; \
 		wait $$!; first_status=$$?; printf '%s\n' "$$second"; \
 		test $$first_status = 0 || { echo "zkdash: tests of the first half failed: see the first report" >&2; exit 1; }; \
-		exit $$status
+		test $$status = 0 || exit $$status; \
+		echo "zkdash: both halves passed"
 endif
 
 # Fills the caches that every process of the tests would fill again: Java's classes, templates, compiled tests.

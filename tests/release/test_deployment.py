@@ -197,6 +197,7 @@ def ensure(environment: dict[str, str], *names: str) -> subprocess.CompletedProc
 
 
 def test_missing_program_is_reported_with_its_package(tmp_path: Path) -> None:
+    (tmp_path / "zookeeper-3.4.14.jar").touch()
     done = ensure(bare(tmp_path) | {"ZOOKEEPER_HOME": str(tmp_path)}, "zookeeper", "chromium")
     needed = "default-jre-headless chromium chromium-l10n chromium-headless-shell"  # ZooKeeper is there, but not Java
     assert done.returncode == 1
@@ -220,11 +221,19 @@ def test_misspelt_zookeeper_home_is_named(tmp_path: Path) -> None:
     assert (done.returncode, done.stderr) == (1, "zkdash: ZOOKEEPER_HOME=/nowhere is no folder\n")
 
 
+def test_zookeeper_home_without_jars_is_named(tmp_path: Path) -> None:
+    done = ensure(bare(tmp_path, java="exit 0") | {"ZOOKEEPER_HOME": str(tmp_path)}, "zookeeper")
+    assert done.returncode == 1
+    assert f"ZOOKEEPER_HOME={tmp_path} has no zookeeper-*.jar" in done.stderr
+
+
 def test_chromium_without_its_headless_shell_is_enough_for_who_cannot_install_it(tmp_path: Path) -> None:
     assert ensure(bare(tmp_path, chromium="exit 0"), "chromium").returncode == 0
 
 
 def test_installed_zookeeper_is_used(tmp_path: Path) -> None:
+    (tmp_path / "lib").mkdir()
+    (tmp_path / "lib/zookeeper-3.9.4.jar").touch()
     environment = bare(tmp_path, java="exit 0")
     assert ensure(environment | {"ZOOKEEPER_HOME": str(tmp_path)}, "zookeeper").returncode == 0
     (tmp_path / "zkServer.sh").write_text("#!/bin/sh\n")

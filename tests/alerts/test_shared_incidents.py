@@ -85,6 +85,12 @@ def test_other_rules_about_a_lost_ensemble_are_inhibited_for_all_its_paths() -> 
     assert past.kinds == [(0, "firing")]
 
 
+def test_problem_of_the_servers_is_notified_while_only_one_path_is_lost() -> None:
+    past = story().suspend("kafka").lose("kafka").at(60)
+    past.see(rule("solr", "quorum-at-risk", subject="")).at(180)
+    assert [incidents for *_, incidents in past.told] == [["kafka lost"], ["solr quorum-at-risk"]]
+
+
 def test_paths_with_different_rules_share_the_incident_when_both_rules_fire() -> None:
     past = story().see(rule("kafka", "average-latency")).at(60)
     past.see(rule("solr", "average-latency")).at(120).see(rule("kafka", "average-latency", fires=False)).at(180)

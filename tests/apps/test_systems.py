@@ -95,6 +95,14 @@ async def test_patroni_misses_the_member_whose_slot_is_kept() -> None:
     assert "if the primary fails, none is promoted" in model.problems[-1].text  # as in Patroni's documentation
 
 
+async def test_address_of_a_patroni_member_has_no_credentials() -> None:
+    member = json.dumps({"conn_url": "postgres://replicator:s3cr@t@db1:5432/postgres"}).encode()
+    znodes = tuple(replace(one, value=member) if one.path.endswith("/members/pg1") else one for one in tree("patroni"))
+    (status,) = await statuses_of(znodes, "patroni")
+    assert isinstance(status.model, Patroni)
+    assert [one.address for one in status.model.members if one.name == "pg1"] == ["db1:5432"]
+
+
 async def test_asab_services_show_their_messages_and_whether_discovery_finds_them() -> None:
     model = await model_of("asab", "asab")
     assert isinstance(model, Services)

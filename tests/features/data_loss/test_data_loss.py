@@ -3,17 +3,22 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from unittest.mock import Mock
 
 import pytest
 
+from tests.support.bus import Bus
 from tests.support.samples import sample
+from tests.support.stores import ONE_ENGINE
 from tests.support.verdicts import view_of
 from zkdash.config.rules import default_rule_settings
 from zkdash.ensemble.samples import ServerRole
+from zkdash.ensemble.topics import SERVERS_SAMPLED
 from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.features.data_loss.positions import DataLoss, Position, Positions, advance_positions, find_loss
 from zkdash.features.data_loss.queries import read_last_positions
 from zkdash.features.data_loss.rules import DATA_LOST, LossStatus
+from zkdash.features.data_loss.service import DataLossService
 from zkdash.history.rows import sample_to_row
 from zkdash.store import Store, server_history
 
@@ -100,3 +105,27 @@ async def test_last_positions_are_read_from_the_history(store: Store) -> None:
         await server_history.add_samples(connection, rows)
 
     assert await store.read(read_last_positions) == {"prod": {"zk1": Position(6, 8), "zk2": Position(6)}}
+
+
+@ONE_ENGINE
+async def test_loss_while_zkdash_was_stopped_is_reported_once(store: Store) -> None:
+    emptied = at_zxids("standalone", 0)
+    (server,) = emptied.samples
+    async with store.begin() as connection:
+        ids = await server_history.find_or_create_server_ids(connection, {("prod", server)})
+        row = sample_to_row(sample(1_000, server, zxid=500)) | {"server_id": ids["prod", server]}
+        await server_history.add_samples(connection, [row])
+
+    bus, on_loss = Bus(), Mock()
+    bus.ensemble.latest = lambda _cluster: emptied
+    no_incidents = Mock(current=lambda _cluster: Mock(groups=()))
+    service = DataLossService(
+        bus, store=store, clusters=bus.clusters, ensemble=bus.ensemble, alerts=no_incidents, on_loss=on_loss
+    )
+    await service.start()
+    for _ in range(2):
+        bus.publish(SERVERS_SAMPLED, ["prod"], list(emptied.samples.values()))
+    await service.stop()
+
+    assert service.get_status("prod").loss == DataLoss(server, before=Position(500), after=Position(0))
+    on_loss.assert_called_once()

@@ -33,7 +33,8 @@ async def test_backup_contains_what_a_running_zkdash_has_just_written(url: str, 
     try:
         add_run(file_of(url), 1)  # still in the -wal file
         assert main(["backup", str(copy), "--store", url]) == 0
-        assert (runs(copy), stat.S_IMODE(copy.stat().st_mode)) == ([1], 0o600)
+        assert runs(copy) == [1]
+        assert stat.filemode(copy.stat().st_mode) == "-rw-------"
         assert main(["restore", str(copy), "--store", url]) == 1
     finally:
         await store.close()

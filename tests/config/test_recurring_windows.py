@@ -36,7 +36,7 @@ def ms(text: str) -> int:
         ("sun 15:00-16:00 America/New_York", "2025-06-15 19:30", True),
     ],
 )
-def test_window_follows_local_time_across_dst(text: str, at: str, open_: bool) -> None:
+def test_window_is_open_on_its_days_and_hours(text: str, at: str, open_: bool) -> None:
     assert parse_windows(text).contains(ms(at)) is open_
 
 

@@ -186,7 +186,7 @@ class Site:
         """Return a page's text, and check its status."""
         async with self.client.get(path, **options) as answer:
             text = await answer.text()
-            assert answer.status == status, text
+            assert answer.status == status, f"{path} answered {answer.status} instead of {status}:\n{text}"
             return text
 
     async def listen(self, *pages: str, **headers: str) -> Any:

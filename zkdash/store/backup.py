@@ -147,7 +147,7 @@ def _find_unused_name(database: Path, suffix: str) -> Path:
 
 
 def _replace_database_file(database: Path, *, new_file: Path, kept_as: Path | None) -> None:
-    """Upsert the new file in the place of the database, which moves to `kept_as` if it exists."""
+    """Put the new file in the place of the database, which moves to `kept_as` if it exists."""
     if kept_as is None:
         copy_owner_and_mode(new_file, database, 0o600)
         for side_file in _list_side_files(database):

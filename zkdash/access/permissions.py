@@ -52,7 +52,7 @@ class Grant:
         if self.is_denial and is_moment_without_cluster(cluster):
             return True  # its files may be those of any cluster
         name = to_cluster_name(cluster)
-        return any(fnmatchcase(name, pattern) for pattern in self.clusters)
+        return name in self.clusters or _matches_any(name, _keep_with_wildcards(self.clusters))
 
     def covers(self, cluster: str, path: str) -> bool:
         """Return whether the grant covers this znode."""
@@ -61,6 +61,12 @@ class Grant:
 
 def _has_wildcards(pattern: str) -> bool:
     return not WILDCARDS.isdisjoint(pattern)
+
+
+@lru_cache(maxsize=1024)
+def _keep_with_wildcards(patterns: tuple[str, ...]) -> tuple[str, ...]:
+    """Return the patterns that aren't plain names. The grants of a filtered share link may name hundreds."""
+    return tuple(filter(_has_wildcards, patterns))
 
 
 def _matches_any(name: str, patterns: Iterable[str]) -> bool:

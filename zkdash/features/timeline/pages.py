@@ -16,7 +16,6 @@ from zkdash.features.timeline.address import RANGE_WORDS, VIEW_WORDS, TimelineAd
 from zkdash.features.timeline.outage_list import find_incident
 from zkdash.features.timeline.story_report import StoryReport
 from zkdash.features.timeline.story_view import (
-    is_for_share_link,
     name_affected_clusters,
     read_visible_report,
     require_event,
@@ -30,6 +29,7 @@ from zkdash.web.components.outage import read_impact
 from zkdash.web.components.outage_page import INCIDENT_PAGE
 from zkdash.web.core import ZKDASH
 from zkdash.web.core.audit import write_audit_entry
+from zkdash.web.core.permissions import is_for_share_link
 from zkdash.web.core.query import check_for_unknown_parameters
 from zkdash.web.core.rendering import fragment, render
 from zkdash.web.core.time_range import TimelineQuery

@@ -16,7 +16,6 @@ from zkdash.features.timeline.evidence import Evidence
 from zkdash.features.timeline.story_report import SIMULTANEOUS_OUTAGE_MS, StoryReport
 from zkdash.timeline.events import Event
 from zkdash.web.core import ZKDASH
-from zkdash.web.core.permissions import current_person
 from zkdash.web.core.query import find_by_id
 from zkdash.web.core.visibility import Visible, visible_to
 from zkdash.zookeeper.states import State
@@ -24,12 +23,6 @@ from zkdash.zookeeper.states import State
 LOST_SESSION_MARGIN_MS = 30_000
 """How long after an outage sessions still count as lost in it. An election starts the time of each session again."""
 MAX_LOSSES = 50
-
-
-def is_for_share_link(request: web.Request) -> bool:
-    """Return whether a page is rendered for a share link."""
-    person = current_person(request)
-    return person is not None and person.via == "share"
 
 
 async def require_event(request: web.Request) -> Event:

@@ -19,6 +19,8 @@ PERSON: web.RequestKey[Person | None] = web.RequestKey("person")
 SIGN_IN_MESSAGE = "Sign in to see this."
 NEEDS_TOKEN = "Sign in, or send a valid API token: Authorization: Bearer zkd_…"  # noqa: S105 - an example
 PATHS_FOR_PROGRAMS = ("/api/", "/live", "/metrics")
+PATHS_FOR_OUTSIDERS = ("/s/", "/status/", "/static/", "/favicon.", "/healthz", "/readyz")
+"""A proxy may open only these to people outside the team, even if zkdash itself has no sign-in."""
 MAX_RETURN_URL_LENGTH = 2000
 
 
@@ -107,6 +109,17 @@ def get_permissions(request: web.Request) -> Permissions:
     """Return the permissions of the user who sent the request; NO_PERMISSIONS if unknown."""
     person = current_person(request)
     return NO_PERMISSIONS if person is None else person.permissions
+
+
+def is_for_share_link(request: web.Request) -> bool:
+    """Return whether a page is rendered for a share link."""
+    person = current_person(request)
+    return person is not None and person.via == "share"
+
+
+def is_for_outsiders(request: web.Request) -> bool:
+    """Return whether the response is meant for people outside the team, whoever has sent the request."""
+    return is_for_share_link(request) or path_without_base(request).startswith(PATHS_FOR_OUTSIDERS)
 
 
 def require_operator(person: Person, cluster: str) -> None:

@@ -99,6 +99,22 @@ def test_client_is_the_last_hop_before_the_trusted_proxies() -> None:
     assert (find_client_address([], networks), find_client_address(["203.0.113.9, unknown"], networks)) == ("", "")
 
 
+@pytest.mark.parametrize(
+    ("header", "address"),
+    [
+        ("198.51.100.7:4711", "198.51.100.7"),
+        ("203.0.113.9, 198.51.100.7:4711, 10.0.0.2:80", "198.51.100.7"),
+        ("[2001:db8::1]:4711", "2001:db8::1"),
+        ("2001:db8::1:47110", "2001:db8::1"),
+        ("2001:db8::1:4711", "2001:db8::1:4711"),
+        ("203.0.113.9, unknown:4711", ""),
+        ("198.51.100.7:http", ""),
+    ],
+)
+def test_forwarded_address_may_have_a_port(header: str, address: str) -> None:
+    assert find_client_address([header], ELSEWHERE) == address
+
+
 def test_address_matches_only_networks_of_its_ip_version() -> None:
     networks = (ipaddress.ip_network("10.0.0.0/8"), ipaddress.ip_network("fd00::/8"))
     inside = ("10.1.2.3", "::ffff:10.1.2.3", "fd00::1", "fd00::1%eth0")

@@ -82,13 +82,20 @@ def _is_valid_host(host: str) -> bool:
 
 def find_client_address(lines: list[str], proxies: tuple[Network, ...]) -> str:
     """Return the last address in X-Forwarded-For that isn't a trusted proxy. Clients can forge earlier ones."""
-    hops = [hop.strip().strip("[]") for hop in ",".join(lines).split(",") if hop.strip()]
+    hops = [_remove_port(hop.strip()) for hop in ",".join(lines).split(",") if hop.strip()]
     for hop in reversed(hops):
         if not _is_ip_address(hop):
             return ""
         if not is_in_networks(hop, proxies):
             return hop
     return hops[0] if hops else ""
+
+
+def _remove_port(hop: str) -> str:
+    """Return the address in 192.0.2.1:4711 or [2001:db8::1]:4711. What is a valid address as a whole has no port."""
+    address, _, port = hop.rpartition(":")
+    has_port = port.isdecimal() and not _is_ip_address(hop)
+    return (address if has_port else hop).strip("[]")
 
 
 def _get_last_header_value(lines: list[str]) -> str:

@@ -94,3 +94,18 @@ def test_grant_for_an_unknown_name_causes_a_warning(configured: Configured, text
 def test_grants_cause_a_warning_if_nobody_signs_in(configured: Configured) -> None:
     (line,) = configured("[grant:one]\nusers = *\nrole = none\n").warnings
     assert "[grant:one]: this grant applies to nobody, because nobody signs in" in line
+
+
+def test_grant_for_groups_without_a_groups_claim_is_warned_of(configured: Configured) -> None:
+    text = """\
+    [zookeeper:prod]
+    servers = localhost:2181
+    [access]
+    sign_in = oidc
+    issuer = https://sso.example
+    client_id = zkdash
+    groups_claim =
+    [grant:ops]
+    groups = ops
+    """
+    assert "set [access] groups_claim" in str(configured(text).warnings)

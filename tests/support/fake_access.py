@@ -12,6 +12,7 @@ class FakeAccess:
     """A fake AccessService that identifies everybody as the person set by the test."""
 
     crowded = ""
+    missing_groups = None
     person: Person | None = None
 
     def __init__(self) -> None:

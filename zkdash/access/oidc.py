@@ -9,7 +9,7 @@ import hashlib
 import hmac
 import secrets
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote, urlencode, urlsplit
@@ -17,8 +17,10 @@ from urllib.parse import quote, urlencode, urlsplit
 import aiohttp
 import orjson
 
+from zkdash.access.groups import list_group_names, read_groups_claim
 from zkdash.alerts.notifiers.http import find_proxy
 from zkdash.common.bodies import read_body
+from zkdash.common.log import RepeatedWarning, get_logger
 from zkdash.common.tasks import TimedCache
 from zkdash.config.access import OidcConfig
 from zkdash.config.values import is_loopback
@@ -42,6 +44,12 @@ SIGN_IN_TIMEOUT_S = 600
 ALGORITHMS = ("RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512", "EdDSA", "Ed25519")
 """Only signatures with the provider's own keys: neither "none" nor HMAC with the client secret."""
 CLOCK_SKEW_LEEWAY_S = 60
+MAX_TOKEN_HEADER_BYTES = 32_768
+"""Enough for a certificate chain (x5c)."""
+MAX_ERROR_CHARS = 300
+GROUPS_SCOPE = "groups"
+L = get_logger(__name__)
+_warn_of_failed_userinfo = RepeatedWarning(L, "The OpenID provider's userinfo can't be read. The ID token is enough.")
 
 
 class SignInRejected(Exception):
@@ -52,16 +60,20 @@ class UnusableClaims(SignInRejected):
     """The user has signed in, but what the provider says about them can't be used. The message is for the user."""
 
 
+class ScopeRefused(SignInRejected):
+    """The provider's error may mean that this client isn't allowed to request one of the scopes."""
+
+
 class UnknownKey(SignInRejected):
     """The ID token is signed with a key that isn't among the provider's last fetched keys."""
 
 
 @dataclass(frozen=True, slots=True)
 class Identity:
-    """The name and groups of a user, from the provider."""
+    """The name and groups of a user, from the provider. `groups` is None if it sent no such claim."""
 
     name: str
-    groups: tuple[str, ...]
+    groups: tuple[str, ...] | None
 
 
 def read_identity(claims: Mapping[str, Any], config: OidcConfig) -> Identity:
@@ -84,26 +96,18 @@ def _read_user_name(claims: Mapping[str, Any], config: OidcConfig) -> str:
     return name.strip()
 
 
-def _read_groups(claims: Mapping[str, Any], config: OidcConfig) -> tuple[str, ...]:
-    value = _find_claim(claims, config.groups_claim)
-    if isinstance(value, str):
-        value = [value] if "=" in value else value.split(",")  # a name from LDAP may have commas
-    names = value if isinstance(value, (list, dict)) else ()  # Zitadel sends an object whose keys are the roles
-    groups = clean_group_names(name for name in names if isinstance(name, str) and name.isprintable())
+def _read_groups(claims: Mapping[str, Any], config: OidcConfig) -> tuple[str, ...] | None:
+    if not config.groups_claim:
+        return None
+    claim = _find_claim(claims, config.groups_claim)
+    groups = None if claim is None else read_groups_claim(claim)
 
-    are_groups_omitted = value is None and (
-        config.groups_claim in claims.get("_claim_names", ()) or "hasgroups" in claims
-    )
-    if config.groups_claim and (are_groups_omitted or len(groups) > MAX_GROUPS):
+    # Entra marks the token of a user who has too many groups.
+    is_marked = config.groups_claim in (claims.get("_claim_names") or ())
+    are_groups_omitted = (is_marked and not claim) or ("hasgroups" in claims and claim is None)
+    if are_groups_omitted or len(list_group_names(groups or ())) > MAX_GROUPS:
         raise UnusableClaims("you are in more groups than the provider sends, so an admin has to limit them for zkdash")
     return groups
-
-
-def clean_group_names(names: Iterable[str]) -> tuple[str, ...]:
-    """Return the names of a user's groups. Keycloak sends ops as /ops, which is returned as both."""
-    groups = [name.strip() for name in names if name.strip()]
-    without_slash = [group.removeprefix("/") for group in groups if group.startswith("/")]
-    return tuple(dict.fromkeys(groups + without_slash))
 
 
 def _find_claim(claims: Mapping[str, Any], name: str) -> Any:
@@ -129,6 +133,8 @@ class Flow:
     nonce: str = field(default_factory=lambda: secrets.token_urlsafe(32))
     verifier: str = field(default_factory=lambda: secrets.token_urlsafe(48))
     at: int = field(default_factory=lambda: int(time.time()))
+    adds_groups_scope: bool = False
+    """Whether zkdash requests the scope for groups although it isn't configured."""
 
     def to_cookie(self) -> str:
         return base64.urlsafe_b64encode(orjson.dumps(asdict(self))).decode()
@@ -150,10 +156,24 @@ def check_response(query: Mapping[str, str], flow: Flow) -> None:
     """Raise SignInRejected unless the response belongs to this sign-in and has a code."""
     if not hmac.compare_digest(query.get("state", "").encode(), flow.state.encode()):
         raise SignInRejected("the state belongs to another browser")
-    if error := query.get("error"):
-        raise SignInRejected(f"the provider says {''.join(filter(str.isprintable, error))[:100]}")
+    if query.get("error"):
+        raise _read_error(query, "the provider says")
     if not query.get("code"):
         raise SignInRejected("the response has no code")
+
+
+def _read_error(response: Mapping[str, Any], introduction: str) -> SignInRejected:
+    """Return the exception for an error response (RFC 6749, sections 4.1.2.1 and 5.2)."""
+    code = response.get("error", "")
+    description = response.get("error_description")
+    text = f"{code} ({description})" if description else f"{code}"
+    message = f"{introduction} {''.join(filter(str.isprintable, text[:MAX_ERROR_CHARS]))}"
+
+    # Not all providers say invalid_scope. A plain access_denied doesn't count, because the user may have declined.
+    names_scope_or_policy = "scope" in text.lower() or "policy" in text.lower()
+    if names_scope_or_policy or code in ("invalid_request", "unauthorized_client"):
+        return ScopeRefused(message)
+    return SignInRejected(message)
 
 
 class Provider:
@@ -165,6 +185,13 @@ class Provider:
         self._keys: KeySet | None = None
         self._keys_fetched_at = 0.0
 
+    async def can_add_groups_scope(self) -> bool:
+        """Return whether the provider offers a scope for groups that the configured scopes lack."""
+        if not self.config.groups_claim or GROUPS_SCOPE in self.config.scopes.split():
+            return False
+        offered = (await self._get_metadata()).get("scopes_supported")
+        return isinstance(offered, list) and GROUPS_SCOPE in offered
+
     async def build_sign_in_url(self, flow: Flow, redirect_uri: str) -> str:
         """Return the URL where the browser signs in."""
         metadata = await self._get_metadata()
@@ -173,7 +200,7 @@ class Provider:
             "response_type": "code",
             "client_id": self.config.client_id,
             "redirect_uri": redirect_uri,
-            "scope": self.config.scopes,
+            "scope": f"{self.config.scopes} {GROUPS_SCOPE}" if flow.adds_groups_scope else self.config.scopes,
             "state": flow.state,
             "nonce": flow.nonce,
             "code_challenge": challenge,
@@ -183,7 +210,9 @@ class Provider:
         endpoint = metadata["authorization_endpoint"]
         return f"{endpoint}{'&' if '?' in endpoint else '?'}{urlencode(query)}"
 
-    async def complete_sign_in(self, query: Mapping[str, str], flow: Flow, redirect_uri: str) -> Identity:
+    async def complete_sign_in(
+        self, query: Mapping[str, str], flow: Flow, redirect_uri: str, *, needs_groups: bool = True
+    ) -> Identity:
         """Return the user who signed in. Call `check_response` first. Raises SignInRejected."""
         metadata = await self._get_metadata()
         if query.get("iss", metadata["issuer"]) != metadata["issuer"]:
@@ -192,15 +221,39 @@ class Provider:
         tokens = await self._exchange_code_for_tokens(query["code"], flow, redirect_uri)
         claims = await self._verify_with_current_keys(tokens.get("id_token"), flow.nonce)
 
-        needed_claims = {self.config.user_claim, self.config.groups_claim}
-        if any(_find_claim(claims, name) is None for name in needed_claims) and "userinfo_endpoint" in metadata:
-            userinfo = await self._request_json(
-                metadata["userinfo_endpoint"], authorization=f"Bearer {tokens.get('access_token', '')}"
-            )
-            if userinfo.get("sub") != claims["sub"]:
-                raise SignInRejected("the userinfo belongs to another user")
-            claims = userinfo | claims
+        try:
+            claims = await self._complete_from_userinfo(claims, tokens.get("access_token", ""))
+        except ProviderDown as error:
+            needed_claims = [self.config.user_claim]
+            if needs_groups and self.config.groups_claim:
+                needed_claims.append(self.config.groups_claim)
+            for name in needed_claims:
+                if _find_claim(claims, name) is None:
+                    raise ProviderDown(f"the ID token has no claim {name}, and userinfo failed: {error}") from None
+            _warn_of_failed_userinfo(error=f"{error}")
         return read_identity(claims, self.config)
+
+    async def _complete_from_userinfo(self, claims: dict[str, Any], access_token: str) -> dict[str, Any]:
+        """Return an ID token's claims. Those that are missing or empty there come from the userinfo endpoint."""
+        used_claims = [name for name in (self.config.user_claim, self.config.groups_claim) if name]
+        if self.config.user_claim == "email":
+            used_claims.append("email_verified")
+        missing_claims = [name for name in used_claims if _find_claim(claims, name) in (None, "", [])]
+        endpoint = (await self._get_metadata()).get("userinfo_endpoint")
+        if not missing_claims or endpoint is None:
+            return claims
+
+        userinfo = await self._request_json(endpoint, authorization=f"Bearer {access_token}")
+        if "sub" not in userinfo:
+            raise ProviderDown("the response names no user")
+        if userinfo["sub"] != claims["sub"]:
+            raise SignInRejected("the userinfo belongs to another user")
+
+        completed = userinfo | claims
+        for name in missing_claims:
+            if (value := _find_claim(userinfo, name)) is not None:
+                completed[name] = value
+        return completed
 
     async def _exchange_code_for_tokens(self, code: str, flow: Flow, redirect_uri: str) -> dict[str, Any]:
         metadata = await self._get_metadata()
@@ -266,7 +319,7 @@ class Provider:
             raise ProviderDown("its metadata names another issuer")
 
         endpoints = ["authorization_endpoint", "token_endpoint", "jwks_uri"]
-        if "userinfo_endpoint" in metadata:
+        if metadata.get("userinfo_endpoint") is not None:
             endpoints.append("userinfo_endpoint")
         for name in endpoints:
             if not _is_secure_url(metadata.get(name)):
@@ -297,14 +350,18 @@ class Provider:
                     raise ProviderDown(f"{urlsplit(url).netloc} redirects to an address that is not https")
                 body = await read_body(final_response, MAX_RESPONSE_BYTES)
                 status = final_response.status
-            content = orjson.loads(body)
         except (aiohttp.ClientError, TimeoutError, ValueError) as error:
-            raise ProviderDown(f"{urlsplit(url).netloc}: {error or type(error).__name__}") from None
+            raise ProviderDown(f"{urlsplit(url).netloc}: {str(error) or type(error).__name__}") from None
 
+        content = None
+        with contextlib.suppress(ValueError):
+            content = orjson.loads(body)
+        if not isinstance(content, dict):
+            raise ProviderDown(f"{urlsplit(url).netloc} answers {status} without a JSON object")
         if form is not None and 400 <= status < 500:
-            reason = content.get("error") if isinstance(content, dict) else ""
-            raise SignInRejected(f"the provider rejected the code: {reason}")
-        if status != 200 or not isinstance(content, dict):
+            # Its description isn't logged, because it may repeat the code or the client secret.
+            raise _read_error({"error": content.get("error", "")}, "the provider rejected the code:")
+        if status != 200:
             raise ProviderDown(f"{urlsplit(url).netloc} answers {status}")
         return content
 
@@ -320,7 +377,7 @@ def _is_secure_url(url: object) -> bool:
 def verify_id_token(id_token: str, keys: KeySet, issuer: str, client_id: str, nonce: str) -> dict[str, Any]:
     """Return the claims of a valid ID token. Raises SignInRejected."""
     from joserfc import jwt
-    from joserfc.errors import InvalidKeyIdError, JoseError
+    from joserfc.errors import JoseError
 
     registry = jwt.JWTClaimsRegistry(
         leeway=CLOCK_SKEW_LEEWAY_S,
@@ -332,10 +389,8 @@ def verify_id_token(id_token: str, keys: KeySet, issuer: str, client_id: str, no
         sub={"essential": True},
     )
     try:
-        claims = jwt.decode(id_token, keys, algorithms=ALGORITHMS).claims
+        claims = _read_signed_claims(id_token, keys)
         registry.validate(claims)
-    except InvalidKeyIdError:
-        raise UnknownKey("the ID token is signed by an unknown key") from None
     except (JoseError, ValueError, TypeError) as error:
         raise SignInRejected(f"the ID token is invalid: {error}") from None
 
@@ -344,3 +399,25 @@ def verify_id_token(id_token: str, keys: KeySet, issuer: str, client_id: str, no
     if authorized_party != client_id:
         raise SignInRejected("the ID token was issued for another client")
     return claims
+
+
+def _read_signed_claims(id_token: str, keys: KeySet) -> dict[str, Any]:
+    """Return the claims of a token that one of the keys has signed. Raises UnknownKey and joserfc's errors."""
+    from joserfc import errors, jws, jwt
+
+    # Unknown fields in the header are ignored unless it lists them as critical (RFC 7515, section 4).
+    registry = jws.JWSRegistry(algorithms=ALGORITHMS, strict_check_header=False)
+    registry.max_header_length = MAX_TOKEN_HEADER_BYTES
+    key_id = jws.extract_compact(id_token.encode(), registry=registry).headers().get("kid")
+
+    wrong_key_errors = (
+        errors.BadSignatureError,
+        errors.InvalidKeyTypeError,
+        errors.InvalidKeyCurveError,
+        errors.KeyParameterError,
+    )
+    for key in keys:
+        if key_id in (None, key.kid):  # a token needn't name its key, and several keys may have the same id
+            with contextlib.suppress(*wrong_key_errors):
+                return jwt.decode(id_token, key, registry=registry).claims
+    raise UnknownKey("the ID token is signed by an unknown key")

@@ -6,13 +6,16 @@ import asyncio
 import ipaddress
 import time
 from collections.abc import Callable, Collection, Iterable
-from functools import lru_cache, partial
+from functools import lru_cache
 
 import orjson
 from aiohttp import web
 
 from zkdash.access.audit import AuditLog
-from zkdash.access.oidc import CODES_PER_ADDRESS, CODES_PER_MINUTE, Provider, clean_group_names
+from zkdash.access.group_readings import GroupReadings
+from zkdash.access.groups import list_group_names, read_groups_header
+from zkdash.access.missing_groups import MissingGroups
+from zkdash.access.oidc import CODES_PER_ADDRESS, CODES_PER_MINUTE, Provider
 from zkdash.access.passwords import PasswordQueue, Passwords, TooManySignIns, Users, fingerprint_password
 from zkdash.access.permissions import (
     ANONYMOUS,
@@ -52,6 +55,9 @@ EXPIRED_TOKEN_RETENTION_MS = 7 * 86_400_000
 """How long expired tokens are kept in the list."""
 MAX_CACHED_PEOPLE = 10_000
 """The number of people whose permissions, and groups from a proxy, are cached."""
+LOGGED_REFUSALS_PER_ADDRESS = 60
+LOGGED_REFUSALS_PER_MINUTE = 300
+"""How many refused OpenID sign-ins per minute get a log line of their own, for each address and in total."""
 REMOVED_REASON = "removed from the users file"
 BEARER_PREFIX = "bearer "
 LIVE_PATH_SUFFIX = "/live"
@@ -159,8 +165,7 @@ def _read_proxy_headers(request: web.Request, config: AccessConfig) -> tuple[str
     if not name or len(name) > MAX_PROXY_NAME_CHARS or not name.isprintable():
         return None
 
-    group_list = ",".join(request.headers.getall(config.groups_header, []))
-    return name, clean_group_names(group_list.split(","))
+    return name, read_groups_header(request.headers.getall(config.groups_header, []))
 
 
 def _read_bearer_token(request: web.Request) -> str:
@@ -188,11 +193,13 @@ class AccessService(Service):
 
         self.sessions = Sessions(store)
         self.tokens = Tokens(store)
+        self.missing_groups = MissingGroups(bus, store, config().access)
         self.throttle = Throttle(time.monotonic)
         self.oidc_code_limit = RateLimit(
             CODES_PER_ADDRESS, CODES_PER_MINUTE, period_s=60.0, is_known=self.throttle.is_known
         )
         """Limits codes from the OpenID provider, because checking one takes a request to it."""
+        self.refusal_log_limit = RateLimit(LOGGED_REFUSALS_PER_ADDRESS, LOGGED_REFUSALS_PER_MINUTE, period_s=60.0)
         self.crowded = ""
         """An address from which zkdash accepts no more connections, probably because it's a proxy's; else empty."""
 
@@ -230,8 +237,9 @@ class AccessService(Service):
 
     def _apply_config(self, config: AccessConfig) -> None:
         self.config = config
-        grants = tuple(map(self._build_grant, config.grants))
-        self._cached_permissions = lru_cache(MAX_CACHED_PEOPLE)(partial(permissions_for, grants))
+        self._grants = tuple(map(self._build_grant, config.grants))
+        self._cached_permissions = lru_cache(MAX_CACHED_PEOPLE)(self._compute_permissions)
+        self.missing_groups.config = config
         self.users.apply_config(config)
         self.sessions.set_normalizer(config.normalize)
         self.tokens.set_normalizer(config.normalize)
@@ -254,7 +262,25 @@ class AccessService(Service):
 
     def permissions(self, user: str, groups: tuple[str, ...] = ()) -> Permissions:
         """Return somebody's current permissions."""
-        return self._cached_permissions(self.config.normalize(user), tuple(map(self.config.normalize, groups)))
+        return self._cached_permissions(self.config.normalize(user), groups)
+
+    def _compute_permissions(self, user: str, groups: tuple[str, ...]) -> Permissions:
+        names = [self.normalize(name) for name in list_group_names(groups)]
+        permissions = permissions_for(self._grants, user, names)
+        if self.config.sign_in == "basic" or not self.config.denies_groups:
+            return permissions
+        return Permissions(permissions.grants | self._find_plausible_denials(groups))
+
+    def _find_plausible_denials(self, groups: tuple[str, ...]) -> set[Grant]:
+        """Return the denials that apply in any reading of the groups from a proxy or provider."""
+        readings = GroupReadings(groups, self.normalize)
+        denials = set()
+        for grant, written in zip(self._grants, self.config.grants, strict=True):
+            # `grant.groups` also has the pieces into which older versions cut a name. These only match exactly.
+            patterns = map(self.normalize, written.groups)
+            if grant.is_denial and any(map(readings.may_include, patterns)):
+                denials.add(grant)
+        return denials
 
     def current_groups(self, user: str, groups: tuple[str, ...], via: str) -> tuple[str, ...] | None:
         """Return somebody's current groups; None if they can no longer sign in.
@@ -331,6 +357,7 @@ class AccessService(Service):
             return None
         name, groups = name_and_groups
         name = self.config.normalize(name)
+        self.missing_groups.record(name, were_sent=self.config.groups_header in request.headers)
 
         if self._proxy_groups_by_user.get(name) != groups:
             if len(self._proxy_groups_by_user) >= MAX_CACHED_PEOPLE:
@@ -505,6 +532,7 @@ class AccessService(Service):
             await self._revoke_access_of_removed_users()
             await self.sessions.save_changes()
             await self.tokens.save_changes()
+            await self.missing_groups.refresh()
         except StoreUnavailable as error:
             L.warning("Sessions can't be saved.", struct_data={"error": f"{error}"})
 

@@ -135,7 +135,7 @@ class OidcConfig:
     client_secret: str = option("client_secret", "", str, secret=True, from_file=True)
     """The client secret, if there is one."""
     scopes: str = option("scopes", "openid profile email", _parse_scopes)
-    """The requested scopes, separated by spaces."""
+    """The requested scopes, separated by spaces. zkdash adds groups if grants use groups and the provider offers it."""
     user_claim: str = option("user_claim", "preferred_username", str, form=Form.WORD)
     """The claim with the user's name, such as email or sub."""
     groups_claim: str = option("groups_claim", "groups", str, form=Form.WORD)
@@ -186,6 +186,14 @@ class AccessConfig:
     """Every session ends after this time."""
     token_lifetime_s: float = option("token_lifetime", "365d", partial(values.seconds, low=DAY_S, high=3660 * DAY_S))
     """The longest lifetime of an API token."""
+
+    @property
+    def uses_groups(self) -> bool:
+        return any(grant.groups for grant in self.grants)
+
+    @property
+    def denies_groups(self) -> bool:
+        return any(grant.groups and grant.role == "none" for grant in self.grants)
 
     def normalize(self, name: str) -> str:
         """Normalize the name of a user or group to the spelling that zkdash compares and shows."""
@@ -247,6 +255,8 @@ def _warn_of_grant_without_effect(
 
     if advice := values.unmatched(grant.clusters or ("(empty)",), clusters, "cluster"):
         document.warning(section, "clusters", advice)
+    if grant.groups and config.oidc is not None and not config.oidc.groups_claim:
+        document.warning(section, "groups", "nobody is in these groups: set [access] groups_claim, which is empty")
     if config.sign_in != "basic":
         return  # only the users file lists all users and groups
 

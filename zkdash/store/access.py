@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 from dataclasses import dataclass
 
-from sqlalchemy import Column, Table, delete, func, insert, or_, select, update
+from sqlalchemy import Column, ColumnElement, Table, delete, func, insert, or_, select, update
 
 from zkdash.store.queries import delete_first, fetch, update_row
 from zkdash.store.rows import Row
@@ -143,8 +143,26 @@ async def change_groups(
     """Update the user's groups (JSON) in their sessions, tokens and share links."""
     for table, owner in ((sessions, sessions.c.who), (tokens, tokens.c.who), (shares, shares.c.made_by)):
         names = await find_spellings(connection, owner, [user], normalize)
-        conditions = (owner.in_(names), table.c.via == via, table.c.groups != groups)
+        conditions = (owner.in_(names), _was_created_via(table, via), table.c.groups != groups)
         await connection.execute(update(table).where(*conditions).values(groups=groups))
+
+
+async def find_owners_without_groups(connection: Connection, via: str, now: int) -> list[str]:
+    """Return the users who have a valid session, token or share link without any groups."""
+    owners: list[str] = []
+    for table, owner, is_valid in (
+        (sessions, sessions.c.who, sessions.c.ends_at > now),
+        (tokens, tokens.c.who, tokens.c.ends_at > now),
+        (shares, shares.c.made_by, (shares.c.expires_at > now) & shares.c.revoked_at.is_(None)),
+    ):
+        query = select(owner).distinct().where(table.c.groups == "[]", _was_created_via(table, via), is_valid)
+        owners.extend(await connection.scalars(query))
+    return owners
+
+
+def _was_created_via(table: Table, via: str) -> ColumnElement[bool]:
+    """Tokens could create share links before 1.0. These belong to the token's owner, whatever the sign-in method."""
+    return table.c.via.in_((via, "token"))
 
 
 async def remove_rows(connection: Connection, table: Table, row_ids: Collection[str | int]) -> None:

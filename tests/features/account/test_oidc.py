@@ -20,6 +20,7 @@ from joserfc.jwk import KeySet, OctKey, RSAKey
 from tests.support.pieces import HandlerInPieces
 from tests.support.signed import GRANTS, OURS, actions
 from tests.support.site import Site, running_site
+from zkdash.access.groups import list_group_names
 from zkdash.access.oidc import (
     CODES_PER_ADDRESS,
     Flow,
@@ -270,16 +271,19 @@ def test_sign_in_cookie_is_validated() -> None:
 
 def test_identity_comes_from_configured_claims() -> None:
     config = OidcConfig(ISSUER, CLIENT)
-    assert read_identity({"preferred_username": "ada", "groups": ["a", 1, "b"]}, config) == Identity("ada", ("a", "b"))
+    assert read_identity({"preferred_username": "ada", "groups": ["a", "b"]}, config) == Identity("ada", ("a", "b"))
     assert read_identity({"preferred_username": "ada", "groups": "a"}, config) == Identity("ada", ("a",))
-    for sent in ("a, b", {"a": {"1": "org"}, "b": {}}, ["a", "b"]):
-        assert read_identity({"preferred_username": "ada", "groups": sent}, config).groups == ("a", "b")
+    for sent in ("a, b", {"a": {"1": "org"}, "b": {}}, ["a", 1, "b"]):
+        assert list_group_names(read_identity({"preferred_username": "ada", "groups": sent}, config).groups) == [
+            "a",
+            "b",
+        ]
     in_ldap = "CN=a,OU=b"
     assert read_identity({"preferred_username": "ada", "groups": in_ldap}, config).groups == (in_ldap,)
     nested = replace(config, groups_claim="realm_access.roles")
     assert read_identity({"preferred_username": "ada", "realm_access": {"roles": ["a"]}}, nested).groups == ("a",)
     by_mail = replace(config, user_claim="email")
-    assert read_identity({"email": "ada@h", "email_verified": True}, by_mail) == Identity("ada@h", ())
+    assert read_identity({"email": "ada@h", "email_verified": True}, by_mail) == Identity("ada@h", None)
     for claims, by in (
         ({}, config),
         ({"preferred_username": ""}, config),

@@ -7,6 +7,7 @@ from typing import Any
 
 from aiohttp import web
 
+from zkdash.access.groups import list_group_names
 from zkdash.access.permissions import Person, Role
 from zkdash.access.service import AccessService
 from zkdash.common.spans import DAY_MS
@@ -62,6 +63,7 @@ def _render_account(request: web.Request, person: Person, **overrides: Any) -> w
         request,
         "account/page.html",
         person=person,
+        groups=list_group_names(person.groups),
         sessions=access.sessions.list_entries(person.name) if person.via != "proxy" else [],
         tokens=access.tokens.list_entries(person.name),
         roles=[role.word for role in Role if role <= person.role],

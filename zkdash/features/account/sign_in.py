@@ -13,6 +13,7 @@ from zkdash.access.oidc import (
     Flow,
     Provider,
     ProviderDown,
+    ScopeRefused,
     SignInRejected,
     UnusableClaims,
     check_response,
@@ -40,6 +41,10 @@ TOO_MANY_FAILURES = "Too many sign-ins from your network have failed. Try again 
 
 
 _warn_provider_down = RepeatedWarning(L, "The OpenID provider is down.")
+_warn_of_many_refusals = RepeatedWarning(L, "Too many OpenID sign-ins are refused to log each of them.")
+_warn_of_refused_scope = RepeatedWarning(
+    L, "The OpenID provider may have refused the scope groups, so zkdash retries without it. Allow it for this client."
+)
 _warn_too_many_failures = RepeatedWarning(
     L, "Too many failed sign-ins: the OpenID provider isn't asked about this one."
 )
@@ -130,10 +135,17 @@ def redirect_after_sign_out(request: web.Request) -> web.Response:
 
 async def start_oidc_sign_in(request: web.Request) -> web.StreamResponse:
     """GET /sign-in/start?next="""
-    provider = _require_provider(request)
     next_url = safe_return_url(Query(request, ("next",)).text("next"))
-    flow = Flow(next_url if len(next_url) <= MAX_NEXT_URL_CHARS else url_for("/"))
+    return await _redirect_to_provider(request, next_url, wants_groups=request.app[ZKDASH].config.access.uses_groups)
+
+
+async def _redirect_to_provider(request: web.Request, next_url: str, *, wants_groups: bool) -> web.Response:
+    provider = _require_provider(request)
     try:
+        flow = Flow(
+            after=next_url if len(next_url) <= MAX_NEXT_URL_CHARS else url_for("/"),
+            adds_groups_scope=wants_groups and await provider.can_add_groups_scope(),
+        )
         provider_url = await provider.build_sign_in_url(flow, _build_redirect_uri(request))
     except ProviderDown as error:
         _warn_provider_down(issuer=provider.config.issuer, error=f"{error}")
@@ -163,22 +175,40 @@ async def finish_oidc_sign_in(request: web.Request) -> web.StreamResponse:
             response = _render_sign_in(request, next_url, status=429, problem=TOO_MANY_FAILURES)
             response.headers["Retry-After"] = "60"
             return response
-        identity = await provider.complete_sign_in(query, flow, _build_redirect_uri(request))
+        identity = await provider.complete_sign_in(
+            query, flow, _build_redirect_uri(request), needs_groups=access.config.uses_groups
+        )
     except SignInRejected as error:
+        if isinstance(error, ScopeRefused) and flow.adds_groups_scope:
+            # This isn't remembered for other sign-ins, because anybody can send such an error.
+            _warn_of_refused_scope(error=f"{error}")
+            return await _redirect_to_provider(request, next_url, wants_groups=False)
+        _log_refusal(request, error)
         await access.audit.record("sign-in-failed", None, "oidc", address=address, reason=f"{error}")
         reason = f"Signing in failed: {error}." if isinstance(error, UnusableClaims) else PROVIDER_REFUSED
         response = _render_sign_in(request, next_url, status=403, problem=reason)
     except ProviderDown as error:
         _warn_provider_down(issuer=provider.config.issuer, error=f"{error}")
+        _log_refusal(request, error)
         response = _render_sign_in(request, next_url, status=503, problem=PROVIDER_IS_DOWN)
     else:
         access.oidc_code_limit.forgive(address)
-        access.throttle.trust(access.config.normalize(identity.name), address)
-        _, secret = await start_session(access, identity.name, identity.groups, via="oidc", request=request)
+        user = access.config.normalize(identity.name)
+        access.throttle.trust(user, address)
+        access.missing_groups.record(user, were_sent=identity.groups is not None)
+        _, secret = await start_session(access, identity.name, identity.groups or (), via="oidc", request=request)
         response = _redirect_with_session_cookie(request, secret, next_url)
 
     response.del_cookie(_get_flow_cookie_name(request), **_build_cookie_options(request))
     return response
+
+
+def _log_refusal(request: web.Request, error: Exception) -> None:
+    address = request.remote or ""
+    if request.app[ZKDASH].access.refusal_log_limit.allows(address):
+        L.warning("An OpenID sign-in was refused.", struct_data={"address": address, "reason": f"{error}"})
+    else:
+        _warn_of_many_refusals(address=address, reason=f"{error}")
 
 
 def _may_lose_secure_cookie(request: web.Request) -> bool:

@@ -260,6 +260,7 @@ def _build_common_context(request: web.Request) -> dict[str, Any]:
         "own": read_pinned_and_recent_clusters(request),
         "rail_views": request.get(RAIL_VIEWS, ()),
         "moment_notes": request.get(MOMENT_NOTES, ""),
+        "missing_groups": request.app[ZKDASH].access.missing_groups if person and person.is_admin else None,
         "now": now_ms(),
         "has_file": bool(request.app[ZKDASH].config.files),
         "here": page_url,

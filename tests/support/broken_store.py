@@ -14,11 +14,11 @@ from zkdash.store.errors import StoreUnavailable
 
 
 @contextmanager
-def away(store: Store) -> Iterator[None]:
+def away(store: Store, message: str = "connection refused") -> Iterator[None]:
     """Make the store unreachable for a while."""
 
     def refuse(_engine: object) -> NoReturn:
-        raise StoreUnavailable("connection refused")
+        raise StoreUnavailable(message)
 
     with mock.patch.object(store, "_engine_for", refuse):
         yield

@@ -15,6 +15,7 @@ from zkdash.features.clusters import chart_data
 from zkdash.features.clusters.chart_data import DISPLAY_TITLES, ChartKind, ChartQuery, ChartSeries, Point
 from zkdash.features.clusters.chart_marks import read_lanes
 from zkdash.web.core import ZKDASH, query
+from zkdash.web.core.failures import redact_store_error
 from zkdash.web.core.formatting import format_value
 from zkdash.web.core.rendering import render
 from zkdash.web.core.time_range import RANGE_WORDS
@@ -95,7 +96,7 @@ async def show_charts(request: web.Request) -> web.Response:
         servers=all_servers,
         selected_servers=servers,
         is_probed=ensemble is None or ensemble.verdict.health is not Health.NOT_PROBED,
-        history_error=dashboard.history.trouble,
+        history_error=redact_store_error(request, dashboard.history.trouble),
         history_size=dashboard.history.size(),
         resolution=f"{format_duration(until - since)}; drag to zoom",
         lanes=lanes,

@@ -29,7 +29,7 @@ from zkdash.web.components.numbers import compute_numbers
 from zkdash.web.components.outage import OutageContext
 from zkdash.web.components.slots import CLUSTER_PAGE, CLUSTER_WARNINGS, render_slot
 from zkdash.web.core import ZKDASH
-from zkdash.web.core.failures import read_or_none
+from zkdash.web.core.failures import read_or_none, redact_store_error
 from zkdash.web.core.formatting import format_value
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import fragment, render
@@ -261,7 +261,7 @@ async def show_server(request: web.Request) -> web.Response:
         lanes=await chart_marks.read_lanes(
             visible_to(request), cluster, [server.name], since=since, until=now, live_span_ms=chart_query.time.live
         ),
-        history_error=dashboard.history.trouble,
+        history_error=redact_store_error(request, dashboard.history.trouble),
     )
 
 

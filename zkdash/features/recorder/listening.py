@@ -473,7 +473,7 @@ class ListeningRecorder(Recorder):
                 async with self.store.begin_recording() as connection:
                     result = await work(connection)
             except StoreUnavailable as error:
-                self._record_error = f"Changes can't be stored: {error}."
+                self._record_error = self._report_store_error(error)
                 self.publish_update()
                 await asyncio.sleep(RETRY_DELAY_S)
             else:

@@ -423,7 +423,7 @@ def _render_list(
     ]
 
     recorded_roots = [path for path in cluster.config.record if cluster.may_list(path)]
-    problems = recorder.list_problems(cluster.name)
+    problems = recorder.list_problems(cluster.name, query.path)
     has_open_gap = any(gap.until is None for gap in change_list.gaps)
     status = dashboard.ensemble.latest(cluster.name)
     has_several_servers = len(cluster.config.servers) > 1 or (status is not None and status.verdict.servers > 1)

@@ -94,7 +94,7 @@ async def show_restore(request: web.Request) -> web.Response:
 async def _compare_with_now(recorder: RecorderService, cluster: ClusterReader, path: str, at: int) -> _Comparison:
     unknown_state_reason = await recorder.explain_unknown_state(cluster.name, path, at, may_list=cluster.may_list)
     if unknown_state_reason:
-        problems = recorder.list_problems(cluster.name) if cluster.may_see_all() else []
+        problems = recorder.list_problems(cluster.name, path) if cluster.may_see_all() else []
         return _Comparison(unknown_state_reason=" ".join([unknown_state_reason, *problems]))
 
     past_state, current_state = await asyncio.gather(

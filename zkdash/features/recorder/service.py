@@ -326,12 +326,13 @@ class RecorderService(Service, RecordedChanges):
 
     # Queries for pages
 
-    def list_problems(self, cluster: str) -> list[str]:
-        """Return sentences that say which parts of a cluster aren't recorded, and why."""
+    def list_problems(self, cluster: str, path: str = "/") -> list[str]:
+        """Return sentences that say which parts of a cluster's subtree aren't recorded, and why."""
         recording = self._recording_by_cluster.get(cluster)
         if recording is None:
             return []
-        return [recorder.problem for recorder in recording.recorders if recorder.problem]
+        recorders = [recorder for recorder in recording.recorders if recorder.records_part_of(path)]
+        return [recorder.problem for recorder in recorders if recorder.problem]
 
     def get_observed_server(self, cluster: str) -> str:
         """Return the server that sends a cluster's transactions.

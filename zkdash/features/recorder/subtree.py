@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 from kazoo.exceptions import NoAuthError, NoNodeError
 
-from zkdash.common.log import get_logger
+from zkdash.common.log import RepeatedWarning, get_logger
 from zkdash.common.tasks import pause_after_work
 from zkdash.features.recorder import queries
 from zkdash.features.recorder.changes import (
@@ -50,6 +50,7 @@ if TYPE_CHECKING:
     from zkdash.zookeeper.container import ClusterContainer
 
 L = get_logger("zkdash.recorder.subtree")  # its name in released versions
+_warn_of_store_error = RepeatedWarning(L, "Changes of znodes can't be stored.")
 MAX_WAITING_MESSAGES = 20_000
 """The maximum number of waiting messages. If there are more, the subtree is read again."""
 MIN_BATCH_WINDOW_S = 0.1
@@ -97,6 +98,15 @@ class Recorder(ABC):
     def __post_init__(self) -> None:
         self._cluster_name = self.container.name
         self._known_znodes: dict[str, KnownZnode] = {}
+
+    def records_part_of(self, _path: str) -> bool:
+        """Return whether it may record a znode at or below a path."""
+        return True
+
+    def _report_store_error(self, error: StoreUnavailable) -> str:
+        """Log an error, and return the problem without the database's location, because share links show it."""
+        _warn_of_store_error(cluster=self._cluster_name, why=str(error))
+        return "Changes can't be stored because the database is unavailable: zkdash's log has the details."
 
     @property
     def known_znodes(self) -> Mapping[str, KnownZnode]:
@@ -168,6 +178,9 @@ class SubtreeRecorder(Recorder):
         self._pending_messages: list[ZnodeChange] = []
         self._frequent_changes: FrequentChanges[list[ChangeKind]] = FrequentChanges()
 
+    def records_part_of(self, path: str) -> bool:
+        return paths.is_within(path, self.root) or paths.is_within(self.root, path)
+
     async def run(self) -> None:
         with contextlib.suppress(InvalidPath):
             watching = watch(self.container, self.root, recursive=True, most_waiting=MAX_WAITING_MESSAGES)
@@ -193,7 +206,7 @@ class SubtreeRecorder(Recorder):
                 self._schedule_reread()
         except Exception as error:
             if isinstance(error, StoreUnavailable):
-                self.problem = f"Changes can't be stored: {error}."
+                self.problem = self._report_store_error(error)
             else:
                 self.problem = "Changes can't be recorded because of an error in zkdash: its log has the details."
                 L.exception("Changes of znodes could not be recorded.", struct_data={"cluster": self._cluster_name})

@@ -14,13 +14,13 @@ from aiohttp import web
 from kazoo.exceptions import NoAuthError, NoNodeError
 
 from zkdash.common.clock import format_iso_time
-from zkdash.common.log import get_logger
+from zkdash.common.log import RepeatedWarning, get_logger
 from zkdash.common.words import capitalise
 from zkdash.config.access import ALLOW_SILENCING
 from zkdash.store.errors import StoreUnavailable
 from zkdash.web.core import Dashboard, formatting, urls
 from zkdash.web.core.forms import InvalidFields
-from zkdash.web.core.permissions import OperatorRequired, current_person
+from zkdash.web.core.permissions import PERSON, OperatorRequired, current_person, get_permissions, is_for_outsiders
 from zkdash.web.core.rendering import is_partial, render
 from zkdash.web.core.urls import loggable_path
 from zkdash.web.core.visibility import visible_to
@@ -35,6 +35,7 @@ ACL_DENIED_MESSAGE = (
     "The znode's ACL doesn't allow zkdash to read it. Set credentials with the option auth of the cluster."
 )
 INTERNAL_ERROR_ADVICE = "Try again. If the problem remains, look at zkdash's log."
+GENERIC_STORE_ERROR = "An administrator can find the reason in zkdash's log."
 T = TypeVar("T")
 STORE_TIMEOUT_S = 10.0
 """How long a page waits for the database."""
@@ -43,6 +44,7 @@ UNAVAILABLE_STORE_TIMEOUT_S = 1.0
 RETRY_AFTER_S = 5
 LIVE_RETRY_DELAY_S = 2.0
 """The delay before live updates retry after an error."""
+_warn_of_unavailable_store = RepeatedWarning(L, "A request failed because the database is unavailable.")
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,12 +80,19 @@ def to_failure(error: Exception, request: web.Request) -> Failure:
         case InvalidPath():
             return Failure(400, "Invalid path", f"{error}")
         case StoreUnavailable():
-            return Failure(503, "The database can't be read", f"{error}", retry=True)
+            _warn_of_unavailable_store(error=str(error))
+            return Failure(503, "The database can't be read", redact_store_error(request, str(error)), retry=True)
         case InvalidFields():
             return replace(_describe_http_error(error, request), errors=tuple(error.errors.items()))
         case web.HTTPException():
             return _describe_http_error(error, request)
     return _log_unexpected_error(request)
+
+
+def redact_store_error(request: web.Request, message: str) -> str:
+    """Return a database error as the reader may see it; empty for none. The message names the host or the file."""
+    may_see_details = get_permissions(request).sees_everything and not is_for_outsiders(request)
+    return GENERIC_STORE_ERROR if message and not may_see_details else message
 
 
 def _describe_unavailable_cluster(error: ClusterUnavailable, request: web.Request) -> Failure:
@@ -159,6 +168,9 @@ def respond_with_failure(request: web.Request, failure: Failure) -> web.Response
 
 
 def _render_error(request: web.Request, failure: Failure) -> web.Response:
+    if is_for_outsiders(request):
+        request[PERSON] = None  # a user's page has the rail with their clusters, and banners
+
     name = request.match_info.get("name", "")
     cluster = visible_to(request).clusters.get(name)
     waits_for_cluster = failure.cluster is not None and request.method == "GET"

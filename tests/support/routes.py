@@ -15,7 +15,7 @@ from zkdash.config.store import StoreConfig
 from zkdash.config.web import WebConfig
 from zkdash.features.api_docs.api import DOCUMENT
 from zkdash.platform import Platform
-from zkdash.web.core import LIVE
+from zkdash.web.core import LIVE, SHARE_MODES
 
 
 async def _build_platform() -> Platform:
@@ -27,6 +27,8 @@ with ThreadPoolExecutor(1) as _thread:  # whoever imports this may have an event
 ROUTES = tuple(_SITE.routes)
 LIVE_PAGES = [route.name for route in ROUTES if route.is_page and route.name in _SITE.app[LIVE]]
 """The routes of all pages that update themselves."""
+SHAREABLE_PAGES = _SITE.app[SHARE_MODES]
+"""How each page can be shared, by route."""
 ROLES_OF_ROUTES = {(route.method, route.name): route.role for route in ROUTES}
 """The role that each route requires, by method and path."""
 

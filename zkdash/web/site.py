@@ -15,7 +15,17 @@ from zkdash.common import StartError
 from zkdash.web.api import Operation
 from zkdash.web.components.checks import CHECKS, ReadChecks
 from zkdash.web.components.slots import SECTIONS, Section, Slot
-from zkdash.web.core import LIVE, REQUIRED_ROLES, SHARE_MODES, ZKDASH, Dashboard, Live, ShareMode
+from zkdash.web.core import (
+    CLUSTER_FILTERS,
+    LIVE,
+    REQUIRED_ROLES,
+    SHARE_MODES,
+    ZKDASH,
+    ClusterFilter,
+    Dashboard,
+    Live,
+    ShareMode,
+)
 from zkdash.web.core.urls import url_for
 
 T = TypeVar("T")
@@ -53,11 +63,13 @@ class Site:
         self._role_by_route: dict[tuple[str, str], RequiredRole] = {}
         self._live_by_route: dict[str, Live] = {}
         self._share_mode_by_route: dict[str, ShareMode] = {}
+        self._cluster_filter_by_route: dict[str, ClusterFilter] = {}
 
         app[ZKDASH] = dashboard
         app[REQUIRED_ROLES] = self._role_by_route
         app[LIVE] = self._live_by_route
         app[SHARE_MODES] = self._share_mode_by_route
+        app[CLUSTER_FILTERS] = self._cluster_filter_by_route
         app[SECTIONS] = self._sections_by_slot
         app[CHECKS] = self._checks
 
@@ -68,15 +80,19 @@ class Site:
         role: RequiredRole = RequiredRole.VIEWER,
         live: Live | None = None,
         share_link: ShareMode | None = None,
+        cluster_filter: ClusterFilter | None = None,
     ) -> None:
         """Add a page. With `live`, its elements that are marked as live stay up to date while it's open.
 
-        With `share_link`, links for people outside the team can show it.
+        With `share_link`, links for people outside the team can show it. Their readers only have permissions for the
+        clusters that the URL names and that `cluster_filter` matches.
         """
         route = Route("GET", path, handler, role, is_page=True)
         self.add(route, live)
         if share_link is not None:
             self._share_mode_by_route[route.name] = share_link
+        if cluster_filter is not None:
+            self._cluster_filter_by_route[route.name] = cluster_filter
 
     def add_resource(
         self, path: str, handler: Handler, role: RequiredRole = RequiredRole.VIEWER, live: Live | None = None

@@ -28,6 +28,7 @@ NOTHING = '<p class="a">before</p><p>after</p>'
         "<section data-not-shared><h2>Take it on</h2><div><div></div></div></section>",
         '<a class="button" href="/x">Press</a>',
         '<a href="/x" download>Download</a>',
+        "<article hidden><p>x</p></article>",
         "<dialog open><p>x</p></dialog>",
     ],
 )

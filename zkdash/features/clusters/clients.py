@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 from aiohttp import web
@@ -21,6 +21,7 @@ from zkdash.ensemble.clients import (
 )
 from zkdash.web.components.applications import list_owner_roles
 from zkdash.web.core import REQUEST_COUNTS, SERVER_QUERIES, ZKDASH
+from zkdash.web.core.permissions import is_for_share_link
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import render
 from zkdash.web.core.urls import url_for_cluster, with_query
@@ -78,6 +79,10 @@ async def show_clients(request: web.Request) -> web.Response:
     connected = await fetch_clients(
         request.app[SERVER_QUERIES], request.app[REQUEST_COUNTS], cluster, watches=query.counts_watches
     )
+    if is_for_share_link(request) and (query.search_text or query.address):  # totals and warnings follow the filter
+        matching = await asyncio.to_thread(query.filter_and_sort, connected)
+        connected = replace(connected, clients=tuple(matching), away={})
+
     applications = request.app[ZKDASH].apps.latest(cluster.name)
     view = await asyncio.to_thread(_build_view, connected, query, applications)
     return render(

@@ -52,6 +52,7 @@ from zkdash.web.components.notified import AlertSummaryCache
 from zkdash.web.components.numbers import REQUESTS, combine_history
 from zkdash.web.core import Dashboard, SitePart
 from zkdash.web.core.elements import live_part
+from zkdash.web.core.failures import GENERIC_STORE_ERROR
 from zkdash.web.core.query import format_datetime_local
 from zkdash.web.core.reader import Reader
 from zkdash.web.core.rendering import fragment
@@ -173,6 +174,10 @@ class Board(SitePart):
         """Return the names of visible clusters, in the order of the configuration."""
         return self._cards.get_visible_names(viewer)
 
+    def list_matching_names(self, viewer: Permissions, filter_terms: Collection[str]) -> list[str]:
+        """Return the names of the visible clusters that match all terms of a filter."""
+        return self._cards.list_matching_names(viewer, filter_terms)
+
     def has_many_clusters(self, viewer: Permissions) -> bool:
         """Return whether the user sees so many clusters that they are grouped and can be filtered."""
         return len(self._cards.get_visible_names(viewer)) > MAX_UNGROUPED_CLUSTERS
@@ -201,6 +206,8 @@ class Board(SitePart):
         grouping: Grouping | None = None,
         order: SortOrder = DEFAULT_ORDER,
         query: Mapping[str, object] | None = None,
+        *,
+        lists_events: bool = True,
     ) -> Markup:
         """Return the overview of all visible clusters. The links that sort it keep the parameters in `query`."""
         if not self._cards.get_visible_names(viewer):
@@ -236,7 +243,7 @@ class Board(SitePart):
             columns=columns,
             offered_groupings=offered_groupings,
             chosen_grouping=grouping,
-            recent_events=None if has_many_clusters else self._render_recent_events(viewer),
+            recent_events=self._render_recent_events(viewer) if lists_events and not has_many_clusters else None,
             watched_since=self._cards.get_recent_watch_start(now_ms()),
         )
 
@@ -558,13 +565,13 @@ def _collect_own_problems(dashboard: Dashboard, viewer: Permissions) -> dict[str
     offline_reason = dashboard.ensemble.offline
 
     for_everybody: dict[str, object] = {
-        "history_trouble": dashboard.events.trouble,
         "shares_database": not dashboard.store.is_sqlite,
         "sends": replicas.is_active,
         "others_delivered": len(failing_routes) < len(dashboard.config.alerts),
     }
     if not viewer.sees_everything:
         return for_everybody | {
+            "history_trouble": GENERIC_STORE_ERROR if dashboard.events.trouble else "",
             "reload_trouble": "",
             "kubernetes": None,
             "replicas_differ": "",
@@ -578,6 +585,7 @@ def _collect_own_problems(dashboard: Dashboard, viewer: Permissions) -> dict[str
 
     reload_errors = (dashboard.reload_trouble, dashboard.access.users.trouble)
     return for_everybody | {
+        "history_trouble": dashboard.events.trouble,
         "reload_trouble": "\n".join(error for error in reload_errors if error),
         "kubernetes": dashboard.config.kubernetes,
         "replicas_differ": replicas.what_differs,

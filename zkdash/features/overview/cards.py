@@ -295,6 +295,15 @@ class Cards(dict[str, Card]):
         """Return the clusters that the user can see."""
         return [self[name] for name in self.get_visible_names(viewer)]
 
+    def list_matching_names(self, viewer: Permissions, filter_terms: Collection[str]) -> list[str]:
+        """Return the visible clusters that match all terms by themselves, even if they share a row with others."""
+        names = []
+        for name in self.get_visible_names(viewer):
+            filter_text = self._build_filter_text(self[name], self._sees_all_paths(viewer, name))
+            if all(term in filter_text for term in filter_terms):
+                names.append(name)
+        return names
+
     def _get_row(self, card: Card, viewer: Permissions) -> Markup:
         permissions = self._simplify_permissions(card.cluster.name, viewer)
         if permissions not in card.row_cache:

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 from aiohttp import web
 from markupsafe import Markup
 
-from zkdash.access.permissions import Permissions, Person
+from zkdash.access.permissions import OPERATOR_OF_ALL, Permissions, Person
 from zkdash.alerts.incidents import Incident
 from zkdash.common.clock import now_ms
 from zkdash.features.overview.board import ANY_STATE, BOARD, Board
@@ -23,9 +23,10 @@ from zkdash.web.core.assets import choose_encoding, compress, get_assets
 from zkdash.web.core.audit import write_audit_entry
 from zkdash.web.core.elements import is_live_update
 from zkdash.web.core.forms import InvalidFields, find_form_page_url, read_form
-from zkdash.web.core.permissions import cluster_not_found, require_operator, require_person
+from zkdash.web.core.permissions import cluster_not_found, is_for_share_link, require_operator, require_person
 from zkdash.web.core.rendering import (
     FLASH_TTL_S,
+    fragment,
     is_partial,
     read_flash_message,
     read_pinned_and_recent_clusters,
@@ -114,6 +115,22 @@ async def show_overview(request: web.Request) -> web.Response:
     return response
 
 
+def filter_clusters(request: web.Request) -> list[str] | None:
+    """Return the clusters that the overview's filter matches now; None without a filter. Raises 400."""
+    _grouping, state = _read_grouping_and_state(request)
+    filter_terms = _to_filter_terms(request.query.get("q", ""), state)
+    if not filter_terms:
+        return None
+    return request.app[BOARD].list_matching_names(get_permissions_key(request), filter_terms)
+
+
+def _to_filter_terms(filter_text: str, state_filter: str) -> list[str]:
+    filter_terms = filter_text.lower().split()
+    if state_filter:
+        filter_terms.append(f":{state_filter}")
+    return filter_terms
+
+
 def _read_order(request: web.Request) -> SortOrder:
     order = parse_order(request.query.get("sort", ""))
     if order is None:
@@ -191,7 +208,7 @@ def _redirect_if_needed(request: web.Request, viewer: Permissions) -> None:
         )
         raise response
 
-    is_plain_visit = not (request.query or is_partial(request) or require_person(request).via == "share")
+    is_plain_visit = not (request.query or is_partial(request) or is_for_share_link(request))
     cluster_names = list(request.app[BOARD].get_visible_names(viewer))
     if len(cluster_names) == 1 and is_plain_visit and not _shows_getting_started(request, viewer):
         raise web.HTTPFound(url_for_cluster(cluster_names[0]))
@@ -200,7 +217,7 @@ def _redirect_if_needed(request: web.Request, viewer: Permissions) -> None:
 def _shows_getting_started(request: web.Request, viewer: Permissions) -> bool:
     """Return whether the overview should show the getting-started section."""
     choice = request.query.get("start") or request.cookies.get(GETTING_STARTED_COOKIE)  # live updates have no cookies
-    is_hidden = choice == "hidden" or require_person(request).via == "share"
+    is_hidden = choice == "hidden" or is_for_share_link(request)
     return request.app[BOARD].is_newly_installed and viewer.sees_every_cluster and not is_hidden
 
 
@@ -221,10 +238,12 @@ def _build_template_variables(
     config = request.app[ZKDASH].config
     shows_getting_started = bool(board.get_visible_names(viewer)) and _shows_getting_started(request, viewer)
 
-    content = board.render_content(viewer, grouping, order, query={"q": filter_text, "state": state_filter})
-    filter_terms = filter_text.lower().split()
-    if state_filter:
-        filter_terms.append(f":{state_filter}")
+    filter_terms = _to_filter_terms(filter_text, state_filter)
+    if filter_terms and is_for_share_link(request):
+        content = _render_for_filtered_link(board, viewer, grouping, order)
+    else:
+        all_rows = board.render_content(viewer, grouping, order, query={"q": filter_text, "state": state_filter})
+        content = _hide_unmatched(all_rows, filter_terms)
 
     live_query = {
         "q": filter_text,
@@ -236,7 +255,7 @@ def _build_template_variables(
         live_query["start"] = "hidden"
 
     return {
-        "content": _hide_unmatched(content, filter_terms),
+        "content": content,
         "night_outages": board.render_night_outages(viewer),
         "sort": order.query_value,
         "live_page": with_query("/", live_query),
@@ -252,6 +271,16 @@ def _build_template_variables(
         "requires_sign_in": config.access.sign_in != "none",
         "state_filter": state_filter,
     }
+
+
+def _render_for_filtered_link(board: Board, viewer: Permissions, grouping: Grouping | None, order: SortOrder) -> Markup:
+    """Render the board for a share link, whose reader has permissions for only the matching clusters."""
+    if not board.get_visible_names(viewer):
+        return fragment("overview/_no_matches.html")
+
+    # The overview of a large fleet has no events, so the link's creator didn't choose to share any.
+    is_fleet_large = board.has_many_clusters(OPERATOR_OF_ALL)
+    return board.render_content(viewer, grouping, order, lists_events=not is_fleet_large)
 
 
 def _hide_unmatched(content: Markup, filter_terms: Sequence[str]) -> Markup:

@@ -21,7 +21,11 @@ def setup(app: App) -> None:
     site.provide(PAGE_CACHE, PageCache())
 
     site.add_page(
-        "/", pages.show_overview, live=Live(follow=pages.follow_board, urgent=True), share_link=ShareMode.LIVE_PAGE
+        "/",
+        pages.show_overview,
+        live=Live(follow=pages.follow_board, urgent=True),
+        share_link=ShareMode.LIVE_PAGE,
+        cluster_filter=pages.filter_clusters,
     )
     site.add_resource("/frame", pages.show_frame_updates, live=Live(follow=pages.follow_board, urgent=True))
     site.add_resource("/favicon.svg", pages.serve_favicon, RequiredRole.NOTHING)

@@ -21,9 +21,11 @@ from zkdash.features.sharing.pages import (
     SharedPage,
     build_menu_title,
     build_outage_title,
+    find_filtered_clusters,
     find_shared_page,
     is_suggested_outage_title,
     render_content,
+    restrict_to_filter,
 )
 from zkdash.features.sharing.service import SHARING
 from zkdash.features.sharing.viewer import audit_link
@@ -55,6 +57,7 @@ class ShareForm:
     typed: dict[str, str]
     problems: dict[str, str] = field(default_factory=dict)
     can_be_live: bool = True
+    filtered_clusters: list[str] | None = None
 
 
 async def list_links(request: web.Request) -> web.Response:
@@ -96,6 +99,7 @@ async def show_form(request: web.Request) -> web.Response:
     try:
         page = await find_shared_page(request, page_url)
         form.can_be_live = page.can_be_live
+        form.filtered_clusters = find_filtered_clusters(page, require_person(request))
         form.typed["title"] = await build_outage_title(page) or build_menu_title(page)
     except NotShared as error:
         form.problems["of"] = str(error)
@@ -134,6 +138,7 @@ async def create_link(request: web.Request) -> web.Response:
     try:
         page = await find_shared_page(unread_request, form.typed["of"])
         form.can_be_live = page.can_be_live
+        form.filtered_clusters = find_filtered_clusters(page, person)
         if form.typed["kind"] == "live" and not page.can_be_live:
             form.problems["kind"] = "This page is expensive to update. Share a snapshot instead."
         if form.problems:
@@ -194,6 +199,7 @@ async def _draft_link(page: SharedPage, creator: Person, form: ShareForm, title:
             await _require_content(page, viewer, max_retries=0)
         return draft
 
+    permissions = restrict_to_filter(page, viewer).permissions
     content = await _require_content(page, viewer, max_retries=MAX_SNAPSHOT_RETRIES)
     clusters = list(page.scope.clusters)
     if not clusters:  # the page is about all clusters, including removed ones that have events
@@ -201,8 +207,8 @@ async def _draft_link(page: SharedPage, creator: Person, form: ShareForm, title:
     return replace(
         draft,
         content=content,
-        clusters=tuple(name for name in dict.fromkeys(clusters) if viewer.permissions.sees_cluster(name)),
-        seen=viewer.permissions.level,
+        clusters=tuple(name for name in dict.fromkeys(clusters) if permissions.sees_cluster(name)),
+        seen=permissions.level,
         masking=dashboard.config.masking,
     )
 

@@ -4,19 +4,19 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 
 from aiohttp import web
 from markupsafe import Markup
 from yarl import URL
 
-from zkdash.access.permissions import Decision, Person, RequiredRole, Scope, decide
+from zkdash.access.permissions import NO_PERMISSIONS, Decision, Person, RequiredRole, Scope, decide, restrict_to_scope
 from zkdash.common.clock import format_duration
 from zkdash.common.moments import is_moment
 from zkdash.features.sharing.sanitizing import sanitize
 from zkdash.features.timeline.story_view import name_affected_clusters, require_report
-from zkdash.web.core import SHARE_MODES, ZKDASH, ShareMode, menus
+from zkdash.web.core import CLUSTER_FILTERS, SHARE_MODES, ZKDASH, ShareMode, menus
 from zkdash.web.core.elements import pause_collecting
 from zkdash.web.core.page_address import MAX_PAGE_URL_LENGTH, PageAddress
 from zkdash.web.core.permissions import PERSON, get_route
@@ -138,15 +138,39 @@ def _find_menu_text(items: Iterable[menus.MenuItem], route: str) -> str:
     return next((item.text for item in items if item.href == route), "")
 
 
+def find_filtered_clusters(page: SharedPage, person: Person) -> list[str] | None:
+    """Return the person's clusters that the page's filter matches now; None if it has no filter. Raises NotShared."""
+    cluster_filter = page.request.app[CLUSTER_FILTERS].get(page.route)
+    if cluster_filter is None:
+        return None
+
+    request = page.request.clone()
+    request[PERSON] = person
+    try:
+        return cluster_filter(request)
+    except web.HTTPBadRequest as error:
+        raise NotShared(error.text) from None
+
+
+def restrict_to_filter(page: SharedPage, person: Person) -> Person:
+    """Return the person with permissions for only the clusters that the page's filter matches. Raises NotShared."""
+    clusters = find_filtered_clusters(page, person)
+    if clusters is None:
+        return person
+    if not clusters:  # an empty scope would mean all clusters
+        return replace(person, permissions=NO_PERMISSIONS)
+    return replace(person, permissions=restrict_to_scope(person.permissions, Scope(tuple(clusters))))
+
+
 async def render_content(page: SharedPage, person: Person, *, max_retries: int = 0) -> Markup:
-    """Return the page's content as `person` sees it, without links and forms.
+    """Return the page's content as `person` sees it within the page's filter, without links and forms.
 
     If the page is still collecting results, it's requested again, up to `max_retries` times. Raises NotShared, and
     whatever the page's handler raises.
     """
-    page.request[PERSON] = person
     if decide(person, RequiredRole.VIEWER, page.request.match_info.get("name")) is not Decision.YES:
         raise NotShared("The page doesn't exist.")
+    page.request[PERSON] = restrict_to_filter(page, person)
 
     html = await _request_html(page.request)
     for _ in range(max_retries):

@@ -24,7 +24,7 @@ ALLOWED_ELEMENTS = frozenset((
 ))  # fmt: skip
 """Any other element is removed with its content."""
 ALLOWED_ATTRIBUTES = frozenset((
-    "class", "colspan", "datetime", "dir", "for", "headers", "hidden", "high", "id", "label", "lang", "low", "max",
+    "class", "colspan", "datetime", "dir", "for", "headers", "high", "id", "label", "lang", "low", "max",
     "min", "open", "optimum", "reversed", "role", "rowspan", "scope", "start", "tabindex", "title", "type", "value",
     # SVG
     "cx", "cy", "d", "dominant-baseline", "dx", "dy", "fill", "focusable", "height", "overflow", "pathlength", "points",
@@ -95,7 +95,7 @@ class _Sanitizer(HTMLParser):
 
 def _is_element_allowed(tag: str, attributes: Attributes) -> bool:
     values = dict(attributes)
-    if tag not in ALLOWED_ELEMENTS or NOT_SHARED in values:
+    if tag not in ALLOWED_ELEMENTS or NOT_SHARED in values or "hidden" in values:
         return False
 
     # An ordinary link remains as its text. The text of a button would be a promise that it can't keep.

@@ -1,11 +1,12 @@
 """What a share link shows now, and who has entered its password.
 
 A link has no permissions of its own. Each time it's opened, its page is rendered for its creator, with the creator's
-current permissions restricted to that page.
+current permissions restricted to that page and its filter.
 """
 
 from __future__ import annotations
 
+import asyncio
 import time
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -24,11 +25,13 @@ from zkdash.common.bus import Subscriber, Topic
 from zkdash.common.clock import now_ms
 from zkdash.common.tasks import TimedCache
 from zkdash.ensemble.topics import VERDICT_CHANGED
+from zkdash.features.sharing.old_snapshots import redact_snapshot
 from zkdash.features.sharing.pages import NotShared, SharedPage, build_outage_title, find_shared_page, render_content
 from zkdash.timeline.topics import EVENT_RECORDED
-from zkdash.web.core import Dashboard, SitePart
+from zkdash.web.core import ZKDASH, Dashboard, SitePart
 from zkdash.web.core.elements import is_live_update
 from zkdash.web.core.failures import to_failure
+from zkdash.web.core.visibility import VisibleClusters
 from zkdash.zookeeper import ClusterUnavailable
 from zkdash.zookeeper.topics import CLUSTERS_CHANGED, STATE_CHANGES
 
@@ -132,19 +135,23 @@ class Sharing(SitePart):
     async def get_content(self, request: web.Request, share: ShareLink) -> SharedPageContent:
         """Return what a link shows now. Raises NotShared if the link no longer works."""
         access = await self.require_working_link(request, share)
-        if share.fixed:
-            snapshot = Markup(share.content)  # noqa: S704 - sanitized when the link was made
-            return SharedPageContent(Markup.escape(share.title), snapshot)
-
+        render = _read_snapshot if share.fixed else _render_live_content
         if is_live_update():  # all open pages of a link share it already, and it must not be older than they say
-            return await _render_live_content(share, access)
+            return await render(share, access)
         cache_key = (share.id, access.creator.permissions)
         return await self._content_cache.get(
             cache_key,
-            lambda: _render_live_content(share, access),
+            lambda: render(share, access),
             CONTENT_TTL_S,
             keep_times=CONTENT_TTL_PER_RENDER_TIME,
         )
+
+
+async def _read_snapshot(share: ShareLink, access: LinkAccess) -> SharedPageContent:
+    clusters = VisibleClusters(access.page.request.app[ZKDASH], access.creator.permissions)
+    name_by_label = {clusters.label(name): name for name in share.clusters}
+    content = await asyncio.to_thread(redact_snapshot, share, name_by_label)
+    return SharedPageContent(Markup.escape(share.title), content)
 
 
 async def _render_live_content(share: ShareLink, access: LinkAccess) -> SharedPageContent:

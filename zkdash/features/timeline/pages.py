@@ -21,7 +21,7 @@ from zkdash.features.timeline.story_view import (
     require_event,
     require_report,
 )
-from zkdash.features.timeline.views import TIMELINE, TimelineView
+from zkdash.features.timeline.views import TIMELINE, TimelineView, find_matching_clusters
 from zkdash.store.deliveries import DeliveryFilter
 from zkdash.timeline.events import SESSIONS_SUBJECT, Event
 from zkdash.timeline.wording import format_event_title
@@ -78,6 +78,12 @@ async def show_timeline(request: web.Request) -> web.Response:
         max_steps=MAX_STEPS_SHOWN,
         max_outages=MAX_OUTAGES_SHOWN,
     )
+
+
+def filter_clusters(request: web.Request) -> list[str] | None:
+    """Return the clusters that the timeline's search matches; None without a search."""
+    address, _problems = parse_address(request.query)
+    return find_matching_clusters(visible_to(request), address) if address.search else None
 
 
 async def show_event(request: web.Request) -> web.Response:

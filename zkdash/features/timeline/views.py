@@ -175,7 +175,7 @@ class TimelineViews(SitePart):
         now = now_ms()
         since, until = address.filters.since(now), address.filters.until(now)
 
-        segments = await visible.events.lanes(_find_matching_clusters(visible, address), since, until)
+        segments = await visible.events.lanes(find_matching_clusters(visible, address), since, until)
         incident_filter = IncidentFilter(
             clusters=tuple(_to_cluster_filter(visible, address) or ()), since=since, until=until
         )
@@ -267,7 +267,7 @@ class TimelineViews(SitePart):
         extends_to_now = view.address.filters.end is None
 
         lanes_by_cluster = {}
-        for name in view.segments or _find_matching_clusters(visible, view.address):
+        for name in view.segments or find_matching_clusters(visible, view.address):
             cluster = self._dashboard.clusters.get(name) if visible.clusters.sees(name) else None
             spans = build_lane(cluster, view.segments.get(name, ()), now, to_now=extends_to_now)
 
@@ -322,7 +322,7 @@ class TimelineViews(SitePart):
         return markup
 
 
-def _find_matching_clusters(visible: Visible, address: TimelineAddress) -> list[str]:
+def find_matching_clusters(visible: Visible, address: TimelineAddress) -> list[str]:
     """Return the clusters that have lanes: those whose names or labels contain all words of the search."""
     search_terms = address.search.casefold().split()
     names = []
@@ -337,7 +337,7 @@ def _to_cluster_filter(visible: Visible, address: TimelineAddress) -> list[str] 
     """Return the clusters to list; None for all, including those that are no longer watched."""
     if not address.search and not address.filters.clusters:
         return None
-    return _find_matching_clusters(visible, address)
+    return find_matching_clusters(visible, address)
 
 
 def _render_event_row(event: Event, label: str, incident_id: int | None) -> Markup:

@@ -24,6 +24,7 @@ def setup(app: App) -> None:
         pages.show_timeline,
         live=Live((*RECORD_TOPICS, *STATE_TOPICS, VERDICT_CHANGED)),
         share_link=ShareMode.LIVE_PAGE,
+        cluster_filter=pages.filter_clusters,
     )
     site.add_page("/timeline/events/{id}", pages.show_event, share_link=ShareMode.LIVE_PAGE)
     site.add_page("/timeline/events/{id}/story", pages.show_story, share_link=ShareMode.LIVE_PAGE)

@@ -115,3 +115,7 @@ LIVE: web.AppKey[Mapping[str, Live]] = web.AppKey("live")
 """The pages that update themselves, by route."""
 SHARE_MODES: web.AppKey[Mapping[str, ShareMode]] = web.AppKey("shared")
 """The pages that can be shared, by route."""
+ClusterFilter = Callable[[web.Request], list[str] | None]
+"""Returns the visible clusters that the filter in a page's URL matches now; None if the URL has no filter."""
+CLUSTER_FILTERS: web.AppKey[Mapping[str, ClusterFilter]] = web.AppKey("cluster filters")
+"""The filters that narrow the permissions of share links, by route."""

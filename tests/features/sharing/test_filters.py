@@ -1,0 +1,62 @@
+"""A link's filter narrows the permissions of its readers."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import pytest
+
+from tests.support.fleet import acknowledge, add_connected, lose
+from tests.support.html import Page
+from tests.support.share_links import share
+from tests.support.site import Site, message, message_with, running_site
+
+
+@pytest.fixture
+async def site(tmp_path: Path) -> AsyncIterator[Site]:
+    async with running_site(tmp_path, "acme", "rival") as running:
+        yield running
+
+
+async def test_live_link_shows_a_cluster_only_while_it_matches(site: Site) -> None:
+    link = await share(site, "/?state=lost")
+    async with site.client.ws_connect(f"{link}/live") as socket:
+        assert "No cluster matches" in await message(socket)
+        await lose(site, "acme")
+        assert "rival" not in await message_with(socket, "cluster-acme")
+        site["acme"].connect(2)
+        assert "acme" not in await message_with(socket, "No cluster matches")
+
+
+@pytest.mark.parametrize("kind", ["live", "fixed"])
+async def test_counts_events_and_notes_follow_the_filter(site: Site, kind: str) -> None:
+    await lose(site, "acme", "rival")
+    await acknowledge(site, "acme", "restarting it")
+    await acknowledge(site, "rival", "they haven't paid")
+    html = await site.text(await share(site, "/?q=acme", kind))
+    assert "Somebody is on it 1" in Page(html).text
+    assert "<strong>acme</strong>" in html
+    assert "restarting it" in html
+    assert "rival" not in html
+    assert "paid" not in html
+
+
+async def test_link_has_no_events_if_its_creator_saw_none(site: Site) -> None:
+    add_connected(site, *(f"other{number}" for number in range(12)))
+    assert "Recent events" not in await site.text("/?q=acme")
+    assert "Recent events" not in await site.text(await share(site, "/?q=acme"))
+
+
+async def test_timeline_without_matches_does_not_say_that_no_cluster_is_configured(site: Site) -> None:
+    html = await site.text(await share(site, "/timeline?q=none&view=outages"))
+    assert "No cluster matches" in html
+    assert "No cluster is configured" not in html
+
+
+async def test_form_counts_the_matching_clusters(site: Site) -> None:
+    assert "matches 1 cluster now" in Page(await site.text("/shares/new", params={"of": "/?q=acme"})).text
+
+
+async def test_invalid_filter_cannot_be_shared(site: Site) -> None:
+    assert "state is one of" in await site.text("/shares/new", 400, params={"of": "/?state=odd"})

@@ -1,0 +1,157 @@
+"""No byte that the reader of a filtered share link gets has anything from outside the filter."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import pytest
+from aiohttp import ClientSession
+
+from tests.conftest import Tree
+from tests.support.answers import LONG_SESSION_S, extend_timeouts
+from tests.support.broken_store import away
+from tests.support.connections import cons, taken, text
+from tests.support.ensembles import serving
+from tests.support.fleet import MARKER, acknowledge, add_connected, lose
+from tests.support.routes import SHAREABLE_PAGES
+from tests.support.signed import by_password, user
+from tests.support.site import Site, running_site
+from tests.support.until import until
+from tests.support.visitors import browser, listening, share, sockets_of
+from tests.support.watching import watched
+from zkdash.common.clock import format_iso_time, now_ms
+from zkdash.ensemble.clients import ConnectedClients
+from zkdash.features.recorder.pages import RECORDER
+from zkdash.web.core import ShareMode
+from zkdash.zookeeper.admin import Command
+
+pytestmark = pytest.mark.zookeeper
+FILTERED_URLS = {
+    "/": ("/?q=acme", "/?q=acme&state=lost&group=1", "/?q=acme&view=wall", "/?q=ACME+eu&sort=latency", "/?q=none"),
+    "/timeline": (
+        "/timeline?q=acme",
+        "/timeline?q=acme&view=outages",
+        "/timeline?q=acme&view=elections",
+        "/timeline?q=none&view=events",
+        "/timeline?cluster=acme-eu&view=outages",
+    ),
+    "/timeline/events/{id}": ("/timeline/events/{event}?cluster=acme-eu",),
+    "/timeline/events/{id}/story": ("/timeline/events/{event}/story?cluster=acme-eu",),
+    "/alerts": ("/alerts?cluster=acme-eu",),
+    "/alerts/history": ("/alerts/history?cluster=acme-eu", "/alerts/history?state=over"),
+    "/alerts/incidents/{id}": ("/alerts/incidents/{incident}?cluster=acme-eu",),
+    "/clusters/{name}": ("/clusters/acme-eu",),
+    "/clusters/{name}/availability": ("/clusters/acme-eu/availability",),
+    "/clusters/{name}/charts": ("/clusters/acme/charts?server=zk1:2181&metric=avg_latency",),
+    "/clusters/{name}/servers/{server}": ("/clusters/acme/servers/zk1:2181?q=latency",),
+    "/clusters/{name}/clients": ("/clusters/acme/clients?find=10.0.0.", "/clusters/acme/clients?address=10.0.0.1"),
+    "/clusters/{name}/clients/{address}": ("/clusters/acme/clients/10.0.0.1",),
+    "/clusters/{name}/losses": ("/clusters/acme/losses",),
+    "/clusters/{name}/apps": ("/clusters/acme-eu/apps",),
+    "/clusters/{name}/apps/{app}": ("/clusters/acme/apps/locks?path=/open/lock",),
+    "/clusters/{name}/changes": (
+        "/clusters/acme/changes?path=/open",
+        "/clusters/acme/changes?path=/open/unchanged",
+        "/clusters/acme/changes?path=/unrecorded",
+    ),
+    "/clusters/{name}/restore": ("/clusters/acme/restore?path=/open&at={now}",),
+    "/clusters/{name}/znodes": ("/clusters/acme/znodes?filter=open",),
+    "/clusters/{name}/znodes/{path}": ("/clusters/acme/znodes/open",),
+    "/clusters/{name}/usage": ("/clusters/acme/usage?path=/open",),
+    "/clusters/{name}/count": ("/clusters/acme/count?path=/open",),
+    "/clusters/{name}/holder": ("/clusters/acme/holder?path=/open/member",),
+    "/clusters/{name}/watchers": ("/clusters/acme/watchers?path=/open",),
+    "/search": ("/search?cluster=acme&root=/open&name=lock",),
+    "/compare": ("/compare?left=acme:/open&right=acme:/open/lock",),
+}
+"""The URLs that are shared of each route. Everything outside their filters has a MARKER."""
+
+
+async def fetch_clients(*_: object, **__: object) -> ConnectedClients:
+    """Return a client, and one with a marker that is at its connection limit."""
+    addresses = ("10.0.0.1", *["10.66.66.66"] * 20)
+    lines = [f"{address}:{port}[1](queued=0,sid=0x{port:x})" for port, address in enumerate(addresses, 1)]
+    limit = text(Command.CONF, "clientPort=2181\nmaxClientCnxns=20\n", "zk1:2181")
+    return taken(cons("zk1:2181", *lines), limits=[limit])
+
+
+@pytest.fixture
+async def site(tmp_path: Path, tree: Tree, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Site]:
+    extend_timeouts(monkeypatch)
+    monkeypatch.setattr("zkdash.features.clusters.clients.fetch_clients", fetch_clients)
+    for root in ("/open", "/zqout"):
+        tree.make(f"{root}/lock/{'a' * 32}__lock__", root.encode(), ephemeral=True, sequence=True)
+
+    async with (
+        running_site(tmp_path, access=by_password(tmp_path, user("root"))) as site,
+        watched(site, "acme", tree, record=("/open", "/zqout"), session_timeout_s=LONG_SESSION_S),
+    ):
+
+        async def is_recording() -> bool:
+            recorder = site.find(RECORDER)
+            is_impossible = bool(recorder.list_problems("acme"))
+            return is_impossible or not await recorder.explain_unknown_state("acme", "/open", now_ms())
+
+        await until(is_recording)
+        tree.make("/open/member", ephemeral=True)
+        tree.make("/zqout/member", ephemeral=True)
+        await type(site.platform.apps).refresh_if_older(site.platform.apps, "acme", 0)
+
+        site.platform.clusters.paths = ["zqout-neighbour", "acme-eu"]
+        add_connected(site, "zqout-neighbour", "acme-eu", "acme-us", *(f"zqout{number}-eu" for number in range(12)))
+        site.platform.ensemble.told(serving("zk1:2181", cluster="acme", zqout_metric=1.0))
+        yield site
+
+
+async def read(session: ClientSession, url: str) -> str:
+    async with session.get(url, raise_for_status=True) as response:
+        return f"{response.headers} {await response.text()}"
+
+
+@pytest.mark.main_way
+async def test_no_shareable_page_has_anything_from_outside_its_filter(site: Site) -> None:
+    assert FILTERED_URLS.keys() == SHAREABLE_PAGES.keys()
+    await lose(site, "zqout-neighbour", "acme-eu", "zqout0-eu", "zqout1-eu")
+    await acknowledge(site, "zqout0-eu", "zqout hasn't paid")
+    incident = await acknowledge(site, "zqout-neighbour", "zqout has filled the disk")
+    (event,) = await site.platform.events.find(clusters=["acme-eu"], limit=1)
+    values = {"event": event.id, "incident": incident.id, "now": format_iso_time(now_ms())}
+
+    async with browser(site, "root") as creator, browser(site) as reader:
+        assert MARKER.search(await read(creator, "/?q=acme"))
+        url_by_link: dict[str, str] = {}
+        for route, urls in FILTERED_URLS.items():
+            links_by_url = await share(creator, [url.format(**values) for url in urls])
+            for url, links in links_by_url.items():
+                assert len(links) == (2 if SHAREABLE_PAGES[route] is ShareMode.LIVE_PAGE else 1), url
+                url_by_link |= dict.fromkeys(links, url)
+
+        received = {link: await read(reader, f"{link}?q=&state=&path=/") for link in url_by_link}
+        async with listening(reader, sockets_of(received.values())) as listeners:
+            assert listeners.keys() == sockets_of(received.values())
+            await lose(site, "zqout2-eu", "acme-us")
+            await until(lambda: any('us" data-state="LOST"' in listener.heard for listener in listeners.values()))
+            for socket_url, listener in listeners.items():
+                polled = await read(reader, f"{socket_url}?page=/")
+                received[socket_url.removesuffix("/live")] += polled + listener.heard
+
+    leaks = {}
+    for link, content in received.items():
+        if MARKER.search(content):
+            leaks[url_by_link[link]] = re.findall(f".{{0,80}}(?:{MARKER.pattern})", content)[:3]
+    assert leaks == {}
+
+
+async def test_recording_problem_names_neither_the_database_nor_other_subtrees(site: Site, tree: Tree) -> None:
+    recorder = site.find(RECORDER)
+    if recorder.list_problems("acme"):
+        pytest.skip("this version of ZooKeeper can't be recorded")
+
+    with away(site.platform.store, "the PostgreSQL database zkdash at db.internal:5432"):
+        tree.make("/open/new")
+        (problem,) = await until(lambda: recorder.list_problems("acme", "/open"))
+        assert "can't be stored" in problem
+        assert "db.internal" not in problem
+        assert recorder.list_problems("acme", "/unrecorded") == []

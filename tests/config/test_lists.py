@@ -248,7 +248,7 @@ def is_accident(version, kind, item, value):
         return False
 
     is_sign = item in ("-", "#", ";")
-    is_word_in_quotes = version != "1.1.0" and value.startswith('"')
+    is_word_in_quotes = version in ("0.1.0", "1.0.0") and value.startswith('"')
     has_one_bracket = item.count("[") != item.count("]")
     comment = re.search(r"  # why$| ; Domain Admins", value)
     return is_sign or is_word_in_quotes or has_one_bracket or (comment is not None and item in value[comment.start() :])

@@ -39,6 +39,7 @@ TESTS = (
     "tests/features/files/test_archive.py",
     "tests/features/files/test_check.py",
     "tests/features/files/test_ensemble.py",
+    "tests/features/files/test_recovery.py",
     "tests/features/files/test_snapshot_command.py",
 )
 """The tests that communicate with servers."""

@@ -8,11 +8,13 @@ import tempfile
 from pathlib import Path
 from zlib import adler32
 
-from zkdash.features.files.check import check_files
+from zkdash.features.files.candidates import Candidate
+from zkdash.features.files.check import CheckedFolder, check_files
 from zkdash.features.files.errors import FileError
 from zkdash.features.files.folders import LOG_MAGIC, find_server_files
 from zkdash.features.files.logs import LOG_HEADER_BYTES
-from zkdash.features.files.report import CheckedFolder, format_report
+from zkdash.features.files.plan import Plan
+from zkdash.features.files.report import format_report
 from zkdash.features.files.snapshots import END_MARK, Snapshot, make_empty_snapshot
 from zkdash.features.files.tree import Tree
 from zkdash.features.files.unpacking import unpack_gzip, unpack_snappy
@@ -47,4 +49,6 @@ def transaction_log(data: bytes) -> None:
         folder = Path(name)
         (folder / "snapshot.0").write_bytes(make_empty_snapshot().content)
         (folder / "log.1").write_bytes(log + data)
-        format_report([CheckedFolder(folder, check_files(find_server_files(folder)))])
+        result = check_files(find_server_files(folder))
+        candidates = [Candidate(name, result, tree) for tree in result.trees]
+        format_report(Plan([CheckedFolder(folder, result)], candidates))

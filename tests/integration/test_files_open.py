@@ -80,6 +80,27 @@ def test_each_folder_gets_a_name_and_one_that_has_the_moment_is_shown_first(tmp_
         assert '"/files?folder=zk1"' in request(port, "GET", "/files").text
 
 
+def test_what_a_server_would_load_is_labelled_and_can_be_compared(tmp_path: Path) -> None:
+    log = MadeUpLog()
+    log.create("/first")
+    lost = log.create("/lost")
+    log.create("/last")
+    intact = log.write_to(tmp_path / "zk2")
+    log.lose(lost)
+
+    with opened(tmp_path / "output", str(log.write_to(tmp_path / "zk1")), str(intact)) as port:
+        page = get_when_open(port, request(port, "GET", "/").headers["location"]).text
+        time_line = get_when_open(port, "/files?folder=zk1&compare=loaded").text
+        comparison = request(port, "GET", "/api/v1/compare?left=zk1~zk1~loaded:/&right=zk2~zk2~0x3:/").text
+
+    assert "Not an exact moment: the transactions between 0x1 and 0x3 are missing" in page
+    assert "--at loaded" in page
+    assert "Compare with zk2" in page
+    assert "Compare with the last exact moment" in time_line
+    assert "/lost" in comparison
+    assert "/last" not in comparison
+
+
 def test_command_ends_if_there_is_nothing_to_show(tmp_path: Path) -> None:
     no_files = run_zkdash("files", "open", str(tmp_path), "--port", "0")
     assert (no_files.returncode, "has no snapshot.* or log.* files" in no_files.stderr) == (1, True)

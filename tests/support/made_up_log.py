@@ -15,6 +15,7 @@ from zkdash.features.files.znodes import INT, LONG, OPEN_ACL, Acl, encode_acl, e
 BEGINS_AT = 1_766_545_200_000
 """2025-12-24 03:00 UTC. Each transaction is a second after the one before."""
 SESSION = 0x100000A0B0C0001
+RESERVED_SPACE = bytes(4096)
 _CREATE, _DELETE, _SET_DATA, _SET_ACL, _CLOSE_SESSION = 1, 2, 5, 7, -11
 
 
@@ -65,7 +66,7 @@ class MadeUpLog:
             content += [LONG.pack(adler32(record)), encode_buffer(record), b"B"]
 
         (folder / "version-2").mkdir(parents=True, exist_ok=True)
-        (folder / "version-2" / f"log.{min(self._records):x}").write_bytes(b"".join(content))
+        (folder / "version-2" / f"log.{min(self._records):x}").write_bytes(b"".join(content) + RESERVED_SPACE)
         return folder
 
     def _append(self, opcode: int, path: str, fields: bytes) -> int:

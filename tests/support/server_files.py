@@ -359,7 +359,15 @@ def damage(folder: Path, name: str, last_zxid: int) -> None:
         case "intact":
             pass
         case "torn-end":
-            os.truncate(logs[-1], offsets[-1] + 20)
+            overwrite(logs[-1], offsets[-1] + 20, bytes(4096))
+        case "cut-log":
+            os.truncate(logs[-1], offsets[-20] + 20)
+        case "log-cut-between-records":
+            os.truncate(logs[-1], offsets[-20])
+        case "renamed-empty-log":
+            (files.folder / f"log.{last_zxid + 1:x}.broken").touch()
+        case "renamed-log":
+            logs[-1].rename(f"{logs[-1]}.bak")
         case "empty-log":
             (files.folder / f"log.{last_zxid + 1:x}").touch()
         case "zeroed-log":

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import json
+import re
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -12,14 +13,15 @@ from zkdash.cli.program import EXIT_FAILED, Parser, say
 from zkdash.common import StartError
 
 if TYPE_CHECKING:
+    from zkdash.features.files.check import CheckedFolder
     from zkdash.features.files.releases import Releases
-    from zkdash.features.files.report import CheckedFolder
 
 EXIT_NOT_CHECKED = 3
-FOLDER_HELP = "a server's dataDir, or a copy of it"
+FOLDER_HELP = "a server's dataDir, a copy of it, or a snapshot"
 CHECK_DESCRIPTION = (
     "Say whether servers start from their files, what would be lost, which files are best, and what to do. "
-    "The exit code is 0 if all start with all their data, 1 if not, and 3 if a folder can't be checked."
+    "The exit code is 0 if all start with all their data and share one history, 1 if not, "
+    "and 3 if a folder can't be checked."
 )
 OPEN_DESCRIPTION = "Show any moment in a server's files in the browser, as if it were a cluster."
 SNAPSHOT_DESCRIPTION = "Write a snapshot of a past moment for a new ensemble, or scripts that restore one subtree."
@@ -73,6 +75,12 @@ def _add_check_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="VERSION",
         help="the version that is to start, such as 3.8.4 (default: one that writes such files)",
     )
+    parser.add_argument(
+        "--jute-maxbuffer",
+        type=_parse_jute_maxbuffer,
+        metavar="BYTES",
+        help="the servers' jute.maxbuffer, if it's raised (default: 1048575)",
+    )
     parser.add_argument("--json", action="store_true", help="print the result as JSON")
 
 
@@ -85,40 +93,48 @@ def _parse_release(text: str) -> Releases:
         raise argparse.ArgumentTypeError(str(error)) from None
 
 
+def _parse_jute_maxbuffer(text: str) -> int:
+    """Parse a number as Java does for this property. It would ignore a value with a unit."""
+    if not re.fullmatch(r"[1-9][0-9]{0,9}|0[xX]0*[1-9a-fA-F][0-9a-fA-F]{0,7}", text):
+        raise argparse.ArgumentTypeError("write the number of bytes as after -Djute.maxbuffer=, such as 8388608")
+    return int(text, 0)
+
+
 def _run_check(options: argparse.Namespace) -> int:
     from zkdash.features.files import report
-    from zkdash.features.files.check import Outcome
+    from zkdash.features.files.plan import make_plan
 
     log_folders = options.logs or [None] * len(options.folders)
     if len(log_folders) != len(options.folders):
         parser().error("give --logs once for each folder, in the same order")
 
     folders = [
-        _check_folder(folder, log_folder, options.zookeeper)
+        _check_folder(folder, log_folder, options)
         for folder, log_folder in zip(options.folders, log_folders, strict=True)
     ]
-    folders = report.drop_log_folders(folders)
-    say(json.dumps(report.to_json(folders), indent=2) if options.json else report.format_report(folders))
+    plan = make_plan(report.drop_log_folders(folders))
+    say(json.dumps(report.to_json(plan), indent=2) if options.json else report.format_report(plan))
 
-    results = [folder.result for folder in folders if folder.result is not None]
-    were_all_checked = len(results) == len(folders)
-    if not were_all_checked:
+    if any(folder.result is None for folder in plan.folders):
         return EXIT_NOT_CHECKED
-    return 0 if all(result.outcome is Outcome.COMPLETE for result in results) else EXIT_FAILED
+    return 0 if plan.is_all_clear else EXIT_FAILED
 
 
-def _check_folder(folder: Path, log_folder: Path | None, releases: Releases | None) -> CheckedFolder:
-    from zkdash.features.files.check import check_files
-    from zkdash.features.files.errors import FileError
-    from zkdash.features.files.folders import find_server_files
+def _check_folder(folder: Path, log_folder: Path | None, options: argparse.Namespace) -> CheckedFolder:
+    from zkdash.features.files.check import CheckedFolder, check_files
+    from zkdash.features.files.errors import FileError, NoFiles
+    from zkdash.features.files.folders import find_server_files, is_snapshot_among_logs
     from zkdash.features.files.limits import run_in_worker
-    from zkdash.features.files.report import CheckedFolder
 
+    if is_snapshot_among_logs(folder):
+        folder = folder.parent  # a server would read all of it
     try:
         files = find_server_files(folder, log_folder)
-        return CheckedFolder(folder, result=run_in_worker(check_files, files, releases))
+        return CheckedFolder(
+            folder, result=run_in_worker(check_files, files, options.zookeeper, options.jute_maxbuffer)
+        )
     except FileError as error:
-        return CheckedFolder(folder, error=str(error))
+        return CheckedFolder(folder, error=str(error), has_no_files=isinstance(error, NoFiles))
 
 
 # snapshot
@@ -130,7 +146,8 @@ def _add_snapshot_arguments(parser: argparse.ArgumentParser) -> None:
         "--at",
         type=check_moment_argument,
         metavar="WHEN",
-        help="a zxid, or a time such as '2026-12-24 03:10' (UTC; default: the last exact moment)",
+        help="a zxid, a time such as '2026-12-24 03:10' (UTC), or 'loaded' for what a server would load "
+        "(default: the last)",
     )
     parser.add_argument("-o", "--output", required=True, type=Path, metavar="FOLDER", help="a new folder to write into")
     parser.add_argument("--logs", type=Path, metavar="FOLDER", help="its dataLogDir, if zkdash doesn't find it")

@@ -25,12 +25,14 @@ MAX_NAME_CHARACTERS = 60
 
 
 def add_open_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("folders", nargs="+", type=Path, metavar="FOLDER", help="a server's dataDir, or a copy of it")
+    parser.add_argument(
+        "folders", nargs="+", type=Path, metavar="FOLDER", help="a server's dataDir, a copy of it, or a snapshot"
+    )
     parser.add_argument(
         "--at",
         type=check_moment_argument,
         metavar="WHEN",
-        help="a zxid, or a time such as '2026-12-24 03:10' (default: the last)",
+        help="a zxid, a time such as '2026-12-24 03:10', or 'loaded' for what a server would load (default: the last)",
     )
     parser.add_argument("--logs", type=Path, metavar="FOLDER", help="its dataLogDir, if zkdash doesn't find it")
     parser.add_argument(
@@ -86,42 +88,41 @@ def _open_folders(options: argparse.Namespace) -> list[FolderConfig]:
     from zkdash.features.files.limits import run_in_worker
     from zkdash.features.files.worker import read_moment_facts
 
-    folders: list[FolderConfig] = []
+    zxids: dict[FolderConfig, int] = {}
     for path in options.folders:
         try:
             files = find_server_files(path, options.logs)
         except FileError as error:
             raise StartError(str(error)) from None
 
-        zxid = None
+        facts = None
         try:
             facts = run_in_worker(read_moment_facts, files, options.at)
             say(f"{show_path(path)}: {_describe_moment(facts)}")
-            zxid = facts.zxid
         except FileError as error:  # another folder may have the moment
             sys.stderr.write(f"{show_path(path)}: {error}\n")
 
         folder = FolderConfig(
-            name=_choose_folder_name(path, taken=[other.name for other in folders]),
+            name=_choose_folder_name(path, taken=[other.name for other in zxids]),
             folder=path.absolute(),
             log_folder=options.logs.absolute() if options.logs else None,
             ignores_acls=True,
             is_from_command_line=True,
-            start_zxid=zxid,
+            start_key=None if facts is None else facts.key,
         )
-        folders.append(folder)
+        zxids[folder] = 0 if facts is None else facts.zxid
 
-    if all(folder.start_zxid is None for folder in folders):
+    if all(folder.start_key is None for folder in zxids):
         raise StartError("there is no moment to show. zkdash files check says how far the files go")
-    return sorted(folders, key=lambda folder: folder.start_zxid or 0, reverse=True)
+    return sorted(zxids, key=lambda folder: zxids[folder], reverse=True)
 
 
 def _describe_moment(facts: MomentFacts) -> str:
-    from zkdash.features.files.times import format_time
+    from zkdash.features.files.times import format_transaction
 
-    text = hex(facts.zxid)
-    if facts.time is not None:
-        text += f", {format_time(facts.time)}"
+    text = format_transaction(facts.zxid, facts.time)
+    if facts.doubt:
+        return f"{text}; what a server would load, not an exact moment: {facts.doubt}."
     text += "; the server's digest confirms it." if facts.is_confirmed else "; no digest confirms it."
     if facts.may_be_uncommitted:
         text += " Its last transactions may never have been committed."

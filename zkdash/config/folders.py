@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from zkdash.common.moments import MomentKey
 from zkdash.config import values
 from zkdash.config.ini import Document
 from zkdash.config.options import SectionReader, option, options_of, path
@@ -29,7 +30,7 @@ class FolderConfig:
     """Also show znodes whose ACLs wouldn't let zkdash read them in the cluster: yes or no."""
     is_from_command_line: bool = False
     """Whether `zkdash files open` has named it. Whoever runs that can read the files anyway."""
-    start_zxid: int | None = None
+    start_key: MomentKey | None = None
     """The moment that `zkdash files open --at` has asked for."""
 
 

@@ -6,7 +6,6 @@ import gzip
 import json
 import os
 import shutil
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -14,16 +13,21 @@ import pytest
 from tests.support.server_files import Recording, connect, damage, make_server_from, read_everything
 from zkdash.cli import main
 from zkdash.common import StartError
-from zkdash.features.files.check import CheckResult, Outcome, check_files
+from zkdash.features.files.check import CheckedFolder, CheckResult, Outcome, check_files
 from zkdash.features.files.folders import find_server_files
+from zkdash.features.files.plan import make_plan
 from zkdash.features.files.releases import Releases, parse_release
-from zkdash.features.files.report import CheckedFolder, format_report
+from zkdash.features.files.report import format_report
 
 pytestmark = pytest.mark.zookeeper
 
 SUMMARIES = {
     "intact": "is complete up to",
     "torn-end": "is complete up to",
+    "cut-log": "is cut off at byte",
+    "log-cut-between-records": "is cut off at byte",
+    "renamed-empty-log": ".broken is empty. Nothing is lost without it.",
+    "renamed-log": "is complete up to",
     "cut-snapshot": "is complete up to",
     "flipped-snapshot": "is complete up to",
     "empty-log": "is empty. Nothing is lost without it.",
@@ -40,7 +44,16 @@ SUMMARIES = {
     "empty-epoch": "won't start: currentEpoch is empty",
 }
 NEED_AN_ENSEMBLE = ("old-epoch", "old-accepted-epoch", "empty-epoch")
-MAIN_DAMAGES = ("empty-log", "flipped-log", "zeroed-page", "flipped-snapshot", "missing-log", "old-epoch")
+MAIN_DAMAGES = (
+    "empty-log",
+    "flipped-log",
+    "zeroed-page",
+    "flipped-snapshot",
+    "missing-log",
+    "old-epoch",
+    "cut-log",
+    "renamed-empty-log",
+)
 TRIED_DAMAGES = SUMMARIES if "ZOOKEEPER_HOME" in os.environ else MAIN_DAMAGES
 """Starting a server is slow, so only `make test-matrix` tries all."""
 
@@ -57,7 +70,7 @@ def check(folder: Path, releases: Releases | None = None) -> CheckResult:
 
 
 def report(folder: Path, release: str = "3.8.4") -> str:
-    return format_report([CheckedFolder(folder, check(folder, parse_release(release)))])
+    return format_report(make_plan([CheckedFolder(folder, check(folder, parse_release(release)))]))
 
 
 @pytest.mark.parametrize("name", SUMMARIES)
@@ -138,7 +151,7 @@ def test_command_names_the_best_server_and_changes_nothing(
 def test_damaged_files_that_go_furthest_are_not_recommended_as_they_are(recording: Recording, tmp_path: Path) -> None:
     folders = [copy_with_damage(recording, tmp_path / name, name) for name in ("zeroed-page", "flipped-log")]
 
-    text = format_report([CheckedFolder(folder, check(folder)) for folder in folders])
+    text = format_report(make_plan([CheckedFolder(folder, check(folder)) for folder in folders]))
 
     assert f"The files of {folders[1]} go furthest, but don't use them as they are" in text
     assert f"It lacks the last 80 transactions of {folders[1]}." in text
@@ -148,19 +161,10 @@ def test_damaged_files_that_go_furthest_are_not_recommended_as_they_are(recordin
 def test_intact_files_are_copied_before_others_replace_them(recording: Recording, tmp_path: Path) -> None:
     folders = [copy_with_damage(recording, tmp_path / name, name) for name in ("zeroed-log", "torn-end")]
 
-    text = format_report([CheckedFolder(folder, check(folder)) for folder in folders])
+    text = format_report(make_plan([CheckedFolder(folder, check(folder)) for folder in folders]))
 
     assert f"move the version-2 of {folders[1]} away" in text
     assert f"cp -a {folders[1]}/version-2 " in text
-
-
-def test_later_files_with_a_lower_zxid_may_be_from_another_ensemble(recording: Recording) -> None:
-    result = check(recording.folder)
-    other = replace(result, last_moment=replace(result.last_moment, zxid=5, time=result.last_moment.time + 60_000))
-
-    text = format_report([CheckedFolder(Path("zk1"), result), CheckedFolder(Path("zk2"), other)])
-
-    assert "zk2  It ends later than zk1, but with a lower zxid. Check that both are from the same ensemble." in text
 
 
 def test_backup_of_only_the_first_snapshot_is_not_called_complete(recording: Recording, tmp_path: Path) -> None:

@@ -11,9 +11,10 @@ from tests.support.server_files import SESSION_TIMEOUT_S, ClientView, connect, r
 from tests.support.until import block_until
 from tests.support.zookeeper import Ensemble, ZooKeeperServer
 from zkdash.features.files.archive import Archive
-from zkdash.features.files.check import Outcome, check_files, choose_best
+from zkdash.features.files.check import CheckedFolder, Outcome, check_files
 from zkdash.features.files.errors import MomentNotKnown
 from zkdash.features.files.folders import find_server_files
+from zkdash.features.files.plan import make_plan
 
 pytestmark = pytest.mark.zookeeper
 
@@ -61,7 +62,9 @@ def test_files_after_a_lost_disk_and_a_lost_leader(tmp_path: Path) -> None:
     results = {server: check_files(find_server_files(folder)) for server, folder in folders.items()}
     for result in results.values():
         assert result.outcome is Outcome.COMPLETE, result.findings
-    assert choose_best(list(results.values())) is not results[first_leader]
+    plan = make_plan([CheckedFolder(folders[server], result) for server, result in results.items()])
+    assert plan.is_all_clear
+    assert plan.best.result is not results[first_leader]
 
     for server, folder in folders.items():
         archive = Archive(find_server_files(folder))

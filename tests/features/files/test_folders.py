@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import shutil
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -27,18 +29,36 @@ def test_file_instead_of_a_folder_is_refused(tmp_path: Path) -> None:
         find_server_files(write_zeros(tmp_path / "log.1"))
 
 
-def test_named_log_folder_must_have_logs(tmp_path: Path) -> None:
+def test_named_log_folder_must_exist(tmp_path: Path) -> None:
     write_zeros(tmp_path / "data/log.1")
-    write_zeros(tmp_path / "other/snapshot.1")
-    with pytest.raises(FileError, match="other has no transaction logs"):
-        find_server_files(tmp_path / "data", tmp_path / "other")
+    with pytest.raises(FileError, match="typo: No such file"):
+        find_server_files(tmp_path / "data", tmp_path / "typo")
 
 
-def test_search_goes_four_folders_deep(tmp_path: Path) -> None:
-    log = write_zeros(tmp_path / "backup/var/lib/zookeeper/version-2/log.1")
-    assert find_server_files(tmp_path / "backup").folder == log.parent
-    with pytest.raises(FileError, match="has no snapshot"):
+def test_files_are_found_at_any_depth_despite_a_loop_of_links(tmp_path: Path) -> None:
+    log = write_zeros(tmp_path / "backup/var/lib/docker/volumes/zk/_data/version-2/log.1")
+    (tmp_path / "backup/loop").symlink_to(tmp_path)
+    assert find_server_files(tmp_path).folder == log.parent
+
+
+def test_deep_files_of_two_servers_are_refused(tmp_path: Path) -> None:
+    for server in ("zk1", "zk2"):
+        write_zeros(tmp_path / server / "var/lib/zookeeper/data/version-2/log.1")
+        write_zeros(tmp_path / server / "var/lib/zookeeper/data/version-2/snapshot.0")
+    with pytest.raises(FileError, match="several servers"):
         find_server_files(tmp_path)
+
+
+def test_archive_gets_a_command_that_unpacks_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    write_zeros(tmp_path / "data/log.1")
+    shutil.make_archive("ada's 03:10", "gztar", "data")
+
+    with pytest.raises(FileError, match="is an archive") as refusal:
+        find_server_files(Path("ada's 03:10.tar.gz"))
+    subprocess.run(["sh", "-c", str(refusal.value).splitlines()[-1]], check=True)
+
+    assert find_server_files(Path("ada's 03:10")).logs
 
 
 def test_huge_file_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

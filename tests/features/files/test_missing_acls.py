@@ -7,6 +7,7 @@ from zlib import adler32
 
 import pytest
 
+from tests.support.made_up_log import RESERVED_SPACE
 from zkdash.features.files.archive import Archive
 from zkdash.features.files.check import Outcome, check_files
 from zkdash.features.files.folders import LOG_MAGIC, find_server_files
@@ -14,6 +15,7 @@ from zkdash.features.files.missing_acls import fails_on_missing_acl
 from zkdash.features.files.releases import parse_release
 from zkdash.features.files.snapshots import END_MARK, HEADER, OPEN_ACL_NUMBER, STORED_STAT
 from zkdash.features.files.transactions import TRANSACTION_HEADER, Operation, Write
+from zkdash.features.files.writer import write_moment
 from zkdash.features.files.znodes import INT, LONG, AclEntry, encode_acl, encode_buffer
 
 CREATE = 1
@@ -37,7 +39,7 @@ def write_files(folder: Path, acl_number: int) -> Path:
 
     folder.mkdir()
     (folder / "snapshot.0").write_bytes(snapshot + LONG.pack(adler32(snapshot)) + END_MARK)
-    (folder / "log.1").write_bytes(log)
+    (folder / "log.1").write_bytes(log + RESERVED_SPACE)
     return folder
 
 
@@ -89,3 +91,13 @@ def test_refusal_names_the_release_that_repairs_the_acl(tmp_path: Path) -> None:
     files = find_server_files(write_files(tmp_path / "files", acl_number=5))
 
     assert check_files(files, parse_release("3.9")).main_finding.condition.endswith(", before 3.9.4")
+
+
+def test_znode_whose_acl_was_lost_with_the_logs_is_restored_closed(tmp_path: Path) -> None:
+    (write_files(tmp_path / "files", acl_number=5) / "log.1").unlink()
+
+    said = write_moment(find_server_files(tmp_path / "files"), "loaded", tmp_path / "new", zoo_cfg=None)
+
+    restored = Archive(find_server_files(tmp_path / "new")).last_moment().tree
+    assert restored.get("/job").acl == (AclEntry(0, "world", "anyone"),)
+    assert "The files lack the ACL of /job." in said

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 from kazoo.client import KazooClient
+from kazoo.protocol.states import ZnodeStat
 
 from tests.support.deadlines import patience_s
 from tests.support.made_up_log import MadeUpLog
@@ -17,10 +18,12 @@ from tests.support.server_files import (
     SESSION_TIMEOUT_S,
     Recording,
     connect,
+    make_server,
     make_server_from,
     read_everything,
     to_seen_znodes,
 )
+from tests.support.until import block_until
 from tests.support.zookeeper import Ensemble
 from zkdash.cli import main
 from zkdash.features.files.archive import Archive
@@ -34,6 +37,33 @@ def write(recording: Recording, moment: str, output: Path, *options: str) -> int
     return main(["files", "snapshot", str(recording.folder), "--at", at, "--output", str(output), *options])
 
 
+def without_ephemerals(view):
+    """Return what a client would have read if all sessions had ended with the last transaction."""
+    znodes = {path: znode for path, znode in view.znodes.items() if not ZnodeStat(*znode.stat).ephemeralOwner}
+    removed_count = len(view.znodes) - len(znodes)
+    assert removed_count > 0
+
+    parent = ZnodeStat(*znodes["/members"].stat)
+    parent = parent._replace(numChildren=0, cversion=parent.cversion + removed_count, pzxid=view.zxid)
+    return znodes | {"/members": znodes["/members"]._replace(stat=tuple(parent))}
+
+
+def test_running_client_loses_its_session_and_its_lock(tmp_path: Path) -> None:
+    with make_server(tmp_path / "server") as server, connect(server.address) as holder:
+        holder.Lock("/lock").acquire()
+        states = []
+        holder.add_listener(states.append)
+        server.kill()
+
+        kept = (server.data_folder / "version-2").rename(tmp_path / "kept")
+        assert main(["files", "snapshot", str(kept), "--output", str(server.data_folder / "version-2")]) == 0
+        server.start()
+        block_until(lambda: "CONNECTED" in states, "the client to connect again")
+
+        assert "LOST" in states
+        assert holder.get_children("/lock") == []
+
+
 @pytest.mark.main_way
 def test_snapshot_is_private_and_has_the_moment(
     recording: Recording, tmp_path: Path, capsys: pytest.CaptureFixture[str]
@@ -44,7 +74,7 @@ def test_snapshot_is_private_and_has_the_moment(
     assert stat.S_IMODE(file.stat().st_mode) == 0o600
     assert f"On every server, put {file.name} into" in capsys.readouterr().out
     moment = Archive(find_server_files(file.parent)).last_moment()
-    assert to_seen_znodes(moment.tree) == recording.moments["before-deletion"].znodes
+    assert to_seen_znodes(moment.tree) == without_ephemerals(recording.moments["before-deletion"])
     assert moment.is_confirmed == (recording.version >= (3, 6))
 
 
@@ -63,7 +93,7 @@ def test_ensemble_starts_from_a_snapshot_and_accepts_running_clients(recording: 
     with ensemble:
         for server in ensemble.servers:
             with connect(server.address) as client:
-                assert read_everything(client).znodes == recording.moments["with-ephemerals"].znodes
+                assert read_everything(client).znodes == without_ephemerals(recording.moments["with-ephemerals"])
 
         running_client = KazooClient(ensemble.leader().address, timeout=SESSION_TIMEOUT_S)
         running_client.last_zxid = recording.last_zxid + (5 << 32)  # it has seen five more elections
@@ -125,4 +155,4 @@ def test_moment_during_or_after_a_deletion_leads_to_the_one_before(
 
     for zxid, exit_code, has_advice in ((before, 0, False), (after - 1, 0, True), (after, 1, True)):
         assert main([*command, "--at", hex(zxid), "--output", str(tmp_path / hex(zxid))]) == exit_code
-        assert ("give that zxid to --at" in "".join(capsys.readouterr())) == has_advice
+        assert (f"use --at {before:#x}" in "".join(capsys.readouterr())) == has_advice

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import os
+import shutil
 from pathlib import Path
 
 import pytest
@@ -10,10 +12,11 @@ import pytest
 from tests.support.made_up_files import write_with_snapshots
 from tests.support.made_up_log import MadeUpLog
 from tests.support.server_files import find_record_offsets, flip_bit, overwrite
-from zkdash.features.files.check import check_files
+from zkdash.features.files.check import CheckedFolder, check_files
 from zkdash.features.files.folders import GZIP_MAGIC, SNAPPY_MAGIC, find_server_files
+from zkdash.features.files.plan import make_plan
 from zkdash.features.files.releases import parse_release
-from zkdash.features.files.report import CheckedFolder, format_report, to_json
+from zkdash.features.files.report import format_report, to_json
 
 
 def make_log(**options) -> MadeUpLog:
@@ -28,7 +31,7 @@ def check(folder: Path, release: str = "3.8.4", logs: Path | None = None) -> Che
 
 
 def report(folder: Path, release: str = "3.8.4", logs: Path | None = None) -> str:
-    return format_report([check(folder, release, logs)])
+    return format_report(make_plan([check(folder, release, logs)]))
 
 
 def damage_record(log: Path, index: int) -> None:
@@ -82,8 +85,8 @@ def test_trusting_an_empty_snapshot_is_not_advised_if_the_logs_lack_their_beginn
     log.lose(1)
     checked = check(log.write_to(tmp_path))
 
-    assert "won't start: it has logs, but no intact snapshot" in format_report([checked])
-    assert "snapshot.trust.empty" not in json.dumps(to_json([checked]))
+    assert "won't start: it has logs, but no intact snapshot" in format_report(make_plan([checked]))
+    assert "snapshot.trust.empty" not in json.dumps(to_json(make_plan([checked])))
 
 
 def test_damage_in_a_log_from_before_the_snapshot_is_harmless(tmp_path: Path) -> None:
@@ -174,8 +177,40 @@ def test_every_reason_for_a_refusal_is_named(tmp_path: Path) -> None:
 
 
 def test_folder_that_cannot_be_checked_is_an_error_in_json() -> None:
-    assert to_json([CheckedFolder(Path("zk1"), error="it has no files")]) == {
+    assert to_json(make_plan([CheckedFolder(Path("zk1"), error="it has no files")])) == {
         "servers": [{"folder": "zk1", "outcome": "error", "summary": "can't be checked: it has no files."}],
         "best": None,
+        "options": [],
         "steps": [],
     }
+
+
+def test_damaged_copy_beside_a_repaired_log_has_to_be_moved_away(tmp_path: Path) -> None:
+    folder = write_with_snapshots(make_log(), tmp_path, 1)
+    damage_record(shutil.copy(folder / "log.1", folder / "log.1.bak"), -1)
+
+    assert "won't start: log.1.bak has a wrong checksum" in report(folder)
+    assert "move log.1.bak out of the folder" in report(folder)
+    assert "is complete up to 0x4" in report(folder, "3.5")
+
+
+def test_older_releases_ignore_a_renamed_log(tmp_path: Path) -> None:
+    folder = write_with_snapshots(make_log(), tmp_path, 1)
+    (folder / "log.1").rename(folder / "log.1.fixed")
+
+    assert "without its last 3 transactions: servers before ZooKeeper 3.6 ignore log.1.fixed" in report(folder, "3.5")
+
+
+def test_log_that_a_new_leader_has_shortened_is_not_called_cut_off(tmp_path: Path) -> None:
+    folder = write_with_snapshots(make_log(epoch=1), tmp_path, 0x100000001)
+    os.truncate(folder / "log.100000001", find_record_offsets(folder / "log.100000001")[-1])
+    for name in ("currentEpoch", "acceptedEpoch"):
+        (folder / name).write_text("2")
+
+    assert "is complete up to 0x100000003" in report(folder)
+
+
+def test_last_log_with_unreadable_content_is_not_called_needless(tmp_path: Path) -> None:
+    (write_with_snapshots(make_log(), tmp_path, 1) / "log.5.gz").write_bytes(GZIP_MAGIC * 100)
+
+    assert "Nothing is lost" not in report(tmp_path)

@@ -2,9 +2,16 @@
 
 from __future__ import annotations
 
+import os
+import shutil
+import subprocess
+import sys
 from pathlib import Path
 
+import pytest
+
 from tests.support.made_up_log import MadeUpLog
+from tests.support.server_files import connect, make_server
 from zkdash.features.files.acls import READ
 from zkdash.features.files.folders import find_server_files
 from zkdash.features.files.subtree import write_restore_scripts
@@ -23,8 +30,8 @@ def test_backup_from_before_a_deletion_restores_all_but_ephemeral_znodes(tmp_pat
 
     said = restore(log, tmp_path, "/app", when=None)
 
-    assert "the scripts expect that it has been deleted" in said
-    assert "They create 2 znodes, and set the data of 0. They skip 1," in said
+    assert "To be restored:          2 persistent znodes" in said
+    assert "/app/lock" not in (tmp_path / "scripts/restore.py").read_text()
     assert "1 of these had their own, such as /app/key" in said
 
 
@@ -34,17 +41,95 @@ def test_deleted_ancestors_are_restored_without_their_other_children(tmp_path: P
     before = log.create("/apps/shop/config")
     log.delete("/apps")
 
-    assert "They create 3 znodes" in restore(log, tmp_path, "/apps/shop/config", hex(before))
+    restore(log, tmp_path, "/apps/shop/config", hex(before))
+
+    assert "create_if_missing('/apps'," in (tmp_path / "scripts/restore.py").read_text()
     assert "billing" not in (tmp_path / "scripts/restore.py").read_text()
 
 
-def test_overwritten_data_is_restored_without_asking_for_an_acl(tmp_path: Path) -> None:
+@pytest.mark.parametrize("ending", ["files end", "root deleted", "root recreated"])
+def test_moment_in_a_deletion_among_other_writers_gets_a_warning(tmp_path: Path, ending: str) -> None:
     log = MadeUpLog()
-    before = log.create("/app", b"replicas=3")
-    log.set("/app", b"replicas=0")
+    for number in range(20):
+        before = log.create(f"/app/{number}")
+    for number in range(20):
+        log.delete(f"/app/{number}")
+        log.session += 1
+        middle = log.create(f"/other/{number}")
+    if ending != "files end":
+        log.delete("/app")
+    if ending == "root recreated":
+        log.create("/app")
 
-    said = restore(log, tmp_path, "/app", hex(before))
+    said = restore(log, tmp_path, "/app", hex(middle))
 
-    assert "They create 0 znodes, and set the data of 1." in said
-    assert "ACL" not in said
-    assert "replicas=3" in (tmp_path / "scripts/restore.py").read_text()
+    assert "Warning: 20 of 21 znodes in /app had already been deleted" in said
+    assert f"use --at {before:#x}." in said
+
+
+def test_old_deletions_and_released_locks_get_no_warning(tmp_path: Path) -> None:
+    log = MadeUpLog()
+    log.create("/app/old")
+    log.delete("/app/old")
+    log.time += 3_600_000
+    log.create("/app/lock", is_ephemeral=True)
+    log.delete("/app/lock")
+
+    assert "Warning" not in restore(log, tmp_path, "/app", when=None)
+
+
+@pytest.mark.zookeeper
+class TestOnARealServer:
+    """The backup has /app/config with the child a, and after the wanted moment a bad write to that child."""
+
+    @pytest.fixture
+    def client(self, tmp_path):
+        with make_server(tmp_path / "server") as server, connect(server.address) as client:
+            client.create("/app/config", b"root", makepath=True)
+            client.create("/app/config/a", b"it's good")
+            moment = client.last_zxid
+            client.set("/app/config/a", b"bad")
+            backup = find_server_files(shutil.copytree(server.data_folder, tmp_path / "backup"))
+            write_restore_scripts(backup, hex(moment), tmp_path, "/app/config", server.address)
+            yield client
+
+    def run(self, script, *, has_acl=True, overwrites=False):
+        text = script.read_text().replace("OVERWRITE = False", f"OVERWRITE = {overwrites}")
+        environment = os.environ | {"PATH": f"/usr/share/zookeeper/bin:{os.environ['PATH']}"}
+        environment["CLIENT_JVMFLAGS"] = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC"
+        if has_acl:
+            text = text.replace("ACL = None", "ACL = OPEN_ACL_UNSAFE")
+            environment["ACL"] = "world:anyone:cdrwa"
+        program = "sh" if script.suffix == ".sh" else sys.executable
+        return subprocess.run([program, "-c", text], env=environment, capture_output=True, text=True, check=False)
+
+    @pytest.mark.parametrize("name", ["restore.py", "restore.sh"])
+    def test_write_is_undone_without_asking_for_an_acl(self, client, tmp_path, name):
+        assert self.run(tmp_path / name, has_acl=False).returncode == 0
+        assert client.get("/app/config/a")[0] == b"it's good"
+
+    @pytest.mark.parametrize("name", ["restore.py", "restore.sh"])
+    def test_subtree_and_its_parent_are_created_once_an_acl_is_chosen(self, client, tmp_path, name):
+        client.delete("/app", recursive=True)
+
+        assert "Choose the ACL" in self.run(tmp_path / name, has_acl=False).stderr
+        assert self.run(tmp_path / name).returncode == 0
+        assert client.get("/app/config/a")[0] == b"it's good"
+
+    def test_recreated_root_is_filled_and_a_second_run_succeeds(self, client, tmp_path):
+        client.delete("/app/config", recursive=True)
+        client.create("/app/config")
+
+        assert self.run(tmp_path / "restore.py").returncode == 0
+        assert self.run(tmp_path / "restore.py").returncode == 0
+        assert client.get("/app/config")[0] == b"root"
+        assert client.get_children("/app/config") == ["a"]
+
+    def test_newer_data_is_only_replaced_on_request(self, client, tmp_path):
+        client.set("/app/config/a", b"newer")
+
+        assert "'/app/config/a' has newer data" in self.run(tmp_path / "restore.py").stderr
+        assert client.get("/app/config/a")[0] == b"newer"
+
+        assert self.run(tmp_path / "restore.py", overwrites=True).returncode == 0
+        assert client.get("/app/config/a")[0] == b"it's good"

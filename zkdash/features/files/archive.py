@@ -8,26 +8,44 @@ from __future__ import annotations
 
 import bisect
 import contextlib
+import enum
 from array import array
-from collections.abc import Iterator
-from dataclasses import dataclass
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, replace
 
+from zkdash.common.moments import LOADED, MomentKey
 from zkdash.features.files.errors import DamagedFile, MomentNotKnown
 from zkdash.features.files.folders import ServerFiles, StoredFile, map_file, open_file
 from zkdash.features.files.logs import Damage, count_used_bytes, read_record, scan_log
 from zkdash.features.files.progress import Progress, no_progress
 from zkdash.features.files.snapshots import Snapshot, make_empty_snapshot, read_snapshot
-from zkdash.features.files.times import format_time
+from zkdash.features.files.times import format_time, format_transaction
 from zkdash.features.files.transactions import Operation, Transaction, Write, parse_transaction
 from zkdash.features.files.tree import Tree
-from zkdash.features.files.znodes import Znode, can_follow, counter_of, encode_text, epoch_of
+from zkdash.features.files.znodes import DEFAULT_JUTE_MAXBUFFER, Znode, can_follow, counter_of, encode_text, epoch_of
 
 COMMIT_WITHIN_MS = 60_000
 """A leader that can't commit gives up after syncLimit × tickTime, usually 10 s. So what it proposed this long before
 its last proposal was committed.
 """
 TRANSACTIONS_PER_STEP = 5000
+TRANSACTIONS_PER_READ = 500
 NO_OWNER = 0
+
+
+class DoubtKind(enum.StrEnum):
+    GAP = "gap"
+    UNFINISHED_SNAPSHOT = "unfinished-snapshot"
+    WRONG_DIGEST = "wrong-digest"
+    UNPROVEN = "not-exact"
+
+
+@dataclass(frozen=True, slots=True)
+class Doubt:
+    """Why the tree that a server loads isn't an exact moment."""
+
+    kind: DoubtKind
+    reason: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,11 +57,23 @@ class Moment:
     tree: Tree
     is_confirmed: bool
     may_be_uncommitted: bool
+    doubt: Doubt | None = None
+
+    @property
+    def key(self) -> MomentKey:
+        return self.zxid if self.doubt is None else LOADED
+
+    @property
+    def last_seen_zxid(self) -> int:
+        """The last transaction of which the tree may have a change."""
+        return max(self.zxid, self.tree.snapshot.last_seen_zxid)
 
     def describe(self) -> str:
-        return f"{self.zxid:#x}" if self.time is None else f"{self.zxid:#x}, {format_time(self.time)}"
+        return format_transaction(self.zxid, self.time)
 
     def describe_certainty(self) -> list[str]:
+        if self.doubt is not None:
+            return [f"This is what a server would load from these files, not an exact moment: {self.doubt.reason}."]
         sentences = ["The server's digest confirms it." if self.is_confirmed else "There is no digest to confirm it."]
         if self.may_be_uncommitted:
             sentences.append("Its last transactions may never have been committed: a log doesn't say which ones were.")
@@ -85,8 +115,11 @@ class Archive:
     `zxids` and `times` have an item for each intact transaction, in the order of the zxids.
     """
 
-    def __init__(self, files: ServerFiles, progress: Progress = no_progress) -> None:
+    def __init__(
+        self, files: ServerFiles, progress: Progress = no_progress, jute_maxbuffer: int = DEFAULT_JUTE_MAXBUFFER
+    ) -> None:
         self.files = files
+        self.jute_maxbuffer = jute_maxbuffer
         self.zxids = array("q")
         self.times = array("q")
         self._progress = progress
@@ -96,6 +129,14 @@ class Archive:
         self._last_snapshot: tuple[StoredFile, Snapshot] | None = None
         self._snapshot_damages: dict[StoredFile, str] = {}
         self.logs = [self._scan(file) for file in files.logs]
+        if files.is_lone_snapshot and files.snapshots[0].zxid == 0:
+            self._take_zxid_from_content(files.snapshots[0])
+
+    def _take_zxid_from_content(self, file: StoredFile) -> None:
+        """Date a snapshot whose name has no zxid, such as a download from AdminServer."""
+        with contextlib.suppress(DamagedFile):  # reported when it's opened again
+            zxid = self.open_snapshot(file).last_seen_zxid
+            self.files = replace(self.files, snapshots=(replace(file, zxid=zxid),))
 
     def _scan(self, file: StoredFile) -> ScannedLog:
         with open_file(file.path) as opened:
@@ -105,7 +146,7 @@ class Archive:
         readable_end = None
         damages = []
         max_bytes = 0
-        for item in scan_log(content):
+        for item in scan_log(content, self.jute_maxbuffer):
             if isinstance(item, Damage):
                 damages.append(item)
                 if readable_end is None:
@@ -153,6 +194,16 @@ class Archive:
         stop = len(self.zxids) if last_zxid is None else bisect.bisect_right(self.zxids, last_zxid)
         for record in self._read_records(start, stop, "Reading transactions"):
             yield parse_transaction(record)
+
+    def read_backwards(
+        self, before: int | None, includes_time: Callable[[int], bool] = lambda _: True
+    ) -> Iterator[Transaction]:
+        """Yield the transactions before a zxid, the newest first. It skips most of those at other times."""
+        end = len(self.zxids) if before is None else bisect.bisect_left(self.zxids, before)
+        for stop in range(end, 0, -TRANSACTIONS_PER_READ):
+            start = max(0, stop - TRANSACTIONS_PER_READ)
+            if any(map(includes_time, self.times[start:stop])):
+                yield from reversed(list(self.read_transactions(self.zxids[start], self.zxids[stop - 1])))
 
     def _read_records(self, start: int, stop: int, step: str) -> Iterator[bytes]:
         for log in self.logs:
@@ -211,6 +262,21 @@ class Archive:
         """Return where a transaction is in `zxids`; None if no log has it."""
         position = bisect.bisect_left(self.zxids, zxid)
         return position if position < len(self.zxids) and self.zxids[position] == zxid else None
+
+    def find_time(self, zxid: int) -> int | None:
+        position = self.find_position(zxid)
+        return None if position is None else self.times[position]
+
+    def has_zxid(self, zxid: int) -> bool:
+        return self.find_position(zxid) is not None or any(file.zxid == zxid for file in self.files.snapshots)
+
+    def resolve_epoch_start(self, zxid: int) -> int:
+        """Return the last transaction before a zxid such as 0x200000000, which a new leader reports; else the zxid."""
+        next_position = self.find_position(zxid + 1)
+        if counter_of(zxid) > 0 or self.has_zxid(zxid) or not next_position:
+            return zxid
+        last_zxid = self.zxids[next_position - 1]
+        return zxid if self._may_lack_end_of_epoch(last_zxid, zxid + 1) else last_zxid
 
     def find_last_zxid_before_gap(self, zxid: int) -> int:
         """Return how far the logs lead from a zxid without a gap; that zxid itself if they don't go on from it."""
@@ -319,9 +385,8 @@ class Archive:
 
     def moment_at(self, zxid: int) -> Moment:
         """Return the tree after a transaction. Raises MomentNotKnown."""
-        is_snapshot = any(file.zxid == zxid for file in self.files.snapshots)
-        if not is_snapshot and self.find_position(zxid) is None:
-            raise MomentNotKnown(f"the files have no transaction {zxid:#x}. {self._describe_range()}")
+        if not self.has_zxid(zxid):
+            raise MomentNotKnown(f"the files have no transaction {zxid:#x}. {self.describe_range()}")
 
         reasons = []
         for file in self._list_starting_points():
@@ -365,7 +430,7 @@ class Archive:
                 raise
             return self.replay(file, contradiction.last_confirmed_zxid)
 
-    def _describe_range(self) -> str:
+    def describe_range(self) -> str:
         if not self.zxids:
             return "There are no transactions in them"
         return f"Their logs go from {self.zxids[0]:#x} to {self.zxids[-1]:#x}"
@@ -408,10 +473,9 @@ class Archive:
         if not tree.is_confirmed:
             self._check_without_digest(snapshot, name, zxid)
 
-        position = self.find_position(zxid)
         return Moment(
             zxid=zxid,
-            time=None if position is None else self.times[position],
+            time=self.find_time(zxid),
             tree=tree,
             is_confirmed=tree.is_confirmed,
             may_be_uncommitted=self.may_be_uncommitted(zxid),

@@ -4,14 +4,18 @@ from __future__ import annotations
 
 import enum
 from dataclasses import dataclass
+from pathlib import Path
 
-from zkdash.features.files.archive import Archive
-from zkdash.features.files.errors import MomentNotKnown
-from zkdash.features.files.folders import ServerFiles
-from zkdash.features.files.logs import DamageKind
+from zkdash.features.files.archive import Archive, Moment
+from zkdash.features.files.contents import Contents, count_contents
+from zkdash.features.files.folders import ServerFiles, show_path
+from zkdash.features.files.histories import find_overwritten_moment
+from zkdash.features.files.loading import Loading
+from zkdash.features.files.logs import LOG_HEADER_BYTES, DamageKind
 from zkdash.features.files.progress import TerminalProgress
 from zkdash.features.files.releases import Releases
-from zkdash.features.files.startup import Effect, Finding, Startup, predict_startup
+from zkdash.features.files.startup import Effect, Finding, predict_startup
+from zkdash.features.files.znodes import DEFAULT_JUTE_MAXBUFFER
 
 
 class Outcome(enum.StrEnum):
@@ -21,19 +25,8 @@ class Outcome(enum.StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class LastMoment:
-    """The last moment that the files determine exactly. The fields are those of Moment."""
-
-    zxid: int
-    time: int | None
-    is_confirmed: bool
-    may_be_uncommitted: bool
-    znode_count: int
-
-
-@dataclass(frozen=True, slots=True)
 class CheckResult:
-    """`start_zxid` is the moment that a server starts with; None if its tree is no real moment.
+    """`loaded` is what a server would load, `last_moment` the last exact one, `overwritten` what a leader replaced.
 
     `newest_zxid` is the last transaction of which the files have any trace. If `end_is_lost`, more may have come.
     """
@@ -41,10 +34,17 @@ class CheckResult:
     files: ServerFiles
     findings: tuple[Finding, ...]
     releases: Releases
-    start_zxid: int | None
     newest_zxid: int
     end_is_lost: bool
-    last_moment: LastMoment | None
+    loaded: Contents | None
+    last_moment: Contents | None
+    overwritten: Contents | None
+
+    @property
+    def trees(self) -> list[Contents]:
+        """The different trees that can be restored from the end of these files."""
+        by_key = {tree.key: tree for tree in (self.loaded, self.last_moment, self.overwritten) if tree is not None}
+        return list(by_key.values())
 
     @property
     def main_finding(self) -> Finding | None:
@@ -67,61 +67,80 @@ class CheckResult:
             return False
         return not self.end_is_lost
 
+    def describe_start(self) -> str:
+        """Say what simply starting the server gives."""
+        if self.main_finding is None or self.outcome is not Outcome.REFUSES:
+            return "no usable data" if self.loaded is None else self.loaded.describe()
 
-def check_files(files: ServerFiles, releases: Releases | None = None) -> CheckResult:
+        refusal = f"won't start {self.main_finding.condition}".rstrip()
+        return refusal if self.loaded is None else f"{refusal}; its files have {self.loaded.describe()}"
+
+
+@dataclass(frozen=True, slots=True)
+class CheckedFolder:
+    """A folder as somebody has named it. It has a `result`, or else an `error` that says why not."""
+
+    path: Path
+    result: CheckResult | None = None
+    error: str = ""
+    has_no_files: bool = False
+
+    @property
+    def name(self) -> str:
+        return show_path(self.path)
+
+    @property
+    def is_empty(self) -> bool:
+        """Whether its server would start without any znodes of clients."""
+        if self.result is None:
+            return self.has_no_files
+        loaded = self.result.loaded
+        return self.result.outcome is not Outcome.REFUSES and (loaded is None or loaded.is_empty)
+
+
+def check_files(files: ServerFiles, releases: Releases | None = None, jute_maxbuffer: int | None = None) -> CheckResult:
     """Read a server's files, and show the progress. Raises FileError."""
     with TerminalProgress() as progress:
-        archive = Archive(files, progress)
-        startup = predict_startup(archive, releases)
-        last_moment = _find_last_moment(archive, startup)
+        archive = Archive(files, progress, jute_maxbuffer or DEFAULT_JUTE_MAXBUFFER)
+        return check_loading(Loading(archive, releases))
+
+
+def check_loading(loading: Loading) -> CheckResult:
+    archive = loading.archive
+    findings = predict_startup(loading)
+
+    overwritten = None if loading.moment is None else find_overwritten_moment(archive, loading.moment)
+    if overwritten is not None:
+        description = f"a later snapshot has none of the znodes that it had at {overwritten.zxid:#x}"
+        findings.append(Finding("overwritten", Effect.LOSES, description))
+
+    newest_zxid = archive.newest_zxid
+    if loading.snapshot is not None and loading.snapshot.last_seen_zxid > loading.snapshot.zxid:
+        newest_zxid = max(newest_zxid, loading.snapshot.last_seen_zxid)
 
     return CheckResult(
-        files=files,
-        findings=startup.findings,
-        releases=startup.releases,
-        start_zxid=None if startup.moment is None else startup.moment.zxid,
-        newest_zxid=startup.newest_zxid,
-        end_is_lost=_is_end_lost(archive),
-        last_moment=last_moment,
+        files=archive.files,
+        findings=tuple(findings),
+        releases=loading.releases,
+        newest_zxid=newest_zxid,
+        end_is_lost=_is_end_lost(archive) or any(finding.kind == "cut-off-log" for finding in findings),
+        loaded=_count_if_known(loading.moment),
+        last_moment=_count_if_known(loading.last_exact_moment),
+        overwritten=_count_if_known(overwritten),
     )
+
+
+def _count_if_known(moment: Moment | None) -> Contents | None:
+    return None if moment is None else count_contents(moment)
 
 
 def _is_end_lost(archive: Archive) -> bool:
-    """Return whether there are no logs, or the last one ends with a record that was written whole and then damaged."""
+    """Return whether there are no logs, or the last one ends with something that was written whole and then damaged."""
     if not archive.logs:
         return True
-    log = archive.logs[-1]
+    log = next(log for log in archive.logs if log.file.zxid == archive.logs[-1].file.zxid)  # not a renamed copy
     if not log.damages or log.damages[-1].end < log.used_bytes:
         return False
+    if log.damages[0].kind is DamageKind.WRONG_HEADER and log.used_bytes > LOG_HEADER_BYTES:
+        return True
     return log.damages[-1].kind in (DamageKind.WRONG_CHECKSUM, DamageKind.WRONG_LENGTH)
-
-
-def _find_last_moment(archive: Archive, startup: Startup) -> LastMoment | None:
-    moment = startup.moment
-    if moment is None or moment.zxid < startup.newest_zxid:
-        try:
-            moment = archive.last_moment()
-        except MomentNotKnown:
-            return None
-
-    return LastMoment(
-        zxid=moment.zxid,
-        time=moment.time,
-        is_confirmed=moment.is_confirmed,
-        may_be_uncommitted=moment.may_be_uncommitted,
-        znode_count=moment.tree.count_descendants("/") + 1,
-    )
-
-
-def choose_best(results: list[CheckResult]) -> CheckResult | None:
-    """Return the files with the latest exact moment, and among those the ones that need no repair."""
-    best = None
-    best_rank = (-1, False, False)
-    for result in results:
-        if result.last_moment is None:
-            continue
-        rank = (result.last_moment.zxid, result.outcome is Outcome.COMPLETE, result.last_moment.is_confirmed)
-        if rank > best_rank:
-            best = result
-            best_rank = rank
-    return best

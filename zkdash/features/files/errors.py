@@ -7,6 +7,10 @@ class FileError(Exception):
     """zkdash can't do what was asked with these files."""
 
 
+class NoFiles(FileError):
+    """A directory has no snapshots or logs, like that of a server that was emptied."""
+
+
 class DamagedFile(FileError):
     """A file isn't what ZooKeeper writes, so a server can't read it either."""
 

@@ -6,27 +6,35 @@ import mmap
 import os
 import re
 import stat
+import zlib
 from collections import deque
+from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import BinaryIO
 
 from zkdash.common.invisible import escape_invisible
 from zkdash.common.words import format_size, listed
-from zkdash.features.files.errors import FileError
+from zkdash.features.files.errors import FileError, NoFiles
+from zkdash.features.files.shell import find_unpack_command
 from zkdash.features.files.znodes import Content
 
 SNAPSHOT_MAGIC = b"ZKSN"
 LOG_MAGIC = b"ZKLG"
 GZIP_MAGIC = b"\x1f\x8b"
 SNAPPY_MAGIC = b"\x82SNAPPY\0"
+COMPRESSION_MAGICS = {".gz": GZIP_MAGIC, ".snappy": SNAPPY_MAGIC}
 
 MAX_FILE_BYTES = 32 << 30
-MAX_SEARCH_DEPTH = 4
-MAX_SEARCHED_FOLDERS = 2000
+USUAL_SEARCH_DEPTH = 4
+"""The search only goes deeper if it hasn't found both snapshots and logs by then."""
+MAX_SEARCHED_FOLDERS = 20_000
+BEGINNING_BYTES = 4096
 
-_SNAPSHOT_NAME = re.compile(r"snapshot\.([0-7]?[0-9a-f]{1,15})(\.gz|\.snappy)?")
-_LOG_NAME = re.compile(r"log\.([0-7]?[0-9a-f]{1,15})")
+_ZXID_AND_EXTENSION = r"\.([0-7]?[0-9a-fA-F]{1,15})(\..*)?"
+"""Servers also read log.1f4.bak."""
+_SNAPSHOT_NAME = re.compile(f"snapshot{_ZXID_AND_EXTENSION}")
+_LOG_NAME = re.compile(f"log{_ZXID_AND_EXTENSION}")
 _KEEPER_NAME = re.compile(r"(snapshot_\d+|changelog_\d+_\d+)\.bin(\.zstd)?")
 _LOG_FOLDER_NAME = re.compile(r"log|txn|transaction", re.IGNORECASE)
 
@@ -38,10 +46,16 @@ class StoredFile:
     zxid: int
     path: Path
     size: int
+    compression: str = ""
+    """A key of COMPRESSION_MAGICS, or empty."""
 
     @property
     def name(self) -> str:
-        return self.path.name
+        return escape_invisible(self.path.name)
+
+    @property
+    def has_extension(self) -> bool:
+        return self.path.name.count(".") > 1
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,6 +66,21 @@ class ServerFiles:
     log_folder: Path
     snapshots: tuple[StoredFile, ...]
     logs: tuple[StoredFile, ...]
+    is_lone_snapshot: bool = False
+    """Whether one file was named, so that nothing else in `folder` counts."""
+    possible_log_folder: Path | None = None
+    """Another version-2 nearby, which may be in a newly set dataLogDir."""
+
+    @property
+    def path(self) -> Path:
+        """What names these files in a command."""
+        return self.snapshots[0].path if self.is_lone_snapshot else self.folder
+
+    def list_used_folders(self) -> list[Path]:
+        """Return the server's directories that have any of the files."""
+        if self.is_lone_snapshot:
+            return []
+        return list(dict.fromkeys(file.path.parent for file in (*self.snapshots, *self.logs)))
 
     @property
     def total_bytes(self) -> int:
@@ -60,7 +89,7 @@ class ServerFiles:
 
 @dataclass(frozen=True, slots=True)
 class _DataFolder:
-    """A folder that has snapshots, logs or both."""
+    """A folder that has snapshots or logs, or is named version-2."""
 
     path: Path
     has_snapshots: bool
@@ -80,87 +109,169 @@ def has_logs(folder: Path) -> bool:
     return any(_LOG_NAME.fullmatch(entry.name) for entry in folder.iterdir())
 
 
-def find_server_files(folder: Path, log_folder: Path | None = None) -> ServerFiles:
-    """Return the files of the one server in or below a folder. Raises FileError.
+def find_server_files(path: Path, log_folder: Path | None = None) -> ServerFiles:
+    """Return the files of the one server in or below a folder, or a lone snapshot. Raises FileError.
 
     `log_folder` is its dataLogDir, which is only needed if it's neither below the folder nor beside it.
     """
     try:
-        snapshot_folder, log_folder = _find_folders(folder, log_folder)
-        files = ServerFiles(
-            folder=snapshot_folder,
-            log_folder=log_folder,
-            snapshots=_list_files(snapshot_folder, _SNAPSHOT_NAME),
-            logs=_list_files(log_folder, _LOG_NAME),
-        )
+        if path.exists() and not path.is_dir():
+            return _find_lone_snapshot(path, log_folder)
+        files = _find_in_folder(path, log_folder)
     except OSError as error:
-        raise FileError(f"can't read {show_path(Path(error.filename or folder))}: {error.strerror}") from None
+        raise FileError(f"can't read {show_path(Path(error.filename or path))}: {error.strerror}") from None
 
     _refuse_foreign_files(files)
     return files
 
 
-def _find_folders(folder: Path, log_folder: Path | None) -> tuple[Path, Path]:
-    """Return the folder of the snapshots and that of the logs."""
-    data_folders = _search(folder)
-    with_snapshots = [found.path for found in data_folders if found.has_snapshots]
-    with_logs = [found.path for found in data_folders if found.has_logs]
+def _find_in_folder(top: Path, named_log_folder: Path | None) -> ServerFiles:
+    found = _search(top)
+    with_snapshots = _choose_only([folder.path for folder in found if folder.has_snapshots])
+    possible_log_folder = None
+    if named_log_folder is not None:
+        log_folder = _find_named_log_folder(named_log_folder)
+        snapshot_folder = with_snapshots or _to_version_2(top)
+    else:
+        with_logs = _choose_only([folder.path for folder in found if folder.has_logs])
+        snapshot_folder = with_snapshots or with_logs or top
+        log_folder = with_logs or snapshot_folder
+        nearby = _find_log_folder_near(snapshot_folder, top, found)
+        if nearby is not None and not with_logs and has_logs(nearby):
+            log_folder = nearby
+        elif log_folder == snapshot_folder:
+            possible_log_folder = nearby
+    if log_folder.resolve() == snapshot_folder.resolve():
+        log_folder = snapshot_folder
+
+    # A server refuses files in the wrong one of its two directories, but they still have its data.
+    snapshots = _list_files(_SNAPSHOT_NAME, snapshot_folder) or _list_files(_SNAPSHOT_NAME, log_folder)
+    logs = _list_files(_LOG_NAME, snapshot_folder, log_folder)
+    if not snapshots and not logs:
+        raise _explain_missing_files(top)
+    return ServerFiles(snapshot_folder, log_folder, snapshots, logs, possible_log_folder=possible_log_folder)
+
+
+def _choose_only(folders: list[Path]) -> Path | None:
+    if len(folders) > 1:
+        names = listed(map(show_path, folders), most=6)
+        raise FileError(f"there are files of several servers or copies: {names}. Name the folder of each server")
+    return folders[0] if folders else None
+
+
+def _find_named_log_folder(top: Path) -> Path:
+    _refuse_archive(top)
+    return _choose_only([folder.path for folder in _search(top) if folder.has_logs]) or _to_version_2(top)
+
+
+def _to_version_2(folder: Path) -> Path:
+    return folder / "version-2" if (folder / "version-2").is_dir() else folder
+
+
+def _explain_missing_files(top: Path) -> FileError:
+    for entry in sorted(top.iterdir()):
+        if command := find_unpack_command(entry):
+            return FileError(f"{show_path(top)} has an archive. Unpack it, and name the new directory:\n  {command}")
+    return NoFiles(
+        f"{show_path(top)} has no snapshot.* or log.* files. Name the dataDir from zoo.cfg, or a snapshot file"
+    )
+
+
+def _refuse_archive(path: Path) -> None:
+    if not path.is_dir() and (command := find_unpack_command(path)):
+        raise FileError(f"{show_path(path)} is an archive. Unpack it, and name the new directory:\n  {command}")
+
+
+def _find_lone_snapshot(path: Path, log_folder: Path | None) -> ServerFiles:
+    """Return a snapshot under any name. Its zxid is 0 if the name doesn't say."""
+    _refuse_archive(path)
+    with open_file(path) as opened:
+        beginning = opened.read(BEGINNING_BYTES)
+    name = _SNAPSHOT_NAME.fullmatch(path.name)
+    if not _begins_like_snapshot(beginning):
+        raise FileError(f"{show_path(path)} isn't a snapshot. Name the server's dataDir, or its version-2")
     if log_folder is not None:
-        with_logs = [found.path for found in _search(log_folder) if found.has_logs]
-        if not with_logs:
-            raise FileError(f"{show_path(log_folder)} has no transaction logs (log.*)")
+        raise FileError(f"{show_path(path)} is read without logs. To apply them, name its directory instead")
 
-    for candidates in (with_snapshots, with_logs):
-        if len(candidates) > 1:
-            names = listed(map(show_path, candidates), most=6)
-            raise FileError(f"there are files of several servers or copies: {names}. Name the folder of each server")
+    compression = next((key for key, magic in COMPRESSION_MAGICS.items() if beginning.startswith(magic)), "")
+    file = StoredFile(int(name[1], 16) if name else 0, path, size=path.stat().st_size, compression=compression)
+    return ServerFiles(path.parent, path.parent, snapshots=(file,), logs=(), is_lone_snapshot=True)
 
-    if not with_snapshots:
-        return with_logs[0], with_logs[0]
-    if not with_logs:
-        return with_snapshots[0], _find_logs_beside(with_snapshots[0]) or with_snapshots[0]
-    return with_snapshots[0], with_logs[0]
+
+def _begins_like_snapshot(beginning: bytes) -> bool:
+    if not beginning.startswith(GZIP_MAGIC):
+        return beginning.startswith((SNAPSHOT_MAGIC, SNAPPY_MAGIC))
+    try:
+        return zlib.decompressobj(zlib.MAX_WBITS | 16).decompress(beginning, len(SNAPSHOT_MAGIC)) == SNAPSHOT_MAGIC
+    except zlib.error:
+        return False
+
+
+def is_snapshot_among_logs(path: Path) -> bool:
+    """Return whether a path is one file of a server's directory, rather than a lone snapshot."""
+    try:
+        return _SNAPSHOT_NAME.fullmatch(path.name) is not None and path.is_file() and has_logs(path.parent)
+    except OSError:
+        return False  # reading it reports the error
 
 
 def _search(top: Path) -> list[_DataFolder]:
-    """Return the folders with ZooKeeper's files in or below `top`. Raises FileError if there is none."""
-    if top.exists() and not top.is_dir():
-        raise FileError(f"{show_path(top)} isn't a folder. Name the server's dataDir, or its version-2")
-
-    data_folders = []
+    """Return the folders for ZooKeeper's files in or below `top`."""
+    used: list[_DataFolder] = []
+    empty = []
     has_keeper_files = False
-    queue = deque([top])
-    for _ in range(MAX_SEARCHED_FOLDERS):
-        if not queue:
+    for folder in _walk_by_depth(top):
+        has_both = any(found.has_snapshots for found in used) and any(found.has_logs for found in used)
+        if has_both and len(folder.relative_to(top).parts) > USUAL_SEARCH_DEPTH and _is_deeper(folder, used[-1].path):
             break
+
+        has_keeper_files |= any(_KEEPER_NAME.fullmatch(entry.name) for entry in folder.iterdir())
+        data_folder = _DataFolder(folder, has_snapshots(folder), has_logs(folder))
+        if data_folder.has_snapshots or data_folder.has_logs:
+            used.append(data_folder)
+        elif folder.name == "version-2":
+            empty.append(data_folder)
+
+    if has_keeper_files and not used:
+        raise FileError(f"{show_path(top)} has files of ClickHouse Keeper. zkdash only reads those of ZooKeeper")
+    return _without_copies(used, top) + empty
+
+
+def _is_deeper(folder: Path, other: Path) -> bool:
+    return len(folder.parts) > len(other.parts)
+
+
+def _walk_by_depth(top: Path) -> Iterator[Path]:
+    """Yield a folder and the readable ones below it, each once, even if links lead to it again."""
+    seen: set[Path] = set()
+    queue = deque([top])
+    while queue and len(seen) < MAX_SEARCHED_FOLDERS:
         folder = queue.popleft()
         if folder != top and folder.name != "version-2" and not os.access(folder, os.R_OK | os.X_OK):
             continue  # such as lost+found
-
-        entries = sorted(folder.iterdir())
-        has_keeper_files |= any(_KEEPER_NAME.fullmatch(entry.name) for entry in entries)
-        data_folder = _DataFolder(folder, has_snapshots(folder), has_logs(folder))
-        if data_folder.has_snapshots or data_folder.has_logs:
-            data_folders.append(data_folder)
-        if len(folder.relative_to(top).parts) < MAX_SEARCH_DEPTH:
-            queue.extend(entry for entry in entries if entry.is_dir())
-
-    if data_folders:
-        return _without_copies(data_folders, top)
-    if has_keeper_files:
-        raise FileError(f"{show_path(top)} has files of ClickHouse Keeper. zkdash only reads those of ZooKeeper")
-    raise FileError(f"{show_path(top)} has no snapshot.* or log.* files. zoo.cfg names the dataDir and dataLogDir")
+        if folder.resolve() not in seen:
+            seen.add(folder.resolve())
+            yield folder
+            queue.extend(entry for entry in sorted(folder.iterdir()) if entry.is_dir())
 
 
 def _without_copies(data_folders: list[_DataFolder], top: Path) -> list[_DataFolder]:
     """Leave out folders that a server wouldn't read, such as version-2.bak beside version-2."""
-    if data_folders[0].path == top and top.name == "version-2":
+    if data_folders and data_folders[0].path == top and top.name == "version-2":
         return data_folders[:1]
     return [found for found in data_folders if found.path.name == "version-2"] or data_folders
 
 
-def _find_logs_beside(snapshot_folder: Path) -> Path | None:
-    """Return the logs in a layout such as data/version-2 and datalog/version-2, if they can't be another server's."""
+def _find_log_folder_near(snapshot_folder: Path, top: Path, found: list[_DataFolder]) -> Path | None:
+    """Return what looks like the server's dataLogDir, even if it's empty."""
+    for folder in found:
+        if folder.path != snapshot_folder and _LOG_FOLDER_NAME.search(str(folder.path.relative_to(top))):
+            return folder.path
+    return _find_log_folder_beside(snapshot_folder)
+
+
+def _find_log_folder_beside(snapshot_folder: Path) -> Path | None:
+    """Return the second of data/version-2 and datalog/version-2, or the like, if it can't be another server's."""
     snapshot_folder = snapshot_folder.absolute()
     if snapshot_folder.name != "version-2":
         return None
@@ -172,15 +283,18 @@ def _find_logs_beside(snapshot_folder: Path) -> Path | None:
     if len(neighbours) != 1 or not _LOG_FOLDER_NAME.search(neighbours[0].parent.name):
         return None
 
-    return neighbours[0] if has_logs(neighbours[0]) and not has_snapshots(neighbours[0]) else None
+    return None if has_snapshots(neighbours[0]) else neighbours[0]
 
 
-def _list_files(folder: Path, name_pattern: re.Pattern[str]) -> tuple[StoredFile, ...]:
-    files = []
-    for path in folder.iterdir():
-        if match := name_pattern.fullmatch(path.name):
-            files.append(StoredFile(zxid=int(match[1], 16), path=path, size=path.stat().st_size))
-    return tuple(sorted(files, key=lambda file: (file.zxid, file.name)))
+def _list_files(name_pattern: re.Pattern[str], *folders: Path) -> tuple[StoredFile, ...]:
+    """Return the files with such names. Of two with the same name, the one in the later folder counts."""
+    files = {}
+    for folder in folders:
+        for path in folder.iterdir():
+            if match := name_pattern.fullmatch(path.name):
+                compression = path.suffix.lower() if path.suffix.lower() in COMPRESSION_MAGICS else ""
+                files[path.name] = StoredFile(int(match[1], 16), path, path.stat().st_size, compression=compression)
+    return tuple(sorted(files.values(), key=lambda file: (file.zxid, file.name)))
 
 
 def _refuse_foreign_files(files: ServerFiles) -> None:

@@ -8,7 +8,7 @@ import itertools
 import math
 import time
 from array import array
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 
 from zkdash.common.paths import is_within
@@ -34,7 +34,6 @@ ROWS_PER_PAGE = 50
 MAX_CHANGES_PER_ROW = 4
 MAX_SEARCH_S = 3.0
 """After this time, a page ends with what it has found, and links to the rest of the search."""
-TRANSACTIONS_PER_READ = 500
 PERIODS = 10
 BARS_PER_PERIOD = 8
 MAX_PAUSE_IN_DELETION_MS = 10_000
@@ -83,7 +82,7 @@ class Journal:
         """Return a page of transactions, and the zxid before which the next page begins."""
         rows: list[TransactionRow] = []
         deadline = time.monotonic() + MAX_SEARCH_S
-        for transaction in self._read_backwards(request.filters):
+        for transaction in self.archive.read_backwards(request.filters.before, request.filters.includes_time):
             if time.monotonic() > deadline:
                 return rows, transaction.zxid + 1
             row = self._to_row(transaction, request)
@@ -93,15 +92,6 @@ class Journal:
                 return rows, rows[-1].zxid
             rows.append(row)
         return rows, None
-
-    def _read_backwards(self, filters: Filters) -> Iterator[Transaction]:
-        """Yield the transactions before `filters.before`, the newest first. It skips most of those at other times."""
-        zxids = self.archive.zxids
-        end = len(zxids) if filters.before is None else bisect.bisect_left(zxids, filters.before)
-        for stop in range(end, 0, -TRANSACTIONS_PER_READ):
-            start = max(0, stop - TRANSACTIONS_PER_READ)
-            if any(map(filters.includes_time, self.archive.times[start:stop])):
-                yield from reversed(list(self.archive.read_transactions(zxids[start], zxids[stop - 1])))
 
     def _find_deletion(self, history: Sequence[TransactionRow], request: ListTransactions) -> Deletion | None:
         """Return the last deletion in a znode's history, from the transaction with which its session began it.
@@ -116,7 +106,7 @@ class Journal:
         without_filters = replace(request, filters=Filters())
         first_row = last_row
         earliest = next(self.archive.read_transactions(last_row.zxid))
-        for transaction in self._read_backwards(Filters(before=last_row.zxid)):
+        for transaction in self.archive.read_backwards(before=last_row.zxid):
             if earliest.time - transaction.time > MAX_PAUSE_IN_DELETION_MS:
                 break
             if transaction.session != earliest.session or not transaction.writes:
@@ -195,7 +185,7 @@ class Journal:
 
 def _read_modification_times(files: ServerFiles) -> list[int] | None:
     """Return values that change when a server writes, adds or removes files; None if some are gone."""
-    paths = [files.folder, files.log_folder, *(log.path for log in files.logs)]
+    paths = [files.path, *files.list_used_folders(), *(log.path for log in files.logs)]
     try:
         return [path.stat().st_mtime_ns for path in paths]
     except OSError:

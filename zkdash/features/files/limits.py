@@ -31,12 +31,15 @@ ASSUMED_COMPRESSION_RATIO = 10
 _WORKER_CODE = "from zkdash.features.files.limits import answer_call; answer_call()"
 
 
-def _estimate_unpacked_bytes(files: ServerFiles) -> int:
-    packed_bytes = sum(file.size for file in files.snapshots if file.path.suffix in (".gz", ".snappy"))
-    return files.total_bytes + packed_bytes * ASSUMED_COMPRESSION_RATIO
+def _estimate_unpacked_bytes(all_files: tuple[ServerFiles, ...]) -> int:
+    total_bytes = 0
+    for files in all_files:
+        packed_bytes = sum(file.size for file in files.snapshots if file.compression)
+        total_bytes += files.total_bytes + packed_bytes * ASSUMED_COMPRESSION_RATIO
+    return total_bytes
 
 
-def limit_this_process(files: ServerFiles) -> None:
+def limit_this_process(*files: ServerFiles) -> None:
     """Limit the memory besides mapped files, and forbid core dumps, which would contain the data."""
     max_bytes = BASE_MEMORY_BYTES + MEMORY_PER_FILE_BYTE * _estimate_unpacked_bytes(files)
     _, hard_limit = resource.getrlimit(resource.RLIMIT_DATA)
@@ -47,7 +50,7 @@ def limit_this_process(files: ServerFiles) -> None:
 
 
 @contextlib.contextmanager
-def cpu_budget(files: ServerFiles) -> Iterator[None]:
+def cpu_budget(*files: ServerFiles) -> Iterator[None]:
     """Raise FileError in a block that takes too much CPU time or memory. Only for a process's main thread."""
     budget_s = BASE_CPU_S + CPU_S_PER_MIB * _estimate_unpacked_bytes(files) / (1 << 20)
 
@@ -89,9 +92,10 @@ def answer_call() -> None:
     """Be the worker: read a call from standard input, and write its result or its FileError to standard output."""
     signal.signal(signal.SIGINT, signal.SIG_DFL)  # Ctrl-C ends it without a traceback
     function, files, arguments = pickle.load(sys.stdin.buffer)  # noqa: S301 - from the zkdash that started it
-    limit_this_process(files)
+    other_files = [argument for argument in arguments if isinstance(argument, ServerFiles)]
+    limit_this_process(files, *other_files)
     try:
-        with cpu_budget(files):
+        with cpu_budget(files, *other_files):
             result = function(files, *arguments)
     except FileError as error:
         result = FileError(str(error))

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import math
 from dataclasses import dataclass, field, replace
 from typing import Any
 
 from zkdash.common.clock import format_iso_time
+from zkdash.common.moments import MomentKey, format_moment_key
 from zkdash.features.files.messages import Change, Filters, TransactionRow
 from zkdash.features.files.sources import Source
 from zkdash.features.files.transactions import Operation
@@ -15,11 +17,11 @@ from zkdash.zookeeper import paths
 
 @dataclass(frozen=True, slots=True)
 class Links:
-    """The links on a page about `source`. While `compare` is a zxid, choosing a moment compares it with that one."""
+    """The links on a page about `source`. While `compare` is set, choosing a moment compares it with that one."""
 
     source: Source
     filters: Filters = field(default_factory=Filters)
-    compare: int | None = None
+    compare: MomentKey | None = None
 
     def time_line_url(self, **changes: Any) -> str:
         """Return the URL of the time line, with `changes` applied to its filters."""
@@ -32,7 +34,7 @@ class Links:
             "from": None if filters.since is None else format_iso_time(filters.since),
             "to": None if filters.until is None else format_iso_time(filters.until),
             "before": None if filters.before is None else hex(filters.before),
-            "compare": None if self.compare is None else hex(self.compare),
+            "compare": self.compare_text,
         }
         return with_query(url_for("/files"), parameters)
 
@@ -42,12 +44,12 @@ class Links:
     def history_url(self, path: str) -> str:
         return Links(self.source, Filters(path=path, only=True), self.compare).time_line_url()
 
-    def moment_url(self, zxid: int, path: str) -> str:
+    def moment_url(self, key: MomentKey, path: str) -> str:
         """Return the URL of a znode at a moment, or of its comparison with the moment `compare`."""
         if self.compare is not None:
-            earlier, later = map(self.source.format_moment_name, sorted([zxid, self.compare]))
+            earlier, later = map(self.source.format_moment_name, sorted([key, self.compare], key=_put_loaded_last))
             return _url_for_comparison(earlier, later, self.filters.path)
-        return url_for_znode(self.source.format_moment_name(zxid), path)
+        return url_for_znode(self.source.format_moment_name(key), path)
 
     def moment_before_url(self, row: TransactionRow) -> str | None:
         """Return the URL of the moment before a transaction; None if the files don't have it."""
@@ -58,8 +60,16 @@ class Links:
     def moment_after_url(self, row: TransactionRow) -> str:
         return self.moment_url(row.zxid, _choose_existing_path(row.changes, missing_if=Operation.DELETE))
 
-    def comparison_with_now_url(self, zxid: int, path: str) -> str:
-        return _url_for_comparison(self.source.format_moment_name(zxid), self.source.cluster_name, path)
+    def comparison_url(self, key: MomentKey, cluster_or_moment: str) -> str:
+        return _url_for_comparison(self.source.format_moment_name(key), cluster_or_moment, "/")
+
+    @property
+    def compare_text(self) -> str | None:
+        return None if self.compare is None else format_moment_key(self.compare)
+
+
+def _put_loaded_last(key: MomentKey) -> float:
+    return key if isinstance(key, int) else math.inf
 
 
 def _url_for_comparison(left: str, right: str, path: str) -> str:

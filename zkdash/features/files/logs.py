@@ -18,9 +18,11 @@ from zlib import adler32
 
 from zkdash.features.files.folders import LOG_MAGIC
 from zkdash.features.files.transactions import TRANSACTION_HEADER
-from zkdash.features.files.znodes import MAX_FIELD_BYTES, Content
+from zkdash.features.files.znodes import DEFAULT_JUTE_MAXBUFFER, Content
 
 LOG_HEADER_BYTES = 16
+MIN_RESERVED_BYTES = 4096
+"""A server has reserved at least so much space before it writes a record."""
 MAX_DAMAGES = 100
 """After so many damaged places, the rest of a log counts as one."""
 _RECORD_HEADER = struct.Struct(">qi")
@@ -41,6 +43,10 @@ class DamageKind(enum.StrEnum):
     """A server takes this place for the end of the file, although intact records follow."""
     TORN_END = "torn-end"
     """The last record is incomplete, as after a crash."""
+    CUT_OFF = "cut-off"
+    """The file ends within a record. After a crash, the reserved zeros would follow."""
+    NO_RESERVE = "no-reserve"
+    """The file ends right after a record: it was cut off there, or a new leader has made the server shorten it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +69,7 @@ class Record(NamedTuple):
     time: int
 
 
-def scan_log(content: Content) -> Iterator[Record | Damage]:
+def scan_log(content: Content, jute_maxbuffer: int = DEFAULT_JUTE_MAXBUFFER) -> Iterator[Record | Damage]:
     """Yield what a log contains. Unlike a server, this goes on with the next intact record after damage."""
     if len(content) < LOG_HEADER_BYTES:
         yield Damage(DamageKind.NO_HEADER, 0, len(content))
@@ -74,20 +80,26 @@ def scan_log(content: Content) -> Iterator[Record | Damage]:
     used_bytes = count_used_bytes(content)
     offset = LOG_HEADER_BYTES
     damage_count = 0
+    record_offset = offset
     while offset < used_bytes:
         transaction = read_record(content, offset)
         if transaction is not None:
             _, _, zxid, time, _ = TRANSACTION_HEADER.unpack_from(transaction)
             yield Record(offset, len(transaction), zxid, time)
+            record_offset = offset
             offset += _RECORD_HEADER.size + len(transaction) + len(_END_OF_RECORD)
             continue
 
         damage_count += 1
         next_offset = _find_next_record(content, offset, used_bytes) if damage_count < MAX_DAMAGES else used_bytes
-        kind = _classify_damage(content, offset, has_later_records=next_offset < used_bytes)
+        kind = _classify_damage(content, offset, jute_maxbuffer, has_later_records=next_offset < used_bytes)
         zero_bytes = _count_leading_zeros(content, offset) if kind is DamageKind.HOLE else 0
         yield Damage(kind, offset, next_offset, zero_bytes)
         offset = next_offset
+
+    ends_with_record = len(content) < offset + _RECORD_HEADER.size
+    if not damage_count and ends_with_record and len(content) < record_offset + MIN_RESERVED_BYTES:
+        yield Damage(DamageKind.NO_RESERVE, offset, len(content))
 
 
 def read_record(content: Content, offset: int) -> bytes | None:
@@ -132,15 +144,17 @@ def _find_next_record(content: Content, damaged_offset: int, used_bytes: int) ->
     return used_bytes
 
 
-def _classify_damage(content: Content, offset: int, has_later_records: bool) -> DamageKind:
+def _classify_damage(content: Content, offset: int, jute_maxbuffer: int, has_later_records: bool) -> DamageKind:
     """Return what a server makes of a damaged record. It checks the length first, then the B, then the checksum."""
     start = offset + _RECORD_HEADER.size
     if start > len(content):
-        return DamageKind.TORN_END
+        return DamageKind.CUT_OFF
 
     _, size = _RECORD_HEADER.unpack_from(content, offset)
-    if not 0 <= size <= MAX_FIELD_BYTES:
+    if not 0 <= size <= 2 * jute_maxbuffer:  # servers allow as much again
         return DamageKind.WRONG_LENGTH
     if size > 0 and content[start + size : start + size + 1] == _END_OF_RECORD:
         return DamageKind.WRONG_CHECKSUM
-    return DamageKind.HOLE if has_later_records else DamageKind.TORN_END
+    if has_later_records:
+        return DamageKind.HOLE
+    return DamageKind.CUT_OFF if start + size >= len(content) else DamageKind.TORN_END

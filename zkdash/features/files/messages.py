@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from zkdash.access.permissions import ZnodePermissions
+from zkdash.common.moments import MomentKey, format_moment_key
 from zkdash.common.words import capitalise
 from zkdash.features.files.acls import AclCheck
 from zkdash.features.files.transactions import Operation, TransactionKind
@@ -15,12 +16,12 @@ from zkdash.features.files.transactions import Operation, TransactionKind
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Task:
-    """Serve the moment after `zxid`. If that's None, answer questions about the transactions instead."""
+    """Serve the moment `key`. If that's None, answer questions about the transactions instead."""
 
     folder: Path
     log_folder: Path | None
     acl_check: AclCheck
-    zxid: int | None
+    key: MomentKey | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,11 +48,18 @@ class Failure:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MomentFacts:
+    key: MomentKey
     zxid: int
     time: int | None
     is_confirmed: bool
     """Whether the server's digest confirms the tree."""
     may_be_uncommitted: bool
+    doubt: str
+    """Why it's only what a server would load; empty for an exact moment."""
+
+    @property
+    def key_text(self) -> str:
+        return format_moment_key(self.key)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -60,6 +68,8 @@ class JournalFacts:
 
     read_at: int
     last_moment: MomentFacts | Failure
+    loaded: MomentFacts | None
+    """What a server would load, if that's something else."""
     has_unknown_acls: bool
     """Whether some transactions aren't listed, because the files don't say which ACLs applied at their time."""
 

@@ -13,7 +13,7 @@ from aiohttp import web
 from aiohttp.typedefs import Handler
 from yarl import URL
 
-from zkdash.common.moments import parse_moment_name
+from zkdash.common.moments import MomentKey, parse_moment_name
 from zkdash.features.files.links import Links
 from zkdash.features.files.messages import Failure, Filters, MomentFacts
 from zkdash.features.files.service import MAX_WORKERS, TooManyWorkersError, Worker, WorkerService
@@ -75,10 +75,10 @@ def is_visible(request: web.Request, source: Source) -> bool:
     return visible_to(request).clusters.sees(source.name_for_permissions)
 
 
-def open_worker(request: web.Request, source: Source, zxid: int | None) -> Worker:
+def open_worker(request: web.Request, source: Source, key: MomentKey | None) -> Worker:
     """Like `WorkerService.open`, but raises 503."""
     try:
-        return request.app[WORKERS].open(source, zxid)
+        return request.app[WORKERS].open(source, key)
     except TooManyWorkersError:
         text = f"People are looking at {MAX_WORKERS} moments, which is the limit. Close a tab with one, and try again."
         raise web.HTTPServiceUnavailable(text=text) from None
@@ -162,7 +162,7 @@ def _open_moment(request: web.Request, name: str) -> Worker | None:
     source = _find_source_of_moment(request, name)
     if moment is None or source is None:
         return None
-    return open_worker(request, source, moment.zxid)
+    return open_worker(request, source, moment.key)
 
 
 def _render_notes(request: web.Request, workers: Sequence[Worker]) -> str:
@@ -170,9 +170,19 @@ def _render_notes(request: web.Request, workers: Sequence[Worker]) -> str:
     moments = []
     for worker in workers:
         if isinstance(worker.result, MomentFacts):
-            links = Links(worker.source, compare=worker.result.zxid)
-            moments.append({"facts": worker.result, "source": worker.source, "links": links})
+            links = Links(worker.source, compare=worker.result.key)
+            others = _link_to_other_starts(request, links)
+            moments.append({"facts": worker.result, "source": worker.source, "links": links, "others": others})
     return fragment("files/_notes.html", moments=moments, is_comparison=get_route(request) == "/compare")
+
+
+def _link_to_other_starts(request: web.Request, links: Links) -> dict[str, str]:
+    """Return the URLs that compare a moment with the other directories of `zkdash files open`, by their names."""
+    urls = {}
+    for other in list_sources(request.app[ZKDASH].config):
+        if other != links.source and other.config.start_key is not None and links.compare is not None:
+            urls[other.name] = links.comparison_url(links.compare, other.format_moment_name(other.config.start_key))
+    return urls
 
 
 def _redirect_to_files(request: web.Request) -> None:
@@ -196,5 +206,5 @@ def _redirect_to_files(request: web.Request) -> None:
 def _redirect_to_start(request: web.Request) -> None:
     """`zkdash files open` has no clusters for an overview, so it begins with the moment that it was asked for."""
     for source in list_sources(request.app[ZKDASH].config):
-        if source.config.start_zxid is not None:
-            raise web.HTTPFound(Links(source).moment_url(source.config.start_zxid, "/"))
+        if source.config.start_key is not None:
+            raise web.HTTPFound(Links(source).moment_url(source.config.start_key, "/"))

@@ -15,7 +15,7 @@ from zkdash.features.files.folders import ServerFiles, has_logs, has_snapshots, 
 
 def check_output_folder(folder: Path, files: ServerFiles) -> None:
     """Raise FileError unless zkdash may write into a folder, which needn't exist yet."""
-    for source in (files.folder, files.log_folder):
+    for source in files.list_used_folders():
         if folder.resolve().is_relative_to(source.resolve()):
             raise FileError(f"zkdash never writes among the files that it reads: {show_path(folder)}")
 

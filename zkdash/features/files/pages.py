@@ -10,6 +10,7 @@ from aiohttp import web
 from markupsafe import Markup
 
 from zkdash.access.permissions import ZnodePermissions
+from zkdash.common.moments import LOADED, MomentKey
 from zkdash.features.files.links import Links
 from zkdash.features.files.messages import Failure, Filters, FindZxid, ListTransactions
 from zkdash.features.files.opening import (
@@ -45,10 +46,11 @@ async def show(request: web.Request) -> web.Response:
     source = find_visible_source(request, query.text("folder"))
     if source is None:
         raise web.HTTPNotFound(text="No files with this name are configured.")
-    links = Links(source, _parse_filters(query), compare=_parse_zxid(query, "compare"))
+    compare: MomentKey | None = LOADED if query.text("compare") == LOADED else _parse_zxid(query, "compare")
+    links = Links(source, _parse_filters(query), compare=compare)
     requested_time = query.time("at")
 
-    worker = open_worker(request, source, zxid=None)
+    worker = open_worker(request, source, key=None)
     if query.flag("reload"):
         request.app[WORKERS].close(worker)
         raise web.HTTPSeeOther(links.time_line_url())

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import contextlib
 import re
 from dataclasses import dataclass
 
 from zkdash.features.files.archive import Archive
+from zkdash.features.files.errors import DamagedFile
 from zkdash.features.files.snapshots import Snapshot
 
 Release = tuple[int, ...]
@@ -51,8 +53,9 @@ def parse_release(text: str) -> Releases:
     return Releases(release, release)
 
 
-def infer_releases(archive: Archive, snapshot: Snapshot | None) -> Releases:
-    """Return the releases that write such a snapshot and such logs with their default settings."""
+def infer_releases(archive: Archive) -> Releases:
+    """Return the releases that write such snapshots and logs with their default settings."""
+    snapshot = _open_newest_intact_snapshot(archive)
     if snapshot is not None and snapshot.ending.has_last_zxid:
         return Releases(first=(3, 9, 0))
     if snapshot is not None and snapshot.ending.has_digest_field:
@@ -66,3 +69,10 @@ def infer_releases(archive: Archive, snapshot: Snapshot | None) -> Releases:
 
     minor = 4 if snapshot.find_row("/zookeeper/config") is None else 5
     return Releases(first=(3, minor, 0), last=(3, minor, LAST_PATCH))
+
+
+def _open_newest_intact_snapshot(archive: Archive) -> Snapshot | None:
+    for file in reversed(archive.files.snapshots):
+        with contextlib.suppress(DamagedFile):
+            return archive.open_snapshot(file)
+    return None

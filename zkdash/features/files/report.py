@@ -2,70 +2,66 @@
 
 from __future__ import annotations
 
-import shlex
-from dataclasses import asdict, dataclass
-from pathlib import Path
+from dataclasses import asdict
 from typing import Any
 
-from zkdash.common.invisible import escape_invisible
-from zkdash.common.words import count, listed
-from zkdash.features.files.check import CheckResult, LastMoment, Outcome, choose_best
+from zkdash.common.moments import format_moment_key
+from zkdash.common.words import count
+from zkdash.features.files.check import CheckedFolder, CheckResult, Outcome
+from zkdash.features.files.contents import Contents
 from zkdash.features.files.folders import show_path
+from zkdash.features.files.plan import Plan
 from zkdash.features.files.startup import Effect, Finding
-from zkdash.features.files.times import format_time
+from zkdash.features.files.times import format_transaction
 from zkdash.features.files.znodes import epoch_of
-
-
-@dataclass(frozen=True, slots=True)
-class CheckedFolder:
-    """A folder as somebody has named it. It has a `result`, or else an `error` that says why not."""
-
-    path: Path
-    result: CheckResult | None = None
-    error: str = ""
-
-    @property
-    def name(self) -> str:
-        return show_path(self.path)
 
 
 def drop_log_folders(folders: list[CheckedFolder]) -> list[CheckedFolder]:
     """Leave out folders that are only the dataLogDir of another one, as in `zkdash files check data/ datalog/`."""
     all_files = [folder.result.files for folder in folders if folder.result is not None]
-    log_folders = {files.log_folder.resolve() for files in all_files if files.log_folder != files.folder}
-    return [
-        folder for folder in folders if folder.result is None or folder.result.files.folder.resolve() not in log_folders
-    ]
+    log_folders = set()
+    for files in all_files:
+        log_folder = files.possible_log_folder or files.log_folder
+        if log_folder != files.folder:
+            log_folders.add(log_folder.resolve())
+
+    def is_log_folder(folder: CheckedFolder) -> bool:
+        path = (folder.path if folder.result is None else folder.result.files.folder).resolve()
+        return path in log_folders or (folder.has_no_files and path / "version-2" in log_folders)
+
+    return [folder for folder in folders if not is_log_folder(folder)]
 
 
-def format_report(folders: list[CheckedFolder]) -> str:
-    """Return a line for each folder, which one is best, further findings, and what to do."""
-    width = max(len(folder.name) for folder in folders)
-    lines = [f"{folder.name:{width}}  {_summarize(folder)}" for folder in folders]
-
-    best = _find_best(folders)
-    if best is not None and len(folders) > 1:
-        lines.append(_recommend(best))
+def format_report(plan: Plan) -> str:
+    """Return a line for each folder, which one is best, further findings, and what to do with which result."""
+    width = max(len(folder.name) for folder in plan.folders)
+    lines = [f"{folder.name:{width}}  {_summarize(folder)}" for folder in plan.folders]
+    lines += _recommend(plan)
 
     details = []
-    for folder in folders:
-        for detail in _compare_with_best(folder, best) + _list_details(folder.result):
+    for folder in plan.folders:
+        for detail in _compare_with_best(folder, plan) + _list_details(folder.result):
             details.append(f"{folder.name:{width}}  {detail}")
     if details:
         lines += ["", *details]
 
-    if steps := _plan_steps(folders):
+    if steps := plan.list_steps():
+        lines += ["", "Before, if you simply start:"]
+        lines += [f"  {folder.name:{width}}  {_describe_start(folder)}" for folder in plan.folders]
+        if len(plan.folders) > 1:
+            lines.append("  The first servers to form a quorum decide, and their leader overwrites the others' data.")
+        lines += _describe_result(plan)
         lines += ["", "What to do:"]
         lines += [f"{number}. {step}" for number, step in enumerate(steps, 1)]
     return "\n".join(lines)
 
 
-def to_json(folders: list[CheckedFolder]) -> dict[str, Any]:
-    best = _find_best(folders)
+def to_json(plan: Plan) -> dict[str, Any]:
     return {
-        "servers": [_folder_to_json(folder) for folder in folders],
-        "best": None if best is None else best.name,
-        "steps": _plan_steps(folders),
+        "servers": [_folder_to_json(folder) for folder in plan.folders],
+        "best": plan.best.name if plan.best is not None and plan.leads_to_running_servers else None,
+        "options": [{"folder": option.name, **_moment_to_json(option.contents)} for option in plan.candidates],
+        "steps": plan.list_steps(),
     }
 
 
@@ -83,43 +79,67 @@ def _folder_to_json(folder: CheckedFolder) -> dict[str, Any]:
         "log_folder": show_path(result.files.log_folder),
         "newest_zxid": f"{result.newest_zxid:#x}",
         "last_moment": None if result.last_moment is None else _moment_to_json(result.last_moment),
+        "loaded": None if result.loaded is None else _moment_to_json(result.loaded),
         "findings": [asdict(finding) for finding in result.findings],
     }
 
 
-def _moment_to_json(moment: LastMoment) -> dict[str, Any]:
+def _moment_to_json(moment: Contents) -> dict[str, Any]:
     return {
         "zxid": f"{moment.zxid:#x}",
         "time": moment.time,
         "znodes": moment.znode_count,
+        "at": format_moment_key(moment.key),
+        "exact": moment.is_exact,
         "confirmed": moment.is_confirmed,
         "may_be_uncommitted": moment.may_be_uncommitted,
     }
 
 
-def _find_best(folders: list[CheckedFolder]) -> CheckedFolder | None:
-    best = choose_best([folder.result for folder in folders if folder.result is not None])
-    return None if best is None else next(folder for folder in folders if folder.result is best)
-
-
-def _recommend(best: CheckedFolder) -> str:
-    if best.result is not None and best.result.outcome is Outcome.COMPLETE:
-        return f"Use the files of {best.name}."
-    return f"The files of {best.name} go furthest, but don't use them as they are: follow the steps below."
-
-
-def _compare_with_best(folder: CheckedFolder, best: CheckedFolder | None) -> list[str]:
-    """Say so if files end before the best ones, which they can't show by themselves."""
-    if best is None or best.result is None or folder.result is None:
+def _recommend(plan: Plan) -> list[str]:
+    if len(plan.candidates) > 1:
+        return ["These files have different histories, and none of them has everything. Choose one below."]
+    if plan.best is None or len(plan.folders) == 1 or not plan.leads_to_running_servers:
         return []
-    own_moment = folder.result.last_moment
-    best_moment = best.result.last_moment
-    if own_moment is None or best_moment is None or own_moment.zxid >= best_moment.zxid:
+    if plan.best.result.outcome is Outcome.COMPLETE:
+        return [f"Use the files of {plan.best.name}."]
+    return [f"The files of {plan.best.name} go furthest, but don't use them as they are: follow the steps below."]
+
+
+def _compare_with_best(folder: CheckedFolder, plan: Plan) -> list[str]:
+    """Say so if files have less than others, which they can't show by themselves."""
+    if folder.name in plan.emptied_names:
+        return ["It would start with an empty tree. If it was emptied, it has a different history than the others."]
+    if plan.best is None or folder.result is None or not folder.result.trees:
         return []
 
-    if own_moment.time is not None and best_moment.time is not None and own_moment.time > best_moment.time:
-        return [f"It ends later than {best.name}, but with a lower zxid. Check that both are from the same ensemble."]
-    return [f"It lacks the last {_count_transactions(own_moment.zxid, best_moment.zxid)} of {best.name}."]
+    own_zxid = max(tree.zxid for tree in folder.result.trees)
+    if own_zxid >= plan.best.contents.zxid:
+        return []
+    return [f"It lacks the last {_count_transactions(own_zxid, plan.best.contents.zxid)} of {plan.best.name}."]
+
+
+def _describe_start(folder: CheckedFolder) -> str:
+    if folder.result is None:
+        return "an empty tree" if folder.has_no_files else "unknown"
+    return folder.result.describe_start()
+
+
+def _describe_result(plan: Plan) -> list[str]:
+    if not plan.leads_to_running_servers:
+        return []
+    lines = ["After the steps below:"]
+    for option in plan.candidates:
+        tree = option.contents.describe_restored() if plan.needs_restore else option.contents.describe()
+        lines.append(f"  {'from' if option is plan.candidates[0] else 'or from'} {option.name}: {tree}")
+
+        exact = option.result.last_moment
+        if not option.contents.is_exact and exact is not None and not exact.is_empty:
+            znodes = count(exact.znode_count, "znode")
+            lines.append(f"    Its last exact moment is older, and has {znodes}. For that, use --at {exact.zxid:#x}.")
+    if plan.needs_restore:
+        lines.append("  Unlike simply starting, a restore ends all sessions, so that clients notice it.")
+    return lines
 
 
 # One server
@@ -128,7 +148,9 @@ def _compare_with_best(folder: CheckedFolder, best: CheckedFolder | None) -> lis
 def _summarize(folder: CheckedFolder) -> str:
     result = folder.result
     if result is None:
-        return f"can't be checked: {folder.error}."
+        return f"can't be checked: {folder.error}" + (
+            "" if "\n" in folder.error else "."
+        )  # its second line is a command
 
     finding = result.main_finding
     if finding is None:
@@ -139,15 +161,17 @@ def _summarize(folder: CheckedFolder) -> str:
 
     if finding.kind == "not-exact":
         return f"starts, but may have wrong data: {finding.description}. {_describe_loss(result, finding)}"
-    if result.start_zxid is None:
+    if finding.kind in ("duplicate-log", "overwritten"):
+        return f"starts, but may have wrong data: {finding.description}."
+    if result.loaded is None or not result.loaded.is_exact:
         return f"starts, but with wrong data: {finding.description}. {_describe_loss(result, finding)}"
-    if result.start_zxid < result.newest_zxid:
-        lost = _count_transactions(result.start_zxid, result.newest_zxid)
+    if result.loaded.zxid < result.newest_zxid:
+        lost = _count_transactions(result.loaded.zxid, result.newest_zxid)
         return f"starts, but without its last {lost}: {finding.description}."
     return f"starts, but may be incomplete: {finding.description}."
 
 
-def _summarize_start_with_all_data(moment: LastMoment | None) -> str:
+def _summarize_start_with_all_data(moment: Contents | None) -> str:
     if moment is None:
         return "starts, but zkdash can't tell which moment its tree is."
     if moment.is_confirmed:
@@ -155,10 +179,8 @@ def _summarize_start_with_all_data(moment: LastMoment | None) -> str:
     return f"is complete up to {_describe_moment(moment)}; the checksums are right, but there is no digest."
 
 
-def _describe_moment(moment: LastMoment) -> str:
-    if moment.time is None:
-        return f"{moment.zxid:#x}"
-    return f"{moment.zxid:#x}, {format_time(moment.time)}"
+def _describe_moment(moment: Contents) -> str:
+    return format_transaction(moment.zxid, moment.time)
 
 
 def _count_transactions(zxid: int, last_zxid: int) -> str:
@@ -172,6 +194,8 @@ def _describe_loss(result: CheckResult, finding: Finding) -> str:
     moment = result.last_moment
     if moment is None:
         return "No moment in these files is exact."
+    if moment.is_unused and not result.has_everything:
+        return "No moment with any of your znodes is exact."
     if result.has_everything and finding.kind in ("empty-log", "wrong-log-header") and finding.remedy:
         return "Nothing is lost without it."
     if result.has_everything:
@@ -196,81 +220,37 @@ def _list_details(result: CheckResult | None) -> list[str]:
         if finding is not main_finding:
             details.append(_describe_further_finding(finding))
 
-    if result.files.log_folder != result.files.folder:
-        details.append(f"Its logs are in {show_path(result.files.log_folder)}.")
-    elif not result.files.logs and main_finding is not None:
-        details.append("If its zoo.cfg has a dataLogDir, name that folder with --logs.")
-    elif not result.files.snapshots:
-        details.append("If this is its dataLogDir, name its dataDir instead, and this folder with --logs.")
+    if any(finding.kind == "oversized" for finding in result.findings):
+        details.append("If its jute.maxbuffer is already raised, name the value with --jute-maxbuffer.")
+    details += _describe_folders(result)
 
     if result.last_moment is not None and result.last_moment.may_be_uncommitted:
         details.append("Its last transactions may never have been committed: a log doesn't say which ones were.")
     return details
 
 
+def _describe_folders(result: CheckResult) -> list[str]:
+    files = result.files
+    if files.is_lone_snapshot:
+        return []
+    if files.log_folder != files.folder:
+        has_logs = any(log.path.parent == files.log_folder for log in files.logs)
+        return [f"{'Its logs are' if has_logs else 'There are no logs'} in {show_path(files.log_folder)}."]
+    if not files.logs and result.main_finding is not None:
+        return ["If its zoo.cfg has a dataLogDir, name that folder with --logs."]
+    if files.possible_log_folder is not None:
+        return ["Name its dataLogDir with --logs. If zoo.cfg has none, name its dataDir there."]
+    if not files.snapshots:
+        return ["If this is its dataLogDir, name its dataDir instead, and this folder with --logs."]
+    return []
+
+
 def _describe_further_finding(finding: Finding) -> str:
     if finding.effect is Effect.HARMLESS:
         return f"Note: {finding.description}."
-    if finding.kind == "not-exact":
+    if finding.kind in ("not-exact", "duplicate-log"):
         return f"If it starts, its data may be wrong: {finding.description}."
     if finding.effect is Effect.LOSES:
         return f"If it starts, data is missing: {finding.description}."
     refusal = f"It won't start {finding.condition}".rstrip()
     return f"{refusal}: {finding.description}."
-
-
-# What to do
-
-
-def _plan_steps(folders: list[CheckedFolder]) -> list[str]:
-    """Return the steps towards a running ensemble; none if all servers start with all their data."""
-    results = {folder.name: folder.result for folder in folders if folder.result is not None}
-    damaged_names = [name for name, result in results.items() if result.outcome is not Outcome.COMPLETE]
-    if not damaged_names:
-        return []
-
-    best = _find_best(folders)
-    steps = [_advise_copy(list(results.values()))]
-    if any(epoch_of(result.newest_zxid) > 0 for result in results.values()):
-        steps.append(
-            f"If the other servers still have a quorum, let their leader repair {listed(damaged_names)}. One server at "
-            "a time: stop it, empty its version-2 (also in dataLogDir), start it, and wait until it follows. "
-            "Then you are done. Without a quorum, go on."
-        )
-
-    if best is None or best.result is None:
-        steps.append("Check the files of the other servers, or a backup: these have no exact moment.")
-        return steps
-    if not best.result.has_everything:
-        steps.append("Check the files of the other servers, or a backup: they may go further.")
-    return steps + _plan_recovery(best.name, best.result, others=[name for name in results if name != best.name])
-
-
-def _advise_copy(results: list[CheckResult]) -> str:
-    commands = []
-    for result in results:
-        for folder in dict.fromkeys((result.files.folder, result.files.log_folder)):
-            folder = folder.absolute()
-            commands.append(f"\n     cp -a {_quote(folder)} {_quote(f'{folder}.copy')}")
-    return "Copy the files before you change anything:" + "".join(commands)
-
-
-def _plan_recovery(name: str, best: CheckResult, others: list[str]) -> list[str]:
-    problems = [finding for finding in best.findings if finding.effect is not Effect.HARMLESS]
-    if not all(finding.remedy for finding in problems):
-        command = f"zkdash files snapshot {_quote(best.files.folder)} --output restored"
-        if best.files.log_folder != best.files.folder:
-            command += f" --logs {_quote(best.files.log_folder)}"
-        return [f"Write a snapshot of the last exact moment of {name}, and follow the steps it prints:\n     {command}"]
-
-    steps = [f"On {name}, {finding.remedy}." for finding in problems]
-    if others:
-        steps.append(
-            f"With all servers stopped, move the version-2 of {listed(others)} away, and put a copy of that of {name} "
-            "in its place. Do the same in dataLogDir, if there is one. Each server keeps its myid."
-        )
-    return [*steps, "Start the servers." if others else "Start the server."]
-
-
-def _quote(path: Path | str) -> str:
-    return escape_invisible(shlex.quote(str(path)))

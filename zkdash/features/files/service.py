@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable, Iterator
 
 from zkdash.common.bus import Bus, Subscriber
 from zkdash.common.log import get_logger
+from zkdash.common.moments import MomentKey
 from zkdash.common.services import Service
 from zkdash.common.tasks import Work, add_task, cancel
 from zkdash.config import Config
@@ -45,11 +46,11 @@ class TooManyWorkersError(Exception):
 
 
 class Worker:
-    """Has the moment after `zxid` open, or the transactions of `source` if that's None."""
+    """Has the moment `key` open, or the transactions of `source` if that's None."""
 
-    def __init__(self, source: Source, zxid: int | None, clusters: ClusterService) -> None:
+    def __init__(self, source: Source, key: MomentKey | None, clusters: ClusterService) -> None:
         self.source = source
-        self.zxid = zxid
+        self.key = key
         self.progress = Progress("Starting", 0.0)
         self.result: MomentFacts | JournalFacts | Failure | None = None
         """None while it's opening the files."""
@@ -133,7 +134,7 @@ class Worker:
 
     async def _offer_moment(self, process: WorkerProcess, facts: MomentFacts) -> None:
         """Let pages find the moment by its name, for as long as the process runs."""
-        config = self._to_cluster_config(facts.zxid)
+        config = self._to_cluster_config(facts)
         async with connect_to_moment(config, process.private_socket, facts.time) as container:
             self._clusters.moments[config.name] = container
             try:
@@ -169,13 +170,13 @@ class Worker:
             raise FileNotFoundError(f"[files:{config.name}] has no folder")
 
         acl_check = self.source.to_acl_check()
-        return Task(folder=config.folder, log_folder=config.log_folder, acl_check=acl_check, zxid=self.zxid)
+        return Task(folder=config.folder, log_folder=config.log_folder, acl_check=acl_check, key=self.key)
 
-    def _to_cluster_config(self, zxid: int) -> ClusterConfig:
+    def _to_cluster_config(self, facts: MomentFacts) -> ClusterConfig:
         cluster = self.source.cluster
         return ClusterConfig(
-            name=self.source.format_moment_name(zxid),
-            label=f"{self.source.name} at {zxid:#x}",
+            name=self.source.format_moment_name(self.key or facts.key),
+            label=f"{self.source.name} (not exact)" if facts.doubt else f"{self.source.name} at {facts.zxid:#x}",
             servers=(SERVER,),
             path=self.source.root,
             applications=cluster.applications if cluster else (),
@@ -209,15 +210,15 @@ class WorkerService(Service):
             self.close(worker)
         await asyncio.gather(*self._closing)
 
-    def open(self, source: Source, zxid: int | None) -> Worker:
+    def open(self, source: Source, key: MomentKey | None) -> Worker:
         """Return the worker for a moment, or for the transactions. Raises TooManyWorkersError."""
         for worker in self._workers:
-            if worker.source == source and worker.zxid == zxid and not worker.has_died:
+            if worker.source == source and worker.key == key and not worker.has_died:
                 return worker
 
         if len(self._workers) >= MAX_WORKERS:
             self.close(self._find_longest_idle())
-        worker = Worker(source, zxid, self._clusters)
+        worker = Worker(source, key, self._clusters)
         self._workers.append(worker)
         return worker
 

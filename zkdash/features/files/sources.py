@@ -6,7 +6,7 @@ import base64
 import hashlib
 from dataclasses import dataclass
 
-from zkdash.common.moments import MomentName
+from zkdash.common.moments import MomentKey, MomentName
 from zkdash.config import Config
 from zkdash.config.clusters import ClusterConfig
 from zkdash.config.folders import FolderConfig
@@ -39,10 +39,10 @@ class Source:
     @property
     def name_for_permissions(self) -> str:
         """The name of any moment in the files, because all of them have the same permissions."""
-        return self.format_moment_name(zxid=0)
+        return self.format_moment_name(key=0)
 
-    def format_moment_name(self, zxid: int) -> str:
-        return str(MomentName(cluster=self.cluster_name, folder=self.name, zxid=zxid))
+    def format_moment_name(self, key: MomentKey) -> str:
+        return str(MomentName(cluster=self.cluster_name, folder=self.name, key=key))
 
     def to_acl_check(self) -> AclCheck:
         """Return the check of ACLs for the identities that zkdash has in the cluster."""

@@ -1,7 +1,7 @@
-"""Predict what a server does when it starts from its files, by taking the same steps.
+"""Predict what a server does when it starts from its files.
 
-It loads the newest snapshot that it can read, replays the logs from there, and compares the last zxid with its epochs.
-It refuses some damage, and overlooks other damage and starts with wrong data.
+While it loads them, it refuses some damage, and overlooks other damage and starts with wrong data. Then it compares the
+last zxid with its epochs.
 
 Sources: ZooKeeper's FileTxnSnapLog.restore, FileSnap.deserialize, FileTxnIterator and QuorumPeer.loadDataBase.
 """
@@ -12,23 +12,29 @@ import bisect
 import enum
 import re
 from collections.abc import Iterator
-from dataclasses import dataclass
-from itertools import chain
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from zkdash.common.words import format_size
-from zkdash.features.files.archive import Archive, ContradictedMoment, Moment, ScannedLog
-from zkdash.features.files.errors import DamagedFile, MomentNotKnown
-from zkdash.features.files.folders import GZIP_MAGIC, SNAPPY_MAGIC, StoredFile, has_logs, map_file, open_file
-from zkdash.features.files.logs import Damage, DamageKind
+from zkdash.features.files.archive import Archive, ScannedLog
+from zkdash.features.files.errors import DamagedFile
+from zkdash.features.files.folders import (
+    COMPRESSION_MAGICS,
+    ServerFiles,
+    StoredFile,
+    map_file,
+    open_file,
+    show_path,
+)
+from zkdash.features.files.loading import Loading
+from zkdash.features.files.logs import LOG_HEADER_BYTES, Damage, DamageKind
 from zkdash.features.files.missing_acls import fails_on_missing_acl
-from zkdash.features.files.releases import Releases, infer_releases
-from zkdash.features.files.snapshots import END_MARK, Snapshot
-from zkdash.features.files.tree import Tree
-from zkdash.features.files.znodes import MAX_FIELD_BYTES, can_follow, counter_of, epoch_of
+from zkdash.features.files.releases import Releases
+from zkdash.features.files.snapshots import END_MARK
+from zkdash.features.files.znodes import DEFAULT_JUTE_MAXBUFFER, RESTORE_EPOCH_MARGIN, epoch_of
 
 MAX_EPOCH_BYTES = 64
-MAX_FIELD_BYTES_IN_3_4 = 0xFFFFF + 1024
+EXTRA_FIELD_BYTES_IN_3_4 = 1024
 
 
 class Effect(enum.StrEnum):
@@ -55,64 +61,59 @@ class Finding:
     remedy: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class Startup:
-    """`moment` is the tree that the server starts with, unless it refuses; None if that isn't a real moment.
+def predict_startup(loading: Loading) -> list[Finding]:
+    """Return what is wrong with the files that a server loads."""
+    files = loading.archive.files
+    findings = list(_check_folders(files))
 
-    `newest_zxid` is the last transaction of which the files have any trace.
-    """
+    for file, damage in loading.damaged_snapshots.items():
+        findings.append(
+            Finding("damaged-snapshot", Effect.HARMLESS, f"the server skips {file.name}: {damage}", file.name)
+        )
+    if loading.snapshot is None:
+        findings += _check_start_without_snapshot(loading.archive, loading.releases)
 
-    findings: tuple[Finding, ...]
-    releases: Releases
-    moment: Moment | None
-    newest_zxid: int
-
-
-def predict_startup(archive: Archive, releases: Releases | None = None) -> Startup:
-    """Return what a server does with the files. Without `releases`, it's one that can have written them."""
-    findings = list(_check_folders(archive))
-
-    file, snapshot = _load_newest_snapshot(archive, findings)
-    releases = releases or infer_releases(archive, snapshot)
-    if snapshot is None:
-        findings += _check_start_without_snapshot(archive, releases)
-
-    replay = _Replay(archive, file, snapshot, releases)
+    replay = _Replay(loading)
     findings += replay.check_logs()
+    findings += replay.check_renamed_files()
     findings += replay.check_sizes()
     findings += replay.check_acls()
     findings += replay.check_result()
-    findings += _check_epochs(archive.files.folder, replay.last_zxid, releases)
-
-    newest_zxid = archive.newest_zxid
-    if snapshot is not None and snapshot.last_seen_zxid > snapshot.zxid:
-        newest_zxid = max(newest_zxid, snapshot.last_seen_zxid)
-    return Startup(findings=tuple(findings), releases=releases, moment=replay.moment, newest_zxid=newest_zxid)
+    if not files.is_lone_snapshot:
+        findings += _check_epochs(files.folder, loading.last_zxid, loading.releases)
+    return findings
 
 
-def _check_folders(archive: Archive) -> Iterator[Finding]:
-    if archive.files.log_folder != archive.files.folder and has_logs(archive.files.folder):
+def _check_folders(files: ServerFiles) -> Iterator[Finding]:
+    log_folder = files.possible_log_folder or files.log_folder
+    if log_folder == files.folder:
+        return
+
+    if any(log_folder.glob("snapshot.*")):
         yield Finding(
-            kind="logs-among-snapshots",
+            kind="snapshots-among-logs",
             effect=Effect.REFUSES,
-            description="there are logs among its snapshots, although it has a separate dataLogDir",
-            server_logs="Snapshot directory has log files",
-            remedy="move the log.* files from its dataDir to its dataLogDir, and check again",
+            description="there are snapshots in its dataLogDir",
+            server_logs="Log directory has snapshot files",
         )
+
+    misplaced_names = [path.name for path in files.folder.glob("log.*")]
+    if not misplaced_names:
+        return
+    condition = f"if its dataLogDir is {show_path(log_folder.parent)}" if files.possible_log_folder else ""
+    remedy = "move the log.* files from version-2 in its dataDir to version-2 in its dataLogDir, if zoo.cfg has one"
+    would_overwrite = any((log_folder / name).exists() for name in misplaced_names)
+    yield Finding(
+        kind="logs-among-snapshots",
+        effect=Effect.REFUSES,
+        description="there are logs among its snapshots, which a server with a separate dataLogDir refuses",
+        condition=condition,
+        server_logs="Snapshot directory has log files",
+        remedy="" if would_overwrite else f"{remedy}, and check again",
+    )
 
 
 # Snapshots
-
-
-def _load_newest_snapshot(archive: Archive, findings: list[Finding]) -> tuple[StoredFile | None, Snapshot | None]:
-    """Return the snapshot that a server loads, and add a finding for each one that it skips."""
-    for file in reversed(archive.files.snapshots):
-        try:
-            return file, archive.open_snapshot(file)
-        except DamagedFile as damage:
-            description = f"the server skips {file.name}: {damage}"
-            findings.append(Finding("damaged-snapshot", Effect.HARMLESS, description, file=file.name))
-    return None, None
 
 
 def _check_start_without_snapshot(archive: Archive, releases: Releases) -> Iterator[Finding]:
@@ -132,7 +133,10 @@ def _check_start_without_snapshot(archive: Archive, releases: Releases) -> Itera
 
     remedy = ""
     if archive.goes_back_to_beginning:
-        remedy = "set snapshot.trust.empty=true in zoo.cfg until it has written a snapshot, as its logs are complete"
+        remedy = (
+            "set snapshot.trust.empty=true in zoo.cfg until it has written a snapshot, "
+            "and do the same on each server that gets its files"
+        )
     yield Finding(
         kind="no-snapshot",
         effect=Effect.REFUSES,
@@ -147,64 +151,59 @@ def _looks_complete(file: StoredFile) -> bool:
     """Return whether a snapshot passes the quick test with which a server decides whether to read it at all."""
     with open_file(file.path) as opened:
         content = map_file(opened)
-    if file.path.suffix == ".gz":
-        return content[: len(GZIP_MAGIC)] == GZIP_MAGIC
-    if file.path.suffix == ".snappy":
-        return content[: len(SNAPPY_MAGIC)] == SNAPPY_MAGIC
+    if magic := COMPRESSION_MAGICS.get(file.compression):
+        return content[: len(magic)] == magic
     return content[-len(END_MARK) :] == END_MARK
 
 
 # Logs
 
 
-@dataclass(frozen=True, slots=True)
-class _Gap:
-    """The server applies the transaction `next_zxid` right after `zxid`."""
-
-    zxid: int
-    next_zxid: int
-
-
 class _Replay:
-    """The transactions that a server applies to its snapshot, or to the empty tree."""
+    """Judges the transactions that a server applies to its snapshot, or to the empty tree."""
 
-    def __init__(
-        self, archive: Archive, file: StoredFile | None, snapshot: Snapshot | None, releases: Releases
-    ) -> None:
-        self._archive = archive
-        self._file = file
-        self._snapshot = snapshot
-        self._releases = releases
-        self._first_zxid = 0 if file is None else file.zxid
-
-        # A server begins with the last log that can contain the snapshot's own transaction.
-        earlier_count = sum(log.file.zxid <= self._first_zxid for log in archive.logs)
-        self._logs = archive.logs[max(earlier_count - 1, 0) :]
-        self._unread_logs = archive.logs[: max(earlier_count - 1, 0)]
-
-        self.moment: Moment | None = None
-        self.last_zxid = self._first_zxid
-        self._gaps: list[_Gap] = []
-        for zxid in self._list_applied_zxids():
-            if not can_follow(zxid, self.last_zxid):
-                self._gaps.append(_Gap(self.last_zxid, zxid))
-            self.last_zxid = zxid
-
-    def _list_applied_zxids(self) -> Iterator[int]:
-        zxids = self._archive.zxids
-        for position in chain.from_iterable(log.readable_positions for log in self._logs):
-            if zxids[position] > self._first_zxid:
-                yield zxids[position]
+    def __init__(self, loading: Loading) -> None:
+        self._loading = loading
+        self._archive = loading.archive
+        self._file = loading.file
+        self._snapshot = loading.snapshot
+        self._releases = loading.releases
+        self._first_zxid = loading.first_zxid
+        self._logs = loading.logs
 
     def check_logs(self) -> Iterator[Finding]:
-        for log in self._unread_logs:
-            if log.damages and log.damages[0].kind is not DamageKind.TORN_END:
+        for log in self._loading.older_logs:
+            if log.damages and log.damages[0].kind not in (DamageKind.TORN_END, DamageKind.NO_RESERVE):
                 description = f"{log.file.name} is damaged, but the server no longer reads it"
                 yield Finding("damaged-old-log", Effect.HARMLESS, description, file=log.file.name)
 
         for log in self._logs:
             if log.damages:
-                yield self._judge_damage(log, log.damages[0])
+                finding = self._judge_damage(log, log.damages[0])
+                yield replace(finding, remedy=_advise_moving(log)) if self._is_needless_copy(log) else finding
+
+    def _is_copy(self, log: ScannedLog) -> bool:
+        """Return whether another log with the same zxid in its name comes first."""
+        return log is not next(other for other in self._logs if other.file.zxid == log.file.zxid)
+
+    def _is_needless_copy(self, log: ScannedLog) -> bool:
+        return self._is_copy(log) and not log.positions
+
+    def check_renamed_files(self) -> Iterator[Finding]:
+        for log in self._logs:
+            name = log.file.name
+            if self._is_copy(log):
+                description = f"the server may replay {name} after or instead of the log with the same zxid"
+                remedy = _advise_moving(log) if self._is_needless_copy(log) else ""
+                yield Finding("duplicate-log", Effect.LOSES, description, name, remedy=remedy)
+            elif log.file.has_extension:
+                yield Finding("renamed-log", Effect.HARMLESS, f"the server reads {name} despite its extension", name)
+
+        for log in self._archive.logs:
+            goes_further = bool(log.positions) and self._archive.zxids[log.positions[-1]] > self._loading.last_zxid
+            if goes_further and not self._loading.reads_name(log.file):
+                description = f"servers before ZooKeeper 3.6 ignore {log.file.name} because of its extension"
+                yield Finding("renamed-log", Effect.LOSES, description, log.file.name)
 
     def _judge_damage(self, log: ScannedLog, damage: Damage) -> Finding:
         name = log.file.name
@@ -222,11 +221,31 @@ class _Replay:
             case DamageKind.TORN_END:
                 description = f"{name} ends with an incomplete transaction, as after a crash, which the server ignores"
                 return Finding("torn-end", Effect.HARMLESS, description, name)
+            case DamageKind.CUT_OFF | DamageKind.NO_RESERVE:
+                return self._judge_early_end(log, damage)
+
+    def _judge_early_end(self, log: ScannedLog, damage: Damage) -> Finding:
+        """If another log follows, a gap shows what is missing. After the last one, nothing does."""
+        name = log.file.name
+        is_last = not any(later.positions for later in self._logs[self._logs.index(log) + 1 :])
+        may_be_shortened_by_server = damage.kind is DamageKind.NO_RESERVE and self._has_joined_later_epoch()
+        if not is_last or may_be_shortened_by_server or self._is_needless_copy(log):
+            return Finding("short-log", Effect.HARMLESS, f"{name} ends without the space that a server reserves", name)
+
+        description = f"{name} is cut off at byte {log.file.size:,}, as in an interrupted copy"
+        return Finding("cut-off-log", Effect.LOSES, description, name)
+
+    def _has_joined_later_epoch(self) -> bool:
+        try:
+            epoch = read_epoch(self._archive.files.folder, "currentEpoch")
+        except DamagedFile:
+            return False
+        return epoch is not None and epoch > epoch_of(max(self._loading.last_zxid, self._logs[-1].file.zxid))
 
     def _judge_header(self, log: ScannedLog, damage: Damage) -> Finding:
         name = log.file.name
         is_last = log is self._logs[-1]
-        remedy = f"move {name} out of the folder" if is_last and not log.positions else ""
+        remedy = _advise_moving(log) if is_last and log.used_bytes <= LOG_HEADER_BYTES else ""
 
         if damage.kind is DamageKind.WRONG_HEADER:
             has_only_zeros = log.used_bytes == 0
@@ -269,7 +288,9 @@ class _Replay:
         if self._file is not None and self._snapshot is not None:
             sizes[self._file.name] = self._snapshot.max_data_bytes
 
-        limit = MAX_FIELD_BYTES_IN_3_4 if self._releases.are_all_before((3, 5, 0)) else MAX_FIELD_BYTES
+        maxbuffer = self._archive.jute_maxbuffer
+        limit = maxbuffer + (EXTRA_FIELD_BYTES_IN_3_4 if self._releases.are_all_before((3, 5, 0)) else maxbuffer)
+        setting = "the default jute.maxbuffer" if maxbuffer == DEFAULT_JUTE_MAXBUFFER else f"jute.maxbuffer={maxbuffer}"
         name = max(sizes, key=lambda name: sizes[name], default="")
         if name and sizes[name] > limit:
             yield Finding(
@@ -277,7 +298,7 @@ class _Replay:
                 effect=Effect.REFUSES,
                 description=f"{name} has a record of {format_size(sizes[name])}",
                 file=name,
-                condition="with the default jute.maxbuffer",
+                condition=f"with {setting}",
                 server_logs="Unreasonable length",
                 remedy=f"start all servers with -Djute.maxbuffer={sizes[name]} or more",
             )
@@ -305,60 +326,26 @@ class _Replay:
         )
 
     def _fails_on_missing_acl(self, repairs_znodes: bool) -> bool:
-        transactions = self._archive.read_transactions(self._first_zxid + 1, self.last_zxid)
+        transactions = self._loading.read_transactions()
         return self._snapshot is not None and fails_on_missing_acl(self._snapshot, transactions, repairs_znodes)
 
     def check_result(self) -> Iterator[Finding]:
         """Check whether the tree that the server ends up with is the last moment that its files know of."""
-        if self._gaps:
+        moment = self._loading.moment
+        if self._loading.gaps:
             yield from self._judge_gaps()
-            return
-        if self._file is None and not self._archive.goes_back_to_beginning:
-            return
-
-        if self._snapshot is not None and self._snapshot.last_seen_zxid > self.last_zxid:
-            description = (
-                f"its snapshot has only some of the changes up to {self._snapshot.last_seen_zxid:#x}, "
-                "and no log has the others"
-            )
-            yield Finding("unfinished-snapshot", Effect.LOSES, description)
-            return
-
-        try:
-            self.moment = self._archive.replay(self._file, self.last_zxid)
-        except ContradictedMoment:
-            yield Finding("wrong-digest", Effect.LOSES, "its tree doesn't match the digest that the leader has logged")
-            return
-        except MomentNotKnown as reason:
-            self.moment = self._find_moment_equal_to_started_tree()
-            if self.moment is None:
-                yield Finding("not-exact", Effect.LOSES, str(reason))
-                return
-        yield from self._check_for_later_transactions()
-
-    def _find_moment_equal_to_started_tree(self) -> Moment | None:
-        """Return the moment that the server ends up with, if an earlier snapshot proves what its own one can't."""
-        if self._snapshot is None:
-            return None
-
-        started_tree = Tree(self._snapshot)
-        try:
-            moment = self._archive.moment_at(self.last_zxid)
-            for transaction in self._archive.read_transactions(self._first_zxid + 1, self.last_zxid):
-                started_tree.apply(transaction)
-        except (MomentNotKnown, DamagedFile):
-            return None
-        return moment if started_tree.digest.matches(moment.tree.digest.utf8_sum) else None
+        elif moment is not None and moment.doubt is not None:
+            yield Finding(moment.doubt.kind.value, Effect.LOSES, moment.doubt.reason)
+        elif moment is not None:
+            yield from self._check_for_later_transactions(moment.zxid)
 
     def _judge_gaps(self) -> Iterator[Finding]:
-        gap = self._gaps[0]
-        description = f"the transactions between {gap.zxid:#x} and {gap.next_zxid:#x} are missing"
+        gaps = self._loading.gaps
+        description = gaps[0].describe()
         yield Finding("gap", Effect.LOSES, description)
 
         # Newer releases compare each transaction with the one before, but not with the snapshot or across epochs.
-        is_noticed = any(
-            gap.zxid != self._first_zxid and epoch_of(gap.zxid) == epoch_of(gap.next_zxid) for gap in self._gaps
-        )
+        is_noticed = any(gap.zxid != self._first_zxid and epoch_of(gap.zxid) == epoch_of(gap.next_zxid) for gap in gaps)
         if is_noticed and not self._releases.are_all_before((3, 9, 4)):
             yield Finding(
                 kind="gap",
@@ -368,17 +355,28 @@ class _Replay:
                 server_logs="Committed proposal cached out of order",
             )
 
-    def _check_for_later_transactions(self) -> Iterator[Finding]:
+    def _check_for_later_transactions(self, last_zxid: int) -> Iterator[Finding]:
         newest_zxid = self._archive.newest_zxid
-        has_later_records = bisect.bisect_right(self._archive.zxids, self.last_zxid) < len(self._archive.zxids)
-        if newest_zxid > self.last_zxid and not has_later_records:
-            description = f"its logs end with {self.last_zxid:#x}, but a file's name shows that it had {newest_zxid:#x}"
+        has_later_records = bisect.bisect_right(self._archive.zxids, last_zxid) < len(self._archive.zxids)
+        if newest_zxid > last_zxid and not has_later_records:
+            description = f"its logs end with {last_zxid:#x}, but a file's name shows that it had {newest_zxid:#x}"
             yield Finding("missing-end", Effect.LOSES, description)
-        elif not self._archive.logs and counter_of(self._first_zxid) > 0:
-            description = f"it has no logs, so it lacks whatever came after {self._first_zxid:#x}"
-            yield Finding("no-logs", Effect.LOSES, description)
         elif not self._archive.logs and self._first_zxid == 0:
             yield Finding("no-logs", Effect.LOSES, "it has no logs, and only the empty tree of a new server")
+        elif not self._archive.logs and not self._is_unused_restore():
+            description = f"it has no logs, so it lacks whatever came after {self._first_zxid:#x}"
+            yield Finding("no-logs", Effect.LOSES, description)
+
+    def _is_unused_restore(self) -> bool:
+        """Return whether zkdash has written the snapshot, and no server has started from it."""
+        if self._snapshot is None or self._snapshot.recorded_digest is None:
+            return False
+        skipped_epochs = epoch_of(self._first_zxid) - epoch_of(self._snapshot.recorded_digest.zxid)
+        return skipped_epochs >= RESTORE_EPOCH_MARGIN and not (self._archive.files.folder / "currentEpoch").exists()
+
+
+def _advise_moving(log: ScannedLog) -> str:
+    return f"move {log.file.name} out of the folder"
 
 
 # Epochs

@@ -1,130 +1,97 @@
-"""Write the recorder's scripts that bring one subtree of a running cluster back to a moment in the files."""
+"""Write the scripts that bring one subtree of a running cluster back to a moment in the files."""
 
 from __future__ import annotations
 
-from collections import Counter
 from pathlib import Path
 
 from zkdash.common.invisible import escape_invisible
+from zkdash.common.paths import is_within
 from zkdash.common.words import count
 from zkdash.features.files.archive import Archive, Moment
+from zkdash.features.files.deletions import describe_recent_deletion
 from zkdash.features.files.errors import FileError
 from zkdash.features.files.folders import ServerFiles, show_path
+from zkdash.features.files.loading import Loading
+from zkdash.features.files.lookup import find_moment_to_restore
 from zkdash.features.files.output import check_output_folder, create_private_file
 from zkdash.features.files.progress import TerminalProgress
-from zkdash.features.files.transactions import Operation as WriteOperation
-from zkdash.features.files.tree import Tree
-from zkdash.features.files.when import find_moment
+from zkdash.features.files.subtree_scripts import WantedZnode, build_python_script, build_shell_script
+from zkdash.features.files.tree import SERVERS_OWN_PATH, Tree
 from zkdash.features.files.znodes import OPEN_ACL, encode_text, parent_path
-from zkdash.features.recorder import restore
-from zkdash.features.recorder.changes import Change, Operation
-from zkdash.features.recorder.restore import DifferenceKind, ZnodeDifference
-
-HOW_TO_FIND_MOMENT = "In zkdash files open, its history leads to the moment before a deletion: give that zxid to --at."
 
 
 def write_restore_scripts(files: ServerFiles, when: str | None, folder: Path, path: str, servers: str) -> str:
-    """Write restore.py and restore.sh into a folder, and return what to tell people. Raises FileError.
-
-    The scripts undo what the files show after the moment. If that's nothing, as in a backup from before a deletion,
-    they create the whole subtree.
-    """
+    """Write restore.py and restore.sh into a folder, and return what to tell people. Raises FileError."""
     check_output_folder(folder, files)
     with TerminalProgress() as progress:
-        archive = Archive(files, progress)
-        moment = find_moment(archive, when)
-        last_moment = archive.last_moment()
-        warnings = _warn_of_begun_deletion(archive, moment, last_moment, path)
-    if moment.tree.get(path) is None:
-        raise FileError(f"{escape_invisible(path)} didn't exist at {moment.describe()}. {HOW_TO_FIND_MOMENT}")
+        loading = Loading(Archive(files, progress))
+        moment = find_moment_to_restore(loading, when)
+        last_moment = loading.find_furthest_moment()
+        deletion = describe_recent_deletion(loading.archive, moment, path)
 
-    past = _read_znodes(moment.tree, path)
-    differences = restore.find_differences(past, _read_znodes(last_moment.tree, path))
-    if differences:
-        past += _read_deleted_ancestors(moment.tree, last_moment.tree, path)
-        differences = restore.find_differences(past, _read_znodes(last_moment.tree, path))
-        assumption = f"They expect the subtree as it was at the end of the files: {last_moment.describe()}."
-    else:
-        differences = restore.find_differences(past, [])
-        assumption = "The files show no later change of the subtree, so the scripts expect that it has been deleted."
+    subtree = escape_invisible(path)
+    top = moment.tree.get(path)
+    if top is None:
+        raise FileError(f"{subtree} didn't exist at {moment.describe()}. {deletion or 'Check the path and --at.'}")
+    if moment.tree.find_owning_session(top) or is_within(path, SERVERS_OWN_PATH):
+        raise FileError(f"{subtree} is ephemeral or belongs to ZooKeeper itself, so a script can't restore it")
 
-    for name, make_script in (("restore.py", restore.build_python_script), ("restore.sh", restore.build_shell_script)):
+    znodes = _list_wanted_znodes(moment.tree, last_moment.tree, path)
+    for name, build_script in (("restore.py", build_python_script), ("restore.sh", build_shell_script)):
         with create_private_file(folder / name) as file:
-            file.write(encode_text(make_script(differences, servers, "/")))
+            file.write(encode_text(build_script(znodes, servers)))
 
-    lines = [
-        f"Wrote restore.py and restore.sh into {show_path(folder)}, "
-        f"for {escape_invisible(path)} as of {moment.describe()}.",
+    lines = [f"Wrote restore.py and restore.sh into {show_path(folder)}, for {subtree} as of {moment.describe()}."]
+    if deletion:
+        lines.append(f"Warning: {deletion}")
+    lines += [
         *moment.describe_certainty(),
-        _describe_work(differences),
-        *warnings,
-        assumption,
-        *_describe_acls(moment, differences),
-        f"Read one of them, and run it. It writes to {escape_invisible(servers)}, "
-        "and stops at a znode that has changed again.",
+        "",
+        f"At the end of the files: {_describe_subtree(last_moment, path)}",
+        f"To be restored:          {_describe_subtree(moment, path)}",
+        "",
+        *_describe_work(moment.tree, znodes),
+        f"Read one of them, and run it. It writes to {escape_invisible(servers)}. restore.py is much faster.",
     ]
     return "\n".join(lines)
 
 
-def _warn_of_begun_deletion(archive: Archive, moment: Moment, last_moment: Moment, path: str) -> list[str]:
-    """Clients delete a subtree from its leaves up, so the moment before its root's deletion lacks all the rest."""
-    if last_moment.tree.get(path) is not None:
-        return []
+def _list_wanted_znodes(past: Tree, last: Tree, top: str) -> list[WantedZnode]:
+    """Return the ancestors of a subtree and its persistent znodes, parents first."""
+    ancestors: list[str] = []
+    path = top
+    while (path := parent_path(path)) != "/":
+        ancestors.insert(0, path)
 
-    for transaction in archive.read_transactions(moment.zxid, moment.zxid):
-        deleted_paths = [write.path for write in transaction.writes if write.operation is WriteOperation.DELETE]
-        if any(deleted_path.startswith(f"{path}/") for deleted_path in deleted_paths):
-            return [f"Warning: a part of the subtree had just been deleted at this moment. {HOW_TO_FIND_MOMENT}"]
-    return []
+    wanted = []
+    for path in [*ancestors, *past.walk_persistent(top)]:
+        znode = past.get(path)
+        if znode is None:
+            raise FileError(f"the files have children of {escape_invisible(path)}, but not that znode")
 
-
-def _read_znodes(tree: Tree, top: str) -> list[Change]:
-    return [_to_change(tree, path) for path in tree.walk(top) if not f"{path}/".startswith("/zookeeper/")]
-
-
-def _read_deleted_ancestors(past: Tree, present: Tree, path: str) -> list[Change]:
-    ancestors = []
-    while present.get(path := parent_path(path)) is None:
-        ancestors.append(_to_change(past, path))
-    return ancestors
-
-
-def _to_change(tree: Tree, path: str) -> Change:
-    """Return a znode as the recorder would have seen it. Its mzxid tells one state from another, like a row's id."""
-    znode = tree.get(path)
-    if znode is None:
-        raise FileError(f"the files have children of {escape_invisible(path)}, but not that znode")
-    return Change(
-        cluster="",
-        path=path,
-        operation=Operation.SEEN,
-        at=znode.mtime,
-        version=znode.version,
-        owner=tree.find_owning_session(znode) or None,
-        value=znode.data,
-        size=len(znode.data or b""),
-        id=znode.mzxid,
-    )
+        later = last.get(path)
+        is_ancestor = path in ancestors
+        undone_mzxid = None
+        if not is_ancestor and later is not None and later.data != znode.data:
+            undone_mzxid = later.mzxid
+        wanted.append(WantedZnode(path, znode.data or b"", is_ancestor=is_ancestor, undone_mzxid=undone_mzxid))
+    return wanted
 
 
-def _describe_work(differences: list[ZnodeDifference]) -> str:
-    counts = Counter(znode.kind for znode in differences if not znode.skip_reason)
-    deleted_count = counts[DifferenceKind.DELETED]
-    sentence = f"They create {count(deleted_count, 'znode')}, and set the data of {counts[DifferenceKind.CHANGED]:,}."
-    if skipped_count := len(differences) - counts.total():
-        sentence += f" They skip {skipped_count:,}, such as ephemeral or later ones, and say why."
-    return sentence
+def _describe_subtree(moment: Moment, path: str) -> str:
+    znode_count = sum(1 for _ in moment.tree.walk_persistent(path))
+    return f"{count(znode_count, 'persistent znode')}, last transaction {moment.describe()}"
 
 
-def _describe_acls(moment: Moment, differences: list[ZnodeDifference]) -> list[str]:
-    created = [znode.path for znode in differences if znode.kind is DifferenceKind.DELETED and not znode.skip_reason]
-    if not created:
-        return []
+def _describe_work(tree: Tree, znodes: list[WantedZnode]) -> list[str]:
+    lines = ["The scripts create what is missing, including parents. They skip ephemeral znodes, and delete nothing."]
+    if changed_count := sum(znode.undone_mzxid is not None for znode in znodes):
+        lines.append(f"They also undo the later writes to {count(changed_count, 'znode')} that the files show.")
+    lines.append("Data that was written after the end of the files stays as it is; restore.py lists those znodes.")
 
-    protected = [path for path in created if (znode := moment.tree.get(path)) and znode.acl != OPEN_ACL]
-    if not protected:
-        return ["They ask for one ACL for the znodes that they create. All of these were open to everybody."]
-    return [
-        f"They ask for one ACL for the znodes that they create. {len(protected):,} of these had their own, such as "
-        f"{escape_invisible(protected[0])}: zkdash files open shows it."
-    ]
+    protected = [wanted.path for wanted in znodes if (znode := tree.get(wanted.path)) and znode.acl != OPEN_ACL]
+    acls = "All of these were open to everybody."
+    if protected:
+        example = escape_invisible(protected[0])
+        acls = f"{len(protected):,} of these had their own, such as {example}: zkdash files open shows it."
+    return [*lines, f"They ask for one ACL for the znodes that they create. {acls}"]

@@ -12,3 +12,7 @@ def format_time(time_ms: int) -> str:
     except (ValueError, OverflowError, OSError):
         return f"{time_ms} ms after 1970"
     return f"{moment:%Y-%m-%d %H:%M:%S}.{time_ms % 1000:03} UTC"
+
+
+def format_transaction(zxid: int, time_ms: int | None) -> str:
+    return f"{zxid:#x}" if time_ms is None else f"{zxid:#x}, {format_time(time_ms)}"

@@ -6,7 +6,9 @@ what is there, whose later changes follow again, and because a parent's counters
 
 from __future__ import annotations
 
+import bisect
 import copy
+from array import array
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 
@@ -22,6 +24,24 @@ from zkdash.features.files.znodes import (
     parent_path,
 )
 
+SERVERS_OWN_PATH = "/zookeeper"
+
+
+class AppliedTransactions:
+    """The transactions since a tree's snapshot. Emptied servers use zxids again, so each has its time, too."""
+
+    def __init__(self) -> None:
+        self._zxids = array("q")
+        self._times = array("q")
+
+    def add(self, transaction: Transaction) -> None:
+        self._zxids.append(transaction.zxid)
+        self._times.append(transaction.time)
+
+    def contains(self, zxid: int, time: int) -> bool:
+        position = bisect.bisect_left(self._zxids, zxid)
+        return position < len(self._zxids) and self._zxids[position] == zxid and self._times[position] == time
+
 
 class Tree:
     """The znodes and sessions after the transaction `zxid`. `sessions` has the timeout of each session in ms."""
@@ -30,6 +50,7 @@ class Tree:
         self.snapshot = snapshot
         self.zxid = snapshot.zxid
         self.sessions = dict(snapshot.sessions)
+        self.applied = AppliedTransactions()
         self.digest = copy.copy(snapshot.digest)
         self.recorded_digest = self._find_first_digest()
         """What the server says that the digest is now; None if it doesn't say."""
@@ -129,7 +150,38 @@ class Tree:
             yield parent
             stack.extend(child_path(parent, name) for name in reversed(self.children(parent)) if name)
 
+    def read_persistent_children(self, parent: str) -> dict[str, Znode]:
+        """Return a znode's children by their paths, without ephemeral ones and /zookeeper."""
+        children = {}
+        for name in filter(None, self.children(parent)):
+            path = child_path(parent, name)
+            znode = self.get(path)
+            if znode is not None and path != SERVERS_OWN_PATH and not self.find_owning_session(znode):
+                children[path] = znode
+        return children
+
+    def walk_persistent(self, path: str) -> Iterator[str]:
+        """Like `walk`, but without ephemeral descendants and /zookeeper."""
+        stack = [] if self.get(path) is None else [path]
+        while stack:
+            parent = stack.pop()
+            yield parent
+            stack.extend(reversed(self.read_persistent_children(parent)))
+
+    def list_ephemerals(self) -> list[str]:
+        once_owned = set().union(*self.snapshot.paths_by_owner.values())
+        once_owned.update(path for path, znode in self.changed.items() if znode is not None and znode.owner)
+        return [path for path in once_owned if (znode := self.get(path)) and self.find_owning_session(znode)]
+
     # Applying transactions
+
+    def end_all_sessions(self) -> None:
+        """Remove the sessions with their ephemeral znodes. A confirmed tree stays confirmed."""
+        was_confirmed = self.is_confirmed
+        for path in self.list_ephemerals():
+            self._replace_child(Write(Operation.DELETE, path), self.get(path), None, self.zxid)
+        self.sessions.clear()
+        self.recorded_digest = self.digest.utf8_sum if was_confirmed else None
 
     def apply(self, transaction: Transaction) -> None:
         for write in transaction.writes:
@@ -146,6 +198,7 @@ class Tree:
             self._created_by_owner.pop(transaction.session, None)
 
         self.zxid = transaction.zxid
+        self.applied.add(transaction)
         keeps_digest = transaction.kind is TransactionKind.FAILED and transaction.digest is None
         if not keeps_digest:
             self.recorded_digest = transaction.digest
@@ -203,6 +256,23 @@ class Tree:
         if new is not None:
             self.digest.add(path, new)
         self.changed[path] = new
+
+
+class LoadedTree(Tree):
+    """Does what a server does with transactions that don't fit, because some before them are missing."""
+
+    def _apply_write(self, write: Write, transaction: Transaction) -> None:
+        if self.get(parent_path(write.path)) is None:
+            return
+
+        old = self.get(write.path)
+        if old is not None and write.operation is Operation.CREATE:
+            self._replace_child(write, old, old._replace(acl=old.acl or write.acl), transaction.zxid)
+        elif old is not None and write.operation is Operation.DELETE:
+            for path in reversed(list(self.walk(write.path))):  # nothing leads to its descendants any more
+                super()._apply_write(Write(Operation.DELETE, path), transaction)
+        else:
+            super()._apply_write(write, transaction)
 
 
 def _to_new_znode(write: Write, transaction: Transaction) -> Znode:

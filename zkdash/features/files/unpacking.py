@@ -31,9 +31,9 @@ _SNAPPY_HEADER_BYTES = 16
 
 
 def map_snapshot(file: StoredFile, progress: Progress) -> Content:
-    """Return a snapshot's plain content. As for a server, the name says how it's compressed. Raises FileError."""
+    """Return a snapshot's plain content. Raises FileError."""
     with open_file(file.path) as source:
-        if file.path.suffix not in (".gz", ".snappy"):
+        if not file.compression:
             return map_file(source)
 
         try:
@@ -49,7 +49,7 @@ def map_snapshot(file: StoredFile, progress: Progress) -> Content:
 
 
 def _unpack_with_limit(file: StoredFile, source: BinaryIO) -> Iterator[bytes]:
-    blocks = unpack_gzip(source) if file.path.suffix == ".gz" else unpack_snappy(source)
+    blocks = unpack_gzip(source) if file.compression == ".gz" else unpack_snappy(source)
     unpacked_bytes = 0
     for block in blocks:
         if unpacked_bytes == 0 and not block.startswith(SNAPSHOT_MAGIC):

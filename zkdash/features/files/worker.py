@@ -12,15 +12,17 @@ import time
 from multiprocessing.connection import Connection
 
 from zkdash.common.clock import now_ms
+from zkdash.common.moments import MomentKey
 from zkdash.features.files.archive import Archive, Moment
 from zkdash.features.files.errors import FileError, MomentNotKnown
 from zkdash.features.files.folders import ServerFiles, find_server_files
 from zkdash.features.files.journal import Journal
 from zkdash.features.files.limits import cpu_budget, limit_this_process
+from zkdash.features.files.loading import Loading
+from zkdash.features.files.lookup import find_moment, open_moment
 from zkdash.features.files.messages import Failure, FindZxid, JournalFacts, MomentFacts, Progress, Task
 from zkdash.features.files.progress import TerminalProgress
 from zkdash.features.files.replies import MomentServer
-from zkdash.features.files.when import find_moment
 
 PROGRESS_INTERVAL_S = 0.2
 
@@ -54,17 +56,17 @@ def main() -> None:
     try:
         files = find_server_files(task.folder, task.log_folder)
         limit_this_process(files)
-        if task.zxid is None:
+        if task.key is None:
             _answer_questions(connection, files, task)
         else:
-            _serve_moment(connection, files, task, task.zxid)
+            _serve_moment(connection, files, task, task.key)
     except FileError as error:
         connection.send(_to_failure(error))
 
 
-def _serve_moment(connection: Connection, files: ServerFiles, task: Task, zxid: int) -> None:
+def _serve_moment(connection: Connection, files: ServerFiles, task: Task, key: MomentKey) -> None:
     with cpu_budget(files):
-        moment = Archive(files, ProgressSender(connection)).moment_at(zxid)
+        moment = open_moment(Archive(files, ProgressSender(connection)), key)
     connection.send(_to_facts(moment))
 
     with socket.socket(fileno=int(sys.argv[1])) as private_socket:
@@ -76,9 +78,7 @@ def _answer_questions(connection: Connection, files: ServerFiles, task: Task) ->
     with cpu_budget(files):
         journal = Journal(files, task.acl_check, ProgressSender(connection))
     with cpu_budget(files):
-        last_moment = _find_last_moment(journal.archive)
-    has_unknown_acls = not journal.acl_history.is_always_known
-    connection.send(JournalFacts(read_at=read_at, last_moment=last_moment, has_unknown_acls=has_unknown_acls))
+        connection.send(_read_journal_facts(journal, read_at))
 
     while True:
         question = connection.recv()
@@ -92,19 +92,33 @@ def _answer_questions(connection: Connection, files: ServerFiles, task: Task) ->
             connection.send(_to_failure(error))
 
 
-def _find_last_moment(archive: Archive) -> MomentFacts | Failure:
+def _read_journal_facts(journal: Journal, read_at: int) -> JournalFacts:
+    loading = Loading(journal.archive)
+    last_moment = _find_last_moment(loading)
+    loaded = None if loading.moment is None else _to_facts(loading.moment)
+    return JournalFacts(
+        read_at=read_at,
+        last_moment=last_moment,
+        loaded=None if loaded == last_moment else loaded,
+        has_unknown_acls=not journal.acl_history.is_always_known,
+    )
+
+
+def _find_last_moment(loading: Loading) -> MomentFacts | Failure:
     try:
-        return _to_facts(archive.last_moment())
+        return _to_facts(loading.last_exact_moment or loading.archive.last_moment())  # the latter raises the reason
     except MomentNotKnown as error:
         return _to_failure(error)
 
 
 def _to_facts(moment: Moment) -> MomentFacts:
     return MomentFacts(
+        key=moment.key,
         zxid=moment.zxid,
         time=moment.time,
         is_confirmed=moment.is_confirmed,
         may_be_uncommitted=moment.may_be_uncommitted,
+        doubt="" if moment.doubt is None else moment.doubt.reason,
     )
 
 

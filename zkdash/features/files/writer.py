@@ -9,10 +9,16 @@ from pathlib import Path
 from typing import BinaryIO
 from zlib import adler32
 
-from zkdash.common.words import count
+from zkdash.common.invisible import escape_invisible
+from zkdash.common.words import count, listed
 from zkdash.features.files.archive import Archive, Moment
+from zkdash.features.files.check import CheckResult, Outcome, check_loading
+from zkdash.features.files.contents import Contents, count_contents
+from zkdash.features.files.deletions import describe_recent_deletion, find_half_deleted_subtree
 from zkdash.features.files.errors import DamagedFile, FileError
 from zkdash.features.files.folders import ServerFiles, StoredFile, open_file, show_path
+from zkdash.features.files.loading import Loading
+from zkdash.features.files.lookup import find_moment_to_restore
 from zkdash.features.files.output import check_output_folder, create_private_file
 from zkdash.features.files.progress import Progress, TerminalProgress, no_progress
 from zkdash.features.files.snapshots import (
@@ -26,11 +32,12 @@ from zkdash.features.files.snapshots import (
 )
 from zkdash.features.files.startup import read_epoch
 from zkdash.features.files.tree import Tree
-from zkdash.features.files.when import find_moment
 from zkdash.features.files.znodes import (
     INT,
     LONG,
+    RESTORE_EPOCH_MARGIN,
     Acl,
+    AclEntry,
     Znode,
     child_path,
     encode_acl,
@@ -41,9 +48,7 @@ from zkdash.features.files.znodes import (
 )
 
 CONFIG_PATH = "/zookeeper/config"
-EPOCH_MARGIN = 1000
-"""Servers refuse clients that have seen a later zxid, and there may have been elections since these files were copied.
-"""
+CLOSED_ACL: Acl = (AclEntry(0, "world", "anyone"),)
 MAX_EPOCH = 0x7FFFFFFF
 MAX_ZOO_CFG_BYTES = 1 << 20
 COPIED_BYTES_PER_STEP = 8 << 20
@@ -57,7 +62,16 @@ def write_moment(files: ServerFiles, when: str | None, folder: Path, zoo_cfg: Pa
 
     with TerminalProgress() as progress:
         archive = Archive(files, progress)
-        moment = find_moment(archive, when)
+        loading = Loading(archive)
+        moment = find_moment_to_restore(loading, when)
+        before = check_loading(loading)
+        after = count_contents(moment)
+        if after.is_unused and when is None and before.outcome is not Outcome.COMPLETE:
+            raise FileError("these files only give an empty tree. zkdash files check says what is missing")
+        warnings = _list_warnings(archive, moment, before, after)
+
+        moment.tree.end_all_sessions()
+        warnings += _close_unknown_acls(moment.tree)
         zxid = _choose_zxid(archive)
         path = folder / f"snapshot.{zxid:x}"
         with create_private_file(path) as file:
@@ -65,7 +79,51 @@ def write_moment(files: ServerFiles, when: str | None, folder: Path, zoo_cfg: Pa
             file.flush()
             _verify(StoredFile(zxid, Path(file.name), file.tell()), moment.tree, progress)
 
-    return _describe_steps(path, moment, has_members=bool(members))
+    znodes = count(after.persistent_count, "znode")
+    lines = [
+        f"Wrote {show_path(path)}: {znodes} as of {moment.describe()}.",
+        *moment.describe_certainty(),
+        "",
+        f"Before, if you simply start: {before.describe_start()}",
+        f"After the steps below:       {after.describe_restored()}",
+        *(f"Warning: {warning}" for warning in warnings),
+        "",
+        *_list_steps(path, has_members=bool(members)),
+    ]
+    return "\n".join(lines)
+
+
+def _list_warnings(archive: Archive, moment: Moment, before: CheckResult, after: Contents) -> list[str]:
+    warnings = []
+    if before.loaded is not None:
+        fewer = before.loaded.persistent_count - after.persistent_count
+        if fewer > 0:
+            warnings.append(f"A server would load {count(fewer, 'more persistent znode')} from the files as they are.")
+
+    subtree = find_half_deleted_subtree(archive, moment)
+    if subtree is not None and (deletion := describe_recent_deletion(archive, moment, subtree)):
+        warnings.append(deletion)
+
+    for finding in before.findings:
+        if finding.kind == "oversized":
+            warnings.append(f"{finding.description}, so {finding.remedy}.")
+    return warnings
+
+
+def _close_unknown_acls(tree: Tree) -> list[str]:
+    """Lock the znodes whose ACL was only in a lost log, and return a warning. An empty ACL would allow everything."""
+    if tree.snapshot.acl_use_counts.keys() <= tree.snapshot.acls.keys():
+        return []
+
+    closed = []
+    for path in tree.walk():
+        znode = tree.get(path)
+        if znode is not None and not znode.acl:
+            tree.changed[path] = znode._replace(acl=CLOSED_ACL)
+            closed.append(escape_invisible(path))
+    if not closed:
+        return []
+    return [f"The files lack the ACL of {listed(closed, most=10)}. Nobody has access until a superuser sets one."]
 
 
 def read_members(zoo_cfg: Path) -> bytes:
@@ -94,7 +152,7 @@ def _choose_zxid(archive: Archive) -> int:
         with contextlib.suppress(DamagedFile):
             epochs.append(read_epoch(archive.files.folder, name) or 0)
 
-    epoch = max(epochs) + EPOCH_MARGIN
+    epoch = max(epochs) + RESTORE_EPOCH_MARGIN
     if epoch > MAX_EPOCH:
         raise FileError(f"the files name the epoch {max(epochs)}, and servers can't count much further")
     return epoch << 32
@@ -106,25 +164,26 @@ def _verify(file: StoredFile, tree: Tree, progress: Progress) -> None:
         raise FileError("the written snapshot differs from the moment, so zkdash has removed it")
 
 
-def _describe_steps(path: Path, moment: Moment, has_members: bool) -> str:
-    znodes = count(moment.tree.count_descendants("/") + 1, "znode")
-    lines = [f"Wrote {show_path(path)}: {znodes} as of {moment.describe()}.", *moment.describe_certainty()]
+def _list_steps(path: Path, has_members: bool) -> list[str]:
+    lines = []
     if not has_members:
-        lines.append("Its /zookeeper/config names no servers. If your clients read that znode, use --zoo-cfg.")
-    lines += [
-        "It contains all data, whatever the ACLs say, so only you can read it.",
+        lines.append(
+            "The snapshot's /zookeeper/config names no servers. If your clients read that znode, use --zoo-cfg."
+        )
+    return [
+        *lines,
+        "The snapshot contains all data, whatever the ACLs say, so only you can read it.",
         "",
         "To start an ensemble from it:",
-        "1. Stop all servers.",
+        "1. Stop all servers. The restore undoes whatever they have accepted since that last transaction.",
         "2. On each, move version-2 out of dataDir and dataLogDir, and keep it. Old logs must not stay. Leave myid.",
         f"3. On every server, put {path.name} into a new dataDir/version-2, under exactly this name.",
         "   Both must belong to the server's user. Servers without the file could form a quorum without the data.",
         "4. Start the servers, with the same ZooKeeper version as before, or a later one.",
         "",
-        "Running clients can connect again. Sessions that began after this moment have expired.",
-        "Its ephemeral znodes stay until their sessions expire.",
+        'All sessions end, with their ephemeral znodes and locks. Running clients get "session expired".',
+        "Restart the applications that don't connect again by themselves.",
     ]
-    return "\n".join(lines)
 
 
 def write_snapshot(tree: Tree, file: BinaryIO, members: bytes, progress: Progress = no_progress) -> None:

@@ -17,8 +17,9 @@ Content = bytes | mmap.mmap
 INT = struct.Struct(">i")
 LONG = struct.Struct(">q")
 UNSIGNED_64 = (1 << 64) - 1
-MAX_FIELD_BYTES = 2 * 0xFFFFF
-"""The longest field that a server reads by default: jute.maxbuffer, and as much again."""
+DEFAULT_JUTE_MAXBUFFER = 0xFFFFF
+RESTORE_EPOCH_MARGIN = 1000
+"""Servers refuse clients that have seen a later zxid, and there may have been elections since the files were copied."""
 
 CONTAINER_OWNER = 0x80 << 56
 TTL_OWNER = 0xFF << 56

@@ -278,7 +278,7 @@ def _fits_in_command(znode: ZnodeDifference) -> bool:
 
 def _append_data_argument(commands: Iterable[ShellCommand], value: bytes) -> Iterator[ShellCommand]:
     """Yield the commands with the value as their last argument, if zkCli.sh can write it."""
-    argument = _to_shell_argument(value)
+    argument = to_shell_argument(value)
     if argument is None:
         return  # zkCli.sh can't write this value
     for command in commands:
@@ -327,7 +327,7 @@ def _plan_shell_command(znode: ZnodeDifference) -> _ShellPlan:
         skip_reason = "its name has control characters: use the Python script"
         return _ShellPlan(skip_reason=skip_reason, no_data_reason=znode.no_data_reason)
 
-    argument = _to_shell_argument(znode.value_to_restore)
+    argument = to_shell_argument(znode.value_to_restore)
     if argument is not None:
         return _ShellPlan(data_argument=argument, no_data_reason=znode.no_data_reason)
 
@@ -346,7 +346,7 @@ def _format_shell_command(znode: ZnodeDifference, data_argument: str, servers: s
     return f"{zkcli} set -v {znode.current.version} {path} {data_argument}".rstrip()
 
 
-def _to_shell_argument(value: bytes | None) -> str | None:
+def to_shell_argument(value: bytes | None) -> str | None:
     """Return a value as a shell argument: "" for no data, and None if zkCli.sh can't write it."""
     if value is None:
         return ""  # no data, so no argument

@@ -1,0 +1,258 @@
+"""Which files zkdash recommends among several servers', and which steps it prints. test_recovery.py follows them."""
+
+from __future__ import annotations
+
+import copy
+import shutil
+from pathlib import Path
+
+import pytest
+
+from tests.support.made_up_files import write_with_snapshots
+from tests.support.made_up_log import MadeUpLog
+from zkdash.cli import main
+from zkdash.features.files import candidates, limits
+
+FIRST = 0x100000001
+CHOICE = "These files have different histories"
+LEADER_REPAIRS = "let their leader repair"
+
+
+@pytest.fixture
+def check(tmp_path, monkeypatch, capsys):
+    """Returns the report with the exit code. The files are read in this process, which is much faster."""
+    monkeypatch.chdir(tmp_path)
+    for module in (limits, candidates):
+        monkeypatch.setattr(module, "run_in_worker", lambda function, *arguments: function(*arguments))
+
+    def run(*arguments):
+        exit_code = main(["files", "check", *arguments])
+        return f"{capsys.readouterr().out}exit {exit_code}"
+
+    return run
+
+
+def make_log():
+    log = MadeUpLog(epoch=1)
+    for number in range(5):
+        log.create(f"/app/{number}")
+    return log
+
+
+def make_emptied_log(epoch):
+    """Return the log of an emptied server, on which the application has created its root again."""
+    log = MadeUpLog(epoch=1)
+    log.time += 3_600_000
+    log.create("/app")
+    log.zxid = max(log.zxid, epoch << 32)
+    log.create("/health-check")
+    log.delete("/health-check")
+    return log
+
+
+def write(log, *names, snapshot=FIRST):
+    for name in names:
+        write_with_snapshots(log, Path(name), snapshot)
+
+
+def break_epoch(name):
+    Path(name, "version-2/currentEpoch").write_text("0")
+
+
+@pytest.mark.parametrize("epoch", [1, 5])
+def test_emptied_majority_that_was_used_leads_to_a_choice(check, epoch):
+    emptied = make_emptied_log(epoch)
+    write(emptied, "zk1", "zk2", snapshot=emptied.zxid)
+    write(make_log(), "zk3")
+    break_epoch("zk3")
+
+    said = check("zk1", "zk2", "zk3")
+
+    assert CHOICE in said
+    assert "Option 1, zk3: 9 znodes, last transaction 0x100000006" in said
+    assert "Option 2, zk1: 4 znodes" in said
+    assert LEADER_REPAIRS not in said
+    assert "Use the files" not in said
+
+
+def test_emptied_majority_with_only_sessions_is_never_recommended(check):
+    emptied = MadeUpLog(epoch=1)
+    for _ in range(20):
+        emptied.close_session()
+    write(emptied, "zk1", "zk2")
+    write(make_log(), "zk3")
+
+    said = check("zk1", "zk2", "zk3")
+
+    assert "zkdash files snapshot zk3/version-2" in said
+    assert LEADER_REPAIRS not in said
+    assert said.endswith("exit 1")
+
+
+def test_empty_directories_get_the_data_before_they_can_form_a_quorum(check):
+    Path("zk1").mkdir()
+    Path("zk2/version-2").mkdir(parents=True)
+    write(make_log(), "zk3")
+
+    said = check("zk1", "zk2", "zk3")
+
+    assert "zk1  an empty tree" in said
+    assert "zkdash files snapshot zk3/version-2" in said
+
+
+def test_only_checked_server_is_never_emptied(check):
+    write(make_log(), "zk3")
+    break_epoch("zk3")
+
+    said = check("zk3")
+
+    assert LEADER_REPAIRS not in said
+    assert "these files may be the only copy" in said
+
+
+def test_leader_repairs_a_server_whose_data_a_majority_has(check):
+    write(make_log(), "zk1", "zk2", "zk3")
+    break_epoch("zk3")
+
+    said = check("zk1", "zk2", "zk3")
+
+    assert f"If zk1 and zk2 are serving with these files, {LEADER_REPAIRS} zk3." in said
+    assert "zk3  won't start; its files have 9 znodes, last transaction 0x100000006" in said
+    assert "After the steps below:\n  from zk1: 9 znodes, last transaction 0x100000006" in said
+
+
+def test_leader_does_not_repair_a_server_that_is_ahead(check):
+    log = make_log()
+    write(log, "zk1", "zk2")
+    log.create("/app/last")
+    write(log, "zk3")
+    break_epoch("zk3")
+
+    said = check("zk1", "zk2", "zk3")
+
+    assert LEADER_REPAIRS not in said
+    assert "put a copy of that of zk3" in said
+
+
+@pytest.mark.parametrize("has_later_snapshot", [False, True])
+def test_later_deletions_are_not_another_history(check, has_later_snapshot):
+    log = make_log()
+    write(log, "zk1")
+    log.delete("/app/1")
+    log.set("/app/2", b"later")
+    write(log, "zk2", "zk3", snapshot=log.zxid if has_later_snapshot else FIRST)
+
+    said = check("zk1", "zk2", "zk3")
+
+    assert "Use the files of zk2." in said
+    assert "What to do" not in said
+    assert said.endswith("exit 0")
+
+
+@pytest.mark.parametrize("has_later_snapshot", [False, True])
+@pytest.mark.parametrize("change", [("create", "/app/9"), ("set", "/app/1", b"new"), ("delete", "/app/1")], ids=str)
+def test_servers_that_went_on_from_an_old_backup_have_another_history(check, change, has_later_snapshot):
+    log = make_log()
+    restored = copy.deepcopy(log)
+    getattr(log, change[0])(*change[1:])
+    write(log, "zk3")
+    restored.zxid = 2 << 32
+    restored.create("/app/after-restore")
+    write(restored, "zk1", "zk2", snapshot=restored.zxid if has_later_snapshot else FIRST)
+
+    said = check("zk1", "zk2", "zk3")
+
+    assert f"zk1 at 0x200000001 lacks its changes to {change[1]}." in said
+    assert said.endswith("exit 1")
+
+
+def test_data_that_an_emptied_leader_has_overwritten_is_offered(check):
+    write(make_log(), "zk3")
+    emptied = make_emptied_log(epoch=5)
+    write(emptied, "zk1", snapshot=emptied.zxid)
+    shutil.copy(f"zk1/version-2/snapshot.{emptied.zxid:x}", "zk3/version-2")
+
+    said = check("zk3")
+
+    assert "a later snapshot has none of the znodes that it had at 0x100000006" in said
+    assert "--output restored --at 0x100000006" in said
+
+
+def test_lagging_majority_gets_the_newest_files(check):
+    log = make_log()
+    write(log, "zk1", "zk2")
+    log.create("/app/last")
+    write(log, "zk3")
+
+    assert "move the version-2 of zk1 and zk2 away" in check("zk1", "zk2", "zk3")
+
+
+def test_unreadable_directory_is_not_replaced(check):
+    write(make_log(), "zk1", "zk2")
+    break_epoch("zk2")
+
+    said = check("zk1", "zk2", "typo")
+
+    assert "Fix the error with typo and check again" in said
+    assert "move the version-2 of zk2 away" in said
+
+
+def test_backup_of_a_follower_without_its_logs_fails(check):
+    write(make_log(), "backup")
+    Path(f"backup/version-2/snapshot.{FIRST:x}").rename("backup/version-2/snapshot.200000000")
+    Path(f"backup/version-2/log.{FIRST:x}").unlink()
+
+    said = check("backup")
+
+    assert "it has no logs" in said
+    assert said.endswith("exit 1")
+
+
+def test_written_snapshot_passes_until_a_server_has_used_it(check):
+    write(make_log(), "zk1")
+    main(["files", "snapshot", "zk1", "--output", "restored"])
+    assert check("restored").endswith("exit 0")
+
+    Path("restored/currentEpoch").write_text("1002")
+    assert check("restored").endswith("exit 1")
+
+
+def test_second_attempt_keeps_the_first_copy(check):
+    write(make_log(), "zk1")
+    break_epoch("zk1")
+    Path("zk1/version-2.copy").mkdir()
+
+    assert "zk1/version-2.copy-2\n" in check("zk1")
+
+
+@pytest.mark.parametrize(
+    ("arguments", "summary"),
+    [
+        ("zk/data --logs zk/datalog", "won't start: there are logs among its snapshots"),
+        ("zk", "won't start if its dataLogDir is zk/datalog"),
+        ("zk/data zk/datalog", "exit 1"),
+        ("zk/data --logs zk/data", "is complete"),
+        ("zk/datalog --logs zk/data", "won't start: there are snapshots in its dataLogDir"),
+    ],
+)
+def test_newly_set_log_directory(check, arguments, summary):
+    write(make_log(), "zk/data")
+    Path("zk/datalog/version-2").mkdir(parents=True)
+
+    assert summary in check(*arguments.split())
+
+
+def test_lost_data_directory_with_kept_logs(check):
+    make_log().write_to(Path("datalog"))
+    Path("data").mkdir()
+
+    assert "it has logs, but no intact snapshot. Nothing is lost." in check("data", "--logs", "datalog")
+
+
+@pytest.mark.parametrize(("value", "summary"), [("0x400000", "is complete"), ("1200000", "jute.maxbuffer=1200000")])
+def test_raised_jute_maxbuffer_can_be_named(check, value, summary):
+    log = make_log()
+    log.set("/app", bytes(3 << 20))
+    write(log, "zk1")
+
+    assert summary in check("zk1", "--jute-maxbuffer", value)

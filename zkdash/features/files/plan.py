@@ -1,0 +1,195 @@
+"""The steps from checked files to a running ensemble. None of them deletes a file."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from pathlib import Path
+
+from zkdash.common.moments import format_moment_key
+from zkdash.common.words import listed
+from zkdash.features.files.candidates import Candidate, find_candidates
+from zkdash.features.files.check import CheckedFolder, CheckResult, Outcome
+from zkdash.features.files.folders import ServerFiles
+from zkdash.features.files.shell import find_unused_path, quote
+from zkdash.features.files.startup import Effect
+from zkdash.features.files.znodes import epoch_of
+
+MIN_ENSEMBLE_SIZE = 3
+NEXT_LINE = "\n     "
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    """The `steps` lead to one of the `candidates`. If there are several, the person has to choose."""
+
+    folders: list[CheckedFolder]
+    candidates: list[Candidate]
+
+    @property
+    def results(self) -> dict[str, CheckResult]:
+        return {folder.name: folder.result for folder in self.folders if folder.result is not None}
+
+    @property
+    def best(self) -> Candidate | None:
+        return self.candidates[0] if len(self.candidates) == 1 else None
+
+    @property
+    def has_data(self) -> bool:
+        return any(not candidate.contents.is_unused for candidate in self.candidates)
+
+    @property
+    def emptied_names(self) -> list[str]:
+        """The directories without znodes, if another one has some."""
+        if all(candidate.contents.is_empty for candidate in self.candidates):
+            return []
+        return [folder.name for folder in self.folders if folder.is_empty]
+
+    @property
+    def intact_names(self) -> list[str]:
+        complete_names = [name for name, result in self.results.items() if result.outcome is Outcome.COMPLETE]
+        return [name for name in complete_names if name not in self.emptied_names]
+
+    @property
+    def damaged_names(self) -> list[str]:
+        return [name for name in dict.fromkeys([*self.results, *self.emptied_names]) if name not in self.intact_names]
+
+    @property
+    def is_all_clear(self) -> bool:
+        """Whether all checked servers start with all their data, and it's from one history."""
+        return not self.damaged_names and len(self.candidates) <= 1
+
+    @property
+    def needs_restore(self) -> bool:
+        """Whether the files can't be repaired, or clients may have seen another tree, so that sessions must end."""
+        best = self.best
+        if best is None or not best.result.has_everything or self._is_majority(self.emptied_names):
+            return True
+        if any(result.newest_zxid > best.contents.zxid for result in self.results.values()):
+            return True
+        return not all(finding.remedy for finding in best.result.findings if finding.effect is not Effect.HARMLESS)
+
+    @property
+    def leads_to_running_servers(self) -> bool:
+        """False if the files are too damaged to give anything but an empty tree."""
+        return self.has_data or not self.needs_restore
+
+    def _is_majority(self, names: list[str]) -> bool:
+        return 2 * len(names) > len(self.folders)
+
+    def list_steps(self) -> list[str]:
+        """Return what to do; nothing if the servers can simply be started."""
+        if self.is_all_clear and not self._can_lagging_servers_form_quorum():
+            return []
+
+        steps = [*self._advise_copy(), *self._ask_for_other_files()]
+        if not self.leads_to_running_servers:
+            return [*steps, "Don't start a server from these files: zkdash can recover none of your znodes from them."]
+
+        steps += self._advise_for_running_quorum()
+        if self.best is None:
+            return [*steps, *self._advise_choice()]
+        if self.needs_restore:
+            return [*steps, _advise_restore(self.best)]
+        return [*steps, *self._advise_repair(self.best)]
+
+    def _can_lagging_servers_form_quorum(self) -> bool:
+        if self.best is None:
+            return False
+        digest = self.best.contents.digest
+        lagging = [name for name, result in self.results.items() if result.loaded and result.loaded.digest != digest]
+        return self._is_majority(lagging)
+
+    def _advise_copy(self) -> list[str]:
+        commands = []
+        for result in self.results.values():
+            for folder in result.files.list_used_folders():
+                copy = find_unused_path(f"{folder.resolve()}.copy")
+                commands.append(f"cp -a {quote(folder.resolve())} {quote(copy)}")
+        return [NEXT_LINE.join(["Copy the files before you change anything:", *commands])] if commands else []
+
+    def _ask_for_other_files(self) -> list[str]:
+        steps = []
+        if unchecked := [folder.name for folder in self.folders if folder.result is None and not folder.is_empty]:
+            steps.append(f"Fix the error with {listed(unchecked)} and check again: those files may have newer data.")
+
+        is_ensemble = any(epoch_of(result.newest_zxid) > 0 for result in self.results.values())
+        if is_ensemble and len(self.folders) < MIN_ENSEMBLE_SIZE:
+            steps.append(
+                "If the ensemble has more servers, check all their directories in one command, and follow that plan "
+                "instead. Until then, don't empty any of them: these files may be the only copy."
+            )
+        if not any(candidate.result.has_everything for candidate in self.candidates):
+            steps.append("Look for the missing transactions in other copies, or a backup: they may go further.")
+        return steps
+
+    def _advise_for_running_quorum(self) -> list[str]:
+        """A leader overwrites its followers' data, so it may only repair them if it's known to have all of theirs."""
+        if not self._is_majority(self.intact_names):
+            return []
+        if self.is_all_clear:
+            return ["If the ensemble is running, do nothing: its files were only read at different times."]
+        if not self.damaged_names:
+            return []
+
+        condition = f"If {listed(self.intact_names)} are serving"
+        damaged = listed(self.damaged_names)
+        if self.best is None or self.best.name not in self.intact_names:
+            return [f"{condition}, keep {damaged} stopped, and check their current files: they may have caught up."]
+        return [
+            f"{condition} with these files, let their leader repair {damaged}. One server at a time: stop it, move its "
+            "version-2 away (also in dataLogDir), start it, and wait until it follows. Then you are done. "
+            "Otherwise, go on."
+        ]
+
+    def _advise_choice(self) -> list[str]:
+        paths = dict.fromkeys(quote(candidate.result.files.path) for candidate in self.candidates)
+        look = f"Look at the trees, and decide which to keep:{NEXT_LINE}zkdash files open {' '.join(paths)}"
+
+        lines = ["Run one of these commands, and follow the steps that it prints. What only the others have is lost."]
+        for number, candidate in enumerate(self.candidates, 1):
+            lines.append(f"Option {number}, {candidate.name}: {candidate.contents.describe_restored()}.")
+            if candidate.advantage:
+                lines.append(f"  {candidate.advantage}")
+            lines.append(f"  {format_restore_command(candidate)}")
+        return [look, NEXT_LINE.join(lines)]
+
+    def _advise_repair(self, best: Candidate) -> list[str]:
+        remedies = [finding.remedy for finding in best.result.findings if finding.effect is not Effect.HARMLESS]
+        repairs = [f"On {best.name}, {remedy}." for remedy in dict.fromkeys(remedies)]
+
+        others = [name for name in (*self.intact_names, *self.damaged_names) if name != best.name]
+        if not others:
+            return [*repairs, "Start the server."]
+        return [
+            "Stop all servers. If they have accepted writes since these files were read or copied, check again.",
+            *repairs,
+            f"With all servers stopped, move the version-2 of {listed(others)} away, and put a copy of that of "
+            f"{best.name} in its place. Do the same in dataLogDir, if there is one. Each server keeps its myid.",
+            "Start the servers.",
+        ]
+
+
+def make_plan(folders: list[CheckedFolder]) -> Plan:
+    return Plan(folders, find_candidates(folders))
+
+
+def _advise_restore(best: Candidate) -> str:
+    tree = "the last exact moment of" if best.contents.is_exact else "what a server would load from"
+    command = format_restore_command(best)
+    return f"Write a snapshot of {tree} {best.name}, and follow the steps it prints:{NEXT_LINE}{command}"
+
+
+def format_restore_command(candidate: Candidate) -> str:
+    files = candidate.result.files
+    command = f"zkdash files snapshot {quote(files.path)} --output {quote(_choose_output_folder(files))}"
+    if files.log_folder != files.folder:
+        command += f" --logs {quote(files.log_folder)}"
+    return f"{command} --at {format_moment_key(candidate.contents.key)}"
+
+
+def _choose_output_folder(files: ServerFiles) -> Path:
+    """Return a new directory in the current one, unless that is among the files."""
+    for folder in files.list_used_folders():
+        if Path.cwd().is_relative_to(folder.resolve()):
+            return find_unused_path(f"{folder.resolve().parent}/restored")
+    return find_unused_path("restored")

@@ -1,0 +1,144 @@
+"""Scripts that restore a subtree. Files don't say what the cluster has now, so the scripts look when they run."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from zkdash.features.files.znodes import parent_path
+from zkdash.features.recorder.restore import (
+    CHOOSE_ACL,
+    COMMIT_FUNCTION,
+    CONTROL_CHARACTERS,
+    MAX_TRANSACTION_BYTES,
+    OPERATION_BYTES,
+    to_shell_argument,
+)
+
+PYTHON_PROGRAM = f"""\
+import atexit, sys
+from kazoo.client import KazooClient
+from kazoo.exceptions import RolledBackError, RuntimeInconsistency
+from kazoo.security import CREATOR_ALL_ACL, OPEN_ACL_UNSAFE, make_digest_acl
+
+# The ACL of all znodes that this creates. The ones that they had aren't restored.
+# OPEN_ACL_UNSAFE lets everybody read and write them.
+ACL = None
+# Whether to replace data that was written after the end of the files.
+OVERWRITE = False
+
+writes = []  # the path, the data, and the version to replace, or None to create the znode
+kept = []
+
+def create_if_missing(path, data):
+    if zk.exists(path):
+        return False
+    if ACL is None:
+        sys.exit("{CHOOSE_ACL}: set ACL at the top of this script, such as to OPEN_ACL_UNSAFE.")
+    writes.append((path, data, None))
+    return True
+
+def restore(path, data, undone_mzxid=None):
+    if create_if_missing(path, data):
+        return
+    current, stat = zk.get(path)
+    if (current or b"") == data:
+        return
+    is_placeholder = not current and stat.version == 0  # as applications create them when they start
+    if not stat.ephemeralOwner and (OVERWRITE or is_placeholder or stat.mzxid == undone_mzxid):
+        writes.append((path, data, stat.version))
+    else:
+        kept.append(path)
+
+{COMMIT_FUNCTION}
+def write_all():
+    change, change_bytes = zk.transaction(), 0
+    for path, data, version in writes:
+        write_bytes = {OPERATION_BYTES} + len(path.encode()) + len(data)
+        if change.operations and change_bytes + write_bytes > {MAX_TRANSACTION_BYTES}:
+            commit(change)
+            change, change_bytes = zk.transaction(), 0
+        change_bytes += write_bytes
+        if version is None:
+            change.create(path, data, ACL)
+        else:
+            change.set_data(path, data, version)
+    if change.operations:
+        commit(change)
+    else:
+        print("No znode is missing.")
+    for path in kept:
+        print(repr(path), "has newer data, which was kept.", file=sys.stderr)
+    if kept:
+        sys.exit("To replace that data, set OVERWRITE at the top of this script, and run it again.")
+"""
+
+SHELL_PROGRAM = f"""\
+#!/bin/sh
+# It needs zkCli.sh of ZooKeeper 3.5 or later. restore.py works with all versions and all data.
+# $ACL is the ACL of all znodes that this creates. The ones that they had aren't restored.
+set -e
+status=0
+
+# restore PATH DATA [MZXID]: creates a missing znode, or replaces the data that the transaction MZXID wrote.
+restore() {{
+  if ! stat=$(zkCli.sh -server "$servers" stat "$1" 2>/dev/null </dev/null); then
+    : "${{ACL:?{CHOOSE_ACL}, such as ACL=world:anyone:cdrwa, which lets everybody read and write them}}"
+    zkCli.sh -server "$servers" create "$1" "$2" "$ACL"
+  elif printf '%s\\n' "$stat" | grep -qx "mZxid = $3"; then
+    zkCli.sh -server "$servers" set -v "$(printf '%s\\n' "$stat" | sed -n 's/^dataVersion = //p')" "$1" "$2"
+  else
+    printf '%s exists, and keeps its data.\\n' "$1" >&2
+    [ -z "$3" ] || status=1
+  fi
+}}
+
+skip() {{
+  printf '%s was not restored, because zkCli.sh cannot write its name or data: use restore.py.\\n' "$1" >&2
+  status=1
+}}
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class WantedZnode:
+    """An ancestor of the subtree is only created. `undone_mzxid` is the znode's last write in the files, if later."""
+
+    path: str
+    data: bytes
+    is_ancestor: bool
+    undone_mzxid: int | None
+
+
+def build_python_script(znodes: Sequence[WantedZnode], servers: str) -> str:
+    lines = [PYTHON_PROGRAM, f"zk = KazooClient({servers!r})", "zk.start()", "atexit.register(zk.stop)"]
+    for znode in znodes:
+        if znode.is_ancestor:
+            lines.append(f"create_if_missing({znode.path!r}, {znode.data!r})")
+        elif znode.undone_mzxid is None:
+            lines.append(f"restore({znode.path!r}, {znode.data!r})")
+        else:
+            lines.append(f"restore({znode.path!r}, {znode.data!r}, undone_mzxid={znode.undone_mzxid:#x})")
+    return "\n".join([*lines, "write_all()", ""])
+
+
+def build_shell_script(znodes: Sequence[WantedZnode], servers: str) -> str:
+    parents = {parent_path(znode.path) for znode in znodes}
+    lines = [SHELL_PROGRAM, f"servers={shlex.quote(servers)}"]
+    for znode in znodes:
+        lines += _format_shell_calls(znode, is_parent=znode.path in parents)
+    return "\n".join([*lines, 'exit "$status"', ""])
+
+
+def _format_shell_calls(znode: WantedZnode, is_parent: bool) -> list[str]:
+    if CONTROL_CHARACTERS.search(znode.path):
+        return [f"skip {shlex.quote(ascii(znode.path))}"]
+
+    path = shlex.quote(znode.path)
+    data = to_shell_argument(znode.data)
+    if data is None:
+        return [f"restore {path} ''", f"skip {path}"] if is_parent else [f"skip {path}"]
+    if znode.undone_mzxid is None:
+        return [f"restore {path} {data}"]
+    return [f"restore {path} {data} {znode.undone_mzxid:#x}"]

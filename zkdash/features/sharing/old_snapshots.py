@@ -56,11 +56,11 @@ def _remove_store_errors(page: Element) -> None:
     for banner in page.find_by_class("banner"):
         if banner.attributes.get("aria-label") == "History of samples":
             for reason in banner.find_by_class("banner__text"):
-                reason.content = [GENERIC_STORE_ERROR]
+                reason.children = [GENERIC_STORE_ERROR]
 
     for note in page.find_by_class("banner__text", "changes__note"):
         if RECORDER_STORE_ERROR.search(note.text):
-            note.content = [f"Changes can't be stored. {GENERIC_STORE_ERROR}"]
+            note.children = [f"Changes can't be stored. {GENERIC_STORE_ERROR}"]
 
 
 def _was_filtered_after_rendering(page: Element) -> bool:
@@ -85,7 +85,7 @@ def _remove_totals(page: Element) -> None:
         if element.has_class("part__size", "night", "clusters__calm"):
             element.remove()
         elif element.id == "all-title":
-            element.content = ["Clusters"]
+            element.children = ["Clusters"]
 
 
 def _remove_events_of_other_clusters(page: Element) -> None:

@@ -18,16 +18,16 @@ ATTRIBUTE = re.compile(r'([\w:-]+)(?:="([^"]*)")?')
 
 @dataclass(eq=False, slots=True)
 class Element:
-    """An element. Its tags and the strings in `content` are markup."""
+    """An element. Its tags and the strings in `children` are markup."""
 
     tag: str = ""
     attributes: dict[str, str] = field(default_factory=dict)
     start_tag: str = ""
-    content: list[Element | str] = field(default_factory=list)
+    children: list[Element | str] = field(default_factory=list)
     end_tag: str = ""
 
     def __str__(self) -> str:
-        return self.start_tag + "".join(map(str, self.content)) + self.end_tag
+        return self.start_tag + "".join(map(str, self.children)) + self.end_tag
 
     @property
     def id(self) -> str:
@@ -35,7 +35,7 @@ class Element:
 
     @property
     def text(self) -> str:
-        return "".join(unescape(item) if isinstance(item, str) else item.text for item in self.content)
+        return "".join(unescape(item) if isinstance(item, str) else item.text for item in self.children)
 
     def has_class(self, *names: str) -> bool:
         """Return whether it has one of these classes."""
@@ -43,7 +43,7 @@ class Element:
 
     def walk(self) -> Iterator[Element]:
         """Yield all elements in this one, in the order of the page."""
-        for item in self.content:
+        for item in self.children:
             if isinstance(item, Element):
                 yield item
                 yield from item.walk()
@@ -58,7 +58,7 @@ class Element:
         """Put markup in the element's place. Searches find neither of them afterwards."""
         self.tag = self.start_tag = self.end_tag = ""
         self.attributes = {}
-        self.content = [markup]
+        self.children = [markup]
 
     def remove(self) -> None:
         self.replace_with("")
@@ -72,7 +72,7 @@ def parse_snapshot(html: str) -> Element:
         tag = token["tag"]
         if tag and not token["is_end"]:
             element = Element(tag, dict(ATTRIBUTE.findall(token["attributes"])), start_tag=token[0])
-            open_elements[-1].content.append(element)
+            open_elements[-1].children.append(element)
             if tag not in VOID_ELEMENTS and not token[0].endswith("/>"):
                 open_elements.append(element)
         elif tag and any(element.tag == tag for element in open_elements):
@@ -80,5 +80,5 @@ def parse_snapshot(html: str) -> Element:
                 open_elements.pop()  # its end tag was left out
             open_elements.pop().end_tag = token[0]
         else:
-            open_elements[-1].content.append(token[0])
+            open_elements[-1].children.append(token[0])
     return root

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from zkdash.access.topics import USERS_TROUBLE
+from zkdash.access.topics import MISSING_GROUPS_CHANGED
 from zkdash.common.bus import Bus
 from zkdash.common.clock import now_ms
 from zkdash.common.log import get_logger
@@ -77,9 +77,9 @@ class MissingGroups:
                 "Denials for groups don't apply to a user, because zkdash received no groups.",
                 struct_data={"user": user, "fix": self.advice},
             )
-            self._bus.publish(USERS_TROUBLE)
+            self._bus.publish(MISSING_GROUPS_CHANGED)
 
     def _remove(self, users: set[str]) -> None:
         if not self.users.isdisjoint(users):
             self.users -= users
-            self._bus.publish(USERS_TROUBLE)
+            self._bus.publish(MISSING_GROUPS_CHANGED)

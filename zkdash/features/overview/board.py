@@ -12,7 +12,7 @@ from aiohttp import web
 from markupsafe import Markup
 
 from zkdash.access.permissions import Permissions
-from zkdash.access.topics import USERS_TROUBLE
+from zkdash.access.topics import MISSING_GROUPS_CHANGED, USERS_TROUBLE
 from zkdash.alerts.topics import ALERTS_CHANGED, DELIVERY_CHANGED, HOLD_CHANGED
 from zkdash.apps.topics import APPLICATIONS_CHANGED
 from zkdash.common.bus import Subscriber, Topic
@@ -86,7 +86,13 @@ ROW_MAX_AGE_S = 60.0
 LANES_RETRY_DELAY_S = 5.0
 SPARKLINE_DELAY_S = 3.0
 """How long after the start the recorded requests are read. Until then, connecting has priority."""
-OWN_PROBLEM_TOPICS: tuple[Topic[...], ...] = HISTORY_TROUBLE, USERS_TROUBLE, HOLD_CHANGED, OFFLINE_CHANGED
+OWN_PROBLEM_TOPICS: tuple[Topic[...], ...] = (
+    HISTORY_TROUBLE,
+    USERS_TROUBLE,
+    MISSING_GROUPS_CHANGED,
+    HOLD_CHANGED,
+    OFFLINE_CHANGED,
+)
 """The messages about zkdash's own problems."""
 L = get_logger("zkdash.web.overview.board")  # its name in released versions
 BOARD: web.AppKey[Board] = web.AppKey("board")

@@ -64,6 +64,7 @@ def test_restore_is_compared_with_simply_starting(without_logs, tmp_path):
     said = restore(without_logs, tmp_path / "new", "0x0")
 
     assert "Before, if you simply start: 6 znodes, last transaction 0x1" in said
+    assert "Warning: This server's files may lack data" in said
     assert "Warning: A server would load 3 more persistent znodes" in said
 
 

@@ -16,6 +16,9 @@ from zkdash.features.recorder.restore import (
     to_shell_argument,
 )
 
+MAX_ARGUMENT_BYTES = 100_000
+"""Linux refuses an argument of 128 KiB."""
+
 PYTHON_PROGRAM = f"""\
 import atexit, sys
 from kazoo.client import KazooClient
@@ -137,7 +140,7 @@ def _format_shell_calls(znode: WantedZnode, is_parent: bool) -> list[str]:
 
     path = shlex.quote(znode.path)
     data = to_shell_argument(znode.data)
-    if data is None:
+    if data is None or len(znode.data) > MAX_ARGUMENT_BYTES:
         return [f"restore {path} ''", f"skip {path}"] if is_parent else [f"skip {path}"]
     if znode.undone_mzxid is None:
         return [f"restore {path} {data}"]

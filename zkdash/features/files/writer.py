@@ -30,7 +30,7 @@ from zkdash.features.files.snapshots import (
     STORED_STAT,
     read_snapshot,
 )
-from zkdash.features.files.startup import read_epoch
+from zkdash.features.files.startup import Effect, read_epoch
 from zkdash.features.files.tree import Tree
 from zkdash.features.files.znodes import (
     INT,
@@ -95,6 +95,10 @@ def write_moment(files: ServerFiles, when: str | None, folder: Path, zoo_cfg: Pa
 
 def _list_warnings(archive: Archive, moment: Moment, before: CheckResult, after: Contents) -> list[str]:
     warnings = []
+    for finding in before.findings:
+        if finding.effect is Effect.LOSES:
+            warnings.append(f"This server's files may lack data: {finding.description}. Run zkdash files check first.")
+
     if before.loaded is not None:
         fewer = before.loaded.persistent_count - after.persistent_count
         if fewer > 0:

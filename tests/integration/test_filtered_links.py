@@ -63,7 +63,7 @@ FILTERED_URLS = {
     "/clusters/{name}/count": ("/clusters/acme/count?path=/open",),
     "/clusters/{name}/holder": ("/clusters/acme/holder?path=/open/member",),
     "/clusters/{name}/watchers": ("/clusters/acme/watchers?path=/open",),
-    "/search": ("/search?cluster=acme&root=/open&name=lock",),
+    "/search": ("/search?cluster=acme&root=/open&name=lock", "/search?root=/open&name=lock"),
     "/compare": ("/compare?left=acme:/open&right=acme:/open/lock",),
 }
 """The URLs that are shared of each route. Everything outside their filters has a MARKER."""

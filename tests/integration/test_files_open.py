@@ -15,6 +15,7 @@ from tests.support.deadlines import PATIENT, patience_s
 from tests.support.forked import REPO, SITE, fork_zkdash, run_zkdash
 from tests.support.health import troubles
 from tests.support.http import Answer, request
+from tests.support.made_up_files import write_with_snapshots
 from tests.support.made_up_log import MadeUpLog
 from tests.support.server_files import Recording, recording  # noqa: F401  # a fixture
 from tests.support.zkdash_process import READY_LINE
@@ -99,6 +100,18 @@ def test_what_a_server_would_load_is_labelled_and_can_be_compared(tmp_path: Path
     assert "Compare with the last exact moment" in time_line
     assert "/lost" in comparison
     assert "/last" not in comparison
+
+
+def test_page_says_that_the_logs_are_missing(tmp_path):
+    log = MadeUpLog()
+    folder = write_with_snapshots(log, tmp_path / "zk1", log.create("/only"))
+    (folder / "log.1").unlink()
+
+    with opened(tmp_path / "output", str(folder)) as port:
+        page = get_when_open(port, "/files?folder=zk1").text
+
+    assert "These files have no transaction logs." in page
+    assert "<code>--logs</code>" in page
 
 
 def test_command_ends_if_there_is_nothing_to_show(tmp_path: Path) -> None:

@@ -123,13 +123,15 @@ def _run_check(options: argparse.Namespace) -> int:
 def _check_folder(folder: Path, log_folder: Path | None, options: argparse.Namespace) -> CheckedFolder:
     from zkdash.features.files.check import CheckedFolder, check_files
     from zkdash.features.files.errors import FileError, NoFiles
-    from zkdash.features.files.folders import find_server_files, is_snapshot_among_logs
+    from zkdash.features.files.folders import find_server_files, is_snapshot_among_logs, refuse_moved_files
     from zkdash.features.files.limits import run_in_worker
 
     if is_snapshot_among_logs(folder):
         folder = folder.parent  # a server would read all of it
     try:
         files = find_server_files(folder, log_folder)
+        if files.path != folder:
+            refuse_moved_files(files.folder)
         return CheckedFolder(
             folder, result=run_in_worker(check_files, files, options.zookeeper, options.jute_maxbuffer)
         )

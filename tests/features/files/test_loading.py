@@ -63,7 +63,7 @@ def test_snapshots_without_logs_are_restored_with_their_data(without_logs, tmp_p
 def test_restore_is_compared_with_simply_starting(without_logs, tmp_path):
     said = restore(without_logs, tmp_path / "new", "0x0")
 
-    assert "Before, if you simply start: 6 znodes, last transaction 0x1" in said
+    assert "Before, if you simply start this server: 6 znodes, last transaction 0x1" in said
     assert "Warning: This server's files may lack data" in said
     assert "Warning: A server would load 3 more persistent znodes" in said
 

@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import copy
+import re
+import shlex
 import shutil
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -53,6 +56,10 @@ def make_emptied_log(epoch):
 def write(log, *names, snapshot=FIRST):
     for name in names:
         write_with_snapshots(log, Path(name), snapshot)
+
+
+def remove_logs(name):
+    Path(name, f"version-2/log.{FIRST:x}").unlink()
 
 
 def break_epoch(name):
@@ -144,7 +151,7 @@ def test_later_deletions_are_not_another_history(check, has_later_snapshot):
 
     said = check("zk1", "zk2", "zk3")
 
-    assert "Use the files of zk2." in said
+    assert "No server needs repair. Use the files of zk2 if you need a copy." in said
     assert "What to do" not in said
     assert said.endswith("exit 0")
 
@@ -162,7 +169,8 @@ def test_servers_that_went_on_from_an_old_backup_have_another_history(check, cha
 
     said = check("zk1", "zk2", "zk3")
 
-    assert f"zk1 at 0x200000001 lacks its changes to {change[1]}." in said
+    assert f"Compared with zk3 at 0x100000007, it lacks changes to {change[1]}." in said
+    assert "Compared with zk1 at 0x200000001, it lacks changes to /app/after-restore." in said
     assert said.endswith("exit 1")
 
 
@@ -189,7 +197,7 @@ def test_lagging_majority_gets_the_newest_files(check):
 
 def test_unreadable_directory_is_not_replaced(check):
     write(make_log(), "zk1", "zk2")
-    break_epoch("zk2")
+    remove_logs("zk2")
 
     said = check("zk1", "zk2", "typo")
 
@@ -200,7 +208,7 @@ def test_unreadable_directory_is_not_replaced(check):
 def test_backup_of_a_follower_without_its_logs_fails(check):
     write(make_log(), "backup")
     Path(f"backup/version-2/snapshot.{FIRST:x}").rename("backup/version-2/snapshot.200000000")
-    Path(f"backup/version-2/log.{FIRST:x}").unlink()
+    remove_logs("backup")
 
     said = check("backup")
 
@@ -256,3 +264,130 @@ def test_raised_jute_maxbuffer_can_be_named(check, value, summary):
     write(log, "zk1")
 
     assert summary in check("zk1", "--jute-maxbuffer", value)
+
+
+@pytest.mark.parametrize(
+    ("neighbour", "exit_code"), [("zk1-txnlog", 1), ("dataLogDir", 1), ("zk2-logs", 0), ("catalog", 0), ("logstash", 0)]
+)
+def test_only_a_fitting_name_makes_a_neighbour_the_log_directory(check, neighbour, exit_code):
+    write(make_log(), "zk1")
+    make_log().write_to(Path(neighbour))
+
+    assert check("zk1").endswith(f"exit {exit_code}")
+
+
+def test_advised_copy_is_read_with_its_logs(check):
+    write(make_log(), "zk/data")
+    remove_logs("zk/data")
+    make_log().write_to(Path("zk/datalog"))
+    break_epoch("zk/data")
+
+    for command in re.findall("cp -a .*", check("zk")):
+        subprocess.run(shlex.split(command), check=True)
+    shutil.rmtree("zk/datalog/version-2")
+
+    assert "its files have 9 znodes" in check("zk/data/version-2.copy")
+
+
+def test_servers_whose_files_were_moved_aside_count_as_emptied(check):
+    write(make_log(), "zk1", "zk2", "zk3")
+    for name in ("zk1", "zk2"):
+        Path(name, "version-2").rename(f"{name}/version-2.bak")
+    Path("zk1/myid").write_text("1")
+    Path("zk2/version-2").mkdir()
+
+    said = check("zk1", "zk2", "zk3")
+
+    assert "zk1  an empty tree\n  zk2  an empty tree" in said
+    assert "a server doesn't read zk1/version-2.bak" in said
+    assert check("zk1/version-2.bak").endswith("exit 0")
+
+
+def test_log_under_a_name_that_servers_ignore_is_found(check):
+    log = make_log()
+    write(log, "zk1", "zk2", "zk3")
+    for zxid in range(FIRST, log.create("/app/last")):
+        log.lose(zxid)
+    next(log.write_to(Path("later")).rglob("log.*")).rename("zk1/version-2/old-log")
+
+    said = check("zk1", "zk2", "zk3")
+
+    assert "On zk1, stop the server, rename old-log to log.100000007, and check again." in said
+    assert LEADER_REPAIRS not in said
+    assert said.endswith("exit 1")
+
+
+def test_snapshots_of_one_server_are_combined_with_logs_of_another(check, capsys):
+    log = make_log()
+    write(log, "zk1", snapshot=FIRST + 1)
+    remove_logs("zk1")
+    log.lose(FIRST)
+    log.write_to(Path("zk2"))
+
+    said = check("zk1", "zk2")
+    main(shlex.split(re.search("files snapshot .*", said)[0]))
+
+    assert "from zk1 with the logs of zk2: 9 znodes" in said
+    assert "9 znodes as of 0x100000006" in capsys.readouterr().out
+
+
+def test_logs_of_another_history_are_not_combined(check):
+    write(make_emptied_log(epoch=1), "zk1", snapshot=FIRST + 1)
+    remove_logs("zk1")
+    log = make_log()
+    log.lose(FIRST)
+    log.write_to(Path("zk2"))
+
+    assert "with the logs of" not in check("zk1", "zk2")
+
+
+def test_options_are_opened_with_their_named_logs(check):
+    write(make_emptied_log(epoch=5), "zk1")
+    write(make_log(), "zk2")
+    remove_logs("zk2")
+    make_log().write_to(Path("ssd"))
+
+    said = check("zk1", "zk2", "--logs", "zk1", "--logs", "ssd")
+
+    assert "zkdash files open zk2/version-2 --logs ssd/version-2\n" in said
+
+
+@pytest.mark.parametrize(("lag", "exit_code"), [(0, 0), (1, 1)])
+def test_server_without_logs_passes_if_it_has_the_tree_of_a_complete_one(check, lag, exit_code):
+    log = make_log()
+    write(log, "zk1", "zk2", "zk3", snapshot=log.zxid - lag)
+    remove_logs("zk1")
+
+    assert check("zk1", "zk2", "zk3").endswith(f"exit {exit_code}")
+
+
+def test_equal_servers_keep_their_own_files(check):
+    write(make_log(), "zk1", "zk2", "zk3")
+    break_epoch("zk1")
+    break_epoch("zk2")
+
+    said = check("zk1", "zk2", "zk3")
+
+    assert re.findall(r"On (zk\d), write 1 into currentEpoch", said) == ["zk1", "zk2"]
+    assert "put a copy" not in said
+
+
+def test_second_restore_from_the_copy_is_later_than_the_first(check):
+    write(make_log(), "zk1")
+    Path("zk1/version-2").rename("zk1/version-2.copy")
+    main(["files", "snapshot", "zk1/version-2.copy", "--output", "zk1/version-2"])
+    Path("zk1/version-2/currentEpoch").write_text("1002")
+
+    main(["files", "snapshot", "zk1/version-2.copy", "--output", "second"])
+
+    assert Path(f"second/snapshot.{2002 << 32:x}").exists()
+
+
+@pytest.mark.parametrize("options", [[], ["--subtree", "/app"]], ids=str)
+def test_restore_without_logs_warns(check, capsys, options):
+    write(make_log(), "zk1")
+    remove_logs("zk1")
+
+    main(["files", "snapshot", "zk1", "--output", "restored", *options])
+
+    assert "Warning: This server's files may lack data: it has no logs" in capsys.readouterr().out

@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import dataclass, replace
+from itertools import permutations
 
 from zkdash.common.invisible import escape_invisible
 from zkdash.common.moments import MomentKey
 from zkdash.common.words import count
 from zkdash.features.files.archive import Archive
-from zkdash.features.files.check import CheckedFolder, CheckResult, Outcome
+from zkdash.features.files.check import CheckedFolder, CheckResult, Outcome, check_files
 from zkdash.features.files.contents import Contents
 from zkdash.features.files.errors import FileError
-from zkdash.features.files.folders import ServerFiles
+from zkdash.features.files.folders import ServerFiles, find_server_files
 from zkdash.features.files.histories import find_lost_paths
 from zkdash.features.files.limits import run_in_worker
 from zkdash.features.files.lookup import open_moment
@@ -20,29 +22,50 @@ from zkdash.features.files.progress import TerminalProgress
 
 @dataclass(frozen=True, slots=True)
 class Candidate:
-    """A tree in the directory `name`. `advantage` says what it has that a candidate with a higher zxid lacks."""
+    """A tree in the directory `name`. `losses` say what it lacks of the other candidates."""
 
     name: str
     result: CheckResult
     contents: Contents
-    advantage: str = ""
+    losses: tuple[str, ...] = ()
 
 
 def find_candidates(folders: list[CheckedFolder]) -> list[Candidate]:
     """Return the trees that no later one includes, the largest first. This may read the files again."""
-    trees = []
-    for folder in folders:
-        if folder.result is not None:
-            trees += [Candidate(folder.name, folder.result, contents) for contents in folder.result.trees]
+    results = {folder.name: folder.result for folder in folders if folder.result is not None}
+    trees = list(_combine_servers(results))
+    for name, result in results.items():
+        trees += [Candidate(name, result, contents) for contents in result.trees]
 
-    candidates: list[Candidate] = []
+    needed: list[Candidate] = []
     for tree in sorted(trees, key=_rank, reverse=True):
-        if any(later.contents.is_known_to_include(tree.contents) for later in candidates):
+        if any(later.contents.is_known_to_include(tree.contents) for later in needed):
             continue
-        advantages = [_describe_advantage(tree, later) for later in candidates]
-        if all(advantages):
-            candidates.append(replace(tree, advantage=" ".join(advantages)))
-    return sorted(candidates, key=lambda candidate: candidate.contents.znode_count, reverse=True)
+        if all(_describe_loss(tree, kept=later) for later in needed):
+            needed.append(tree)
+
+    candidates = []
+    for kept in sorted(needed, key=lambda tree: tree.contents.znode_count, reverse=True):
+        losses = [_describe_loss(other, kept) for other in needed if other is not kept]
+        candidates.append(replace(kept, losses=tuple(filter(None, losses))))
+    return candidates
+
+
+def _combine_servers(results: dict[str, CheckResult]) -> Iterator[Candidate]:
+    """Yield confirmed moments from one server's snapshots and another's logs, later than any server has alone."""
+    reached_zxid = max((result.last_moment.zxid for result in results.values() if result.last_moment), default=0)
+    for (name, result), (other_name, other) in permutations(results.items(), 2):
+        if not result.files.snapshots or not other.files.logs or other.newest_zxid <= reached_zxid:
+            continue
+        try:
+            combined = run_in_worker(check_files, find_server_files(result.files.path, other.files.log_folder))
+        except FileError:
+            continue  # each server's own trees remain
+
+        moment = combined.last_moment
+        if moment is not None and moment.is_confirmed and moment.zxid > reached_zxid:
+            reached_zxid = moment.zxid
+            yield Candidate(f"{name} with the logs of {other_name}", combined, moment)
 
 
 def _rank(candidate: Candidate) -> tuple[int, ...]:
@@ -57,16 +80,16 @@ def _rank(candidate: Candidate) -> tuple[int, ...]:
     )
 
 
-def _describe_advantage(tree: Candidate, later: Candidate) -> str:
-    """Return what a tree has that a later one lacks; "" if it's nothing."""
-    other = f"{later.name} at {later.contents.zxid:#x}"
+def _describe_loss(replaced: Candidate, kept: Candidate) -> str:
+    """Say what the kept tree lacks of the replaced one; "" if it's nothing."""
+    other = f"{replaced.name} at {replaced.contents.zxid:#x}"
     try:
         lost = run_in_worker(
-            describe_lost_znodes, tree.result.files, tree.contents.key, later.result.files, later.contents.key
+            describe_lost_znodes, replaced.result.files, replaced.contents.key, kept.result.files, kept.contents.key
         )
     except FileError as error:
         return f"zkdash couldn't compare it with {other}: {error}."
-    return f"{other} lacks its changes to {lost}." if lost else ""
+    return f"Compared with {other}, it lacks changes to {lost}." if lost else ""
 
 
 def describe_lost_znodes(files: ServerFiles, key: MomentKey, kept_files: ServerFiles, kept_key: MomentKey) -> str:

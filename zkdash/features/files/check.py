@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import enum
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from zkdash.features.files.archive import Archive, Moment
@@ -67,6 +67,18 @@ class CheckResult:
             return False
         return not self.end_is_lost
 
+    @property
+    def problems(self) -> list[Finding]:
+        return [finding for finding in self.findings if finding.effect is not Effect.HARMLESS]
+
+    @property
+    def can_be_repaired(self) -> bool:
+        return self.has_everything and all(problem.remedy for problem in self.problems)
+
+    def warn_of_losses(self) -> list[str]:
+        losses = [finding.description for finding in self.findings if finding.effect is Effect.LOSES]
+        return [f"This server's files may lack data: {loss}. Run zkdash files check first." for loss in losses]
+
     def describe_start(self) -> str:
         """Say what simply starting the server gives."""
         if self.main_finding is None or self.outcome is not Outcome.REFUSES:
@@ -128,6 +140,25 @@ def check_loading(loading: Loading) -> CheckResult:
         last_moment=_count_if_known(loading.last_exact_moment),
         overwritten=_count_if_known(overwritten),
     )
+
+
+def confirm_with_others(folder: CheckedFolder, others: list[CheckedFolder]) -> CheckedFolder:
+    """Pass a server without logs if it has a complete server's tree, as when its leader has just repaired it."""
+    result = folder.result
+    if result is None or result.loaded is None or result.files.logs:
+        return folder
+    if [problem.kind for problem in result.problems] not in (["no-logs"], ["not-exact"]):
+        return folder
+
+    for other in others:
+        if other.result is None or other.result.problems or not other.result.has_everything:
+            continue
+        tree = other.result.loaded
+        if tree is not None and tree.digest == result.loaded.digest and tree.zxid <= result.loaded.zxid:
+            notes = [finding for finding in result.findings if finding.effect is Effect.HARMLESS]
+            notes.append(Finding("no-logs", Effect.HARMLESS, f"it has no logs, but the same tree as {other.name}"))
+            return replace(folder, result=replace(result, findings=tuple(notes), loaded=tree, last_moment=tree))
+    return folder
 
 
 def _count_if_known(moment: Moment | None) -> Contents | None:

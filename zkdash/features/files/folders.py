@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import glob
 import mmap
 import os
 import re
@@ -37,6 +38,7 @@ _SNAPSHOT_NAME = re.compile(f"snapshot{_ZXID_AND_EXTENSION}")
 _LOG_NAME = re.compile(f"log{_ZXID_AND_EXTENSION}")
 _KEEPER_NAME = re.compile(r"(snapshot_\d+|changelog_\d+_\d+)\.bin(\.zstd)?")
 _LOG_FOLDER_NAME = re.compile(r"log|txn|transaction", re.IGNORECASE)
+_USUAL_NAME_PARTS = re.compile(r"logs?|txn?s?|transactions?|data|dir|zookeeper|zk|[-_. ]", re.IGNORECASE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,6 +77,13 @@ class ServerFiles:
     def path(self) -> Path:
         """What names these files in a command."""
         return self.snapshots[0].path if self.is_lone_snapshot else self.folder
+
+    @property
+    def needs_logs_option(self) -> bool:
+        """Whether `path` alone doesn't lead to these logs."""
+        if self.log_folder == self.folder:
+            return False
+        return has_logs(self.folder) or _find_log_folder_beside(self.folder) != self.log_folder.absolute()
 
     def list_used_folders(self) -> list[Path]:
         """Return the server's directories that have any of the files."""
@@ -139,7 +148,7 @@ def _find_in_folder(top: Path, named_log_folder: Path | None) -> ServerFiles:
         nearby = _find_log_folder_near(snapshot_folder, top, found)
         if nearby is not None and not with_logs and has_logs(nearby):
             log_folder = nearby
-        elif log_folder == snapshot_folder:
+        elif nearby is not None and log_folder == snapshot_folder and _belongs_to_server(nearby, snapshot_folder, top):
             possible_log_folder = nearby
     if log_folder.resolve() == snapshot_folder.resolve():
         log_folder = snapshot_folder
@@ -150,6 +159,24 @@ def _find_in_folder(top: Path, named_log_folder: Path | None) -> ServerFiles:
     if not snapshots and not logs:
         raise _explain_missing_files(top)
     return ServerFiles(snapshot_folder, log_folder, snapshots, logs, possible_log_folder=possible_log_folder)
+
+
+def _belongs_to_server(log_folder: Path, snapshot_folder: Path, top: Path) -> bool:
+    """Outside the named directory, only names can tell: data1 and log1 belong together, but not zk1 and catalog."""
+    if log_folder.resolve().is_relative_to(top.resolve()):
+        return True
+    own_name = _USUAL_NAME_PARTS.sub("", snapshot_folder.absolute().parent.name)
+    return _USUAL_NAME_PARTS.sub("", log_folder.parent.name) in own_name
+
+
+def refuse_moved_files(folder: Path) -> None:
+    """Raise NoFiles for version-2.bak in a dataDir, whose server would start with an empty tree."""
+    is_in_data_folder = (folder.parent / "version-2").is_dir() or (folder.parent / "myid").is_file()
+    if is_in_data_folder and folder.name != "version-2":
+        raise NoFiles(
+            f"{show_path(folder.parent)} has no files in version-2, and a server doesn't read {show_path(folder)}. "
+            "To use those files, name that directory"
+        )
 
 
 def _choose_only(folders: list[Path]) -> Path | None:
@@ -273,11 +300,11 @@ def _find_log_folder_near(snapshot_folder: Path, top: Path, found: list[_DataFol
 def _find_log_folder_beside(snapshot_folder: Path) -> Path | None:
     """Return the second of data/version-2 and datalog/version-2, or the like, if it can't be another server's."""
     snapshot_folder = snapshot_folder.absolute()
-    if snapshot_folder.name != "version-2":
+    if not snapshot_folder.name.startswith("version-2"):
         return None
 
     neighbours = []
-    for folder in snapshot_folder.parent.parent.glob("*/version-2"):
+    for folder in snapshot_folder.parent.parent.glob(f"*/{glob.escape(snapshot_folder.name)}"):
         if folder != snapshot_folder and folder.is_dir() and os.access(folder, os.R_OK):
             neighbours.append(folder)
     if len(neighbours) != 1 or not _LOG_FOLDER_NAME.search(neighbours[0].parent.name):

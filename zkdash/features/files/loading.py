@@ -106,7 +106,8 @@ class Loading:
         try:
             return self.archive.replay(self.file, self.last_zxid)
         except ContradictedMoment:
-            return self._load_with_doubt(DoubtKind.WRONG_DIGEST, "its tree doesn't match the digest in its files")
+            reason = "its tree doesn't match the digest in its files, as when a log is missing"
+            return self._load_with_doubt(DoubtKind.WRONG_DIGEST, reason)
         except MomentNotKnown as error:
             return self._prove_with_earlier_snapshot(self._load_with_doubt(DoubtKind.UNPROVEN, str(error)))
 

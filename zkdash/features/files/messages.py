@@ -70,6 +70,7 @@ class JournalFacts:
     last_moment: MomentFacts | Failure
     loaded: MomentFacts | None
     """What a server would load, if that's something else."""
+    has_logs: bool
     has_unknown_acls: bool
     """Whether some transactions aren't listed, because the files don't say which ACLs applied at their time."""
 

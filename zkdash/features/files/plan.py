@@ -8,10 +8,10 @@ from pathlib import Path
 from zkdash.common.moments import format_moment_key
 from zkdash.common.words import listed
 from zkdash.features.files.candidates import Candidate, find_candidates
-from zkdash.features.files.check import CheckedFolder, CheckResult, Outcome
+from zkdash.features.files.check import CheckedFolder, CheckResult, Outcome, confirm_with_others
+from zkdash.features.files.contents import Contents
 from zkdash.features.files.folders import ServerFiles
 from zkdash.features.files.shell import find_unused_path, quote
-from zkdash.features.files.startup import Effect
 from zkdash.features.files.znodes import epoch_of
 
 MIN_ENSEMBLE_SIZE = 3
@@ -62,15 +62,17 @@ class Plan:
     def needs_restore(self) -> bool:
         """Whether the files can't be repaired, or clients may have seen another tree, so that sessions must end."""
         best = self.best
-        if best is None or not best.result.has_everything or self._is_majority(self.emptied_names):
+        if best is None or best.name not in self.results or self._is_majority(self.emptied_names):
             return True
         if any(result.newest_zxid > best.contents.zxid for result in self.results.values()):
             return True
-        return not all(finding.remedy for finding in best.result.findings if finding.effect is not Effect.HARMLESS)
+        return not best.result.can_be_repaired
 
     @property
     def leads_to_running_servers(self) -> bool:
-        """False if the files are too damaged to give anything but an empty tree."""
+        """False if the files must be checked again, or are too damaged to give anything but an empty tree."""
+        if self._advise_renaming_logs():
+            return False
         return self.has_data or not self.needs_restore
 
     def _is_majority(self, names: list[str]) -> bool:
@@ -80,6 +82,9 @@ class Plan:
         """Return what to do; nothing if the servers can simply be started."""
         if self.is_all_clear and not self._can_lagging_servers_form_quorum():
             return []
+
+        if renamings := self._advise_renaming_logs():
+            return [*self._advise_copy(), *renamings]
 
         steps = [*self._advise_copy(), *self._ask_for_other_files()]
         if not self.leads_to_running_servers:
@@ -107,6 +112,14 @@ class Plan:
                 commands.append(f"cp -a {quote(folder.resolve())} {quote(copy)}")
         return [NEXT_LINE.join(["Copy the files before you change anything:", *commands])] if commands else []
 
+    def _advise_renaming_logs(self) -> list[str]:
+        """Logs that zkdash hasn't read may change which files are best."""
+        steps = []
+        for name, result in self.results.items():
+            ignored_logs = [problem for problem in result.problems if problem.kind == "ignored-log"]
+            steps += [f"On {name}, stop the server, {problem.remedy}." for problem in ignored_logs]
+        return steps
+
     def _ask_for_other_files(self) -> list[str]:
         steps = []
         if unchecked := [folder.name for folder in self.folders if folder.result is None and not folder.is_empty]:
@@ -117,6 +130,11 @@ class Plan:
             steps.append(
                 "If the ensemble has more servers, check all their directories in one command, and follow that plan "
                 "instead. Until then, don't empty any of them: these files may be the only copy."
+            )
+        if self.results and not any(result.files.logs for result in self.results.values()):
+            steps.append(
+                "Look for dataLogDir in zoo.cfg. If there are logs in it, check again with --logs instead. "
+                "If you have just restored the ensemble, connect one client, so that it writes logs, and check again."
             )
         if not any(candidate.result.has_everything for candidate in self.candidates):
             steps.append("Look for the missing transactions in other copies, or a backup: they may go further.")
@@ -142,35 +160,60 @@ class Plan:
         ]
 
     def _advise_choice(self) -> list[str]:
-        paths = dict.fromkeys(quote(candidate.result.files.path) for candidate in self.candidates)
-        look = f"Look at the trees, and decide which to keep:{NEXT_LINE}zkdash files open {' '.join(paths)}"
+        look = NEXT_LINE.join(["Look at the trees, and decide which to keep:", *_list_open_commands(self.candidates)])
 
         lines = ["Run one of these commands, and follow the steps that it prints. What only the others have is lost."]
         for number, candidate in enumerate(self.candidates, 1):
             lines.append(f"Option {number}, {candidate.name}: {candidate.contents.describe_restored()}.")
-            if candidate.advantage:
-                lines.append(f"  {candidate.advantage}")
+            lines += [f"  {loss}" for loss in candidate.losses]
             lines.append(f"  {format_restore_command(candidate)}")
         return [look, NEXT_LINE.join(lines)]
 
     def _advise_repair(self, best: Candidate) -> list[str]:
-        remedies = [finding.remedy for finding in best.result.findings if finding.effect is not Effect.HARMLESS]
-        repairs = [f"On {best.name}, {remedy}." for remedy in dict.fromkeys(remedies)]
-
-        others = [name for name in (*self.intact_names, *self.damaged_names) if name != best.name]
+        others = sorted({*self.results, *self.emptied_names} - {best.name})
         if not others:
-            return [*repairs, "Start the server."]
+            return [*self._list_remedies(best.name), "Start the server."]
+
+        stop = "Stop all servers. If they have accepted writes since these files were read or copied, check again."
+        if all(self._can_be_repaired_to(name, best.contents) for name in others):
+            return [stop, *self._list_remedies(*self.results), "Start the servers."]
         return [
-            "Stop all servers. If they have accepted writes since these files were read or copied, check again.",
-            *repairs,
+            stop,
+            *self._list_remedies(best.name),
             f"With all servers stopped, move the version-2 of {listed(others)} away, and put a copy of that of "
-            f"{best.name} in its place. Do the same in dataLogDir, if there is one. Each server keeps its myid.",
+            f"{best.name} in its place. Do the same in dataLogDir, if there is one. Each server keeps its myid, "
+            "and the copies must belong to its user.",
             "Start the servers.",
         ]
 
+    def _can_be_repaired_to(self, name: str, tree: Contents) -> bool:
+        result = self.results.get(name)
+        if result is None or result.last_moment is None or not result.can_be_repaired:
+            return False
+        return result.last_moment.zxid == tree.zxid and result.last_moment.digest == tree.digest
+
+    def _list_remedies(self, *names: str) -> list[str]:
+        steps = []
+        for name in names:
+            steps += [f"On {name}, {problem.remedy}." for problem in self.results[name].problems]
+        return list(dict.fromkeys(steps))
+
 
 def make_plan(folders: list[CheckedFolder]) -> Plan:
+    folders = [confirm_with_others(folder, folders) for folder in folders]
     return Plan(folders, find_candidates(folders))
+
+
+def _list_open_commands(candidates: list[Candidate]) -> list[str]:
+    """Return one command, which can compare the trees, unless some need --logs."""
+    all_files = list(dict.fromkeys(candidate.result.files for candidate in candidates))
+    if any(files.needs_logs_option for files in all_files):
+        return [f"zkdash files open {quote(files.path)}{_format_logs_option(files)}" for files in all_files]
+    return [f"zkdash files open {' '.join(quote(files.path) for files in all_files)}"]
+
+
+def _format_logs_option(files: ServerFiles) -> str:
+    return "" if files.log_folder == files.folder else f" --logs {quote(files.log_folder)}"
 
 
 def _advise_restore(best: Candidate) -> str:
@@ -182,9 +225,7 @@ def _advise_restore(best: Candidate) -> str:
 def format_restore_command(candidate: Candidate) -> str:
     files = candidate.result.files
     command = f"zkdash files snapshot {quote(files.path)} --output {quote(_choose_output_folder(files))}"
-    if files.log_folder != files.folder:
-        command += f" --logs {quote(files.log_folder)}"
-    return f"{command} --at {format_moment_key(candidate.contents.key)}"
+    return f"{command}{_format_logs_option(files)} --at {format_moment_key(candidate.contents.key)}"
 
 
 def _choose_output_folder(files: ServerFiles) -> Path:

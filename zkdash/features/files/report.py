@@ -7,7 +7,7 @@ from typing import Any
 
 from zkdash.common.moments import format_moment_key
 from zkdash.common.words import count
-from zkdash.features.files.check import CheckedFolder, CheckResult, Outcome
+from zkdash.features.files.check import CheckedFolder, CheckResult
 from zkdash.features.files.contents import Contents
 from zkdash.features.files.folders import show_path
 from zkdash.features.files.plan import Plan
@@ -97,11 +97,17 @@ def _moment_to_json(moment: Contents) -> dict[str, Any]:
 
 
 def _recommend(plan: Plan) -> list[str]:
-    if len(plan.candidates) > 1:
-        return ["These files have different histories, and none of them has everything. Choose one below."]
-    if plan.best is None or len(plan.folders) == 1 or not plan.leads_to_running_servers:
+    if not plan.leads_to_running_servers:
         return []
-    if plan.best.result.outcome is Outcome.COMPLETE:
+    if len(plan.candidates) > 1:
+        are_exact = all(candidate.contents.is_exact for candidate in plan.candidates)
+        cause = "different histories" if are_exact else "gaps or different histories"
+        return [f"These files have {cause}, and none of them has everything. Choose one below."]
+    if plan.best is None or len(plan.folders) == 1:
+        return []
+    if not plan.list_steps() and len(plan.results) == len(plan.folders):
+        return [f"No server needs repair. Use the files of {plan.best.name} if you need a copy."]
+    if plan.best.name in plan.intact_names:
         return [f"Use the files of {plan.best.name}."]
     return [f"The files of {plan.best.name} go furthest, but don't use them as they are: follow the steps below."]
 
@@ -148,9 +154,8 @@ def _describe_result(plan: Plan) -> list[str]:
 def _summarize(folder: CheckedFolder) -> str:
     result = folder.result
     if result is None:
-        return f"can't be checked: {folder.error}" + (
-            "" if "\n" in folder.error else "."
-        )  # its second line is a command
+        ends_with_command = "\n" in folder.error
+        return f"can't be checked: {folder.error}{'' if ends_with_command else '.'}"
 
     finding = result.main_finding
     if finding is None:
@@ -236,6 +241,8 @@ def _describe_folders(result: CheckResult) -> list[str]:
     if files.log_folder != files.folder:
         has_logs = any(log.path.parent == files.log_folder for log in files.logs)
         return [f"{'Its logs are' if has_logs else 'There are no logs'} in {show_path(files.log_folder)}."]
+    if not files.logs and files.possible_log_folder is not None:
+        return [f"There are no logs in {show_path(files.possible_log_folder)}."]
     if not files.logs and result.main_finding is not None:
         return ["If its zoo.cfg has a dataLogDir, name that folder with --logs."]
     if files.possible_log_folder is not None:

@@ -15,11 +15,13 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from zkdash.common.invisible import escape_invisible
 from zkdash.common.words import format_size
 from zkdash.features.files.archive import Archive, ScannedLog
-from zkdash.features.files.errors import DamagedFile
+from zkdash.features.files.errors import DamagedFile, FileError
 from zkdash.features.files.folders import (
     COMPRESSION_MAGICS,
+    LOG_MAGIC,
     ServerFiles,
     StoredFile,
     map_file,
@@ -27,7 +29,7 @@ from zkdash.features.files.folders import (
     show_path,
 )
 from zkdash.features.files.loading import Loading
-from zkdash.features.files.logs import LOG_HEADER_BYTES, Damage, DamageKind
+from zkdash.features.files.logs import LOG_HEADER_BYTES, Damage, DamageKind, scan_log
 from zkdash.features.files.missing_acls import fails_on_missing_acl
 from zkdash.features.files.releases import Releases
 from zkdash.features.files.snapshots import END_MARK
@@ -80,6 +82,7 @@ def predict_startup(loading: Loading) -> list[Finding]:
     findings += replay.check_acls()
     findings += replay.check_result()
     if not files.is_lone_snapshot:
+        findings += _check_ignored_logs(files, loading.last_zxid)
         findings += _check_epochs(files.folder, loading.last_zxid, loading.releases)
     return findings
 
@@ -373,6 +376,31 @@ class _Replay:
             return False
         skipped_epochs = epoch_of(self._first_zxid) - epoch_of(self._snapshot.recorded_digest.zxid)
         return skipped_epochs >= RESTORE_EPOCH_MARGIN and not (self._archive.files.folder / "currentEpoch").exists()
+
+
+def _check_ignored_logs(files: ServerFiles, last_zxid: int) -> Iterator[Finding]:
+    """Find later transactions under a name such as old-log.1f4."""
+    for path in sorted(set(files.log_folder.iterdir()) - {log.path for log in files.logs}):
+        zxid = _read_first_zxid(path)
+        if zxid is None or zxid <= last_zxid or any(log.zxid == zxid for log in files.logs):
+            continue
+        name = escape_invisible(path.name)
+        description = f"{name} has later transactions, but the server ignores a log with this name"
+        remedy = f"rename {name} to log.{zxid:x}, and check again"
+        yield Finding("ignored-log", Effect.LOSES, description, name, remedy=remedy)
+
+
+def _read_first_zxid(path: Path) -> int | None:
+    """Return None unless the file is a readable log that begins with an intact transaction."""
+    try:
+        with open_file(path) as opened:
+            content = map_file(opened)
+    except FileError:
+        return None
+    if content[: len(LOG_MAGIC)] != LOG_MAGIC:
+        return None
+    first = next(scan_log(content), None)
+    return None if first is None or isinstance(first, Damage) else first.zxid
 
 
 def _advise_moving(log: ScannedLog) -> str:

@@ -8,6 +8,7 @@ from zkdash.common.invisible import escape_invisible
 from zkdash.common.paths import is_within
 from zkdash.common.words import count
 from zkdash.features.files.archive import Archive, Moment
+from zkdash.features.files.check import check_loading
 from zkdash.features.files.deletions import describe_recent_deletion
 from zkdash.features.files.errors import FileError
 from zkdash.features.files.folders import ServerFiles, show_path
@@ -28,6 +29,7 @@ def write_restore_scripts(files: ServerFiles, when: str | None, folder: Path, pa
         moment = find_moment_to_restore(loading, when)
         last_moment = loading.find_furthest_moment()
         deletion = describe_recent_deletion(loading.archive, moment, path)
+        warnings = check_loading(loading).warn_of_losses()
 
     subtree = escape_invisible(path)
     top = moment.tree.get(path)
@@ -43,8 +45,9 @@ def write_restore_scripts(files: ServerFiles, when: str | None, folder: Path, pa
 
     lines = [f"Wrote restore.py and restore.sh into {show_path(folder)}, for {subtree} as of {moment.describe()}."]
     if deletion:
-        lines.append(f"Warning: {deletion}")
+        warnings.append(deletion)
     lines += [
+        *(f"Warning: {warning}" for warning in warnings),
         *moment.describe_certainty(),
         "",
         f"At the end of the files: {_describe_subtree(last_moment, path)}",

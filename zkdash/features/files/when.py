@@ -102,7 +102,7 @@ def _parse_zone(zone: str) -> tzinfo | None:
         return UTC
 
     advice = "write an offset such as +01:00, or a name such as Europe/Prague"
-    if zone.isalpha():
+    if re.fullmatch("[A-Za-z]{1,5}", zone):
         raise ValueError(f"{zone} can mean different times: {advice}")
     try:
         if _OFFSET.fullmatch(zone):

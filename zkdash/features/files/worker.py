@@ -100,6 +100,7 @@ def _read_journal_facts(journal: Journal, read_at: int) -> JournalFacts:
         read_at=read_at,
         last_moment=last_moment,
         loaded=None if loaded == last_moment else loaded,
+        has_logs=bool(journal.archive.logs),
         has_unknown_acls=not journal.acl_history.is_always_known,
     )
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import re
 from collections.abc import Iterator
+from itertools import product
 from pathlib import Path
 from typing import BinaryIO
 from zlib import adler32
@@ -15,7 +16,7 @@ from zkdash.features.files.archive import Archive, Moment
 from zkdash.features.files.check import CheckResult, Outcome, check_loading
 from zkdash.features.files.contents import Contents, count_contents
 from zkdash.features.files.deletions import describe_recent_deletion, find_half_deleted_subtree
-from zkdash.features.files.errors import DamagedFile, FileError
+from zkdash.features.files.errors import FileError
 from zkdash.features.files.folders import ServerFiles, StoredFile, open_file, show_path
 from zkdash.features.files.loading import Loading
 from zkdash.features.files.lookup import find_moment_to_restore
@@ -30,7 +31,7 @@ from zkdash.features.files.snapshots import (
     STORED_STAT,
     read_snapshot,
 )
-from zkdash.features.files.startup import Effect, read_epoch
+from zkdash.features.files.startup import read_epoch
 from zkdash.features.files.tree import Tree
 from zkdash.features.files.znodes import (
     INT,
@@ -84,21 +85,17 @@ def write_moment(files: ServerFiles, when: str | None, folder: Path, zoo_cfg: Pa
         f"Wrote {show_path(path)}: {znodes} as of {moment.describe()}.",
         *moment.describe_certainty(),
         "",
-        f"Before, if you simply start: {before.describe_start()}",
-        f"After the steps below:       {after.describe_restored()}",
+        f"Before, if you simply start this server: {before.describe_start()}",
+        f"After the steps below, on all servers:   {after.describe_restored()}",
         *(f"Warning: {warning}" for warning in warnings),
         "",
-        *_list_steps(path, has_members=bool(members)),
+        *_list_steps(path, epoch_of(zxid), has_members=bool(members)),
     ]
     return "\n".join(lines)
 
 
 def _list_warnings(archive: Archive, moment: Moment, before: CheckResult, after: Contents) -> list[str]:
-    warnings = []
-    for finding in before.findings:
-        if finding.effect is Effect.LOSES:
-            warnings.append(f"This server's files may lack data: {finding.description}. Run zkdash files check first.")
-
+    warnings = before.warn_of_losses()
     if before.loaded is not None:
         fewer = before.loaded.persistent_count - after.persistent_count
         if fewer > 0:
@@ -152,9 +149,10 @@ def _choose_zxid(archive: Archive) -> int:
     """Return the beginning of an epoch that is later than any that a client has seen."""
     epochs = [epoch_of(file.zxid) for file in (*archive.files.snapshots, *archive.files.logs)]
     epochs.append(epoch_of(archive.newest_zxid))
-    for name in ("currentEpoch", "acceptedEpoch"):
-        with contextlib.suppress(DamagedFile):
-            epochs.append(read_epoch(archive.files.folder, name) or 0)
+    live_folder = archive.files.folder.resolve().parent / "version-2"  # beside a copy, it may have been restored before
+    for folder, name in product((archive.files.folder, live_folder), ("currentEpoch", "acceptedEpoch")):
+        with contextlib.suppress(FileError, OSError):
+            epochs.append(read_epoch(folder, name) or 0)
 
     epoch = max(epochs) + RESTORE_EPOCH_MARGIN
     if epoch > MAX_EPOCH:
@@ -168,7 +166,7 @@ def _verify(file: StoredFile, tree: Tree, progress: Progress) -> None:
         raise FileError("the written snapshot differs from the moment, so zkdash has removed it")
 
 
-def _list_steps(path: Path, has_members: bool) -> list[str]:
+def _list_steps(path: Path, epoch: int, has_members: bool) -> list[str]:
     lines = []
     if not has_members:
         lines.append(
@@ -187,6 +185,8 @@ def _list_steps(path: Path, has_members: bool) -> list[str]:
         "",
         'All sessions end, with their ephemeral znodes and locks. Running clients get "session expired".',
         "Restart the applications that don't connect again by themselves.",
+        f"If a currentEpoch in step 2 is {epoch} or more, as after an earlier restore, restart all applications:",
+        "servers refuse clients that have seen a later zxid.",
     ]
 
 

@@ -15,7 +15,10 @@ from tests.support.server_files import connect, make_server
 from zkdash.features.files.acls import READ
 from zkdash.features.files.folders import find_server_files
 from zkdash.features.files.subtree import write_restore_scripts
+from zkdash.features.files.subtree_scripts import MAX_ARGUMENT_BYTES, WantedZnode, build_shell_script
 from zkdash.features.files.znodes import AclEntry
+
+ZKCLI_FOLDER = "/usr/share/zookeeper/bin"
 
 
 def restore(log: MadeUpLog, folder: Path, path: str, when: str | None) -> str:
@@ -93,15 +96,17 @@ class TestOnARealServer:
             write_restore_scripts(backup, hex(moment), tmp_path, "/app/config", server.address)
             yield client
 
-    def run(self, script, *, has_acl=True, overwrites=False):
+    def run(self, script, *, has_acl=True, overwrites=False, zkcli_folder=ZKCLI_FOLDER):
         text = script.read_text().replace("OVERWRITE = False", f"OVERWRITE = {overwrites}")
-        environment = os.environ | {"PATH": f"/usr/share/zookeeper/bin:{os.environ['PATH']}"}
+        environment = os.environ | {"PATH": f"{zkcli_folder}:{os.environ['PATH']}", "LC_ALL": "C"}
         environment["CLIENT_JVMFLAGS"] = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC"
         if has_acl:
             text = text.replace("ACL = None", "ACL = OPEN_ACL_UNSAFE")
             environment["ACL"] = "world:anyone:cdrwa"
+        edited = script.with_stem("edited")
+        edited.write_text(text)
         program = "sh" if script.suffix == ".sh" else sys.executable
-        return subprocess.run([program, "-c", text], env=environment, capture_output=True, text=True, check=False)
+        return subprocess.run([program, edited], env=environment, capture_output=True, text=True, check=False)
 
     @pytest.mark.parametrize("name", ["restore.py", "restore.sh"])
     def test_write_is_undone_without_asking_for_an_acl(self, client, tmp_path, name):
@@ -133,3 +138,61 @@ class TestOnARealServer:
 
         assert self.run(tmp_path / "restore.py", overwrites=True).returncode == 0
         assert client.get("/app/config/a")[0] == b"it's good"
+
+    def write_shell_script(self, client, folder, data_by_path, undone_mzxid=None):
+        znodes = [
+            WantedZnode(path, data, is_ancestor=False, undone_mzxid=undone_mzxid) for path, data in data_by_path.items()
+        ]
+        host, port = client.hosts[0]
+        script = folder / "restore.sh"
+        script.write_text(build_shell_script(znodes, f"{host}:{port}"))
+        return script
+
+    @pytest.mark.parametrize("data", [b"", "größe [*]".encode()])
+    def test_shell_script_succeeds_again_after_an_undo(self, client, tmp_path, data):
+        path = "/app/config/a"
+        script = self.write_shell_script(client, tmp_path, {path: data}, undone_mzxid=client.exists(path).mzxid)
+
+        assert self.run(script).returncode == 0
+        assert self.run(script).returncode == 0
+        assert client.get(path)[0] == data
+
+    @pytest.mark.parametrize("newer", [b"it's GOOD", b"it's good\nand more"])
+    def test_shell_script_keeps_newer_data_and_fails(self, client, tmp_path, newer):
+        client.set("/app/config/a", newer)
+
+        assert self.run(tmp_path / "restore.sh").returncode == 1
+        assert client.get("/app/config/a")[0] == newer
+
+    @pytest.mark.parametrize(("path", "text"), [("/größe", "size"), ("/size", "größe 大 🙂")])
+    def test_shell_script_writes_utf_8_in_an_ascii_locale(self, client, tmp_path, path, text):
+        script = self.write_shell_script(client, tmp_path, {path: text.encode()})
+
+        assert self.run(script).returncode == 0
+        assert client.get(path)[0] == text.encode()
+
+    def test_shell_script_changes_nothing_if_zkcli_cannot_use_utf_8(self, client, tmp_path):
+        script = self.write_shell_script(client, tmp_path, {"/first": b"ascii", "/second": "größe".encode()})
+        wrapper = tmp_path / "zkCli.sh"
+        wrapper.write_text(f'#!/bin/sh\nLC_ALL=C exec {ZKCLI_FOLDER}/zkCli.sh "$@"\n')
+        wrapper.chmod(0o700)
+
+        result = self.run(script, zkcli_folder=tmp_path)
+
+        assert result.returncode == 1
+        assert "Nothing was changed" in result.stderr
+        assert not client.exists("/first")
+
+    def test_shell_script_skips_large_data_and_restores_the_rest(self, client, tmp_path):
+        too_large = b"x" * 128 * 1024
+        largest = b"x" * MAX_ARGUMENT_BYTES
+        data_by_path = {"/leaf": too_large, "/parent": too_large, "/parent/child": largest}
+
+        result = self.run(self.write_shell_script(client, tmp_path, data_by_path))
+
+        assert result.returncode == 1
+        assert "/leaf was not restored" in result.stderr
+        assert "/parent was not restored" in result.stderr
+        assert not client.exists("/leaf")
+        assert client.get("/parent")[0] == b""
+        assert client.get("/parent/child")[0] == largest

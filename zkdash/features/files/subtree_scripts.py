@@ -83,6 +83,8 @@ SHELL_PROGRAM = f"""\
 # $ACL is the ACL of all znodes that this creates. The ones that they had aren't restored.
 set -e
 status=0
+newline='
+'
 
 # restore PATH DATA [MZXID]: creates a missing znode, or replaces the data that the transaction MZXID wrote.
 restore() {{
@@ -91,10 +93,36 @@ restore() {{
     zkCli.sh -server "$servers" create "$1" "$2" "$ACL"
   elif printf '%s\\n' "$stat" | grep -qx "mZxid = $3"; then
     zkCli.sh -server "$servers" set -v "$(printf '%s\\n' "$stat" | sed -n 's/^dataVersion = //p')" "$1" "$2"
+  elif [ -n "$3" ] && has_data "$1" "$2" "$stat"; then
+    printf '%s is already restored.\\n' "$1"
   else
     printf '%s exists, and keeps its data.\\n' "$1" >&2
     [ -z "$3" ] || status=1
   fi
+}}
+
+# has_data PATH DATA STAT. zkCli.sh prints the data between lines of its own, so this also compares the length.
+has_data() {{
+  printf '%s\\n' "$3" | grep -qx "dataLength = $(($(printf %s "$2" | wc -c)))" || return 1
+  output=$(zkCli.sh -server "$servers" get "$1" 2>/dev/null </dev/null && echo end) || return 1
+  case $output in
+    *"$newline$2$newline"*) return 0 ;;
+    *) return 1 ;;
+  esac
+}}
+
+# Java decodes arguments by the locale. Unless that is UTF-8, it corrupts data, and rejects this path as invalid.
+choose_utf8_locale() {{
+  for locale in C.UTF-8 en_US.UTF-8 "$LC_ALL"; do
+    export LC_ALL="$locale"
+    output=$(zkCli.sh -server "$servers" stat /zookeeper/€ 2>&1 </dev/null) || true
+    case $output in
+      *"Node does not exist: /zookeeper/€"*) return 0 ;;
+    esac
+  done
+  printf '%s\\n' "$output" >&2
+  echo 'Nothing was changed: zkCli.sh cannot connect, or has no UTF-8 locale. Fix that, or use restore.py.' >&2
+  exit 1
 }}
 
 skip() {{
@@ -128,10 +156,12 @@ def build_python_script(znodes: Sequence[WantedZnode], servers: str) -> str:
 
 def build_shell_script(znodes: Sequence[WantedZnode], servers: str) -> str:
     parents = {parent_path(znode.path) for znode in znodes}
-    lines = [SHELL_PROGRAM, f"servers={shlex.quote(servers)}"]
+    calls = []
     for znode in znodes:
-        lines += _format_shell_calls(znode, is_parent=znode.path in parents)
-    return "\n".join([*lines, 'exit "$status"', ""])
+        calls += _format_shell_calls(znode, is_parent=znode.path in parents)
+    if not all(call.isascii() for call in calls):
+        calls.insert(0, "choose_utf8_locale")
+    return "\n".join([SHELL_PROGRAM, f"servers={shlex.quote(servers)}", *calls, 'exit "$status"', ""])
 
 
 def _format_shell_calls(znode: WantedZnode, is_parent: bool) -> list[str]:

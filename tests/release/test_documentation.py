@@ -115,14 +115,21 @@ def list_public_names() -> set[tuple[str, str]]:
     return {(module, name) for module, names in rows for name in re.findall(r"`(\w+)`", names)}
 
 
-def test_public_classes_keep_their_members() -> None:
-    public = {name: getattr(import_module(module), name) for module, name in list_public_names()}
+def list_members(owner: object) -> set[str]:
+    """Return the names in a module or class, including the attributes that methods of zkdash's classes assign."""
+    members = set(dir(owner))
+    for base in getattr(owner, "__mro__", ()):
+        if base.__module__.startswith("zkdash."):
+            members.update(vars(base), inspect.get_annotations(base))
+            members.update(re.findall(r"self\.(\w+)(?:: .+)? = ", inspect.getsource(base)))
+    return members
+
+
+def test_released_names_stay_and_keep_their_members() -> None:
     promised = tomllib.loads((ROOT / "tests/data/releases/members.toml").read_text())
-    for name, members in promised.items():
-        missing = set(members)
-        for base in public[name].__mro__:
-            missing -= {*vars(base), *inspect.get_annotations(base)}
-        assert missing == set(), name
+    for module, members_by_name in promised.items():
+        for name, members in members_by_name.items():
+            assert set(members) <= list_members(getattr(import_module(module), name)), f"{module}.{name}"
 
 
 def test_public_names_can_be_imported() -> None:

@@ -2,19 +2,22 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import AsyncIterator
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
+from joserfc import jwt
+from joserfc.jwk import ECKey, KeySet
 
 from tests.support.logs import logged
 from tests.support.openid import CLIENT, SECRET, StrictProvider, new_key, sign_in
 from tests.support.signed import GRANTS
 from tests.support.site import Site, running_site
 from zkdash.access import oidc
-from zkdash.access.oidc import MAX_GROUPS
+from zkdash.access.oidc import MAX_GROUPS, SignInRejected, verify_id_token
 from zkdash.access.service import LOGGED_REFUSALS_PER_ADDRESS
 from zkdash.config.access import AccessConfig, OidcConfig
 from zkdash.config.web import WebConfig
@@ -49,7 +52,6 @@ async def test_client_identifies_itself_once(site: Site, provider: StrictProvide
         {"_claim_names": {"groups": "src1"}, "_claim_sources": {"src1": {"endpoint": "https://graph.example/x"}}},
         {"_claim_names": {"groups": "src1"}, "groups": []},
         {"hasgroups": True},
-        {"groups": [f"g{number}" for number in range(MAX_GROUPS + 1)]},
     ],
 )
 async def test_incomplete_groups_are_never_taken_for_all(
@@ -59,6 +61,32 @@ async def test_incomplete_groups_are_never_taken_for_all(
     status, text = await sign_in(site)
     assert status == 403
     assert "you are in more groups than the provider sends" in text
+
+
+@pytest.mark.parametrize("prefix", ["g", "/g"])
+async def test_too_many_groups_are_refused_with_the_limit(site: Site, provider: StrictProvider, prefix: str) -> None:
+    provider.claims["groups"] = [f"{prefix}{number}" for number in range(MAX_GROUPS + 1)]
+    status, text = await sign_in(site)
+    assert status == 403
+    assert "you are in 501 groups and zkdash accepts at most 500" in text
+
+    provider.claims["groups"].pop()
+    status, _ = await sign_in(site)
+    assert status == 200
+
+
+def test_only_google_may_name_itself_without_a_scheme() -> None:
+    key = ECKey.generate_key()
+
+    def verify(host: str) -> dict[str, Any]:
+        now = int(time.time())
+        claims = {"iss": host, "aud": CLIENT, "sub": "1", "nonce": "n", "iat": now, "exp": now + 60}
+        token = jwt.encode({"alg": "ES256"}, claims, key)
+        return verify_id_token(token, KeySet([key]), issuer=f"https://{host}", client_id=CLIENT, nonce="n")
+
+    assert verify("accounts.google.com")["sub"] == "1"
+    with pytest.raises(SignInRejected):
+        verify("sso.example.com")
 
 
 async def test_groups_of_keycloak_match_with_and_without_their_slash(site: Site, provider: StrictProvider) -> None:

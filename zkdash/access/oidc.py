@@ -48,6 +48,8 @@ MAX_TOKEN_HEADER_BYTES = 32_768
 """Enough for a certificate chain (x5c)."""
 MAX_ERROR_CHARS = 300
 GROUPS_SCOPE = "groups"
+ISSUER_ALIASES = {"https://accounts.google.com": "accounts.google.com"}
+"""Google documents both spellings for its ID tokens."""
 L = get_logger(__name__)
 _warn_of_failed_userinfo = RepeatedWarning(L, "The OpenID provider's userinfo can't be read. The ID token is enough.")
 
@@ -105,8 +107,15 @@ def _read_groups(claims: Mapping[str, Any], config: OidcConfig) -> tuple[str, ..
     # Entra marks the token of a user who has too many groups.
     is_marked = config.groups_claim in (claims.get("_claim_names") or ())
     are_groups_omitted = (is_marked and not claim) or ("hasgroups" in claims and claim is None)
-    if are_groups_omitted or len(list_group_names(groups or ())) > MAX_GROUPS:
+    if are_groups_omitted:
         raise UnusableClaims("you are in more groups than the provider sends, so an admin has to limit them for zkdash")
+
+    group_count = len({name.lstrip("/") for name in list_group_names(groups or ())})  # /ops is also stored as ops
+    if group_count > MAX_GROUPS:
+        raise UnusableClaims(
+            f"you are in {group_count} groups and zkdash accepts at most {MAX_GROUPS}, "
+            "so an admin has to limit the groups that the provider sends"
+        )
     return groups
 
 
@@ -381,7 +390,7 @@ def verify_id_token(id_token: str, keys: KeySet, issuer: str, client_id: str, no
 
     registry = jwt.JWTClaimsRegistry(
         leeway=CLOCK_SKEW_LEEWAY_S,
-        iss={"essential": True, "value": issuer},
+        iss={"essential": True, "values": [issuer, ISSUER_ALIASES.get(issuer, issuer)]},
         aud={"essential": True, "value": client_id},
         nonce={"essential": True, "value": nonce},
         exp={"essential": True},

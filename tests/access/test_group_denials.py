@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import html
 import re
 from collections.abc import AsyncIterator
 from dataclasses import replace
@@ -10,12 +11,13 @@ from typing import Any
 
 import pytest
 from sqlalchemy import update
+from yarl import URL
 
 from tests.support.logs import logged
 from tests.support.openid import CLIENT, SECRET, StrictProvider, sign_in
 from tests.support.share_links import LINK
 from tests.support.signed import GRANTS, LOOPBACK, OURS
-from tests.support.site import Site, running_site
+from tests.support.site import Site, message, message_with, running_site
 from zkdash.config.access import AccessConfig, GrantConfig, OidcConfig
 from zkdash.store import schema
 
@@ -125,7 +127,41 @@ async def test_missing_header_is_shown_to_admins_while_there_are_denials(tmp_pat
         assert NOTICE not in await site.text("/", headers=root)
 
 
-@pytest.mark.parametrize("form", ["dev|{}", '["dev","{}"]', "/dev/{}", "cn={},dc=example"])
+@pytest.mark.parametrize("header", ["", ",", "(null)", "-", "[]", "<no value>", "{http.auth.user.groups}"])
+async def test_header_without_a_name_counts_as_missing(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture, header: str
+) -> None:
+    async with running_site(tmp_path, "prod", access=BY_PROXY) as site:
+        assert NOTICE in await site.text("/", headers={"X-Forwarded-User": "root", "X-Forwarded-Groups": header})
+    assert len(logged(caplog, NOTICE)) == 1
+
+
+async def test_notice_comes_and_goes_on_open_pages_of_admins_only(tmp_path: Path) -> None:
+    root = {"X-Forwarded-User": "root", "X-Forwarded-Groups": "ops"}
+    ada = {"X-Forwarded-User": "ada"}
+    async with running_site(tmp_path, "prod", access=BY_PROXY) as site:
+        socket_url = re.findall(r'/live\?[^"]*', await site.text("/account", headers=root))[0]
+        frame = URL(html.unescape(socket_url)).query["page"]
+        async with await site.listen(frame, **root) as viewer:
+            assert NOTICE not in await message(viewer)
+
+            assert NOTICE not in await site.text(frame, headers=ada)
+            await message_with(viewer, "no groups for ada.")
+            assert NOTICE not in await site.text("/frame", headers=root)
+
+            await site.text("/", headers=ada | {"X-Forwarded-Groups": "ops"})
+            assert NOTICE not in await message_with(viewer, 'id="banners"')
+
+
+async def test_pattern_of_a_denial_matches_pieces_of_a_quoted_name(tmp_path: Path) -> None:
+    denial = GrantConfig("no-outsiders", role="none", groups=("*@*",))
+    async with running_site(tmp_path, "prod", access=replace(BY_PROXY, grants=(*GRANTS, denial))) as site:
+        await site.text(PROD, 404, headers={"X-Forwarded-User": "ada", "X-Forwarded-Groups": '"x,guests@acme,y"'})
+
+
+@pytest.mark.parametrize(
+    "form", ["dev|{}", '["dev","{}"]', "/dev/{}", "cn={},dc=example", r"CN=x\,{},DC=y", '"x,{},y"']
+)
 async def test_reading_of_a_header_denies_but_never_grants(tmp_path: Path, form: str) -> None:
     ada = {"X-Forwarded-User": "ada"}
     async with running_site(tmp_path, "prod", access=BY_PROXY) as site:

@@ -14,6 +14,13 @@ TEXTS = [
     ("guests", "ops; guests"),
     ("guests", "ops^guests"),
     ("guests", "ops guests"),
+    *(("guests", f"ops{sign}guests{sign}dev") for sign in "&#+~!$*"),
+    ("r&d", "ops&R&D"),
+    ("ext staff", "ops Ext Staff"),
+    ("ext staff", "[Ext Staff ops]"),
+    ("ext staff", "ops#Ext Staff"),
+    ("guests", 'ops,"x,guests,y"'),
+    (r"cn=acme\, inc,dc=example", r"ops,CN=Acme\, Inc,DC=example"),
     ("guests", "/ops /guests"),
     ("guests", "ops\tguests"),
     ("guests", "ops\nguests"),
@@ -62,7 +69,9 @@ def test_denial_covers_a_text_however_it_is_sent(pattern: str, text: str) -> Non
     assert is_denied(pattern, read_groups_claim([text]))
 
 
-@pytest.mark.parametrize("lines", [["ops", "dev|gäste"], ["ops", "dev gäste"], ["ops,G\udce4ste"]], ids=ascii)
+@pytest.mark.parametrize(
+    "lines", [["ops", "dev|gäste"], ["ops", "dev gäste"], ["ops", "dev&gäste"], ["ops,G\udce4ste"]], ids=ascii
+)
 def test_repeated_and_latin_1_headers_only_add_to_denials(lines: list[str]) -> None:
     groups = read_groups_header(lines)
     assert is_denied("gäste", groups)
@@ -84,6 +93,11 @@ def test_numbers_and_objects_only_count_for_denials(claim: object) -> None:
         ("guests", ["ops", "Hosts of Guests"]),
         ("guests", "ops|Hosts of Guests"),
         ("/staff/guests", ["/guests", "/staff/ops"]),
+        ("guests", ["ops", "Hosts & Guests"]),
+        ("guests", "ex-guests guests_2 guests.admin"),
+        ("ext staff", "ext|staff"),
+        ("ext staff", "Next Staff"),
+        ("c#", "ops c++"),
         ("*@*", ["/staff/ops"]),
         ("ou=groups", [DN]),
         (DN, ["cn=ops,ou=groups,dc=example", "cn=guests,ou=other,dc=example"]),
@@ -91,3 +105,31 @@ def test_numbers_and_objects_only_count_for_denials(claim: object) -> None:
 )
 def test_denial_spares_other_groups(pattern: str, claim: object) -> None:
     assert not is_denied(pattern, read_groups_claim(claim))
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        r"CN=x\,admins,DC=y",
+        r"x\, admins",
+        'CN="x,admins,y",DC=z',
+        '"x,admins,y"',
+        '"x,/admins,y"',
+        "['x,admins,y']",
+        r'"x\",admins,y"',
+        '"x"",admins,y"',
+        '"x,admins',
+    ],
+)
+def test_piece_of_a_quoted_or_escaped_name_only_counts_for_denials(text: str) -> None:
+    for groups in (read_groups_header([text]), read_groups_claim(text)):
+        assert "admins" not in list_group_names(groups)
+        assert is_denied("admins", groups)
+
+
+@pytest.mark.parametrize(
+    "text", ['"x,y",ops,"z"', r"x\,y, ops", r"CORP\x,ops", r"x\\,ops", "O'Neil,ops,D'Arcy", '24" screens,ops']
+)
+def test_name_beside_quotes_and_backslashes_still_gives_access(text: str) -> None:
+    assert "ops" in list_group_names(read_groups_header([text]))
+    assert "ops" in list_group_names(read_groups_claim(text))

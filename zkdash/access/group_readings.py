@@ -15,7 +15,7 @@ from email.header import decode_header, make_header
 from fnmatch import fnmatchcase
 from urllib.parse import unquote, unquote_plus
 
-from zkdash.access.groups import list_group_names
+from zkdash.access.groups import UNCLEAR_PREFIX, list_group_names, list_possible_names
 
 _SEPARATOR = re.compile(
     r"""
@@ -27,6 +27,8 @@ _SEPARATOR = re.compile(
     re.VERBOSE | re.IGNORECASE,
 )
 _LIST_SEPARATOR = re.compile("[,;|]")
+_LOOSE_SEPARATOR = "[, &#+~!$%*?=<>()`]"
+"""For fnmatch. Where anything else separates the groups, these are part of a name, as in Domain Users or R&D."""
 _BRACKET = re.compile(r"[\[\]{}]")
 _DN_PARENT = re.compile("(ou|dc|o|c|l|st)=[^,]*|cn=(users|groups|accounts)", re.IGNORECASE)
 """A part of a DN that many groups have in common. A denial with an unquoted DN lists such parts as groups."""
@@ -38,19 +40,23 @@ class GroupReadings:
     """All that somebody's groups can mean. `normalize` returns a name in the spelling that is compared."""
 
     def __init__(self, groups: Sequence[str], normalize: Callable[[str], str]) -> None:
-        stored = set(groups)
-        sent_names = [name for name in list_group_names(groups) if f"/{name}" not in stored]
-        self._names = set(map(normalize, sent_names))
+        self._names = set(map(normalize, _drop_copies_without_slash(list_possible_names(groups))))
+        has_several_names = len(_drop_copies_without_slash(list_group_names(groups))) > 1
 
         self._readings: set[str] = set()
         self._pieces: set[str] = set()
         """The readings of entries without a comma, which may be pieces of a name that was split at its commas."""
+        self._loose_lists: set[str] = set()
+        """The readings that may be a list with spaces or unusual signs between its groups."""
         for group in groups:
-            texts = _list_readings(group, may_be_whole_list=len(sent_names) <= 1)
-            readings = {_unify_separators(normalize(text)) for text in texts}
-            self._readings |= readings
-            if "," not in group:
-                self._pieces |= readings
+            may_be_whole_list = not has_several_names or group.startswith(UNCLEAR_PREFIX)
+            for text in _decode(group.removeprefix(UNCLEAR_PREFIX)):
+                readings = {_unify_separators(normalize(form)) for form in (text, _BRACKET.sub(",", text))}
+                self._readings |= readings
+                if may_be_whole_list and not _LIST_SEPARATOR.search(text):
+                    self._loose_lists |= readings
+                if "," not in group:
+                    self._pieces |= readings
 
     def may_include(self, pattern: str) -> bool:
         """Return whether one of the groups may be the one with this normalized name or pattern."""
@@ -60,18 +66,14 @@ class GroupReadings:
             return False  # such as *@*, which would cover any list without its separators
         if _occurs_in(pattern, self._readings) or _shorten(pattern) in self._names:
             return True
+        if _occurs_in(pattern, self._loose_lists, between=_LOOSE_SEPARATOR):
+            return True
         return all(_occurs_in(piece, self._pieces) for piece in pattern.split(","))
 
 
-def _list_readings(group: str, *, may_be_whole_list: bool) -> set[str]:
-    readings: set[str] = set()
-    for text in _decode(group):
-        without_brackets = _BRACKET.sub(",", text)
-        readings.update((text, without_brackets))
-        # Where anything else separates the groups, a space is part of a name, as in Domain Users.
-        if may_be_whole_list and not _LIST_SEPARATOR.search(text):
-            readings.add(",".join(without_brackets.split()))
-    return readings
+def _drop_copies_without_slash(names: Sequence[str]) -> set[str]:
+    """Return the names as they were sent: /ops is also stored as ops."""
+    return set(names) - {name.removeprefix("/") for name in names if name.startswith("/")}
 
 
 def _decode(text: str) -> set[str]:
@@ -98,8 +100,8 @@ def _unify_separators(text: str) -> str:
     return f",{','.join(part for part in parts if part)},"
 
 
-def _occurs_in(pattern: str, readings: set[str]) -> bool:
-    anywhere = f"*{_unify_separators(pattern)}*"
+def _occurs_in(pattern: str, readings: set[str], between: str = ",") -> bool:
+    anywhere = f"*{between}{_unify_separators(pattern).strip(',')}{between}*"
     return any(fnmatchcase(reading, anywhere) for reading in readings)
 
 

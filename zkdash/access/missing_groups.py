@@ -34,7 +34,10 @@ class MissingGroups:
         """What an admin can do so that zkdash receives groups."""
         oidc = self.config.oidc
         if oidc is None:
-            return f"Let the proxy send the header {self.config.groups_header}, or correct [access] groups_header."
+            return (
+                f"Let the proxy send the header {self.config.groups_header} with the user's groups, "
+                "or correct [access] groups_header."
+            )
         if not oidc.groups_claim:
             return "Set [access] groups_claim, which is empty. Then these users must sign in again."
         return (
@@ -43,7 +46,11 @@ class MissingGroups:
         )
 
     def record(self, user: str, *, were_sent: bool) -> None:
-        """Record whether a user came with the claim or header. An empty one counts: the user is in no group."""
+        """Record whether a user came with groups.
+
+        An empty claim counts: the user is in no group. An empty header doesn't, because proxies also send one when they
+        have received no groups themselves.
+        """
         if len(self._were_sent_by_user) >= MAX_REMEMBERED_USERS:
             self._were_sent_by_user.clear()
         self._were_sent_by_user[user] = were_sent

@@ -13,7 +13,7 @@ from aiohttp import web
 
 from zkdash.access.audit import AuditLog
 from zkdash.access.group_readings import GroupReadings
-from zkdash.access.groups import list_group_names, read_groups_header
+from zkdash.access.groups import has_any_group, list_group_names, list_possible_names, read_groups_header
 from zkdash.access.missing_groups import MissingGroups
 from zkdash.access.oidc import CODES_PER_ADDRESS, CODES_PER_MINUTE, Provider
 from zkdash.access.passwords import PasswordQueue, Passwords, TooManySignIns, Users, fingerprint_password
@@ -269,16 +269,17 @@ class AccessService(Service):
         permissions = permissions_for(self._grants, user, names)
         if self.config.sign_in == "basic" or not self.config.denies_groups:
             return permissions
-        return Permissions(permissions.grants | self._find_plausible_denials(groups))
+        return Permissions(permissions.grants | self._find_plausible_denials(user, groups))
 
-    def _find_plausible_denials(self, groups: tuple[str, ...]) -> set[Grant]:
+    def _find_plausible_denials(self, user: str, groups: tuple[str, ...]) -> set[Grant]:
         """Return the denials that apply in any reading of the groups from a proxy or provider."""
         readings = GroupReadings(groups, self.normalize)
+        names = [self.normalize(name) for name in list_possible_names(groups)]
         denials = set()
         for grant, written in zip(self._grants, self.config.grants, strict=True):
             # `grant.groups` also has the pieces into which older versions cut a name. These only match exactly.
             patterns = map(self.normalize, written.groups)
-            if grant.is_denial and any(map(readings.may_include, patterns)):
+            if grant.is_denial and (grant.is_for(user, names) or any(map(readings.may_include, patterns))):
                 denials.add(grant)
         return denials
 
@@ -357,7 +358,7 @@ class AccessService(Service):
             return None
         name, groups = name_and_groups
         name = self.config.normalize(name)
-        self.missing_groups.record(name, were_sent=self.config.groups_header in request.headers)
+        self.missing_groups.record(name, were_sent=has_any_group(groups))
 
         if self._proxy_groups_by_user.get(name) != groups:
             if len(self._proxy_groups_by_user) >= MAX_CACHED_PEOPLE:

@@ -115,7 +115,7 @@ async def test_a_path_that_remains_keeps_an_incident_when_the_other_one_is_remov
         await services.tried(1)
         (delivery,) = await services.alerts.deliveries()
         for seen, entire, visible in ((["kafka"], [], False), (PATHS, PATHS, True)):
-            bounds = VisibleTo(tuple(seen), (), tuple(entire))
+            bounds = VisibleTo(tuple(seen), (), tuple(entire), notified_routes=("ops",))
             assert (await services.alerts.delivery(delivery.id, bounds) is not None) is visible
         services.bus.clusters.on_same_ensemble = lambda name: (name,)
         clock.at += 60_000

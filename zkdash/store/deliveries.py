@@ -200,12 +200,14 @@ async def find_incident_links(connection: Connection, delivery_id: str) -> list[
 class VisibleTo:
     """The clusters that somebody may see, and the routes whose test messages they may see.
 
-    `entire` are the clusters for which they may also see every other cluster on the same ensemble.
+    `entire` are the clusters for which they may also see every other cluster on the same ensemble. Of the other
+    clusters, they see only the deliveries to `notified_routes`, because the rest went to those of hidden clusters.
     """
 
     clusters: tuple[str, ...]
     routes: tuple[str, ...]
     entire: tuple[str, ...]
+    notified_routes: tuple[str, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -252,7 +254,10 @@ def _is_visible_to(visible: VisibleTo) -> ColumnElement[bool]:
     links = select(delivery_incidents.c.delivery_id).where(delivery_incidents.c.delivery_id == deliveries.c.id)
     has_incidents = links.exists()
 
-    about_one_cluster = and_(deliveries.c.cluster.in_(visible.clusters), _is_only_about_clusters(visible.clusters))
+    to_own_route = or_(deliveries.c.cluster.in_(visible.entire), deliveries.c.route.in_(visible.notified_routes))
+    about_one_cluster = and_(
+        deliveries.c.cluster.in_(visible.clusters), to_own_route, _is_only_about_clusters(visible.clusters)
+    )
     about_several_clusters = and_(deliveries.c.cluster == "", has_incidents, _is_only_about_clusters(visible.entire))
     test_message = and_(deliveries.c.kind == "test", deliveries.c.route.in_(visible.routes), ~has_incidents)
     return or_(about_one_cluster, about_several_clusters, test_message)

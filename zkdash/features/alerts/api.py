@@ -616,7 +616,11 @@ async def _read_incident_details(request: web.Request) -> IncidentDetails:
     incident = await incident_pages.find_incident(request)
     alerts = visible_to(request).alerts
     by_incident = await alerts.notifications([incident.id])
-    notifications = [NotificationJson.from_object(notification) for notification in by_incident[incident.id]]
+    notifications = [
+        NotificationJson.from_object(notification)
+        for notification in by_incident[incident.id]
+        if alerts.reader.sees_route(notification.route, [incident.cluster])
+    ]
     return IncidentDetails(_incident_to_json(alerts, incident), notifications=notifications)
 
 

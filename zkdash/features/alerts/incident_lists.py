@@ -18,7 +18,7 @@ from zkdash.store.deliveries import DeliveryFilter
 from zkdash.store.incidents import IncidentFilter
 from zkdash.web.components.labels import find_common_parts
 from zkdash.web.components.lost_at_once import MIN_GROUP_SIZE, group_simultaneous_losses
-from zkdash.web.components.notified import NotificationLine, describe_group_notifications
+from zkdash.web.components.notified import NotificationLine, describe_group_notifications, hide_routes_of_other_clusters
 from zkdash.web.core import ZKDASH
 from zkdash.web.core.failures import read_or_none
 from zkdash.web.core.query import Query
@@ -104,6 +104,7 @@ async def _render_overview(visible: Visible) -> Markup:
         failing=set(alerts.list_failing_routes()),
         last_delivery_by_route={route.name: await _find_last_delivery(alerts, route.name) for route in routes},
         silences=silences,
+        viewer=visible.permissions,
         now=now,
     )
 
@@ -228,12 +229,13 @@ def _build_row(alerts: VisibleAlerts, group: IncidentGroup, notification_data: _
                 active_mutes_by_silence[mute.silence_id] = mute
 
     expected = alerts.list_expected_notifications(group) if group.first.is_open else ()
+    lines = describe_group_notifications(
+        group.incidents, notification_data.notifications, notification_data.progress, expected
+    )
     return IncidentRow(
         group=group,
         clusters=list(dict.fromkeys(clusters)),
-        notified=describe_group_notifications(
-            group.incidents, notification_data.notifications, notification_data.progress, expected
-        ),
+        notified=hide_routes_of_other_clusters(lines, clusters, alerts.reader),
         mutes=tuple(active_mutes_by_silence.values()),
         last_data_at=alerts.find_time_of_last_data(group.first),
         lost_at_once_text=_describe_simultaneous_losses(alerts, group),

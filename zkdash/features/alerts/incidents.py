@@ -21,7 +21,12 @@ from zkdash.rules.catalog import is_about_data
 from zkdash.store.deliveries import DeliveryFilter
 from zkdash.store.incidents import IncidentFilter
 from zkdash.web.components.applications import build_application_url, find_application, summarize_problems
-from zkdash.web.components.notified import NotificationLine, describe_delivery, describe_group_notifications
+from zkdash.web.components.notified import (
+    ONLY_HIDDEN_ROUTES,
+    NotificationLine,
+    describe_delivery,
+    describe_group_notifications,
+)
 from zkdash.web.components.outage import RECOVERY_SHOWN_FOR_MS
 from zkdash.web.components.outage_page import OUTAGE_PARTS
 from zkdash.web.core import ZKDASH, forms
@@ -256,10 +261,14 @@ async def _read_notification_entries(
     still_expected = [notification for notification in expected if notification.route not in routes_with_delivery]
 
     entries = []
-    for line in describe_group_notifications([incident], {incident.id: unsent}, progress, still_expected):
-        entries.append(_line_to_entry(line, href=url_for_route(line.route)))
+    lines = describe_group_notifications([incident], {incident.id: unsent}, progress, still_expected)
+    for line in lines:
+        if alerts.reader.sees_route(line.route, [incident.cluster]):
+            entries.append(_line_to_entry(line, href=url_for_route(line.route)))
     for delivery in deliveries:
         entries.append(_line_to_entry(describe_delivery(delivery), href=url_for_delivery(delivery.id)))
+    if lines and not entries:
+        return [HistoryEntry(at=None, icon="bell-off", text=ONLY_HIDDEN_ROUTES.text)]
     return entries
 
 

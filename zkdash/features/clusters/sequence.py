@@ -55,7 +55,7 @@ async def render_recent_events(
         *describe_outages(outages, since),
         *describe_events(events),
         *drop_transient_roles(describe_server_changes(cluster, changes)),
-        *_describe_notifications(alerts),
+        *_describe_notifications(visible, cluster, alerts),
         *_describe_acknowledgements(alerts),
     ]
     newest = sorted(lines, key=lambda line: line.at, reverse=True)[:MAX_LINES]
@@ -150,12 +150,14 @@ def _to_display_state(state: ServerState) -> str:
     return "connected" if state.serves else "lost"
 
 
-def _describe_notifications(alerts: ClusterAlerts) -> Iterator[EventLine]:
+def _describe_notifications(visible: Visible, cluster: str, alerts: ClusterAlerts) -> Iterator[EventLine]:
     """Yield a line for each message about open incidents. One message may be about several."""
     described_messages: set[tuple[str, int]] = set()
     for notification in alerts.notifications:
         progress = alerts.progress.get((notification.incident_id, notification.route))
         if progress is None or progress.first_sent_at is None:
+            continue
+        if not visible.reader.sees_route(notification.route, [cluster]):
             continue
 
         message = (notification.route, progress.first_sent_at)  # one message may be about several incidents

@@ -37,6 +37,9 @@ class NotificationLine:
     ahead: bool = False
 
 
+ONLY_HIDDEN_ROUTES = NotificationLine("", "No route that you can see matches")
+
+
 def describe_notification(
     notification: Notification, progress: DeliveryProgress | None, *, is_open: bool = True
 ) -> NotificationLine:
@@ -128,6 +131,16 @@ def describe_group_notifications(
             line_by_route[upcoming.route] = _describe_expected(upcoming, incidents)
 
     return tuple(sorted(line_by_route.values(), key=lambda line: (not line.bad, line.at is None, line.ahead)))
+
+
+def hide_routes_of_other_clusters(
+    lines: tuple[NotificationLine, ...], clusters: Collection[str], reader: Reader
+) -> tuple[NotificationLine, ...]:
+    """Return those lines about incidents of these clusters whose routes the reader may see."""
+    visible_lines = tuple(line for line in lines if reader.sees_route(line.route, clusters))
+    if lines and not visible_lines:  # without a line, pages would say that nobody is notified
+        return (ONLY_HIDDEN_ROUTES,)
+    return visible_lines
 
 
 def _describe_expected(expected: ExpectedNotification, incidents: Iterable[Incident]) -> NotificationLine:
@@ -261,7 +274,17 @@ def redact_alert_summary(alerts: AlertSummary, reader: Reader) -> AlertSummary:
     groups = tuple(IncidentGroup(tuple(map(reader.redact_incident, group.incidents))) for group in alerts.groups)
     silence = _without_hidden_reason(alerts.silence, reader)
     partial_silence = _without_hidden_reason(alerts.partial_silence, reader)
-    return replace(alerts, groups=groups, silence=silence, partial_silence=partial_silence)
+
+    clusters = {incident.cluster for incident in alerts.incidents}
+    sees_next = alerts.next is not None and reader.sees_route(alerts.next.route, clusters)
+    return replace(
+        alerts,
+        groups=groups,
+        notified=hide_routes_of_other_clusters(alerts.notified, clusters, reader),
+        next=alerts.next if sees_next else None,
+        silence=silence,
+        partial_silence=partial_silence,
+    )
 
 
 def _without_hidden_reason(silence: Silence | None, reader: Reader) -> Silence | None:

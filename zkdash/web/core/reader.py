@@ -6,7 +6,7 @@ Every event, incident and text that somebody typed passes through a `Reader` bef
 from __future__ import annotations
 
 import re
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass, replace
 from fnmatch import fnmatchcase
 from itertools import product
@@ -65,11 +65,23 @@ class Reader:
 
     def __init__(self, dashboard: Dashboard, permissions: Permissions) -> None:
         self._clusters = dashboard.clusters
+        self._dashboard = dashboard
         self._permissions = permissions
 
     def sees_clients(self, cluster: str) -> bool:
         """Return whether they can see the clients and sessions of a cluster."""
         return self._permissions.sees_in_all((cluster, *self._clusters.on_same_ensemble(cluster)))
+
+    def sees_route(self, route: str, clusters: Iterable[str]) -> bool:
+        """Return whether they may know that incidents of these clusters go to a route.
+
+        Clusters on the same servers share incidents, so the route may be that of a hidden one.
+        """
+        affected: set[str] = set()
+        for cluster in clusters:
+            affected.update(self._clusters.on_same_ensemble(cluster))
+        visible = set(filter(self._permissions.sees_cluster, affected))
+        return visible == affected or route in find_routes_of_clusters(self._dashboard, visible)
 
     # What zkdash wrote
 
@@ -185,6 +197,21 @@ class Reader:
             return False
         clusters_and_paths = product(clusters or self._clusters.names(), _PATH.findall(name))
         return all(self._permissions.sees_name(cluster, path) for cluster, path in clusters_and_paths)
+
+
+def find_routes_of_clusters(dashboard: Dashboard, clusters: Iterable[str]) -> set[str]:
+    """Return the names of the routes that match one of these clusters, and of those that they escalate to."""
+    routes = dashboard.config.alerts
+    names: set[str] = set()
+    for cluster in clusters:
+        label = dashboard.alerts.names.label(cluster)
+        for route in routes:
+            if _matches_any_pattern(cluster, route.clusters) and _matches_any_pattern(label, route.labels):
+                names.add(route.name)
+
+    while escalations := {route.escalate_to for route in routes if route.name in names and route.escalate_to} - names:
+        names |= escalations
+    return names
 
 
 def _find_fixed_sentence(record: Event | Incident) -> FixedSentence | None:

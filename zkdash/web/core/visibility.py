@@ -26,7 +26,7 @@ from zkdash.timeline.events import Event, LaneSegment
 from zkdash.web.core import ZKDASH, Dashboard
 from zkdash.web.core.permissions import cluster_not_found, current_person, get_permissions, get_route
 from zkdash.web.core.query import Query
-from zkdash.web.core.reader import DETAILS_HIDDEN, Reader
+from zkdash.web.core.reader import DETAILS_HIDDEN, Reader, find_routes_of_clusters
 from zkdash.znodes.reader import ClusterReader
 from zkdash.zookeeper import paths
 from zkdash.zookeeper.facts import ClusterFacts
@@ -174,7 +174,7 @@ class VisibleAlerts:
         self._dashboard = dashboard
         self._alerts = dashboard.alerts
         self._clusters = clusters
-        self._reader = Reader(dashboard, permissions)
+        self.reader = Reader(dashboard, permissions)
         self._sees_every_cluster = permissions.sees_every_cluster
         self._sees_everything = permissions.sees_everything
         self.names_of_clusters = dashboard.alerts.names
@@ -230,7 +230,7 @@ class VisibleAlerts:
     async def find_incidents(self, filters: IncidentFilter, limit: int, *, open_first: bool = False) -> list[Incident]:
         """Like `AlertQueries.incidents`."""
         incidents = await self._alerts.incidents(replace(filters, within=self.within), limit, open_first=open_first)
-        return list(map(self._reader.redact_incident, incidents))
+        return list(map(self.reader.redact_incident, incidents))
 
     async def incident(self, incident_id: int) -> Incident | None:
         incident = await self._alerts.incident(incident_id)
@@ -247,7 +247,7 @@ class VisibleAlerts:
             cluster = next(iter(self.list_affected_clusters(incident)), "")
         if not cluster:
             return None
-        return replace(self._reader.redact_incident(incident), cluster=cluster)
+        return replace(self.reader.redact_incident(incident), cluster=cluster)
 
     def find_time_of_last_data(self, incident: Incident) -> int | None:
         """Return the time (UTC ms) of the last data about an open application incident if its cluster isn't connected.
@@ -274,7 +274,7 @@ class VisibleAlerts:
         return await self._alerts.incident_names(self.within)
 
     async def notifications(self, incident_ids: Collection[int]) -> dict[int, list[Notification]]:
-        """Return the notifications of visible incidents, grouped by incident."""
+        """Return the notifications of visible incidents, by incident. Check `Reader.sees_route` for each."""
         return await self._alerts.notifications(incident_ids)
 
     def list_expected_notifications(self, group: IncidentGroup) -> tuple[ExpectedNotification, ...]:
@@ -303,7 +303,7 @@ class VisibleAlerts:
     async def public_notes(self, incident: Incident) -> list[PublicNote]:
         """Return the notes on an incident that the user may read, oldest first."""
         notes = await self._alerts.public_notes([incident.id])
-        return [note for note in notes[incident.id] if self._reader.may_read_note(incident, note.text)]
+        return [note for note in notes[incident.id] if self.reader.may_read_note(incident, note.text)]
 
     # Deliveries
 
@@ -331,8 +331,8 @@ class VisibleAlerts:
         if delivery.kind is DeliveryKind.TEST:
             return not delivery.is_weekly
         if delivery.cluster:
-            return self._reader.sees_clients(delivery.cluster)
-        return not self._sees_every_cluster and all(map(self._reader.sees_clients, self._clusters.names()))
+            return self.reader.sees_clients(delivery.cluster)
+        return not self._sees_every_cluster and all(map(self.reader.sees_clients, self._clusters.names()))
 
     async def find_incident_ids(self, delivery_id: str) -> list[int]:
         """Return the ids of the incidents in a delivery that the user can see."""
@@ -349,7 +349,7 @@ class VisibleAlerts:
 
     async def silences(self) -> list[Silence]:
         """Return silences, newest first, including those that have ended."""
-        silences = [self._reader.redact_silence(silence) for silence in await self._alerts.silences()]
+        silences = [self.reader.redact_silence(silence) for silence in await self._alerts.silences()]
         if self._sees_every_cluster:
             return silences
 
@@ -373,7 +373,12 @@ class VisibleAlerts:
         with_whole_ensemble = [
             name for name in names if set(names).issuperset(self.names_of_clusters.clusters_on_same_ensemble(name))
         ]
-        return VisibleTo(tuple(names), tuple(routes), tuple(with_whole_ensemble))
+        return VisibleTo(
+            clusters=tuple(names),
+            routes=tuple(routes),
+            entire=tuple(with_whole_ensemble),
+            notified_routes=tuple(find_routes_of_clusters(self._dashboard, names)),
+        )
 
 
 def _hide_receiver(attempt: Attempt) -> Attempt:

@@ -7,10 +7,13 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.alerting import route
 from tests.support.fleet import acknowledge, add_connected, lose
 from tests.support.html import Page
+from tests.support.receiver import receiver
 from tests.support.share_links import share
 from tests.support.site import Site, message, message_with, running_site
+from tests.support.until import until
 
 
 @pytest.fixture
@@ -60,3 +63,56 @@ async def test_form_counts_the_matching_clusters(site: Site) -> None:
 
 async def test_invalid_filter_cannot_be_shared(site: Site) -> None:
     assert "state is one of" in await site.text("/shares/new", 400, params={"of": "/?state=odd"})
+
+
+async def test_losses_of_all_matching_clusters_are_not_blamed_on_zkdash(site: Site) -> None:
+    shops = [f"shop-{number}" for number in range(13)]
+    add_connected(site, *shops, *(f"other{number}" for number in range(12)))
+    await lose(site, *shops)
+    html = await site.text(await share(site, "/?state=lost"))
+    assert "13 clusters at once" in html
+    assert "own network" not in html
+
+
+@pytest.mark.parametrize("names", [["acme", "twin", "unrouted"], ["twin", "acme", "unrouted"]])
+async def test_shared_incident_names_only_the_routes_of_matching_clusters(tmp_path: Path, names: list[str]) -> None:
+    async with receiver() as there:
+        routes = (
+            route(there, "ops", clusters=("acme",), group_wait_s=0.0),
+            route(there, "zqout", clusters=("twin",), group_wait_s=0.0, escalate_after_s=900.0, escalate_to="zqout2"),
+            route(there, "zqout2", clusters=("twin",), on=frozenset()),
+        )
+        async with running_site(tmp_path, *names, routes=routes) as site:
+
+            async def are_both_notified() -> bool:
+                text = Page(await site.text("/clusters/acme")).text
+                return "ops was notified" in text and "zqout was notified" in text
+
+            site.platform.clusters.paths = names
+            await lose(site, *names)
+            await until(are_both_notified)
+
+            for url in (
+                "/?q=",
+                "/alerts?cluster=",
+                "/alerts/history?cluster=",
+                "/alerts/incidents/1?cluster=",
+                "/clusters/",
+            ):
+                html = await site.text(await share(site, f"{url}acme"))
+                assert "ops was notified" in Page(html).text, url
+                assert "zqout" not in html, url
+                assert "and 1 more" not in html, url
+            assert "zqout" not in await site.text(await share(site, "/timeline?q=acme&view=outages"))
+
+            for url in ("/?q=unrouted", "/alerts?cluster=unrouted", "/alerts/incidents/1?cluster=unrouted"):
+                assert "No route that you can see matches" in await site.text(await share(site, url)), url
+
+
+async def test_filtered_alerts_do_not_claim_that_nothing_was_sent_or_silenced(tmp_path: Path) -> None:
+    async with receiver() as there, running_site(tmp_path, "acme", "rival", routes=(route(there),)) as site:
+        whole = await site.text(await share(site, "/alerts"))
+        filtered = await site.text(await share(site, "/alerts?cluster=acme"))
+    for claim in ("not tried", "nothing sent yet", "Nothing has been sent yet.", "No silences."):
+        assert claim in whole
+        assert claim not in filtered

@@ -19,7 +19,7 @@ from zkdash.features.sessions.losses import Loss, LostSession
 from zkdash.features.sessions.verdict import LossKind
 from zkdash.features.timeline.evidence import Evidence
 from zkdash.features.timeline.pages import escape_markdown, to_markdown
-from zkdash.features.timeline.story import explain_outage
+from zkdash.features.timeline.story import FaultLocation, explain_outage
 from zkdash.features.timeline.story_report import StoryReport, list_story_lines, read_own_evidence, read_report
 from zkdash.timeline.events import Event, LaneSegment
 from zkdash.zookeeper.states import Cause, EventKind, State
@@ -112,7 +112,7 @@ def test_the_sequence_ends_with_the_outage() -> None:
     assert max(line.at for line in list_story_lines(evidence(later, now=T0 + 600_000))) == T0 + 20_000
 
 
-def sources(paths: tuple[str, ...] = (), later: Sequence[Event] = (LOST, BACK)) -> Any:
+def sources(paths: tuple[str, ...] = (), later: Sequence[Event] = (LOST, BACK), watched: Sequence[str] = ()) -> Any:
     """Return an event log in which `later` follows the suspension, with other clusters that it can be compared with."""
 
     async def find(
@@ -139,17 +139,50 @@ def sources(paths: tuple[str, ...] = (), later: Sequence[Event] = (LOST, BACK)) 
         events=SimpleNamespace(find=find, lanes=lanes, find_notices_about=nothing),
         server_states=SimpleNamespace(between=nothing),
         history=SimpleNamespace(series=series),
-        clusters=SimpleNamespace(get=lambda _: None, on_same_ensemble=lambda name: paths if name in paths else (name,)),
+        clusters=SimpleNamespace(
+            names=lambda: watched, get=lambda _: None, on_same_ensemble=lambda name: paths if name in paths else (name,)
+        ),
     )
 
 
 @pytest.mark.parametrize("paths", [(), ("prod", "same servers"), ("fine", "same servers")])
 async def test_cluster_is_compared_with_connected_clusters_of_other_ensembles(paths: tuple[str, ...]) -> None:
     watched = ["prod", "long gone", "just back", "fine", "not watched", *paths[1:]]
-    report = await read_report(sources(paths), SUSPENDED, watched, T0 + 60_000)
+    report = await read_report(sources(paths, watched=watched), SUSPENDED, watched, T0 + 60_000)
     assert report is not None
     others = {"just back": "just back", "fine": "fine"} | ({"same servers": "fine"} if "fine" in paths else {})
     assert (report.evidence.already_disconnected, report.evidence.other_clusters) == (("long gone",), others)
+
+
+@pytest.mark.parametrize(
+    ("visible", "affected", "location"),
+    [
+        (["prod", "shop"], ["shop"], FaultLocation.UNREACHABLE),
+        (["prod"], [], FaultLocation.UNREACHABLE),
+        (["prod", "shop"], ["hidden1", "hidden2"], FaultLocation.ZKDASH),
+    ],
+)
+async def test_fault_is_located_among_all_clusters_without_naming_hidden_ones(
+    visible: list[str], affected: list[str], location: FaultLocation
+) -> None:
+    log = sources(watched=["prod", "shop", "hidden1", "hidden2", "long gone"])
+    silent = evidence(
+        change(1, "zk1", ServerState.STANDALONE, ServerState.SILENT), first={"zk1": ServerState.STANDALONE}
+    )
+    log.server_states.between = AsyncMock(return_value=silent.changes)
+    find_own_events = log.events.find
+
+    async def find(*, clusters: list[str], **filters: Any) -> list[Event]:
+        suspensions = [replace(SUSPENDED, cluster=name) for name in affected if name in clusters]
+        return suspensions or await find_own_events(clusters=clusters, **filters)
+
+    log.events.find = find
+    report = await read_report(log, SUSPENDED, visible, T0 + 60_000)
+    assert report is not None
+    assert report.story.whose is location
+    assert report.story.why == ("zkdash has also compared it with clusters that you can't see.",)
+    assert "hidden1" not in repr(report)
+    assert "long gone" not in repr(report)
 
 
 async def test_outage_goes_on_while_zkdash_is_restarted() -> None:

@@ -644,7 +644,7 @@ class Cards(dict[str, Card]):
     def _render_simultaneous_losses(self, group: Sequence[Card], viewer: Permissions) -> Markup:
         """Render clusters that were lost at the same time as one row."""
         names_to_acknowledge = self._list_names_to_acknowledge(group)
-        visible_ensemble_count = self._count_ensembles(self.list_visible(viewer))
+        watched_ensemble_count = self._count_ensembles(self.list_visible(OPERATOR_OF_ALL))
         state_labels = {card.state.word for card in group}
         filter_texts = [
             self._build_filter_text(card, self._sees_all_paths(viewer, card.cluster.name)) for card in group
@@ -653,7 +653,7 @@ class Cards(dict[str, Card]):
         return fragment(
             "overview/_together.html",
             clusters=[card.cluster for card in group],
-            are_nearly_all_lost=self._count_ensembles(group) >= NEARLY_ALL_RATIO * visible_ensemble_count,
+            are_nearly_all_lost=self._count_ensembles(group) >= NEARLY_ALL_RATIO * watched_ensemble_count,
             common_label_parts=find_common_parts([card.label for card in group]),
             display_state=DisplayState.LOST,
             state_label=state_labels.pop() if len(state_labels) == 1 else "lost",

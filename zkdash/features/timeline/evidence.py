@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
 from zkdash.ensemble.server_states import ServerState, ServerStateChange, find_states_at, find_states_during
@@ -43,6 +43,8 @@ class Evidence:
     """Those of the other clusters that left CONNECTED within seconds."""
     already_disconnected: tuple[str, ...] = ()
     """The clusters of other ensembles that were disconnected when the outage began."""
+    affects_most_including_hidden: bool | None = None
+    """`affects_most_ensembles` before hidden clusters were removed from the three fields above; None if none was."""
     ephemerals: EphemeralCounts | None = None
     is_probed_often: bool = False
     """Whether probes are frequent enough to prove that a server kept serving."""
@@ -103,15 +105,35 @@ class Evidence:
     @property
     def affects_most_ensembles(self) -> bool:
         """Whether at least half of the other ensembles were affected, too."""
+        if self.affects_most_including_hidden is not None:
+            return self.affects_most_including_hidden
         ensembles = set(self.other_clusters.values())
         affected_ensembles = {self.other_clusters.get(name, name) for name in self.also_affected}
         return bool(ensembles) and 2 * len(affected_ensembles) >= len(ensembles)
+
+    @property
+    def has_hidden_clusters(self) -> bool:
+        return self.affects_most_including_hidden is not None
 
     @property
     def session_events(self) -> tuple[Event, ...]:
         """The session's transitions, and the notices between them."""
         notices = [notice for notice in self.notices if self.start <= notice.at <= self.until]
         return *self.transitions, *notices
+
+
+def hide_other_clusters(evidence: Evidence, visible: Collection[str]) -> Evidence:
+    """Return evidence that leads to the same conclusion, but names and counts only the visible clusters."""
+    hidden = {*evidence.other_clusters, *evidence.already_disconnected}.difference(visible)
+    if not hidden:
+        return evidence
+    return replace(
+        evidence,
+        other_clusters={name: ensemble for name, ensemble in evidence.other_clusters.items() if name not in hidden},
+        also_affected=tuple(name for name in evidence.also_affected if name not in hidden),
+        already_disconnected=tuple(name for name in evidence.already_disconnected if name not in hidden),
+        affects_most_including_hidden=evidence.affects_most_ensembles,
+    )
 
 
 @dataclass(frozen=True, slots=True)

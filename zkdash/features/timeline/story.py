@@ -190,6 +190,8 @@ def _blame_network(evidence: Evidence, servers: Sequence[ServerDuringOutage]) ->
             f"{subject} stopped answering, and so did other clusters at the same time: the problem was on "
             "zkdash's side."
         )
+        if evidence.has_hidden_clusters:
+            return Fault(FaultLocation.ZKDASH, sentence, [comparison])
         watched = count(len(evidence.other_clusters), "other cluster is watched", "other clusters are watched")
         return Fault(FaultLocation.ZKDASH, sentence, [f"{comparison} {watched}."])
 
@@ -199,6 +201,8 @@ def _blame_network(evidence: Evidence, servers: Sequence[ServerDuringOutage]) ->
 
 
 def _compare_with_other_clusters(evidence: Evidence) -> str:
+    if evidence.has_hidden_clusters:
+        return "zkdash has also compared it with clusters that you can't see."
     if len(evidence.also_affected) == 1:
         return f"Within seconds, {evidence.also_affected[0]} lost its connection too."
     if evidence.also_affected:

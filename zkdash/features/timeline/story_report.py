@@ -13,6 +13,7 @@ from zkdash.features.timeline.evidence import (
     RESTART_DETECTION_MS,
     EphemeralCounts,
     Evidence,
+    hide_other_clusters,
 )
 from zkdash.features.timeline.story import Story, explain_outage
 from zkdash.timeline.events import Event
@@ -146,21 +147,22 @@ class Sources(Protocol):
     def clusters(self) -> Clusters: ...
 
 
-async def read_report(sources: Sources, event: Event, clusters: Collection[str], now: int) -> StoryReport | None:
+async def read_report(sources: Sources, event: Event, visible: Collection[str], now: int) -> StoryReport | None:
     """Explain the outage that an event belongs to. Returns None if it belongs to none. Raises StoreUnavailable.
 
-    `clusters` are all watched clusters. Those of other ensembles are checked for an outage at the same time.
+    All clusters of other ensembles are checked for an outage at the same time, but only the `visible` ones are named.
     """
     evidence = await read_own_evidence(sources, event, now)
     if evidence is None:
         return None
 
     ensemble_by_cluster = {}
-    for name in clusters:
+    for name in sources.clusters.names():
         on_same_ensemble = sources.clusters.on_same_ensemble(name)
         if event.cluster not in on_same_ensemble:
             ensemble_by_cluster[name] = on_same_ensemble[0]
     evidence = await _add_other_clusters(sources.events, evidence, ensemble_by_cluster)
+    evidence = hide_other_clusters(evidence, visible)
 
     ephemerals = await _read_ephemeral_counts(sources.history, event.cluster, evidence)
     evidence = replace(evidence, ephemerals=ephemerals)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import AsyncIterator
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -15,17 +16,20 @@ from tests.support.broken_store import away
 from tests.support.connections import cons, taken, text
 from tests.support.ensembles import serving
 from tests.support.fleet import MARKER, acknowledge, add_connected, lose
+from tests.support.html import Page
 from tests.support.routes import SHAREABLE_PAGES
 from tests.support.signed import by_password, user
 from tests.support.site import Site, running_site
 from tests.support.until import until
 from tests.support.visitors import browser, listening, share, sockets_of
 from tests.support.watching import watched
+from zkdash.apps.model import Unclear
 from zkdash.common.clock import format_iso_time, now_ms
 from zkdash.ensemble.clients import ConnectedClients
 from zkdash.features.recorder.pages import RECORDER
 from zkdash.web.core import ShareMode
 from zkdash.zookeeper.admin import Command
+from zkdash.zookeeper.admin.stats import find_zookeeper_version
 
 pytestmark = pytest.mark.zookeeper
 FILTERED_URLS = {
@@ -77,6 +81,12 @@ async def fetch_clients(*_: object, **__: object) -> ConnectedClients:
     return taken(cons("zk1:2181", *lines), limits=[limit])
 
 
+def can_be_recorded(tree: Tree) -> bool:
+    version = find_zookeeper_version(tree.server.send_four_letter_word("srvr"))
+    assert version is not None
+    return version >= (3, 6, 0)
+
+
 @pytest.fixture
 async def site(tmp_path: Path, tree: Tree, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Site]:
     extend_timeouts(monkeypatch)
@@ -91,10 +101,10 @@ async def site(tmp_path: Path, tree: Tree, monkeypatch: pytest.MonkeyPatch) -> A
 
         async def is_recording() -> bool:
             recorder = site.find(RECORDER)
-            is_impossible = bool(recorder.list_problems("acme"))
-            return is_impossible or not await recorder.explain_unknown_state("acme", "/open", now_ms())
+            return not await recorder.explain_unknown_state("acme", "/open", now_ms())
 
-        await until(is_recording)
+        if can_be_recorded(tree):
+            await until(is_recording)
         tree.make("/open/member", ephemeral=True)
         tree.make("/zqout/member", ephemeral=True)
         await type(site.platform.apps).refresh_if_older(site.platform.apps, "acme", 0)
@@ -144,10 +154,39 @@ async def test_no_shareable_page_has_anything_from_outside_its_filter(site: Site
     assert leaks == {}
 
 
+async def read_as_creator_and_reader(site: Site, url: str) -> tuple[str, str]:
+    async with browser(site, "root") as creator, browser(site) as reader:
+        link, *_ = (await share(creator, [url]))[url]
+        return Page(await read(creator, url)).text, Page(await read(reader, link)).text
+
+
+async def test_filtered_lists_say_so_and_have_no_totals(site: Site) -> None:
+    _, shared = await read_as_creator_and_reader(site, "/clusters/acme/clients?find=10.0.0.")
+    assert "Showing only addresses that contain “10.0.0.”" in shared
+
+    own, shared = await read_as_creator_and_reader(site, "/clusters/acme/znodes?filter=open")
+    assert "2 in all" in own
+    assert "1 that match" in shared
+    assert "in all" not in shared
+
+
+async def test_single_lock_names_only_its_own_unreadable_znodes(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    unclear = (Unclear("/open/lock/odd", "it isn't text"), Unclear("/open/lock-zqout/odd", "it isn't text"))
+    applications = site.platform.apps.latest("acme")
+    statuses = tuple(replace(status, unclear=unclear) for status in applications.statuses)
+    monkeypatch.setattr(site.platform.apps, "latest", lambda _: replace(applications, statuses=statuses))
+
+    own, shared = await read_as_creator_and_reader(site, "/clusters/acme/apps/locks?path=/open/lock")
+    assert "/open/lock-zqout/odd" in own
+    assert "/open/lock/odd" in shared
+    assert "zqout" not in shared
+
+
 async def test_recording_problem_names_neither_the_database_nor_other_subtrees(site: Site, tree: Tree) -> None:
+    if not can_be_recorded(tree):
+        pytest.skip("a server before 3.6 has no recursive watches")
     recorder = site.find(RECORDER)
-    if recorder.list_problems("acme"):
-        pytest.skip("this version of ZooKeeper can't be recorded")
+    assert recorder.list_problems("acme") == []
 
     with away(site.platform.store, "the PostgreSQL database zkdash at db.internal:5432"):
         tree.make("/open/new")

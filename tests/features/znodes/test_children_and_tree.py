@@ -31,7 +31,7 @@ def test_children_are_paged_through_by_name(zkdash: ZkDashProcess) -> None:
 
 def test_children_are_filtered_by_prefix(zkdash: ZkDashProcess) -> None:
     text = page(zkdash, "/many", query="?tab=children&prefix=n12").text
-    assert "1–10 of 10 that start with this, 450 in all" in text
+    assert "1–10 of 10 that start with this<span data-not-shared>, 450 in all" in text
     assert "n129</a>" in text
 
 

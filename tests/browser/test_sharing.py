@@ -109,3 +109,42 @@ def test_shared_znode_shows_no_other_znodes(site: ZkDashProcess, page: Page) -> 
     expect(page.locator("#shared")).to_contain_text("currency")
     for other in ("features", "Download", "motd"):
         expect(page.locator("#shared")).not_to_contain_text(other)
+
+
+@pytest.mark.parametrize(
+    ("path", "field", "text"),
+    [
+        ("/clusters/prod/znodes", "#path", "apps"),
+        ("/clusters/prod/znodes/wide", "#filter", "child-001"),
+        ("/clusters/prod/clients?find=1", "[name=find]", "10.0."),
+        ("/clusters/prod/changes", "[name=path]", "/apps"),
+        ("/clusters/prod/changes", "[name=from]", "2026-01-01T10:00"),
+    ],
+)
+def test_form_warns_of_a_filter_that_the_link_lacks(
+    site: ZkDashProcess, page: Page, path: str, field: str, text: str
+) -> None:
+    page.goto(site.url(path))
+    page.locator(f"main {field}").fill(text)
+    page.get_by_title("Share this view").click()
+    expect(page.locator("#unapplied")).to_contain_text(f"The filter “{text}” isn't part of the link.")
+    expect(page.locator("[name=of]")).to_have_value(path)
+
+
+def test_applied_filter_is_shared_without_a_warning(site: ZkDashProcess, page: Page) -> None:
+    page.goto(site.url("/clusters/prod/znodes/wide"))
+    page.locator("#filter").fill("child-001")
+    page.keyboard.press("Enter")
+    expect(page.get_by_text("1 that match")).to_be_visible()
+    page.get_by_title("Share this view").click()
+    expect(page.locator("[name=of]")).to_have_value(re.compile("filter=child-001"))
+    expect(page.locator("#unapplied")).to_have_count(0)
+
+
+def test_timeline_filter_is_shared_right_after_typing(site: ZkDashProcess, page: Page) -> None:
+    page.goto(site.url("/timeline"))
+    page.evaluate("() => { window.setTimeout = () => -1; }")  # the pause after typing never ends
+    page.get_by_label("Filter clusters").fill("gone")
+    page.get_by_title("Share this view").click()
+    expect(page.locator("#matches")).to_contain_text("matches 1 cluster")
+    expect(page.locator("#unapplied")).to_have_count(0)

@@ -32,6 +32,9 @@ function selectOutage(link) {
 }
 
 function applyFilter() {
+  clearTimeout(typingTimer);
+  typingTimer = 0;
+
   const form = document.getElementById("filters");
   const url = new URL(form.action);
   url.search = new URLSearchParams(new FormData(form));
@@ -95,6 +98,10 @@ document.addEventListener("input", ({ target }) => {
   if (target.id !== "timeline-words") return;
   clearTimeout(typingTimer);
   typingTimer = setTimeout(applyFilter, TYPING_DEBOUNCE_MS);
+});
+// The next click may be on Share, which takes the filter from the URL.
+document.addEventListener("focusout", () => {
+  if (typingTimer) applyFilter();
 });
 for (const name of ["htmx:after:swap", "zkdash:zone", "zkdash:clock"]) {
   document.addEventListener(name, setDayHeadings);

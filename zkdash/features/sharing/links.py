@@ -15,6 +15,7 @@ from zkdash.access.topics import ACCESS_CHANGED
 from zkdash.common.clock import now_ms
 from zkdash.common.spans import format_spans, parse_spans_ms
 from zkdash.config.values import is_loopback
+from zkdash.features.sharing.old_snapshots import NEW_SNAPSHOT_MARK
 from zkdash.features.sharing.pages import (
     MAX_TITLE_LENGTH,
     NotShared,
@@ -44,7 +45,7 @@ from zkdash.zookeeper import ClusterUnavailable
 
 LIFETIMES_MS = parse_spans_ms("1h", "1d", "7d", "30d", "90d")
 DEFAULT_LIFETIME = "7d"
-FORM_FIELDS = ("of", "title", "lasts", "kind", "password")
+FORM_FIELDS = ("of", "unapplied", "title", "lasts", "kind", "password")
 MAX_PASSWORD_LENGTH = 200
 MAX_SNAPSHOT_RETRIES = 20
 """How often a page is requested again for a snapshot while its results are incomplete."""
@@ -91,10 +92,12 @@ async def _may_see_title_and_url(request: web.Request, share: ShareLink) -> bool
 
 
 async def show_form(request: web.Request) -> web.Response:
-    """GET /shares/new?of="""
+    """GET /shares/new?of=&unapplied= (text in the page's filters that its URL doesn't have)"""
     _forbid_api_token_callers(request)
-    page_url = spell_out_defaults(Query(request, ("of",)).text("of", "/"))
+    query = Query(request, ("of", "unapplied"))
+    page_url = spell_out_defaults(query.text("of", "/"))
     form = ShareForm({"of": page_url, "title": "", "lasts": DEFAULT_LIFETIME, "kind": "live", "password": ""})
+    form.typed["unapplied"] = query.text("unapplied", "")
 
     try:
         page = await find_shared_page(request, page_url)
@@ -127,7 +130,7 @@ def _list_lifetimes(request: web.Request) -> dict[str, str]:
 
 
 async def create_link(request: web.Request) -> web.Response:
-    """POST /shares (of, title, lasts, kind, password): returns the page that shows the link once"""
+    """POST /shares (of, unapplied, title, lasts, kind, password): returns the page that shows the link once"""
     _forbid_api_token_callers(request)
     person = require_person(request)
     unread_request = request.clone()  # a request can't be cloned once its body was read
@@ -206,7 +209,7 @@ async def _draft_link(page: SharedPage, creator: Person, form: ShareForm, title:
         clusters = await dashboard.events.clusters() + dashboard.clusters.names()
     return replace(
         draft,
-        content=content,
+        content=NEW_SNAPSHOT_MARK + content,
         clusters=tuple(name for name in dict.fromkeys(clusters) if permissions.sees_cluster(name)),
         seen=permissions.level,
         masking=dashboard.config.masking,

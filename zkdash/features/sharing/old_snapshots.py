@@ -7,45 +7,87 @@ again, so its markup is cut when it's served. The classes, ids and texts here ar
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from itertools import zip_longest
 
 from markupsafe import Markup
-from yarl import URL
 
-from zkdash.access.sharing import ShareLink
+from zkdash.features.sharing.pages import SharedPage
 from zkdash.features.sharing.snapshot_markup import Element, parse_snapshot
 from zkdash.web.core.failures import GENERIC_STORE_ERROR
+from zkdash.web.core.rendering import fragment
+from zkdash.zookeeper.paths import is_within
 
+NEW_SNAPSHOT_MARK = "<!--snapshot 2-->"
+"""Begins the snapshots of later versions, which are served as they are. Sanitized pages have no other comments."""
 ROW_CLASSES = ("cluster", "fleet__row", "cell")
 RECORDER_STORE_ERROR = re.compile(r"Changes can.t be stored:")
+NOTIFICATION = re.compile(r"notified|notifying|hasn.t accepted the message|follows unless")
+COMPARISON = re.compile(r"Within seconds, |[\d,]+ other clusters? w|There.s no other cluster")
+ACKNOWLEDGEMENT_NOTE = re.compile(r"(?<= acknowledged): “")
+RECORDED_ROOTS = re.compile(r"Recorded( now)?:")
+CHILD_TOTAL = re.compile(r", [\d,]+ in all")
+ABOUT_ALL_CLIENTS = re.compile(r"owns? ephemeral znodes|sessions open: the last request")
+NOTHING_SENT_OR_SILENCED = ("not tried", "nothing sent yet", "Nothing has been sent yet.", "No silences.")
 REDUCED_ROW = Markup('<article class="{classes}">{state}<h3 class="cluster__name">{labels}</h3></article>')
 
 
-def redact_snapshot(share: ShareLink, name_by_label: Mapping[str, str]) -> Markup:
-    """Return a link's snapshot without hidden elements, clusters outside its filter, and the database's location."""
-    page = parse_snapshot(share.content)
-    url = URL(share.address, encoded=True)
-    is_filtered_overview = url.path == "/" and _was_filtered_after_rendering(page)
+def redact_snapshot(
+    html: str, shared: SharedPage, name_by_label: Mapping[str, str], other_routes: Collection[str]
+) -> Markup:
+    """Return a snapshot without hidden elements, anything outside its filter, and the database's location.
 
-    for element in page.walk():
-        if "hidden" in element.attributes:
-            element.remove()
+    `other_routes` are the alert routes of the clusters that its URL leaves out.
+    """
+    if html.startswith(NEW_SNAPSHOT_MARK):
+        return Markup(html.removeprefix(NEW_SNAPSHOT_MARK))  # noqa: S704 - sanitized when the link was made
+
+    page = parse_snapshot(html)
+    _remove_all(element for element in page.walk() if "hidden" in element.attributes)
     _remove_store_errors(page)
-
-    if is_filtered_overview:
-        _remove_empty_groups(page)
-        _remove_totals(page)
-        _remove_events_of_other_clusters(page)
-        for row in page.find_by_class("cluster"):
-            if row.id.startswith("together-"):
-                _reduce_to_matching_members(row, url.query, name_by_label)
-    if url.path == "/timeline" and url.query.get("q"):
-        _remove_comparison_with_other_clusters(page, share.clusters)
-    if url.path.endswith("/clients") and url.query.get("find"):
-        for warning_about_any_client in page.find_by_class("clients__alarm"):
-            warning_about_any_client.remove()
+    _remove_routes(page, other_routes)
+    _apply_filter(page, shared, name_by_label)
     return _to_markup(page)
+
+
+def _apply_filter(page: Element, shared: SharedPage, name_by_label: Mapping[str, str]) -> None:
+    query = shared.request.query
+    path = "/" + query.get("path", "").strip("/")
+    match shared.route:
+        case "/" if query.get("q") or query.get("state"):
+            _redact_overview(page, query, name_by_label)
+        case "/timeline" if query.get("q"):
+            _remove_notes_and_notifications(page)
+            _remove_comparison_with_other_clusters(page)
+        case "/timeline" if shared.scope.clusters:
+            _remove_comparison_with_other_clusters(page)
+        case "/alerts" if shared.scope.clusters:
+            _correct_empty_alert_lists(page)
+        case "/search":
+            _redact_search(page)
+        case "/clusters/{name}/clients" if query.get("find") or query.get("address"):
+            _redact_clients(page)
+        case "/clusters/{name}/changes" | "/clusters/{name}/restore" if path != "/":
+            _redact_recording_notes(page, path)
+        case "/clusters/{name}/apps/{app}":
+            _redact_application(page, path)
+        case "/clusters/{name}/holder":
+            _remove_all(page.find_by_class("children--paths"))
+            _remove_all(note for note in page.find_by_class("soft") if note.text.startswith("Showing the first"))
+        case "/clusters/{name}/znodes" | "/clusters/{name}/znodes/{path}":
+            _cut_off(page.find_by_class("pager"), CHILD_TOTAL)
+
+
+def _remove_all(elements: Iterable[Element]) -> None:
+    for element in elements:
+        element.remove()
+
+
+def _cut_off(elements: Iterable[Element], pattern: re.Pattern[str]) -> None:
+    """Reduce each element that contains the pattern to the text before it."""
+    for element in elements:
+        if match := pattern.search(element.text):
+            element.children = [Markup.escape(element.text[: match.start()])]
 
 
 def _to_markup(element: Element) -> Markup:
@@ -58,19 +100,58 @@ def _remove_store_errors(page: Element) -> None:
             for reason in banner.find_by_class("banner__text"):
                 reason.children = [GENERIC_STORE_ERROR]
 
-    for note in page.find_by_class("banner__text", "changes__note"):
+    for note in page.find_by_class("banner__text", "changes__note", "blank"):
         if RECORDER_STORE_ERROR.search(note.text):
             note.children = [f"Changes can't be stored. {GENERIC_STORE_ERROR}"]
 
 
-def _was_filtered_after_rendering(page: Element) -> bool:
-    """Return whether an overview has hidden rows, or a count such as "3 of 60"."""
-    has_hidden_rows = any("hidden" in row.attributes for row in page.find_by_class(*ROW_CLASSES))
-    return has_hidden_rows or any(" of " in size.text for size in page.find_by_class("part__size"))
+def _remove_routes(page: Element, routes: Collection[str]) -> None:
+    for line in _find_notification_lines(page):
+        words = " ".join(span.text for span in line.find_by_tag("span")).split()
+        if any(route in words for route in routes):
+            line.remove()
+
+    for row in page.find_by_tag("tr"):
+        if any(cell.text in routes for cell in row.find_by_class("deliveries__to")):
+            row.remove()
+
+
+def _find_notification_lines(page: Element) -> list[Element]:
+    lines = page.find_by_class("fact", "sequence__line", "course__line")
+    for steps in page.find_by_class("explanation__steps"):
+        lines += steps.find_by_tag("li")
+    return [line for line in lines if NOTIFICATION.search(line.text)]
+
+
+def _remove_notes_and_notifications(page: Element) -> None:
+    """Remove all of them, because a snapshot doesn't say which incidents also affected a cluster outside its filter."""
+    for acknowledgement in page.find_by_class("on-it"):
+        _remove_all(note for note in acknowledgement.find_by_tag("span") if note.text.startswith(": "))
+    for steps in page.find_by_class("explanation__steps"):
+        _cut_off(steps.find_by_class("soft"), ACKNOWLEDGEMENT_NOTE)
+    _remove_all(_find_notification_lines(page))
+
+
+# The overview
+
+
+def _redact_overview(page: Element, query: Mapping[str, str], name_by_label: Mapping[str, str]) -> None:
+    _remove_empty_groups(page)
+    _remove_totals(page)
+    _remove_events_of_other_clusters(page)
+    _remove_notes_and_notifications(page)
+    _remove_all(page.find_by_class("cluster__acts"))
+
+    if not page.find_by_class(*ROW_CLASSES):
+        for board in page.find_by_class("board"):
+            board.replace_with(fragment("overview/_no_matches.html"))
+    for row in page.find_by_class("cluster"):
+        if row.id.startswith("together-"):
+            _reduce_to_matching_members(row, query, name_by_label)
 
 
 def _remove_empty_groups(page: Element) -> None:
-    for group in page.find_by_tag("tbody") + page.find_by_class("group"):
+    for group in page.find_by_tag("tbody") + page.find_by_class("group", "fleet"):
         if not group.find_by_class(*ROW_CLASSES):
             group.remove()
 
@@ -123,11 +204,50 @@ def _reduce_to_matching_members(row: Element, query: Mapping[str, str], name_by_
     row.replace_with(REDUCED_ROW.format(classes=row.attributes["class"], state=state, labels=heading))
 
 
-def _remove_comparison_with_other_clusters(page: Element, clusters: Collection[str]) -> None:
-    """Remove the paragraphs about the selected outage that name one of the `clusters` that has no lane."""
-    names_with_lane = {lane.id.removeprefix("lanes-row-") for lane in page.find_by_class("lanes__row")}
-    other_names = set(clusters) - names_with_lane
+# Other pages
+
+
+def _remove_comparison_with_other_clusters(page: Element) -> None:
     for explanation in page.find_by_class("explanation"):
-        for paragraph in explanation.find_by_tag("p"):
-            if other_names.intersection(paragraph.text.replace(",", " ").split()):
-                paragraph.remove()
+        _cut_off(explanation.find_by_tag("p"), COMPARISON)
+
+
+def _correct_empty_alert_lists(page: Element) -> None:
+    """Don't claim that there were no deliveries or silences: those that also covered other clusters were left out."""
+    for claim in page.find_by_class("tag", "route__last", "quiet"):
+        if claim.text.strip().startswith(NOTHING_SENT_OR_SILENCED):
+            claim.children = ["None that you can see." if claim.has_class("quiet") else "unknown"]
+
+
+def _redact_search(page: Element) -> None:
+    _remove_all(page.find_by_class("run__all", "commands"))
+    _remove_all(clusters for clusters in page.find_by_class("run__parts") if len(clusters.find_by_tag("li")) > 1)
+
+
+def _redact_clients(page: Element) -> None:
+    _remove_all(page.find_by_class("clients__alarm"))
+    _remove_all(note for note in page.find_by_class("clients__note") if ABOUT_ALL_CLIENTS.search(note.text))
+    for header in page.find_by_class("sheet__head")[:1]:
+        for totals in header.find_by_tag("p"):
+            totals.children = ["filtered by address"]
+
+
+def _redact_recording_notes(page: Element, path: str) -> None:
+    _cut_off(page.find_by_class("blank"), RECORDED_ROOTS)
+    for note in page.find_by_class("changes__note", "blank"):
+        named_paths = [word.rstrip(".,:") for word in note.text.split() if word.startswith("/")]
+        is_within_filter = all(is_within(named, path) or is_within(path, named) for named in named_paths)
+        if note.tag == "p" and not is_within_filter:
+            note.children = ["A note about recording is hidden, because it names other znodes."]
+
+
+def _redact_application(page: Element, path: str) -> None:
+    """Remove the unreadable znodes outside the part that a page shows, such as a single lock."""
+    is_whole_application = bool(page.find_by_class("app__summary"))
+    if is_whole_application:
+        return
+    for section in page.find_by_tag("section"):
+        if section.attributes.get("aria-labelledby") == "unclear-title":
+            for row in section.find_by_tag("li"):
+                if not any(is_within(link.text, path) for link in row.find_by_tag("a")):
+                    row.remove()

@@ -31,6 +31,7 @@ from zkdash.timeline.topics import EVENT_RECORDED
 from zkdash.web.core import ZKDASH, Dashboard, SitePart
 from zkdash.web.core.elements import is_live_update
 from zkdash.web.core.failures import to_failure
+from zkdash.web.core.reader import find_routes_of_clusters
 from zkdash.web.core.visibility import VisibleClusters
 from zkdash.zookeeper import ClusterUnavailable
 from zkdash.zookeeper.topics import CLUSTERS_CHANGED, STATE_CHANGES
@@ -148,9 +149,18 @@ class Sharing(SitePart):
 
 
 async def _read_snapshot(share: ShareLink, access: LinkAccess) -> SharedPageContent:
-    clusters = VisibleClusters(access.page.request.app[ZKDASH], access.creator.permissions)
+    dashboard = access.page.request.app[ZKDASH]
+    clusters = VisibleClusters(dashboard, access.creator.permissions)
     name_by_label = {clusters.label(name): name for name in share.clusters}
-    content = await asyncio.to_thread(redact_snapshot, share, name_by_label)
+
+    other_routes: set[str] = set()
+    if access.page.scope.clusters:
+        own_routes = find_routes_of_clusters(dashboard, access.page.scope.clusters)
+        other_routes = {route.name for route in dashboard.config.alerts} - own_routes
+
+    content = await asyncio.to_thread(
+        redact_snapshot, share.content, access.page, name_by_label=name_by_label, other_routes=other_routes
+    )
     return SharedPageContent(Markup.escape(share.title), content)
 
 

@@ -277,7 +277,7 @@ def restoring_script(dash: ZkDashProcess, way: str) -> str:
 
 def run_script(text: str, way: str, folder: Path, *, acl: bool = True) -> subprocess.CompletedProcess[str]:
     """Run a script. `acl` is whether to set an ACL for the znodes that it creates."""
-    environment = os.environ | {"PATH": f"/usr/share/zookeeper/bin:{os.environ['PATH']}"}
+    environment = os.environ | {"PATH": f"/usr/share/zookeeper/bin:{os.environ['PATH']}", "LC_ALL": "C"}
     environment["CLIENT_JVMFLAGS"] = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC"  # for a quicker start of zkCli.sh
     if acl:
         text = text.replace("ACL = None", "ACL = [*OPEN_ACL_UNSAFE, make_digest_acl('me', 'secret', read=True)]")
@@ -293,7 +293,7 @@ def test_a_deleted_subtree_is_restored_by_either_script_unless_it_exists(
 ) -> None:
     client.create("/config/tree", b"password=sesame")
     client.create("/config/tree/a", b'{"it\'s": 1}\n')
-    client.create("/config/tree/b", b"b")
+    client.create("/config/tree/b", "größe".encode())
     until_changes(dash, 3)
     client.set("/config/old", b"new")
     client.delete("/config/tree", recursive=True)
@@ -316,7 +316,7 @@ def check_restoring(script: str, way: str, client: KazooClient, folder: Path) ->
     assert "/config/tree was created without data: set it yourself" in done.stderr
     assert client.get("/config/tree")[0] == b""
     assert client.get("/config/tree/a")[0] == b'{"it\'s": 1}\n'
-    assert client.get("/config/tree/b")[0] == b"b"
+    assert client.get("/config/tree/b")[0] == "größe".encode()
     assert client.get("/config/old")[0] == b"new"
     assert {one.id.scheme for one in client.get_acls("/config/tree/b")[0]} == {"world", "digest"}
     client.delete("/config/tree", recursive=True)

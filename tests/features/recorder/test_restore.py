@@ -132,6 +132,7 @@ def test_commands_undo_a_change_unless_it_has_changed_since() -> None:
         f"""{kazoo}zk.set('/base/a', b"it's", version=2)""",
     ]
     assert undo(gone(3, "/a"), change(1, "/a", b"\xff")) == [f"{kazoo}zk.create('/base/a', b'\\xff')"]
+    assert undo(gone(3, "/a"), change(1, "/a", "ü".encode())) == [f"{kazoo}zk.create('/base/a', b'\\xc3\\xbc')"]
     assert undo(change(1, "/a", operation=Operation.CREATE), None)[0] == "zkCli.sh -server zk1:2181 delete -v 1 /base/a"
     for unknown in (
         None,

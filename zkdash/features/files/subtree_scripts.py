@@ -13,6 +13,7 @@ from zkdash.features.recorder.restore import (
     CONTROL_CHARACTERS,
     MAX_TRANSACTION_BYTES,
     OPERATION_BYTES,
+    prepend_locale_check,
     to_shell_argument,
 )
 
@@ -111,20 +112,6 @@ has_data() {{
   esac
 }}
 
-# Java decodes arguments by the locale. Unless that is UTF-8, it corrupts data, and rejects this path as invalid.
-choose_utf8_locale() {{
-  for locale in C.UTF-8 en_US.UTF-8 "$LC_ALL"; do
-    export LC_ALL="$locale"
-    output=$(zkCli.sh -server "$servers" stat /zookeeper/€ 2>&1 </dev/null) || true
-    case $output in
-      *"Node does not exist: /zookeeper/€"*) return 0 ;;
-    esac
-  done
-  printf '%s\\n' "$output" >&2
-  echo 'Nothing was changed: zkCli.sh cannot connect, or has no UTF-8 locale. Fix that, or use restore.py.' >&2
-  exit 1
-}}
-
 skip() {{
   printf '%s was not restored, because zkCli.sh cannot write its name or data: use restore.py.\\n' "$1" >&2
   status=1
@@ -159,8 +146,7 @@ def build_shell_script(znodes: Sequence[WantedZnode], servers: str) -> str:
     calls = []
     for znode in znodes:
         calls += _format_shell_calls(znode, is_parent=znode.path in parents)
-    if not all(call.isascii() for call in calls):
-        calls.insert(0, "choose_utf8_locale")
+    calls = prepend_locale_check(calls, servers)
     return "\n".join([SHELL_PROGRAM, f"servers={shlex.quote(servers)}", *calls, 'exit "$status"', ""])
 
 

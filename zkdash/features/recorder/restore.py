@@ -279,8 +279,8 @@ def _fits_in_command(znode: ZnodeDifference) -> bool:
 def _append_data_argument(commands: Iterable[ShellCommand], value: bytes) -> Iterator[ShellCommand]:
     """Yield the commands with the value as their last argument, if zkCli.sh can write it."""
     argument = to_shell_argument(value)
-    if argument is None:
-        return  # zkCli.sh can't write this value
+    if argument is None or not argument.isascii():
+        return  # zkCli.sh can't write this value, or corrupts it unless the locale is UTF-8
     for command in commands:
         yield from keep_if_safe_to_paste(replace(command, text=f"{command.text} {argument}"))
 
@@ -299,16 +299,40 @@ def build_shell_script(znodes: Sequence[ZnodeDifference], servers: str, chroot: 
             f': "${{ACL:?{CHOOSE_ACL}, such as ACL=world:anyone:cdrwa, which lets everybody read and write them}}"',
         ]
 
+    commands = []
     reminders = []
     for znode in znodes:
         plan = _plan_shell_command(znode)
         if plan.skip_reason:
-            lines.append(_format_skip_comment(znode, plan.skip_reason))
+            commands.append(_format_skip_comment(znode, plan.skip_reason))
         else:
-            lines.append(_format_shell_command(znode, plan.data_argument, servers, chroot))
+            commands.append(_format_shell_command(znode, plan.data_argument, servers, chroot))
         if reminder := _describe_remaining_work(znode, plan.skip_reason, plan.no_data_reason):
             reminders.append(f"echo {shlex.quote(reminder)} >&2")
-    return "\n".join([*lines, *reminders]) + "\n"
+    return "\n".join([*lines, *prepend_locale_check(commands, servers), *reminders]) + "\n"
+
+
+LOCALE_FUNCTION = """\
+# Java decodes arguments by the locale. Unless that is UTF-8, it corrupts data, and rejects this path as invalid.
+choose_utf8_locale() {
+  for locale in C.UTF-8 en_US.UTF-8 "$LC_ALL"; do
+    export LC_ALL="$locale"
+    output=$(zkCli.sh -server "$1" stat /zookeeper/€ 2>&1 </dev/null) || true
+    case $output in
+      *"Node does not exist: /zookeeper/€"*) return 0 ;;
+    esac
+  done
+  printf '%s\\n' "$output" >&2
+  echo 'Nothing was changed: zkCli.sh cannot connect, or has no UTF-8 locale. Fix that, or use the Python script.' >&2
+  exit 1
+}"""
+
+
+def prepend_locale_check(commands: list[str], servers: str) -> list[str]:
+    """Return the lines of a script, after those that choose a UTF-8 locale if zkCli.sh needs one for them."""
+    if all(command.isascii() for command in commands):
+        return commands
+    return [LOCALE_FUNCTION, f"choose_utf8_locale {shlex.quote(servers)}", *commands]
 
 
 @dataclass(frozen=True, slots=True)

@@ -142,14 +142,18 @@ def read_version(server: ZooKeeperServer) -> tuple[int, ...]:
 
 @contextlib.contextmanager
 def connect(hosts: str) -> Iterator[KazooClient]:
-    """Yield a client that may read and write everything in a recording."""
+    """Yield a client that may read and write everything in a recording.
+
+    ZooKeeper 3.8.0 sometimes holds a response back until the next request (ZOOKEEPER-4537). The session's timeout
+    decides how soon the client's ping or next connection ends that.
+    """
     client = KazooClient(
         hosts,
-        timeout=SESSION_TIMEOUT_S,
+        timeout=patience_s(),
         auth_data=[("digest", ":".join(USER))],
         connection_retry={"max_tries": -1, "max_delay": 0.2},
     )
-    client.start(patience_s())
+    client.start(2 * patience_s())
     try:
         yield client
     finally:

@@ -127,7 +127,9 @@ async def test_missing_header_is_shown_to_admins_while_there_are_denials(tmp_pat
         assert NOTICE not in await site.text("/", headers=root)
 
 
-@pytest.mark.parametrize("header", ["", ",", "(null)", "-", "[]", "<no value>", "{http.auth.user.groups}"])
+@pytest.mark.parametrize(
+    "header", ["", ",", "(null)", "-", "[]", "<no value>", "{http.auth.user.groups}", "$groups", "%{groups}e"]
+)
 async def test_header_without_a_name_counts_as_missing(
     tmp_path: Path, caplog: pytest.LogCaptureFixture, header: str
 ) -> None:

@@ -22,7 +22,9 @@ _LIST_ITEM = re.compile(
     re.VERBOSE | re.DOTALL,
 )
 """The text up to the next comma that is neither quoted nor escaped."""
-_PLACEHOLDER = re.compile(r"\W*(?:null|nil|none|undefined|no value)\W*|\W*|\{http\..*\}", re.IGNORECASE)
+_PLACEHOLDER = re.compile(
+    r"\W*(?:null|nil|none|undefined|no value)\W*|\W*|\{http\..*\}|\$\w+|[$%]\{.*\}\w?", re.IGNORECASE
+)
 """What proxies send for a variable that isn't set, such as Apache's (null) or Caddy's name of the variable."""
 
 

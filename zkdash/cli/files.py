@@ -13,7 +13,8 @@ from zkdash.cli.program import EXIT_FAILED, Parser, say
 from zkdash.common import StartError
 
 if TYPE_CHECKING:
-    from zkdash.features.files.check import CheckedFolder
+    from zkdash.features.files.check import CheckResult
+    from zkdash.features.files.folders import ServerFiles
     from zkdash.features.files.releases import Releases
 
 EXIT_NOT_CHECKED = 3
@@ -102,41 +103,24 @@ def _parse_jute_maxbuffer(text: str) -> int:
 
 def _run_check(options: argparse.Namespace) -> int:
     from zkdash.features.files import report
+    from zkdash.features.files.check import check_files, check_folder
+    from zkdash.features.files.limits import run_in_worker
     from zkdash.features.files.plan import make_plan
 
     log_folders = options.logs or [None] * len(options.folders)
     if len(log_folders) != len(options.folders):
         parser().error("give --logs once for each folder, in the same order")
 
-    folders = [
-        _check_folder(folder, log_folder, options)
-        for folder, log_folder in zip(options.folders, log_folders, strict=True)
-    ]
+    def check(files: ServerFiles) -> CheckResult:
+        return run_in_worker(check_files, files, options.zookeeper, options.jute_maxbuffer)
+
+    folders = [check_folder(path, logs, check) for path, logs in zip(options.folders, log_folders, strict=True)]
     plan = make_plan(report.drop_log_folders(folders))
     say(json.dumps(report.to_json(plan), indent=2) if options.json else report.format_report(plan))
 
     if any(folder.result is None for folder in plan.folders):
         return EXIT_NOT_CHECKED
     return 0 if plan.is_all_clear else EXIT_FAILED
-
-
-def _check_folder(folder: Path, log_folder: Path | None, options: argparse.Namespace) -> CheckedFolder:
-    from zkdash.features.files.check import CheckedFolder, check_files
-    from zkdash.features.files.errors import FileError, NoFiles
-    from zkdash.features.files.folders import find_server_files, is_snapshot_among_logs, refuse_moved_files
-    from zkdash.features.files.limits import run_in_worker
-
-    if is_snapshot_among_logs(folder):
-        folder = folder.parent  # a server would read all of it
-    try:
-        files = find_server_files(folder, log_folder)
-        if files.path != folder:
-            refuse_moved_files(files.folder)
-        return CheckedFolder(
-            folder, result=run_in_worker(check_files, files, options.zookeeper, options.jute_maxbuffer)
-        )
-    except FileError as error:
-        return CheckedFolder(folder, error=str(error), has_no_files=isinstance(error, NoFiles))
 
 
 # snapshot

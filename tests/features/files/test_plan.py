@@ -312,7 +312,7 @@ def test_log_under_a_name_that_servers_ignore_is_found(check):
 
     said = check("zk1", "zk2", "zk3")
 
-    assert "On zk1, stop the server, rename old-log to log.100000007, and check again." in said
+    assert "On zk1, with the server stopped, rename old-log to log.100000007." in said
     assert LEADER_REPAIRS not in said
     assert said.endswith("exit 1")
 
@@ -391,3 +391,71 @@ def test_restore_without_logs_warns(check, capsys, options):
     main(["files", "snapshot", "zk1", "--output", "restored", *options])
 
     assert "Warning: This server's files may lack data: it has no logs" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("stale_names", [["zk1"], ["zk1", "zk2"]], ids=str)
+def test_stale_servers_with_a_later_epoch_do_not_get_to_lead(check, stale_names):
+    log = make_log()
+    write(log, *stale_names)
+    log.create("/app/last")
+    write(log, *{"zk2", "zk3"}.difference(stale_names))
+    for name in stale_names:
+        Path(name, "version-2/currentEpoch").write_text("9")
+        Path(name, "version-2/acceptedEpoch").write_text("9")
+
+    said = check("zk1", "zk2", "zk3")
+
+    assert said.count("As the leader, it would erase that data.") == len(stale_names)
+    assert "move the version-2 of zk1 and" in said
+    assert "do nothing" not in said
+    assert said.endswith("exit 1")
+
+
+@pytest.mark.parametrize("place", ["version-2.bak", "version-2/version-2", "old/version-2"])
+def test_misplaced_files_that_go_furthest_are_restored(check, place):
+    log = make_log()
+    write(log, "zk2", "zk3")
+    log.create("/app/last")
+    write(log, "newest")
+    Path("zk1/version-2").mkdir(parents=True)
+    shutil.copytree("newest/version-2", f"zk1/{place}")
+
+    said = check("zk1", "zk2", "zk3")
+
+    assert "zk1  an empty tree" in said
+    assert f"zkdash files snapshot zk1/{place} " in said
+
+
+def test_files_set_aside_are_found_after_the_emptied_server_has_run(check):
+    write(make_log(), "zk1")
+    Path("zk1/version-2").rename("zk1/version-2.old")
+    emptied = MadeUpLog(epoch=1)
+    emptied.close_session()
+    write(emptied, "zk1")
+
+    assert "zkdash files snapshot zk1/version-2.old " in check("zk1")
+
+
+@pytest.mark.parametrize(("epoch", "may_leader_repair"), [(1, False), (5, True)])
+def test_logs_without_a_snapshot_may_be_the_only_copy(check, epoch, may_leader_repair):
+    write(make_emptied_log(epoch), "zk1", "zk2")
+    log = make_log()
+    log.lose(FIRST)
+    log.write_to(Path("zk3"))
+
+    said = check("zk1", "zk2", "zk3")
+
+    warning, _, later_steps = said.partition("zkdash files check BACKUP --logs zk3/version-2")
+    assert "the logs of zk3, up to 0x100000006, may be the only copy" in warning
+    assert (LEADER_REPAIRS in later_steps) == may_leader_repair
+
+
+def test_compressed_log_is_unpacked_and_not_given_up(check):
+    write(make_log(), "zk1")
+    subprocess.run(["gzip", f"zk1/version-2/log.{FIRST:x}"], check=True)
+
+    said = check("zk1")
+
+    assert "unpack log.100000001.gz with gunzip" in said
+    assert "files snapshot" not in said
+    assert "lost" not in said

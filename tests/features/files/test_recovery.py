@@ -177,7 +177,7 @@ def follow(step, ensemble):
     elif found := re.search(r"move the version-2 of (.*) away, and put a copy of that of (\w+)", step):
         replace_files(re.findall(r"zk\d", found[1]), Path(found[2], "version-2"))
     else:
-        assert re.match("Look |Stop all|Start the|Don't start|If .* (are serving|is running)", step), step
+        assert re.match("Look |Stop all|Start the|Don't start|If .* are serving", step), step
 
 
 def recover_and_compare(originals, capsys):

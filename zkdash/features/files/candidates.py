@@ -13,7 +13,7 @@ from zkdash.features.files.archive import Archive
 from zkdash.features.files.check import CheckedFolder, CheckResult, Outcome, check_files
 from zkdash.features.files.contents import Contents
 from zkdash.features.files.errors import FileError
-from zkdash.features.files.folders import ServerFiles, find_server_files
+from zkdash.features.files.folders import ServerFiles, find_server_files, show_path
 from zkdash.features.files.histories import find_lost_paths
 from zkdash.features.files.limits import run_in_worker
 from zkdash.features.files.lookup import open_moment
@@ -33,6 +33,9 @@ class Candidate:
 def find_candidates(folders: list[CheckedFolder]) -> list[Candidate]:
     """Return the trees that no later one includes, the largest first. This may read the files again."""
     results = {folder.name: folder.result for folder in folders if folder.result is not None}
+    for folder in folders:
+        results |= {show_path(result.files.path): result for result in folder.set_aside}
+
     trees = list(_combine_servers(results))
     for name, result in results.items():
         trees += [Candidate(name, result, contents) for contents in result.trees]

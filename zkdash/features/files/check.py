@@ -2,20 +2,29 @@
 
 from __future__ import annotations
 
+import contextlib
 import enum
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 from zkdash.features.files.archive import Archive, Moment
 from zkdash.features.files.contents import Contents, count_contents
-from zkdash.features.files.folders import ServerFiles, show_path
+from zkdash.features.files.errors import DamagedFile, FileError, NoFiles
+from zkdash.features.files.folders import (
+    ServerFiles,
+    are_misplaced,
+    find_server_files,
+    is_snapshot_among_logs,
+    show_path,
+)
 from zkdash.features.files.histories import find_overwritten_moment
 from zkdash.features.files.loading import Loading
 from zkdash.features.files.logs import LOG_HEADER_BYTES, DamageKind
 from zkdash.features.files.progress import TerminalProgress
 from zkdash.features.files.releases import Releases
-from zkdash.features.files.startup import Effect, Finding, predict_startup
-from zkdash.features.files.znodes import DEFAULT_JUTE_MAXBUFFER
+from zkdash.features.files.startup import Effect, Finding, predict_startup, read_epoch
+from zkdash.features.files.znodes import DEFAULT_JUTE_MAXBUFFER, epoch_of
 
 
 class Outcome(enum.StrEnum):
@@ -35,6 +44,8 @@ class CheckResult:
     findings: tuple[Finding, ...]
     releases: Releases
     newest_zxid: int
+    election_epoch: int
+    """In an election, this counts before the zxid."""
     end_is_lost: bool
     loaded: Contents | None
     last_moment: Contents | None
@@ -72,12 +83,17 @@ class CheckResult:
         return [finding for finding in self.findings if finding.effect is not Effect.HARMLESS]
 
     @property
+    def unread_logs(self) -> list[Finding]:
+        """Logs that may be intact, but that neither zkdash nor a server can use as they are."""
+        return [problem for problem in self.problems if problem.kind in ("ignored-log", "compressed-log")]
+
+    @property
     def can_be_repaired(self) -> bool:
         return self.has_everything and all(problem.remedy for problem in self.problems)
 
     def warn_of_losses(self) -> list[str]:
-        losses = [finding.description for finding in self.findings if finding.effect is Effect.LOSES]
-        return [f"This server's files may lack data: {loss}. Run zkdash files check first." for loss in losses]
+        losses = [found for found in self.problems if found.effect is Effect.LOSES or found in self.unread_logs]
+        return [f"This server's files may lack data: {loss.description}. See zkdash files check." for loss in losses]
 
     def describe_start(self) -> str:
         """Say what simply starting the server gives."""
@@ -96,6 +112,8 @@ class CheckedFolder:
     result: CheckResult | None = None
     error: str = ""
     has_no_files: bool = False
+    set_aside: tuple[CheckResult, ...] = ()
+    """Files of an emptied server that it doesn't read, such as version-2.bak."""
 
     @property
     def name(self) -> str:
@@ -108,6 +126,30 @@ class CheckedFolder:
             return self.has_no_files
         loaded = self.result.loaded
         return self.result.outcome is not Outcome.REFUSES and (loaded is None or loaded.is_empty)
+
+
+def check_folder(path: Path, log_folder: Path | None, check: Callable[[ServerFiles], CheckResult]) -> CheckedFolder:
+    """Find and check a server's files. If it was emptied, also check those that were set aside."""
+    if is_snapshot_among_logs(path):
+        path = path.parent  # a server would read all of it
+    try:
+        files = find_server_files(path, log_folder)
+        result = check(files)
+    except FileError as error:
+        return CheckedFolder(path, error=str(error), has_no_files=isinstance(error, NoFiles))
+
+    if are_misplaced(files, path):
+        reason = f"its version-2 has no files, and a server doesn't read {show_path(files.folder)}"
+        return CheckedFolder(path, error=reason, has_no_files=True, set_aside=(result,))
+
+    folder = CheckedFolder(path, result)
+    if not folder.is_empty or files.path.name != "version-2":
+        return folder
+    set_aside = []
+    for copy in sorted(files.folder.parent.glob("version-2?*")):
+        with contextlib.suppress(FileError):  # only its name is like that of a copy
+            set_aside.append(check(find_server_files(copy)))
+    return replace(folder, set_aside=tuple(set_aside))
 
 
 def check_files(files: ServerFiles, releases: Releases | None = None, jute_maxbuffer: int | None = None) -> CheckResult:
@@ -135,6 +177,7 @@ def check_loading(loading: Loading) -> CheckResult:
         findings=tuple(findings),
         releases=loading.releases,
         newest_zxid=newest_zxid,
+        election_epoch=_read_election_epoch(loading),
         end_is_lost=_is_end_lost(archive) or any(finding.kind == "cut-off-log" for finding in findings),
         loaded=_count_if_known(loading.moment),
         last_moment=_count_if_known(loading.last_exact_moment),
@@ -159,6 +202,15 @@ def confirm_with_others(folder: CheckedFolder, others: list[CheckedFolder]) -> C
             notes.append(Finding("no-logs", Effect.HARMLESS, f"it has no logs, but the same tree as {other.name}"))
             return replace(folder, result=replace(result, findings=tuple(notes), loaded=tree, last_moment=tree))
     return folder
+
+
+def _read_election_epoch(loading: Loading) -> int:
+    files = loading.archive.files
+    stored_epoch = None
+    if not files.is_lone_snapshot:
+        with contextlib.suppress(DamagedFile):  # a finding of its own
+            stored_epoch = read_epoch(files.folder, "currentEpoch")
+    return max(stored_epoch or 0, epoch_of(loading.last_zxid))
 
 
 def _count_if_known(moment: Moment | None) -> Contents | None:

@@ -169,14 +169,17 @@ def _belongs_to_server(log_folder: Path, snapshot_folder: Path, top: Path) -> bo
     return _USUAL_NAME_PARTS.sub("", log_folder.parent.name) in own_name
 
 
-def refuse_moved_files(folder: Path) -> None:
-    """Raise NoFiles for version-2.bak in a dataDir, whose server would start with an empty tree."""
-    is_in_data_folder = (folder.parent / "version-2").is_dir() or (folder.parent / "myid").is_file()
-    if is_in_data_folder and folder.name != "version-2":
-        raise NoFiles(
-            f"{show_path(folder.parent)} has no files in version-2, and a server doesn't read {show_path(folder)}. "
-            "To use those files, name that directory"
-        )
+def are_misplaced(files: ServerFiles, top: Path) -> bool:
+    """Return whether files were found where a server doesn't look, as in version-2.bak or version-2/version-2."""
+    if files.path == top:
+        return False
+    if "version-2" in (top.name, *files.folder.relative_to(top).parent.parts):
+        return True
+    if files.folder.name != "version-2" and (files.folder.parent / "myid").is_file():
+        return True
+
+    expected = [folder for folder in (top / "version-2", files.folder.parent / "version-2") if folder.is_dir()]
+    return bool(files.snapshots) and any(folder not in (files.folder, files.log_folder) for folder in expected)
 
 
 def _choose_only(folders: list[Path]) -> Path | None:

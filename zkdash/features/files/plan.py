@@ -45,9 +45,30 @@ class Plan:
         return [folder.name for folder in self.folders if folder.is_empty]
 
     @property
+    def lagging_names(self) -> list[str]:
+        """The servers that would load another tree than the best."""
+        if self.best is None:
+            return []
+        digest = self.best.contents.digest
+        return [name for name, result in self.results.items() if result.loaded and result.loaded.digest != digest]
+
+    @property
+    def stale_winner_names(self) -> list[str]:
+        """The lagging servers that would win an election against those with the best tree."""
+        epochs = {name: result.election_epoch for name, result in self.results.items() if result.loaded}
+        best_epochs = [epoch for name, epoch in epochs.items() if name not in self.lagging_names]
+        return [name for name in self.lagging_names if best_epochs and epochs[name] > max(best_epochs)]
+
+    @property
+    def has_later_traces(self) -> bool:
+        """Whether any files show transactions after the best tree."""
+        best = self.best
+        return best is not None and any(result.newest_zxid > best.contents.zxid for result in self.results.values())
+
+    @property
     def intact_names(self) -> list[str]:
         complete_names = [name for name, result in self.results.items() if result.outcome is Outcome.COMPLETE]
-        return [name for name in complete_names if name not in self.emptied_names]
+        return [name for name in complete_names if name not in self.emptied_names + self.stale_winner_names]
 
     @property
     def damaged_names(self) -> list[str]:
@@ -64,14 +85,12 @@ class Plan:
         best = self.best
         if best is None or best.name not in self.results or self._is_majority(self.emptied_names):
             return True
-        if any(result.newest_zxid > best.contents.zxid for result in self.results.values()):
-            return True
-        return not best.result.can_be_repaired
+        return self.has_later_traces or not best.result.can_be_repaired
 
     @property
     def leads_to_running_servers(self) -> bool:
         """False if the files must be checked again, or are too damaged to give anything but an empty tree."""
-        if self._advise_renaming_logs():
+        if any(result.unread_logs for result in self.results.values()):
             return False
         return self.has_data or not self.needs_restore
 
@@ -80,13 +99,13 @@ class Plan:
 
     def list_steps(self) -> list[str]:
         """Return what to do; nothing if the servers can simply be started."""
-        if self.is_all_clear and not self._can_lagging_servers_form_quorum():
+        if self.is_all_clear and not self._is_majority(self.lagging_names):
             return []
 
-        if renamings := self._advise_renaming_logs():
-            return [*self._advise_copy(), *renamings]
+        if remedies := self._advise_on_unread_logs():
+            return [*self._advise_copy(), *remedies, "Check again before you start any server."]
 
-        steps = [*self._advise_copy(), *self._ask_for_other_files()]
+        steps = [*self._advise_copy(), *self._ask_for_other_files(), *self._warn_of_logs_without_tree()]
         if not self.leads_to_running_servers:
             return [*steps, "Don't start a server from these files: zkdash can recover none of your znodes from them."]
 
@@ -97,13 +116,6 @@ class Plan:
             return [*steps, _advise_restore(self.best)]
         return [*steps, *self._advise_repair(self.best)]
 
-    def _can_lagging_servers_form_quorum(self) -> bool:
-        if self.best is None:
-            return False
-        digest = self.best.contents.digest
-        lagging = [name for name, result in self.results.items() if result.loaded and result.loaded.digest != digest]
-        return self._is_majority(lagging)
-
     def _advise_copy(self) -> list[str]:
         commands = []
         for result in self.results.values():
@@ -112,12 +124,10 @@ class Plan:
                 commands.append(f"cp -a {quote(folder.resolve())} {quote(copy)}")
         return [NEXT_LINE.join(["Copy the files before you change anything:", *commands])] if commands else []
 
-    def _advise_renaming_logs(self) -> list[str]:
-        """Logs that zkdash hasn't read may change which files are best."""
+    def _advise_on_unread_logs(self) -> list[str]:
         steps = []
         for name, result in self.results.items():
-            ignored_logs = [problem for problem in result.problems if problem.kind == "ignored-log"]
-            steps += [f"On {name}, stop the server, {problem.remedy}." for problem in ignored_logs]
+            steps += [f"On {name}, with the server stopped, {log.remedy}." for log in result.unread_logs]
         return steps
 
     def _ask_for_other_files(self) -> list[str]:
@@ -136,8 +146,22 @@ class Plan:
                 "Look for dataLogDir in zoo.cfg. If there are logs in it, check again with --logs instead. "
                 "If you have just restored the ensemble, connect one client, so that it writes logs, and check again."
             )
-        if not any(candidate.result.has_everything for candidate in self.candidates):
+        if self.has_later_traces or not any(candidate.result.has_everything for candidate in self.candidates):
             steps.append("Look for the missing transactions in other copies, or a backup: they may go further.")
+        return steps
+
+    def _warn_of_logs_without_tree(self) -> list[str]:
+        """Such logs can't be compared with the other servers, which may have been emptied."""
+        steps = []
+        for name, result in self.results.items():
+            has_tree = any(not tree.is_unused for tree in result.trees)
+            is_reached = any(candidate.contents.zxid == result.newest_zxid for candidate in self.candidates)
+            if result.files.logs and not (result.has_everything or has_tree or is_reached):
+                steps.append(
+                    f"Look at the number of znodes above. If you expect more, stop here: the logs of {name}, "
+                    f"up to {result.newest_zxid:#x}, may be the only copy of your data. They need an older snapshot:"
+                    f"{NEXT_LINE}zkdash files check BACKUP --logs {quote(result.files.log_folder)}"
+                )
         return steps
 
     def _advise_for_running_quorum(self) -> list[str]:
@@ -145,13 +169,13 @@ class Plan:
         if not self._is_majority(self.intact_names):
             return []
         if self.is_all_clear:
-            return ["If the ensemble is running, do nothing: its files were only read at different times."]
+            return ["If all these servers are serving, do nothing: their files were only read at different times."]
         if not self.damaged_names:
             return []
 
         condition = f"If {listed(self.intact_names)} are serving"
         damaged = listed(self.damaged_names)
-        if self.best is None or self.best.name not in self.intact_names:
+        if self.best is None or self.best.name not in self.intact_names or self.has_later_traces:
             return [f"{condition}, keep {damaged} stopped, and check their current files: they may have caught up."]
         return [
             f"{condition} with these files, let their leader repair {damaged}. One server at a time: stop it, move its "

@@ -107,6 +107,8 @@ def _recommend(plan: Plan) -> list[str]:
         return []
     if not plan.list_steps() and len(plan.results) == len(plan.folders):
         return [f"No server needs repair. Use the files of {plan.best.name} if you need a copy."]
+    if plan.has_later_traces and plan.best.contents.is_exact:
+        return [f"The files of {plan.best.name} give the latest tree, but later transactions are missing from it."]
     if plan.best.name in plan.intact_names:
         return [f"Use the files of {plan.best.name}."]
     return [f"The files of {plan.best.name} go furthest, but don't use them as they are: follow the steps below."]
@@ -116,8 +118,10 @@ def _compare_with_best(folder: CheckedFolder, plan: Plan) -> list[str]:
     """Say so if files have less than others, which they can't show by themselves."""
     if folder.name in plan.emptied_names:
         return ["It would start with an empty tree. If it was emptied, it has a different history than the others."]
-    if plan.best is None or folder.result is None or not folder.result.trees:
+    if plan.best is None or folder.result is None or not folder.result.trees or folder.result.unread_logs:
         return []
+    if folder.name in plan.stale_winner_names:
+        return [f"It lacks data of {plan.best.name}, but has a later epoch. As the leader, it would erase that data."]
 
     own_zxid = max(tree.zxid for tree in folder.result.trees)
     if own_zxid >= plan.best.contents.zxid:
@@ -142,7 +146,7 @@ def _describe_result(plan: Plan) -> list[str]:
         exact = option.result.last_moment
         if not option.contents.is_exact and exact is not None and not exact.is_empty:
             znodes = count(exact.znode_count, "znode")
-            lines.append(f"    Its last exact moment is older, and has {znodes}. For that, use --at {exact.zxid:#x}.")
+            lines.append(f"    Its last exact moment has {znodes}. For that, use --at {exact.zxid:#x}.")
     if plan.needs_restore:
         lines.append("  Unlike simply starting, a restore ends all sessions, so that clients notice it.")
     return lines
@@ -197,6 +201,8 @@ def _count_transactions(zxid: int, last_zxid: int) -> str:
 
 def _describe_loss(result: CheckResult, finding: Finding) -> str:
     moment = result.last_moment
+    if result.unread_logs:
+        return "zkdash can't tell yet how far its files go."
     if moment is None:
         return "No moment in these files is exact."
     if moment.is_unused and not result.has_everything:
@@ -204,7 +210,7 @@ def _describe_loss(result: CheckResult, finding: Finding) -> str:
     if result.has_everything and finding.kind in ("empty-log", "wrong-log-header") and finding.remedy:
         return "Nothing is lost without it."
     if result.has_everything:
-        return "Nothing is lost."
+        return "Nothing is lost." if finding.effect is Effect.REFUSES else "Its files also have an exact last moment."
     if moment.zxid >= result.newest_zxid:
         return f"The files are exact up to {_describe_moment(moment)}; what came later is lost."
 
@@ -228,6 +234,8 @@ def _list_details(result: CheckResult | None) -> list[str]:
     if any(finding.kind == "oversized" for finding in result.findings):
         details.append("If its jute.maxbuffer is already raised, name the value with --jute-maxbuffer.")
     details += _describe_folders(result)
+    if result.files.folder.resolve().name != "version-2" and (result.files.folder / "myid").exists():
+        details.append("Before you start a server, move these files into version-2: it doesn't read them beside myid.")
 
     if result.last_moment is not None and result.last_moment.may_be_uncommitted:
         details.append("Its last transactions may never have been committed: a log doesn't say which ones were.")

@@ -37,6 +37,7 @@ from zkdash.features.files.znodes import DEFAULT_JUTE_MAXBUFFER, RESTORE_EPOCH_M
 
 MAX_EPOCH_BYTES = 64
 EXTRA_FIELD_BYTES_IN_3_4 = 1024
+DECOMPRESSORS = {".gz": "gunzip", ".bz2": "bunzip2", ".xz": "unxz", ".zst": "unzstd --rm"}
 
 
 class Effect(enum.StrEnum):
@@ -67,6 +68,8 @@ def predict_startup(loading: Loading) -> list[Finding]:
     """Return what is wrong with the files that a server loads."""
     files = loading.archive.files
     findings = list(_check_folders(files))
+    if compressed_logs := list(_check_compressed_logs(loading)):
+        return findings + compressed_logs  # without their transactions, the rest would only look damaged
 
     for file, damage in loading.damaged_snapshots.items():
         findings.append(
@@ -378,6 +381,19 @@ class _Replay:
         return skipped_epochs >= RESTORE_EPOCH_MARGIN and not (self._archive.files.folder / "currentEpoch").exists()
 
 
+def _check_compressed_logs(loading: Loading) -> Iterator[Finding]:
+    """Find logs that the server needs, and that somebody has compressed, as on a full disk."""
+    logs = loading.archive.logs
+    first_needed_zxid = max((log.file.zxid for log in logs if log.file.zxid <= loading.first_zxid), default=0)
+    readable_zxids = {log.file.zxid for log in logs if log.positions}
+    for file in loading.archive.files.logs:
+        program = DECOMPRESSORS.get(file.path.suffix)
+        if program and file.zxid >= first_needed_zxid and file.zxid not in readable_zxids:
+            effect = Effect.REFUSES if loading.reads_name(file) else Effect.LOSES
+            remedy = f"unpack {file.name} with {program}"
+            yield Finding("compressed-log", effect, f"{file.name} is compressed", file.name, remedy=remedy)
+
+
 def _check_ignored_logs(files: ServerFiles, last_zxid: int) -> Iterator[Finding]:
     """Find later transactions under a name such as old-log.1f4."""
     for path in sorted(set(files.log_folder.iterdir()) - {log.path for log in files.logs}):
@@ -386,7 +402,7 @@ def _check_ignored_logs(files: ServerFiles, last_zxid: int) -> Iterator[Finding]
             continue
         name = escape_invisible(path.name)
         description = f"{name} has later transactions, but the server ignores a log with this name"
-        remedy = f"rename {name} to log.{zxid:x}, and check again"
+        remedy = f"rename {name} to log.{zxid:x}"
         yield Finding("ignored-log", Effect.LOSES, description, name, remedy=remedy)
 
 

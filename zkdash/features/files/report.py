@@ -12,6 +12,7 @@ from zkdash.features.files.contents import Contents
 from zkdash.features.files.folders import show_path
 from zkdash.features.files.plan import Plan
 from zkdash.features.files.startup import Effect, Finding
+from zkdash.features.files.steps import list_steps
 from zkdash.features.files.times import format_transaction
 from zkdash.features.files.znodes import epoch_of
 
@@ -45,7 +46,7 @@ def format_report(plan: Plan) -> str:
     if details:
         lines += ["", *details]
 
-    if steps := plan.list_steps():
+    if steps := list_steps(plan):
         lines += ["", "Before, if you simply start:"]
         lines += [f"  {folder.name:{width}}  {_describe_start(folder)}" for folder in plan.folders]
         if len(plan.folders) > 1:
@@ -61,7 +62,7 @@ def to_json(plan: Plan) -> dict[str, Any]:
         "servers": [_folder_to_json(folder) for folder in plan.folders],
         "best": plan.best.name if plan.best is not None and plan.leads_to_running_servers else None,
         "options": [{"folder": option.name, **_moment_to_json(option.contents)} for option in plan.candidates],
-        "steps": plan.list_steps(),
+        "steps": list_steps(plan),
     }
 
 
@@ -105,7 +106,7 @@ def _recommend(plan: Plan) -> list[str]:
         return [f"These files have {cause}, and none of them has everything. Choose one below."]
     if plan.best is None or len(plan.folders) == 1:
         return []
-    if not plan.list_steps() and len(plan.results) == len(plan.folders):
+    if not list_steps(plan) and len(plan.results) == len(plan.folders):
         return [f"No server needs repair. Use the files of {plan.best.name} if you need a copy."]
     if plan.has_later_traces and plan.best.contents.is_exact:
         return [f"The files of {plan.best.name} give the latest tree, but later transactions are missing from it."]

@@ -108,7 +108,7 @@ def _recommend(plan: Plan) -> list[str]:
         return []
     if not list_steps(plan) and len(plan.results) == len(plan.folders):
         return [f"No server needs repair. Use the files of {plan.best.name} if you need a copy."]
-    if plan.has_later_traces and plan.best.contents.is_exact:
+    if plan.best.name in plan.intact_names and plan.has_later_traces:
         return [f"The files of {plan.best.name} give the latest tree, but later transactions are missing from it."]
     if plan.best.name in plan.intact_names:
         return [f"Use the files of {plan.best.name}."]

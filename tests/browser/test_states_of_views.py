@@ -365,7 +365,7 @@ VIEWS = {
         first=("/alerts/deliveries", "Nothing has been sent yet."),
         connecting="a first try to connect is no incident",
         empty=("/alerts/deliveries?state=sent", "No matches."),
-        partly=("/alerts/deliveries", "Nothing has been sent yet."),
+        partly=("/alerts/deliveries", "No deliveries that you can see."),
         lost=("/alerts/deliveries", "firing: gone"),
         large=PAGED,
         error=("/alerts/deliveries?state=zzz", "The parameter state can't be “zzz”"),

@@ -34,7 +34,7 @@ def fill(server: ZooKeeperServer, dash: ZkDashProcess) -> None:
     with kazoo_client(server.address) as client:
         for created in [client.create_async(f"/znode-{number}") for number in range(200)]:
             created.get()
-    dash.wait_for(lambda: znodes_seen(dash, server) > 200, patience_s(), "the znodes")
+    dash.wait_for(lambda: znodes_seen(dash, server) == 205, patience_s(), "these znodes and its own five")
 
 
 def znodes_seen(dash: ZkDashProcess, server: ZooKeeperServer) -> float:

@@ -28,6 +28,8 @@ MAX_VIEWS_LISTED = 500
 MAX_VIEWS_PER_OWNER = 200
 """The maximum number of saved views per person, and for the team."""
 MAX_LINKS_LISTED = 500
+CURRENT_EDITION = 2
+"""Increase it when a shared page starts to show more, because existing links must not. Versions up to 1.2 made 1."""
 REVOKED_BY_UPGRADE = "zkdash"
 """The value of `revoked_by` in the links that the upgrade to 1.0.0 revoked."""
 URL_WITH_ZNODE_DATA = re.compile(r"/clusters/[^/]+/(znodes|changes|restore)|/(search|compare)")
@@ -116,6 +118,7 @@ class ShareLink:
     opened: int
     opened_at: int | None
     title_follows_outage: bool | None = None
+    edition: int = CURRENT_EDITION
 
     @property
     def has_live_title(self) -> bool:
@@ -220,6 +223,7 @@ class ShareLinks:
             "masking": hash_masking_rules(draft.masking),
             "revoked_by": "",
             "opened": 0,
+            "edition": CURRENT_EDITION,
         }
         return await self._store.write(insert_one, schema.shares, row), token
 

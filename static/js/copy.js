@@ -1,6 +1,7 @@
 // [data-copy]: copies the attribute's text on click and confirms it. [data-copy-url] copies it as an absolute URL,
 // [data-copy-from] copies the text found at that URL.
 import { announce } from "./lib/dom.js";
+import { request } from "./lib/request.js";
 
 const CONFIRMATION_MS = 1500;
 
@@ -12,14 +13,15 @@ document.addEventListener("click", async (event) => {
   const isCopied = text !== null && await copyText(text);
 
   button.dataset.local = isCopied ? "copied" : "failed";
-  announce(isCopied ? "Copied" : "The browser did not allow copying");
+  if (text === null) announce("The text couldn't be loaded");
+  else announce(isCopied ? "Copied" : "The browser did not allow copying");
   setTimeout(() => { delete button.dataset.local; }, CONFIRMATION_MS);
 });
 
 async function getTextToCopy({ copy, copyUrl, copyFrom }) {
   if (!copyFrom) return copy ?? new URL(copyUrl, location.href).href;
 
-  const response = await fetch(copyFrom);
+  const response = await request(copyFrom);
   if (!response.ok) throw new Error(response.statusText);
   return response.text();
 }

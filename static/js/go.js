@@ -111,9 +111,10 @@ document.addEventListener("htmx:after:swap", () => {
 });
 
 for (const failure of ["htmx:error", "htmx:response:error"]) {
-  input.addEventListener(failure, () => {
+  input.addEventListener(failure, ({ detail: { error } }) => {
     isEnterPending = false;
     hits.replaceChildren();
     hits.dataset.local = "failed";
+    hits.dataset.reason = error?.name === "NoResponse" ? error.message : "The search failed.";
   });
 }

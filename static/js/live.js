@@ -1,4 +1,5 @@
 // Keeps the websockets of a page connected, and shows whether the page is live or how old it is.
+import "./background.js";
 import { lastMessageAt } from "./lib/clock.js";
 import { announce, setText } from "./lib/dom.js";
 import { Feed } from "./lib/feed.js";
@@ -26,6 +27,7 @@ function getFeed(socket) {
 
 function assessFeed(feed) {
   if (feed.needsReload) return { state: "late", text: "not live: reload this page" };
+  if (feed.needsSignIn) return { state: "gone", text: "not live: sign in again" };
 
   const isOpen = feed.socket === "open";
   if (!isOpen && feed.offlineMs >= GRACE_MS) {

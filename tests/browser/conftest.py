@@ -191,7 +191,7 @@ def _violation(page: Page, message: ConsoleMessage) -> list[str]:
     # Browsers report these for an unreachable server, or for a response such as 404.
     harmless = (
         *("Failed to load resource", "WebSocket connection to"),
-        *("htmx: htmx:error: Failed to fetch", "htmx: htmx:error: timeout", "htmx: htmx:ws:error"),
+        *("htmx: htmx:error: zkdash isn't responding", "htmx: htmx:ws:error"),
     )
     if message.type not in ("error", "warning") or message.text.startswith(harmless):
         return []

@@ -207,7 +207,8 @@ class Connection(web.RequestHandler):
         if status >= 500:
             return super().handle_error(request, status, exc, message)
         _warn_of_malformed_request(address=request.remote, error=type(exc).__name__)
-        response = web.Response(status=status, text="This request can't be read as HTTP.", headers={"Server": "zkdash"})
+        headers = {"Server": "zkdash", "Zkdash-Response": "1"}
+        response = web.Response(status=status, text="This request can't be read as HTTP.", headers=headers)
         response.force_close()
         return response
 

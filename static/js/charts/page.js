@@ -1,6 +1,7 @@
 // [data-charts]: the charts of a page. Loads those near the viewport, follows the current time, and zooms by changing
 // the URL.
 import { lastMessageAt, now } from "../lib/clock.js";
+import { request } from "../lib/request.js";
 import { Plot } from "./plot.js";
 
 const POINTS_PER_CHART = 600;
@@ -90,7 +91,7 @@ class Charts {
     url.searchParams.set("until", Math.ceil(this.#range.until));
     url.searchParams.set("points", POINTS_PER_CHART);
 
-    const response = await fetch(url, { headers: { Accept: "application/json" } });
+    const response = await request(url, { headers: { Accept: "application/json" } });
     const body = await response.json();
     if (!response.ok) throw new Error(body.detail ?? response.statusText);
     return body;

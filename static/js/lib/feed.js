@@ -1,6 +1,8 @@
 // One websocket of a page: keeps it connected, polls without it, and checks that the page has what zkdash has sent.
 // hx-ws opens it and swaps its messages. docs/contributing/live-pages.md describes them.
 import { setClock } from "./clock.js";
+import { hasTypedText } from "./reload.js";
+import { reportResponse, request } from "./request.js";
 import { findFault, readStamp } from "./stamp.js";
 
 // Three heartbeats.
@@ -20,11 +22,6 @@ const readClocks = () => ({ steady: performance.now(), wall: Date.now() });
 const msSince = ({ steady, wall }) => Math.max(performance.now() - steady, Date.now() - wall);
 const sleep = (ms) => new Promise((resolve) => { setTimeout(resolve, ms); });
 
-function isTyping() {
-  const focused = document.activeElement;
-  return focused?.matches("input, textarea") && focused.value !== focused.defaultValue;
-}
-
 export class Feed {
   /** "connecting", "open" or "closed". */
   socket = "connecting";
@@ -32,6 +29,8 @@ export class Feed {
   hasFailed = false;
   /** Whether the last poll was answered; null before the first. */
   isAnswered = null;
+  /** Whether the last poll failed because the user has to sign in. */
+  needsSignIn = false;
   /** How the page differs from what zkdash has sent. */
   fault = "";
   needsReload = false;
@@ -124,8 +123,9 @@ export class Feed {
     this.#minOffsetMs = Math.min(this.#minOffsetMs, offset);
     if (offset - this.#minOffsetMs > MAX_DELAY_MS) return this.connect();
 
-    Object.assign(this, { socket: "open", hasFailed: false, isAnswered: null });
+    Object.assign(this, { socket: "open", hasFailed: false, isAnswered: null, needsSignIn: false });
     if (heartbeat.whole) {
+      reportResponse();
       this.#isRepairing = false;
       this.#messageCount = heartbeat.messages;
       this.needsReload = false;
@@ -166,7 +166,7 @@ export class Feed {
   #reload() {
     this.needsReload = true;
     // A page that has never worked would reload forever.
-    if (this.#hasWorked && !isTyping()) location.reload();
+    if (this.#hasWorked && !hasTypedText()) location.reload();
   }
 
   async #pollUntilOpen() {
@@ -176,7 +176,8 @@ export class Feed {
     // After a restart, not all pages ask at once.
     await sleep(Math.random() * 500);
     while (this.socket !== "open" && this.#element.isConnected) {
-      await this.#poll();
+      // The user may be signing in in another tab, which each new redirect would disturb.
+      if (!(this.needsSignIn && document.hidden)) await this.#poll();
       // Only after an answer: Firefox delays websockets by up to a minute if many have failed.
       if (this.isAnswered && this.socket === "closed") this.connect();
       this.#onChange();
@@ -187,11 +188,14 @@ export class Feed {
 
   async #poll() {
     const url = this.#element.getAttribute("hx-ws:connect");
-    const response = await fetch(url, { signal: AbortSignal.timeout(POLL_TIMEOUT_MS) }).catch(() => null);
+    const options = { redirect: "manual", signal: AbortSignal.timeout(POLL_TIMEOUT_MS) };
+    const { response, failure } = await request(url, options)
+      .then((result) => ({ response: result }), (error) => ({ failure: error }));
     const text = await response?.text().catch(() => null) ?? null;
     // The websocket's messages are newer.
     if (this.socket === "open" || !this.#element.isConnected) return;
 
+    this.needsSignIn = failure?.needsSignIn ?? false;
     const heartbeat = response?.headers.get("Zkdash-Heartbeat");
     if (text !== null && heartbeat) {
       this.isAnswered = true;

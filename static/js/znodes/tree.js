@@ -79,7 +79,7 @@ async function fetchChildren(row) {
   if (group.childElementCount > 0) return true;
 
   group.remove();
-  if ("failed" in group.dataset) announce("zkdash isn't responding");
+  if ("failed" in group.dataset) announce("The children couldn't be loaded");
   else row.removeAttribute("aria-expanded");
   return false;
 }

@@ -288,6 +288,7 @@ async def add_security_headers(request: web.Request, response: web.StreamRespons
         response.headers.setdefault("Strict-Transport-Security", HSTS_POLICY)
     response.headers.setdefault("Cache-Control", "no-store")
     response.headers["Server"] = "zkdash"
+    response.headers["Zkdash-Response"] = "1"  # tells scripts that it isn't a proxy's, which may replace Server
 
 
 MIDDLEWARES = (

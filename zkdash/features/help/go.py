@@ -25,7 +25,7 @@ from zkdash.store.errors import StoreUnavailable
 from zkdash.store.incidents import IncidentFilter
 from zkdash.web.components.applications import build_application_url, visible_applications
 from zkdash.web.components.client_finder import CLIENT_FINDER, FoundClient, FoundClients
-from zkdash.web.core import CHILDREN, SHARE_MODES, Dashboard, menus, urls
+from zkdash.web.core import CHILDREN, SHARE_MODES, ZKDASH, Dashboard, menus, urls
 from zkdash.web.core.page_address import resolve_page
 from zkdash.web.core.permissions import current_person, get_permissions, get_route, safe_return_url
 from zkdash.web.core.query import Query
@@ -320,6 +320,8 @@ def _list_page_hits(
 ) -> Iterator[Hit]:
     for item in (*menus.list_main_pages(), *menus.list_other_pages(current_person(request))):
         yield Hit(item.text, urls.url_for(item.href), keywords=item.search_terms, shortcut=item.shortcut)
+    for item in menus.list_status_pages(current_person(request), request.app[ZKDASH].config.sharing.statuses):
+        yield Hit(item.text, urls.url_for(item.href), "status page", keywords="status page uptime")
     if not typed_text:
         return
     for cluster in visible_clusters:

@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from urllib.parse import quote
 
 from zkdash.access.permissions import Person
+from zkdash.config.web import StatusConfig
 from zkdash.web.core.urls import url_for
 
 MAINTENANCE = "maintenance"
@@ -93,6 +94,17 @@ def list_other_pages(person: Person | None) -> tuple[MenuItem, ...]:
     if person.is_admin:
         return list_items(Menu.OTHERS, Menu.SIGNED_IN, Menu.ADMINS)
     return list_items(Menu.OTHERS, Menu.SIGNED_IN)
+
+
+def list_status_pages(person: Person | None, pages: Sequence[StatusConfig]) -> tuple[MenuItem, ...]:
+    """Return the status pages that this user may open. Readers of share links are offered none."""
+    if person is None or person.via == "share":
+        return ()
+    return tuple(
+        MenuItem(key=f"status-{page.name}", text=page.title, href=f"/status/{page.name}")
+        for page in pages
+        if page.public or person.permissions.role_anywhere
+    )
 
 
 def find_rail_entry(page: str) -> str:

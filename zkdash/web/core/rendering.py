@@ -254,6 +254,7 @@ def _build_common_context(request: web.Request) -> dict[str, Any]:
         "layout": _choose_layout(request),
         "signed_in": person if person is not None and person.via != "none" else None,
         "other_places": menus.list_other_pages(person),
+        "status_places": menus.list_status_pages(person, request.app[ZKDASH].config.sharing.statuses),
         "role": person.role.word if person is not None else "",
         "acts_in_part": operates_only_some_clusters(person),
         "acts_on": partial(can_operate, person),

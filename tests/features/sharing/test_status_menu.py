@@ -1,0 +1,59 @@
+"""The entries of status pages in the rail and in "Go to"."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import AsyncIterator
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from tests.support.fake_access import someone
+from tests.support.site import Site, running_site
+from zkdash.access.permissions import Permissions, Role
+from zkdash.config.web import SharingConfig, StatusConfig
+from zkdash.web.core.menus import list_status_pages
+
+SHOP = StatusConfig("shop", ("prod",), title="Shop", public=True)
+HOUSE = StatusConfig("house", ("*",), title="House")
+
+
+@pytest.fixture
+async def site(tmp_path: Path) -> AsyncIterator[Site]:
+    async with running_site(tmp_path, "prod") as running:
+        yield running
+
+
+def configure(site: Site, *pages: StatusConfig) -> None:
+    site.platform.config = replace(site.platform.config, sharing=SharingConfig(statuses=pages))
+
+
+async def find_links(site: Site, url: str) -> list[str]:
+    return re.findall('href="(/status/[^"]*)"', await site.text(url))
+
+
+@pytest.mark.parametrize("pages", [(), (SHOP,), (SHOP, HOUSE)])
+async def test_rail_links_to_each_configured_page(site: Site, pages: tuple[StatusConfig, ...]) -> None:
+    configure(site, *pages)
+    assert await find_links(site, "/timeline") == [f"/status/{page.name}" for page in pages]
+
+
+async def test_go_to_finds_a_page_by_its_title_and_as_status_page(site: Site) -> None:
+    configure(site, SHOP, HOUSE)
+    partial = {"HX-Request": "true"}
+    by_title = await site.text("/go?q=shop", headers=partial)
+    by_kind = await site.text("/go?q=status+page", headers=partial)
+    assert "/status/shop" in by_title
+    assert "/status/house" not in by_title
+    assert "/status/house" in by_kind
+
+
+def test_user_without_clusters_is_offered_only_public_pages() -> None:
+    person = replace(someone(Role.VIEWER), permissions=Permissions())
+    assert [item.href for item in list_status_pages(person, (SHOP, HOUSE))] == ["/status/shop"]
+
+
+def test_reader_of_a_link_is_offered_no_status_page() -> None:
+    reader = replace(someone(Role.VIEWER), via="share")
+    assert list_status_pages(reader, (SHOP, HOUSE)) == ()

@@ -7,7 +7,7 @@ import re
 import shutil
 import socket
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -35,8 +35,8 @@ http {{
 
 
 @contextmanager
-def nginx(folder: Path, port: int, zkdash_port: int) -> Iterator[None]:
-    """Run nginx on 127.0.0.1:`port` with TLS, in front of a zkdash below /zkdash."""
+def nginx(folder: Path, port: int, zkdash_port: int, changes: Mapping[str, str] | None = None) -> Iterator[None]:
+    """Run nginx on 127.0.0.1:`port` with TLS, in front of a zkdash below /zkdash. `changes` replace its text."""
     folder.mkdir(parents=True, exist_ok=True)
     certificate, key = self_signed(folder)
     (documented,) = re.findall(r"```nginx\n(map .*?)```", DOCS.read_text(), re.DOTALL)
@@ -45,6 +45,7 @@ def nginx(folder: Path, port: int, zkdash_port: int) -> Iterator[None]:
         ("/etc/ssl/tools.pem", f"{certificate}"),
         ("/etc/ssl/tools.key", f"{key}"),
         ("127.0.0.1:2180", f"127.0.0.1:{zkdash_port}"),
+        *(changes or {}).items(),
     ):
         assert written in documented
         documented = documented.replace(written, meant)

@@ -17,6 +17,9 @@ from zkdash.config.values import yes_no
 ANONYMOUS_ROLES = {"": "operator", "anyone may look": "viewer", "anyone may look and silence alerts": "operator"}
 """The role of visitors if sign-in is off, by the value of without_sign_in. "" requires that all are local."""
 STATUS_PREFIX = "status:"
+BASE_PATH = re.compile(r"(?:/[A-Za-z0-9_-][A-Za-z0-9._-]*)+")
+ORIGIN = re.compile(r"https?://[a-z0-9-]+(?:\.[a-z0-9-]+)*(?::(?P<port>[0-9]{1,5}))?")
+"""The origins that a Content-Security-Policy can name. It has no syntax for IPv6 addresses."""
 _parse_connections = partial(values.whole_number, low=10, high=1_000_000, what="how many connections")
 _parse_lifetime = partial(values.seconds, low=60, high=400 * 86_400)
 
@@ -30,7 +33,7 @@ def _parse_without_sign_in(text: str) -> str:
 
 def _parse_base_path(text: str) -> str:
     path = text.rstrip("/")
-    if path and not re.fullmatch(r"(?:/[A-Za-z0-9_-][A-Za-z0-9._-]*)+", path):
+    if path and not BASE_PATH.fullmatch(path):
         raise ValueError("write a path such as /zkdash, of letters (a to z), digits, -, _ and .")
     return path
 
@@ -42,6 +45,23 @@ def _parse_public_url(text: str) -> str:
     if "?" in url or "@" in url:
         raise ValueError("write a URL such as https://zkdash.example.com, without a user and without a ?")
     return url.rstrip("/")
+
+
+def _parse_origins(text: str) -> tuple[str, ...]:
+    return tuple(_parse_origin(word) for word in text.replace(",", " ").split())
+
+
+def _parse_origin(text: str) -> str:
+    origin = text.lower().removesuffix("/")
+    if "*" in origin:
+        raise ValueError("wildcards aren't allowed: list each site, such as https://wiki.example.com")
+
+    match = ORIGIN.match(origin)
+    if match and origin[match.end() :].startswith(("/", "?", "#")):
+        raise ValueError(f"browsers only check the site, not the path: write {match[0]}")
+    if not match or match[0] != origin or not 0 < int(match["port"] or 1) < 2**16:
+        raise ValueError("write each site like https://wiki.example.com or http://grafana.example.com:3000")
+    return origin
 
 
 def _parse_editor_url(text: str) -> str:
@@ -56,7 +76,7 @@ class WebConfig:
 
     `listen` contains (host, port) pairs, without brackets around IPv6 addresses; port 0 means any free port. `hosts`
     are lower-case names and addresses without ports, IPv6 addresses in brackets. `public_url` has no slash at the end.
-    `base_path` is "" or "/a/b".
+    `base_path` is "" or "/a/b"; if the option isn't set, it's the path of `public_url`.
     """
 
     listen: tuple[tuple[str, int], ...] = option("listen", "127.0.0.1:2180", values.listen)
@@ -73,9 +93,12 @@ class WebConfig:
     views, as visitors on this machine may if this is empty."""
     public_url: str = option("public_url", "", _parse_public_url)
     """The URL where people open zkdash, such as https://zkdash.example.com, including base_path. Notifications link to
-    it."""
+    it. If it has a path and base_path is empty, the proxy in front of zkdash may remove that path from requests."""
     base_path: str = option("base_path", "", _parse_base_path)
     """The path of zkdash on a shared site, such as /zkdash. The proxy in front of it must forward paths unchanged."""
+    embed_in: tuple[str, ...] = option("embed_in", "", _parse_origins)
+    """The sites that may show share links and public status pages in a frame, such as https://wiki.example.com,
+    separated by commas. No other page can be embedded."""
     connections: int = option("connections", "10000", _parse_connections)
     """The maximum number of open connections; each open page needs one. zkdash accepts fewer if it may not open enough
     files (LimitNOFILE in systemd)."""
@@ -91,6 +114,8 @@ class WebConfig:
     """Show /components, which lists all components of the pages in all states: yes or no."""
     release_table: Releases | None = field(default=None, compare=False, repr=False)
     """The last valid content of `releases`."""
+    is_base_path_optional: bool = False
+    """Whether requests may arrive without `base_path`, because a proxy removes it."""
 
     @property
     def anonymous_role(self) -> str:
@@ -103,6 +128,8 @@ def read_web(document: Document) -> WebConfig:
     config = WebConfig(**reader.fields(WebConfig))
     if config.public_url and config.base_path and urlsplit(config.public_url).path != config.base_path:
         reader.error("public_url", f"it ends in base_path: write https://zkdash.example.com{config.base_path}")
+    if not config.base_path and BASE_PATH.fullmatch(public_path := urlsplit(config.public_url).path):
+        config = replace(config, base_path=public_path, is_base_path_optional=True)
 
     sign_in = document.section("access").get("sign_in", "none") or ""
     if sign_in.lower() == "none":

@@ -19,6 +19,8 @@ from zkdash.web.site import Site
 from zkdash.znodes.children import ChildrenReader
 from zkdash.znodes.holders import ServerQueries
 
+ENTRY_PATH = "/start"
+
 
 def create_site(dashboard: Dashboard, services: Services) -> Site:
     """Return a website with what all features need, and add its services."""
@@ -37,12 +39,18 @@ def create_site(dashboard: Dashboard, services: Services) -> Site:
     site.add_resource("/acts.css", actions.serve_actions_stylesheet)
     site.add_resource("/static/{version}/{path:.+}", assets.serve_asset, RequiredRole.NOTHING)
     site.app.on_response_prepare.append(add_security_headers)
-    if get_base_path():  # users are redirected to it
-        for path in ("/", get_base_path()):
-            site.app.router.add_get(path, redirect_to_overview)
+    if get_base_path():
+        site.app.router.add_get("/", redirect_to_base_path)
+        site.app.router.add_get(get_base_path(), redirect_to_overview)
+        site.add_resource(ENTRY_PATH, redirect_to_overview, RequiredRole.NOTHING)
     return site
 
 
+async def redirect_to_base_path(_request: web.Request) -> web.Response:
+    """GET / if base_path is set. Behind a proxy that removes it, a redirect straight to the overview would loop."""
+    raise web.HTTPFound(url_for(ENTRY_PATH))
+
+
 async def redirect_to_overview(_request: web.Request) -> web.Response:
-    """GET / if base_path is set: redirect to the overview."""
+    """Redirect to the overview."""
     raise web.HTTPFound(url_for("/"))

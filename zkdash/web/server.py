@@ -13,6 +13,8 @@ from collections import Counter
 from typing import Any, cast
 
 from aiohttp import web
+from aiohttp.http import RawRequestMessage
+from yarl import URL
 
 from zkdash.access.service import is_in_networks
 from zkdash.access.throttle import to_network_key
@@ -76,9 +78,12 @@ class WebServer(Service):
         runner = web.AppRunner(self._site.app, access_log=None, shutdown_timeout=SHUTDOWN_TIMEOUT_S)
         await runner.setup()
         self._runner = runner
+        server = cast(web.Server, runner.server)
+        if self._config.is_base_path_optional:
+            restore_base_path(server, self._config.base_path)
 
         try:
-            await self._listen_on_all_addresses(cast(web.Server, runner.server))
+            await self._listen_on_all_addresses(server)
         except BaseException:
             await self.stop()
             raise
@@ -121,6 +126,19 @@ class WebServer(Service):
         except OSError as error:
             reason = f"can't listen on {server_name(host, port)}: {explain_listen_error(error, port)}"
             raise StartError(f"{reason}; choose another address with --listen or [web] listen") from None
+
+
+def restore_base_path(server: web.Server, base_path: str) -> None:
+    """Put base_path back in front of the requests from which a proxy has removed it, before they are routed."""
+    create_request = server.request_factory
+
+    def create_request_with_base_path(message: RawRequestMessage, *others: Any) -> web.BaseRequest:
+        if not f"{message.url.raw_path}/".startswith(f"{base_path}/"):
+            target = base_path + message.url.raw_path_qs
+            message = message._replace(path=target, url=URL(target, encoded=True))
+        return create_request(message, *others)
+
+    server.request_factory = create_request_with_base_path
 
 
 async def load_templates() -> None:

@@ -73,8 +73,8 @@ async def test_links_stay_below_base_path(site: Site) -> None:
 
 
 async def test_redirects_cookies_and_the_api_stay_below_base_path(site: Site) -> None:
-    async with site.client.get("/", allow_redirects=False) as answer:
-        assert (answer.status, answer.headers["Location"]) == (302, f"{BASE}/")
+    async with site.client.get("/") as answer:
+        assert (answer.status, answer.url.path) == (200, f"{BASE}/")
     form = {"clusters": "prod", "lasts": "1h", "reason": "a test", "by": "ada"}
     headers = {"Sec-Fetch-Site": "same-origin"}
     path = f"{BASE}/alerts/silences"

@@ -18,7 +18,7 @@ from zkdash.web.core import ZKDASH
 from zkdash.web.core.audit import MAX_AUDIT_TEXT_LENGTH, write_audit_entry
 from zkdash.web.core.elements import end_updates, is_live_update, render_again
 from zkdash.web.core.forms import read_form
-from zkdash.web.core.middleware import refuse_foreign_origin
+from zkdash.web.core.middleware import is_in_frame, refuse_foreign_origin
 from zkdash.web.core.rendering import environment
 from zkdash.web.core.urls import url_for
 from zkdash.web.live.endpoint import build_content_request, serve_pages
@@ -69,16 +69,19 @@ async def unlock_shared_page(request: web.Request) -> web.Response:
 
     link_url = _get_link_url(request)
     response = web.Response(status=303, headers=PRIVACY_HEADERS | {"Location": link_url})
-    response.set_cookie(
-        TICKET_COOKIE,
-        request.app[SHARING].issue_ticket(share),
-        max_age=TICKET_TTL_S,
-        path=link_url,
-        httponly=True,
-        samesite="Strict",
-        secure=request.secure or request.app[ZKDASH].config.web.public_url.startswith("https://"),
+    ticket = request.app[SHARING].issue_ticket(share)
+    response.headers["Set-Cookie"] = (
+        f"{TICKET_COOKIE}={ticket}; HttpOnly; Max-Age={TICKET_TTL_S}; Path={link_url}; {_choose_cookie_scope(request)}"
     )
     return response
+
+
+def _choose_cookie_scope(request: web.Request) -> str:
+    """Return the attributes that limit where the ticket is sent. `set_cookie` lacks Partitioned before Python 3.14."""
+    if is_in_frame(request):
+        return "SameSite=None; Secure; Partitioned"  # only within the site that embeds the link
+    uses_tls = request.secure or request.app[ZKDASH].config.web.public_url.startswith("https://")
+    return "SameSite=Strict; Secure" if uses_tls else "SameSite=Strict"
 
 
 async def _check_password(request: web.Request, share: ShareLink, password: str) -> bool:

@@ -23,7 +23,7 @@ from zkdash.web.core import ZKDASH
 from zkdash.web.core.assets import choose_encoding, compress
 from zkdash.web.core.failures import respond_with_failure, to_failure
 from zkdash.web.core.permissions import authorize
-from zkdash.web.core.urls import path_without_base
+from zkdash.web.core.urls import get_base_path, path_without_base
 
 MIN_COMPRESSED_BYTES = 4096
 """Smaller pages aren't compressed."""
@@ -32,12 +32,26 @@ HEALTH_CHECK_PATHS = frozenset({"/healthz", "/readyz"})
 DEFAULT_PORTS = {"http": 80, "https": 443}
 OTHER_ORIGINS = frozenset({"same-site", "cross-site"})
 """The values of Sec-Fetch-Site for pages with another scheme, host or port."""
-EMBEDDABLE_PREFIX = "/status/"
+STATUS_PREFIX = "/status/"
+SHARE_LINK_PREFIX = "/s/"
+FRAME_DESTINATIONS = frozenset({"iframe", "frame"})
+"""The values of Sec-Fetch-Dest for a page in a frame."""
+OUTSIDE_BASE_PATH = """\
+Page not found: zkdash is served below {base_path}/ ([web] base_path), but this request reached it without that prefix.
+
+If your URL starts with {base_path}/, a proxy has removed the prefix. Do one of the following:
+
+- Make the proxy forward paths unchanged. In nginx, remove the slash at the end of proxy_pass.
+- In [web], remove base_path, set public_url to zkdash's URL including {base_path}, and restart zkdash.
+"""
 WRONG_ORIGIN_ADVICE = "If this is zkdash's page, set [web] public_url to its URL."
 MAX_LOGGED_ORIGIN_LENGTH = 200
+CONTENT_POLICY = (
+    "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; "
+    "font-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'none'"
+)
 SECURITY_HEADERS = {
-    "Content-Security-Policy": "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; "
-    "font-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'",
+    "Content-Security-Policy": f"{CONTENT_POLICY}; frame-ancestors 'none'",
     "X-Content-Type-Options": "nosniff",
     "X-Frame-Options": "DENY",
     "Referrer-Policy": "same-origin",  # with no-referrer, browsers would send no Origin with forms
@@ -185,6 +199,16 @@ def _parse_host(netloc: str) -> str:
 
 
 @web.middleware
+async def explain_missing_base_path(request: web.Request, handler: Handler) -> web.StreamResponse:
+    """Answer 404 to requests outside base_path, as plain text: a proxy that removes it also breaks the stylesheets."""
+    base_path = get_base_path()
+    has_route = request.match_info.http_exception is None
+    if has_route or not base_path or request.path.startswith(f"{base_path}/"):
+        return await handler(request)
+    return web.Response(status=404, text=OUTSIDE_BASE_PATH.format(base_path=base_path))
+
+
+@web.middleware
 async def refuse_foreign_pages(request: web.Request, handler: Handler) -> web.StreamResponse:
     """Answer 403 to requests from pages of other origins."""
     has_route = request.match_info.http_exception is None
@@ -199,13 +223,29 @@ async def refuse_foreign_pages(request: web.Request, handler: Handler) -> web.St
 def refuse_foreign_read(request: web.Request) -> None:
     """Raise 403 if a page of another origin loads something in the background, because that can be expensive.
 
-    Links to zkdash's pages still work, and badges and feeds of status pages can be embedded.
+    Links to zkdash's pages still work, and so do badges and feeds of status pages, and the frames that embed_in allows.
     """
     headers = request.headers
     opens_page = headers.get("Sec-Fetch-Mode") == "navigate" and headers.get("Sec-Fetch-Dest", "document") == "document"
-    is_embeddable = path_without_base(request).startswith(EMBEDDABLE_PREFIX)
-    if headers.get("Sec-Fetch-Site") in OTHER_ORIGINS and not opens_page and not is_embeddable:
+    opens_allowed_frame = is_in_frame(request) and may_be_framed(request)
+    is_allowed = opens_page or opens_allowed_frame or path_without_base(request).startswith(STATUS_PREFIX)
+    if headers.get("Sec-Fetch-Site") in OTHER_ORIGINS and not is_allowed:
         raise web.HTTPForbidden(text="Pages of other sites can't load this. Open it in a tab of its own.")
+
+
+def is_in_frame(request: web.Request) -> bool:
+    """Return whether the browser says that it loads a page into a frame. It only does over HTTPS and to localhost."""
+    return request.headers.get("Sec-Fetch-Dest") in FRAME_DESTINATIONS
+
+
+def may_be_framed(request: web.Request) -> bool:
+    """Return whether the sites in embed_in may show the response: that of a share link or a public status page."""
+    config = request.app[ZKDASH].config
+    if not config.web.embed_in:
+        return False
+
+    public_pages = (f"{STATUS_PREFIX}{page.name}/" for page in config.sharing.statuses if page.public)
+    return f"{path_without_base(request)}/".startswith((SHARE_LINK_PREFIX, *public_pages))
 
 
 def refuse_foreign_change(request: web.Request) -> None:
@@ -282,9 +322,15 @@ def _parse_origin(url: str) -> tuple[str, str, int] | None:
 
 async def add_security_headers(request: web.Request, response: web.StreamResponse) -> None:
     """Add security headers to every response, including websockets. Nothing is cached unless a handler allows it."""
-    for name, value in SECURITY_HEADERS.items():
+    config = request.app[ZKDASH].config.web
+    headers = dict(SECURITY_HEADERS)
+    if may_be_framed(request):
+        headers["Content-Security-Policy"] = f"{CONTENT_POLICY}; frame-ancestors {' '.join(config.embed_in)}"
+        del headers["X-Frame-Options"]  # it can't name sites
+
+    for name, value in headers.items():
         response.headers.setdefault(name, value)
-    if request.app[ZKDASH].config.web.public_url.startswith("https://"):
+    if config.public_url.startswith("https://"):
         response.headers.setdefault("Strict-Transport-Security", HSTS_POLICY)
     response.headers.setdefault("Cache-Control", "no-store")
     response.headers["Server"] = "zkdash"
@@ -296,6 +342,7 @@ MIDDLEWARES = (
     compress_pages,
     answer_failures,
     refuse_unknown_hosts,
+    explain_missing_base_path,
     refuse_foreign_pages,
     authorize,
 )

@@ -4,7 +4,11 @@ from __future__ import annotations
 
 import re
 
+from sqlalchemy import update
+
 from tests.support.site import Site
+from zkdash.store.schema import shares
+from zkdash.web.core.editions import FIRST_EDITION
 
 LINK = re.compile(r'value="http://[^"]*(/s/[A-Za-z0-9_-]{43})"')
 
@@ -19,3 +23,9 @@ async def share(site: Site, of: str, kind: str = "live", **fields: str) -> str:
     assert match is not None
     site.platform.access.person = None
     return match[1]
+
+
+async def date_back_links(site: Site) -> None:
+    """Turn all links into those of a version up to 1.2. Call it before they are opened."""
+    async with site.platform.store.begin() as connection:
+        await connection.execute(update(shares).values(edition=FIRST_EDITION))

@@ -170,8 +170,10 @@ async def summarise_children(cluster: ClusterReader, path: str, names: Sequence[
 
     summaries = {}
     for name, child_path in path_by_name.items():
-        preview = preview_value(stats_and_values.values[child_path]) if child_path in stats_and_values.values else ""
-        summaries[name] = summarise_znode(name, stats_and_values.stats.get(child_path), summarise_url(name) or preview)
+        stat = stats_and_values.stats.get(child_path)
+        value = stats_and_values.values.get(child_path) or b""
+        preview = preview_value(value)
+        summaries[name] = summarise_znode(name, stat, summarise_url(name) or preview, value if preview else b"")
     return summaries
 
 

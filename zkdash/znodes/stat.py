@@ -102,7 +102,7 @@ class ZnodeSummary:
     """The summary of a znode in a list. `kind` is "ephemeral" or "". `stat` is None if it's unknown.
 
     `preview` is the beginning of its data; "" if it wasn't requested or isn't text. If `is_refused`, its ACL doesn't
-    let zkdash read it.
+    let zkdash read it. `text_value` is all of its data, if that begins as text.
     """
 
     kind: str
@@ -110,6 +110,7 @@ class ZnodeSummary:
     stat: ZnodeStat | None
     preview: str = ""
     is_refused: bool = False
+    text_value: bytes = b""
 
     @property
     def children(self) -> int | None:
@@ -135,10 +136,12 @@ class ZnodeSummary:
         return ", ".join(parts)
 
 
-def summarise_znode(name: str, stat: ZnodeStat | None, preview: str = "") -> ZnodeSummary:
+def summarise_znode(name: str, stat: ZnodeStat | None, preview: str = "", text_value: bytes = b"") -> ZnodeSummary:
     """Summarise a znode from its name, its stat and the start of its data."""
     kind = "ephemeral" if stat is not None and is_ephemeral(stat.ephemeralOwner) else ""
-    return ZnodeSummary(kind=kind, sequential=bool(SEQUENTIAL.search(name)), stat=stat, preview=preview)
+    return ZnodeSummary(
+        kind=kind, sequential=bool(SEQUENTIAL.search(name)), stat=stat, preview=preview, text_value=text_value
+    )
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,7 +11,7 @@ from tests.support.alerting import route
 from tests.support.fleet import acknowledge, add_connected, lose
 from tests.support.html import Page
 from tests.support.receiver import receiver
-from tests.support.share_links import share
+from tests.support.share_links import date_back_links, share
 from tests.support.site import Site, message, message_with, running_site
 from tests.support.until import until
 
@@ -99,14 +99,21 @@ async def test_shared_incident_names_only_the_routes_of_matching_clusters(tmp_pa
                 "/alerts/incidents/1?cluster=",
                 "/clusters/",
             ):
-                html = await site.text(await share(site, f"{url}acme"))
+                link = await share(site, f"{url}acme")
+                if url.startswith("/alerts/incidents/"):  # a new link shows its outage, without any route
+                    assert "zqout" not in await site.text(await share(site, f"{url}acme", "fixed"))
+                    await date_back_links(site)
+                html = await site.text(link)
                 assert "ops was notified" in Page(html).text, url
                 assert "zqout" not in html, url
                 assert "and 1 more" not in html, url
             assert "zqout" not in await site.text(await share(site, "/timeline?q=acme&view=outages"))
 
             for url in ("/?q=unrouted", "/alerts?cluster=unrouted", "/alerts/incidents/1?cluster=unrouted"):
-                assert "No route that you can see matches" in await site.text(await share(site, url)), url
+                link = await share(site, url)
+                if url.startswith("/alerts/incidents/"):
+                    await date_back_links(site)
+                assert "No route that you can see matches" in await site.text(link), url
 
 
 async def test_filtered_alerts_do_not_claim_that_nothing_was_sent_or_silenced(tmp_path: Path) -> None:

@@ -16,6 +16,7 @@ from tests.support.http import OUR_FORM
 from tests.support.past_outage import record_past_outage
 from tests.support.people import Door, grant, may, person
 from tests.support.receiver import receiver
+from tests.support.share_links import date_back_links
 from tests.support.site import Site, running_site
 from tests.support.until import until
 from zkdash.access.permissions import Role
@@ -77,8 +78,10 @@ async def post(site: Site, path: str, status: int = 200, **form: str) -> str:
         return await response.text()
 
 
-async def read_link(site: Site, path: str) -> str:
-    created = await post(site, "/shares", of=path, lasts="1h", kind="live")
+async def read_link(site: Site, path: str, *, kind: str = "live", is_old: bool = False) -> str:
+    created = await post(site, "/shares", of=path, lasts="1h", kind=kind)
+    if is_old:
+        await date_back_links(site)
     return await site.text(re.findall(r"/s/[\w-]{20,}", created)[0])
 
 
@@ -145,7 +148,7 @@ async def test_only_the_team_reads_internal_notes(site: Site) -> None:
     await post(site, f"{OUTAGE}/notes", 404, text="mine")
 
 
-async def test_share_links_show_only_their_part_and_no_other_cluster(site: Site) -> None:
+async def test_old_share_links_show_only_their_part_and_no_other_cluster(site: Site) -> None:
     alert = await lose(site)
     await lose(site, "zqother")
     assert "zqother" in (await wait_for_text(site, OUTAGE, "oncall was notified")).partition("Other clusters")[2]
@@ -153,10 +156,24 @@ async def test_share_links_show_only_their_part_and_no_other_cluster(site: Site)
     parts = ('id="figure"', "Previous outages", "Alert fired", 'id="event"', 'id="incident"')
     expected = (parts[:3], ('id="event"',), ('id="figure"',), ("Alert fired", 'id="incident"'))
     for url, own_parts in zip(list_urls(alert), expected, strict=True):
-        page = await read_link(site, url)
+        page = await read_link(site, url, is_old=True)
         assert tuple(part for part in parts if part in page) == own_parts, url
         if 'id="figure"' in page:
             assert not re.search("zqother|Other clusters|oncall", page)
+
+
+@pytest.mark.parametrize("kind", ["live", "fixed"])
+async def test_new_share_links_explain_the_outage_without_other_clusters(site: Site, kind: str) -> None:
+    site.platform.clusters.paths = ["a", "zqother"]
+    alert = await lose(site)
+    await lose(site, "zqother")
+    await wait_for_text(site, OUTAGE, "oncall was notified")
+
+    for url in list_urls(alert):
+        page = await read_link(site, url, kind=kind)
+        for part in ("<dt>Cause</dt>", "<dt>Impact</dt>", 'id="figure"', "Previous outages", "Alert fired"):
+            assert part in page, url
+        assert not re.search("zqother|Other clusters|oncall", page), url
 
 
 async def test_alert_that_outlasts_its_outage_can_be_acknowledged(site: Site) -> None:

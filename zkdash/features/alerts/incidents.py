@@ -24,6 +24,7 @@ from zkdash.web.components.alert_history import Entry, list_acknowledgements, re
 from zkdash.web.components.applications import build_application_url, find_application, summarize_problems
 from zkdash.web.core import ZKDASH, forms
 from zkdash.web.core.audit import write_audit_entry
+from zkdash.web.core.editions import is_for_first_edition_link
 from zkdash.web.core.failures import read_or_none
 from zkdash.web.core.forms import MAX_NOTE_LENGTH, find_form_page_url, read_form, read_text_field, submit_action
 from zkdash.web.core.permissions import is_for_share_link, require_operator, require_person
@@ -50,11 +51,14 @@ async def _render_page(
 ) -> web.Response:
     """Return the page of the incident's outage, or else its own, with the `errors` of a form if it was rejected.
 
-    A share link shows only the incident. So does the page while events can't be saved: outages are out of date then.
+    A share link of the first edition shows only the incident. So does the page while events can't be saved: outages
+    are out of date then.
     """
     visible = visible_to(request)
-    if not is_for_share_link(request) and not visible.events.lacks_recent:
+    if not is_for_first_edition_link(request) and not visible.events.lacks_recent:
         outage = await read_or_none(request.app[ZKDASH], visible.outages.find_of_incident(incident))
+        if outage is not None and is_for_share_link(request):  # the incident may be about other clusters, too
+            return await render_outage_page(request, outage, event_id=incident.opened_event_id)
         if outage is not None:
             return await render_outage_page(request, outage, alert=incident, errors=errors, status=status)
     return await _render_own_page(request, incident, errors or {}, status)

@@ -13,10 +13,12 @@ from zkdash.common.clock import format_duration, now_ms
 from zkdash.ensemble.verdict import Health
 from zkdash.features.clusters import chart_data
 from zkdash.features.clusters.chart_data import DISPLAY_TITLES, ChartKind, ChartQuery, ChartSeries, Point
+from zkdash.features.clusters.chart_drawings import draw_for_share_link
 from zkdash.features.clusters.chart_marks import read_lanes
 from zkdash.web.core import ZKDASH, query
 from zkdash.web.core.failures import redact_store_error
 from zkdash.web.core.formatting import format_value
+from zkdash.web.core.permissions import is_for_share_link
 from zkdash.web.core.rendering import render
 from zkdash.web.core.time_range import RANGE_WORDS
 from zkdash.web.core.urls import url_for, with_query
@@ -68,6 +70,7 @@ async def show_charts(request: web.Request) -> web.Response:
 
     lanes = None
     tables = []
+    drawings = None
     if servers and not problems:
         lanes = await read_lanes(
             visible_to(request), cluster, servers, since=since, until=until, live_span_ms=chart_query.time.live
@@ -81,6 +84,8 @@ async def show_charts(request: web.Request) -> web.Response:
                 _build_table(chart_query, chart, servers, series, since=since, until=until)
                 for chart in chart_query.charts
             ]
+        else:
+            drawings = await draw_for_share_link(request, cluster, servers, chart_query.charts, lanes)
 
     typed_range = {key: request.query.get(key, "") for key in ("from", "to")}
     return render(
@@ -98,9 +103,11 @@ async def show_charts(request: web.Request) -> web.Response:
         is_probed=ensemble is None or ensemble.verdict.health is not Health.NOT_PROBED,
         history_error=redact_store_error(request, dashboard.history.trouble),
         history_size=dashboard.history.size(),
-        resolution=f"{format_duration(until - since)}; drag to zoom",
+        span=format_duration(until - since),
         lanes=lanes,
         tables=tables,
+        is_shared=is_for_share_link(request),
+        drawings=drawings,
     )
 
 

@@ -16,6 +16,7 @@ from zkdash.ensemble.verdict import EnsembleStatus, Health
 from zkdash.features.clusters import chart_marks
 from zkdash.features.clusters.availability import drop_redundant_windows, read_uptime_by_window
 from zkdash.features.clusters.chart_data import ChartQuery
+from zkdash.features.clusters.chart_drawings import draw_for_share_link
 from zkdash.features.clusters.chart_marks import ClusterLanes
 from zkdash.features.clusters.metrics import build_metric_rows
 from zkdash.features.clusters.outage_context import OutageContext, read_outage_context
@@ -32,6 +33,7 @@ from zkdash.web.components.slots import CLUSTER_PAGE, CLUSTER_WARNINGS, render_s
 from zkdash.web.core import ZKDASH
 from zkdash.web.core.failures import read_or_none, redact_store_error
 from zkdash.web.core.formatting import format_value
+from zkdash.web.core.permissions import is_for_share_link
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import fragment, render
 from zkdash.web.core.time_range import RANGE_WORDS, RANGES_MS, TimelineQuery
@@ -192,6 +194,9 @@ async def show_server(request: web.Request) -> web.Response:
         cluster.name, TimelineQuery(range=SERVER_RANGE), servers=(server.name,), metrics=SERVER_CHART_METRICS
     )
     since = chart_query.time.since(now)
+    lanes = await chart_marks.read_lanes(
+        visible_to(request), cluster, [server.name], since=since, until=now, live_span_ms=chart_query.time.live
+    )
 
     full_sample = ensemble.full_samples.get(server.name)
     metrics = merge_latest_metrics(ensemble, server.name)
@@ -215,9 +220,9 @@ async def show_server(request: web.Request) -> web.Response:
         full_sample_at=full_sample.at if full_sample is not None else None,
         chart_query=chart_query,
         range_words=RANGE_WORDS[SERVER_RANGE],
-        lanes=await chart_marks.read_lanes(
-            visible_to(request), cluster, [server.name], since=since, until=now, live_span_ms=chart_query.time.live
-        ),
+        lanes=lanes,
+        is_shared=is_for_share_link(request),
+        drawings=await draw_for_share_link(request, cluster, [server.name], chart_query.charts, lanes),
         history_error=redact_store_error(request, dashboard.history.trouble),
     )
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from urllib.parse import urlsplit
@@ -15,7 +16,6 @@ from zkdash.access.topics import ACCESS_CHANGED
 from zkdash.common.clock import now_ms
 from zkdash.common.spans import format_spans, parse_spans_ms
 from zkdash.config.values import is_loopback
-from zkdash.features.sharing.old_snapshots import NEW_SNAPSHOT_MARK
 from zkdash.features.sharing.pages import (
     MAX_TITLE_LENGTH,
     NotShared,
@@ -29,6 +29,7 @@ from zkdash.features.sharing.pages import (
     restrict_to_filter,
 )
 from zkdash.features.sharing.service import SHARING
+from zkdash.features.sharing.snapshot_styles import attach_styles
 from zkdash.features.sharing.viewer import audit_link
 from zkdash.features.timeline.address import spell_out_defaults
 from zkdash.web.core import ZKDASH, forms
@@ -209,7 +210,7 @@ async def _draft_link(page: SharedPage, creator: Person, form: ShareForm, title:
         clusters = await dashboard.events.clusters() + dashboard.clusters.names()
     return replace(
         draft,
-        content=NEW_SNAPSHOT_MARK + content,
+        content=await asyncio.to_thread(attach_styles, content),
         clusters=tuple(name for name in dict.fromkeys(clusters) if permissions.sees_cluster(name)),
         seen=permissions.level,
         masking=dashboard.config.masking,

@@ -14,12 +14,10 @@ from markupsafe import Markup
 
 from zkdash.features.sharing.pages import SharedPage
 from zkdash.features.sharing.snapshot_markup import Element, parse_snapshot
+from zkdash.features.sharing.snapshot_styles import MARK
 from zkdash.web.core.failures import GENERIC_STORE_ERROR
-from zkdash.web.core.rendering import fragment
 from zkdash.zookeeper.paths import is_within
 
-NEW_SNAPSHOT_MARK = "<!--snapshot 2-->"
-"""Begins the snapshots of later versions, which are served as they are. Sanitized pages have no other comments."""
 ROW_CLASSES = ("cluster", "fleet__row", "cell")
 RECORDER_STORE_ERROR = re.compile(r"Changes can.t be stored:")
 NOTIFICATION = re.compile(r"notified|notifying|hasn.t accepted the message|follows unless")
@@ -29,6 +27,7 @@ RECORDED_ROOTS = re.compile(r"Recorded( now)?:")
 CHILD_TOTAL = re.compile(r", [\d,]+ in all")
 ABOUT_ALL_CLIENTS = re.compile(r"owns? ephemeral znodes|sessions open: the last request")
 NOTHING_SENT_OR_SILENCED = ("not tried", "nothing sent yet", "Nothing has been sent yet.", "No silences.")
+NO_MATCHES = """<p class="blank"><strong>No cluster matches this link's filter.</strong></p>"""
 REDUCED_ROW = Markup('<article class="{classes}">{state}<h3 class="cluster__name">{labels}</h3></article>')
 
 
@@ -39,12 +38,13 @@ def redact_snapshot(
 
     `other_routes` are the alert routes of the clusters that its URL leaves out.
     """
-    if html.startswith(NEW_SNAPSHOT_MARK):
-        return Markup(html.removeprefix(NEW_SNAPSHOT_MARK))  # noqa: S704 - sanitized when the link was made
+    if mark := MARK.match(html):
+        return Markup(html[mark.end() :])  # noqa: S704 - sanitized when the link was made
 
     page = parse_snapshot(html)
     _remove_all(element for element in page.walk() if "hidden" in element.attributes)
     _remove_store_errors(page)
+    _replace_promises_to_load(page)
     _remove_routes(page, other_routes)
     _apply_filter(page, shared, name_by_label)
     return _to_markup(page)
@@ -105,6 +105,15 @@ def _remove_store_errors(page: Element) -> None:
             note.children = [f"Changes can't be stored. {GENERIC_STORE_ERROR}"]
 
 
+def _replace_promises_to_load(page: Element) -> None:
+    """These versions stored the placeholders of what scripts load later."""
+    for chart in page.find_by_class("charts"):
+        chart.replace_with('<p class="quiet">This snapshot was created without charts.</p>')
+    for part in page.find_by_class("part"):
+        if part.id == "holder" and "aria-busy" in part.attributes:
+            part.replace_with('<p class="quiet">This snapshot was created without the client.</p>')
+
+
 def _remove_routes(page: Element, routes: Collection[str]) -> None:
     for line in _find_notification_lines(page):
         words = " ".join(span.text for span in line.find_by_tag("span")).split()
@@ -144,7 +153,7 @@ def _redact_overview(page: Element, query: Mapping[str, str], name_by_label: Map
 
     if not page.find_by_class(*ROW_CLASSES):
         for board in page.find_by_class("board"):
-            board.replace_with(fragment("overview/_no_matches.html"))
+            board.replace_with(NO_MATCHES)
     for row in page.find_by_class("cluster"):
         if row.id.startswith("together-"):
             _reduce_to_matching_members(row, query, name_by_label)

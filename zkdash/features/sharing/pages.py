@@ -9,15 +9,16 @@ from datetime import UTC, datetime
 
 from aiohttp import web
 from markupsafe import Markup
-from yarl import URL
 
 from zkdash.access.permissions import NO_PERMISSIONS, Decision, Person, RequiredRole, Scope, decide, restrict_to_scope
+from zkdash.access.sharing import CURRENT_EDITION
 from zkdash.common.moments import is_moment
 from zkdash.features.sharing.sanitizing import sanitize
 from zkdash.features.timeline.outage_page.lookup import EVENT_ROUTE, OUTAGE_ROUTE, require_outage
 from zkdash.features.timeline.outage_page.wording import format_heading
 from zkdash.store.errors import StoreUnavailable
 from zkdash.web.core import CLUSTER_FILTERS, SHARE_MODES, ZKDASH, ShareMode, menus
+from zkdash.web.core.editions import LINK_EDITION
 from zkdash.web.core.elements import pause_collecting
 from zkdash.web.core.page_address import MAX_PAGE_URL_LENGTH, PageAddress
 from zkdash.web.core.permissions import PERSON, get_route
@@ -45,8 +46,8 @@ class SharedPage:
     can_be_live: bool
 
 
-async def find_shared_page(request: web.Request, page_url: str) -> SharedPage:
-    """Return the page at a URL, given without base_path. Raises NotShared."""
+async def find_shared_page(request: web.Request, page_url: str, edition: int = CURRENT_EDITION) -> SharedPage:
+    """Return the page at a URL, given without base_path, for a link of this edition. Raises NotShared."""
     if len(page_url) > MAX_PAGE_URL_LENGTH or not page_url.startswith("/") or page_url.startswith("//"):
         raise NotShared("Only zkdash's own pages can be shared.")
     try:
@@ -58,9 +59,7 @@ async def find_shared_page(request: web.Request, page_url: str) -> SharedPage:
     sharing_mode = request.app[SHARE_MODES].get(route)
     if page_request.match_info.http_exception is not None or sharing_mode is None:
         raise NotShared("This page can't be shared.")
-    if route.endswith("/charts"):
-        url_of_tables = URL(page_url, encoded=True).update_query(form="tables")
-        page_request = await build_content_request(request, str(url_of_tables))
+    page_request[LINK_EDITION] = edition
 
     try:
         scope = find_scope(page_request, sharing_mode)

@@ -31,8 +31,8 @@ ALLOWED_ATTRIBUTES = frozenset((
     "preserveaspectratio", "r", "rx", "ry", "stroke", "text-anchor", "transform", "viewbox", "width", "x", "x1", "x2",
     "y", "y1", "y2",
     # for style sheets, and for the scripts that update times and lanes
-    "data-as", "data-at", "data-display-state", "data-form", "data-health", "data-label", "data-live", "data-since",
-    "data-state", "data-until", "data-whole",
+    "data-as", "data-as-of", "data-at", "data-display-state", "data-form", "data-health", "data-label", "data-live",
+    "data-since", "data-state", "data-until", "data-whole",
 ))  # fmt: skip
 ARIA_ATTRIBUTE = re.compile("aria-[a-z]+")
 NOT_SHARED = "data-not-shared"

@@ -130,7 +130,7 @@ class Sharing(SitePart):
 
     async def require_creator_access(self, request: web.Request, share: ShareLink) -> LinkAccess:
         """Return the page behind a link, and its creator. Raises NotShared if the creator may no longer share it."""
-        page = await find_shared_page(request, share.address)
+        page = await find_shared_page(request, share.address, share.edition)
         permissions = self._dashboard.access.get_creator_permissions(share.made_by, share.groups, share.via)
         operator_permissions = permissions.at_least(Role.OPERATOR)
         if not covers(operator_permissions, page.scope, share.clusters):
@@ -143,16 +143,22 @@ class Sharing(SitePart):
     async def get_content(self, request: web.Request, share: ShareLink) -> SharedPageContent:
         """Return what a link shows now. Raises NotShared if the link no longer works."""
         access = await self.require_working_link(request, share)
-        render = _read_snapshot if share.fixed else _render_live_content
         if is_live_update():  # all open pages of a link share it already, and it must not be older than they say
-            return await render(share, access)
+            return await render_link(share, access)
         cache_key = (share.id, access.creator.permissions)
         return await self._content_cache.get(
             cache_key,
-            lambda: render(share, access),
+            lambda: render_link(share, access),
             CONTENT_TTL_S,
             keep_times=CONTENT_TTL_PER_RENDER_TIME,
         )
+
+
+async def render_link(share: ShareLink, access: LinkAccess) -> SharedPageContent:
+    """Return what a link shows now, without the cache, so it needn't be stored. Raises NotShared."""
+    if share.fixed:
+        return await _read_snapshot(share, access)
+    return await _render_live_content(share, access)
 
 
 async def _read_snapshot(share: ShareLink, access: LinkAccess) -> SharedPageContent:

@@ -14,7 +14,9 @@ from zkdash.access.throttle import TooManyGuesses
 from zkdash.common.clock import now_ms
 from zkdash.features.sharing.pages import NotShared
 from zkdash.features.sharing.service import SHARING, TICKET_TTL_S, SharedPageContent
+from zkdash.features.sharing.snapshot_styles import SHARED_STYLESHEETS, read_styles
 from zkdash.web.core import ZKDASH
+from zkdash.web.core.assets import get_assets
 from zkdash.web.core.audit import MAX_AUDIT_TEXT_LENGTH, write_audit_entry
 from zkdash.web.core.elements import end_updates, is_live_update, render_again
 from zkdash.web.core.forms import read_form
@@ -27,6 +29,8 @@ TICKET_COOKIE = "zkdash-share"
 MIN_REJECTION_TIME_S = 0.3
 """The minimum response time for invalid links, so that timing doesn't reveal why a link was rejected."""
 RENDER_INTERVAL_S = 5.0
+NO_ANIMATIONS = "*{animation:none!important}"
+"""For snapshots, in which a spinner would never stop."""
 PRIVACY_HEADERS = {"X-Robots-Tag": "noindex, nofollow", "Referrer-Policy": "no-referrer", "Cache-Control": "no-store"}
 
 
@@ -47,8 +51,28 @@ async def show_shared_page(request: web.Request) -> web.Response:
         return await _reject_link(request, started_at)
 
     await asyncio.gather(sharing.links.opened(share), audit_link(request, "share-open", share, made_by=share.made_by))
-    socket_url = "" if share.fixed else f"{_get_link_url(request)}/live"
-    return _render_shared_page(request, share, page, socket_url=socket_url)
+    if share.fixed:
+        return render_shared_page(request, share, page, stylesheet_url=f"{_get_link_url(request)}/snapshot.css")
+    return render_shared_page(request, share, page, socket_url=f"{_get_link_url(request)}/live")
+
+
+async def serve_snapshot_styles(request: web.Request) -> web.Response:
+    """GET /s/{token}/snapshot.css"""
+    started_at = time.monotonic()
+    share = await _find_link(request)
+    if share is None or not share.fixed or not _is_unlocked(request, share):
+        return await _reject_link(request, started_at)
+    try:
+        await request.app[SHARING].require_working_link(request, share)
+    except NotShared:
+        return await _reject_link(request, started_at)
+
+    css = await asyncio.to_thread(read_styles, share.content)
+    static_url = url_for(f"/static/{get_assets().version}")
+    css = css.replace('url("../', f'url("{static_url}/')  # the fonts
+    response = web.Response(text=css + NO_ANIMATIONS, content_type="text/css", headers=PRIVACY_HEADERS)
+    response.enable_compression()
+    return response
 
 
 async def unlock_shared_page(request: web.Request) -> web.Response:
@@ -125,7 +149,7 @@ async def _render_update(request: web.Request) -> web.Response:
         return _end_updates_with_expiry_page()
 
     render_again(RENDER_INTERVAL_S)
-    return _render_shared_page(request, share, page, socket_url="")
+    return render_shared_page(request, share, page)
 
 
 async def end_updates_if_expired(request: web.Request) -> None:
@@ -189,11 +213,14 @@ def _reject_too_many_guesses() -> web.Response:
     return web.Response(status=429, text="Wait a little.", headers=PRIVACY_HEADERS | {"Retry-After": "10"})
 
 
-def _render_shared_page(
-    request: web.Request, share: ShareLink, page: SharedPageContent, *, socket_url: str
+def render_shared_page(
+    request: web.Request, share: ShareLink, page: SharedPageContent, *, socket_url: str = "", stylesheet_url: str = ""
 ) -> web.Response:
+    """Return a link's page. Without `stylesheet_url` it has today's styles, which also fit a snapshot's draft."""
+    stylesheet_urls = [stylesheet_url] if stylesheet_url else list(map(get_assets().url, SHARED_STYLESHEETS))
     return _render_bare_page(
-        "sharing/viewer.html",
+        "sharing/snapshot.html" if share.fixed else "sharing/viewer.html",
+        stylesheet_urls=stylesheet_urls,
         share=share,
         title=page.title,
         content=page.content,

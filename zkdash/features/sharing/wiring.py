@@ -35,6 +35,7 @@ def setup(app: App) -> None:
     site.add_page("/s/{token}", viewer.show_shared_page, RequiredRole.NOTHING, live=shared_page_updates)
     site.add_action("/s/{token}", viewer.unlock_shared_page, RequiredRole.NOTHING)
     site.add_resource("/s/{token}/live", viewer.serve_updates, RequiredRole.NOTHING)
+    site.add_resource("/s/{token}/snapshot.css", viewer.serve_snapshot_styles, RequiredRole.NOTHING)
 
     site.add_page("/status/{page}", status.show_page, RequiredRole.NOTHING)
     site.add_resource("/status/{page}/badge.svg", status.show_badge, RequiredRole.NOTHING)

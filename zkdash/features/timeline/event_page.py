@@ -15,6 +15,7 @@ from zkdash.store.deliveries import DeliveryFilter
 from zkdash.store.errors import StoreUnavailable
 from zkdash.timeline.events import SESSIONS_SUBJECT, Event
 from zkdash.timeline.wording import format_event_title
+from zkdash.web.core.editions import is_for_first_edition_link
 from zkdash.web.core.elements import is_live_update
 from zkdash.web.core.permissions import is_for_share_link
 from zkdash.web.core.query import check_for_unknown_parameters, parse_id
@@ -31,8 +32,8 @@ MAX_DELIVERIES_SHOWN = 200
 
 
 async def show_event(request: web.Request) -> web.Response:
-    """GET /timeline/events/{id}. A share link shows only the event."""
-    if is_for_share_link(request):
+    """GET /timeline/events/{id}. A share link of the first edition shows only the event."""
+    if is_for_first_edition_link(request):
         return await _render_event_page(request, await require_event(request))
 
     event = await _require_event_or_redirect(request)
@@ -45,7 +46,7 @@ async def show_event(request: web.Request) -> web.Response:
 async def show_story(request: web.Request) -> web.Response:
     """GET /timeline/events/{id}/story"""
     check_for_unknown_parameters(request, allowed=("ask", "show"))  # links of earlier versions have `ask`
-    if visible_to(request).outages.is_incomplete and not is_for_share_link(request):
+    if visible_to(request).outages.is_incomplete and not is_for_first_edition_link(request):
         return await show_event(request)
     return await render_outage_page(request, await require_outage(request))
 
@@ -57,7 +58,7 @@ async def _require_event_or_redirect(request: web.Request) -> Event:
         return await require_event(request)
     except (web.HTTPNotFound, StoreUnavailable):
         event_id = parse_id(request.match_info["id"])
-        if event_id is None or not visible.events.lacks_recent or is_live_update():
+        if event_id is None or not visible.events.lacks_recent or is_live_update() or is_for_share_link(request):
             raise
         alerts = await visible.alerts.find_incidents_of_event(event_id)
         if not alerts:

@@ -13,6 +13,8 @@ from kazoo.protocol.states import ZnodeStat
 from markupsafe import Markup, escape
 
 from zkdash.common.clock import now_ms
+from zkdash.common.invisible import escape_invisible
+from zkdash.features.znodes.whole_values import decode_whole_values
 from zkdash.web.core import urls
 from zkdash.web.core.formatting import SHORT_TAIL_LENGTH, render_child_name, render_name, render_number, render_time
 from zkdash.web.core.query import Query
@@ -243,26 +245,38 @@ class ZnodeQuery:
         return parameters | changes
 
 
-def render_child_rows(parent_url: str, names: Iterable[str], summaries: Mapping[str, ZnodeSummary]) -> Markup:
+def render_child_rows(
+    parent_url: str, names: Iterable[str], summaries: Mapping[str, ZnodeSummary], *, with_whole_values: bool = False
+) -> Markup:
     """Render a row for each child with its link, kind and numbers. Unknown numbers are shown as "–".
 
     `parent_url` has no trailing slash.
     """
     escaped_url = escape(parent_url)
-    rows = [_render_child_row(escaped_url, child, summaries[child]) for child in names]
+    value_by_name = decode_whole_values(summaries) if with_whole_values else {}
+    rows = [_render_child_row(escaped_url, child, summaries[child], value_by_name.get(child, "")) for child in names]
     return Markup("\n".join(rows))  # noqa: S704 - each part is escaped
 
 
-def _render_child_row(parent_url: Markup, child_name: str, summary: ZnodeSummary) -> str:
+def _render_child_row(parent_url: Markup, child_name: str, summary: ZnodeSummary, whole_value: str) -> str:
     label = render_child_name(child_name)
-    preview = render_name(summary.preview)
     url = f"{parent_url}/{paths.to_url(child_name)}"  # an encoded path has no characters that HTML would have to escape
     return (
         f'<tr><th scope="row" class="mono"><a href="{url}" data-step{_render_hover_text(label)}>{label}</a></th>'
         f"<td>{_render_kind(summary.kind_labels)}</td>"
-        f'<td class="mono children__start"{_render_hover_text(preview)}>{preview}</td>'
+        f"{_render_data_cell(summary.preview, whole_value)}"
         f"{_render_number_cells(summary)}</tr>"
     )
+
+
+def _render_data_cell(preview: str, whole_value: str) -> str:
+    start = render_name(preview)
+    if len(whole_value) <= 2 * SHORT_TAIL_LENGTH:
+        return f'<td class="mono children__start"{_render_hover_text(start)}>{start}</td>'
+
+    text = escape("\n".join(map(escape_invisible, whole_value.expandtabs(4).splitlines())))
+    details = f'<details class="children__value"><summary>{start}</summary><pre>{text}</pre></details>'
+    return f'<td class="mono children__start">{details}</td>'
 
 
 def _render_hover_text(text: Markup) -> str:

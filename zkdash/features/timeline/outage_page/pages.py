@@ -33,6 +33,7 @@ from zkdash.web.components.alert_history import EntryKind
 from zkdash.web.components.applications import find_application, summarize_problems
 from zkdash.web.core import ZKDASH, Live, forms
 from zkdash.web.core.audit import write_audit_entry
+from zkdash.web.core.editions import is_for_first_edition_link
 from zkdash.web.core.permissions import get_route, is_for_share_link, require_operator, require_person
 from zkdash.web.core.query import check_for_unknown_parameters
 from zkdash.web.core.rendering import fragment, render
@@ -104,7 +105,9 @@ async def render_outage_page(
 def _determine_audience(request: web.Request) -> Audience:
     if not is_for_share_link(request):
         return Audience.TEAM
-    return Audience.LINK if get_route(request) == OUTAGE_ROUTE else Audience.STORY_LINK
+    if is_for_first_edition_link(request) and get_route(request) != OUTAGE_ROUTE:
+        return Audience.STORY_LINK
+    return Audience.LINK
 
 
 def _choose_alert_to_act_on(visible: Visible, alerts: Sequence[Incident], selected: Incident | None) -> Incident | None:

@@ -50,7 +50,7 @@ class Audience(enum.Enum):
     LINK = enum.auto()
     """Readers of a share link. They don't see what the team wrote, or whom it notifies."""
     STORY_LINK = enum.auto()
-    """Readers of a link to `…/story`. It was shared without alerts, charts and the time around the outage."""
+    """Readers of a first-edition link to `…/story`: no alerts, no charts, and little of the time around it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -442,9 +442,9 @@ VIEWS = {
     "/status/{page}": plain(
         "/status/house",
         first=("/status/house", "Status page not found"),
-        connecting=("/status/house", "unknown"),
+        connecting=("/status/house", "Unknown"),
         partly="its readers need no grant",
-        lost=("/status/house", "Some services have problems"),
+        lost=("/status/house", "Partial outage"),
         error=("/status/none", "Status page not found"),
         live=False,
     ),

@@ -207,4 +207,4 @@ async def test_all_places_agree(site, webhook, name):
     if outage_count:
         assert "Ongoing" not in await site.text("/timeline/outages/1")
     if trouble.public_level == "unknown":
-        assert "No incidents." in await site.text("/status/shop")
+        assert "<article" not in await site.text("/status/shop")

@@ -19,6 +19,7 @@ from zkdash.store import silences as silence_rows
 from zkdash.store.deliveries import DeliveryFilter, VisibleTo
 from zkdash.store.fallback import FallbackStore
 from zkdash.store.incidents import IncidentFilter
+from zkdash.store.periods import ClusterPeriod
 from zkdash.store.queries import insert_one
 from zkdash.store.rows import Row, from_row, to_row
 from zkdash.store.schema import public_notes
@@ -123,6 +124,14 @@ class AlertQueries:
     async def find_incidents_opened_by(self, event_ids: Collection[int]) -> list[Incident]:
         """Return the incidents that any of these events opened."""
         return await self._read_incidents(incident_rows.find_opened_by, event_ids)
+
+    async def find_incidents_during(
+        self, clusters: tuple[str, ...], periods: Sequence[ClusterPeriod]
+    ) -> list[Incident]:
+        """Return the incidents that were open in any of the periods, with the name of one of `clusters` if possible."""
+        filters = IncidentFilter(clusters=clusters)
+        incidents = await self._read_incidents(incident_rows.find_during, periods)
+        return [_assign_to_matching_cluster(incident, filters, self.names) for incident in incidents]
 
     async def find_incidents_muted_by(self, silence_id: int) -> list[Incident]:
         """Return the incidents that a silence held back, newest first."""

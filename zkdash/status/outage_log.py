@@ -18,6 +18,7 @@ from zkdash.status.story import FaultLocation
 from zkdash.status.uptime import Period, UptimeHistory, subtract_periods
 from zkdash.store import outages as outage_rows
 from zkdash.store.outages import OutageFilter, OutageKind
+from zkdash.store.periods import ClusterPeriod
 from zkdash.store.queries import find_row
 from zkdash.store.rows import Row
 from zkdash.store.schema import outages
@@ -61,6 +62,17 @@ class OutageLog:
         """Return the records that match the filter, highest id first."""
         await self._recorder.wait_for_recorded_events()
         return [outage_from_row(row) for row in await self._store.read(outage_rows.find, filters, limit)]
+
+    async def find_latest_in_turns(self, filters: OutageFilter, limit: int) -> list[Outage]:
+        """Return the latest records that match the filter, in any order. The clusters share the limit evenly."""
+        await self._recorder.wait_for_recorded_events()
+        rows = await self._store.read(outage_rows.find_latest_in_turns, filters, limit)
+        return [outage_from_row(row) for row in rows]
+
+    async def find_during(self, periods: Sequence[ClusterPeriod]) -> list[Outage]:
+        """Return the records of all kinds that overlap any of these periods, in any order."""
+        await self._recorder.wait_for_recorded_events()
+        return [outage_from_row(row) for row in await self._store.read(outage_rows.find_during, periods)]
 
     async def find_ongoing(self) -> list[Outage]:
         """Return the records of all kinds that haven't ended, without waiting for the latest events."""

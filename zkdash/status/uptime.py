@@ -6,7 +6,7 @@ from collections import deque
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
-from zkdash.common.spans import format_spans, parse_spans_ms
+from zkdash.common.spans import DAY_MS, format_spans, parse_spans_ms
 
 WINDOWS_MS = parse_spans_ms("24h", "7d", "30d", "90d")
 WINDOW_WORDS = format_spans(WINDOWS_MS)
@@ -49,6 +49,15 @@ class Uptime:
 
 
 @dataclass(frozen=True, slots=True)
+class DayUptime:
+    """One day, or as much of it as has passed. `outage_ms` includes time in which zkdash restarted during an outage."""
+
+    length_ms: int
+    monitored_ms: int
+    outage_ms: int
+
+
+@dataclass(frozen=True, slots=True)
 class UptimeHistory:
     """When a cluster was monitored, in order and without overlaps, and the periods of its outages."""
 
@@ -70,6 +79,26 @@ class UptimeHistory:
             down_ms=monitored_ms - _sum_ms(subtract_periods(monitored, self.outages)),
             outage_count=sum(outage.end >= since and outage.start <= until for outage in self.outages),
         )
+
+    def compute_days(self, since: int, until: int) -> list[DayUptime]:
+        """Return the days from `since`, at which the first one starts, to the one that contains `until`."""
+        lengths = _sum_ms_by_day([Period(since, until)], since, until)
+        monitored = _sum_ms_by_day(self.monitored, since, until)
+        outages = _sum_ms_by_day(self.outages, since, until)
+        return list(map(DayUptime, lengths, monitored, outages))
+
+
+def _sum_ms_by_day(periods: Iterable[Period], since: int, until: int) -> list[int]:
+    sums = [0] * ((until - since) // DAY_MS + 1)
+    for period in merge_periods(periods):
+        start = max(period.start, since)
+        end = min(period.end, until)
+        while start < end:
+            day = (start - since) // DAY_MS
+            end_in_day = min(end, since + (day + 1) * DAY_MS)
+            sums[day] += end_in_day - start
+            start = end_in_day
+    return sums
 
 
 def _sum_ms(periods: Iterable[Period]) -> int:

@@ -24,6 +24,7 @@ from sqlalchemy import (
 from sqlalchemy.sql import ColumnElement
 
 from zkdash.store.deliveries import IS_OPEN_NOTICE, IS_PENDING, drop_pending
+from zkdash.store.periods import ClusterPeriod, find_overlapping
 from zkdash.store.queries import Upsert, delete_first, execute_batch, fetch, fetch_one, update_rows
 from zkdash.store.rows import Row
 from zkdash.store.schema import (
@@ -282,6 +283,10 @@ async def find_page(
 
 async def find_open(connection: Connection) -> list[Row]:
     return await fetch(connection, _SELECT_OPEN)
+
+
+async def find_during(connection: Connection, periods: Sequence[ClusterPeriod]) -> list[Row]:
+    return await find_overlapping(connection, periods, start=incidents.c.opened_at, end=incidents.c.resolved_at)
 
 
 async def find_by_ids(connection: Connection, ids: Collection[int]) -> list[Row]:

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 
 from sqlalchemy import ColumnElement, Table, delete, false, func, or_, select
 
+from zkdash.store.periods import ClusterPeriod, find_overlapping
 from zkdash.store.queries import build_conditions, delete_first, fetch, insert_into, update_rows
 from zkdash.store.rows import Row
 from zkdash.store.schema import Connection, blind_periods, incidents, outage_progress, outages, runs, watch_periods
@@ -60,6 +61,19 @@ async def find(connection: Connection, filters: OutageFilter, limit: int) -> lis
     """Return the records that match the filter, highest id first."""
     query = select(outages).where(*_to_conditions(filters)).order_by(outages.c.id.desc()).limit(limit)
     return await fetch(connection, query)
+
+
+async def find_latest_in_turns(connection: Connection, filters: OutageFilter, limit: int) -> list[Row]:
+    """Choose the ongoing records, then the latest of each cluster, the second latest, and so on. In any order."""
+    turn = func.row_number().over(partition_by=outages.c.cluster, order_by=outages.c.id.desc()).label("turn")
+    has_ended = outages.c.ended_at.is_not(None).label("has_ended")
+    ranked = select(outages.c.id, has_ended, turn).where(*_to_conditions(filters)).subquery()
+    chosen = select(ranked.c.id).order_by(ranked.c.has_ended, ranked.c.turn, ranked.c.id.desc()).limit(limit)
+    return await fetch(connection, select(outages).where(outages.c.id.in_(chosen)))
+
+
+async def find_during(connection: Connection, periods: Sequence[ClusterPeriod]) -> list[Row]:
+    return await find_overlapping(connection, periods, start=outages.c.started_at, end=outages.c.ended_at)
 
 
 async def count_by_cluster(connection: Connection, filters: OutageFilter) -> dict[str, int]:

@@ -66,7 +66,7 @@ async def lose(site: Site) -> None:
 async def test_public_status_page_shows_only_the_status(site: Site) -> None:
     await lose(site)
     text = await site.text("/status/shop")
-    assert "Some services have problems" in text or ">Down<" in text
+    assert "Outage</h2>" in text
     assert "The service could not be reached" in text
     assert [
         secret for secret in (SERVER, "zk1", "10.1.2.3", "service-hidden", "LOST", "session", NASTY) if secret in text
@@ -93,7 +93,8 @@ async def test_status_is_unknown_until_all_clusters_have_been_reached(site: Site
     assert "All services are operational" in await site.text("/status/house")
     site.add(config_of("new"))
     text = await site.text("/status/house")
-    assert ("Status unknown" in text, "have problems" in text) == (True, False)
+    assert "Status unknown" in text
+    assert "No current data for 1 of 3 services" in text
 
 
 async def test_badge_is_well_formed_with_any_title(site: Site) -> None:
@@ -179,7 +180,7 @@ async def test_service_is_down_while_an_application_in_it_cannot_be_used(site: S
     assert kafka.severity is Severity.CRITICAL
     site.platform.apps._get_state(site["prod"]).applications = ClusterApplications((kafka,), at=1)
     text = await site.text("/status/shop")
-    assert ("All services are operational" in text, ">down<" in text) == (False, True)
+    assert ("All services are operational" in text, ">Down<" in text) == (False, True)
 
 
 async def test_service_is_down_before_its_application_has_been_read_after_a_restart(site: Site) -> None:
@@ -194,7 +195,7 @@ async def test_service_is_down_before_its_application_has_been_read_after_a_rest
     )
     site.platform.events.record(unusable)
     await until(lambda: site.platform.alerts.current("prod").groups)
-    assert ">down<" in await site.text("/status/shop")
+    assert ">Down<" in await site.text("/status/shop")
 
 
 @pytest.mark.parametrize("rule", ["app-unavailable", "sync-timeout"])
@@ -202,8 +203,8 @@ async def test_rule_with_an_impact_takes_the_service_down_and_lowers_its_availab
     await report_rule(site, "prod", rule)
     await until(lambda: site.platform.alerts.current("prod").groups)
     page = await site.text("/status/shop")
-    assert ">down<" in page
-    assert re.search(r'data-label="24 h">\d\d?(\.\d+)? %', page)
+    assert ">Down<" in page
+    assert re.search(r"\b\d\d?(\.\d+)?% uptime since", re.sub("</?data[^>]*>", "", page))
 
 
 async def test_outage_keeps_the_feed_id_of_its_oldest_alert(site: Site) -> None:
@@ -220,7 +221,7 @@ async def test_zkdashs_own_trouble_is_not_public_but_its_notes_are(site: Site) -
     await deny_access(site, "prod")
     page = await site.text("/status/shop")
     assert "Status unknown" in page
-    assert "No incidents." in page
+    assert "<article" not in page
 
     await site.platform.alerts.add_public_note(1, "ada", "We are checking")
     for path in ("/status/shop", "/status/shop/feed.atom"):
@@ -242,7 +243,7 @@ async def test_incidents_of_one_outage_are_one_entry_without_contradictions(site
         site.platform.events.record(observation)
     await site.recorded(8)
     text = await site.text("/status/shop")
-    assert text.count("public-incident__title") == 1
+    assert text.count("<article") == 1
     assert "The service could not be reached" in text
 
 
@@ -260,7 +261,7 @@ async def test_service_that_comes_and_goes_was_only_down_in_between(
     assert flapping.flapping_since is not None
     text = await site.text("/status/shop")
     assert re.search(r"4 times, for .+ in total", text)
-    assert "ongoing" not in text
+    assert "Ongoing" not in text
     assert "It happened 4 times" in await site.text("/status/shop/feed.atom")
 
 
@@ -304,7 +305,7 @@ async def test_warnings_that_an_outage_leaves_neither_prolong_nor_hide_it(site: 
     await site.recorded(8)
     text = await site.text("/status/shop")
     assert "The service could not be reached" in text
-    assert "ongoing" not in text
+    assert "Ongoing" not in text
 
 
 async def test_each_service_on_the_same_servers_has_an_entry_for_their_outage(site: Site) -> None:
@@ -315,5 +316,5 @@ async def test_each_service_on_the_same_servers_has_an_entry_for_their_outage(si
     for shown in (("prod",), ("prod", "hidden")):
         pages = (StatusConfig("shop", shown, title="Shop", public=True),)
         site.platform.config = replace(site.platform.config, sharing=SharingConfig(statuses=pages))
-        entries = re.findall('<article class="public-incident" id="([^"]+)"', await site.text("/status/shop"))
+        entries = re.findall('<article class="[^"]+" id="([^"]+)"', await site.text("/status/shop"))
         assert len(entries) == len(set(entries)) == len(shown)

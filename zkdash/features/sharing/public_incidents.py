@@ -2,31 +2,28 @@
 
 Alerts with one cause are one entry, which has their notes and the id of the oldest. If they belong to outages, those
 say what happened and when. Otherwise, the most severe alerts do. Trouble that was zkdash's own isn't listed.
+An outage without alerts is an entry of its own.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+import asyncio
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
 from itertools import chain
 
 from zkdash.alerts.causes import JOIN_WINDOW_MS, group_by_cause
 from zkdash.alerts.incidents import ClusterLookup, Incident
 from zkdash.alerts.queries import PublicNote
-from zkdash.common.spans import DAY_MS
 from zkdash.config.web import StatusConfig
+from zkdash.features.sharing.status_records import read_status_records
 from zkdash.rules.catalog import get_impact, is_about_data
 from zkdash.rules.rule import Impact
 from zkdash.status.outages import Outage
-from zkdash.store.incidents import IncidentFilter
-from zkdash.store.outages import OutageFilter, OutageKind
 from zkdash.web.core import Dashboard
 from zkdash.web.core.words import TEXTS
 from zkdash.zookeeper.states import Severity
 
-INCIDENT_MAX_AGE_MS = 90 * DAY_MS
-MAX_INCIDENTS = 100
-MAX_RECORDS_PER_KIND = 3_000
 NOTE_ONLY = "A note from the team"
 
 
@@ -37,9 +34,19 @@ class Trouble:
     description: str
     opened_at: int
     resolved_at: int | None
+    has_impact: bool
     server: str = ""
-    outage_count: int = 0
+    outages: Sequence[Outage] = ()
     down_ms: int = 0
+
+    @property
+    def outage_count(self) -> int:
+        return len(self.outages)
+
+    @property
+    def is_end_unknown(self) -> bool:
+        """Whether zkdash only stopped watching, so that it may have lasted longer."""
+        return any(outage.is_unwatched for outage in self.outages)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -47,9 +54,28 @@ class PublicIncident:
     """An entry. It has no `trouble` if that turned out to be zkdash's own after somebody had published a note."""
 
     id: str
+    cluster: str
     label: str
     trouble: Trouble | None
-    notes: Sequence[PublicNote]
+    notes: Sequence[PublicNote] = ()
+    has_open_alert: bool = False
+
+    @property
+    def outages(self) -> Sequence[Outage]:
+        return () if self.trouble is None else self.trouble.outages
+
+    @property
+    def has_impact(self) -> bool:
+        return self.trouble is not None and self.trouble.has_impact
+
+    @property
+    def is_major(self) -> bool:
+        """Whether the service was down, or the team had something to say."""
+        return self.has_impact or bool(self.notes)
+
+    @property
+    def is_ongoing(self) -> bool:
+        return self.has_open_alert if self.trouble is None else self.trouble.resolved_at is None
 
     @property
     def description(self) -> str:
@@ -66,37 +92,46 @@ class PublicIncident:
 
 
 async def read_public_incidents(
-    dashboard: Dashboard, config: StatusConfig, label_by_cluster: Mapping[str, str], now: int
+    dashboard: Dashboard, config: StatusConfig, label_by_cluster: Mapping[str, str], *, since: int, now: int
 ) -> tuple[PublicIncident, ...]:
-    """Return the entries of these clusters: open ones, then the newest. Raises StoreUnavailable."""
-    clusters = tuple(label_by_cluster)
-    if not clusters:
+    """Return the entries of these clusters: ongoing ones, then the newest. Raises StoreUnavailable."""
+    if not label_by_cluster:
         return ()
 
-    filters = IncidentFilter(clusters=clusters, since=now - INCIDENT_MAX_AGE_MS)
-    incidents = await dashboard.alerts.incidents(filters, MAX_INCIDENTS, open_first=True)
-    recorded_cluster_by_id = {incident.id: incident.cluster for incident in incidents}
-    alerts = _copy_for_affected_clusters(dashboard, filter(_may_have_entry, incidents), clusters)
-    notes_by_id = await dashboard.alerts.public_notes([alert.id for alert in alerts])
-    records_by_cluster = await _read_records(
-        dashboard, clusters, min((alert.began_at for alert in alerts), default=now)
-    )
+    records = await read_status_records(dashboard, tuple(label_by_cluster), since, now)
+    alerts = list(filter(_may_have_entry, (*records.recent_alerts, *records.alerts_near_outages)))
+    notes_by_id = await dashboard.alerts.public_notes({alert.id for alert in alerts})
+    recent = {(alert.id, alert.cluster) for alert in records.recent_alerts}
 
     entries = []
     for group in group_by_cause(alerts, ClusterLookup()):
         oldest = min(group.incidents, key=lambda alert: alert.id)
         notes = chain.from_iterable(notes_by_id[alert.id] for alert in group.incidents)
         entry = PublicIncident(
-            id=_build_public_id(oldest, recorded_cluster_by_id[oldest.id]),
+            id=_build_public_id(oldest, records.recorded_cluster_by_alert_id[oldest.id]),
+            cluster=oldest.cluster,
             label=label_by_cluster[oldest.cluster],
             trouble=describe_trouble(
-                group.incidents, records_by_cluster[oldest.cluster], now, hostnames=config.hostnames
+                group.incidents, records.records_by_cluster[oldest.cluster], now, hostnames=config.hostnames
             ),
             notes=sorted(notes, key=lambda note: (note.at, note.text)),
+            has_open_alert=any(alert.is_open for alert in group.incidents),
         )
-        if entry.trouble is not None or entry.notes:
+        is_recent = any((alert.id, alert.cluster) in recent for alert in group.incidents)
+        if entry.is_major or (is_recent and entry.trouble is not None):
             entries.append(entry)
-    return tuple(entries)
+        await asyncio.sleep(0)  # there may be hundreds
+
+    listed = {outage.id for entry in entries for outage in entry.outages}
+    for outage in records.outages:
+        if outage.id not in listed:
+            entries.append(_build_entry_without_alerts(outage, label_by_cluster[outage.cluster], now))
+    return tuple(sorted(entries, key=lambda entry: (entry.is_ongoing, entry.opened_at), reverse=True))
+
+
+def _build_entry_without_alerts(outage: Outage, label: str, now: int) -> PublicIncident:
+    trouble = _describe_outages([outage], now)
+    return PublicIncident(id=f"outage-{outage.id}", cluster=outage.cluster, label=label, trouble=trouble)
 
 
 def _may_have_entry(alert: Incident) -> bool:
@@ -110,28 +145,6 @@ def _is_public(alert: Incident) -> bool:
 
 def _has_impact(alert: Incident) -> bool:
     return alert.impact is not Impact.NONE
-
-
-def _copy_for_affected_clusters(
-    dashboard: Dashboard, incidents: Iterable[Incident], clusters: Collection[str]
-) -> list[Incident]:
-    """Clusters on the same servers share incidents, but each service has its own entries."""
-    lookup = ClusterLookup(clusters_on_same_ensemble=dashboard.clusters.on_same_ensemble)
-    incidents_per_service: list[Incident] = []
-    for incident in incidents:
-        incidents_per_service.extend(
-            replace(incident, cluster=name) for name in lookup.affected_clusters(incident) if name in clusters
-        )
-    return incidents_per_service
-
-
-async def _read_records(dashboard: Dashboard, clusters: Collection[str], since: int) -> dict[str, list[Outage]]:
-    records_by_cluster: dict[str, list[Outage]] = {cluster: [] for cluster in clusters}
-    for kind in OutageKind:
-        filters = OutageFilter(clusters, since=since, kinds=(kind,))
-        for record in await dashboard.outages.find(filters, MAX_RECORDS_PER_KIND):
-            records_by_cluster[record.cluster].append(record)
-    return records_by_cluster
 
 
 def _build_public_id(incident: Incident, recorded_cluster: str) -> str:
@@ -178,7 +191,8 @@ def _describe_outages(outages: Sequence[Outage], now: int) -> Trouble:
         description=_get_public_text(worst.rule, Severity.CRITICAL, is_open=worst.is_ongoing),
         opened_at=min(outage.started_at for outage in outages),
         resolved_at=None if worst.is_ongoing else max(outage.end_as_of(now) for outage in outages),
-        outage_count=len(outages),
+        has_impact=True,
+        outages=outages,
         down_ms=sum(outage.duration_ms(now) for outage in outages),
     )
 
@@ -191,6 +205,7 @@ def _describe_alerts(alerts: Sequence[Incident], *, hostnames: bool) -> Trouble:
         description=_get_public_text(worst.rule, worst.severity, is_open=worst.is_open),
         opened_at=min(alert.began_at for alert in alerts),
         resolved_at=None if worst.is_open else max(end_times),
+        has_impact=_has_impact(worst),
         server=_find_host(worst) if hostnames else "",
     )
 

@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Mapping
+from dataclasses import dataclass
 
 from aiohttp import web
 
+from zkdash.access.permissions import Permissions
 from zkdash.common.tasks import TimedCache
 from zkdash.config.web import StatusConfig
 from zkdash.features.sharing.status_content import StatusPage, build_status_page, describe_level
+from zkdash.features.sharing.status_days import DAYS, DAYS_ON_PHONES
 from zkdash.status.model import Level
-from zkdash.status.uptime import WINDOW_WORDS, WINDOWS_MS
-from zkdash.web.core import ZKDASH
+from zkdash.web.core import ZKDASH, Dashboard
 from zkdash.web.core.permissions import SIGN_IN_MESSAGE, current_person, sign_in_required
 from zkdash.web.core.query import Query, check_for_unknown_parameters
 from zkdash.web.core.rendering import fragment
@@ -30,30 +33,37 @@ BADGE_COLOURS: Mapping[Level, str] = {
     Level.CRITICAL: "#b91c2c",
 }
 UNKNOWN_COLOUR = "#5b5b64"
-STATUS_PAGE_CACHE: web.AppKey[TimedCache[StatusPage]] = web.AppKey("statuses")
+
+
+@dataclass(frozen=True, slots=True)
+class CachedStatus:
+    """A status page's content, and its HTML, which is rendered once for all readers."""
+
+    content: StatusPage
+    html: str
+
+
+STATUS_PAGE_CACHE: web.AppKey[TimedCache[CachedStatus]] = web.AppKey("statuses")
 
 
 async def show_page(request: web.Request) -> web.Response:
     """GET /status/{page}"""
     check_for_unknown_parameters(request)
     status = await _require_status_page(request)
-    html = fragment(
-        "sharing/status.html", status=status, windows=WINDOWS_MS, window_labels=WINDOW_WORDS, symbols=LEVEL_SYMBOLS
-    )
-    return _build_response(html, "text/html", status.config)
+    return _build_response(status.html, "text/html", status.content.config)
 
 
 async def show_badge(request: web.Request) -> web.Response:
     """GET /status/{page}/badge.svg?cluster="""
     cluster = Query(request, ("cluster",)).text("cluster")
-    status = await _require_status_page(request)
+    status = (await _require_status_page(request)).content
 
-    rows_by_cluster = {row.name: row for row in status.rows}
+    services_by_cluster = {service.name: service for service in status.services}
     if not cluster:
         svg = _render_badge(status.config.title, status.level)
-    elif cluster in rows_by_cluster:
-        row = rows_by_cluster[cluster]
-        svg = _render_badge(row.label, row.level)
+    elif cluster in services_by_cluster:
+        service = services_by_cluster[cluster]
+        svg = _render_badge(service.label, service.level)
     else:
         raise web.HTTPNotFound(text="There is no such service on this page.")
     return _build_response(svg, "image/svg+xml", status.config)
@@ -78,7 +88,7 @@ def _estimate_width_px(text: str) -> int:
 async def show_feed(request: web.Request) -> web.Response:
     """GET /status/{page}/feed.atom"""
     check_for_unknown_parameters(request)
-    status = await _require_status_page(request)
+    status = (await _require_status_page(request)).content
 
     # Without public_url, links are relative: anybody can forge a Host header, and caches would keep its URLs.
     page_url = url_for(f"/status/{status.config.name}")
@@ -89,7 +99,7 @@ async def show_feed(request: web.Request) -> web.Response:
     return _build_response(xml, "application/atom+xml", status.config)
 
 
-async def _require_status_page(request: web.Request) -> StatusPage:
+async def _require_status_page(request: web.Request) -> CachedStatus:
     """Return the status page in the URL. Raises 404.
 
     If the user isn't signed in, raises 401 for all but public pages, so that it doesn't reveal which pages exist.
@@ -110,8 +120,19 @@ async def _require_status_page(request: web.Request) -> StatusPage:
 
     permissions = None if is_public else user_permissions
     return await request.app[STATUS_PAGE_CACHE].get(
-        (config, permissions), lambda: build_status_page(dashboard, config, permissions), STATUS_TTL_S
+        (config, permissions), lambda: _build_and_render(dashboard, config, permissions), STATUS_TTL_S
     )
+
+
+async def _build_and_render(
+    dashboard: Dashboard, config: StatusConfig, permissions: Permissions | None
+) -> CachedStatus:
+    content = await build_status_page(dashboard, config, permissions)
+    # With hundreds of services, rendering would hold up the event loop.
+    html = await asyncio.to_thread(
+        fragment, "sharing/status.html", status=content, symbols=LEVEL_SYMBOLS, days=DAYS, days_on_phones=DAYS_ON_PHONES
+    )
+    return CachedStatus(content, html)
 
 
 def _build_response(text: str, content_type: str, config: StatusConfig) -> web.Response:

@@ -7,50 +7,46 @@ from dataclasses import dataclass
 from fnmatch import fnmatchcase
 
 from zkdash.access.permissions import Permissions
-from zkdash.common.clock import format_duration, now_ms
+from zkdash.common.clock import now_ms
 from zkdash.config.web import StatusConfig
 from zkdash.features.sharing.public_incidents import PublicIncident, read_public_incidents
+from zkdash.features.sharing.status_days import DAYS, DAYS_ON_PHONES, DayRun, build_day_runs, find_first_day
 from zkdash.status.audiences import get_public_level
 from zkdash.status.model import Level
-from zkdash.status.uptime import LONGEST_WINDOW_MS, Uptime
+from zkdash.status.uptime import Uptime
 from zkdash.web.core import Dashboard
-from zkdash.web.core.formatting import format_percent
 from zkdash.web.core.words import TEXTS
 
-MIN_MONITORED_FRACTION = 0.99
-"""If less than this fraction of a window was monitored, its availability is shown with a remark."""
+_STATE_BY_LEVEL = {Level.OK: "Healthy", Level.WARNING: "Disrupted", Level.CRITICAL: "Down"}
 
 
-@dataclass(frozen=True, slots=True)
-class AvailabilityCell:
-    """The availability in one window. `remark` says how much of it was monitored, "" if nearly all."""
-
-    percent: str
-    remark: str
-
-
-@dataclass(frozen=True, slots=True)
-class StatusRow:
-    """A cluster's current status, and its availability in each window."""
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Service:
+    """A cluster's current status, its daily bars, and its uptime on those days."""
 
     name: str
     label: str
     level: Level
-    cells_by_window: dict[str, AvailabilityCell]
+    day_runs: tuple[DayRun, ...]
+    uptime: Uptime
+    uptime_on_phones: Uptime
 
     @property
     def state_text(self) -> str:
-        return describe_level(self.level)
+        return _STATE_BY_LEVEL.get(self.level, "Unknown")
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class StatusPage:
     """The content of a status page at a certain time (UTC ms)."""
 
     config: StatusConfig
     at: int
-    rows: tuple[StatusRow, ...]
+    services: tuple[Service, ...]
     incidents: tuple[PublicIncident, ...]
+    """The entries of the feed. The page divides them into current, past and minor ones."""
+    is_incomplete: bool
+    """Whether outages may be missing from the records."""
 
     @property
     def updated_at(self) -> int:
@@ -60,49 +56,99 @@ class StatusPage:
     @property
     def level(self) -> Level:
         """The worst level of the page's clusters."""
-        return min((row.level for row in self.rows), key=lambda level: level.rank, default=Level.UNKNOWN)
-
-    @property
-    def state_text(self) -> str:
-        return describe_level(self.level)
+        return min((service.level for service in self.services), key=lambda level: level.rank, default=Level.UNKNOWN)
 
     @property
     def headline(self) -> str:
         if self.level is Level.OK:
             return "All services are operational"
-        if not self.level.needs_attention:
+        if self.level is Level.WARNING:
+            return "Service disruption"
+        if self.level is not Level.CRITICAL:
             return "Status unknown"
-        if len(self.rows) == 1:
-            return self.state_text.capitalize()
-        return "Some services have problems"
+        is_everything_down = all(service.level is Level.CRITICAL for service in self.services)
+        return "Outage" if is_everything_down else "Partial outage"
+
+    @property
+    def summary(self) -> str:
+        """How many services the headline is about: "1 of 5 services is down". Empty if that's obvious."""
+        total = len(self.services)
+        if self.level is Level.OK or total <= 1:
+            return ""
+
+        state = describe_level(self.level)
+        affected = sum(describe_level(service.level) == state for service in self.services)
+        if not self.level.needs_attention:
+            return f"No current data for {affected} of {total} services"
+        return f"{affected} of {total} services {'is' if affected == 1 else 'are'} {state}"
+
+    @property
+    def current_incidents(self) -> list[PublicIncident]:
+        """Outages come first. Their records can lag behind the status, which decides whether a service is down."""
+        healthy = {service.name for service in self.services if service.level is Level.OK}
+        current = []
+        for incident in self.incidents:
+            is_outdated = incident.has_impact and incident.cluster in healthy
+            if incident.is_major and incident.is_ongoing and not is_outdated:
+                current.append(incident)
+        return sorted(current, key=lambda incident: not incident.has_impact)
+
+    @property
+    def unexplained_services(self) -> list[Service]:
+        """The services that are in trouble, but have no current incident that says so yet."""
+        explained = {incident.cluster for incident in self.current_incidents if incident.has_impact}
+        return [service for service in self.services if service.level.needs_attention and service.name not in explained]
+
+    @property
+    def past_incidents(self) -> list[PublicIncident]:
+        return [incident for incident in self.incidents if incident.is_major and not incident.is_ongoing]
+
+    @property
+    def minor_incidents(self) -> list[PublicIncident]:
+        return [incident for incident in self.incidents if not incident.is_major]
+
+    @property
+    def unlisted_outage_count(self) -> int:
+        """The number of outages that are in the bars, but too many for the lists."""
+        listed = {outage.id for incident in self.incidents for outage in incident.outages}
+        return max(sum(service.uptime.outage_count for service in self.services) - len(listed), 0)
 
 
 async def build_status_page(dashboard: Dashboard, config: StatusConfig, permissions: Permissions | None) -> StatusPage:
     """Return the current content of a status page. `permissions` is None for a public one. Raises StoreUnavailable."""
     now = now_ms()
+    since = find_first_day(now, DAYS)
     label_by_cluster = {}
     for cluster in dashboard.clusters:
         is_on_page = any(fnmatchcase(cluster.name, pattern) for pattern in config.clusters)
         if is_on_page and (permissions is None or permissions.sees_cluster(cluster.name)):
             label_by_cluster[cluster.name] = cluster.label
 
-    histories = await dashboard.outages.read_uptime(list(label_by_cluster), now - LONGEST_WINDOW_MS)
-    incidents = await read_public_incidents(dashboard, config, label_by_cluster, now)
+    level_by_cluster = {name: get_public_level(dashboard.status.get(name)) for name in label_by_cluster}
+    histories = await dashboard.outages.read_uptime(list(label_by_cluster), since)
+    incidents = await read_public_incidents(dashboard, config, label_by_cluster, since=since, now=now)
 
-    rows = []
+    services = []
     for name, label in label_by_cluster.items():
-        level = get_public_level(dashboard.status.get(name))
-        cells = {window: _to_cell(uptime) for window, uptime in histories[name].compute_uptime_by_window(now).items()}
-        rows.append(StatusRow(name=name, label=label, level=level, cells_by_window=cells))
+        history = histories[name]
+        service = Service(
+            name=name,
+            label=label,
+            level=level_by_cluster[name],
+            day_runs=build_day_runs(history, now),
+            uptime=history.compute_uptime(since, now),
+            uptime_on_phones=history.compute_uptime(find_first_day(now, DAYS_ON_PHONES), now),
+        )
+        services.append(service)
         await asyncio.sleep(0)  # a page may have hundreds of clusters
-    return StatusPage(config=config, at=now, rows=tuple(rows), incidents=incidents)
 
-
-def _to_cell(uptime: Uptime) -> AvailabilityCell:
-    remark = ""
-    if uptime.monitored_fraction < MIN_MONITORED_FRACTION:
-        remark = f"monitored for {format_duration(uptime.monitored_ms)}"
-    return AvailabilityCell(format_percent(uptime.ratio), remark)
+    return StatusPage(
+        config=config,
+        at=now,
+        services=tuple(services),
+        incidents=incidents,
+        is_incomplete=dashboard.outages.is_incomplete,
+    )
 
 
 def describe_level(level: Level) -> str:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 import re
-from datetime import datetime
+from datetime import UTC, datetime
 from functools import lru_cache
 from html import unescape
 from unicodedata import east_asian_width
@@ -54,6 +54,13 @@ def render_date_attributes(text: str) -> Markup:
 def format_utc(ms: int) -> str:
     """Format UTC ms for people, to the second: "2026-11-03 12:00:05 UTC"."""
     return _iso_to_readable(format_iso_time(ms))
+
+
+@lru_cache(1024)
+def format_utc_day(ms: int) -> str:
+    """Format the UTC day of UTC ms: "Dec 3"."""
+    day = datetime.fromtimestamp(ms / 1000, UTC)
+    return f"{day:%b} {day.day}"
 
 
 def _iso_to_readable(text: str) -> str:

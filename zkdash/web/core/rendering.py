@@ -124,6 +124,7 @@ def _add_filters(env: jinja2.Environment) -> None:
         browser=formatting.format_user_agent,
         child_name=formatting.render_child_name,
         date_field=formatting.render_date_attributes,
+        day=formatting.format_utc_day,
         figures=formatting.mark_numbers,
         hex_id=formatting.hex_id,
         name=formatting.render_name,

@@ -1,0 +1,134 @@
+"""The incident lists of a status page agree with its headline, its bars and its feed."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import AsyncIterator
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from tests.support.site import Site, running_site
+from tests.support.trouble import block_writes_briefly, report_rule
+from tests.support.until import until
+from zkdash.common.clock import now_ms
+from zkdash.common.spans import DAY_MS, HOUR_MS, MINUTE_MS
+from zkdash.config.web import SharingConfig, StatusConfig
+from zkdash.features.sharing import status, status_records
+from zkdash.rules.rule import Impact
+from zkdash.status.outages import Outage
+from zkdash.status.rows import tracked_to_row
+from zkdash.status.tracker import NOT_STORED, TrackedOutage
+from zkdash.store import schema
+from zkdash.store.queries import insert_one
+from zkdash.zookeeper.states import Cause
+
+
+@pytest.fixture
+async def site(tmp_path: Path, store_url: str, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Site]:
+    monkeypatch.setattr(status, "STATUS_TTL_S", 0.0)
+    async with running_site(tmp_path, "orders", "search", store_url=store_url) as running:
+        sharing = SharingConfig(statuses=(StatusConfig("shop", ("*",), public=True),))
+        running.platform.config = replace(running.platform.config, sharing=sharing)
+        yield running
+
+
+async def read_section(site: Site, section_id: str) -> str:
+    """Return the words in a section of the page."""
+    html = re.search(f'id="{section_id}"[^>]*>(.*?)</section>', await site.text("/status/shop"), re.DOTALL)[1]
+    return " ".join(re.sub("<[^>]+>", "", html).split())
+
+
+async def read_feed_ids(site: Site) -> list[str]:
+    return re.findall("<id>urn:zkdash:status:shop:incident:(.+)</id>", await site.text("/status/shop/feed.atom"))
+
+
+async def store_outage(site: Site, cluster: str, started_at: int) -> None:
+    """Store an outage of 17 minutes that has no alerts."""
+    outage = Outage(
+        id=NOT_STORED,
+        cluster=cluster,
+        event_id=0,
+        rule="lost",
+        impact=Impact.UNAVAILABLE,
+        started_at=started_at,
+        ended_at=started_at + 17 * MINUTE_MS,
+    )
+    row = tracked_to_row(TrackedOutage(outage=outage)) | {"revision": 0}
+    await site.platform.store.write(insert_one, schema.outages, row)
+
+
+async def test_outage_is_current_with_its_notes_and_then_past(site: Site) -> None:
+    await report_rule(site, "orders", "sync-timeout")
+    await until(lambda: site.platform.status.get("orders").impact is Impact.NO_WRITES)
+    await site.platform.alerts.add_public_note(1, "ada", "We are restoring service.")
+
+    now = await read_section(site, "now")
+    assert now.startswith("Partial outage 1 of 2 services is down orders is down Ongoing for")
+    assert "We are restoring service." in now
+    assert "No past incidents." in await read_section(site, "past")
+    assert ": Down for " in await site.text("/status/shop")
+
+    await report_rule(site, "orders", "sync-timeout", Cause.RESOLVED)
+    await until(lambda: site.platform.status.get("orders").impact is Impact.NONE)
+
+    assert await read_section(site, "now") == "All services are operational"
+    assert re.search("orders was down for .* We are restoring service. .* Resolved", await read_section(site, "past"))
+
+
+async def test_warning_is_minor_until_somebody_publishes_a_note(site: Site) -> None:
+    await report_rule(site, "orders", "fsync")
+
+    assert await read_section(site, "now") == "All services are operational"
+    assert "1 minor incident without downtime" in await read_section(site, "past")
+    assert await read_feed_ids(site) == ["1"]
+
+    await site.platform.alerts.add_public_note(1, "ada", "We are replacing a disk.")
+
+    assert "We are replacing a disk." in await read_section(site, "now")
+    assert "minor incident" not in await read_section(site, "past")
+
+
+async def test_outage_without_alerts_is_listed(site: Site) -> None:
+    await store_outage(site, "search", now_ms() - 3 * DAY_MS)
+    await store_outage(site, "orders", now_ms() - 91 * DAY_MS)
+
+    assert "search was down for 17 min" in await read_section(site, "past")
+    assert await read_feed_ids(site) == ["outage-1"]
+
+
+async def test_flapping_service_does_not_push_out_the_outage_of_another(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(status_records, "MAX_OUTAGES", 3)
+    monkeypatch.setattr(status_records, "MAX_RECENT_ALERTS", 2)
+    await report_rule(site, "orders", "server-down")
+    await block_writes_briefly(site, "orders")
+    await report_rule(site, "orders", "server-down", Cause.RESOLVED)
+    await site.platform.alerts.add_public_note(2, "ada", "A disk was full.")
+    assert await read_feed_ids(site) == ["1"]
+
+    for rule in ("fsync", "throttling", "jvm-pauses"):
+        await report_rule(site, "search", rule)
+    for hours in range(12, 2, -1):
+        await store_outage(site, "search", now_ms() - hours * HOUR_MS)
+
+    past = await read_section(site, "past")
+    assert "orders was down for" in past
+    assert "A disk was full." in past
+    assert past.count("search was down for") == 4
+    assert "The bars and the uptime also include 6 earlier outages." in past
+    assert "1" in await read_feed_ids(site)
+
+
+async def test_outage_keeps_its_id_if_its_alert_belongs_to_another_path(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    site.platform.clusters.paths = ["orders", "search"]
+    await block_writes_briefly(site, "orders")
+    assert sorted(await read_feed_ids(site)) == ["1", "1-search"]
+
+    monkeypatch.setattr(status_records, "MAX_RECENT_ALERTS", 0)
+
+    assert sorted(await read_feed_ids(site)) == ["1", "1-search"]

@@ -1,0 +1,106 @@
+"""Choose and read the alerts and the records of outages that a status page is made of.
+
+The services take turns, so that one with many outages can't push those of the others off the page.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from itertools import islice
+
+from zkdash.alerts.causes import JOIN_WINDOW_MS
+from zkdash.alerts.incidents import ClusterLookup, Incident
+from zkdash.common.spans import HOUR_MS
+from zkdash.status.outages import Outage
+from zkdash.status.uptime import Period, merge_periods
+from zkdash.store.incidents import IncidentFilter
+from zkdash.store.outages import OutageFilter
+from zkdash.store.periods import ClusterPeriod
+from zkdash.web.core import Dashboard
+
+MAX_OUTAGES = 100
+"""In addition to one for each service."""
+MAX_RECENT_ALERTS = 100
+LEAD_UP_MS = HOUR_MS
+"""How long before an outage its first alert is looked for, which gives the entry its id."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StatusRecords:
+    """Clusters on the same servers share alerts, but here each service has its own copy."""
+
+    outages: Sequence[Outage]
+    """The outages that must be listed."""
+    recent_alerts: Sequence[Incident]
+    """The open and the newest alerts. They are listed even without an outage."""
+    alerts_near_outages: Sequence[Incident]
+    """Further alerts, which may have the ids and the notes of the outages."""
+    recorded_cluster_by_alert_id: Mapping[int, str]
+    records_by_cluster: Mapping[str, Sequence[Outage]]
+    """The records of all kinds from the time of any of these alerts."""
+
+
+async def read_status_records(dashboard: Dashboard, clusters: tuple[str, ...], since: int, now: int) -> StatusRecords:
+    """Return what happened to these clusters since a time (UTC ms). Raises StoreUnavailable."""
+    limit = MAX_OUTAGES + len(clusters)
+    outages = await dashboard.outages.find_latest_in_turns(OutageFilter(clusters, since=since), limit)
+
+    recent = await dashboard.alerts.incidents(IncidentFilter(clusters=clusters, since=since), MAX_RECENT_ALERTS)
+    near = await dashboard.alerts.find_incidents_during(clusters, _list_outage_periods(dashboard, outages, now))
+
+    recent_copies = list(islice(_copy_for_services(dashboard, recent, set(clusters)), limit))
+    copied = {(alert.id, alert.cluster) for alert in recent_copies}
+    near_copies = [
+        alert
+        for alert in _copy_for_services(dashboard, near, {outage.cluster for outage in outages})
+        if (alert.id, alert.cluster) not in copied
+    ]
+
+    return StatusRecords(
+        outages=outages,
+        recent_alerts=recent_copies,
+        alerts_near_outages=near_copies,
+        recorded_cluster_by_alert_id={alert.id: alert.cluster for alert in (*recent, *near)},
+        records_by_cluster=await _read_records_during(dashboard, recent_copies + near_copies, now),
+    )
+
+
+def _list_outage_periods(dashboard: Dashboard, outages: Iterable[Outage], now: int) -> list[ClusterPeriod]:
+    """Return where the alerts of outages can be: those about servers are stored for any one path to them."""
+    periods_by_ensemble = defaultdict(list)
+    for outage in outages:
+        ensemble = tuple(dashboard.clusters.on_same_ensemble(outage.cluster))
+        period = Period(outage.started_at - LEAD_UP_MS, outage.end_as_of(now) + JOIN_WINDOW_MS)
+        periods_by_ensemble[ensemble].append(period)
+
+    periods: list[ClusterPeriod] = []
+    for ensemble, ensemble_periods in periods_by_ensemble.items():
+        for period in merge_periods(ensemble_periods):
+            periods += [ClusterPeriod(cluster, period.start, period.end) for cluster in ensemble]
+    return periods
+
+
+def _copy_for_services(
+    dashboard: Dashboard, alerts: Iterable[Incident], clusters: Collection[str]
+) -> Iterator[Incident]:
+    lookup = ClusterLookup(clusters_on_same_ensemble=dashboard.clusters.on_same_ensemble)
+    for alert in alerts:
+        yield from (replace(alert, cluster=name) for name in lookup.affected_clusters(alert) if name in clusters)
+
+
+async def _read_records_during(dashboard: Dashboard, alerts: Iterable[Incident], now: int) -> dict[str, list[Outage]]:
+    periods_by_cluster = defaultdict(list)
+    for alert in alerts:
+        period = Period(alert.began_at - JOIN_WINDOW_MS, (alert.resolved_at or now) + JOIN_WINDOW_MS)
+        periods_by_cluster[alert.cluster].append(period)
+
+    periods: list[ClusterPeriod] = []
+    for cluster, cluster_periods in periods_by_cluster.items():
+        periods += [ClusterPeriod(cluster, period.start, period.end) for period in merge_periods(cluster_periods)]
+
+    records_by_cluster: dict[str, list[Outage]] = {cluster: [] for cluster in periods_by_cluster}
+    for record in await dashboard.outages.find_during(periods):
+        records_by_cluster[record.cluster].append(record)
+    return records_by_cluster

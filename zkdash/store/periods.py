@@ -1,0 +1,43 @@
+"""Find the rows that overlap any of many periods, each of which belongs to one cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from sqlalchemy import BigInteger, Column, Text, column, select, values
+
+from zkdash.store.queries import fetch
+from zkdash.store.rows import Row
+from zkdash.store.schema import Connection
+
+_PERIODS_PER_QUERY = 250
+
+
+class ClusterPeriod(NamedTuple):
+    """A period of one cluster, in UTC ms, with both ends included."""
+
+    cluster: str
+    since: int
+    until: int
+
+
+async def find_overlapping(
+    connection: Connection, periods: Sequence[ClusterPeriod], *, start: Column[int], end: Column[int]
+) -> list[Row]:
+    """Return the rows of the table with these two columns that overlap a period. Rows without an end still last."""
+    table = start.table
+    rows_by_id: dict[int, Row] = {}
+    for index in range(0, len(periods), _PERIODS_PER_QUERY):
+        batch = periods[index : index + _PERIODS_PER_QUERY]
+        columns = (column("cluster", Text), column("since", BigInteger), column("until", BigInteger))
+        wanted = values(*columns).data(batch).cte("wanted")
+        earliest = min(period.since for period in batch)
+        query = select(table).where(
+            table.c.cluster == wanted.c.cluster,
+            start <= wanted.c.until,
+            end.is_(None) | (end >= wanted.c.since),
+            end.is_(None) | (end >= earliest),  # lets the database skip older rows
+        )
+        rows_by_id |= {row["id"]: row for row in await fetch(connection, query.distinct())}
+    return list(rows_by_id.values())

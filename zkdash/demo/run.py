@@ -14,6 +14,7 @@ import sys
 import tempfile
 import threading
 import time
+import urllib.parse
 import urllib.request
 from collections.abc import Callable, Coroutine, Mapping
 from dataclasses import dataclass, replace
@@ -66,10 +67,14 @@ LABELS = {
 PAST_OUTAGES = dict.fromkeys(LABELS, 0) | {"orders": 3, "checkout-staging": 8}
 """How many outages each cluster had in the made-up history."""
 HISTORY_MS = 3 * 24 * 3_600_000
+EARLIER_OUTAGES = {"orders": 1, "search": 0, "catalogue": 0, "payments": 1, "inventory": 2}
+"""Those of the months before, for the status page. The other clusters weren't watched yet."""
+EARLIER_HISTORY_MS = 90 * 24 * 3_600_000
+PUBLIC_NOTE = "New orders aren't going through. We've found the cause and are restoring service."
 SEEDING_SESSION_TIMEOUT_S = 40.0
 """The session timeout for planting the sample data, which a slow machine takes long for."""
 RecordHistory = Callable[
-    [str, Mapping[str, int], Mapping[str, Mapping[str, Measurement]], int], Coroutine[None, None, None]
+    [str, Mapping[str, int], Mapping[str, Mapping[str, Measurement]], int, int], Coroutine[None, None, None]
 ]
 """`zkdash.store.sample_history.record_history`, which is passed in because the store is a layer above the demo."""
 
@@ -191,6 +196,7 @@ class Demo:
         freezing_client.start(payments.ensemble.servers[0].client_port, f"{payments.path}/state/export-lock")
 
         _print_line(f"\n  open  {self.url}\n")
+        _print_line("its public status page is at /status/shop")
         _print_line(f"somebody has deleted {sample_data.SYNONYMS_PATH} in Search prod: its page leads to past moments")
         _print_line(f"the first outage starts in {PAUSE_BEFORE_FIRST_OUTAGE_S:g} s; press Ctrl-C to stop\n")
 
@@ -248,7 +254,8 @@ class Demo:
         """Store a past that ends in the servers' present numbers."""
         measurements = measure_clusters({name: cluster.ensemble.servers for name, cluster in self.clusters.items()})
         store_url = f"sqlite:///{self.folder}/zkdash.sqlite"
-        asyncio.run(record_history(store_url, PAST_OUTAGES, measurements, HISTORY_MS))
+        asyncio.run(record_history(store_url, EARLIER_OUTAGES, {}, EARLIER_HISTORY_MS, HISTORY_MS))
+        asyncio.run(record_history(store_url, PAST_OUTAGES, measurements, HISTORY_MS, 0))
 
     def _start_hook_receiver(self) -> str:
         """Start the receiver, and return its URL."""
@@ -323,7 +330,7 @@ class Demo:
         connected_server = self._find_connected_orders_server()
         other_servers = [server for server in self.orders_ensemble.servers if server is not connected_server]
         message = "orders: two of three servers are killed, there is no quorum"
-        self._cause_outage(other_servers, ZooKeeperServer.kill, LOST_QUORUM_S, message)
+        self._cause_outage(other_servers, ZooKeeperServer.kill, LOST_QUORUM_S, message, note=PUBLIC_NOTE)
         self._wait(PAUSE_AFTER_FIRST_OUTAGE_S)
 
         connected_server = self._find_connected_orders_server()
@@ -346,10 +353,11 @@ class Demo:
         cause_failure: Callable[[ZooKeeperServer], None],
         duration_s: float,
         message: str,
+        note: str = "",
     ) -> None:
         """Call `cause_failure` on one server after another, and restore them after `duration_s`.
 
-        `message` has the form "CLUSTERS: what happens".
+        `message` has the form "CLUSTERS: what happens". `note` is published on the status page before they are back.
         """
         clusters = message.partition(":")[0]
         for server in servers:
@@ -359,6 +367,8 @@ class Demo:
                 self._wait(PAUSE_BETWEEN_FAILURES_S)
         _print_event(message)
         self._wait(duration_s)
+        if note:
+            self._publish_note(clusters, note)
 
         _restore_servers(servers)
         _print_event(f"{clusters}: all servers are back")
@@ -376,6 +386,17 @@ class Demo:
         with contextlib.suppress(OSError), urllib.request.urlopen(f"{self.url}api/v1/{path}", timeout=5) as answer:  # noqa: S310 - http
             return dict(json.load(answer))
         return {}
+
+    def _publish_note(self, cluster: str, text: str) -> None:
+        """Publish a note on the cluster's loss, as an operator would. Does nothing if zkdash hasn't seen one."""
+        losses = self._request_api(f"incidents?cluster={cluster}&rule=lost").get("incidents")
+        if not losses:
+            return
+        url = f"{self.url}alerts/incidents/{losses[0]['id']}/note"
+        form = urllib.parse.urlencode({"by": "Ada", "text": text}).encode()
+        request = urllib.request.Request(url, form, {"Origin": self.url.rstrip("/")})  # noqa: S310 - http
+        with contextlib.suppress(OSError):
+            urllib.request.urlopen(request, timeout=5).close()  # noqa: S310 - http
 
     def _are_all_clusters_connected(self) -> bool:
         """Return whether zkdash is connected to every cluster."""

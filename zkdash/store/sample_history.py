@@ -20,18 +20,22 @@ _COUNTER_PREFIXES = ("sum_", "cnt_", "packets_", "response_")
 
 
 async def record_history(
-    url: str, outages: Mapping[str, int], servers: Mapping[str, Mapping[str, Measurement]], length_ms: int
+    url: str,
+    outages: Mapping[str, int],
+    servers: Mapping[str, Mapping[str, Measurement]],
+    length_ms: int,
+    age_ms: int = 0,
 ) -> None:
-    """Store the history of a zkdash that watched for `length_ms` and has just ended.
+    """Store the history of a zkdash that watched for `length_ms` and ended `age_ms` ago.
 
     `outages` has their number for each cluster, and `servers` the present numbers of its servers by address.
     """
-    now = now_ms()
-    begin = now - length_ms
+    end = now_ms() - age_ms
+    begin = end - length_ms
 
     transitions: list[dict[str, Any]] = []
     for cluster, outage_count in outages.items():
-        transitions += _invent_transitions(cluster, outage_count, begin, now)
+        transitions += _invent_transitions(cluster, outage_count, begin, end)
     transitions.sort(key=lambda row: int(row["at"]))
 
     common_columns = {"at": begin, "was": None, "restarted": False, "epoch": None, "version": "", "why": ""}
@@ -45,15 +49,15 @@ async def record_history(
     await store.open()
     try:
         async with store.begin() as connection:
-            run_row = {"started_at": begin, "alive_at": now}
+            run_row = {"started_at": begin, "alive_at": end}
             run_id = await insert_one(connection, runs, run_row)
             numbered = [row | {"run_id": run_id, "seq": seq} for seq, row in enumerate(transitions, 1)]
             await events.add(connection, numbered, run_row | {"id": run_id})
-            await update_row(connection, runs, run_id, stopped_at=now)
+            await update_row(connection, runs, run_id, stopped_at=end)
             if states:
                 await server_history.add_state_changes(connection, states)
             for cluster, by_address in servers.items():
-                await _add_samples(connection, cluster, by_address, max(begin, now - _SAMPLED_PERIOD_MS), now)
+                await _add_samples(connection, cluster, by_address, max(begin, end - _SAMPLED_PERIOD_MS), end)
     finally:
         await store.close()
 

@@ -17,6 +17,8 @@ from zkdash.web.core.permissions import is_for_share_link
 from zkdash.znodes.reader import ClusterReader
 
 MAX_POINTS = 120
+MIN_WIDTH_PERCENT = 0.1
+"""Browsers draw nothing in an SVG without a width, not even a single value."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,9 +78,8 @@ def draw_chart(chart: ChartKind, servers: Sequence[str], series: ChartSeries, si
     if top <= bottom:
         top = bottom + 1
 
-    # The first interval may begin before the axis does.
-    start = max(series.times[0], since)
-    end = min(series.times[-1] + series.step_ms, until)
+    # Each value is drawn in the middle of its interval, unless that's outside the axis.
+    start, end = (min(max(at + series.step_ms // 2, since), until) for at in (series.times[0], series.times[-1]))
     return Drawing(
         line_by_server={
             server: _draw_line(points, bottom, top, chart.unit)
@@ -88,7 +89,7 @@ def draw_chart(chart: ChartKind, servers: Sequence[str], series: ChartSeries, si
         bottom=_format_label(bottom, chart.unit),
         top=_format_label(top, chart.unit),
         x=round(100 * (start - since) / max(until - since, 1), 2),
-        width=round(100 * (end - start) / max(until - since, 1), 2),
+        width=max(round(100 * (end - start) / max(until - since, 1), 2), MIN_WIDTH_PERCENT),
     )
 
 

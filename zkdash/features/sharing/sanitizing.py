@@ -28,8 +28,8 @@ ALLOWED_ATTRIBUTES = frozenset((
     "min", "open", "optimum", "reversed", "role", "rowspan", "scope", "start", "tabindex", "title", "type", "value",
     # SVG
     "cx", "cy", "d", "dominant-baseline", "dx", "dy", "fill", "focusable", "height", "overflow", "pathlength", "points",
-    "preserveaspectratio", "r", "rx", "ry", "stroke", "text-anchor", "transform", "viewbox", "width", "x", "x1", "x2",
-    "y", "y1", "y2",
+    "preserveaspectratio", "r", "rx", "ry", "stroke", "stroke-dasharray", "text-anchor", "transform", "viewbox",
+    "width", "x", "x1", "x2", "y", "y1", "y2",
     # for style sheets, and for the scripts that update times and lanes
     "data-as", "data-as-of", "data-at", "data-display-state", "data-form", "data-health", "data-label", "data-live",
     "data-since", "data-state", "data-until", "data-whole",

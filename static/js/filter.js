@@ -12,7 +12,7 @@ function applyFilter() {
   const words = readWords(form);
   hideOtherRows(list, words);
   showCounts(form, list, words.length > 0);
-  for (const link of list.querySelectorAll("a[data-keeps-filter]")) link.href = addFilterToUrl(link.href, form);
+  for (const link of document.querySelectorAll("a[data-keeps-filter]")) link.href = addFilterToUrl(link.href, form);
 }
 
 /** A row's text has its state as the word ":state". */

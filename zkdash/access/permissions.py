@@ -111,7 +111,41 @@ def restrict_to_scope(permissions: Permissions, scope: Scope) -> Permissions:
         if paths := _intersect_subtrees(grant.paths, scope.path):
             grants.add(replace(grant, clusters=clusters, paths=paths, unmask=False))
 
-    return Permissions(frozenset(grants), permissions.ceiling).capped_at(Role.VIEWER)
+    team_view = permissions.team_view
+    if team_view is not None and scope.clusters:
+        team_view = replace(team_view, clusters=team_view.clusters.intersection(scope.clusters))
+    return Permissions(frozenset(grants), permissions.ceiling, team_view=team_view).capped_at(Role.VIEWER)
+
+
+def restrict_to_clusters(permissions: Permissions, clusters: Collection[str]) -> Permissions:
+    """Limit permissions to viewing these clusters. Unlike in a scope, none means none."""
+    if clusters:
+        return restrict_to_scope(permissions, Scope(tuple(clusters)))
+    team_view = permissions.team_view and replace(permissions.team_view, clusters=frozenset())
+    return Permissions(team_view=team_view)
+
+
+@dataclass(frozen=True, slots=True)
+class TeamViewAccess:
+    """What the readers of a team view have besides grants: the status of these clusters, even without any znode.
+
+    They never see clients, alert routes, or what people wrote. `link_id` keeps cached pages of different links apart.
+    """
+
+    link_id: int
+    clusters: frozenset[str]
+
+
+def restrict_to_team_view(
+    permissions: Permissions, link_id: int, clusters: Iterable[str], paths: Iterable[str]
+) -> Permissions:
+    """Limit permissions to the status of these clusters, and to viewing their znodes at and below `paths`."""
+    visible_clusters = tuple(filter(permissions.sees_cluster, clusters))
+    grants: set[Grant] = set()
+    if visible_clusters:  # an empty scope would mean all clusters
+        for path in paths:
+            grants |= restrict_to_scope(permissions, Scope(visible_clusters, path)).grants
+    return Permissions(frozenset(grants), Role.VIEWER, team_view=TeamViewAccess(link_id, frozenset(visible_clusters)))
 
 
 def covers(permissions: Permissions, scope: Scope, clusters: Collection[str] = ()) -> bool:
@@ -220,6 +254,7 @@ class Permissions:
     grants: frozenset[Grant] = frozenset()
     ceiling: Role = Role.ADMIN
     masking: str = ""
+    team_view: TeamViewAccess | None = None
 
     def role(self, cluster: str, path: str = "/") -> Role | None:
         """Return the person's role on this znode, or None if they have no access.
@@ -240,6 +275,8 @@ class Permissions:
 
     def role_on(self, cluster: str) -> Role | None:
         """Return the person's highest role on any znode of a cluster, or None if they have no access to it."""
+        if self.team_view is not None:
+            return Role.VIEWER if cluster in self.team_view.clusters else None
         roles = [role for path in self.paths(cluster) if (role := self.role(cluster, path)) is not None]
         return max(roles, default=None)
 
@@ -272,11 +309,12 @@ class Permissions:
         return quota_owner is None or self.sees_whole(cluster, quota_owner)
 
     def sees_in_all(self, clusters: Iterable[str], path: str = "/") -> bool:
-        """Return whether the person may see a whole subtree in each of these clusters.
-
-        Seeing clients takes this for the root of all clusters on the same servers, because they may use any of them.
-        """
+        """Return whether the person may see a whole subtree in each of these clusters."""
         return all(self.sees_whole(cluster, path) for cluster in clusters)
+
+    def sees_clients(self, clusters_on_same_servers: Iterable[str]) -> bool:
+        """Return whether the person may see the clients of these clusters, which may use any znode of any of them."""
+        return self.team_view is None and self.sees_in_all(clusters_on_same_servers)
 
     def find_denied_paths(self, cluster: str) -> set[str]:
         """Return the paths in a cluster to which access is denied."""
@@ -302,6 +340,8 @@ class Permissions:
     @property
     def role_anywhere(self) -> Role | None:
         """The person's highest role on any cluster, or None if they have no role."""
+        if self.team_view is not None:
+            return Role.VIEWER
         roles = [grant.role for grant in self.grants if grant.role is not None]
         return min(max(roles), self.ceiling) if roles else None
 
@@ -345,11 +385,12 @@ class Permissions:
         """Return these permissions without the grants of lower roles."""
         if self.ceiling < role:
             return NO_PERMISSIONS
-        return Permissions(frozenset(grant for grant in self.grants if grant.is_denial or grant.gives_at_least(role)))
+        grants = frozenset(grant for grant in self.grants if grant.is_denial or grant.gives_at_least(role))
+        return Permissions(grants, team_view=self.team_view)
 
     def capped_at(self, ceiling: Role) -> Permissions:
         """Return these permissions, capped at the given role."""
-        return Permissions(self.grants, min(ceiling, self.ceiling))
+        return Permissions(self.grants, min(ceiling, self.ceiling), team_view=self.team_view)
 
     @property
     def unmasks_some(self) -> bool:
@@ -367,7 +408,7 @@ class Permissions:
             for grant in self.grants:
                 if grant.covers_cluster(cluster):
                     grants.add(replace(grant, clusters=(cluster,)))
-        return Permissions(frozenset(grants), self.ceiling)
+        return Permissions(frozenset(grants), self.ceiling, team_view=self.team_view)
 
     def paths(self, cluster: str) -> set[str]:
         """Return the paths in the grants for this cluster."""
@@ -420,7 +461,7 @@ def _reduce_to_viewing(permissions: Permissions, masking: str) -> Permissions:
     for grant in permissions.grants:
         role = None if grant.is_denial else Role.VIEWER
         grants.add(Grant(name="", role=role, clusters=grant.clusters, paths=grant.paths, unmask=grant.unmask))
-    return Permissions(frozenset(grants), masking=masking)
+    return Permissions(frozenset(grants), masking=masking, team_view=permissions.team_view)
 
 
 NO_PERMISSIONS = Permissions()
@@ -440,7 +481,7 @@ class ZnodePermissions:
         """Return whether clients and sessions are visible, which requires access to all clusters that they may use."""
         if is_moment(self.cluster):
             return False  # it has no servers that could be asked for them
-        return self.permissions.sees_in_all((self.cluster, *self.together))
+        return self.permissions.sees_clients((self.cluster, *self.together))
 
     def sees(self, path: str) -> bool:
         """Return whether the content of this znode is visible."""
@@ -492,6 +533,8 @@ def may_read_text(permissions: Permissions, clusters: Collection[str], text: str
 
     If it may name a znode, people with denied paths may only read it if they see all of these clusters.
     """
+    if permissions.team_view is not None:
+        return False
     has_denials = any(grant.is_denial for grant in permissions.grants)
     if has_denials and ("/" in text or names_denied_znode(permissions, text)):
         return bool(clusters) and all(not _has_wildcards(name) and permissions.sees_whole(name) for name in clusters)

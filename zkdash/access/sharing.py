@@ -6,9 +6,11 @@ import asyncio
 import hashlib
 import re
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field, replace
+from fnmatch import fnmatchcase
 from functools import lru_cache
+from urllib.parse import urlencode
 
 import orjson
 
@@ -92,8 +94,29 @@ class SavedViews:
 
 
 @dataclass(frozen=True, slots=True)
+class TeamScope:
+    """What a team view shows: the chosen `clusters` or those that match `patterns`, and their znodes below `paths`."""
+
+    clusters: tuple[str, ...] = ()
+    patterns: tuple[str, ...] = ()
+    paths: tuple[str, ...] = ()
+
+    def list_clusters(self, watched: Iterable[str]) -> list[str]:
+        """Return its clusters, given all that are watched now."""
+        matching = [name for name in watched if any(fnmatchcase(name, pattern) for pattern in self.patterns)]
+        return [*self.clusters, *matching]
+
+    def to_address(self) -> str:
+        """Return the scope as a URL, which the audit log shows only to people who see all that it names."""
+        parameters = {"cluster": self.clusters, "q": self.patterns, "path": self.paths}
+        return f"/?{urlencode(parameters, doseq=True, safe='/*')}"
+
+
+@dataclass(frozen=True, slots=True)
 class ShareLink:
     """A share link. `address` is the path and query of the shared page. `content` is the snapshot of a fixed link.
+
+    A team view has a `team_scope` instead of an address.
 
     `made_by`, `groups` and `via` identify the creator. The link never shows more than the creator may see at the time
     when it's opened. `seen` and `masking` are the permissions and masking rules with which a fixed link was created.
@@ -119,6 +142,13 @@ class ShareLink:
     opened_at: int | None
     title_follows_outage: bool | None = None
     edition: int = CURRENT_EDITION
+    team_scope: TeamScope | None = None
+    is_preview: bool = False
+
+    @property
+    def shown_address(self) -> str:
+        """The URL that stands for what it shows."""
+        return self.address if self.team_scope is None else self.team_scope.to_address()
 
     @property
     def has_live_title(self) -> bool:
@@ -182,6 +212,8 @@ class NewShareLink:
     clusters: tuple[str, ...] = ()
     seen: Permissions = NO_PERMISSIONS
     masking: MaskingConfig = field(default_factory=MaskingConfig)
+    team_scope: TeamScope | None = None
+    is_preview: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -224,6 +256,8 @@ class ShareLinks:
             "revoked_by": "",
             "opened": 0,
             "edition": CURRENT_EDITION,
+            "team_scope": orjson.dumps(draft.team_scope).decode() if draft.team_scope else None,
+            "is_preview": draft.is_preview,
         }
         return await self._store.write(insert_one, schema.shares, row), token
 
@@ -238,7 +272,7 @@ class ShareLinks:
 
     async def all(self, made_by: str | None = None) -> list[ShareLink]:
         """Return one person's or everybody's share links, newest first."""
-        rows = await self._store.read(access.find_shares, made_by, MAX_LINKS_LISTED, self._normalize)
+        rows = await self._store.read(access.find_shares, made_by, now_ms(), MAX_LINKS_LISTED, self._normalize)
         return list(map(self._from_row, rows))
 
     async def opened(self, share: ShareLink) -> None:
@@ -272,6 +306,9 @@ class ShareLinks:
             if not self._unsaved_visits[share_id]:
                 del self._unsaved_visits[share_id], self._last_visit_at[share_id]
 
+    async def extend(self, share_id: int, expires_at: int) -> None:
+        await self._store.write(update_row, schema.shares, share_id, expires_at=expires_at)
+
     async def stop(self) -> None:
         """Try to write the waiting revocations and visits."""
         await self._saver.stop()
@@ -284,10 +321,19 @@ class ShareLinks:
 
     def _from_row(self, row: Row) -> ShareLink:
         lists = {name: tuple(orjson.loads(row[name])) for name in ("groups", "clusters")}
-        link = from_row(ShareLink, row, made_by=self._normalize(row["made_by"]), **lists)
+        team_scope = _parse_team_scope(row["team_scope"]) if row["team_scope"] else None
+        link = from_row(ShareLink, row, made_by=self._normalize(row["made_by"]), team_scope=team_scope, **lists)
+        return self.apply_unsaved_revocation(link)
+
+    def apply_unsaved_revocation(self, link: ShareLink) -> ShareLink:
+        """Return the link as revoked if this process has revoked it, but couldn't save that yet."""
         if revocation := self._unsaved_revocations.get(link.id):
             return replace(link, revoked_at=revocation.at, revoked_by=revocation.by, content="")
         return link
+
+
+def _parse_team_scope(text: str) -> TeamScope:
+    return TeamScope(**{name: tuple(values) for name, values in orjson.loads(text).items()})
 
 
 @lru_cache(maxsize=16)

@@ -37,6 +37,10 @@ class Phrase:
         # Others read `instead`.
         return cls(text, instead, path=_WHOLE_TREE, is_shared=True)
 
+    @property
+    def may_name_clients(self) -> bool:
+        return self.is_shared and self.path == _WHOLE_TREE
+
 
 Text: TypeAlias = str | Phrase | tuple[Phrase, ...]
 """Some words. A plain string is for everybody who sees the cluster."""
@@ -77,13 +81,14 @@ class Sentence:
     def to_text(self, may_see: MaySee) -> str:
         return to_full_text(self.for_reader(may_see).phrases)
 
-    def for_reader(self, may_see: MaySee) -> Sentence:
-        """Return it with only what a reader may see."""
+    def for_reader(self, may_see: MaySee, *, hides_clients: bool = False) -> Sentence:
+        """Return it with only what a reader may see. With `hides_clients`, it names none, whatever znodes they see."""
         phrases = []
         for phrase in self.phrases:
             required_clusters = (self.cluster, *self.together) if phrase.is_shared else (self.cluster,)
             is_readable = not phrase.path or may_see(required_clusters, phrase.path)
-            text = phrase.text if is_readable else phrase.instead
+            is_hidden = not is_readable or (hides_clients and phrase.may_name_clients)
+            text = phrase.instead if is_hidden else phrase.text
             phrases.append(Phrase(text, is_advice=phrase.is_advice, is_timing=phrase.is_timing))
         return replace(self, phrases=tuple(phrases), together=())
 

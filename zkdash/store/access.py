@@ -81,10 +81,15 @@ async def count_views(connection: Connection, owner: str, normalize: Callable[[s
 
 
 async def find_shares(
-    connection: Connection, made_by: str | None, limit: int, normalize: Callable[[str], str] = str
+    connection: Connection, made_by: str | None, now: int, limit: int, normalize: Callable[[str], str] = str
 ) -> list[Row]:
-    """Return the share links of one person or of everybody, newest first."""
-    query = select(shares).order_by(shares.c.id.desc()).limit(limit)
+    """Return the share links of one person or of everybody, newest first, without expired previews."""
+    query = (
+        select(shares)
+        .where(or_(~shares.c.is_preview, shares.c.expires_at > now))
+        .order_by(shares.c.id.desc())
+        .limit(limit)
+    )
     if made_by is not None:
         spellings = await find_spellings(connection, shares.c.made_by, [made_by], normalize)
         query = query.where(shares.c.made_by.in_(spellings))

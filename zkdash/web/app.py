@@ -11,6 +11,7 @@ from zkdash.web.core import CHILDREN, LIVE, REQUEST_COUNTS, SERVER_QUERIES, Dash
 from zkdash.web.core.audit import RECENT_UNMASKING, RecentUnmasking
 from zkdash.web.core.forms import MAX_BODY_BYTES
 from zkdash.web.core.middleware import MIDDLEWARES, add_security_headers
+from zkdash.web.core.team_view import TeamViewPart
 from zkdash.web.core.urls import get_base_path, set_base_path, url_for
 from zkdash.web.live.endpoint import live_updates
 from zkdash.web.live.service import LIVE_PAGES, LivePages
@@ -34,6 +35,7 @@ def create_site(dashboard: Dashboard, services: Services) -> Site:
     site.provide(SESSIONS, services.add(WebsocketSessions(dashboard)))
     site.provide(LIVE_PAGES, services.add(LivePages(dashboard, site.app[LIVE])))
     site.add_resource("/live", live_updates)
+    site.add_to_team_views(TeamViewPart.STATUS, "/live")
     site.app.on_response_prepare.append(remember_websockets)
 
     site.add_resource("/acts.css", actions.serve_actions_stylesheet)

@@ -18,6 +18,7 @@ from zkdash.web.components.slots import SECTIONS, Section, Slot
 from zkdash.web.core import (
     CLUSTER_FILTERS,
     LIVE,
+    PAGE_ROUTES,
     REQUIRED_ROLES,
     SHARE_MODES,
     ZKDASH,
@@ -26,6 +27,7 @@ from zkdash.web.core import (
     Live,
     ShareMode,
 )
+from zkdash.web.core.team_view import TEAM_VIEW_PARTS, TeamViewPart
 from zkdash.web.core.urls import url_for
 
 T = TypeVar("T")
@@ -61,15 +63,19 @@ class Site:
         self._sections_by_slot: dict[Slot, list[Section]] = {}
         self._checks: list[ReadChecks] = []
         self._role_by_route: dict[tuple[str, str], RequiredRole] = {}
+        self._page_routes: set[str] = set()
         self._live_by_route: dict[str, Live] = {}
         self._share_mode_by_route: dict[str, ShareMode] = {}
         self._cluster_filter_by_route: dict[str, ClusterFilter] = {}
+        self._team_view_part_by_route: dict[str, TeamViewPart] = {}
 
         app[ZKDASH] = dashboard
         app[REQUIRED_ROLES] = self._role_by_route
+        app[PAGE_ROUTES] = self._page_routes
         app[LIVE] = self._live_by_route
         app[SHARE_MODES] = self._share_mode_by_route
         app[CLUSTER_FILTERS] = self._cluster_filter_by_route
+        app[TEAM_VIEW_PARTS] = self._team_view_part_by_route
         app[SECTIONS] = self._sections_by_slot
         app[CHECKS] = self._checks
 
@@ -107,6 +113,8 @@ class Site:
     def add(self, route: Route, live: Live | None = None) -> None:
         """Add a URL."""
         self.routes.append(route)
+        if route.is_page:
+            self._page_routes.add(route.name)
         if live is not None:
             self._live_by_route[route.name] = live
         self._role_by_route[route.method, route.name] = route.role
@@ -114,6 +122,10 @@ class Site:
             self.app.router.add_get(url_for(route.path), route.handler)
         else:
             self.app.router.add_route(route.method, url_for(route.path), route.handler)
+
+    def add_to_team_views(self, part: TeamViewPart, *routes: str) -> None:
+        """Let the readers of team views open these pages and resources. Routes have no patterns: "/znodes/{path}"."""
+        self._team_view_part_by_route.update(dict.fromkeys(routes, part))
 
     def add_api(self, module: ModuleType) -> None:
         """Add all operations in a module. Of two whose paths fit a request, the one that was added first serves it."""

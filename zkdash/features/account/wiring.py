@@ -7,6 +7,7 @@ from zkdash.context import App
 from zkdash.features.account import api, audit, pages, sign_in
 from zkdash.web.core import menus
 from zkdash.web.core.menus import Menu, MenuItem
+from zkdash.web.core.team_view import TeamViewPart
 
 
 def setup(app: App) -> None:
@@ -23,6 +24,7 @@ def setup(app: App) -> None:
     site.add_action("/account/tokens", pages.create_token, RequiredRole.VIEWER)
     site.add_action("/account/tokens/{id}/revoke", pages.revoke_token, RequiredRole.VIEWER)
     site.add_page("/locale", pages.show_locale_settings)
+    site.add_to_team_views(TeamViewPart.STATUS, "/locale")
     site.add_page("/audit", audit.show_audit_log, RequiredRole.ADMIN)
     site.add_api(api)
     menus.add(

@@ -13,6 +13,7 @@ from zkdash.features.timeline.outage_page.pages import OUTAGE_UPDATES
 from zkdash.timeline.topics import EVENT_RECORDED
 from zkdash.web.core import Live, ShareMode, menus
 from zkdash.web.core.menus import Menu, MenuItem
+from zkdash.web.core.team_view import TeamViewPart
 from zkdash.zookeeper.topics import STATE_TOPICS
 
 _ALERT_TOPICS = INCIDENT_CHANGED, DELIVERY_CHANGED, SILENCE_CHANGED, ALERTS_CHANGED, EVENT_RECORDED
@@ -28,6 +29,7 @@ def setup(app: App) -> None:
     site.add_page(
         "/alerts/incidents/{id}", incidents.show_incident, live=OUTAGE_UPDATES, share_link=ShareMode.LIVE_PAGE
     )
+    site.add_to_team_views(TeamViewPart.STATUS, "/alerts/incidents/{id}")
     site.add_action("/alerts/incidents/{id}/acknowledge", incidents.acknowledge)
     site.add_action("/alerts/incidents/{id}/unacknowledge", incidents.unacknowledge)
     site.add_action("/alerts/incidents/{id}/note", incidents.publish_note)
@@ -81,6 +83,7 @@ def setup(app: App) -> None:
             href="/alerts/silences/new",
             shortcut="g n",
             search_terms="maintenance mute",
+            is_for_operators=True,
         ),
     )
     menus.add(

@@ -7,6 +7,7 @@ from zkdash.context import App
 from zkdash.features.apps import api, pages
 from zkdash.web.core import Live, ShareMode, menus
 from zkdash.web.core.menus import Menu, MenuItem
+from zkdash.web.core.team_view import TeamViewPart
 from zkdash.zookeeper.topics import STATE_TOPICS
 
 
@@ -16,6 +17,7 @@ def setup(app: App) -> None:
     site.add_page("/clusters/{name}/apps", pages.show_applications, live=live_list, share_link=ShareMode.LIVE_PAGE)
     live_page = Live((APPLICATIONS_CHANGED, *STATE_TOPICS), follow=pages.follow_application, check_interval_s=60.0)
     site.add_page("/clusters/{name}/apps/{app}", pages.show_application, live=live_page, share_link=ShareMode.LIVE_PAGE)
+    site.add_to_team_views(TeamViewPart.ZNODES, "/clusters/{name}/apps", "/clusters/{name}/apps/{app}")
     site.add_page("/clusters/{name}/rule", pages.preview_rule)
     site.add_api(api)
 

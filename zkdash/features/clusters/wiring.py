@@ -13,6 +13,7 @@ from zkdash.status.topics import OUTAGES_CHANGED, STATUS_CHANGED
 from zkdash.timeline.topics import EVENT_RECORDED
 from zkdash.web.core import Live, ShareMode, menus
 from zkdash.web.core.menus import Menu, MenuItem
+from zkdash.web.core.team_view import TeamViewPart
 from zkdash.zookeeper.topics import CLUSTERS_CHANGED, STATE_TOPICS, WRITES_CHECKED
 
 SERVER_TOPICS = SERVERS_SAMPLED, VERDICT_CHANGED, WRITES_CHECKED, CLUSTERS_CHANGED
@@ -28,6 +29,15 @@ def setup(app: App) -> None:
     site.add_page("/clusters/{name}/charts", charts.show_charts, live=LIVE, share_link=ShareMode.LIVE_PAGE)
     site.add_page("/clusters/{name}/servers/{server}", pages.show_server, live=LIVE, share_link=ShareMode.LIVE_PAGE)
     site.add_page("/clusters/{name}/clients", clients.show_clients, share_link=ShareMode.SNAPSHOT_WITH_CLIENTS)
+    site.add_resource("/clusters/{name}/series.json", api.get_series.respond)
+    site.add_to_team_views(
+        TeamViewPart.STATUS,
+        "/clusters/{name}",
+        "/clusters/{name}/availability",
+        "/clusters/{name}/charts",
+        "/clusters/{name}/series.json",
+        "/clusters/{name}/servers/{server}",
+    )
     site.add_page("/add-cluster", add.show_form, RequiredRole.OPERATOR)
     site.add_action("/add-cluster", add.submit_form)
     site.add_api(api)
@@ -59,6 +69,7 @@ def setup(app: App) -> None:
             search_terms="connections sessions",
             order=4,
             text_as_first_tab="Connections",
+            shows_clients=True,
         ),
         MenuItem(
             key="availability",
@@ -73,6 +84,10 @@ def setup(app: App) -> None:
     menus.add(
         Menu.OTHERS,
         MenuItem(
-            key="add", text="Add a cluster", href="/add-cluster", search_terms="new configuration test connection"
+            key="add",
+            text="Add a cluster",
+            href="/add-cluster",
+            search_terms="new configuration test connection",
+            is_for_operators=True,
         ),
     )

@@ -30,6 +30,7 @@ from zkdash.web.core.page_address import resolve_page
 from zkdash.web.core.permissions import current_person, get_permissions, get_route, safe_return_url
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import is_partial, render
+from zkdash.web.core.team_view import current_team_view
 from zkdash.web.core.urls import url_for_server
 from zkdash.web.core.visibility import Visible, visible_to
 from zkdash.web.core.words import LEVEL_SYMBOLS, format_rule_name
@@ -103,7 +104,7 @@ async def _search_all_kinds(
     dashboard = viewer.unfiltered
 
     def select_best(hits: Iterable[Hit], limit: int = MAX_HITS_PER_KIND) -> tuple[Hit, ...]:
-        return select_best_hits(typed_text, hits, limit)
+        return select_best_hits(typed_text, (hit for hit in hits if urls.may_open(hit.href)), limit)
 
     current_page = _read_current_page_url(request)
     can_share = await _can_share_page(request, current_page)
@@ -220,8 +221,12 @@ async def _find_znodes(
 ) -> tuple[Hit, ...]:
     """Return znodes that match the path typed so far, in the named cluster, else the current one, else all clusters."""
     cluster_and_path = parse_typed_path(typed_text)
-    if cluster_and_path is None:
+    if cluster_and_path is None or not visible_clusters:
         return ()
+    if view := current_team_view():
+        if not urls.may_open(urls.url_for_znode(visible_clusters[0].name)):
+            return ()
+        view.count_cluster_read(request)
     typed_cluster, path = cluster_and_path
 
     if typed_cluster:
@@ -326,7 +331,7 @@ def _list_page_hits(
         return
     for cluster in visible_clusters:
         rank = 0 if cluster is current_cluster else OTHER_CLUSTER_RANK
-        for item in menus.list_cluster_pages(cluster.name):
+        for item in menus.list_cluster_pages(cluster.name, with_clients=cluster.may_see_clients()):
             yield Hit(
                 f"{cluster.label}: {item.text}",
                 item.href,
@@ -421,7 +426,7 @@ def _list_manual_hits(pages: Mapping[str, ManualPage]) -> Iterator[Hit]:
 
 def _offer_full_search(typed_text: str, current_cluster: ClusterReader | None) -> tuple[Hit, ...]:
     """Return a link to the full search of znodes, which takes longer."""
-    if parse_typed_path(typed_text):
+    if parse_typed_path(typed_text) or not urls.may_open(urls.url_for("/search")):
         return ()
     href = urls.with_query(
         urls.url_for("/search"), {"name": typed_text, "cluster": current_cluster.name if current_cluster else None}

@@ -6,6 +6,7 @@ from zkdash.context import App
 from zkdash.features.help import gallery, go, manual, pages
 from zkdash.web.core import menus
 from zkdash.web.core.menus import Menu, MenuItem
+from zkdash.web.core.team_view import TeamViewPart
 
 
 def setup(app: App) -> None:
@@ -17,6 +18,7 @@ def setup(app: App) -> None:
     site.add_page("/keys", pages.show_shortcuts)
     site.add_page("/glossary", pages.show_glossary)
     site.add_page("/about", pages.show_about)
+    site.add_to_team_views(TeamViewPart.STATUS, "/go", "/keys", "/glossary")
     menus.add(
         Menu.OTHERS,
         MenuItem(key="help", text="Manual", href="/help", search_terms="help documentation docs configuration"),

@@ -6,7 +6,6 @@ import asyncio
 from collections import Counter, deque
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
-from functools import lru_cache
 
 from aiohttp import web
 from markupsafe import Markup
@@ -58,8 +57,8 @@ from zkdash.web.core.elements import live_part
 from zkdash.web.core.failures import GENERIC_STORE_ERROR
 from zkdash.web.core.query import format_datetime_local
 from zkdash.web.core.reader import Reader
-from zkdash.web.core.rendering import fragment
-from zkdash.web.core.urls import url_for, with_query
+from zkdash.web.core.rendering import cache_markup, fragment
+from zkdash.web.core.urls import site_url_for, url_for, with_query
 from zkdash.web.core.visibility import Visible
 from zkdash.web.core.words import COUNT_SYMBOLS, choose_event_symbol, count_clusters, summarize_counts
 from zkdash.zookeeper.facts import ClusterFacts
@@ -137,7 +136,7 @@ class Board(SitePart):
         self._clusters_with_outdated_lane: set[str] = set()
         self._lanes_outdated = asyncio.Event()
         self._frame_cache: dict[Permissions, Frame] = {}
-        self._render_cached_fragment = lru_cache(MAX_CACHED_FRAGMENTS)(fragment)
+        self._render_cached_fragment = cache_markup(MAX_CACHED_FRAGMENTS, fragment)
         """Renders small templates that depend only on their arguments. Most are the same after a change."""
         self._recent_events: deque[Event] = deque(maxlen=MAX_CACHED_EVENTS)
         self._installed_at = 0
@@ -408,7 +407,7 @@ class Board(SitePart):
         state_counts = [(COUNT_SYMBOLS[state], count, state) for state, count in count_clusters(states).items()]
         summary_text = summarize_counts(states)
         worst_state = min(cards, key=lambda card: card.condition.level.rank).symbol if cards else "none"
-        favicon = url_for(f"/favicon.svg?state={worst_state}")
+        favicon = site_url_for(f"/favicon.svg?state={worst_state}")
 
         return Frame(
             summary=summary_text,

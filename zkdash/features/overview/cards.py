@@ -48,6 +48,7 @@ from zkdash.web.core import Dashboard
 from zkdash.web.core.formatting import format_value
 from zkdash.web.core.reader import Reader
 from zkdash.web.core.rendering import fragment
+from zkdash.web.core.urls import get_base_path
 from zkdash.web.core.words import LEVEL_SYMBOLS
 from zkdash.zookeeper.admin import merge_settings
 from zkdash.zookeeper.facts import ClusterFacts
@@ -110,7 +111,7 @@ class Card:
     section: Section
     row_cache: dict[Permissions, Markup] = field(default_factory=dict)
     """The row for each kind of reader. See `Cards._simplify_permissions`."""
-    cell_cache: dict[Grouping, Markup] = field(default_factory=dict)
+    cell_cache: dict[tuple[str, Grouping], Markup] = field(default_factory=dict)
     table_row_cache: dict[tuple[SortOrder, Permissions], TableRow] = field(default_factory=dict)
 
     @property
@@ -273,6 +274,9 @@ class Cards(dict[str, Card]):
 
     def _simplify_permissions(self, name: str, viewer: Permissions) -> Permissions:
         """Return permissions with which a cluster's row looks the same, so that most people share one rendering."""
+        if viewer.team_view is not None:
+            return viewer  # it has URLs of its own
+
         names_on_ensemble = {name, *self._dashboard.clusters.on_same_ensemble(name)}
         full_access_by_cluster = self._get_full_access_by_cluster(viewer)
         fully_visible_names = frozenset(filter(full_access_by_cluster.get, names_on_ensemble))
@@ -285,16 +289,17 @@ class Cards(dict[str, Card]):
     def get_cell(self, name: str, grouping: Grouping) -> Markup:
         """Return a cluster's cell in a group, which leaves out the group's part of the label."""
         card = self[name]
-        if grouping not in card.cell_cache:
+        key = (get_base_path(), grouping)
+        if key not in card.cell_cache:
             _, short_label = grouping.split_off_group(card.label)
-            card.cell_cache[grouping] = fragment(
+            card.cell_cache[key] = fragment(
                 "overview/_cell.html",
                 cluster=card.cluster,
                 symbol=card.symbol,
                 word=card.word,
                 short_label=short_label,
             )
-        return card.cell_cache[grouping]
+        return card.cell_cache[key]
 
     def get_table_row(self, name: str, order: SortOrder, viewer: Permissions) -> TableRow:
         """Return a healthy cluster's row."""
@@ -346,6 +351,7 @@ class Cards(dict[str, Card]):
             alerts=self._get_redacted_alerts(name, viewer),
             marks=server_marks,
             numbers=meter.numbers,
+            sees_clients=Reader(self._dashboard, viewer).sees_clients(name),
             upgrade_advice=self._find_upgrade_advice(meter.numbers.versions),
             requests_svg_path=to_trend_path(request_rates),
             lane=self._render_lane(card.cluster, now_ms()),

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 from aiohttp import web
 from markupsafe import Markup
 
-from zkdash.access.permissions import OPERATOR_OF_ALL, Permissions, Person
+from zkdash.access.permissions import OPERATOR_OF_ALL, Permissions, Person, restrict_to_clusters
 from zkdash.alerts.incidents import Incident
 from zkdash.common.clock import now_ms
 from zkdash.features.overview.board import ANY_STATE, BOARD, Board
@@ -98,8 +98,8 @@ async def show_overview(request: web.Request) -> web.Response:
     await board.render_uncached_rows(viewer, order)
 
     _redirect_if_needed(request, viewer)
-    if request.query.get("view") == "wall" and (is_live_update() or not is_partial(request)):
-        return render(request, "overview/wall.html", content=board.render_wall(viewer))
+    if request.query.get("view") == "wall" and not is_for_share_link(request):  # its snapshot is the overview
+        return _render_wall(request, viewer)
 
     grouping, state = _read_grouping_and_state(request)
     is_cacheable = not (request.query or is_partial(request) or read_flash_message(request))
@@ -113,6 +113,24 @@ async def show_overview(request: web.Request) -> web.Response:
     if group := request.query.get("group"):
         response.set_cookie(GROUP_COOKIE, group, max_age=COOKIE_MAX_AGE_S, path=url_for("/"), samesite="Strict")
     return response
+
+
+def _render_wall(request: web.Request, viewer: Permissions) -> web.Response:
+    """Return the wall screen. Its tiles and its count know only the clusters that its filter matches."""
+    matching_names = filter_clusters(request)
+    if matching_names is not None:
+        viewer = restrict_to_clusters(viewer, matching_names)
+
+    board = request.app[BOARD]
+    has_no_matches = matching_names == []
+    return render(
+        request,
+        "overview/wall.html",
+        frame=board.frame(viewer),
+        content="" if has_no_matches else board.render_wall(viewer),
+        has_no_matches=has_no_matches,
+        filter_query={name: request.query.get(name) for name in ("q", "state")},
+    )
 
 
 def filter_clusters(request: web.Request) -> list[str] | None:

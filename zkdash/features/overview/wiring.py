@@ -11,6 +11,7 @@ from zkdash.features.versions.releases import follow_releases
 from zkdash.web.core import Live, ShareMode, menus
 from zkdash.web.core.menus import Menu, MenuItem
 from zkdash.web.core.rendering import FRAME_RENDERER
+from zkdash.web.core.team_view import TeamViewPart
 
 
 def setup(app: App) -> None:
@@ -30,6 +31,7 @@ def setup(app: App) -> None:
     site.add_resource("/frame", pages.show_frame_updates, live=Live(follow=pages.follow_board, urgent=True))
     site.add_resource("/favicon.svg", pages.serve_favicon, RequiredRole.NOTHING)
     site.add_resource("/favicon.ico", pages.serve_favicon, RequiredRole.NOTHING)
+    site.add_to_team_views(TeamViewPart.STATUS, "/", "/frame")
     site.add_action("/acknowledge", pages.acknowledge_clusters)
 
     menus.add(

@@ -47,5 +47,6 @@ def setup(app: App) -> None:
             search_terms=search_words,
             order=7,
             parent_key="clients",
+            shows_clients=True,
         ),
     )

@@ -77,6 +77,7 @@ async def _render_event_page(request: web.Request, event: Event) -> web.Response
         title=f"{visible.clusters.label(event.cluster)}: {headline}",
         event=event,
         is_watched=visible.clusters.get(event.cluster) is not None,
+        sees_clients=visible.reader.sees_clients(event.cluster),
         about=await visible.events.get(event.about) if event.about is not None else None,
         notices=await visible.events.find_notices(event.id),
         previous_event=earlier_events[0] if earlier_events else None,

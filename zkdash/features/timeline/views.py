@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from functools import lru_cache, partial
+from functools import partial
 
 from aiohttp import web
 from markupsafe import Markup
@@ -41,8 +41,9 @@ from zkdash.web.components.lanes import (
 from zkdash.web.core import Dashboard, SitePart
 from zkdash.web.core.elements import is_live_update, render_again
 from zkdash.web.core.failures import read_or_none
-from zkdash.web.core.rendering import fragment
+from zkdash.web.core.rendering import cache_markup, fragment
 from zkdash.web.core.time_range import TimelineQuery
+from zkdash.web.core.urls import get_base_path
 from zkdash.web.core.visibility import Visible
 from zkdash.zookeeper.topics import CLUSTERS_CHANGED
 
@@ -128,7 +129,7 @@ class TimelineViews(SitePart):
     def __init__(self, dashboard: Dashboard, recorder: RecorderService | None) -> None:
         super().__init__(dashboard)
         self._recorder = recorder
-        self._render_event_row = lru_cache(MAX_CACHED_ROWS)(_render_event_row)
+        self._render_event_row = cache_markup(MAX_CACHED_ROWS, _render_event_row)
         self._lane_cache: dict[object, _CachedLane] = {}
         self._view_cache: dict[tuple[TimelineAddress, Permissions], TimelineView] = {}
         """What open pages have read since the last record, so that a new state doesn't wait for the database."""
@@ -299,7 +300,7 @@ class TimelineViews(SitePart):
         transition_times = [span.start for span in spans[1:]]
         fingerprint = (title, states, transition_times, incidents, now // MINUTE_MS, since // MINUTE_MS)
 
-        key = (name, filters.range, filters.start, filters.end)
+        key = (get_base_path(), name, filters.range, filters.start, filters.end)
         cached = self._lane_cache.get(key)
         if cached is not None and cached.fingerprint == fingerprint:
             return cached.markup

@@ -12,6 +12,7 @@ from zkdash.status.topics import STATUS_CHANGED
 from zkdash.store.topics import HISTORY_TROUBLE
 from zkdash.web.core import Live, ShareMode, menus
 from zkdash.web.core.menus import Menu, MenuItem
+from zkdash.web.core.team_view import TeamViewPart
 from zkdash.zookeeper.topics import STATE_TOPICS
 
 
@@ -32,6 +33,7 @@ def setup(app: App) -> None:
         ("/timeline/events/{id}/story", event_page.show_story),
     ):
         site.add_page(route, handler, live=OUTAGE_UPDATES, share_link=ShareMode.LIVE_PAGE)
+    site.add_to_team_views(TeamViewPart.STATUS, "/timeline", "/timeline/outages/{id}", "/timeline/events/{id}")
     site.add_resource("/timeline/outages/{id}/story.md", download_postmortem)
     site.add_resource("/timeline/events/{id}/story.md", download_postmortem)
     site.add_action("/timeline/outages/{id}/notes", add_note)

@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from functools import lru_cache
 from typing import Any, NamedTuple
 
+from aiohttp import web
 from kazoo.protocol.states import ZnodeStat
 from markupsafe import Markup, escape
 
@@ -19,6 +20,7 @@ from zkdash.web.core import urls
 from zkdash.web.core.formatting import SHORT_TAIL_LENGTH, render_child_name, render_name, render_number, render_time
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import fragment
+from zkdash.web.core.team_view import NOT_IN_VIEW, current_team_view
 from zkdash.web.core.words import render_mark_icons
 from zkdash.znodes import data_view, stat
 from zkdash.znodes.children import ChildrenLister
@@ -194,8 +196,13 @@ class ZnodeQuery:
         if prefix:
             children = replace(children, filter=prefix[:MAX_FILTER_CHARS], match=Match.PREFIX)
 
+        tab = query.choice("tab", Tab) or Tab.DATA
+        # Sorting by anything but the name reads every child.
+        if current_team_view() is not None and (tab is Tab.HOLDER or children.sort.needs_stats):
+            raise web.HTTPNotFound(text=NOT_IN_VIEW)
+
         return cls(
-            tab=query.choice("tab", Tab) or Tab.DATA,
+            tab=tab,
             view=query.choice("view", View),
             position=position,
             wrap=query.text("wrap") != "no",

@@ -11,6 +11,7 @@ from zkdash.features.znodes.pages import CHILDREN_LISTER
 from zkdash.features.znodes.watched import WATCHED_ZNODES, WatchedZnodes
 from zkdash.web.core import CHILDREN, Live, ShareMode, menus
 from zkdash.web.core.menus import Menu, MenuItem
+from zkdash.web.core.team_view import TeamViewPart
 from zkdash.znodes.children import ChildrenLister
 from zkdash.zookeeper.topics import STATE_TOPICS
 
@@ -42,6 +43,9 @@ def setup(app: App) -> None:
         compare.show_comparison,
         live=build_live_updates(compare.parse_request),
         share_link=ShareMode.SNAPSHOT,
+    )
+    site.add_to_team_views(
+        TeamViewPart.ZNODES, "/clusters/{name}/znodes", "/clusters/{name}/znodes/{path}", "/clusters/{name}/tree"
     )
     site.add_api(api)
     site.add_api(crawls_api)

@@ -64,6 +64,9 @@ async def read_notification_history(
     alerts: VisibleAlerts, incidents: Sequence[Incident], group: IncidentGroup
 ) -> NotificationHistory:
     """Return who was notified of incidents, who will be for their `group`, and who wasn't. Raises StoreUnavailable."""
+    if alerts.reader.is_outsider:
+        return NotificationHistory()
+
     incident_ids = [incident.id for incident in incidents]
     deliveries = await alerts.deliveries(DeliveryFilter(incidents=incident_ids), MAX_DELIVERIES)
     entries = [

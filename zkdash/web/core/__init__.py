@@ -17,7 +17,7 @@ from zkdash.common.services import Service
 from zkdash.zookeeper.topics import STATE_TOPICS
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Collection, Mapping
 
     from zkdash.access.audit import AuditLog
     from zkdash.access.permissions import RequiredRole
@@ -80,6 +80,8 @@ STATE_MESSAGES = tuple(topic.name for topic in STATE_TOPICS)
 ZKDASH: web.AppKey[Dashboard] = web.AppKey("zkdash")
 SERVER_QUERIES: web.AppKey[ServerQueries] = web.AppKey("server queries")
 REQUIRED_ROLES: web.AppKey[Mapping[tuple[str, str], RequiredRole]] = web.AppKey("required roles")
+PAGE_ROUTES: web.AppKey[Collection[str]] = web.AppKey("page routes")
+"""The routes that people open in a browser, unlike those that pages load by themselves."""
 CHILDREN: web.AppKey[ChildrenReader] = web.AppKey("children")
 REQUEST_COUNTS: web.AppKey[RequestCounts] = web.AppKey("request counts")
 RAIL_VIEWS: web.RequestKey[tuple[SavedView, ...]] = web.RequestKey("rail views")

@@ -16,7 +16,7 @@ from aiohttp import web
 
 import zkdash
 from zkdash.common import StartError
-from zkdash.web.core.urls import url_for
+from zkdash.web.core.urls import site_url_for
 
 if sys.version_info >= (3, 14):
     from compression import zstd
@@ -111,7 +111,7 @@ class Assets:
         """Return the URL of static/`name`. Raises KeyError."""
         if name not in self.files:
             raise KeyError(f"no file static/{name}")
-        return url_for(f"/static/{self.version}/{name}")
+        return site_url_for(f"/static/{self.version}/{name}")
 
     def urls(self, folder: str, suffix: str) -> list[str]:
         """Return the URLs of the files in static/`folder` that end in `suffix`, sorted by name."""

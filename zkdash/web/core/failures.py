@@ -21,8 +21,16 @@ from zkdash.config.access import ALLOW_SILENCING
 from zkdash.store.errors import StoreUnavailable
 from zkdash.web.core import Dashboard, formatting, urls
 from zkdash.web.core.forms import InvalidFields
-from zkdash.web.core.permissions import PERSON, OperatorRequired, current_person, get_permissions, is_for_outsiders
+from zkdash.web.core.permissions import (
+    PERSON,
+    OperatorRequired,
+    current_person,
+    get_permissions,
+    get_route,
+    is_for_outsiders,
+)
 from zkdash.web.core.rendering import is_partial, render
+from zkdash.web.core.team_view import current_team_view
 from zkdash.web.core.urls import loggable_path
 from zkdash.web.core.visibility import visible_to
 from zkdash.web.core.words import STATE_WORDS, DisplayState
@@ -188,7 +196,9 @@ def respond_with_failure(request: web.Request, failure: Failure) -> web.Response
 
 
 def _render_error(request: web.Request, failure: Failure) -> web.Response:
-    if is_for_outsiders(request):
+    view = current_team_view()
+    is_for_wall_link = view is not None and view.wall_query is not None
+    if is_for_outsiders(request) or is_for_wall_link:
         request[PERSON] = None  # a user's page has the rail with their clusters, and banners
 
     name = request.match_info.get("name", "")
@@ -210,8 +220,8 @@ def _render_error(request: web.Request, failure: Failure) -> web.Response:
 
 
 def is_for_api(request: web.Request) -> bool:
-    """Return whether this is a request to the API, which responds with JSON."""
-    return urls.path_without_base(request).startswith("/api/")
+    """Return whether this is a request to the API, or for other JSON."""
+    return urls.path_without_base(request).startswith("/api/") or get_route(request).endswith(".json")
 
 
 def _to_problem_json(failure: Failure, instance: str) -> web.Response:

@@ -49,7 +49,7 @@ def as_conflict(error: LookupError) -> Exception:
     return web.HTTPConflict(text=f"{capitalise(str(error))}.")
 
 
-async def read_form(request: web.Request, allowed: Collection[str]) -> dict[str, str]:
+async def read_form(request: web.Request, allowed: Collection[str], max_fields: int = MAX_FIELDS) -> dict[str, str]:
     """Return the fields of a form, stripped; "" for missing ones.
 
     Multiple values of a field (checkboxes) are joined by commas. Raises 400, 413 and 415.
@@ -59,11 +59,11 @@ async def read_form(request: web.Request, allowed: Collection[str]) -> dict[str,
         raise web.HTTPUnsupportedMediaType(text="Send a form as application/x-www-form-urlencoded.")
 
     try:
-        fields = parse_qs(body.decode(), keep_blank_values=True, errors="strict", max_num_fields=MAX_FIELDS)
+        fields = parse_qs(body.decode(), keep_blank_values=True, errors="strict", max_num_fields=max_fields)
     except UnicodeDecodeError:
         raise web.HTTPBadRequest(text="The form isn't valid UTF-8.") from None
     except ValueError:
-        raise web.HTTPBadRequest(text=f"The form has more than {MAX_FIELDS} fields.") from None
+        raise web.HTTPBadRequest(text=f"The form has more than {max_fields} fields.") from None
 
     _refuse_unknown_fields(fields, allowed)
     return {name: ",".join(text.strip() for text in fields.get(name, [])) for name in allowed}

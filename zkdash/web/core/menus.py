@@ -9,7 +9,7 @@ from urllib.parse import quote
 
 from zkdash.access.permissions import Person
 from zkdash.config.web import StatusConfig
-from zkdash.web.core.urls import url_for
+from zkdash.web.core.urls import may_open, url_for
 
 MAINTENANCE = "maintenance"
 """The `parent_key` of pages in a cluster's menu "Maintenance"."""
@@ -45,6 +45,10 @@ class MenuItem:
     """The key of the tab or the entry of the rail that it belongs to, if it isn't one itself."""
     text_as_first_tab: str = ""
     """If the pages under it are shown as a row of tabs, what it's called as the first of them."""
+    is_for_operators: bool = False
+    """Whether viewers can't use it, so that their menus leave it out."""
+    shows_clients: bool = False
+    """Whether it's left out for people who may not see the cluster's clients."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,11 +79,11 @@ def add(menu: Menu, *pages: MenuItem) -> None:
 
 
 def list_items(*menus: Menu) -> tuple[MenuItem, ...]:
-    """Return the pages in these menus."""
+    """Return the pages in these menus. In a team view, these are only its own."""
     pages: list[MenuItem] = []
     for menu in menus:
         pages += sorted(_items_by_menu[menu].values(), key=lambda item: item.order)
-    return tuple(pages)
+    return tuple(page for page in pages if may_open(url_for(page.href)))
 
 
 def list_main_pages() -> tuple[MenuItem, ...]:
@@ -90,10 +94,14 @@ def list_main_pages() -> tuple[MenuItem, ...]:
 def list_other_pages(person: Person | None) -> tuple[MenuItem, ...]:
     """Return the pages outside the rail that this user may open."""
     if person is None or person.via in ("none", "token", "share"):
-        return list_items(Menu.OTHERS)
-    if person.is_admin:
-        return list_items(Menu.OTHERS, Menu.SIGNED_IN, Menu.ADMINS)
-    return list_items(Menu.OTHERS, Menu.SIGNED_IN)
+        items = list_items(Menu.OTHERS)
+    elif person.is_admin:
+        items = list_items(Menu.OTHERS, Menu.SIGNED_IN, Menu.ADMINS)
+    else:
+        items = list_items(Menu.OTHERS, Menu.SIGNED_IN)
+
+    is_operator = person is not None and person.permissions.operates_some
+    return tuple(item for item in items if is_operator or not item.is_for_operators)
 
 
 def list_status_pages(person: Person | None, pages: Sequence[StatusConfig]) -> tuple[MenuItem, ...]:
@@ -118,17 +126,16 @@ def list_rail_parts(page: str) -> list[MenuItem]:
     return [replace(part, href=url_for(part.href)) for part in parts]
 
 
-def list_cluster_pages(name: str) -> tuple[MenuItem, ...]:
+def list_cluster_pages(name: str, *, with_clients: bool = True) -> tuple[MenuItem, ...]:
     """Return the pages of a cluster. Their URLs include base_path."""
     quoted_name = quote(name, safe="")
-    return tuple(
-        replace(item, href=url_for(item.href.replace("{name}", quoted_name))) for item in list_items(Menu.CLUSTER)
-    )
+    items = [item for item in list_items(Menu.CLUSTER) if with_clients or not item.shows_clients]
+    return tuple(replace(item, href=url_for(item.href.replace("{name}", quoted_name))) for item in items)
 
 
-def build_cluster_menu(name: str, page: str) -> ClusterMenu:
+def build_cluster_menu(name: str, page: str, *, with_clients: bool = True) -> ClusterMenu:
     """Return the menu of a cluster on the page with this key."""
-    pages = list_cluster_pages(name)
+    pages = list_cluster_pages(name, with_clients=with_clients)
     current_tab = _find_parent_key(page, pages)
     return ClusterMenu(
         tabs=[item for item in pages if not item.parent_key],

@@ -10,7 +10,7 @@ from aiohttp import web
 from yarl import URL
 
 from zkdash.access.permissions import Permissions
-from zkdash.web.core.urls import url_for
+from zkdash.web.core.urls import site_url_for
 from zkdash.web.core.visibility import visible_to
 from zkdash.zookeeper import InvalidPath
 from zkdash.zookeeper.paths import from_text
@@ -117,7 +117,7 @@ async def resolve_page(request: web.Request, address: str) -> PageAddress | None
         return None
 
     try:
-        url = URL(url_for(address), encoded=True)
+        url = URL(site_url_for(address), encoded=True)
         match = await request.app.router.resolve(request.clone(method="GET", rel_url=url))
     except ValueError:
         return None

@@ -10,7 +10,7 @@ from aiohttp.typedefs import Handler
 from zkdash.access.permissions import NO_PERMISSIONS, Decision, Permissions, Person, RequiredRole, Role, decide
 from zkdash.common.log import NOTICE, get_logger
 from zkdash.web.core import REQUIRED_ROLES, ZKDASH
-from zkdash.web.core.urls import get_base_path, path_without_base, url_for, with_query
+from zkdash.web.core.urls import get_base_path, path_without_base, site_url_for, url_for, with_query
 
 MAX_LOGGED_PATH_LENGTH = 200
 """The maximum length of a URL in the log."""
@@ -34,11 +34,15 @@ async def authorize(request: web.Request, handler: Handler) -> web.StreamRespons
 
     Users who aren't signed in are redirected or get 401. A hidden cluster is a 404, a missing permission a 403.
     """
-    person = await request.app[ZKDASH].access.identify(request)
-    request[PERSON] = person
-    if request.match_info.http_exception is not None:
-        return await handler(request)  # which answers 404 or 405
+    request[PERSON] = await request.app[ZKDASH].access.identify(request)
+    if request.match_info.http_exception is None:  # otherwise the handler answers 404 or 405
+        authorize_person(request)
+    return await handler(request)
 
+
+def authorize_person(request: web.Request) -> None:
+    """Raise unless the sender of the request has the role that its route requires."""
+    person = current_person(request)
     required_role = get_required_role(request)
     cluster = request.match_info.get("name")
     match decide(person, required_role, cluster):
@@ -49,7 +53,6 @@ async def authorize(request: web.Request, handler: Handler) -> web.StreamRespons
         case Decision.FORBIDDEN:
             _log_denial(request, person, required_role)
             raise _build_missing_role_error(person, required_role)
-    return await handler(request)
 
 
 def _log_denial(request: web.Request, person: Person | None, required_role: RequiredRole) -> None:
@@ -89,7 +92,7 @@ def get_route(request: web.Request) -> str:
     resource = request.match_info.route.resource
     if resource is None:
         return "/"
-    return resource.canonical.removeprefix(get_base_path()) or "/"
+    return resource.canonical.removeprefix(site_url_for("")) or "/"
 
 
 def current_person(request: web.Request) -> Person | None:
@@ -112,9 +115,9 @@ def get_permissions(request: web.Request) -> Permissions:
 
 
 def is_for_share_link(request: web.Request) -> bool:
-    """Return whether a page is rendered for a share link."""
+    """Return whether a page is rendered for a link to only that page, or for a snapshot. Team views have many."""
     person = current_person(request)
-    return person is not None and person.via == "share"
+    return person is not None and person.via == "share" and person.permissions.team_view is None
 
 
 def is_for_outsiders(request: web.Request) -> bool:

@@ -68,16 +68,21 @@ class Reader:
         self._clusters = dashboard.clusters
         self._dashboard = dashboard
         self._permissions = permissions
+        self.is_outsider = permissions.team_view is not None
+        """Whether they read a team view, which shows no clients and nothing about notifications."""
 
     def sees_clients(self, cluster: str) -> bool:
         """Return whether they can see the clients and sessions of a cluster."""
-        return self._permissions.sees_in_all((cluster, *self._clusters.on_same_ensemble(cluster)))
+        return self._permissions.sees_clients((cluster, *self._clusters.on_same_ensemble(cluster)))
 
     def sees_route(self, route: str, clusters: Iterable[str]) -> bool:
         """Return whether they may know that incidents of these clusters go to a route.
 
         Clusters on the same servers share incidents, so the route may be that of a hidden one.
         """
+        if self.is_outsider:
+            return False
+
         affected: set[str] = set()
         for cluster in clusters:
             affected.update(self._clusters.on_same_ensemble(cluster))
@@ -126,7 +131,8 @@ class Reader:
     def _hide_unreadable_phrases(self, sentence: Sentence) -> Sentence:
         # A cluster that has been added since then may have been on these servers all along.
         on_same_ensemble = (*sentence.together, *self._clusters.on_same_ensemble(sentence.cluster))
-        return replace(sentence, together=on_same_ensemble).for_reader(self._permissions.sees_in_all)
+        sentence = replace(sentence, together=on_same_ensemble)
+        return sentence.for_reader(self._permissions.sees_in_all, hides_clients=self.is_outsider)
 
     def _redact_phrases(self, phrases_json: str) -> str:
         """Return stored phrases without what they may not see."""

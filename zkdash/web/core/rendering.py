@@ -6,9 +6,9 @@ import hashlib
 import os
 import shutil
 import sys
-from collections.abc import Mapping, MutableMapping
+from collections.abc import Callable, Hashable, Mapping, MutableMapping
 from contextlib import suppress
-from functools import cache, partial
+from functools import cache, lru_cache, partial
 from importlib.util import cache_from_source
 from pathlib import Path
 from typing import Any
@@ -30,6 +30,7 @@ from zkdash.web.core.assets import find_assets_root, get_assets
 from zkdash.web.core.elements import is_live_update, live_part
 from zkdash.web.core.permissions import current_person, get_route
 from zkdash.web.core.query import IGNORED_PARAMETERS
+from zkdash.web.core.team_view import current_team_view
 from zkdash.web.core.template_loader import UnindentingLoader
 from zkdash.web.core.urls import url_for
 from zkdash.web.core.visibility import get_permissions_key, visible_to
@@ -161,6 +162,10 @@ def _add_globals(env: jinja2.Environment) -> None:
         cause_explained=words.TEXTS["causes"],
         url_for=urls.url_for,
         get_base_path=urls.get_base_path,
+        site_url_for=urls.site_url_for,
+        may_open=urls.may_open,
+        link_to=urls.render_href,
+        team_view=current_team_view,
         is_moment=is_moment,
         live_part=live_part,
         child_path=paths.join,
@@ -201,6 +206,16 @@ def icon(name: str) -> Markup:
 def fragment(template: str, **context: Any) -> Markup:
     """Render a template as markup."""
     return Markup(environment().get_template(template).render(**context))  # noqa: S704 - escaped by the template
+
+
+def cache_markup(max_entries: int, render_markup: Callable[..., Markup]) -> Callable[..., Markup]:
+    """Return a function that keeps the results of `render_markup`, apart for each team view because of their URLs."""
+
+    @lru_cache(max_entries)
+    def render_below(_base_path: str, /, *arguments: Hashable, **keywords: Hashable) -> Markup:
+        return render_markup(*arguments, **keywords)
+
+    return lambda *arguments, **keywords: render_below(urls.get_base_path(), *arguments, **keywords)
 
 
 def is_partial(request: web.Request) -> bool:
@@ -250,10 +265,11 @@ def _build_common_context(request: web.Request) -> dict[str, Any]:
     route = get_route(request)
     page_url = str(request.rel_url).removeprefix(urls.get_base_path()) or "/"
     is_live = request.method != "POST" and route in request.app[LIVE] and len(page_url) <= MAX_LIVE_URL_LENGTH
+    is_in_team_view = current_team_view() is not None
 
     return {
         "layout": _choose_layout(request),
-        "signed_in": person if person is not None and person.via != "none" else None,
+        "signed_in": person if person is not None and person.via != "none" and not is_in_team_view else None,
         "other_places": menus.list_other_pages(person),
         "status_places": menus.list_status_pages(person, request.app[ZKDASH].config.sharing.statuses),
         "role": person.role.word if person is not None else "",
@@ -270,7 +286,7 @@ def _build_common_context(request: web.Request) -> dict[str, Any]:
         "has_file": bool(request.app[ZKDASH].config.files),
         "here": page_url,
         "live_page": page_url if is_live else "",
-        "is_shareable": route in request.app[SHARE_MODES] and MOMENT_NOTES not in request,
+        "is_shareable": route in request.app[SHARE_MODES] and MOMENT_NOTES not in request and not is_in_team_view,
         "ignored": request.get(IGNORED_PARAMETERS, ()),
         "offers_undo": bool(_find_acknowledged_clusters(request)),
     }
@@ -286,7 +302,7 @@ def render(request: web.Request, template: str, *, status: int = 200, **context:
     html = render_page(request, template, **context, done=read_flash_message(request) if is_whole_page else "")
 
     response = web.Response(text=html, status=status, content_type="text/html", headers={"Vary": "HX-Request"})
-    if is_whole_page and FLASH_COOKIE in request.cookies:
+    if is_whole_page and _read_flash_cookie(request):
         response.del_cookie(FLASH_COOKIE, path=url_for("/"), httponly=True, samesite="Strict")
     return response
 
@@ -303,13 +319,18 @@ def read_flash_message(request: web.Request) -> str:
     """
     if clusters := _find_acknowledged_clusters(request):
         return fragment("components/_acknowledged.html", clusters=clusters)
-    flash_key, _, _clusters = request.cookies.get(FLASH_COOKIE, "").partition("~")
+    flash_key, _, _clusters = _read_flash_cookie(request).partition("~")
     return words.TEXTS["done"].get(flash_key, "")
+
+
+def _read_flash_cookie(request: web.Request) -> str:
+    """In a team view, the cookie is about something that its reader has done elsewhere."""
+    return request.cookies.get(FLASH_COOKIE, "") if current_team_view() is None else ""
 
 
 def _find_acknowledged_clusters(request: web.Request) -> list[ClusterReader]:
     """Return the visible clusters whose incidents the last action has acknowledged."""
-    action, *names = request.cookies.get(FLASH_COOKIE, "").split("~")
+    action, *names = _read_flash_cookie(request).split("~")
     if action != "acknowledged":
         return []
     clusters = map(visible_to(request).clusters.get, names)

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from urllib.parse import quote, urlencode
+from urllib.parse import quote, urlencode, urlsplit
 
 from aiohttp import web
+from markupsafe import Markup
 
 from zkdash.web.core import ZKDASH
+from zkdash.web.core.team_view import current_team_view
 
 _base_path = ""
 
@@ -19,13 +21,30 @@ def set_base_path(base_path: str) -> None:
 
 
 def get_base_path() -> str:
-    """Return the prefix of all URLs; "" if there is none."""
-    return _base_path
+    """Return the prefix of all URLs; "" if there is none. In a team view, it ends with the path of its link."""
+    view = current_team_view()
+    return _base_path if view is None else _base_path + view.path
 
 
 def url_for(path: str) -> str:
     """Return `path`, which starts with a slash, with base_path in front."""
+    return f"{get_base_path()}{path}"
+
+
+def site_url_for(path: str) -> str:
+    """Like `url_for`, but never within a team view: for static files, and for looking up routes."""
     return f"{_base_path}{path}"
+
+
+def may_open(url: str) -> bool:
+    """Return whether a page may link to a URL from `url_for`. Those of a team view only lead to its other pages."""
+    view = current_team_view()
+    return view is None or view.has_page(urlsplit(url).path.removeprefix(get_base_path()))
+
+
+def render_href(url: str) -> Markup:
+    """Render the attribute href, or nothing if the page may not link to this URL. The link is then plain text."""
+    return Markup('href="{}"').format(url) if may_open(url) else Markup()
 
 
 def absolute_url(address: str, request: web.Request) -> str:
@@ -38,12 +57,13 @@ def absolute_url(address: str, request: web.Request) -> str:
 
 def path_without_base(request: web.Request) -> str:
     """Return the request's path without base_path: "/api/v1/clusters"."""
-    return request.path.removeprefix(_base_path)
+    return request.path.removeprefix(get_base_path())
 
 
 def loggable_path(request: web.Request) -> str:
     """Return the path for the log, without the secret token of a share link."""
-    token = request.match_info.get("token")
+    view = current_team_view()
+    token = request.match_info.get("token") if view is None else view.token
     return request.path.replace(token, "…") if token else request.path
 
 

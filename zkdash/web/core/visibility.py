@@ -281,7 +281,7 @@ class VisibleAlerts:
 
     def routes(self) -> tuple[AlertConfig, ...]:
         """Return the routes for visible clusters, without patterns that match only hidden ones."""
-        routes = self._dashboard.config.alerts
+        routes = () if self.reader.is_outsider else self._dashboard.config.alerts
         if self._sees_every_cluster:
             return routes
 
@@ -395,6 +395,8 @@ class VisibleAlerts:
 
     async def deliveries(self, filters: DeliveryFilter, limit: int) -> list[Delivery]:
         """Return deliveries, newest first."""
+        if self.reader.is_outsider:
+            return []
         filters = replace(filters, within=self._get_delivery_scope())
         return [self._redact_delivery(delivery) for delivery in await self._alerts.deliveries(filters, limit)]
 

@@ -11,7 +11,8 @@ from zkdash.access.permissions import Decision, RequiredRole, decide
 from zkdash.web.core import LIVE
 from zkdash.web.core.middleware import refuse_foreign_origin
 from zkdash.web.core.permissions import PERSON, current_person, get_required_role, get_route
-from zkdash.web.core.urls import url_for
+from zkdash.web.core.team_view import current_team_view
+from zkdash.web.core.urls import site_url_for, url_for
 from zkdash.web.core.visibility import visible_to
 from zkdash.web.live.service import LIVE_PAGES
 
@@ -71,6 +72,8 @@ async def _to_live_page_request(request: web.Request, address: str) -> web.Reque
         raise not_found
     if decide(person, get_required_role(page_request), cluster) is not Decision.YES:
         raise not_found
+    if view := current_team_view():
+        view.admit(page_request, get_route(page_request))
     return page_request
 
 
@@ -80,8 +83,13 @@ async def build_content_request(request: web.Request, address: str) -> web.Reque
     Of the original request's headers, only Host is passed on.
     """
     headers = {"Host": request.host, "HX-Request": "true", "HX-Request-Type": "partial", "HX-Target": "div#node"}
-    page_request = request.clone(method="GET", rel_url=URL(url_for(address), encoded=True), headers=headers)
-    match = await request.app.router.resolve(page_request)
+    return await reroute(request.clone(method="GET", headers=headers), address)
+
+
+async def reroute(request: web.Request, address: str) -> web.Request:
+    """Return a copy of a request for another URL, given without base_path, with its handler. Raises ValueError."""
+    match = await request.app.router.resolve(request.clone(rel_url=URL(site_url_for(address), encoded=True)))
     match.add_app(request.app)
+    page_request = request.clone(rel_url=URL(url_for(address), encoded=True))
     page_request._match_info = match  # aiohttp has no public way to pass a request to another handler
     return page_request

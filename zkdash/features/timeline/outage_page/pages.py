@@ -42,6 +42,8 @@ from zkdash.web.core.urls import absolute_url, url_for_outage
 from zkdash.web.core.visibility import Visible, visible_to
 
 MAX_ALERTS_SHOWN = 12
+INTERNAL_KINDS = (EntryKind.NOTIFICATIONS, EntryKind.NOTES)
+"""Team views have no entries of these kinds."""
 _ALERT_TOPICS = (INCIDENT_CHANGED, DELIVERY_CHANGED, SILENCE_CHANGED, ALERTS_CHANGED)
 OUTAGE_UPDATES = Live(
     (*_ALERT_TOPICS, OUTAGES_CHANGED, STATUS_CHANGED, VERDICT_CHANGED, EVENT_RECORDED, HISTORY_TROUBLE)
@@ -86,7 +88,7 @@ async def render_outage_page(
         here=OUTAGE_ROUTE.format(id=outage.id),  # what Share shares
         problems=errors or {},
         name=forms.read_remembered_name(request),
-        kinds=list(EntryKind),
+        kinds=[kind for kind in EntryKind if kind not in INTERNAL_KINDS or not visible.reader.is_outsider],
         shown_kind=shown_kind,
         entries=entries,
         is_shortened=report.has_gap or len(entries) < len(matching_entries),

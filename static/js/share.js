@@ -1,0 +1,69 @@
+// The Share dialog. a[data-opens-share] loads its form. form[data-shares] creates a link, shows it there and copies it.
+// Without JavaScript, both open a page.
+import { copyText } from "./copy.js";
+import { opensElsewhere } from "./lib/dom.js";
+
+const dialog = document.getElementById("share");
+const content = document.getElementById("share-content");
+const SWAP = { target: content, swap: "innerHTML show:none", push: "false" };
+
+async function openForm(event) {
+  const link = event.target.closest?.("a[data-opens-share]");
+  if (!link || opensElsewhere(event)) return;
+
+  event.preventDefault();
+  content.replaceChildren();
+  await htmx.ajax("GET", link.href, SWAP).catch(() => {});
+  if (!content.firstElementChild) return location.assign(link.href);
+
+  dialog.showModal();
+  content.querySelector("[name=kind]:checked")?.focus();
+}
+
+async function createLink(form) {
+  await htmx.ajax("POST", form.action, { source: form, ...SWAP });
+  if (content.firstElementChild && !dialog.open) dialog.showModal();
+  content.querySelector("#link, [aria-invalid]")?.focus();
+  return content.querySelector("#link").value;
+}
+
+/** Safari allows copying only during the click itself, but accepts a promise. */
+async function copyPromisedText(promise) {
+  const blob = promise.then((text) => new Blob([text], { type: "text/plain" }));
+  blob.catch(() => {}); // the caller handles that there is no link
+  try {
+    await navigator.clipboard.write([new ClipboardItem({ "text/plain": blob })]);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+async function submitForm(event) {
+  const form = event.target.closest("form[data-shares]");
+  const isOwnPage = form?.id === "share-form" && !dialog.contains(form);
+  if (!form || isOwnPage || event.submitter?.formTarget) return;
+
+  event.preventDefault();
+  if (!dialog.contains(form)) content.replaceChildren();
+  const button = event.submitter ?? {};
+  button.disabled = true;
+  const creating = createLink(form);
+  const copying = copyPromisedText(creating);
+  // Without a link, the dialog shows the form's errors.
+  const link = await creating.catch(() => null);
+  button.disabled = false;
+
+  const isCopied = link !== null && (await copying || await copyText(link));
+  if (isCopied) content.querySelector("[data-copied]").hidden = false;
+}
+
+function clearSelection({ target }) {
+  if (!target.matches?.("[data-clears]")) return;
+  for (const box of target.form.querySelectorAll("[name=clusters]")) box.checked = false;
+  target.dispatchEvent(new Event("input", { bubbles: true }));
+}
+
+document.addEventListener("click", openForm);
+document.addEventListener("click", clearSelection);
+document.addEventListener("submit", submitForm);

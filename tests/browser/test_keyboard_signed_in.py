@@ -105,7 +105,7 @@ def test_audit_log_is_filtered_and_downloaded(guarded: ZkDashProcess, ada: Page)
 def test_a_view_is_shared_opened_and_revoked(guarded: ZkDashProcess, ada: Page) -> None:
     tab_to(ada, "Share")
     ada.keyboard.press("Enter")
-    expect(ada.locator("#share-form")).to_contain_text("View: /timeline?range=24h")
+    expect(ada.locator("#share-form")).to_contain_text("Page: /timeline?range=24h")
     tab_to(ada, "Title")
     ada.keyboard.type("A day")
     ada.keyboard.press("Enter")

@@ -91,10 +91,10 @@ def test_an_outage_is_shared_with_one_click(site: ZkDashProcess, open_page: Open
     page = open_page(permissions=["clipboard-read", "clipboard-write"], viewport={"width": 1280, "height": 900})
     page.goto(site.url("/clusters/gone"))
     page.get_by_role("button", name="Share this outage").click()
-    popup = page.locator("#shared")
+    popup = page.locator("#share")
     expect(popup.get_by_text("Link copied")).to_be_visible()
     expect(popup).to_contain_text("This link works on this machine only.")
-    assert violations(page, "#shared") == {}
+    assert violations(page, "#share") == {}
     link = popup.locator("#link").input_value()
     assert page.evaluate("navigator.clipboard.readText()") == link
     page.goto(link)

@@ -33,7 +33,7 @@ from zkdash.common.clock import now_ms
 from zkdash.config.access import GrantConfig, write_users
 from zkdash.features.sessions import queries
 from zkdash.features.sessions.losses import LostSession
-from zkdash.features.sharing import viewer
+from zkdash.features.sharing import entrance
 from zkdash.web.live.sessions import SESSIONS
 from zkdash.zookeeper.states import Cause, EventKind, Observation, Severity
 
@@ -121,7 +121,7 @@ def fire(site: Site, cluster: str, reason: str) -> None:
 async def site(tmp_path: Path, tree: Tree, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Site]:
     """Two clusters that ada operates, except for a path. One of them had an outage that ended a session."""
     extend_timeouts(monkeypatch)
-    monkeypatch.setattr(viewer, "MIN_REJECTION_TIME_S", 0.0)
+    monkeypatch.setattr(entrance, "MIN_REJECTION_TIME_S", 0.0)
     monkeypatch.setattr(GuessThrottle, "delay_s", lambda _self, _place: 0.0)
     tree.make("/shop/apps/plain", b'{"colour": "zqcolour", "n": 1}')
     tree.make("/shop/apps/inner", b"zqinner-data")

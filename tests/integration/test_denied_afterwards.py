@@ -32,6 +32,7 @@ from tests.support.receiver import receiver, status
 from tests.support.routes import ROUTES
 from tests.support.signed import OURS, by_password, user
 from tests.support.site import Site, config_of, running_site
+from tests.support.team_views import find_route
 from tests.support.until import until
 from tests.support.visitors import Listener, browser, listening, share, sockets_of
 from tests.support.watching import watched
@@ -42,7 +43,7 @@ from zkdash.config.folders import FolderConfig
 from zkdash.config.rules import ZNODE_RULE, ZnodeCondition, ZnodeRuleConfig, rule_options
 from zkdash.config.web import SharingConfig, StatusConfig
 from zkdash.features.forecast.weekly import WeeklyMessages
-from zkdash.features.sharing import viewer
+from zkdash.features.sharing import entrance
 from zkdash.features.sharing.pages import INCOMPLETE_RESULTS_ATTRIBUTE
 from zkdash.web.core.visibility import MOMENT_ROUTES
 from zkdash.zookeeper.states import Cause, EventKind
@@ -90,7 +91,6 @@ MUST_SHOW_MARKERS = {
     "/api/v1/alert-routes/{route}/replay", "/files",
 }  # fmt: skip
 """Somebody who may see everything finds markers at least here. Otherwise, finding none would prove nothing."""
-_PATTERNS = [(re.compile(re.sub(r"\{\w+\}", "[^/]+", re.sub(r"\{\w+:.*\}", ".*", r.path))), r.name) for r in ROUTES]
 
 
 @pytest.fixture(autouse=True)
@@ -104,7 +104,7 @@ def marked_client(tree: Tree) -> Iterator[None]:
 async def site(tmp_path: Path, tree: Tree, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Site]:
     """A site that only admins can see, with markers in a cluster and in the answers of a receiver."""
     extend_timeouts(monkeypatch)
-    monkeypatch.setattr(viewer, "MIN_REJECTION_TIME_S", 0.0)
+    monkeypatch.setattr(entrance, "MIN_REJECTION_TIME_S", 0.0)
     monkeypatch.setattr(GuessThrottle, "delay_s", lambda _self, _place: 0.0)
     monkeypatch.setattr("zkdash.znodes.usage.MIN_CROWDED_CHILDREN", CROWDED)
     monkeypatch.setattr("zkdash.features.forecast.checks.MAX_BUFFER", 10)
@@ -138,12 +138,6 @@ def offer_files(site: Site, folder: Path) -> None:
     log.create(f"{HIDDEN}/zqchild", b"zqdata")
     backup = FolderConfig("backup", folder=log.write_to(folder), cluster=CLUSTER)
     site.platform.config = replace(site.platform.config, clusters=(config_of(CLUSTER),), folders=(backup,))
-
-
-def find_route(url: str) -> str:
-    """Return the route of a URL, "" if there is none."""
-    path = urlsplit(url).path
-    return next((name for pattern, name in _PATTERNS if pattern.fullmatch(path)), "")
 
 
 def pick_one_of_each_route(urls: Iterable[str]) -> list[str]:

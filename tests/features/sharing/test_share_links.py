@@ -29,7 +29,7 @@ from zkdash.common.clock import format_iso_time, now_ms
 from zkdash.config.web import WebConfig
 from zkdash.features.recorder import queries
 from zkdash.features.recorder.changes import Change, Operation, change_to_row, value_to_columns
-from zkdash.features.sharing import service, viewer
+from zkdash.features.sharing import entrance, service, viewer
 from zkdash.features.sharing.pages import SharedPage, find_scope, render_content
 from zkdash.features.sharing.service import SHARING
 from zkdash.features.sharing.snapshot_styles import SHARED_STYLESHEETS
@@ -53,7 +53,7 @@ class Team(FakeAccess):
 @pytest.fixture
 def quick(monkeypatch: pytest.MonkeyPatch) -> None:
     """Check passwords and tokens without delays."""
-    monkeypatch.setattr(viewer, "MIN_REJECTION_TIME_S", 0.0)
+    monkeypatch.setattr(entrance, "MIN_REJECTION_TIME_S", 0.0)
     monkeypatch.setattr(sharing, "hash_password", quick_hash)
     monkeypatch.setattr(GuessThrottle, "delay_s", lambda _self, _place: 0.0)
 
@@ -336,7 +336,7 @@ async def test_link_asks_for_its_password(site: Site) -> None:
         assert (refused.status, "Wrong password." in await refused.text()) == (403, True)
     opened = await site.client.post(link, data={"password": "sesame"}, headers=ours)
     assert (opened.status, "Session timeout" in await opened.text()) == (200, True)
-    cookie = next(each for each in opened.history[0].cookies.values() if each.key == viewer.TICKET_COOKIE)
+    cookie = next(each for each in opened.history[0].cookies.values() if each.key == entrance.TICKET_COOKIE)
     assert (cookie["path"], cookie["httponly"], cookie["samesite"]) == (link, True, "Strict")
     await site.text(f"{link}/live")
 
@@ -392,8 +392,8 @@ async def test_password_is_valid_for_one_link_only(site: Site) -> None:
     opened = await site.client.post(
         link, data={"password": "sesame"}, headers={"Sec-Fetch-Site": "same-origin"}, allow_redirects=False
     )
-    ticket = opened.cookies[viewer.TICKET_COOKIE].value
-    assert "Password required" in await site.text(other, cookies={viewer.TICKET_COOKIE: ticket})
+    ticket = opened.cookies[entrance.TICKET_COOKIE].value
+    assert "Password required" in await site.text(other, cookies={entrance.TICKET_COOKIE: ticket})
 
 
 @READS
@@ -403,7 +403,7 @@ async def test_share_token_is_not_accepted_by_other_routes(site: Site) -> None:
     token = link.removeprefix("/s/")
     headers = {
         "Authorization": f"Bearer {token}",
-        "Cookie": f"{viewer.TICKET_COOKIE}={token}",
+        "Cookie": f"{entrance.TICKET_COOKIE}={token}",
         "Referer": link,
         "Sec-Fetch-Site": "same-origin",
     }

@@ -1,4 +1,4 @@
-"""What a share link shows now, and who has entered its password.
+"""What a link to one page shows now.
 
 A link has no permissions of its own. Each time it's opened, its page is rendered for its creator, with the creator's
 current permissions restricted to that page and its filter.
@@ -7,7 +7,6 @@ current permissions restricted to that page and its filter.
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Iterable
 from dataclasses import dataclass
 
@@ -16,7 +15,6 @@ from kazoo.exceptions import NoAuthError, NoNodeError
 from markupsafe import Markup
 
 from zkdash.access.permissions import Person, Role, covers, restrict_to_scope
-from zkdash.access.sessions import hash_secret, new_secret
 from zkdash.access.sharing import ShareLink, ShareLinks
 from zkdash.access.throttle import GuessThrottle
 from zkdash.access.topics import ACCESS_CHANGED
@@ -37,7 +35,6 @@ from zkdash.web.core.visibility import VisibleClusters
 from zkdash.zookeeper import ClusterUnavailable
 from zkdash.zookeeper.topics import CLUSTERS_CHANGED, STATE_CHANGES
 
-TICKET_TTL_S = 12 * 3600
 CONTENT_TTL_S = 1.0
 CONTENT_TTL_PER_RENDER_TIME = 4.0
 """A view is cached for this many times as long as rendering took, so that one link can't use a whole processor core."""
@@ -68,22 +65,13 @@ class SharedPageContent:
     content: Markup
 
 
-@dataclass(frozen=True, slots=True)
-class _Ticket:
-    """Proof that somebody has entered a link's password. `expires_at` is a monotonic time."""
-
-    share_id: int
-    expires_at: float
-
-
 class Sharing(SitePart):
-    """Share links, their current viewers, and the throttling of wrong guesses."""
+    """Share links, their cached content, and the throttling of wrong guesses."""
 
     def __init__(self, dashboard: Dashboard) -> None:
         super().__init__(dashboard)
         self.links = ShareLinks(dashboard.store, dashboard.access.normalize)
         self.throttle = GuessThrottle()
-        self._tickets_by_hash: dict[str, _Ticket] = {}
         self._content_cache = TimedCache[SharedPageContent]()
 
     def subscribers(self) -> Iterable[Subscriber]:
@@ -97,23 +85,6 @@ class Sharing(SitePart):
 
     def _clear_content_cache(self, _message: str, *_: object) -> None:
         self._content_cache.clear()
-
-    def issue_ticket(self, share: ShareLink) -> str:
-        """Return a cookie value that unlocks the link for somebody who has entered the password."""
-        now = time.monotonic()
-        self._tickets_by_hash = {
-            secret_hash: ticket for secret_hash, ticket in self._tickets_by_hash.items() if ticket.expires_at > now
-        }
-
-        secret = new_secret()
-        self._tickets_by_hash[hash_secret(secret)] = _Ticket(share_id=share.id, expires_at=now + TICKET_TTL_S)
-        return secret
-
-    def is_unlocked(self, share: ShareLink, secret: str) -> bool:
-        if not share.password_hash:
-            return True
-        ticket = self._tickets_by_hash.get(hash_secret(secret))
-        return ticket is not None and ticket.share_id == share.id and ticket.expires_at > time.monotonic()
 
     def lacks_recent_events(self, share: ShareLink) -> bool:
         """Return whether a live link misses events because they can't be saved. Its readers don't learn why."""
@@ -144,18 +115,18 @@ class Sharing(SitePart):
         """Return what a link shows now. Raises NotShared if the link no longer works."""
         access = await self.require_working_link(request, share)
         if is_live_update():  # all open pages of a link share it already, and it must not be older than they say
-            return await render_link(share, access)
+            return await _render_link(share, access)
         cache_key = (share.id, access.creator.permissions)
         return await self._content_cache.get(
             cache_key,
-            lambda: render_link(share, access),
+            lambda: _render_link(share, access),
             CONTENT_TTL_S,
             keep_times=CONTENT_TTL_PER_RENDER_TIME,
         )
 
 
-async def render_link(share: ShareLink, access: LinkAccess) -> SharedPageContent:
-    """Return what a link shows now, without the cache, so it needn't be stored. Raises NotShared."""
+async def _render_link(share: ShareLink, access: LinkAccess) -> SharedPageContent:
+    """Return what a link shows now, without the cache. Raises NotShared."""
     if share.fixed:
         return await _read_snapshot(share, access)
     return await _render_live_content(share, access)

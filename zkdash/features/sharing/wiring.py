@@ -5,17 +5,21 @@ from __future__ import annotations
 from zkdash.access.permissions import RequiredRole
 from zkdash.common.tasks import TimedCache
 from zkdash.context import App
-from zkdash.features.sharing import links, status, viewer, views
+from zkdash.features.sharing import entrance, links, new_link, status, team_pages, viewer, views
 from zkdash.features.sharing.rail import SAVED_VIEW_CACHE, SavedViewCache, add_saved_views_to_rail
 from zkdash.features.sharing.service import SHARED_PAGE_TOPICS, SHARING, Sharing
 from zkdash.features.sharing.status import STATUS_PAGE_CACHE
+from zkdash.features.sharing.team_views import TEAM_VIEWS, TeamViews, remember_websocket
 from zkdash.web.core import Live, menus
 from zkdash.web.core.menus import Menu, MenuItem
 
 
 def setup(app: App) -> None:
     site = app.site
-    site.provide(SHARING, app.services.add(Sharing(site.dashboard)))
+    sharing = app.services.add(Sharing(site.dashboard))
+    site.provide(SHARING, sharing)
+    site.provide(TEAM_VIEWS, app.services.add(TeamViews(site.dashboard, sharing.links)))
+    site.app.on_response_prepare.append(remember_websocket)
     site.provide(STATUS_PAGE_CACHE, TimedCache())
     site.provide(SAVED_VIEW_CACHE, app.services.add(SavedViewCache(site.dashboard)))
     site.app.middlewares.append(add_saved_views_to_rail)
@@ -26,16 +30,21 @@ def setup(app: App) -> None:
     site.add_action("/views/{id}/remove", views.remove_view, RequiredRole.VIEWER)
 
     site.add_page("/shares", links.list_links)
-    site.add_action("/shares", links.create_link)
-    site.add_page("/shares/new", links.show_form, RequiredRole.OPERATOR)
+    site.add_action("/shares", new_link.create_link)
+    site.add_page("/shares/new", new_link.show_form, RequiredRole.OPERATOR)
+    site.add_action("/shares/summary", new_link.show_summary)
+    site.add_action("/shares/preview", new_link.preview_link)
+    site.add_action("/shares/{id}/extend", links.extend_link)
     site.add_action("/shares/{id}/revoke", links.revoke_link)
     site.add_action("/shares/{id}/release", links.release_held_link, RequiredRole.ADMIN)
 
     shared_page_updates = Live(SHARED_PAGE_TOPICS, guard=viewer.end_updates_if_expired)
-    site.add_page("/s/{token}", viewer.show_shared_page, RequiredRole.NOTHING, live=shared_page_updates)
-    site.add_action("/s/{token}", viewer.unlock_shared_page, RequiredRole.NOTHING)
-    site.add_resource("/s/{token}/live", viewer.serve_updates, RequiredRole.NOTHING)
+    site.add_page("/s/{token}", team_pages.open_link, RequiredRole.NOTHING, live=shared_page_updates)
+    site.add_action("/s/{token}", entrance.unlock_link, RequiredRole.NOTHING)
+    site.add_resource("/s/{token}/live", team_pages.serve_updates, RequiredRole.NOTHING)
     site.add_resource("/s/{token}/snapshot.css", viewer.serve_snapshot_styles, RequiredRole.NOTHING)
+    site.add_resource("/s/{token}/{page:.*}", team_pages.show_page, RequiredRole.NOTHING)
+    site.add_action("/s/{token}/{page:.*}", entrance.unlock_link, RequiredRole.NOTHING)
 
     site.add_page("/status/{page}", status.show_page, RequiredRole.NOTHING)
     site.add_resource("/status/{page}/badge.svg", status.show_badge, RequiredRole.NOTHING)

@@ -1,0 +1,209 @@
+"""Team views in a real browser: created in the Share dialog, and browsed by somebody who isn't signed in."""
+
+from __future__ import annotations
+
+import re
+from collections import deque
+
+import pytest
+from playwright.sync_api import expect
+
+from tests.support.axe import violations
+from tests.support.config import QUIET
+from tests.support.deadlines import SESSION_TIMEOUT_S
+from tests.support.signed import PASSWORD, ada_is_admin
+from tests.support.team_views import find_route, to_kind_of_url
+from zkdash.demo import sample_data
+
+LINKS = "a[href]:not([download]):not([target])"
+MUST_BE_REACHED = {
+    "/",
+    "/timeline",
+    "/timeline/outages/{id}",
+    "/clusters/{name}",
+    "/clusters/{name}/availability",
+    "/clusters/{name}/charts",
+    "/clusters/{name}/servers/{server}",
+    "/clusters/{name}/znodes/{path}",
+    "/clusters/{name}/apps/{app}",
+}
+
+
+@pytest.fixture
+def dash(zkdash, tree, link, tmp_path):
+    """A zkdash with sign-in. Its team has "kafka", which is watched through `link`, and "shop"."""
+    sample_data.create_znodes(
+        tree.client, {tree.root + path: value for path, value in sample_data.build_orders_znodes().items()}
+    )
+    config = f"""\
+{QUIET}
+{ada_is_admin(tmp_path)}
+[zookeeper:kafka]
+z_path = zookeeper://{link.address}{tree.root}
+session_timeout = {SESSION_TIMEOUT_S}s
+probe = no
+[zookeeper:shop]
+z_path = zookeeper://{tree.server.address}{tree.root}
+probe_every = 1s
+[zookeeper:zqout]
+z_path = zookeeper://{tree.server.address}{tree.root}/apps
+"""
+    return zkdash(config=config).start()
+
+
+def sign_in(page, dash):
+    page.goto(dash.url("/sign-in"))
+    page.locator("[name=user]").fill("ada")
+    page.locator("[name=password]").fill(PASSWORD)
+    page.keyboard.press("Enter")
+    expect(page.locator("#cluster-kafka")).to_have_attribute("data-state", "CONNECTED")
+    expect(page.locator("#cluster-shop")).to_contain_text("Kafka")
+
+
+def fill_in_dialog(page):
+    page.get_by_role("link", name="Share", exact=True).click()
+    dialog = page.get_by_role("dialog", name="Share")
+    dialog.get_by_label("Name", exact=True).fill("Kafka team")
+    dialog.get_by_label("zqout").uncheck()
+    dialog.get_by_label("Include znodes").check()
+    dialog.get_by_label("Paths").fill("/")
+    return dialog
+
+
+def create_team_view(page, dash):
+    sign_in(page, dash)
+    dialog = fill_in_dialog(page)
+    dialog.get_by_role("button", name="Create link").click()
+    return dialog.locator("#link").input_value()
+
+
+def follow_every_kind_of_link(page, link):
+    """Open a link of each kind, and check each page. Returns the routes that were reached."""
+    waiting = deque([f"{link}/clusters/shop", f"{link}/clusters/kafka"])
+    kinds = set()
+    while waiting:
+        url = waiting.popleft()
+        assert page.goto(url).status == 200, url
+        expect(page.locator("#live")).to_have_attribute("data-state", "live")
+        expect(page.locator("form[method=post]")).to_have_count(0)
+        assert "zqout" not in page.content(), url
+
+        for href in page.locator(LINKS).evaluate_all("links => links.map(link => link.getAttribute('href'))"):
+            if href.startswith("#"):
+                expect(page.locator(f"[id='{href[1:]}']")).to_have_count(1)
+                continue
+            address = href.partition("#")[0].removeprefix(re.sub("^http://[^/]+", "", link))
+            assert address != href.partition("#")[0], f"{url} leads out of the view: {href}"
+            if to_kind_of_url(address) not in kinds:
+                kinds.add(to_kind_of_url(address))
+                waiting.append(link + address)
+    return {route for route, *_ in kinds}
+
+
+@pytest.mark.main_way
+def test_reader_gets_charts_and_sees_a_loss_live(dash, link, open_page):
+    url = create_team_view(open_page(own=True), dash)
+    page = open_page(own=True, reduced_motion="reduce")
+
+    page.goto(url)
+    page.get_by_role("main").get_by_role("link", name="shop", exact=True).click()
+    page.get_by_role("link", name="Charts").first.click()
+    expect(page.locator(".uplot canvas").first).to_be_visible()
+
+    page.get_by_role("link", name="Clusters").click()
+    expect(page.locator("#live")).to_have_attribute("data-state", "live")
+    link.refuse()
+    expect(page.locator("#cluster-kafka")).to_have_attribute("data-state", "LOST")
+    expect(page.get_by_role("button", name="Acknowledge")).to_have_count(0)
+    assert violations(page) == {}
+
+
+@pytest.mark.slow
+def test_reader_follows_every_link_without_a_dead_end(dash, link, open_page):
+    url = create_team_view(open_page(own=True), dash)
+    page = open_page(own=True)
+    page.goto(url)
+    link.refuse()
+    expect(page.locator("#cluster-kafka")).to_have_attribute("data-state", "LOST")
+    link.heal()
+    expect(page.locator("#cluster-kafka")).to_have_attribute("data-state", "CONNECTED")
+    errors = []
+    page.on(
+        "console", lambda message: errors.append(f"{page.url}: {message.text}") if message.type == "error" else None
+    )
+
+    reached = follow_every_kind_of_link(page, url)
+
+    assert MUST_BE_REACHED - reached == set()
+    assert errors == []
+
+
+def test_reader_walks_the_tree_and_uses_go_to(dash, open_page):
+    url = create_team_view(open_page(own=True), dash)
+    page = open_page(own=True)
+    page.goto(f"{url}/clusters/shop/znodes/apps/shop")
+
+    page.get_by_role("tree").get_by_role("link", name="config", exact=True).first.click()
+    expect(page.locator("#node")).to_contain_text("currency")
+    expect(page).to_have_url(f"{url}/clusters/shop/znodes/apps/shop/config")
+
+    page.keyboard.press("Control+k")
+    page.keyboard.type("kafka charts")
+    page.keyboard.press("Enter")
+    expect(page).to_have_url(f"{url}/clusters/kafka/charts")
+
+
+def test_dialog_says_what_readers_will_see_and_previews_it(dash, open_page):
+    page = open_page(own=True)
+    sign_in(page, dash)
+    dialog = fill_in_dialog(page)
+    expect(dialog.locator("#share-summary")).to_contain_text("these 2 clusters, and the znodes at and below /")
+    assert violations(page, "#share") == {}
+
+    with page.expect_popup() as opened:
+        dialog.get_by_role("button", name="Preview as reader").click()
+    expect(opened.value.get_by_role("link", name="Preview: Kafka team")).to_be_visible()
+    assert find_route(opened.value.url) == "/s/{token}/{page}"
+
+    dialog.get_by_label("Matching a pattern").check()
+    dialog.get_by_label("Pattern", exact=True).fill("nothing-*")
+    dialog.get_by_role("button", name="Create link").click()
+    expect(dialog.get_by_role("alert")).to_contain_text("matches no cluster")
+    expect(dialog.get_by_label("Name", exact=True)).to_have_value("Kafka team")
+
+    dialog.get_by_label("Snapshot").check()
+    expect(dialog.locator("#share-summary")).to_contain_text("this page as it is now")
+    expect(dialog.get_by_label("Name", exact=True)).to_be_hidden()
+
+
+def test_revoked_view_ends_while_it_is_open(dash, open_page):
+    owner = open_page(own=True)
+    url = create_team_view(owner, dash)
+    page = open_page(own=True)
+    page.goto(url)
+    expect(page.locator("#live")).to_have_attribute("data-state", "live")
+
+    owner.goto(dash.url("/shares"))
+    owner.get_by_role("button", name="Revoke").click()
+
+    expect(page.get_by_text("This link has expired or was revoked")).to_be_visible()
+
+
+def test_wall_offers_a_link_that_outlasts_the_session(dash, open_page):
+    owner = open_page(own=True)
+    sign_in(owner, dash)
+    owner.goto(dash.url("/?view=wall&q=kafka+shop"))
+    name = ".cluster__name"
+    read_size = "name => getComputedStyle(name).fontSize"
+    own_size = owner.locator(name).evaluate(read_size)
+    owner.get_by_role("link", name="Create a link for an unattended screen").click()
+    owner.get_by_role("button", name="Create link").click()
+    url = owner.locator("#link").input_value()
+
+    screen = open_page(own=True)
+    screen.goto(url)
+
+    expect(screen.locator("#live")).to_have_attribute("data-state", "live")
+    expect(screen.locator(name)).to_have_text(["shop"])
+    assert screen.locator(name).evaluate(read_size) == own_size
+    expect(screen.locator("a[href]")).to_have_count(0)

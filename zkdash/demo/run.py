@@ -14,7 +14,6 @@ import sys
 import tempfile
 import threading
 import time
-import urllib.parse
 import urllib.request
 from collections.abc import Callable, Coroutine, Mapping
 from dataclasses import dataclass, replace
@@ -22,6 +21,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from types import FrameType
 from typing import Any, NoReturn
+from urllib.parse import urlencode
 
 from zkdash.common import StartError
 from zkdash.common.words import count
@@ -71,6 +71,15 @@ EARLIER_OUTAGES = {"orders": 1, "search": 0, "catalogue": 0, "payments": 1, "inv
 """Those of the months before, for the status page. The other clusters weren't watched yet."""
 EARLIER_HISTORY_MS = 90 * 24 * 3_600_000
 PUBLIC_NOTE = "New orders aren't going through. We've found the cause and are restoring service."
+TEAM_VIEW = {
+    "kind": "team",
+    "name": "Shop team",
+    "clusters": "orders,payments,inventory,shipping",
+    "znodes": "yes",
+    "paths": "/",
+    "lasts": "30d",
+}
+"""The fields of the Share form."""
 SEEDING_SESSION_TIMEOUT_S = 40.0
 """The session timeout for planting the sample data, which a slow machine takes long for."""
 RecordHistory = Callable[
@@ -197,6 +206,7 @@ class Demo:
 
         _print_line(f"\n  open  {self.url}\n")
         _print_line("its public status page is at /status/shop")
+        _print_line(f"a team view, as its readers see it: {self._share_team_view()}")
         _print_line(f"somebody has deleted {sample_data.SYNONYMS_PATH} in Search prod: its page leads to past moments")
         _print_line(f"the first outage starts in {PAUSE_BEFORE_FIRST_OUTAGE_S:g} s; press Ctrl-C to stop\n")
 
@@ -387,16 +397,23 @@ class Demo:
             return dict(json.load(answer))
         return {}
 
+    def _submit_form(self, path: str, fields: Mapping[str, str]) -> str:
+        """Send a form as an operator would, and return the next page. Raises OSError."""
+        headers = {"Origin": self.url.rstrip("/")}
+        request = urllib.request.Request(self.url + path, urlencode(fields).encode(), headers)  # noqa: S310 - http
+        with urllib.request.urlopen(request, timeout=START_TIMEOUT_S) as response:  # noqa: S310 - http
+            return str(response.read().decode())
+
     def _publish_note(self, cluster: str, text: str) -> None:
-        """Publish a note on the cluster's loss, as an operator would. Does nothing if zkdash hasn't seen one."""
-        losses = self._request_api(f"incidents?cluster={cluster}&rule=lost").get("incidents")
-        if not losses:
-            return
-        url = f"{self.url}alerts/incidents/{losses[0]['id']}/note"
-        form = urllib.parse.urlencode({"by": "Ada", "text": text}).encode()
-        request = urllib.request.Request(url, form, {"Origin": self.url.rstrip("/")})  # noqa: S310 - http
-        with contextlib.suppress(OSError):
-            urllib.request.urlopen(request, timeout=5).close()  # noqa: S310 - http
+        """Publish a note on the cluster's loss. Does nothing if zkdash hasn't seen one."""
+        if losses := self._request_api(f"incidents?cluster={cluster}&rule=lost").get("incidents"):
+            with contextlib.suppress(OSError):
+                self._submit_form(f"alerts/incidents/{losses[0]['id']}/note", {"by": "Ada", "text": text})
+
+    def _share_team_view(self) -> str:
+        """Create TEAM_VIEW, and return its link."""
+        links: list[str] = re.findall(r'id="link" value="([^"]+)"', self._submit_form("shares", TEAM_VIEW))
+        return links[0]
 
     def _are_all_clusters_connected(self) -> bool:
         """Return whether zkdash is connected to every cluster."""

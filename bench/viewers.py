@@ -2,7 +2,7 @@
 
 A cluster goes down or recovers: the time until one process with 1,000 viewers has read the cluster's row of the
 overview, or its lane of the timeline. The CPU time includes the updates that follow, such as the recorded event. A bare
-aiohttp server sends as many bytes as the row's message has.
+aiohttp server sends as many bytes as the row's message has. The readers of a team view have its overview open.
 
 With 200 different pages, 20 are overviews and the others are of all kinds, with znodes of a real server. A cluster is
 lost or recovers 0.1 s after all the others have changed: the time until each overview has its row.
@@ -18,6 +18,8 @@ from urllib.parse import urlencode
 from bench import different_pages
 from bench.processes import sampled
 from bench.results import Figures, Measured, alternate
+from tests.support.shared import share
+from tests.support.team_views import team_form
 
 VIEWERS = 1000
 ROW, LANE = 'id="cluster-c0"', 'id="lane-c0"'
@@ -47,16 +49,19 @@ class Process:
 class Side:
     """A server of this `kind` (see bench.live_server), with `count` viewers that open the pages in turn."""
 
-    def __init__(self, stack: ExitStack, kind: str, pages: list[str], text: str, count: int = VIEWERS) -> None:
+    def __init__(
+        self, stack: ExitStack, kind: str, pages: list[str], text: str, count: int = VIEWERS, *, team_view: bool = False
+    ) -> None:
         self.size = 0
         self._stack = stack
         self._server = Process(stack, "bench.live_server", kind)
         self._port = self._server.read()[0]
+        self._link = share(int(self._port), **team_form(pattern="c*")) if team_view else ""
         self._viewers = self.open(pages, count, text)
 
     def open(self, pages: list[str], count: int, text: str = "") -> Process:
         """Open pages, each with its frame, as browsers do."""
-        paths = " ".join(f"/live?{urlencode([('page', '/frame'), ('page', page)])}" for page in pages)
+        paths = " ".join(f"{self._link}/live?{urlencode([('page', '/frame'), ('page', page)])}" for page in pages)
         viewers = Process(self._stack, "bench.live_viewers", self._port, str(count), paths, text)
         viewers.read()
         return viewers
@@ -76,9 +81,15 @@ def measure(runs: int) -> Measured:
     with ExitStack() as stack:
         overview = Side(stack, "zkdash", ["/"], ROW)
         timeline = Side(stack, "zkdash", ["/timeline"], LANE)
+        team_view = Side(stack, "zkdash", ["/"], ROW, team_view=True)
         overview.change()
         bare = Side(stack, str(overview.size), ["/"], "x")
-        ways = {"zkdash": overview.change, "zkdash, timeline": timeline.change, "bare aiohttp": bare.change}
+        ways = {
+            "zkdash": overview.change,
+            "zkdash, timeline": timeline.change,
+            "zkdash, team view": team_view.change,
+            "bare aiohttp": bare.change,
+        }
         measured = alternate(ways, 2 * runs)
 
     with ExitStack() as stack:  # afterwards, because it's never idle

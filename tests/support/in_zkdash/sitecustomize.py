@@ -64,10 +64,10 @@ def hold_outages(file: Path) -> None:
 
     outage, wait = run.Demo._cause_outage, run.Demo._wait
 
-    def held_outage(self: run.Demo, *arguments: object) -> None:
+    def held_outage(self: run.Demo, *arguments: object, **options: object) -> None:
         while not file.exists():
             wait(self, SAMPLE_S)
-        outage(self, *arguments)
+        outage(self, *arguments, **options)
 
     def short_wait(self: run.Demo, seconds: float) -> None:
         ends = time.monotonic() + seconds

@@ -42,7 +42,7 @@ function showNote() {
 
 /** A new tab keeps what was typed here, and works from a frame. This page recovers with its next retry. */
 function createSignInLink() {
-  const properties = { href: location.href, target: "_blank", textContent: "Sign in in a new tab" };
+  const properties = { href: location.href, target: "_blank", textContent: "Open a new tab to sign in" };
   return Object.assign(document.createElement("a"), properties);
 }
 

@@ -154,7 +154,7 @@ def test_typed_text_is_kept_while_the_user_signs_in_in_another_tab(front: Front,
     expect(page.locator("#outdated")).to_contain_text("Your session has expired.")
     expect(page.locator("#live")).to_have_text("not live: sign in again")
 
-    page.get_by_role("link", name="Sign in in a new tab").click()
+    page.get_by_role("link", name="Open a new tab to sign in").click()
     expect(page.locator("#live")).to_have_attribute("data-state", "live")
     expect(page.get_by_label("Reason")).to_have_value("disk replacement")
 
@@ -170,7 +170,7 @@ def test_page_reloads_only_once_if_that_does_not_help(front: Front, page: Page) 
     page.on("load", lambda loaded: loads.append(loaded))
     with page.expect_request(lambda request: request.method == "HEAD"):
         page.locator("#tree .tree__link").first.click()
-    expect(page.get_by_role("link", name="Sign in in a new tab")).to_be_visible()
+    expect(page.get_by_role("link", name="Open a new tab to sign in")).to_be_visible()
     page.wait_for_event("request", lambda request: request.method == "HEAD")  # the retry
     assert loads == []
 

@@ -24,7 +24,18 @@ SHARED_STYLESHEETS = (
     "css/charts/page.css",
     *(
         f"css/pages/{page}.css"
-        for page in ("cluster", "changes", "clients", "compare", "losses", "outage", "tree", "usage")
+        for page in (
+            "cluster",
+            "changes",
+            "clients",
+            "compare",
+            "hits",
+            "losses",
+            "outage",
+            "timeline",
+            "tree",
+            "usage",
+        )
     ),
 )
 """The stylesheets of all pages that can be shared."""

@@ -107,3 +107,13 @@ def test_browser_refuses_other_pages_and_other_sites(wiki: Wiki, page: Page, hos
     with tab.expect_console_message(lambda message: "frame-ancestors" in message.text):
         tab.goto(f"https://{host}:{wiki.port}/wiki?{path}")
     expect(tab.frame_locator("iframe").get_by_text("prod")).to_have_count(0)
+
+
+def test_team_view_with_a_password_can_be_browsed_in_a_frame(wiki: Wiki, page: Page) -> None:
+    link = share(wiki.zkdash.port, "/", kind="team", name="Kafka", clusters="prod", password="correct horse")
+    frame = wiki.embed(page, f"{link}/timeline")
+    frame.get_by_label("Password").fill("correct horse")
+    frame.get_by_role("button", name="Open").click()
+    frame.get_by_role("navigation", name="Main").get_by_role("link", name="Clusters").click()
+    expect(frame.locator("main")).to_contain_text("prod")
+    expect(frame.locator("#live")).to_have_attribute("data-state", "live")

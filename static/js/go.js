@@ -1,4 +1,4 @@
-// The box "Go to" and the list of keyboard shortcuts.
+// The box "Go to" and the list of keyboard shortcuts. The script of the Share dialog is loaded when it's opened.
 import { hasModifier, opensElsewhere, setText } from "./lib/dom.js";
 
 const SHORTCUTS_LINK = "[data-shortcuts]";
@@ -48,7 +48,7 @@ function openFirstHit() {
 }
 
 function openDialogOnClick(event) {
-  const opener = event.target.closest?.(`[data-go], [data-switch], ${SHORTCUTS_LINK}`);
+  const opener = event.target.closest?.(`[data-go], [data-switch], [data-opens-share], ${SHORTCUTS_LINK}`);
   if (!opener || opensElsewhere(event)) return;
 
   event.preventDefault();
@@ -57,6 +57,9 @@ function openDialogOnClick(event) {
   } else if (opener.matches("[data-switch]")) {
     const basePath = opener.dataset.switch;
     openGo(location.pathname.slice(basePath.length) + location.search);
+  } else if (opener.matches("[data-opens-share]")) {
+    const url = opener.href;
+    import("./sharing/dialog.js").then(({ openForm }) => openForm(url), () => location.assign(url));
   } else {
     openShortcuts();
   }

@@ -188,6 +188,10 @@ async def test_no_route_and_no_live_message_has_anything_from_outside_the_scope(
                 texts[f"{method} {url}"] = (await fetch(reader, link + url, method))[1]
             assert find_leaks(texts, markers) == {}
 
+        own_pages = {find_route(url): url for method, url in requests if method == "GET" and "stream" not in url}
+        own_texts = {url: (await fetch(root, url))[1] for url in own_pages.values()}
+        assert find_leaks(own_texts, "|".join(markers_by_link)) == {}, "a cache has kept the URL of a link"
+
         listeners_by_link = {}
         for link, sockets in sockets_by_link.items():
             listeners_by_link[link] = await open_pages.enter_async_context(listening(reader, sockets))

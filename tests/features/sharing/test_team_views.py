@@ -21,6 +21,7 @@ from zkdash.common.clock import now_ms
 from zkdash.common.spans import DAY_MS, MINUTE_MS
 from zkdash.config.access import GrantConfig
 from zkdash.config.web import WebConfig
+from zkdash.features.help.manual import load_manual_pages
 from zkdash.features.sharing import entrance, team_views
 from zkdash.features.sharing.service import SHARING
 from zkdash.web.core.urls import set_base_path
@@ -125,7 +126,7 @@ async def test_reader_cannot_act(site, ada, reader):
 
     status, _ = await post(reader, f"{link}/acknowledge", clusters="kafka-eu")
 
-    assert status == 410
+    assert status == 405
     assert [incident.is_acknowledged for incident in await site.platform.alerts.incidents()] == [False]
     assert 'method="post"' not in await read(reader, f"{link}/clusters/kafka-eu")
 
@@ -153,6 +154,15 @@ async def test_cached_markup_never_has_the_url_of_another_link(site, ada, reader
         assert first not in await read(reader, second + page), page
         assert "/s/" not in await read(ada, page), page
         assert all(url.startswith(first) for url in find_urls(await read(reader, first + page))), page
+
+
+async def test_manual_has_no_url_of_the_link_that_has_searched_first(ada, reader):
+    link = await share_team_view(ada, "kafka-eu")
+    load_manual_pages.cache_clear()
+
+    await read(reader, f"{link}/go?q=install")
+
+    assert link not in await read(ada, "/help/get-started")
 
 
 async def test_pattern_includes_later_clusters_that_the_creator_operates(site, ada, reader):

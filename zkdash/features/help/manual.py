@@ -23,7 +23,7 @@ from zkdash.features.help.contents import Entry, Part, parse_contents
 from zkdash.web.core.assets import find_assets_root
 from zkdash.web.core.query import check_for_unknown_parameters
 from zkdash.web.core.rendering import render
-from zkdash.web.core.urls import url_for
+from zkdash.web.core.urls import site_url_for
 
 if TYPE_CHECKING:
     from markdown_it.token import Token
@@ -111,9 +111,9 @@ def _rewrite_link(token: Token, page_names: Collection[str]) -> None:
 
     name = Path(file).name.removesuffix(".md")
     if file.startswith("/"):
-        token.attrs["href"] = url_for(file)
+        token.attrs["href"] = site_url_for(file)
     elif name in page_names and "contributing" not in Path(file).parts:
-        token.attrs["href"] = url_for(f"/help/{name}{separator}{anchor}")
+        token.attrs["href"] = site_url_for(f"/help/{name}{separator}{anchor}")
     else:
         del token.attrs["href"]
 
@@ -122,7 +122,7 @@ def _find_moved_sections(name: str) -> Iterator[MovedSection]:
     """Yield what has left a page. Browsers don't send the anchor, so the page itself has to lead there."""
     for anchor, new_location in MOVED_SECTIONS.get(name, {}).items():
         new_page = load_manual_pages()[new_location.partition("#")[0]]
-        yield MovedSection(anchor, url_for(f"/help/{new_location}"), new_page.title)
+        yield MovedSection(anchor, site_url_for(f"/help/{new_location}"), new_page.title)
 
 
 async def show_contents(request: web.Request) -> web.Response:

@@ -41,8 +41,10 @@ async def unlock_link(request: web.Request) -> web.Response:
     """POST /s/{token} and any page below it (password): redirects to the same URL"""
     started_at = time.monotonic()
     share = await find_link(request)
-    if share is None or not share.password_hash or share.is_over(now_ms()):
+    if share is None or share.is_over(now_ms()):
         return await reject_link(request, started_at)
+    if not share.password_hash:
+        raise web.HTTPMethodNotAllowed(request.method, ["GET", "HEAD"])
 
     form = await read_form(request, ("password",))
     try:

@@ -188,7 +188,7 @@ async def preview_link(request: web.Request) -> web.Response:
 async def _read_form(unread_request: web.Request, request: web.Request) -> ShareForm:
     """Read and check the form. Pages are requested with a copy: a request can't be cloned once its body was read."""
     forbid_api_token_callers(request)
-    max_fields = MAX_FIELDS + len(request.app[ZKDASH].clusters.names())
+    max_fields = MAX_FIELDS + len(visible_to(request).clusters.names())
     form = ShareForm(await read_form(request, FORM_FIELDS, max_fields))
     _check_options(request, form)
     is_team_view = form.typed["kind"] == "team"

@@ -25,7 +25,7 @@ from zkdash.web.live.endpoint import reroute
 async def open_link(request: web.Request) -> web.Response:
     """GET /s/{token}, for both kinds of links. A team view begins with its overview."""
     if not is_live_update():
-        share = await request.app[TEAM_VIEWS].find_link(request.match_info["token"])
+        share = await _find_link(request)
         if share is not None and is_served_as_team_view(share) and not share.is_over(now_ms()):
             location = f"{entrance.get_link_url(request)}/"
             return web.Response(status=303, headers=entrance.PRIVACY_HEADERS | {"Location": location})
@@ -33,18 +33,32 @@ async def open_link(request: web.Request) -> web.Response:
 
 
 async def serve_updates(request: web.Request) -> web.StreamResponse:
-    """GET /s/{token}/live, for both kinds of links. Only the pages of team views say which they are."""
-    return await (show_page(request) if "page" in request.query else viewer.serve_updates(request))
+    """GET /s/{token}/live, for both kinds of links."""
+    share = await _find_link(request)
+    if share is not None and is_served_as_team_view(share):
+        return await _serve(request, share)
+    return await viewer.serve_updates(request)
 
 
 async def show_page(request: web.Request) -> web.StreamResponse:
     """GET /s/{token}/{page}"""
     started_at = time.monotonic()
+    share = await _find_link(request)
+    if share is None or share.is_over(now_ms()):
+        return _reload_if_partial(request, await entrance.reject_link(request, started_at))
+    if not is_served_as_team_view(share):
+        raise web.HTTPNotFound(text="This link shows only one page. Remove what follows its token in the URL.")
+    return await _serve(request, share)
+
+
+async def _find_link(request: web.Request) -> ShareLink | None:
+    return await request.app[TEAM_VIEWS].find_link(request.match_info["token"])
+
+
+async def _serve(request: web.Request, share: ShareLink) -> web.StreamResponse:
+    started_at = time.monotonic()
     views = request.app[TEAM_VIEWS]
     try:
-        share = await views.find_link(request.match_info["token"])
-        if share is None or not is_served_as_team_view(share):
-            raise NotShared
         permissions = views.require_permissions(share)
     except NotShared:
         return _reload_if_partial(request, await entrance.reject_link(request, started_at))

@@ -19,6 +19,7 @@ from zkdash.access.throttle import RateLimit
 from zkdash.access.topics import ACCESS_CHANGED
 from zkdash.common.bus import Subscriber
 from zkdash.common.clock import now_ms
+from zkdash.common.spans import HOUR_MS
 from zkdash.common.tasks import Wakeup, Work, later
 from zkdash.features.sharing.pages import NotShared
 from zkdash.web.core import Dashboard, SitePart
@@ -132,6 +133,8 @@ class TeamViews(SitePart):
             for token, in_use in list(self._in_use_by_token.items()):
                 if in_use.websockets:
                     await self._close_outdated_websockets(token, in_use)
+                elif in_use.share.expires_at < now_ms() - HOUR_MS:  # no request is still being served
+                    del self._in_use_by_token[token]
 
     async def _close_outdated_websockets(self, token: str, in_use: _LinkInUse) -> None:
         """Close (1001, "come back") those whose link has ended, or has other permissions now."""

@@ -1,20 +1,18 @@
-// The Share dialog. a[data-opens-share] loads its form. form[data-shares] creates a link, shows it there and copies it.
-// Without JavaScript, both open a page.
-import { copyText } from "./copy.js";
-import { opensElsewhere } from "./lib/dom.js";
+// The Share dialog. form[data-shares] creates a link, shows it there and copies it. Without JavaScript, it opens a page.
+import { copyText } from "../copy.js";
 
 const dialog = document.getElementById("share");
 const content = document.getElementById("share-content");
 const SWAP = { target: content, swap: "innerHTML show:none", push: "false" };
+const styles = Object.assign(document.createElement("link"), { rel: "stylesheet" });
+styles.href = new URL("../../css/pages/share.css", import.meta.url);
+const stylesLoaded = new Promise((resolve) => { styles.onload = styles.onerror = resolve; });
+document.head.append(styles);
 
-async function openForm(event) {
-  const link = event.target.closest?.("a[data-opens-share]");
-  if (!link || opensElsewhere(event)) return;
-
-  event.preventDefault();
+export async function openForm(url) {
   content.replaceChildren();
-  await htmx.ajax("GET", link.href, SWAP).catch(() => {});
-  if (!content.firstElementChild) return location.assign(link.href);
+  await Promise.all([stylesLoaded, htmx.ajax("GET", url, SWAP).catch(() => {})]);
+  if (!content.firstElementChild) return location.assign(url);
 
   dialog.showModal();
   content.querySelector("[name=kind]:checked")?.focus();
@@ -22,8 +20,11 @@ async function openForm(event) {
 
 async function createLink(form) {
   await htmx.ajax("POST", form.action, { source: form, ...SWAP });
+  await stylesLoaded;
   if (content.firstElementChild && !dialog.open) dialog.showModal();
-  content.querySelector("#link, [aria-invalid]")?.focus();
+  const field = content.querySelector("#link, [aria-invalid]");
+  field?.focus();
+  field?.select();
   return content.querySelector("#link").value;
 }
 
@@ -64,6 +65,5 @@ function clearSelection({ target }) {
   target.dispatchEvent(new Event("input", { bubbles: true }));
 }
 
-document.addEventListener("click", openForm);
 document.addEventListener("click", clearSelection);
 document.addEventListener("submit", submitForm);

@@ -146,8 +146,10 @@ async def test_no_shareable_page_has_anything_from_outside_its_filter(site: Site
             await lose(site, "zqout2-eu", "acme-us")
             await until(lambda: any('us" data-state="LOST"' in listener.heard for listener in listeners.values()))
             for socket_url, listener in listeners.items():
-                polled = await read(reader, f"{socket_url}?page=/")
-                received[socket_url.removesuffix("/live")] += polled + listener.heard
+                link, _, own_query = socket_url.partition("/live")
+                # Only a wall's URL names its page, and it refuses others: see test_team_views.py.
+                polled = await read(reader, socket_url if own_query else f"{socket_url}?page=/")
+                received[link] += polled + listener.heard
 
     leaks = {}
     for link, content in received.items():

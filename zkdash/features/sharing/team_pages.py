@@ -8,6 +8,7 @@ from urllib.parse import urlencode
 from aiohttp import web
 
 from zkdash.access.permissions import Person
+from zkdash.access.sharing import ShareLink
 from zkdash.common.clock import now_ms
 from zkdash.features.sharing import entrance, viewer
 from zkdash.features.sharing.pages import NotShared

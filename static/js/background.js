@@ -60,7 +60,8 @@ function onResponse() {
   clearTimeout(graceTimer);
   clearTimeout(retryTimer);
   lastFailed = null;
-  retryDelayMs = FIRST_RETRY_DELAY_MS;
+  // A proxy may pass the HEAD and fail the repeated request again.
+  if (failedByTarget.size === 0) retryDelayMs = FIRST_RETRY_DELAY_MS;
   note.remove();
   delete document.documentElement.dataset.stale;
 

@@ -230,3 +230,5 @@ async def test_reads_of_a_cluster_are_limited_for_each_link(site, monkeypatch):
         assert [(await fetch(reader, link + url))[0] for url in reads] == [429, 429, 429]
         assert (await fetch(reader, f"{link}/clusters/{CLUSTER}"))[0] == 200
         assert (await fetch(reader, other_link + znode))[0] == 200
+        branches = "&".join(["branch=10,/public"] * 3)
+        assert (await fetch(reader, f"{other_link}/clusters/{CLUSTER}/tree?{branches}"))[0] == 429

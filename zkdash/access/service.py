@@ -43,7 +43,7 @@ from zkdash.config.access import AccessConfig, GrantConfig, Network
 from zkdash.config.lists import add_legacy_items
 from zkdash.config.values import is_loopback
 from zkdash.store import Store
-from zkdash.store.access import find_valid_shares, revoke_share
+from zkdash.store.access import find_unrevoked_shares, revoke_share
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.rows import Row
 
@@ -503,7 +503,7 @@ class AccessService(Service):
     async def _revoke_ownerless_shares(self, created_before: int) -> list[Row]:
         revoked = []
         async with self._store.begin() as connection:
-            for share in await find_valid_shares(connection, "basic", created_before, now_ms()):
+            for share in await find_unrevoked_shares(connection, "basic", created_before):
                 is_ownerless = self.users.get(share["made_by"]) is None
                 if is_ownerless and await revoke_share(connection, share["id"], now_ms(), ""):
                     revoked.append(share)

@@ -112,14 +112,9 @@ async def release_share(connection: Connection, share_id: int, seen: str, maskin
     await update_row(connection, shares, share_id, revoked_at=None, revoked_by="", seen=seen, masking=masking)
 
 
-async def find_valid_shares(connection: Connection, via: str, made_before: int, now: int) -> list[Row]:
-    """Return the id, title and creator of the valid share links that were created before a given time."""
-    conditions = (
-        shares.c.via == via,
-        shares.c.made_at < made_before,
-        shares.c.revoked_at.is_(None),
-        shares.c.expires_at > now,
-    )
+async def find_unrevoked_shares(connection: Connection, via: str, made_before: int) -> list[Row]:
+    """Return the id, title and creator of the share links that work or can be extended, and are older than a time."""
+    conditions = (shares.c.via == via, shares.c.made_at < made_before, shares.c.revoked_at.is_(None))
     query = select(shares.c.id, shares.c.title, shares.c.made_by).where(*conditions)
     return await fetch(connection, query)
 

@@ -65,5 +65,7 @@ function clearSelection({ target }) {
   target.dispatchEvent(new Event("input", { bubbles: true }));
 }
 
+// Text in a closed form would keep the page from reloading, and a link is shown only once.
+dialog.addEventListener("close", () => content.replaceChildren());
 document.addEventListener("click", clearSelection);
 document.addEventListener("submit", submitForm);

@@ -14,6 +14,7 @@ from tests.support.html import Page
 from tests.support.signed import OURS, actions, by_password, quick_hash, user
 from tests.support.site import close_code, message, message_with, running_site
 from tests.support.team_views import LINK, find_urls, share_team_view, team_form
+from tests.support.until import until
 from tests.support.visitors import browser, share, sockets_of
 from zkdash.access import sharing
 from zkdash.access.throttle import GuessThrottle
@@ -24,6 +25,7 @@ from zkdash.config.web import WebConfig
 from zkdash.features.help.manual import load_manual_pages
 from zkdash.features.sharing import entrance, team_views
 from zkdash.features.sharing.service import SHARING
+from zkdash.features.sharing.team_views import TEAM_VIEWS
 from zkdash.web.core.urls import set_base_path
 
 GRANTS = (
@@ -108,7 +110,8 @@ async def test_pages_of_a_view_are_private_and_lead_only_to_each_other(ada, read
 
 
 @pytest.mark.parametrize(
-    "page", ["/alerts", "/api/v1/clusters", "/metrics", "/shares", "/search", "/clusters/kafka-eu/znodes", "/nothing"]
+    "page",
+    ["//[", "/alerts", "/api/v1/clusters", "/metrics", "/shares", "/search", "/clusters/kafka-eu/znodes", "/nothing"],
 )
 async def test_other_pages_are_not_found_even_for_a_signed_in_reader(ada, page):
     link = await share_team_view(ada, "kafka-eu")
@@ -241,6 +244,16 @@ async def test_open_view_keeps_working_without_the_database(site, ada, reader):
 
     with away(site.platform.store):
         assert list_clusters(await read(reader, link)) == ["kafka-eu", "kafka-us"]
+
+
+async def test_revoked_view_does_not_come_back_without_the_database(site, ada, reader):
+    link = await share_team_view(ada, "kafka-eu", "kafka-us")
+    await read(reader, link)
+    await post(ada, f"/shares/{(await get_only_link(site)).id}/revoke")
+    await until(lambda: all(used.share.revoked_at for used in site.find(TEAM_VIEWS)._in_use_by_token.values()))
+
+    with away(site.platform.store):
+        await read(reader, f"{link}/", 410)
 
 
 async def test_visit_is_audited_once_however_many_pages_it_opens(site, ada, reader):
@@ -384,6 +397,20 @@ async def test_owner_extends_a_link_without_changing_its_url(site, ada, reader, 
     assert (await actions(site))[-1] == ("share-extend", "ada", "share 1: Kafka team")
     monkeypatch.setattr(team_views, "now_ms", lambda: now_ms() + 29 * DAY_MS)
     await read(reader, link)
+
+
+async def test_expired_link_keeps_asking_and_works_again_once_it_is_extended(site, ada, reader):
+    link = await share_team_view(ada, "kafka-eu")
+    share_id = (await get_only_link(site)).id
+    await site.find(SHARING).links.extend(share_id, now_ms() - 1)
+    async with reader.get(f"{link}/?view=wall") as response:
+        assert response.status == 410
+        assert response.headers["Refresh"] == "300"
+    assert f"/shares/{share_id}/revoke" in await read(ada, "/shares")
+
+    await post(ada, f"/shares/{share_id}/extend", lasts="1d")
+
+    await read(reader, f"{link}/?view=wall")
 
 
 async def test_extending_neither_shortens_nor_revives_nor_works_for_others(site, ada):

@@ -25,6 +25,8 @@ TICKET_COOKIE = "zkdash-share"
 TICKET_TTL_S = 12 * 3600
 MIN_REJECTION_TIME_S = 0.3
 """The minimum response time for invalid links, so that timing doesn't reveal why a link was rejected."""
+REJECTED_RELOAD_S = 300
+"""An unattended screen comes back by itself after its link was extended, or its creator's permissions were mended."""
 PRIVACY_HEADERS = {"X-Robots-Tag": "noindex, nofollow", "Referrer-Policy": "no-referrer", "Cache-Control": "no-store"}
 
 
@@ -117,7 +119,9 @@ async def reject_link(request: web.Request, started_at: float) -> web.Response:
 
     elapsed_s = time.monotonic() - started_at
     await asyncio.sleep(max(MIN_REJECTION_TIME_S - elapsed_s, 0))
-    return render_bare_page("sharing/link_expired.html", status=410)
+    response = render_bare_page("sharing/link_expired.html", status=410)
+    response.headers["Refresh"] = str(REJECTED_RELOAD_S)
+    return response
 
 
 def _reject_too_many_guesses() -> web.Response:

@@ -88,7 +88,7 @@ async def _serve(request: web.Request, share: ShareLink) -> web.StreamResponse:
 def _find_address_within(request: web.Request) -> str:
     """Return what follows the token in the URL, still encoded."""
     segments_before = url_for("/s/TOKEN").count("/")
-    return "/" + request.rel_url.raw_path_qs.split("/", segments_before + 1)[-1]
+    return "/" + request.rel_url.raw_path_qs.split("/", segments_before + 1)[-1].lstrip("/")  # // would begin a host
 
 
 async def _run_handler(request: web.Request, view: TeamView) -> web.StreamResponse:

@@ -6,6 +6,7 @@ link to the wall screen is served in the same way, with only that page.
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from weakref import WeakKeyDictionary
@@ -19,7 +20,6 @@ from zkdash.access.throttle import RateLimit
 from zkdash.access.topics import ACCESS_CHANGED
 from zkdash.common.bus import Subscriber
 from zkdash.common.clock import now_ms
-from zkdash.common.spans import HOUR_MS
 from zkdash.common.tasks import Wakeup, Work, later
 from zkdash.features.sharing.pages import NotShared
 from zkdash.web.core import Dashboard, SitePart
@@ -30,7 +30,7 @@ from zkdash.web.live.viewers import close_websockets
 from zkdash.zookeeper.topics import CLUSTERS_CHANGED
 
 CHECK_INTERVAL_S = 5.0
-"""How often the links of open pages are read again, since another replica may have revoked them."""
+"""How often the links in use are read again, since another replica may have revoked them."""
 MAX_READS_PER_ADDRESS = 200
 MAX_READS_PER_LINK = 600
 """Both per READ_PERIOD_S. Opening a znode takes about three."""
@@ -57,6 +57,8 @@ class _LinkInUse:
     """A link as it was read last, and the permissions with which each of its websockets was opened."""
 
     share: ShareLink
+    requested_at: float = 0.0
+    """Monotonic."""
     cluster_reads: RateLimit = field(
         default_factory=lambda: RateLimit(MAX_READS_PER_ADDRESS, MAX_READS_PER_LINK, READ_PERIOD_S)
     )
@@ -65,7 +67,7 @@ class _LinkInUse:
 
 
 class TeamViews(SitePart):
-    """The team views that have been opened. They keep working while the database can't be read."""
+    """The team views that are in use. They keep working while the database can't be read."""
 
     def __init__(self, dashboard: Dashboard, links: ShareLinks) -> None:
         super().__init__(dashboard)
@@ -109,6 +111,7 @@ class TeamViews(SitePart):
         """Return the view of a working link, whose token is in the request's URL."""
         token = request.match_info["token"]
         in_use = self._in_use_by_token.setdefault(token, _LinkInUse(share))
+        in_use.requested_at = time.monotonic()
         return TeamView(
             token=token,
             title=share.title,
@@ -131,13 +134,13 @@ class TeamViews(SitePart):
         while True:
             await self._wakeup.sleep(CHECK_INTERVAL_S)
             for token, in_use in list(self._in_use_by_token.items()):
-                if in_use.websockets:
-                    await self._close_outdated_websockets(token, in_use)
-                elif in_use.share.expires_at < now_ms() - HOUR_MS:  # no request is still being served
+                if in_use.websockets or time.monotonic() - in_use.requested_at < VISIT_S:
+                    await self._check_link(token, in_use)
+                else:
                     del self._in_use_by_token[token]
 
-    async def _close_outdated_websockets(self, token: str, in_use: _LinkInUse) -> None:
-        """Close (1001, "come back") those whose link has ended, or has other permissions now."""
+    async def _check_link(self, token: str, in_use: _LinkInUse) -> None:
+        """Read a link again, and close its websockets (1001, "come back") if it has ended or has other permissions."""
         try:
             permissions = self.require_permissions(await self.find_link(token) or in_use.share)
         except NotShared:

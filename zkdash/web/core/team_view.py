@@ -65,7 +65,8 @@ class TeamView:
         if route not in self.routes or (is_other_than_wall and route != LIVE_ROUTE):
             raise web.HTTPNotFound(text=NOT_IN_VIEW)
         if request.app[TEAM_VIEW_PARTS][route] is TeamViewPart.ZNODES:
-            self.count_cluster_read(request)
+            for _ in request.query.getall("branch", [""]):  # one request for the tree lists many branches
+                self.count_cluster_read(request)
 
     def count_cluster_read(self, request: web.Request) -> None:
         """Raise 429 if the sender of the request, or all readers together, have read clusters too often."""

@@ -43,7 +43,7 @@ from zkdash.web.core.visibility import Visible, visible_to
 
 MAX_ALERTS_SHOWN = 12
 INTERNAL_KINDS = (EntryKind.NOTIFICATIONS, EntryKind.NOTES)
-"""Team views have no entries of these kinds."""
+"""Team views have no filters for these, because they show no notifications, and acknowledgements without notes."""
 _ALERT_TOPICS = (INCIDENT_CHANGED, DELIVERY_CHANGED, SILENCE_CHANGED, ALERTS_CHANGED)
 OUTAGE_UPDATES = Live(
     (*_ALERT_TOPICS, OUTAGES_CHANGED, STATUS_CHANGED, VERDICT_CHANGED, EVENT_RECORDED, HISTORY_TROUBLE)

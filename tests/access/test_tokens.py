@@ -20,6 +20,7 @@ from zkdash.access.service import AccessService
 from zkdash.access.sessions import Tokens, hash_secret
 from zkdash.common.clock import now_ms
 from zkdash.config.access import AccessConfig, write_users
+from zkdash.features.sharing.service import SHARING
 from zkdash.store import access, schema
 from zkdash.store.errors import StoreUnavailable
 
@@ -126,6 +127,20 @@ async def test_tokens_and_links_of_a_removed_user_stay_revoked_when_the_name_is_
         ("token-revoke", ""),
         ("share-revoke", ""),
     }
+
+
+async def test_expired_link_of_a_removed_user_is_revoked_since_it_could_be_extended(site, tmp_path, monkeypatch):
+    monkeypatch.setattr(passwords, "MIN_UNCHANGED_MS", 0)
+    await shared(site)
+    links = site.find(SHARING).links
+    (link,) = await links.all()
+    await links.extend(link.id, now_ms() - 1)
+
+    write_users(tmp_path / "users", [user("bob")])
+    await site.platform.access.reload_and_clean_up()
+
+    (link,) = await links.all()
+    assert link.revoked_at is not None
 
 
 async def test_tokens_of_a_user_removed_while_zkdash_was_stopped_are_revoked_at_startup(

@@ -70,9 +70,10 @@ def fill_in_dialog(page):
     return dialog
 
 
-def create_team_view(page, dash):
+def create_team_view(page, dash, path="/"):
     sign_in(page, dash)
     dialog = fill_in_dialog(page)
+    dialog.get_by_label("Paths").fill(path)
     dialog.get_by_role("button", name="Create link").click()
     return dialog.locator("#link").input_value()
 
@@ -153,11 +154,43 @@ def test_reader_walks_the_tree_and_uses_go_to(dash, open_page):
     expect(page).to_have_url(f"{url}/clusters/kafka/charts")
 
 
+def test_reader_is_led_to_the_shared_paths_and_told_where_the_view_ends(dash, open_page):
+    url = create_team_view(open_page(own=True), dash, "/brokers")
+    page = open_page(own=True)
+
+    page.goto(f"{url}/clusters/shop/znodes")
+    expect(page.locator("#node-part").get_by_role("link", name="brokers")).to_be_visible()
+
+    page.goto(f"{url}/clusters/shop/znodes/apps")
+    expect(page.get_by_role("main")).to_contain_text("/apps isn't part of this view.")
+
+    page.goto(f"{url}/clusters/shop/apps")
+    expect(page.get_by_role("main")).to_contain_text("This view includes no application of this cluster.")
+
+    page.goto(f"{url}/keys")
+    expect(page.get_by_role("main")).to_contain_text("Next row")
+    expect(page.get_by_role("main")).not_to_contain_text("Acknowledge")
+
+
+def test_stat_of_an_ephemeral_znode_stays_live(dash, tree, open_page):
+    tree.client.create(f"{tree.root}/leader", ephemeral=True)
+    url = create_team_view(open_page(own=True), dash)
+    page = open_page(own=True)
+    page.goto(f"{url}/clusters/shop/znodes/leader?tab=stat")
+
+    tree.client.set(f"{tree.root}/leader", b"new")
+
+    expect(page.locator("#node-part")).to_contain_text("3 bytes")
+
+
 def test_dialog_says_what_readers_will_see_and_previews_it(dash, open_page):
     page = open_page(own=True)
     sign_in(page, dash)
     dialog = fill_in_dialog(page)
-    expect(dialog.locator("#share-summary")).to_contain_text("these 2 clusters, and the znodes at and below /")
+    expect(dialog.locator("#share-summary")).to_contain_text("kafka and shop, and the znodes at and below /")
+    expect(dialog.locator("#share-summary")).to_contain_text(re.compile(r"and applications \(.*Kafka"))
+    dialog.get_by_label("Paths").fill("/brokers")
+    expect(dialog.locator("#share-summary")).to_contain_text("To include the page of Kafka, add the path /.")
     assert violations(page, "#share") == {}
 
     with page.expect_popup() as opened:

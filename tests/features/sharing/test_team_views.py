@@ -349,9 +349,15 @@ async def test_hundreds_of_clusters_can_be_chosen(site, ada):
 @pytest.mark.parametrize(
     ("form", "words"),
     [
-        (team_form("kafka-eu", "kafka-us"), "outages of these 2 clusters, but no znodes, client addresses"),
-        (team_form(pattern="kafka-*"), "all clusters that match kafka-* (2 now, and any added later)"),
-        (team_form("kafka-eu", paths="/brokers/\r\n/config"), "at and below /brokers and /config with secrets masked"),
+        (team_form("kafka-eu", "kafka-us"), "outages of kafka-eu and kafka-us, but no znodes, connected clients"),
+        (
+            team_form(pattern="kafka-*"),
+            "all clusters that match kafka-* (now kafka-eu and kafka-us, and any added later)",
+        ),
+        (
+            team_form("kafka-eu", paths="/brokers/\r\n/config"),
+            "at and below /brokers and /config with their data (secrets masked)",
+        ),
         (team_form("kafka-eu", password="sesame"), "anyone with the link and its password"),
         (team_form(kind="fixed"), "can see this page as it is now"),
     ],

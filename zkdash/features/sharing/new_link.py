@@ -30,6 +30,7 @@ from zkdash.features.sharing.pages import (
 )
 from zkdash.features.sharing.service import SHARING
 from zkdash.features.sharing.snapshot_styles import attach_styles
+from zkdash.features.sharing.team_applications import find_team_applications
 from zkdash.features.sharing.team_scope_form import parse_team_scope
 from zkdash.features.sharing.team_views import find_wall_query
 from zkdash.features.timeline.address import spell_out_defaults
@@ -136,6 +137,7 @@ def _render_form(request: web.Request, form: ShareForm, template: str = "sharing
         operated_clusters=operated,
         scope=scope,
         scope_clusters=scope.list_clusters(operated),
+        scope_applications=find_team_applications(request.app[ZKDASH], require_person(request).permissions, scope),
         scope_problems=scope_problems,
     )
 

@@ -66,7 +66,7 @@ def _parse_patterns(text: str, operated: Sequence[str], problems: dict[str, str]
 def _parse_paths(text: str, problems: dict[str, str]) -> tuple[str, ...]:
     lines = [line.strip() for line in text.splitlines() if line.strip()]
     if not lines:
-        problems["paths"] = "Enter a path, such as /brokers, or / for all znodes."
+        problems["paths"] = "Enter a path, such as /kafka, or / for all znodes."
     elif len(lines) > MAX_PATHS:
         problems["paths"] = f"Enter at most {MAX_PATHS} paths."
     elif any(not line.startswith("/") or SEVERAL_PATHS.search(line) for line in lines):

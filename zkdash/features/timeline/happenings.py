@@ -13,6 +13,7 @@ from zkdash.features.recorder.pages import ChangeList, ChangesQuery, read_change
 from zkdash.features.recorder.service import RecorderService
 from zkdash.features.timeline import queries
 from zkdash.store.rows import from_row
+from zkdash.web.core.team_view import current_team_view
 from zkdash.web.core.urls import url_for_server
 from zkdash.web.core.visibility import Visible
 from zkdash.znodes.reader import ClusterReader
@@ -109,6 +110,8 @@ async def read_znode_changes(
 ) -> Happenings:
     """Return the recorded changes of a period that the visitor may see, and the gaps. Raises StoreUnavailable."""
     recorded_clusters = [cluster for cluster in clusters if any(map(cluster.may_list, cluster.config.record))]
+    if current_team_view() is not None and not recorded_clusters:
+        return Happenings(caveat="This view has no znodes whose changes are recorded.")
     if recorder is None or not recorded_clusters:
         return Happenings(caveat="No changes are recorded here. To record them, set the option record of a cluster.")
 

@@ -37,6 +37,7 @@ from zkdash.web.core.failures import Failure, to_failure
 from zkdash.web.core.permissions import is_for_share_link
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import is_partial, render
+from zkdash.web.core.team_view import current_team_view
 from zkdash.web.core.visibility import require_cluster, require_znode
 from zkdash.web.core.words import OPERATIONS
 from zkdash.znodes import data_view
@@ -146,7 +147,8 @@ async def render_znode_page(
 
     url_parameters = Query(request)
     has_only_children = not value and znode_stat.numChildren > 0
-    if has_only_children and "tab" not in url_parameters and cluster.may_see(path):
+    begins_with_children = has_only_children if cluster.may_see(path) else not is_for_share_link(request)
+    if begins_with_children and "tab" not in url_parameters:
         znode_query = replace(znode_query, tab=Tab.CHILDREN)
 
     context = await read_znode_context(
@@ -302,12 +304,16 @@ async def send_as_text(cluster: ClusterReader, path: str, query: ZnodeQuery) -> 
 async def render_missing_znode(request: web.Request, cluster: ClusterReader, path: str) -> web.Response:
     """Return a 404 with a link to the nearest existing parent. The page shows the znode as soon as it's created.
 
-    A znode that the user may not see gets the same response, but never appears.
+    A znode that the user may not see gets the same response, but never appears. A team view says that it lacks the
+    path, whether that exists or not.
     """
     nearest_ancestor = await request.app[CHILDREN].find_existing_ancestor(cluster, path)
     shows_past_moment = is_moment(cluster.name)  # the URL names a time in the cluster's past
     detail = f"{escape_invisible(path)} doesn't exist, or it has just been deleted."
-    if shows_past_moment:
+    is_outside_view = current_team_view() is not None and not cluster.may_list(path)
+    if is_outside_view:
+        detail = f"{escape_invisible(path)} isn't part of this view."
+    elif shows_past_moment:
         detail = f"{escape_invisible(path)} didn't exist at this moment."
     elif path == "/":
         detail = f"The path that is configured for this cluster, {cluster.config.path}, doesn't exist."
@@ -321,7 +327,7 @@ async def render_missing_znode(request: web.Request, cluster: ClusterReader, pat
         cluster=cluster,
         failure=Failure(404, "Znode not found", detail),
         ways_back=_list_links_from_missing_znode(cluster, path, nearest_ancestor),
-        node_live_url=NOT_LIVE if shows_past_moment else live_url,
+        node_live_url=NOT_LIVE if shows_past_moment or is_outside_view else live_url,
         live_page=NOT_LIVE,
     )
 
@@ -335,7 +341,7 @@ def _list_links_from_missing_znode(cluster: ClusterReader, path: str, nearest_an
     links = []
     if shows_past_moment:
         links.append(("Its history", history_url))
-    elif cluster.config.record:
+    elif cluster.config.record and current_team_view() is None:
         links.append(("Its recorded changes", history_url))
     if path != "/":
         links.append(

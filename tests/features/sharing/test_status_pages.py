@@ -67,7 +67,7 @@ async def test_public_status_page_shows_only_the_status(site: Site) -> None:
     await lose(site)
     text = await site.text("/status/shop")
     assert "Outage</h2>" in text
-    assert "The service could not be reached" in text
+    assert "The service cannot be reached" in text
     assert [
         secret for secret in (SERVER, "zk1", "10.1.2.3", "service-hidden", "LOST", "session", NASTY) if secret in text
     ] == []
@@ -122,7 +122,7 @@ async def test_the_feed_is_valid_atom(site: Site) -> None:
         assert each.findtext(f"{ATOM}updated", "").endswith("Z")
     assert feed.find(f"{ATOM}author/{ATOM}name") is not None
     assert {each.attrib["rel"] for each in feed.findall(f"{ATOM}link")} == {"self", "alternate"}
-    assert entries[0].findtext(f"{ATOM}title") == f"{NASTY}: The service could not be reached"
+    assert entries[0].findtext(f"{ATOM}title") == f"{NASTY}: The service cannot be reached"
     assert "10.1.2.3" not in text
     links = {each.attrib["href"] for each in feed.iter(f"{ATOM}link")}
     assert all(each.startswith("/status/shop") for each in links)  # regardless of the Host header
@@ -227,7 +227,7 @@ async def test_zkdashs_own_trouble_is_not_public_but_its_notes_are(site: Site) -
     for path in ("/status/shop", "/status/shop/feed.atom"):
         text = await site.text(path)
         assert "We are checking" in text
-        assert not re.search("could not be reached|[oO]ngoing", text)
+        assert not re.search("be reached|[oO]ngoing", text)
 
 
 async def test_incidents_of_one_outage_are_one_entry_without_contradictions(site: Site) -> None:
@@ -244,7 +244,7 @@ async def test_incidents_of_one_outage_are_one_entry_without_contradictions(site
     await site.recorded(8)
     text = await site.text("/status/shop")
     assert text.count("<article") == 1
-    assert "The service could not be reached" in text
+    assert "The service cannot be reached" in text
 
 
 async def test_service_that_comes_and_goes_was_only_down_in_between(

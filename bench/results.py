@@ -109,7 +109,7 @@ class Ratio:
 
 
 RATIOS = (
-    Ratio("viewers", "median", "zkdash, team view", "bare aiohttp", goal=1.5),
+    Ratio("viewers", "last viewer", "zkdash, team view", "bare aiohttp", goal=1.5),
     Ratio("arrow_keys", "wall", "zkdash", "twice the API and a frame", goal=1),
     Ratio("timeline_zoom", "wall", "zkdash, zoom", "first load", goal=2),
     Ratio("outage_page", "CPU", "zkdash", "summary", goal=2),

@@ -3,6 +3,7 @@
 A cluster goes down or recovers: the time until one process with 1,000 viewers has read the cluster's row of the
 overview, or its lane of the timeline. The CPU time includes the updates that follow, such as the recorded event. A bare
 aiohttp server sends as many bytes as the row's message has. The readers of a team view have its overview open.
+Assessing and rendering the change comes before the first write, so it weighs more in the median than at the end.
 
 With 200 different pages, 20 are overviews and the others are of all kinds, with znodes of a real server. A cluster is
 lost or recovers 0.1 s after all the others have changed: the time until each overview has its row.
@@ -24,7 +25,7 @@ from tests.support.team_views import team_form
 VIEWERS = 1000
 ROW, LANE = 'id="cluster-c0"', 'id="lane-c0"'
 """The texts in the messages that show the change on the overview and in the timeline."""
-UNITS = {"median": "ms", "p99": "ms", "CPU": "ms"}
+UNITS = {"median": "ms", "p99": "ms", "last viewer": "ms", "CPU": "ms"}
 
 
 class Process:
@@ -72,9 +73,10 @@ class Side:
         self._viewers.read()
         with sampled(self._server.popen.pid):
             self._server.write()
-            median, p99, _, self.size = map(int, self._viewers.read())
+            median, p99, last, self.size = map(int, self._viewers.read())
             began, cpu_ms = map(float, self._server.read())
-        return {"median": (median - began) / 1e6, "p99": (p99 - began) / 1e6, "CPU": cpu_ms}
+        arrivals = {"median": median, "p99": p99, "last viewer": last}
+        return {figure: (at - began) / 1e6 for figure, at in arrivals.items()} | {"CPU": cpu_ms}
 
 
 def measure(runs: int) -> Measured:

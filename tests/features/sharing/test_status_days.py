@@ -42,5 +42,10 @@ def test_outage_over_midnight_is_split_and_overlaps_count_once() -> None:
     ]
 
 
+def test_today_shows_an_outage_before_it_is_recorded() -> None:
+    runs = build_day_runs(UptimeHistory(ALWAYS), NOW, is_down=True)
+    assert [(run.length, run.text) for run in runs] == [(89, "No downtime"), (1, "Down now")]
+
+
 def test_there_are_90_days_at_midnight() -> None:
     assert sum(run.length for run in build_day_runs(UptimeHistory(ALWAYS), TODAY)) == 90

@@ -135,7 +135,7 @@ async def build_status_page(dashboard: Dashboard, config: StatusConfig, permissi
             name=name,
             label=label,
             level=level_by_cluster[name],
-            day_runs=build_day_runs(history, now),
+            day_runs=build_day_runs(history, now, is_down=level_by_cluster[name] is Level.CRITICAL),
             uptime=history.compute_uptime(since, now),
             uptime_on_phones=history.compute_uptime(find_first_day(now, DAYS_ON_PHONES), now),
         )

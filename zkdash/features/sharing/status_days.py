@@ -44,12 +44,17 @@ def find_first_day(now: int, days: int) -> int:
     return (now // DAY_MS - days + 1) * DAY_MS
 
 
-def build_day_runs(history: UptimeHistory, now: int) -> tuple[DayRun, ...]:
+def build_day_runs(history: UptimeHistory, now: int, *, is_down: bool = False) -> tuple[DayRun, ...]:
     """Return a service's bars, oldest first. Equal days are drawn as one shape, which keeps large pages small."""
     since = find_first_day(now, DAYS)
+    descriptions = list(map(_describe_day, history.compute_days(since, now)))
+    state_today, _ = descriptions[-1]
+    if is_down and state_today is not DayState.OUTAGE:  # the records lag behind the status
+        descriptions[-1] = (DayState.OUTAGE, "Down now")
+
     runs = []
     offset = 0
-    for (state, text), days in groupby(map(_describe_day, history.compute_days(since, now))):
+    for (state, text), days in groupby(descriptions):
         length = len(list(days))
         runs.append(DayRun(offset=offset, length=length, first_day_at=since + offset * DAY_MS, state=state, text=text))
         offset += length

@@ -172,6 +172,15 @@ def test_reader_is_led_to_the_shared_paths_and_told_where_the_view_ends(dash, op
     expect(page.get_by_role("main")).not_to_contain_text("Acknowledge")
 
 
+def test_reader_is_not_told_that_a_znode_above_the_view_has_no_children(dash, open_page):
+    url = create_team_view(open_page(own=True), dash, "/missing")
+    page = open_page(own=True)
+
+    page.goto(f"{url}/clusters/shop/znodes")
+
+    expect(page.locator("#node-part")).to_contain_text("No children that you may see.")
+
+
 def test_stat_of_an_ephemeral_znode_stays_live(dash, tree, open_page):
     tree.client.create(f"{tree.root}/leader", ephemeral=True)
     url = create_team_view(open_page(own=True), dash)

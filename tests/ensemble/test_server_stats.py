@@ -145,6 +145,16 @@ def test_thousands_of_znodes_in_the_root_do_not_hide_the_metrics() -> None:
     assert (len(stats.paths), stats.paths["/busy"]) == (MAX_PATHS, PathLoad(10))
 
 
+@pytest.mark.parametrize("position", [0, 1, 215, 216, 217, 999, 1000])
+def test_metric_between_those_of_znodes_is_found(position: int) -> None:
+    lines = [f"zk_cnt_z{number:04}_read_per_namespace\t1234" for number in range(1000)]
+    lines.insert(position, "zk_znode_count\t5")
+
+    stats = parse_mntr("\n".join(["zk_server_state\tleader", *lines]).encode())
+
+    assert stats.metrics == {"znode_count": 5.0}
+
+
 def test_server_stats() -> None:
     stats = {"server_state": "leader", "last_processed_zxid": -1, "uptime": 5, "num_alive_client_connections": 2}
     stats_read = parse_server_stats({"version": "3.8.0", "read_only": False, "server_stats": stats, "node_count": 9})

@@ -100,7 +100,7 @@ class Sample:
     refusal: CommandFailure | None = None
     took_ms: float = 0.0
     full: bool = False
-    paths: Mapping[str, PathLoad] = field(default_factory=dict, repr=False)
+    paths: Mapping[str, PathLoad] = field(default_factory=dict, repr=False, compare=False)
 
     @property
     def never_reached(self) -> bool:

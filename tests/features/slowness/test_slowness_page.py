@@ -8,6 +8,8 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
+import pytest
+
 from tests.support.api import fits_document
 from tests.support.html import Page
 from tests.support.probe_rounds import EVERY_MS, SERVERS, rounds
@@ -22,6 +24,7 @@ from zkdash.features.slowness.pages import SLOWNESS
 from zkdash.features.znodes.usage import UsageQuery
 from zkdash.znodes.usage import UsageJob
 from zkdash.zookeeper.admin import CommandTarget, Members, PathLoad
+from zkdash.zookeeper.admin.stats import parse_mntr
 
 
 async def page_after(site: Site, expected: str, *samples: list[Sample]) -> str:
@@ -85,6 +88,19 @@ async def test_load_that_has_ended_is_no_cause_any_more(tmp_path: Path) -> None:
             site.platform.ensemble.told(*(replace(one, metrics={"packets_received": received}) for one in samples))
             await until(lambda number=number: len(heard.causes) == number, what="an explanation")
         assert [SERVERS[0] in (causes or {}) for causes in heard.causes] == [False] + [True] * 4 + [False] * 2
+
+
+@pytest.mark.parametrize(("requests_per_s", "is_parsed"), [(3.0, False), (2081.0, True)])
+async def test_load_by_path_is_only_parsed_with_load(tmp_path: Path, requests_per_s: float, is_parsed: bool) -> None:
+    paths = parse_mntr(b"zk_server_state\tleader\nzk_cnt_app_read_per_namespace\t10\n").paths
+    async with running_site(tmp_path, "a") as site:
+        heard = Explanations()
+        site.bus.PubSub.subscribe("Slowness.explained!", heard.hear)
+        for number, samples in enumerate(rounds(4, now_ms() - 60_000, packets_received=requests_per_s), 1):
+            site.platform.ensemble.told(*(replace(sample, paths=paths) for sample in samples))
+            await until(lambda number=number: len(heard.causes) == number, what="an explanation")
+
+    assert (paths._loads is not None) == is_parsed
 
 
 async def test_single_write_that_took_long_is_no_slow_disk(tmp_path: Path) -> None:
@@ -201,7 +217,7 @@ async def test_usage_shows_reads_of_all_servers_and_the_writes_that_each_counts(
             paths = {"/kafka": PathLoad(30.0 * step, 45.0 * step)}
             site.platform.ensemble.told(*(replace(sample, paths=paths) for sample in samples))
         assert site.client.server is not None
-        loads = site.find(SLOWNESS).get_path_loads("a")
+        loads = await site.find(SLOWNESS).measure_path_loads("a")
         assert loads == {"/kafka": PathLoad(6, 3)}
         cluster: Any = SimpleNamespace(name="a", frontier=lambda root, data: None)
         job = UsageJob(cluster, "/")

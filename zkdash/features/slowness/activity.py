@@ -101,7 +101,7 @@ compared with any of them.
 
 
 def measure_activity(
-    earlier_sample: Sample, later_sample: Sample, probe_durations_ms: Sequence[float] = ()
+    earlier_sample: Sample, later_sample: Sample, probe_durations_ms: Sequence[float] = (), *, with_paths: bool = True
 ) -> Activity | None:
     """Return what a server did between two full samples, None if it has restarted or doesn't report it."""
     elapsed_s = (later_sample.at - earlier_sample.at) / 1000
@@ -125,7 +125,7 @@ def measure_activity(
         rate_by_counter=rate_by_counter,
         role=later_sample.role,
         probe_durations_ms=probe_durations_ms,
-        load_by_path=_measure_load_by_path(earlier_sample, later_sample, elapsed_s),
+        load_by_path=_measure_load_by_path(earlier_sample, later_sample, elapsed_s) if with_paths else {},
         longest_sync_ms=later_sample.metrics.get(LONGEST_SYNC_METRIC, 0.0),
     )
 

@@ -22,6 +22,7 @@ from zkdash.ensemble.samples import Sample, get_metric
 from zkdash.ensemble.service import EnsembleService
 from zkdash.ensemble.topics import SERVERS_SAMPLED
 from zkdash.features.slowness.activity import (
+    CONNECTS_METRIC,
     COUNTERS,
     IDLE_BASELINES,
     REQUESTS_METRIC,
@@ -32,7 +33,7 @@ from zkdash.features.slowness.activity import (
 from zkdash.features.slowness.causes import DISK_KINDS, SINGLE_CLIENT_KINDS, Slowness
 from zkdash.features.slowness.checks import RESULTS_WITHOUT_PROBES, check_slowness
 from zkdash.features.slowness.explanation import find_causes, sort_by_importance
-from zkdash.features.slowness.loads import MIN_BUSY_REQUESTS_PER_S, find_reconnects
+from zkdash.features.slowness.loads import MIN_BUSY_REQUESTS_PER_S, REQUESTS_PER_SESSION, find_reconnects
 from zkdash.features.slowness.rules import WHOLE_CLUSTER
 from zkdash.features.slowness.senders import Senders, find_senders
 from zkdash.features.slowness.stalls import LONGEST_SYNC_METRIC, Stall, StallWatch
@@ -53,6 +54,8 @@ CLIENT_COUNT_TTL_S = 60.0
 """How often clients are counted."""
 STALL_SHOWN_FOR_MS = 2 * MINUTE_MS
 MAX_QUICK_PROBES = 50
+MIN_WRITES_PER_S = 0.2
+"""Fewer writes would each need 5 MB to be a cause, which is five times what ZooKeeper accepts by default."""
 SLOWNESS_EXPLAINED: Topic[[str, Mapping[str, tuple[str, str]] | None]] = Topic("Slowness.explained!")
 
 
@@ -97,6 +100,10 @@ class _Observations:
         else:
             self.quick_probes_by_server[sample.server].append(_QuickProbe(sample.at, sample.took_ms))
 
+    async def parse_path_loads(self) -> None:
+        path_loads = [sample.paths for samples in self.full_samples_by_server.values() for sample in samples]
+        await asyncio.to_thread(lambda: [len(loads) for loads in path_loads])  # they are parsed on first use
+
     def drop_older_samples(self, *, except_servers: Collection[str]) -> None:
         """Keep only the latest full sample of each server."""
         for server, samples in self.full_samples_by_server.items():
@@ -130,6 +137,15 @@ class _ActivityWindows:
     overall_by_server: dict[str, Activity] = field(default_factory=dict)
     last_round_by_server: dict[str, Activity] = field(default_factory=dict)
     earlier_by_server: dict[str, Activity] = field(default_factory=dict)
+
+    @property
+    def may_have_large_writes(self) -> bool:
+        """Whether clients do more than open and close sessions. Only the load by path shows the size of writes."""
+        activities = self.overall_by_server.values()
+        own_writes_per_s = sum(activity.writes_per_s for activity in activities)
+        proposals_per_s = max((activity.get_rate("cnt_proposal_latency") for activity in activities), default=0)
+        sessions_per_s = sum(activity.get_rate(CONNECTS_METRIC) for activity in activities)
+        return max(own_writes_per_s, proposals_per_s) - REQUESTS_PER_SESSION * sessions_per_s >= MIN_WRITES_PER_S
 
     def may_be_slow_throughout(self, pausing_servers: Collection[str]) -> bool:
         """Return whether anything would be slow compared with servers without load, in each of the windows."""
@@ -214,10 +230,13 @@ class SlownessService(Service):
             server: watch.last_stall for server, watch in self._get_observations(cluster).stall_watch_by_server.items()
         }
 
-    def get_path_loads(self, cluster: str) -> dict[str, PathLoad]:
+    async def measure_path_loads(self, cluster: str) -> dict[str, PathLoad]:
         """Return the requests per second below each top-level znode of the servers in the last minute."""
+        observations = self._get_observations(cluster)
+        await observations.parse_path_loads()
+
         total_by_path: dict[str, PathLoad] = {}
-        for samples in self._get_observations(cluster).full_samples_by_server.values():
+        for samples in observations.full_samples_by_server.values():
             server_activity = measure_activity(samples[0], samples[-1])
             if server_activity is None:
                 continue
@@ -330,7 +349,10 @@ class SlownessService(Service):
         return sort_by_importance(causes)
 
     async def _find_unusual_activity(self, cluster: str, observations: _Observations) -> list[Slowness]:
-        windows = _measure_activity_windows(observations)
+        windows = _measure_activity_windows(observations, with_paths=False)
+        if windows.may_have_large_writes or windows.may_be_slow_throughout(observations.pausing_servers):
+            await observations.parse_path_loads()
+            windows = _measure_activity_windows(observations, with_paths=True)
         # A server without overall activity has restarted, so its older samples can't be compared.
         observations.drop_older_samples(except_servers=windows.overall_by_server.keys())
         pausing_servers = observations.pausing_servers
@@ -418,7 +440,7 @@ def _to_plain_texts(explanations: Explanations) -> dict[str, tuple[str, str]]:
     return {subject: (to_full_text(to_phrases(text)), advice) for subject, (text, advice) in explanations.items()}
 
 
-def _measure_activity_windows(observations: _Observations) -> _ActivityWindows:
+def _measure_activity_windows(observations: _Observations, *, with_paths: bool) -> _ActivityWindows:
     """Return what the servers have done, except those that have restarted or have only one sample."""
     windows = _ActivityWindows()
     pausing_servers = observations.pausing_servers
@@ -433,18 +455,15 @@ def _measure_activity_windows(observations: _Observations) -> _ActivityWindows:
             for at, took_ms in observations.quick_probes_by_server[server]
             if since - extra_lookback_ms < at <= samples[-1].at
         ]
-        overall_activity = measure_activity(samples[0], samples[-1], probe_durations_ms)
+        measure = partial(measure_activity, probe_durations_ms=probe_durations_ms, with_paths=with_paths)
+        overall_activity = measure(samples[0], samples[-1])
         if overall_activity is None:  # it has restarted, or there's only one sample
             continue
 
         # With only two samples, there are no earlier rounds to tell apart.
         windows.overall_by_server[server] = overall_activity
-        windows.last_round_by_server[server] = (
-            measure_activity(samples[-2], samples[-1], probe_durations_ms) or overall_activity
-        )
-        windows.earlier_by_server[server] = (
-            measure_activity(samples[0], samples[-2], probe_durations_ms) or overall_activity
-        )
+        windows.last_round_by_server[server] = measure(samples[-2], samples[-1]) or overall_activity
+        windows.earlier_by_server[server] = measure(samples[0], samples[-2]) or overall_activity
     return windows
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Hashable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from aiohttp import web
@@ -116,16 +116,15 @@ def parse_request(request: web.Request) -> UsageQuery:
     query = Query(request, ("path", "by", "run"))
     path = paths.from_text(query.text("path", "/"))
     unit = query.choice("by", UsageUnit) or UsageUnit.BYTES
-    cluster = require_cluster(request)
-
-    is_server_root = path == "/" and cluster.config.path == "/"
-    load_by_path = request.app[SLOWNESS].get_path_loads(cluster.name) if is_server_root else {}
-    return UsageQuery(cluster=cluster, path=path, by=unit, load_by_path=load_by_path)
+    return UsageQuery(cluster=require_cluster(request), path=path, by=unit)
 
 
 async def show_usage(request: web.Request) -> web.StreamResponse:
     """GET /clusters/{name}/usage?path=&by=&run= (`run`: see run_page_crawl)"""
     query = parse_request(request)
+    is_server_root = query.path == "/" and query.cluster.config.path == "/"
+    if is_server_root:
+        query = replace(query, load_by_path=await request.app[SLOWNESS].measure_path_loads(query.cluster.name))
     return render(
         request,
         "znodes/usage.html",

@@ -8,9 +8,11 @@ from __future__ import annotations
 
 import functools
 import heapq
+import marshal
 import math
 import string
-from collections.abc import Iterable, Mapping
+import sys
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -20,10 +22,16 @@ from zkdash.zookeeper.admin import PathLoad
 from zkdash.zookeeper.admin.answers import MAX_LINE_BYTES, is_integer, parse_hex, parse_integer
 from zkdash.zookeeper.protocol import UNSIGNED_64
 
+if sys.version_info >= (3, 14):
+    from compression import zstd
+else:
+    from backports import zstd
+
 MAX_METRICS = 2000
 """The maximum number of metrics per server. Real servers have about 430, plus a few for each follower."""
 MAX_METRIC_NAME_CHARS = 100
 _MAX_LINE_CHARS = 200
+_BLOCK_BYTES = 8192
 _MAX_SRVR_LINES = 16
 _MAX_DECIMAL_CHARS = 40
 _MAX_EXACT_FLOAT = 1 << 53
@@ -109,13 +117,7 @@ def parse_mntr(answer: bytes) -> ServerStats | None:
     """Parse an answer to `mntr`, lines "zk_NAME<tab>VALUE"; None if it's invalid."""
     text_values: dict[str, str] = {}
     metrics: dict[str, float] = {}
-    path_metrics = dict[str, str]()
-    for line in answer.decode("utf-8", "replace").split("\n"):
-        if _PER_NAMESPACE in line:
-            if line.startswith(_USED_PATH_METRIC_PREFIXES):
-                key, _, text = line.rpartition("\t")
-                path_metrics[key.removeprefix("zk_")] = text
-            continue
+    for line in _list_server_lines(answer):
         entry = _parse_mntr_line(line) if len(line) <= _MAX_LINE_CHARS else None
         if entry is None:
             continue
@@ -124,7 +126,27 @@ def parse_mntr(answer: bytes) -> ServerStats | None:
             text_values[name] = value
         elif len(metrics) < MAX_METRICS:
             metrics[name] = value
-    return _build_stats(text_values, metrics, path_metrics)
+    return _build_stats(text_values, metrics, _PathLoads(answer, _read_path_lines))
+
+
+def _list_server_lines(answer: bytes) -> Iterator[str]:
+    """Yield the lines of `mntr` that aren't about znodes. Those come in thousands, and are skipped in blocks."""
+    start = 0
+    while start < len(answer):
+        end = answer.find(b"\n", start + _BLOCK_BYTES) + 1 or len(answer)
+        block = answer[start:end]
+        if end == len(answer) or block.count(_PER_NAMESPACE.encode()) != block.count(b"\n"):
+            yield from (line for line in block.decode("utf-8", "replace").split("\n") if _PER_NAMESPACE not in line)
+        start = end
+
+
+def _read_path_lines(answer: bytes) -> dict[str, str]:
+    path_metrics = {}
+    for line in answer.decode("utf-8", "replace").split("\n"):
+        if _PER_NAMESPACE in line and line.startswith(_USED_PATH_METRIC_PREFIXES):
+            key, _, text = line.rpartition("\t")
+            path_metrics[key.removeprefix("zk_")] = text
+    return path_metrics
 
 
 @functools.lru_cache(maxsize=8 * MAX_METRICS)
@@ -143,11 +165,13 @@ def _parse_mntr_line(line: str) -> tuple[str, float | str] | None:
 
 def parse_monitor(answer: Mapping[str, Any]) -> ServerStats | None:
     """Parse AdminServer's answer to `monitor`; None if it's invalid."""
-    return _build_stats(
-        answer,
-        _select_numeric_metrics(answer.items()),
-        {name: answer[name] for name in answer if _PER_NAMESPACE in name},
-    )
+    metrics = _select_numeric_metrics([(name, answer[name]) for name in answer if _PER_NAMESPACE not in name])
+    return _build_stats(answer, metrics, _PathLoads(marshal.dumps(dict(answer)), _read_path_entries))
+
+
+def _read_path_entries(marshalled_answer: bytes) -> dict[str, Any]:
+    answer = marshal.loads(marshalled_answer)  # noqa: S302 - zkdash has marshalled it itself
+    return {name: value for name, value in answer.items() if _PER_NAMESPACE in name}
 
 
 def parse_server_stats(answer: Mapping[str, Any]) -> ServerStats | None:
@@ -199,7 +223,7 @@ def find_zookeeper_version(answer: str) -> tuple[int, int, int] | None:
 
 
 def _build_stats(
-    text_values: Mapping[str, Any], metrics: dict[str, float], path_metrics: Mapping[str, object]
+    text_values: Mapping[str, Any], metrics: dict[str, float], paths: Mapping[str, PathLoad]
 ) -> ServerStats | None:
     state = text_values.get("server_state")
     if not isinstance(state, str) or state.strip() not in SERVING_STATES:
@@ -210,8 +234,31 @@ def _build_stats(
         version,
         uptime_ms=_get_uptime_ms(metrics),
         metrics=metrics,
-        paths=_parse_path_loads(path_metrics),
+        paths=paths,
     )
+
+
+class _PathLoads(Mapping[str, PathLoad]):
+    """Keeps an answer compressed until it's first used, because without load nobody asks. Use it in a thread."""
+
+    def __init__(self, answer: bytes, read_path_metrics: Callable[[bytes], Mapping[str, Any]]) -> None:
+        self._compressed_answer = zstd.compress(answer, level=1)
+        self._read_path_metrics = read_path_metrics
+        self._loads: dict[str, PathLoad] | None = None
+
+    def _parse(self) -> dict[str, PathLoad]:
+        if self._loads is None:
+            self._loads = _parse_path_loads(self._read_path_metrics(zstd.decompress(self._compressed_answer)))
+        return self._loads
+
+    def __getitem__(self, path: str) -> PathLoad:
+        return self._parse()[path]
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._parse())
+
+    def __len__(self) -> int:
+        return len(self._parse())
 
 
 def _parse_path_loads(path_metrics: Mapping[str, Any]) -> dict[str, PathLoad]:
@@ -261,8 +308,7 @@ def _select_numeric_metrics(items: Iterable[tuple[str, Any]]) -> dict[str, float
         if (value_type is int or value_type is float) and value >= 0:
             if len(value_by_metric) >= MAX_METRICS:
                 break
-            is_server_metric = len(name) <= MAX_METRIC_NAME_CHARS and _PER_NAMESPACE not in name
-            if is_server_metric and (metric_name := _normalize_metric_name(name)):
+            if len(name) <= MAX_METRIC_NAME_CHARS and (metric_name := _normalize_metric_name(name)):
                 value_by_metric[metric_name] = float(value)
     return value_by_metric
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import os
 import shutil
 import sqlite3
 import tempfile
@@ -18,6 +19,8 @@ from zkdash.store.schema import HEAD
 
 _ONLY_SQLITE_MESSAGE = "zkdash only backs up and restores SQLite. For PostgreSQL, use pg_dump and pg_restore"
 _BUSY_TIMEOUT_S = 5.0
+_PAGES_PER_SYNC = 1000
+"""While the system writes a whole copy to the disk at once, zkdash's own commits wait for seconds."""
 _ZKDASH_TABLES = {"alembic_version", "runs", "events", "incidents", "deliveries", "sessions", "tokens", "shares"}
 """Every release has these tables, so they tell a database of zkdash from that of another program."""
 _SIDE_FILE_SUFFIXES = ("-wal", "-shm", "-journal")
@@ -195,8 +198,14 @@ def _choose_open_mode(backup: Path) -> str:
 
 def _copy_database(source: Path, target: Path, mode: str = "ro") -> None:
     """Copy a database, and leave the target in a single file."""
-    with closing(_connect(source, mode)) as reader, closing(_connect(target, "rw")) as writer:
-        reader.backup(writer)
+    with (
+        target.open("rb+") as file,
+        closing(_connect(source, mode)) as reader,
+        closing(_connect(target, "rw")) as writer,
+    ):
+        reader.execute("BEGIN")
+        _list_tables(reader)  # begins the snapshot, without which each write of zkdash would start the copy again
+        reader.backup(writer, pages=_PAGES_PER_SYNC, progress=lambda *_: os.fsync(file))
         writer.execute("PRAGMA journal_mode = DELETE")
 
 

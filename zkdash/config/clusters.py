@@ -272,7 +272,8 @@ class ClusterConfig:
     """Probe each server regularly: yes or no."""
     probe_every_s: float = option("probe_every", "2s", partial(values.seconds, low=MIN_PROBE_S, high=HOUR_S))
     """How often each server's state is checked, 500ms to 1h. It costs the server about a millisecond and, without an
-    AdminServer that zkdash can reach, a line in its log: 43,000 a day with 2s."""
+    AdminServer that zkdash can reach, a line in its log: 43,000 a day with 2s, and 84,000 together with
+    zkdash's other commands if all are allowed."""
     probe_full_every_s: float = option("probe_full_every", "15s", partial(values.seconds, low=MIN_PROBE_S, high=HOUR_S))
     """How often all of its metrics are read (AdminServer's monitor or mntr, which take it 20 to 40 ms), not more often
     than probe_every."""

@@ -241,6 +241,20 @@ async def test_all_clear_that_comes_after_the_next_loss_says_so(store: Store, cl
         assert titles == ["Problem is back: b is lost again, after a recovery", "Critical: b is lost"]
 
 
+async def test_request_is_stored_again_only_if_the_outcome_changes(store: Store, clock: Clock, there: Receiver) -> None:
+    there.script += [status(502), status(502), status(503), status(503)]
+    async with alerting(store, clock, route(there)) as here:
+        await here.record(lost("a"))
+        for tries in range(1, 5):
+            await here.tried(tries)
+            await here.wait(300)
+        delivery = await here.tried(5)
+
+        attempts = await here.alerts.attempts(delivery.id)
+
+    assert {attempt.n: bool(attempt.request) for attempt in attempts} == {1: True, 2: False, 3: True, 4: False, 5: True}
+
+
 async def test_delivery_is_not_retried_before_its_outcome_is_stored(
     store: Store, clock: Clock, there: Receiver
 ) -> None:

@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-import pytest
-
-from zkdash.common.tasks import NAMES_PER_BATCH, MinInterval, for_each_yielding
+from zkdash.common.tasks import MinInterval
 
 
 async def test_first_run_starts_immediately_and_the_next_one_waits() -> None:
@@ -25,21 +23,3 @@ async def test_run_after_a_long_pause_starts_immediately() -> None:
     turn = asyncio.create_task(pace.wait())
     await asyncio.sleep(0)
     assert turn.done()
-
-
-@pytest.mark.parametrize(
-    ("count", "turns"), [(0, 0), (NAMES_PER_BATCH - 1, 0), (NAMES_PER_BATCH, 1), (3 * NAMES_PER_BATCH + 1, 3)]
-)
-async def test_other_tasks_run_after_each_batch(count: int, turns: int) -> None:
-    seen: list[int] = []
-    drawn: list[str] = []
-
-    async def other() -> None:
-        while True:
-            seen.append(len(drawn))
-            await asyncio.sleep(0)
-
-    task = asyncio.create_task(other())
-    await for_each_yielding([f"c{number}" for number in range(count)], drawn.append)
-    task.cancel()
-    assert (len(drawn), seen) == (count, [NAMES_PER_BATCH * (turn + 1) for turn in range(turns)])

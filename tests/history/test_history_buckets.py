@@ -11,16 +11,18 @@ from hypothesis import strategies as st
 from zkdash.common.spans import DAY_MS, HOUR_MS, MINUTE_MS
 from zkdash.ensemble.samples import CHARTED_METRICS, MAX_GAP_MS, compute_counter_increase
 from zkdash.history import blocks, rollups
+from zkdash.history.blocks import Columns
 from zkdash.history.rollups import (
     MINUTES,
     QUARTERS,
     Bucket,
+    BucketMerger,
+    Grid,
     add_samples_to_block,
     build_grid,
     choose_resolution,
     collect_into_buckets,
     compute_rates,
-    merge_buckets,
 )
 
 NUMBERS = st.floats(-(2.0**90), 2.0**90, width=32, allow_subnormal=False)
@@ -85,7 +87,11 @@ def test_bucket_has_the_minimum_and_maximum_of_its_samples(times: list[int], dat
 @given(st.data())
 def test_merged_bucket_has_the_minimum_and_maximum_of_its_parts(data: st.DataObject) -> None:
     parts = data.draw(buckets(12))
-    for index, bucket in enumerate(merge_buckets([(0, parts)], 1000, 0, 4000, 3)):
+    merger = BucketMerger(Grid(start=0, step=4000, intervals=3), narrow_step_ms=1000)
+    merger.add(0, Columns.of(parts[:5]))
+    merger.add(5000, Columns.of(parts[5:]))
+
+    for index, bucket in enumerate(merger.to_buckets()):
         within = [part for part in parts[4 * index : 4 * index + 4] if part]
         assert (bucket is None) == (not within)
         if bucket is not None:

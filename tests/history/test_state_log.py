@@ -9,6 +9,8 @@ from typing import Any
 import pytest
 
 from tests.support.bus import Bus
+from tests.support.store_work import count_work
+from tests.support.stores import sqlite_store
 from tests.support.until import until
 from zkdash.common import clock
 from zkdash.config.clusters import ClusterConfig
@@ -124,6 +126,23 @@ async def test_log_returns_changes_with_their_previous_state(store: Store) -> No
         (5_000, ServerState.DOWN, ServerState.LEADER, 3),
     ]
     assert await log.between("other", 0, T0 * 2) == []
+
+
+async def test_first_probes_of_many_clusters_are_compared_in_one_statement(tmp_path) -> None:
+    store = Store(url := sqlite_store(tmp_path))
+    await store.open()
+    bus = Bus("Ensemble.sampled!")
+    bus.ensemble = SimpleNamespace(latest=lambda _: SimpleNamespace(servers=[Server("zk1:2181", "zk1", 2181)]))
+    log = ServerStateLog(bus, store, bus.late("clusters"), bus.late("ensemble"), now=lambda: T0)
+    await log.start()
+
+    with count_work(url, includes_background=True) as work:
+        for number in range(100):
+            bus.PubSub.publish("Ensemble.sampled!", [f"c{number}"], [sample()])
+        await log.stop()
+
+    await store.close()
+    assert len(work.statements) == 1
 
 
 async def test_each_path_of_an_ensemble_has_all_changes(store: Store) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import replace
@@ -50,6 +51,7 @@ class Ensemble:
 
     async def tick(self, seconds: int = 0) -> None:
         """Let time pass, and wait until the service has done its work."""
+        await asyncio.sleep(0)  # in a new slice of its queue, the service handles the tick at once
         self.clock.advance(seconds)
         followed = self.service._ensemble_by_cluster["prod"]
         followed.next_explanation_allowed_at = 0.0

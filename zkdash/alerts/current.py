@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from zkdash.alerts.causes import IncidentGroup, get_cause_name, group_by_cause, inherit_acknowledgement
@@ -76,8 +76,8 @@ def summarize_by_cluster(
     predicted_incidents: Collection[Incident],
     settings: AlertSettings,
     context: PlanningContext,
-) -> dict[str, ClusterAlerts]:
-    """Return the alerts of each of these clusters, and of all others with open incidents.
+) -> Iterator[tuple[str, ClusterAlerts]]:
+    """Yield the alerts of each of these clusters, and of all others with open incidents.
 
     `predicted_incidents` are the incidents that will open at their `last_seen_at` if nothing changes.
     """
@@ -85,7 +85,7 @@ def summarize_by_cluster(
     incidents_by_cluster: dict[str, list[Incident]] = {cluster: [] for cluster in clusters}
     for incident in alerts.incidents:
         for cluster in cluster_lookup.affected_clusters(incident):
-            incidents_by_cluster.setdefault(cluster, []).append(replace(incident, cluster=cluster))
+            incidents_by_cluster.setdefault(cluster, []).append(incident)
 
     expected_by_cluster = {}
     if alerts.incidents:
@@ -99,8 +99,8 @@ def summarize_by_cluster(
     worsening_clusters = find_worsening_clusters(predicted_incidents, alerts.incidents, cluster_lookup)
     active_silences = [silence for silence in context.silences if silence.is_active(context.now)]
 
-    alerts_by_cluster = {}
-    for cluster, incidents in incidents_by_cluster.items():
+    for cluster, shared_incidents in incidents_by_cluster.items():
+        incidents = [each if each.cluster == cluster else replace(each, cluster=cluster) for each in shared_incidents]
         full_silences, partial_silences = _split_silences(
             active_silences, cluster, incidents, cluster_lookup=cluster_lookup
         )
@@ -110,16 +110,15 @@ def summarize_by_cluster(
             is_about_to_worsen=cluster in worsening_clusters,
         )
         if incidents:
-            incident_ids = {incident.id for incident in incidents}
+            notifications = _select_notifications(alerts, {incident.id for incident in incidents})
             summary = replace(
                 summary,
                 groups=tuple(sorted(group_by_cause(incidents, cluster_lookup), key=lambda group: group.rank)),
-                notifications=_select_notifications(alerts, incident_ids),
-                progress=_select_progress(alerts, incident_ids),
+                notifications=notifications,
+                progress=_select_progress(alerts, notifications),
                 expected=expected_by_cluster.get(cluster, ()),
             )
-        alerts_by_cluster[cluster] = summary
-    return alerts_by_cluster
+        yield cluster, summary
 
 
 def _select_notifications(alerts: OpenAlerts, incident_ids: Iterable[int]) -> tuple[Notification, ...]:
@@ -129,12 +128,11 @@ def _select_notifications(alerts: OpenAlerts, incident_ids: Iterable[int]) -> tu
     return tuple(notifications)
 
 
-def _select_progress(alerts: OpenAlerts, incident_ids: Collection[int]) -> dict[tuple[int, str], DeliveryProgress]:
-    return {
-        (incident_id, route): progress
-        for (incident_id, route), progress in alerts.progress.items()
-        if incident_id in incident_ids
-    }
+def _select_progress(
+    alerts: OpenAlerts, notifications: Iterable[Notification]
+) -> dict[tuple[int, str], DeliveryProgress]:
+    keys = [(notification.incident_id, notification.route) for notification in notifications]
+    return {key: alerts.progress[key] for key in keys if key in alerts.progress}
 
 
 # Silences
@@ -169,7 +167,7 @@ def _covers_whole_cluster(
 
     if incidents:
         return all(matchers.matches_incident(incident, cluster_lookup) for incident in incidents)
-    sibling_clusters = {cluster, *cluster_lookup.clusters_on_same_ensemble(cluster)}
+    sibling_clusters = (cluster, *cluster_lookup.clusters_on_same_ensemble(cluster))
     return all(matchers.matches_cluster(sibling, cluster_lookup.label(sibling)) for sibling in sibling_clusters)
 
 
@@ -269,12 +267,13 @@ def find_worsening_clusters(
 ) -> set[str]:
     """Return the clusters with a predicted critical incident, unless somebody has acknowledged its cause."""
     open_keys = {incident.key for incident in open_incidents}
+    acknowledged = [incident for incident in open_incidents if incident.is_acknowledged]
 
     clusters: set[str] = set()
     for incident in predicted_incidents:
         if incident.severity is not Severity.CRITICAL or incident.key in open_keys:
             continue
-        if not inherit_acknowledgement(incident, open_incidents, cluster_lookup).is_acknowledged:
+        if not inherit_acknowledgement(incident, acknowledged, cluster_lookup).is_acknowledged:
             clusters.update(cluster_lookup.affected_clusters(incident))
 
     for incident in open_incidents:

@@ -28,7 +28,7 @@ from zkdash.alerts.processing import (
 )
 from zkdash.alerts.reconciliation import KnownRoutes, Reconciliation
 from zkdash.alerts.silences import sync_configured_silences
-from zkdash.common import crashpoints
+from zkdash.common import crashpoints, priority
 from zkdash.common.tasks import Later
 from zkdash.config.alerts import AlertConfig
 from zkdash.store import deliveries as delivery_rows
@@ -167,7 +167,8 @@ class Dispatcher:
             return _BATCH_WINDOW_S  # without taking the store's lock from the writer of these events
 
         try:
-            run = await self._store.record(self._plan_and_store)
+            with priority.ALERTS.claim():
+                run = await self._store.record(self._plan_and_store)
         except StoreUnavailable:
             raise
         except Exception:

@@ -183,9 +183,14 @@ def find_single_outage(incidents: Sequence[Incident]) -> Incident | None:
 def _limit_lookup_to_route(context: MessageContext) -> ClusterLookup:
     """Return the lookup, with only those clusters of each ensemble that the route matches, if it matches any."""
 
+    matching_by_cluster: dict[str, Sequence[str]] = {}
+
     def find_matching_siblings(cluster: str) -> Sequence[str]:
-        siblings = context.cluster_lookup.clusters_on_same_ensemble(cluster)
-        return [sibling for sibling in siblings if context.route_matches_cluster(sibling)] or siblings
+        if cluster not in matching_by_cluster:
+            siblings = context.cluster_lookup.clusters_on_same_ensemble(cluster)
+            matching = [sibling for sibling in siblings if context.route_matches_cluster(sibling)] or siblings
+            matching_by_cluster.update(dict.fromkeys([cluster, *siblings], matching))
+        return matching_by_cluster[cluster]
 
     return replace(context.cluster_lookup, clusters_on_same_ensemble=find_matching_siblings)
 

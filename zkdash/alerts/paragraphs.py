@@ -137,9 +137,8 @@ class MessageWriter:
         headline = wording.format_headline(incident, self.cluster_lookup, has_recurred=problem.has_recurred)
 
         clusters = self._find_affected_clusters(similar_problems)
-        other_clusters = [
-            cluster for cluster in clusters if cluster not in self.cluster_lookup.affected_clusters(incident)
-        ]
+        own_clusters = set(self.cluster_lookup.affected_clusters(incident))
+        other_clusters = [cluster for cluster in clusters if cluster not in own_clusters]
         if not other_clusters:
             return headline
         is_plain_loss = incident.rule in CLUSTER_IS_GONE and not problem.has_recurred and not incident.is_flapping

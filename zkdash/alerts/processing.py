@@ -175,7 +175,8 @@ async def _load_tracker(connection: Connection, clusters: Iterable[str], setting
     """Return a tracker for these clusters and all others on their ensembles."""
     clusters_with_siblings: set[str] = set()
     for cluster in clusters:
-        clusters_with_siblings.update(settings.cluster_lookup.clusters_on_same_ensemble(cluster))
+        if cluster not in clusters_with_siblings:
+            clusters_with_siblings.update(settings.cluster_lookup.clusters_on_same_ensemble(cluster))
 
     condition_rows, open_rows = await incident_rows.find_conditions_and_open(connection, clusters_with_siblings)
     return IncidentTracker(
@@ -232,8 +233,9 @@ async def _insert_new_incidents(
     connection: Connection, tracker: IncidentTracker, cluster_lookup: ClusterLookup
 ) -> list[Incident]:
     """Store the incidents that still have negative ids, and return them with their real ones."""
+    acknowledged = [incident for incident in tracker.open_incidents.values() if incident.is_acknowledged]
     incidents = [
-        inherit_acknowledgement(incident, tracker.open_incidents.values(), cluster_lookup)
+        inherit_acknowledgement(incident, acknowledged, cluster_lookup)
         for incident in tracker.changed_incidents.values()
         if not _is_stored(incident)
     ]

@@ -11,6 +11,7 @@ from zkdash.alerts.deliveries import Attempt, Delivery, DeliveryState, Notificat
 from zkdash.alerts.incidents import ClusterLookup, Incident, is_about_one_cluster
 from zkdash.alerts.silences import Silence
 from zkdash.common.clock import now_ms
+from zkdash.common.priority import in_slices
 from zkdash.rules.catalog import incident_types
 from zkdash.store import Store, schema
 from zkdash.store import deliveries as delivery_rows
@@ -198,8 +199,23 @@ class AlertQueries:
 
     async def silences(self) -> list[Silence]:
         """Return silences, newest first, including those that have ended."""
-        rows = await self._live_store.read_with_history(schema.silences, silence_rows.find_all)
-        return [Silence.from_row(row) for row in sorted(rows, key=itemgetter("id"), reverse=True)]
+        return await self._read_silences(silence_rows.find_all)
+
+    async def silence(self, silence_id: int) -> Silence | None:
+        return next(iter(await self._read_silences(silence_rows.find_by_id, silence_id)), None)
+
+    async def find_silences_not_over(self, at: int) -> list[Silence]:
+        """Return the silences that nobody has ended, and that haven't expired at a time (UTC ms), newest first."""
+        return await self._read_silences(silence_rows.find_not_ended, at)
+
+    async def find_last_ended_silences(self, now: int, limit: int) -> list[Silence]:
+        """Return the silences that are over, by their end, latest first."""
+        silences = await self._read_silences(silence_rows.find_last_ended, now, limit)
+        return sorted(silences, key=lambda silence: silence.ended_at or silence.ends_at or 0, reverse=True)[:limit]
+
+    async def _read_silences(self, query: Callable[..., Awaitable[list[Row]]], *arguments: object) -> list[Silence]:
+        rows = await self._live_store.read_with_history(schema.silences, query, *arguments)
+        return [Silence.from_row(row) async for row in in_slices(sorted(rows, key=itemgetter("id"), reverse=True))]
 
 
 def summarize_progress(rows: Iterable[Row]) -> dict[tuple[int, str], DeliveryProgress]:

@@ -12,6 +12,7 @@ from zkdash.alerts.muting import AlertHold, PlanningContext
 from zkdash.alerts.planner import IncidentNotification, Plan, RouteRateLimits, plan_messages, route_matches_incident
 from zkdash.alerts.silences import Silence
 from zkdash.alerts.tracker import IncidentTracker
+from zkdash.common.priority import in_slices
 from zkdash.config.alerts import AlertConfig, AlertingConfig
 from zkdash.store import Store
 from zkdash.store import events as event_rows
@@ -31,14 +32,13 @@ async def read_events_since(
     """
     newest_first: list[Event] = []
     before_id: int | None = None
-    async with store.connect() as connection:
-        while len(newest_first) <= max_events:  # one more shows that there are more
-            limit = min(_PAGE_SIZE, max_events + 1 - len(newest_first))
-            page = await event_rows.find(connection, clusters=clusters, since=since, before=before_id, limit=limit)
-            newest_first += [event_from_row(row) for row in page]
-            if len(page) < _PAGE_SIZE:
-                break
-            before_id = newest_first[-1].id
+    while len(newest_first) <= max_events:  # one more shows that there are more
+        limit = min(_PAGE_SIZE, max_events + 1 - len(newest_first))
+        page = await store.read(event_rows.find, clusters=clusters, since=since, before=before_id, limit=limit)
+        newest_first += [event_from_row(row) async for row in in_slices(page)]
+        if len(page) < _PAGE_SIZE:
+            break
+        before_id = newest_first[-1].id
 
     is_truncated = len(newest_first) > max_events
     return list(reversed(newest_first[:max_events])), is_truncated

@@ -21,7 +21,7 @@ from zkdash.alerts.message import reword_overtaken_resolution
 from zkdash.alerts.notifiers import SendResult, is_pager, thread_of
 from zkdash.alerts.processing import retract_outdated_escalation
 from zkdash.alerts.route_changes import compare_routes
-from zkdash.common import crashpoints
+from zkdash.common import crashpoints, priority
 from zkdash.common.log import get_logger
 from zkdash.common.tasks import GRACE_S, Later, add_task, cancel
 from zkdash.config.alerts import AlertConfig
@@ -45,6 +45,8 @@ _DELAYS_AFTER_REFUSAL_S = (10.0, 60.0, 600.0, 3600.0)
 """How long to wait after each permanent rejection, in case somebody fixes the receiver."""
 _GIVE_UP_AFTER_MS = 24 * 3_600_000
 _OUTDATED_CHECK_MIN_AGE_MS = 10_000
+_FEW_ROUTES = 2
+"""With more, it's faster to ask first which of them have anything to send."""
 _STANDBY_POLL_INTERVAL_S = 1.0
 """How long to wait before checking again if another replica may be sending."""
 
@@ -162,7 +164,13 @@ class Sender:
             self._clock_was_set = False
 
         routes = [route for route in self._routes if not self._is_outdated(route)]
-        return min([await self._start_attempts_of_route(route, now) for route in routes], default=MAX_WAIT_S)
+        if not routes:
+            return MAX_WAIT_S
+        with priority.ALERTS.claim():
+            if len(routes) > _FEW_ROUTES:
+                names = await self._store.read(delivery_rows.find_routes_with_pending)
+                routes = [route for route in routes if route.name in names]
+            return min([await self._start_attempts_of_route(route, now) for route in routes], default=MAX_WAIT_S)
 
     async def _start_attempts_of_route(self, route: AlertConfig, now: int) -> float:
         # The next message depends on what the receiver has accepted, which is only stored after an attempt has ended.
@@ -295,6 +303,10 @@ class Sender:
             pause_s = min(result.retry_after_s, _MAX_RETRY_AFTER_S)
             self._paused_until_by_route[route.name] = self._now() + round(pause_s * 1000)
 
+        has_failed_as_before = result.error and (result.status, result.error) == (
+            delivery.last_status,
+            delivery.last_error,
+        )
         attempt = Attempt(
             delivery_id=delivery.id,
             n=delivery.tries + 1,
@@ -302,7 +314,7 @@ class Sender:
             took_ms=max(self._now() - started_at, 0),
             status=result.status,
             error=result.error or result.note,
-            request=to_storable_text(result.request),
+            request="" if has_failed_as_before else to_storable_text(result.request),
             response=to_storable_text(result.response),
         )
         # The delivery stays in flight, and so isn't sent again, until this is saved.

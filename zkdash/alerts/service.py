@@ -6,6 +6,7 @@ import asyncio
 import itertools
 import math
 import random
+import time
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
@@ -35,6 +36,7 @@ from zkdash.common import StartError
 from zkdash.common.bus import HOUSEKEEPING, Bus
 from zkdash.common.clock import now_ms
 from zkdash.common.log import NOTICE, get_logger
+from zkdash.common.priority import give_way, in_slices
 from zkdash.common.services import Service
 from zkdash.common.spans import DAY_MS
 from zkdash.common.tasks import Later, later
@@ -64,6 +66,12 @@ from zkdash.zookeeper.topics import CLUSTERS_CHANGED, STATE_CHANGES
 L = get_logger(__name__)
 _RELOAD_MIN_INTERVAL_S = 0.2
 """Changes come in bursts; this delay lets one read cover a whole burst."""
+_RELOAD_DELAY_S = 0.025
+"""Open pages get a new state first, and its alert is sent first."""
+_MANY_INCIDENTS = 100
+_MAX_RELOAD_PAUSE_S = 3.0
+_CLUSTERS_PER_MESSAGE = 25
+"""Subscribers assess and render each cluster at once."""
 
 
 class Replicas(Protocol):
@@ -509,22 +517,31 @@ class AlertService(AlertQueries, Service):
 
     async def _reload_current_alerts(self) -> float:
         """Reload the open incidents, and return the seconds until a silence may begin or end."""
+        await asyncio.sleep(_RELOAD_DELAY_S)
+        began_cpu_s = time.thread_time()
         now = self._now()
         settings = self.settings
         open_rows, muting_rows = await self._live_store.read(incident_rows.find_open_with_muting, now, CLUSTER_IS_GONE)
         context = build_planning_context(settings, muting_rows, now)
 
-        incidents = [from_row(Incident, row) for row in open_rows]
+        incidents = [from_row(Incident, row) async for row in in_slices(open_rows)]
         open_alerts = await self._read_open_alerts(incidents)
 
-        alerts_by_cluster = summarize_by_cluster(
+        suspended_count = sum(cluster.status.state is State.SUSPENDED for cluster in self._clusters)
+        are_many = len(incidents) + suspended_count > _MANY_INCIDENTS
+        if are_many:
+            await give_way()
+        summaries = summarize_by_cluster(
             self._clusters.names(),
             open_alerts,
             predicted_incidents=self._predict_incidents(),
             settings=settings,
             context=context,
         )
-        self._set_current_alerts(alerts_by_cluster)
+        await self._set_current_alerts({cluster: alerts async for cluster, alerts in in_slices(summaries)})
+
+        if are_many:  # leave time for watching, since each change would reload them all
+            await asyncio.sleep(min(2 * (time.thread_time() - began_cpu_s), _MAX_RELOAD_PAUSE_S))
         return (_find_next_silence_change(context.silences, now) - now) / 1000
 
     async def _read_open_alerts(self, incidents: list[Incident]) -> OpenAlerts:
@@ -533,22 +550,21 @@ class AlertService(AlertQueries, Service):
 
         ids = [incident.id for incident in incidents]
         notification_rows = await self._live_store.read(incident_rows.find_notifications, ids)
+        notifications = [from_row(Notification, row) async for row in in_slices(notification_rows)]
         return OpenAlerts(
             incidents=incidents,
-            notifications=group_by_incident(ids, [from_row(Notification, row) for row in notification_rows]),
+            notifications=group_by_incident(ids, notifications),
             progress=summarize_progress(await self._live_store.read(delivery_rows.find_states_by_incident, ids)),
         )
 
-    def _set_current_alerts(self, alerts_by_cluster: dict[str, ClusterAlerts]) -> None:
+    async def _set_current_alerts(self, alerts_by_cluster: dict[str, ClusterAlerts]) -> None:
         previous = self._alerts_by_cluster
         self._alerts_by_cluster = alerts_by_cluster
 
         clusters = previous.keys() | alerts_by_cluster.keys()
-        changed_clusters = frozenset(
-            cluster for cluster in clusters if previous.get(cluster, NO_ALERTS) != self.current(cluster)
-        )
-        if changed_clusters:
-            self._bus.publish(ALERTS_CHANGED, changed_clusters)
+        changed = [cluster for cluster in clusters if previous.get(cluster, NO_ALERTS) != self.current(cluster)]
+        async for start in in_slices(range(0, len(changed), _CLUSTERS_PER_MESSAGE)):
+            self._bus.publish(ALERTS_CHANGED, frozenset(changed[start : start + _CLUSTERS_PER_MESSAGE]))
 
     def _predict_incidents(self) -> list[Incident]:
         """Return the incidents that will open if nothing changes, with negative ids."""

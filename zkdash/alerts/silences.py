@@ -216,11 +216,7 @@ async def sync_configured_silences(connection: Connection, configs: Iterable[Sil
     """Create and end the silences that come from the configuration, so that they match it."""
     drafts_by_name = {config.name: _config_to_draft(config) for config in configs}
 
-    stored_by_name = {}
-    for row in await silence_rows.find_all(connection):
-        silence = Silence.from_row(row)
-        if silence.source is SilenceSource.CONFIG and silence.ended_at is None:
-            stored_by_name[silence.name] = silence
+    stored_by_name = {row["name"]: Silence.from_row(row) for row in await silence_rows.find_configured(connection)}
 
     unchanged_names = set()
     for name, silence in stored_by_name.items():

@@ -10,7 +10,7 @@ lasted long enough, and a false one resolves it. There are two exceptions:
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from zkdash.alerts.incidents import (
@@ -452,7 +452,7 @@ class IncidentTracker:
     def _end_flapping(self, condition: Condition, incident: Incident, at: int) -> None:
         self._set_condition(condition)
 
-        others = self._find_other_conditions(condition, incident)
+        others = list(self._find_other_conditions(condition, incident))
         others_are_still_flapping = any(other.has_scheduled_check for other in others)
         if others_are_still_flapping:
             return
@@ -473,27 +473,29 @@ class IncidentTracker:
 
         for rule in list_equivalent_rules(key.rule):
             clusters_with_incident = self._clusters_with_shared_incident[rule, key.subject]
-            for sibling in self._cluster_lookup.clusters_on_same_ensemble(key.cluster):
-                if sibling not in clusters_with_incident or sibling == key.cluster:
+            if not clusters_with_incident:
+                continue
+            siblings = self._cluster_lookup.clusters_on_same_ensemble(key.cluster)
+            for sibling in filter(clusters_with_incident.__contains__, siblings):  # there may be a thousand
+                if sibling == key.cluster:
                     continue
                 incident = self.open_incidents.get(IncidentKey(sibling, rule, key.subject))
                 if incident is not None and key.cluster in self._cluster_lookup.affected_clusters(incident):
                     return incident
         return None
 
-    def _find_other_conditions(self, condition: Condition, incident: Incident) -> list[Condition]:
-        """Return the incident's other conditions, including those of other paths."""
-        return [other for other in self._find_conditions(incident) if other.key != condition.key]
+    def _find_other_conditions(self, condition: Condition, incident: Incident) -> Iterator[Condition]:
+        """Yield the incident's other conditions, including those of other paths."""
+        key = condition.key
+        return (other for other in self._find_conditions(incident) if other.key != key)
 
-    def _find_conditions(self, incident: Incident) -> list[Condition]:
-        conditions = []
+    def _find_conditions(self, incident: Incident) -> Iterator[Condition]:
         for sibling in self._cluster_lookup.affected_clusters(incident):
             for rule in list_equivalent_rules(incident.rule):
                 key = IncidentKey(sibling, rule, incident.subject)
                 has_another_incident = key in self.open_incidents and key != incident.key
                 if key in self.conditions and not has_another_incident:
-                    conditions.append(self.conditions[key])
-        return conditions
+                    yield self.conditions[key]
 
     def _is_whole_ensemble_lost(self, condition: Condition) -> bool:
         """Return whether a cluster is lost, and its ensemble has other paths, none of which is connected."""

@@ -1,4 +1,4 @@
-"""Async helpers: wake-ups, minimum intervals, fair use of the event loop, caching, and child processes."""
+"""Async helpers: wake-ups, minimum intervals, caching, and child processes."""
 
 from __future__ import annotations
 
@@ -8,9 +8,7 @@ import math
 import os
 import signal
 import time
-from collections import deque
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterable
-from functools import partial
+from collections.abc import AsyncIterator, Callable, Coroutine
 from typing import Any, Generic, TypeAlias, TypeVar
 
 from zkdash.common.log import get_logger
@@ -22,12 +20,6 @@ _KILL_TIMEOUT_S = 1.0
 Later = Callable[[float, Callable[[], object]], asyncio.TimerHandle]
 """A function that calls `callback` after a number of seconds. Tests replace it to control time."""
 GRACE_S = 0.5
-STEP_S = 0.0002
-"""The estimated time that a task runs after `TimeSlicedQueue.wait_for_turn` returns."""
-SLICE_S = 0.005
-"""How long queued functions may run before other work on the event loop gets a turn."""
-NAMES_PER_BATCH = 10
-"""How many names are rendered before other work on the event loop gets a turn."""
 
 
 async def end(process: asyncio.subprocess.Process) -> None:
@@ -173,59 +165,6 @@ class MinInterval:
         if self._next_start_at > loop.time():
             await asyncio.sleep(self._next_start_at - loop.time())
         self._next_start_at = loop.time() + self._interval_s
-
-
-class TimeSlicedQueue:
-    """Runs functions in order: immediately if there are few, otherwise spread over iterations of the event loop."""
-
-    def __init__(self) -> None:
-        self._waiting_calls: deque[Callable[[], None]] = deque()
-        self._spent_s = 0.0
-        self._is_next_slice_scheduled = False
-
-    def do(self, call: Callable[[], None]) -> None:
-        """Call the function now, or later if SLICE_S of this event loop iteration is used up."""
-        self._waiting_calls.append(call)
-        self._run_waiting_calls()
-
-    async def wait_for_turn(self) -> None:
-        """Wait for the caller's turn in the queue. Returns immediately if few functions are waiting."""
-        future = asyncio.get_running_loop().create_future()
-        self.do(partial(self._resume_waiter, future))
-        await future
-
-    def _resume_waiter(self, future: asyncio.Future[None]) -> None:
-        self._spent_s += STEP_S
-        if not future.done():  # else it was cancelled
-            future.set_result(None)
-
-    def _run_waiting_calls(self) -> None:
-        try:
-            while self._waiting_calls and self._spent_s <= SLICE_S:
-                started_at = time.perf_counter()
-                try:
-                    call = self._waiting_calls.popleft()
-                    call()
-                finally:
-                    self._spent_s += time.perf_counter() - started_at
-        finally:
-            if not self._is_next_slice_scheduled:
-                self._is_next_slice_scheduled = True
-                asyncio.get_running_loop().call_soon(self._begin_next_slice)
-
-    def _begin_next_slice(self) -> None:
-        self._spent_s = 0.0
-        self._is_next_slice_scheduled = False
-        if self._waiting_calls:
-            self._run_waiting_calls()
-
-
-async def for_each_yielding(names: Iterable[str], function: Callable[[str], object]) -> None:
-    """Call `function` with each name, and let other work run after each batch."""
-    for index, name in enumerate(names, 1):
-        function(name)
-        if index % NAMES_PER_BATCH == 0:
-            await asyncio.sleep(0)
 
 
 class TimedCache(Generic[T]):

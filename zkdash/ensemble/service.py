@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING
 from zkdash.common import describe_local_shortage
 from zkdash.common.bus import Bus, Subscriber
 from zkdash.common.log import NOTICE, get_logger
+from zkdash.common.priority import TimeSlicedQueue
 from zkdash.common.services import Service
 from zkdash.common.tasks import TimedCache, Work, add_task
 from zkdash.config import Config
@@ -76,6 +77,7 @@ class EnsembleService(Service):
         self._hold_alerts = hold_alerts
         self._client = ProbeClient()
         self._prober_by_ensemble: dict[Hashable, EnsembleProber] = {}
+        self._work_queue = TimeSlicedQueue()
         self._prober_by_cluster: dict[str, EnsembleProber] = {}
         self._stopping_tasks: set[asyncio.Task[None]] = set()
         self._last_loop_delay_s = 0.0
@@ -177,7 +179,11 @@ class EnsembleService(Service):
         if not has_verdict_changed:
             return
         for name in cluster_names:
-            self._bus.publish(VERDICT_CHANGED, name, replace(prober.status, cluster=name))
+            self._work_queue.do(partial(self._publish_verdict, prober, name, prober.status))
+
+    def _publish_verdict(self, prober: EnsembleProber, name: str, status: EnsembleStatus) -> None:
+        if self._prober_by_cluster.get(name) is prober:
+            self._bus.publish(VERDICT_CHANGED, name, replace(status, cluster=name))
 
     async def _check_own_health_regularly(self) -> None:
         while True:

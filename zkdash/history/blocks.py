@@ -11,7 +11,8 @@ import math
 import struct
 import sys
 from array import array
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from typing import NamedTuple
 
 from zkdash.ensemble.samples import COUNTERS
 
@@ -34,6 +35,18 @@ _HIGH_BITS_MASK = (0xFFFF_E000).to_bytes(_FLOAT_BYTES, "little")
 _UNKNOWN_BUCKET = (math.nan, math.nan, math.nan)
 
 
+class Columns(NamedTuple):
+    """The values of consecutive buckets; NaN where there's no data. An average may be just outside of its range."""
+
+    minimums: Sequence[float]
+    averages: Sequence[float]
+    maximums: Sequence[float]
+
+    @classmethod
+    def of(cls, buckets: Buckets) -> Columns:
+        return cls(*zip(*(bucket or _UNKNOWN_BUCKET for bucket in buckets), strict=True))
+
+
 class BrokenBlock(ValueError):
     """The bytes aren't a valid block."""
 
@@ -50,7 +63,7 @@ def pack(buckets_by_metric: Mapping[str, Buckets]) -> bytes:
     parts.append(struct.pack(">H", bucket_count))
 
     for metric, buckets in metrics_with_values.items():
-        minimums, averages, maximums = zip(*(bucket or _UNKNOWN_BUCKET for bucket in buckets), strict=True)
+        minimums, averages, maximums = Columns.of(buckets)
         is_rate = metric in COUNTERS
         parts.append(_encode_column(minimums, drop_low_bits=is_rate))
         parts.append(_encode_column(averages, drop_low_bits=True))
@@ -60,6 +73,11 @@ def pack(buckets_by_metric: Mapping[str, Buckets]) -> bytes:
 
 def unpack(block: bytes, metrics: Collection[str] | None = None) -> dict[str, Buckets]:
     """Return the buckets of all metrics in a block, or only of some. Raises BrokenBlock."""
+    return {metric: _to_buckets(columns) for metric, columns in unpack_columns(block, metrics).items()}
+
+
+def unpack_columns(block: bytes, metrics: Collection[str] | None = None) -> dict[str, Columns]:
+    """Like `unpack`, without an object for each bucket."""
     if block[:1] != VERSION:
         raise BrokenBlock(f"a block of version {block[:1]!r}")
     try:
@@ -72,12 +90,12 @@ def unpack(block: bytes, metrics: Collection[str] | None = None) -> dict[str, Bu
     if len(data) != header_bytes + len(names) * bytes_per_metric:
         raise BrokenBlock("a block of another length than it says")
 
-    buckets_by_metric = {}
+    columns_by_metric = {}
     for index, name in enumerate(names):
         if metrics is None or name in metrics:
             start = header_bytes + index * bytes_per_metric
-            buckets_by_metric[name] = _decode_buckets(data[start : start + bytes_per_metric])
-    return buckets_by_metric
+            columns_by_metric[name] = _decode_columns(data[start : start + bytes_per_metric])
+    return columns_by_metric
 
 
 def _parse_header(data: bytes) -> tuple[list[str], int, int]:
@@ -95,16 +113,19 @@ def _parse_header(data: bytes) -> tuple[list[str], int, int]:
     return names, bucket_count, offset + 2
 
 
-def _decode_buckets(data: bytes) -> Buckets:
+def _decode_columns(data: bytes) -> Columns:
     column_bytes = len(data) // _COLUMNS_PER_METRIC
-    minimums = _decode_column(data[:column_bytes])
-    averages = _decode_column(data[column_bytes : 2 * column_bytes])
-    maximums = _decode_column(data[2 * column_bytes :])
+    return Columns(
+        minimums=_decode_column(data[:column_bytes]),
+        averages=_decode_column(data[column_bytes : 2 * column_bytes]),
+        maximums=_decode_column(data[2 * column_bytes :]),
+    )
 
-    # The average is coarse, so it may be just outside of its range.
+
+def _to_buckets(columns: Columns) -> Buckets:
     return [
         None if math.isnan(low) else (low, min(max(average, low), high), high)
-        for low, average, high in zip(minimums, averages, maximums, strict=True)
+        for low, average, high in zip(*columns, strict=True)
     ]
 
 

@@ -5,14 +5,17 @@ Merging never removes values: where there are no samples, a block keeps its valu
 
 from __future__ import annotations
 
+import math
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
-from itertools import groupby, pairwise
+from itertools import filterfalse, groupby, pairwise
 from typing import Any, NamedTuple
 
+from zkdash.common.priority import in_thread_slices
 from zkdash.common.spans import DAY_MS, HOUR_MS, MINUTE_MS
 from zkdash.ensemble.samples import CHARTED_METRICS, COUNTERS, MAX_GAP_MS, compute_counter_increase
-from zkdash.history.blocks import BrokenBlock, Buckets, pack, unpack
+from zkdash.history.blocks import BrokenBlock, Buckets, Columns, pack, unpack, unpack_columns
 from zkdash.store import server_history
 from zkdash.store.schema import Connection
 
@@ -66,33 +69,52 @@ def collect_into_buckets(points: Iterable[tuple[int, float | None]], start: int,
         index = (at - start) // step
         if value is not None and 0 <= index < count:
             grouped[index].append(value)
-    return [_make_bucket(min(values), values, max(values)) if values else None for values in grouped]
+    return [_make_bucket(min(values), sum(values) / len(values), max(values)) if values else None for values in grouped]
 
 
-def merge_buckets(
-    parts: Iterable[tuple[int, Sequence[Bucket | None]]], part_step: int, start: int, step: int, count: int
-) -> Buckets:
-    """Combine narrow buckets into wider ones. Their averages have equal weights.
+class BucketMerger:
+    """Combines narrow buckets into the wider ones of a grid, part by part. Their averages have equal weights."""
 
-    `parts` are (start, buckets of `part_step` ms).
-    """
-    grouped: list[list[Bucket]] = [[] for _ in range(count)]
-    for part_start, buckets in parts:
-        for number, bucket in enumerate(buckets):
-            index = (part_start + number * part_step - start) // step
-            if bucket is not None and 0 <= index < count:
-                grouped[index].append(bucket)
-    return [_combine_buckets(buckets) if buckets else None for buckets in grouped]
+    def __init__(self, grid: Grid, narrow_step_ms: int) -> None:
+        self._grid = grid
+        self._narrow_step_ms = narrow_step_ms
+        self._totals: dict[int, tuple[float, float, float, int]] = {}
+        """The minimum, the sum of the averages, the maximum, and the number of buckets, by index in the grid."""
+
+    def add(self, start: int, columns: Columns) -> None:
+        """Add the narrow buckets that begin at a time (UTC ms)."""
+        narrow_per_wide = self._grid.step // self._narrow_step_ms
+        offset = (start - self._grid.start) // self._narrow_step_ms
+        first_index = max(offset // narrow_per_wide, 0)
+        end_index = min(_divide_rounding_up(offset + len(columns.minimums), narrow_per_wide), self._grid.intervals)
+        for index in range(first_index, end_index):
+            first = index * narrow_per_wide - offset
+            part = slice(max(first, 0), first + narrow_per_wide)
+            self._add_to(index, columns.minimums[part], columns.averages[part], columns.maximums[part])
+
+    def _add_to(self, index: int, lows: Sequence[float], averages: Sequence[float], highs: Sequence[float]) -> None:
+        total = sum(averages)
+        if math.isnan(total):
+            lows, averages, highs = ([*filterfalse(math.isnan, values)] for values in (lows, averages, highs))
+            total = sum(averages)
+        if not averages:
+            return
+
+        low, high, count = min(lows), max(highs), len(averages)
+        if index in self._totals:
+            old_low, old_total, old_high, old_count = self._totals[index]
+            low, total, high, count = min(low, old_low), total + old_total, max(high, old_high), count + old_count
+        self._totals[index] = low, total, high, count
+
+    def to_buckets(self) -> Buckets:
+        buckets: Buckets = [None] * self._grid.intervals
+        for index, (low, total, high, count) in self._totals.items():
+            buckets[index] = _make_bucket(low, total / count, high)
+        return buckets
 
 
-def _combine_buckets(buckets: list[Bucket]) -> Bucket:
-    minimums, averages, maximums = zip(*buckets, strict=True)
-    return _make_bucket(min(minimums), averages, max(maximums))
-
-
-def _make_bucket(low: float, averages: Sequence[float], high: float) -> Bucket:
+def _make_bucket(low: float, average: float, high: float) -> Bucket:
     """Return a bucket whose average is between `low` and `high`, even after rounding errors."""
-    average = sum(averages) / len(averages)
     return low, min(max(average, low), high), high
 
 
@@ -220,9 +242,9 @@ def add_samples_to_block(
     return pack(merged) if has_data else None
 
 
-def _unpack_or_ignore(block: bytes, metrics: Collection[str] | None = None) -> dict[str, Buckets]:
+def _unpack_or_ignore(block: bytes) -> dict[str, Buckets]:
     try:
-        return unpack(block, metrics)
+        return unpack(block)
     except BrokenBlock:
         return {}
 
@@ -274,8 +296,8 @@ async def read_series_rows(
 ) -> SeriesRows:
     """Read blocks as far as each server's samples are rolled up, and samples for the rest."""
     resolution = choose_resolution(query.since, query.until, query.points, oldest_at_by_step_s)
-    if resolution is None:
-        rows = SeriesRows(None, samples_since=dict.fromkeys(query.servers, query.since))
+    if resolution is None or not query.servers:
+        rows = SeriesRows(resolution, samples_since=dict.fromkeys(query.servers, query.since))
     else:
         samples_since = {server: max(query.since, rolled_up_until_by_server.get(server, 0)) for server in query.servers}
         first_block_at = query.since // resolution.span_ms * resolution.span_ms
@@ -298,7 +320,7 @@ async def read_series_rows(
 
 
 def build_series(query: SeriesQuery, rows: SeriesRows) -> Series:
-    """Return the series for the data. Pure; run it in a thread if there's a lot of data."""
+    """Return the series for the data. Run it in a thread."""
     resolution = rows.resolution
     unit_ms = _estimate_sample_interval_ms(rows.samples) if resolution is None else resolution.step_ms
     grid = build_grid(query.since, query.until, query.points, unit_ms)
@@ -306,28 +328,34 @@ def build_series(query: SeriesQuery, rows: SeriesRows) -> Series:
     samples_by_server: dict[int, list[tuple[Any, ...]]] = {server: [] for server in query.servers}
     for sample in rows.samples:
         samples_by_server[sample[_SERVER_ID_COLUMN]].append(sample)
-    blocks_by_server: dict[int, dict[int, dict[str, Buckets]]] = {server: {} for server in query.servers}
-    for block in rows.blocks:
-        blocks_by_server[block.server_id][block.at] = _unpack_or_ignore(block.data, query.metrics)
 
     series: dict[tuple[str, str], Sequence[Bucket | None]] = {}
     for server, name in query.servers.items():
-        since = rows.samples_since[server]
-        for index, metric in enumerate(query.metrics):
+        mergers = {metric: BucketMerger(grid, unit_ms) for metric in query.metrics}
+        _merge_blocks((block for block in rows.blocks if block.server_id == server), mergers)
+
+        for index, metric in enumerate(in_thread_slices(query.metrics)):
             all_points = _extract_points(metric, index, samples_by_server[server])
-            points = [(at, value) for at, value in all_points if since <= at < query.until]
+            points = [(at, value) for at, value in all_points if rows.samples_since[server] <= at < query.until]
             if resolution is None:
                 series[name, metric] = collect_into_buckets(points, *grid)
                 continue
 
-            # The newest samples are rolled up like the older ones, so that they have the same weight.
-            parts = [(at, block[metric]) for at, block in blocks_by_server[server].items() if metric in block]
-            unrolled_grid = _align_grid(since, query.until, step=resolution.step_ms)
-            parts.append((unrolled_grid.start, collect_into_buckets(points, *unrolled_grid)))
-            series[name, metric] = merge_buckets(parts, resolution.step_ms, *grid)
+            if points:  # the newest samples are rolled up like the older ones, so that they have the same weight
+                unrolled_grid = _align_grid(points[0][0], points[-1][0] + 1, step=unit_ms)
+                mergers[metric].add(unrolled_grid.start, Columns.of(collect_into_buckets(points, *unrolled_grid)))
+            series[name, metric] = mergers[metric].to_buckets()
 
     times = [grid.start + index * grid.step for index in range(grid.intervals)]
     return Series(times, series, step_ms=grid.step, rolled=resolution is not None)
+
+
+def _merge_blocks(blocks: Iterable[server_history.Block], merger_by_metric: Mapping[str, BucketMerger]) -> None:
+    """Unpack one block at a time: a year of them would take hundreds of megabytes."""
+    for block in in_thread_slices(blocks):
+        with suppress(BrokenBlock):
+            for metric, columns in unpack_columns(block.data, merger_by_metric).items():
+                merger_by_metric[metric].add(block.at, columns)
 
 
 def _estimate_sample_interval_ms(samples: Sequence[tuple[Any, ...]]) -> int:

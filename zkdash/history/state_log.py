@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
@@ -20,7 +21,6 @@ from zkdash.history.rows import to_storable_name
 from zkdash.store import Store, events, server_history
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.rows import from_row, to_row, to_storable_text
-from zkdash.store.schema import Connection
 from zkdash.store.workers import BatchWriter
 from zkdash.zookeeper.addresses import server_name
 from zkdash.zookeeper.facts import ClusterFacts
@@ -31,6 +31,7 @@ from zkdash.zookeeper.topics import CLUSTER_NOTICE, CLUSTERS_CHANGED, REASON_CHA
 MAX_WAITING_CHANGES = 10_000
 """How many changes are queued if the store fails. Beyond that, the oldest are dropped."""
 _MAX_CHANGES_PER_READ = 2_000
+MAX_NEWEST_CHANGES = 1_000
 RECENT_RESTARTS_MS = 2 * HOUR_MS
 """Restarts of servers are remembered for this long across a restart of zkdash."""
 _STOP_DEADLINE_S = 1.0
@@ -44,6 +45,14 @@ class ProbedServers:
     cluster: str
     at: int
     names: frozenset[str]
+
+
+@dataclass(frozen=True, slots=True)
+class NewestChanges:
+    """Changes, sorted by time, from which the states are known since `complete_since` (UTC ms)."""
+
+    changes: Sequence[ServerStateChange] = ()
+    complete_since: int = 0
 
 
 class ServerStateLog(Service):
@@ -95,6 +104,13 @@ class ServerStateLog(Service):
             from_row(ServerStateChange, row)
             for row in await self._store.read(server_history.find_state_changes_between, cluster, since, until, limit)
         ]
+
+    async def newest_between(self, cluster: str, since: int, until: int) -> NewestChanges:
+        """Like `between`, but of too many changes, the oldest are left out."""
+        since = await self._store.read(
+            server_history.find_time_before_newest, cluster, since, until, MAX_NEWEST_CHANGES
+        )
+        return NewestChanges(await self.between(cluster, since, until), complete_since=since)
 
     async def restarts_since(self, since: int) -> dict[str, dict[str, int]]:
         """Return the last restart of each server after `since`: cluster -> server -> time (UTC ms)."""
@@ -176,27 +192,31 @@ class ServerStateLog(Service):
             self._bus.publish(REASON_CHANGED, cluster)
 
     async def _save_entries(self, entries: list[ServerStateChange | ProbedServers]) -> None:
+        clusters = {entry.cluster for entry in entries if isinstance(entry, ProbedServers)}
         async with self._store.begin() as connection:
-            pending_changes: list[ServerStateChange] = []
-            for entry in entries:
-                if isinstance(entry, ProbedServers):
-                    await _insert_changes(connection, pending_changes)  # the next step reads them
-                    pending_changes.clear()
-                    await _record_removed_servers(connection, entry)
-                else:
-                    pending_changes.append(entry)
-            await _insert_changes(connection, pending_changes)
+            rows = await server_history.find_last_state_changes(connection, clusters) if clusters else []
+            changes = _to_changes(entries, [from_row(ServerStateChange, row) for row in rows])
+            if changes:
+                await server_history.add_state_changes(connection, [_change_to_row(change) for change in changes])
 
 
-async def _record_removed_servers(connection: Connection, probed: ProbedServers) -> None:
-    rows = await server_history.find_last_state_changes(connection, probed.cluster)
-    last_changes = [from_row(ServerStateChange, row) for row in rows]
-    await _insert_changes(connection, list(_build_changes_for_removed_servers(probed, last_changes)))
+def _to_changes(
+    entries: Iterable[ServerStateChange | ProbedServers], last_stored: Iterable[ServerStateChange]
+) -> list[ServerStateChange]:
+    last_changes_by_cluster: dict[str, dict[str, ServerStateChange]] = defaultdict(dict)
+    for change in last_stored:
+        last_changes_by_cluster[change.cluster][change.server] = change
 
-
-async def _insert_changes(connection: Connection, changes: Sequence[ServerStateChange]) -> None:
-    if changes:
-        await server_history.add_state_changes(connection, [_change_to_row(change) for change in changes])
+    changes = []
+    for entry in entries:
+        last_by_server = last_changes_by_cluster[entry.cluster]
+        if isinstance(entry, ProbedServers):
+            new_changes = list(_build_changes_for_removed_servers(entry, last_by_server.values()))
+        else:
+            new_changes = [replace(entry, server=to_storable_name(entry.server))]
+        last_by_server.update((change.server, change) for change in new_changes)
+        changes += new_changes
+    return changes
 
 
 def _build_changes_for_removed_servers(
@@ -211,7 +231,6 @@ def _build_changes_for_removed_servers(
 
 def _change_to_row(change: ServerStateChange) -> dict[str, Any]:
     row = to_row(change)
-    row["server"] = to_storable_name(change.server)
     row["version"] = to_storable_text(change.version)
     row["why"] = to_storable_text(change.why[:_MAX_REASON_LENGTH])
     return row

@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
+from zkdash.common.priority import give_way
 from zkdash.common.spans import HOUR_MS, MINUTE_MS
 from zkdash.config.store import SamplesConfig
 from zkdash.ensemble.samples import CHARTED_METRICS, MAX_GAP_MS
@@ -89,6 +90,7 @@ class Upkeep:
 
     async def _roll_up_hour(self, server_id: int, hour: int, until: int) -> None:
         """Merge the samples of one hour into its block of minutes, and into its day's block of quarters."""
+        await give_way()
         block_starts = {resolution: _round_down(hour, resolution.span_ms) for resolution in (MINUTES, QUARTERS)}
 
         blocks: dict[Resolution, bytes | None] = {}
@@ -138,10 +140,12 @@ class Upkeep:
         for cutoff, server_ids in servers_by_cutoff.items():
             for start in range(0, len(server_ids), _SERVERS_PER_DELETION):
                 batch_ids = server_ids[start : start + _SERVERS_PER_DELETION]
+                await give_way()
                 deleted += await self._store.write(server_history.prune_samples, batch_ids, cutoff)
         return deleted
 
     async def _delete_some_blocks(self, step_s: int, *, before: int) -> int:
+        await give_way()
         return await self._store.write(server_history.prune_blocks, step_s, before, BATCH)
 
     async def _enforce_size_limit(self) -> None:

@@ -12,6 +12,7 @@ from zkdash.alerts.incidents import Incident
 from zkdash.alerts.topics import DELIVERY_CHANGED, INCIDENT_CHANGED, SILENCE_CHANGED
 from zkdash.common.bus import Bus, Subscriber
 from zkdash.common.log import get_logger
+from zkdash.common.priority import in_slices
 from zkdash.common.services import Service
 from zkdash.common.tasks import MinInterval, Wakeup, Work
 from zkdash.store.errors import StoreUnavailable
@@ -153,11 +154,10 @@ class Relay(Service):
     async def _publish_events_of_active_replica(self) -> None:
         while not self._replicas.is_active:  # the active replica publishes its events itself
             events = await self._events.find(after=self._events.newest_id, limit=MAX_EVENTS_PER_READ)
-            for event in events:
+            async for event in in_slices(events):
                 self._events.newest_id = max(self._events.newest_id, event.id)
                 with self._suppress_outgoing_notices():
                     self._bus.publish(EVENT_RECORDED, event)
-                await asyncio.sleep(0)  # subscribers render on this loop, so let other tasks run
             if len(events) < MAX_EVENTS_PER_READ:
                 return  # that was the last batch
 

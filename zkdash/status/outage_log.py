@@ -3,24 +3,25 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 
 from zkdash.alerts.causes import JOIN_WINDOW_MS, get_cause_name
 from zkdash.alerts.incidents import LOST, Incident
+from zkdash.common.priority import in_slices
 from zkdash.common.spans import DAY_MS
 from zkdash.status.blindness import was_blind_at
 from zkdash.status.evidence_reader import Sources, read_outage_transitions
-from zkdash.status.outages import Outage
+from zkdash.status.outages import Outage, RepeatedOutage
 from zkdash.status.recorder import OutageRecorder
 from zkdash.status.review import SETTLING_TIME_MS, review_cause
-from zkdash.status.rows import outage_from_row, tracked_from_row
+from zkdash.status.rows import outage_from_row, repeats_from_row, tracked_from_row
 from zkdash.status.story import FaultLocation
-from zkdash.status.uptime import Period, UptimeHistory, subtract_periods
+from zkdash.status.uptime import Period, PeriodIndex, UptimeHistory, subtract_periods
 from zkdash.store import outages as outage_rows
 from zkdash.store.outages import OutageFilter, OutageKind
 from zkdash.store.periods import ClusterPeriod
-from zkdash.store.queries import find_row
-from zkdash.store.rows import Row
+from zkdash.store.queries import find_row, parse_numbers
+from zkdash.store.rows import Row, to_row
 from zkdash.store.schema import outages
 from zkdash.timeline.events import Event
 from zkdash.zookeeper.states import EventKind
@@ -37,6 +38,7 @@ class OutageLog:
         self._store = sources.store
         self._recorder = recorder
         self._now = now
+        self._started_at = now()
 
     @property
     def is_incomplete(self) -> bool:
@@ -59,24 +61,39 @@ class OutageLog:
         return outage_from_row(row)
 
     async def find(self, filters: OutageFilter, limit: int) -> list[Outage]:
-        """Return the records that match the filter, highest id first."""
-        await self._recorder.wait_for_recorded_events()
-        return [outage_from_row(row) for row in await self._store.read(outage_rows.find, filters, limit)]
+        """Return the latest records that match the filter, highest id first."""
+        return await self._read_records(outage_rows.find, filters, limit)
 
-    async def find_latest_in_turns(self, filters: OutageFilter, limit: int) -> list[Outage]:
-        """Return the latest records that match the filter, in any order. The clusters share the limit evenly."""
-        await self._recorder.wait_for_recorded_events()
-        rows = await self._store.read(outage_rows.find_latest_in_turns, filters, limit)
-        return [outage_from_row(row) for row in rows]
+    async def find_page(self, filters: OutageFilter, limit: int) -> list[Outage]:
+        """Like `find`, but strictly by id, so that `before` continues without a gap. It's slower with `since`."""
+        return await self._read_records(outage_rows.find_page, filters, limit)
 
-    async def find_during(self, periods: Sequence[ClusterPeriod]) -> list[Outage]:
-        """Return the records of all kinds that overlap any of these periods, in any order."""
+    async def find_latest_in_turns(self, filters: OutageFilter, counts: Mapping[str, int], limit: int) -> list[Outage]:
+        """Return the latest records in any order. The clusters, for which `count` gave `counts`, share the limit."""
+        return await self._read_records(outage_rows.find_latest_in_turns, filters, counts, limit)
+
+    async def find_during(
+        self, periods: Sequence[ClusterPeriod], repeats: Sequence[RepeatedOutage] = ()
+    ) -> list[Outage]:
+        """Return the outages and own faults that overlap any period, in any order, except those in `repeats`."""
+        kinds = (OutageKind.DOWNTIME, OutageKind.OWN_FAULT)
+        return await self._read_records(outage_rows.find_during, periods, kinds, [to_row(each) for each in repeats])
+
+    async def _read_records(self, query: Callable[..., Awaitable[list[Row]]], *arguments: object) -> list[Outage]:
         await self._recorder.wait_for_recorded_events()
-        return [outage_from_row(row) for row in await self._store.read(outage_rows.find_during, periods)]
+        records = [outage_from_row(row) async for row in in_slices(await self._store.read(query, *arguments))]
+        if self._recorder.is_far_behind:  # the end of an old one may not have been derived yet
+            return [record for record in records if not record.is_ongoing or record.started_at >= self._started_at]
+        return records
+
+    async def sum_up_repeats(self, period: ClusterPeriod) -> list[RepeatedOutage]:
+        """Return the outages that lie wholly in a period: one record for all with the same rule, subject and impact."""
+        await self._recorder.wait_for_recorded_events()
+        return [repeats_from_row(row) for row in await self._store.read(outage_rows.sum_up_repeats, period)]
 
     async def find_ongoing(self) -> list[Outage]:
         """Return the records of all kinds that haven't ended, without waiting for the latest events."""
-        return [outage_from_row(row) for row in await self._store.read(outage_rows.find_ongoing)]
+        return [outage_from_row(row) async for row in in_slices(await self._store.read(outage_rows.find_ongoing))]
 
     async def count(self, filters: OutageFilter) -> dict[str, int]:
         """Return how many records match the filter, for each cluster that has any."""
@@ -120,9 +137,8 @@ class OutageLog:
         await self._recorder.wait_for_recorded_events()
         if self._recorder.is_far_behind:
             return dict.fromkeys(clusters, UptimeHistory())
-        filters = OutageFilter(clusters, since=since, kinds=(OutageKind.DOWNTIME, OutageKind.OWN_FAULT))
         async with self._store.connect() as connection:
-            records = _group_by_cluster(await outage_rows.find_periods(connection, filters))
+            times = _group_by_cluster(await outage_rows.find_periods(connection, clusters, since))
             watch_rows = await outage_rows.find_watch_periods(connection, clusters, since)
             run_ids = {row["run_id"] for row in watch_rows if row["ended_at"] is None}
             run_rows = await outage_rows.find_runs(connection, run_ids)
@@ -132,11 +148,37 @@ class OutageLog:
         watches = _group_by_cluster(watch_rows)
         now = self._now()
         deleted = Period(0, now - self._sources.config.store.keep_events_days * DAY_MS)  # its outages are gone
-        watched = {
-            cluster: subtract_periods(_to_watched_periods(watches[cluster], end_by_run), [deleted])
-            for cluster in clusters
-        }
-        return {cluster: _build_history(watched[cluster], records[cluster], blind, now) for cluster in clusters}
+        downtimes = {}
+        async for cluster in in_slices(clusters):
+            downtimes[cluster] = PeriodIndex(*_parse_starts_and_ends(times[cluster], "downtime", now))
+        proven = await self._find_proven_afterwards(downtimes, blind, now)
+
+        histories = {}
+        async for cluster in in_slices(clusters):
+            gaps = [deleted, *subtract_periods(blind, proven[cluster])]
+            for own_fault in map(Period, *_parse_starts_and_ends(times[cluster], "own_fault", now)):
+                gaps += subtract_periods([own_fault], downtimes[cluster].list_pieces(own_fault))
+            monitored = subtract_periods(_to_watched_periods(watches[cluster], end_by_run), gaps)
+            histories[cluster] = UptimeHistory(monitored, downtimes[cluster])
+        return histories
+
+    async def _find_proven_afterwards(
+        self, downtimes_by_cluster: Mapping[str, PeriodIndex], blind: Sequence[Period], now: int
+    ) -> Mapping[str, list[Period]]:
+        """Return the outages in which zkdash only believed that it was offline, while the whole site was down."""
+        suspects = []
+        async for cluster, downtimes in in_slices(downtimes_by_cluster.items()):
+            suspects += [
+                ClusterPeriod(cluster, gap.start, gap.end) for gap in blind if downtimes.count(gap.start, gap.end)
+            ]
+
+        proven: dict[str, list[Period]] = defaultdict(list)
+        if not suspects:
+            return proven
+        for outage in await self.find_during(suspects):
+            if outage.is_downtime and outage.fault is FaultLocation.ENSEMBLE and was_blind_at(blind, outage.started_at):
+                proven[outage.cluster].append(Period(outage.started_at, outage.end_as_of(now)))
+        return proven
 
 
 def _group_by_cluster(rows: Sequence[Row]) -> Mapping[str, list[Row]]:
@@ -157,21 +199,12 @@ def _to_watched_periods(watch_rows: Sequence[Row], end_by_run: Mapping[int, int]
     return periods
 
 
-def _build_history(
-    watched: Sequence[Period], records: Sequence[Row], blind: Sequence[Period], now: int
-) -> UptimeHistory:
-    downtimes = []
-    own_faults = []
-    proven_afterwards = []
-    for row in records:
-        period = Period(row["started_at"], row["ended_at"] or now)
-        if row["is_own_fault"]:
-            own_faults.append(period)
-            continue
-        downtimes.append(period)
-        # zkdash only believed that it was offline, while the whole site was down.
-        if row["fault"] == FaultLocation.ENSEMBLE and was_blind_at(blind, period.start):
-            proven_afterwards.append(period)
-
-    gaps = subtract_periods(blind, proven_afterwards) + subtract_periods(own_faults, downtimes)
-    return UptimeHistory(monitored=subtract_periods(watched, gaps), outages=downtimes)
+def _parse_starts_and_ends(rows: Iterable[Row], kind: str, now: int) -> tuple[list[int], list[int]]:
+    """Return the sorted times of one kind in the rows of `store.outages.find_periods`."""
+    starts = []
+    ends = []
+    for row in rows:
+        row_starts = parse_numbers(row[f"{kind}_starts"])
+        starts += row_starts
+        ends += parse_numbers(row[f"{kind}_ends"]) or [max(start, now) for start in row_starts]
+    return sorted(starts), sorted(ends)

@@ -85,6 +85,13 @@ class Outage:
             return _TITLE_BY_FAULT[self.fault]
         return "Unreachable" if self.rule in STATE_RULES else "Down"
 
+    @property
+    def count(self) -> int:
+        return 1
+
+    def stands_for(self, other: Outage) -> bool:
+        return other.id == self.id
+
     def end_as_of(self, now: int) -> int:
         return max(now, self.started_at) if self.ended_at is None else self.ended_at
 
@@ -105,3 +112,24 @@ class Outage:
         began_afterwards = self.ended_at is not None and incident.began_at > self.ended_at
         ended_before = incident.resolved_at is not None and incident.resolved_at < self.started_at
         return not began_afterwards and not ended_before
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RepeatedOutage(Outage):
+    """The many outages of an alert that flapped, from the start of the first to the end of the last."""
+
+    repeat_count: int
+    total_ms: int
+
+    @property
+    def count(self) -> int:
+        return self.repeat_count
+
+    def stands_for(self, other: Outage) -> bool:
+        is_similar = (other.rule, other.subject, other.impact) == (self.rule, self.subject, self.impact)
+        if not is_similar or other.cluster != self.cluster or other.ended_at is None or other.is_unwatched:
+            return False
+        return self.started_at <= other.started_at and other.ended_at <= self.end_as_of(0)
+
+    def duration_ms(self, now: int) -> int:
+        return self.total_ms

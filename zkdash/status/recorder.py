@@ -14,6 +14,7 @@ from dataclasses import dataclass, replace
 from zkdash.alerts.incidents import CLUSTER_UNWATCHED_REASON, IncidentKey
 from zkdash.common.bus import Bus, Subscriber
 from zkdash.common.log import get_logger
+from zkdash.common.priority import give_way, in_slices
 from zkdash.common.services import Service
 from zkdash.common.tasks import Version, later
 from zkdash.status.evidence_reader import Sources
@@ -133,6 +134,7 @@ class OutageRecorder(Service):
     async def _follow_log(self) -> float:
         """Take one step. Returns the seconds until the next one."""
         try:
+            await give_way()
             if self._may_write:
                 await self._sources.blind_periods.save()
                 self.is_far_behind = await self._apply_next_events()
@@ -178,7 +180,7 @@ class OutageRecorder(Service):
     async def _track(self, connection: Connection, rows: Sequence[Row]) -> OutageTracker:
         """Return a tracker that has applied these rows of the event log."""
         tracker = await self._load_tracker(connection, rows)
-        for row in rows:
+        async for row in in_slices(rows):
             tracker.apply_event(event_from_row(row), row["run_id"])
         if len(rows) < EVENTS_PER_STEP and tracker.has_ongoing:
             conditions = await incident_rows.find_active_conditions(connection)
@@ -191,7 +193,8 @@ class OutageRecorder(Service):
         ongoing_rows = await outage_rows.find_ongoing(connection)
         clusters: set[str] = set()
         for row in (*new_event_rows, *ongoing_rows):
-            clusters.update(on_same_ensemble(row["cluster"]))
+            if row["cluster"] not in clusters:
+                clusters.update(on_same_ensemble(row["cluster"]))
         if not clusters:
             return OutageTracker(TrackingContext(on_same_ensemble, {}, {}), ongoing=(), watches=())
 
@@ -246,6 +249,7 @@ class OutageRecorder(Service):
         return len(rows) == _REVIEWS_PER_STEP
 
     async def _review(self, row: Row, now: int) -> Outage:
+        await give_way()
         try:
             return await review_cause(self._sources, tracked_from_row(row), now)
         except StoreUnavailable:

@@ -6,13 +6,22 @@ import json
 from typing import Any
 
 from zkdash.alerts.incidents import IncidentKey
-from zkdash.status.outages import Outage
+from zkdash.rules.rule import Impact
+from zkdash.status.outages import Outage, RepeatedOutage
 from zkdash.status.tracker import NOT_STORED, TrackedOutage
 from zkdash.store.rows import Row, from_row, to_row
 
 
 def outage_from_row(row: Row) -> Outage:
     return from_row(Outage, row, reasons=tuple(json.loads(row["reasons"])))
+
+
+def repeats_from_row(row: Row) -> RepeatedOutage:
+    """Convert a row of `store.outages.sum_up_repeats`."""
+    columns = {name: row[name] for name in ("id", "cluster", "event_id", "rule", "subject", "started_at", "ended_at")}
+    return RepeatedOutage(
+        impact=Impact(row["impact"]), repeat_count=row["count"], total_ms=int(row["total_ms"]), **columns
+    )
 
 
 def outage_to_row(outage: Outage) -> dict[str, Any]:

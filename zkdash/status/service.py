@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
+from functools import partial
 from typing import NamedTuple, Protocol
 
 from zkdash.alerts.causes import group_by_cause
@@ -16,6 +17,7 @@ from zkdash.apps.service import ApplicationService
 from zkdash.apps.topics import APPLICATIONS_CHANGED
 from zkdash.common.bus import Bus, Subscriber
 from zkdash.common.clock import format_iso_time, now_ms
+from zkdash.common.priority import TimeSlicedQueue, in_slices
 from zkdash.common.services import Service
 from zkdash.common.tasks import later
 from zkdash.config import Config
@@ -64,6 +66,7 @@ class StatusService(Service):
         self._sources = sources
         self._latest: dict[str, _Assessment] = {}
         self._published: dict[str, ClusterCondition] = {}
+        self._work_queue = TimeSlicedQueue()
         self._ongoing_outages: dict[str, list[Outage]] = {}
         self._outage_reader = Worker("read the ongoing outages", self._read_ongoing_outages, later, min_interval_s=0.1)
 
@@ -140,7 +143,8 @@ class StatusService(Service):
         self._ongoing_outages = {}
         for outage in outages:
             self._ongoing_outages.setdefault(outage.cluster, []).append(outage)
-        self._publish_changes(previous.keys() | self._ongoing_outages.keys())
+        async for name in in_slices(previous.keys() | self._ongoing_outages.keys()):
+            self._publish_changes([name])
         return math.inf
 
     def _on_outages_changed(self, _message: str, _name: str) -> None:
@@ -153,7 +157,8 @@ class StatusService(Service):
         self._publish_changes([name])
 
     def _on_several_changed(self, _message: str, names: Iterable[str], *_: object) -> None:
-        self._publish_changes(names)
+        for name in names:
+            self._work_queue.do(partial(self._publish_changes, [name]))
 
     def _on_all_changed(self, _message: str, *_: object) -> None:
         names = self._sources.clusters.names()

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import operator
+from bisect import bisect_left, bisect_right
 from collections import deque
-from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from collections.abc import Collection, Iterable, Sequence
+from dataclasses import dataclass, field
+from itertools import accumulate, pairwise
 
 from zkdash.common.spans import DAY_MS, format_spans, parse_spans_ms
 
@@ -17,6 +20,45 @@ LONGEST_WINDOW_MS = max(WINDOWS_MS.values())
 class Period:
     start: int
     end: int
+
+
+class PeriodIndex:
+    """Measures any number of periods, which may overlap, by bisection. Starts and ends needn't be in pairs."""
+
+    def __init__(self, starts: Iterable[int] = (), ends: Iterable[int] = ()) -> None:
+        self._starts = sorted(starts)
+        self._ends = sorted(ends)
+        # From these starts to the ends, the same time is covered without overlaps.
+        self._piece_starts = list(map(max, self._starts, [0, *self._ends]))
+        self._ms_before_piece: list[int] = list(
+            accumulate(map(operator.sub, self._ends, self._piece_starts), initial=0)
+        )
+
+    @classmethod
+    def of(cls, periods: Collection[Period]) -> PeriodIndex:
+        return cls((period.start for period in periods), (period.end for period in periods))
+
+    def count(self, since: int, until: int) -> int:
+        """Return how many periods overlap or touch a window."""
+        return bisect_right(self._starts, until) - bisect_left(self._ends, since)
+
+    def sum_ms(self, since: int, until: int) -> int:
+        """Return how much of a window is in any period."""
+        return self._sum_ms_until(until) - self._sum_ms_until(since)
+
+    def sum_ms_between(self, edges: Iterable[int]) -> list[int]:
+        return [later - earlier for earlier, later in pairwise(map(self._sum_ms_until, edges))]
+
+    def _sum_ms_until(self, at: int) -> int:
+        index = bisect_right(self._ends, at)
+        if index == len(self._ends):
+            return self._ms_before_piece[index]
+        return self._ms_before_piece[index] + max(at - self._piece_starts[index], 0)
+
+    def list_pieces(self, window: Period) -> list[Period]:
+        """Return periods that cover the same time of a window, and may reach beyond it."""
+        indexes = slice(bisect_left(self._ends, window.start), bisect_right(self._piece_starts, window.end))
+        return list(map(Period, self._piece_starts[indexes], self._ends[indexes]))
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +104,7 @@ class UptimeHistory:
     """When a cluster was monitored, in order and without overlaps, and the periods of its outages."""
 
     monitored: Sequence[Period] = ()
-    outages: Sequence[Period] = ()
+    outages: PeriodIndex = field(default_factory=PeriodIndex)
 
     def compute_uptime_by_window(self, now: int) -> dict[str, Uptime]:
         return {name: self.compute_uptime(now - window_ms, now) for name, window_ms in WINDOWS_MS.items()}
@@ -70,45 +112,27 @@ class UptimeHistory:
     def compute_uptime(self, since: int, until: int) -> Uptime:
         clipped = (Period(max(period.start, since), min(period.end, until)) for period in self.monitored)
         monitored = merge_periods(clipped)
-        monitored_ms = _sum_ms(monitored)
         return Uptime(
             since=since,
             until=until,
             monitored_since=monitored[0].start if monitored else until,
-            monitored_ms=monitored_ms,
-            down_ms=monitored_ms - _sum_ms(subtract_periods(monitored, self.outages)),
-            outage_count=sum(outage.end >= since and outage.start <= until for outage in self.outages),
+            monitored_ms=sum(period.end - period.start for period in monitored),
+            down_ms=sum(self.outages.sum_ms(period.start, period.end) for period in monitored),
+            outage_count=self.outages.count(since, until),
         )
 
     def compute_days(self, since: int, until: int) -> list[DayUptime]:
         """Return the days from `since`, at which the first one starts, to the one that contains `until`."""
-        lengths = _sum_ms_by_day([Period(since, until)], since, until)
-        monitored = _sum_ms_by_day(self.monitored, since, until)
-        outages = _sum_ms_by_day(self.outages, since, until)
-        return list(map(DayUptime, lengths, monitored, outages))
-
-
-def _sum_ms_by_day(periods: Iterable[Period], since: int, until: int) -> list[int]:
-    sums = [0] * ((until - since) // DAY_MS + 1)
-    for period in merge_periods(periods):
-        start = max(period.start, since)
-        end = min(period.end, until)
-        while start < end:
-            day = (start - since) // DAY_MS
-            end_in_day = min(end, since + (day + 1) * DAY_MS)
-            sums[day] += end_in_day - start
-            start = end_in_day
-    return sums
-
-
-def _sum_ms(periods: Iterable[Period]) -> int:
-    return sum(period.end - period.start for period in periods)
+        edges = [*range(since, until + 1, DAY_MS), until]
+        lengths = [end - start for start, end in pairwise(edges)]
+        monitored = PeriodIndex.of(self.monitored).sum_ms_between(edges)
+        return list(map(DayUptime, lengths, monitored, self.outages.sum_ms_between(edges)))
 
 
 def merge_periods(periods: Iterable[Period]) -> list[Period]:
     """Return the same time as periods that are in order, and neither overlap nor are empty."""
     merged: list[Period] = []
-    for period in sorted(periods):
+    for period in sorted(periods, key=operator.attrgetter("start")):
         if period.end <= period.start:
             continue
         if merged and period.start <= merged[-1].end:

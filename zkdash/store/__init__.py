@@ -26,6 +26,8 @@ from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine, create_async_en
 
 from zkdash.common import StartError
 from zkdash.common.log import get_logger
+from zkdash.common.priority import give_way
+from zkdash.common.tasks import pause_after_work
 from zkdash.store import errors
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.events import take_event_lock
@@ -40,7 +42,7 @@ _BUSY_POLL_INTERVAL_S = 0.05
 _CONNECT_TIMEOUT_S = 5.0
 _COMMAND_TIMEOUT_S = 10.0
 _CLOSE_TIMEOUT_S = 1.0
-BATCH = 500
+BATCH = 200
 _EXAMPLE_URLS = "sqlite:///zkdash.db or postgresql://user:password@host/database"
 _SESSION_SETTINGS = "SET jit = off; SET idle_in_transaction_session_timeout = '5s'"
 """Without the timeout, a process that hangs in a transaction would keep its locks and block all others."""
@@ -50,7 +52,7 @@ _SELECT_BACKEND_PID = text("SELECT pg_backend_pid()")
 class Store:
     """The database.
 
-    Reads and writes use separate connections, so that slow pages can't delay events. `busy_s` is how long a write to
+    Pages and alerts use separate connections, so that slow pages can't delay alerts. `busy_s` is how long a write to
     SQLite waits while another program has locked the file.
     """
 
@@ -63,6 +65,7 @@ class Store:
         self._recorder: AsyncEngine | None = None
         """The only connection that writes events and alert state, and is open before they are. None with SQLite."""
         self._reader: AsyncEngine | None = None
+        self._alert_reader: AsyncEngine | None = None
         self._connections: WeakSet[SqliteConnection] = WeakSet()
         self._threads: WeakSet[threading.Thread] = WeakSet()
         self.where = ""
@@ -92,6 +95,7 @@ class Store:
                 await asyncio.to_thread(_prepare_file, Path(url.database or ""), self._busy_timeout_s)
             self._writer = self._create_engine(url, is_for_writing=True)
             self._reader = self._create_engine(url, is_for_writing=False)
+            self._alert_reader = self._create_engine(url, is_for_writing=False, pool_size=1)
             if not self.is_sqlite:
                 self._lease_engine = self._create_engine(url, is_for_writing=True).execution_options(
                     isolation_level="AUTOCOMMIT"
@@ -130,8 +134,8 @@ class Store:
 
     async def close(self) -> None:
         """Close every connection, even if it's in use. The store can be opened again."""
-        engines = self._writer, self._reader, self._lease_engine, self._recorder
-        self._writer = self._reader = self._lease_engine = self._recorder = None
+        engines = self._writer, self._reader, self._alert_reader, self._lease_engine, self._recorder
+        self._writer = self._reader = self._alert_reader = self._lease_engine = self._recorder = None
         for engine in engines:
             if engine is not None:
                 try:
@@ -197,10 +201,20 @@ class Store:
         If the query has several statements, each of them sees its own snapshot with PostgreSQL, because opening a
         transaction would take two more round trips.
         """
-        async with self.connect() as connection:
-            if not self.is_sqlite:
-                await connection.execution_options(isolation_level="AUTOCOMMIT")
-            return await query(connection, *args, **kwargs)
+        return await self._read(self._reader, lambda connection: query(connection, *args, **kwargs))
+
+    async def read_for_alerts(
+        self, query: Callable[Concatenate[AsyncConnection, P], Awaitable[T]], *args: P.args, **kwargs: P.kwargs
+    ) -> T:
+        """Like `read`, on a connection that no page uses."""
+        return await self._read(self._alert_reader, lambda connection: query(connection, *args, **kwargs))
+
+    async def _read(self, engine: AsyncEngine | None, query: Callable[[AsyncConnection], Awaitable[T]]) -> T:
+        with self._translate_errors():
+            async with self._engine_for(engine).connect() as connection:
+                if not self.is_sqlite:
+                    await connection.execution_options(isolation_level="AUTOCOMMIT")
+                return await query(connection)
 
     async def write(
         self, change: Callable[Concatenate[AsyncConnection, P], Awaitable[T]], *args: P.args, **kwargs: P.kwargs
@@ -230,7 +244,7 @@ class Store:
         if url.get_backend_name() == "sqlite":
             engine = create_async_engine(
                 url,
-                pool_size=1 if is_for_writing else 2,
+                pool_size=1 if is_for_writing else min(pool_size, 2),
                 max_overflow=0,
                 connect_args={"timeout": self._busy_timeout_s, "async_creator_fn": self._connect_sqlite},
             )
@@ -393,8 +407,12 @@ async def prune(store: Store, before: int, *deletions: Callable[[AsyncConnection
         for delete in deletions:
             deleted = BATCH
             while deleted == BATCH:
+                await give_way()
+                began = time.monotonic()
                 async with store.begin() as connection:
                     deleted = await delete(connection, before, BATCH)
+                if deleted == BATCH:  # most events then find SQLite's only writer free
+                    await pause_after_work(began, times=2)
     except StoreUnavailable as error:
         L.warning("Old data couldn't be deleted.", struct_data={"why": str(error)})
 

@@ -56,7 +56,7 @@ async def find_audit_entries(connection: Connection, filters: AuditFilter, limit
 
 async def prune_audit_entries(connection: Connection, before: int, limit: int) -> int:
     """Delete up to `limit` audit entries older than `before`. Returns the number deleted."""
-    return await delete_first(connection, audit.c.id, audit.c.at < before, limit=limit)
+    return await delete_first(connection, audit.c.at, audit.c.at < before, limit=limit)
 
 
 async def find_views(

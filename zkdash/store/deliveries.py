@@ -6,8 +6,21 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from sqlalchemy import BigInteger, String, and_, bindparam, func, literal_column, or_, select, true, union, update
-from sqlalchemy.sql import ColumnElement, Select
+from sqlalchemy import (
+    BigInteger,
+    String,
+    and_,
+    bindparam,
+    func,
+    literal_column,
+    or_,
+    select,
+    true,
+    union,
+    union_all,
+    update,
+)
+from sqlalchemy.sql import ColumnElement, CompoundSelect, Select
 
 from zkdash.common.spans import DAY_MS
 from zkdash.store.queries import (
@@ -17,6 +30,8 @@ from zkdash.store.queries import (
     fetch,
     note_written_rows,
     save,
+    select_distinct,
+    split_by_end,
     update_row,
     update_rows,
 )
@@ -38,6 +53,7 @@ NOTICE_END_ID_SUFFIX = "-end"
 """Follows the id of such a notice in that of the message that resolves it at a pager."""
 _ENDINGS = deliveries.alias("endings")
 IS_OPEN_NOTICE = and_(
+    deliveries.c.incident_id.is_(None),  # which has an index
     deliveries.c.kind == "test",
     deliveries.c.id.startswith(OUTAGE_NOTICE_ID_PREFIX),
     ~select(_ENDINGS.c.id).where(_ENDINGS.c.id == deliveries.c.id + NOTICE_END_ID_SUFFIX).exists(),
@@ -53,6 +69,14 @@ _UPDATE_OUTCOME = (
     .values({name: bindparam(name) for name in _OUTCOME_COLUMNS})
 )
 _SELECT_LAST_NUMBER = select(func.coalesce(func.max(deliveries.c.number), 0).label("number"))
+
+
+def select_incident_ids_since(since: int | None) -> CompoundSelect[Any] | Select[Any]:
+    """Select the open incidents, and with `since` (UTC ms), also those that have resolved since then."""
+    ids = select(incidents.c.id).correlate(None)
+    if since is None:
+        return ids.where(incidents.c.resolved_at.is_(None))
+    return union_all(*split_by_end(ids, incidents.c.resolved_at, since))
 
 
 # Creating deliveries
@@ -145,7 +169,12 @@ def _build_select_next_pending() -> Select[Any]:
     )
 
 
+_SELECT_ROUTES_WITH_PENDING = select_distinct(deliveries.c.route, IS_PENDING)
 _SELECT_NEXT_PENDING = _build_select_next_pending()
+
+
+async def find_routes_with_pending(connection: Connection) -> set[str]:
+    return set(await connection.scalars(_SELECT_ROUTES_WITH_PENDING))
 
 
 async def find_next_pending(
@@ -217,12 +246,12 @@ async def retry_after_repair(
     is_of_route = deliveries.c.route == route
     await _make_due(connection, now, is_of_route, _IS_NOT_RATE_LIMITED if keeps_rate_limit else true())
 
-    is_recent = incidents.c.resolved_at.is_(None) | (incidents.c.resolved_at > now - _MAX_REVIVED_RESOLUTION_AGE_MS)
+    recent_ids = select_incident_ids_since(now - _MAX_REVIVED_RESOLUTION_AGE_MS)
     query = (
         select(deliveries.c.id, deliveries.c.kind, deliveries.c.state, delivery_incidents.c.incident_id)
         .join(delivery_incidents, delivery_incidents.c.delivery_id == deliveries.c.id)
         .join(incidents, incidents.c.id == delivery_incidents.c.incident_id)
-        .where(is_of_route, is_recent)
+        .where(is_of_route, incidents.c.id.in_(recent_ids))
         .order_by(deliveries.c.number)
     )
     links = await fetch(connection, query)
@@ -440,22 +469,19 @@ async def count_states_and_find_failing_routes(connection: Connection) -> tuple[
 
 async def find_failing_since_by_route(connection: Connection, routes: Collection[str]) -> dict[str, int]:
     """Return when each of these routes, which fail now, failed first since it last accepted a message (UTC ms)."""
-    if not routes:
-        return {}
+    failing_since_by_route = {}
+    for route in routes:
+        is_of_route = deliveries.c.route == route
+        accepted_at = await connection.scalar(select(func.max(deliveries.c.sent_at)).where(is_of_route)) or 0
+        failures = select(attempts.c.at).where(attempts.c.delivery_id == deliveries.c.id, attempts.c.at >= accepted_at)
+        first_failure_at = failures.order_by(attempts.c.n).limit(1).scalar_subquery()
+        was_tried_since = IS_PENDING | ((deliveries.c.state != "sent") & (deliveries.c.next_try_at >= accepted_at))
 
-    accepted = deliveries.alias()
-    last_accepted_at = (
-        select(func.coalesce(func.max(accepted.c.sent_at), 0))
-        .where(accepted.c.route == deliveries.c.route)
-        .scalar_subquery()
-    )
-    query = (
-        select(deliveries.c.route, func.min(attempts.c.at).label("at"))
-        .join(attempts, attempts.c.delivery_id == deliveries.c.id)
-        .where(deliveries.c.route.in_(routes), attempts.c.at >= last_accepted_at, attempts.c.error != "")
-        .group_by(deliveries.c.route)
-    )
-    return {row["route"]: row["at"] for row in await fetch(connection, query)}
+        query = select(func.min(first_failure_at)).select_from(deliveries).where(is_of_route, was_tried_since)
+        failing_since = await connection.scalar(query)
+        if failing_since is not None:
+            failing_since_by_route[route] = failing_since
+    return failing_since_by_route
 
 
 async def find_last_sent(
@@ -489,6 +515,7 @@ async def find_last_sent(
         .join(delivery_incidents, delivery_incidents.c.delivery_id == deliveries.c.id)
         .join(incidents, incidents.c.id == delivery_incidents.c.incident_id)
         .where(deliveries.c.route.in_(list(routes)), deliveries.c.state == "sent", is_relevant)
+        .where(delivery_incidents.c.incident_id.in_(select_incident_ids_since(resolved_since)))
         .group_by(
             deliveries.c.route, delivery_incidents.c.incident_id, incidents.c.cluster, incidents.c.acknowledged_at
         )

@@ -5,16 +5,27 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any, TypedDict, Unpack, cast
 
-from sqlalchemy import ColumnElement, Text, case, column, func, select, text, values
+from sqlalchemy import ColumnElement, Text, case, column, func, literal_column, select, text, values
 from sqlalchemy.ext.asyncio import AsyncConnection
 from sqlalchemy.sql import Select
 
-from zkdash.store.queries import Upsert, build_conditions, delete_first, execute_batch, fetch, fetch_one, update_rows
+from zkdash.store.queries import (
+    Upsert,
+    build_conditions,
+    delete_first,
+    execute_batch,
+    fetch,
+    fetch_one,
+    select_distinct,
+    update_rows,
+)
 from zkdash.store.rows import Row
 from zkdash.store.schema import Connection, conditions, deliveries, delivery_incidents, events, incidents, runs
 
 # The key of PostgreSQL's advisory lock for assigning event ids. Any number works if all replicas use the same.
 EVENT_LOCK_KEY = 7_264_737_001
+# A literal instead of a parameter, so that the query planner can use the partial index.
+IS_TRANSITION = events.c.kind == literal_column("'state'")
 
 
 async def take_event_lock(connection: AsyncConnection) -> None:
@@ -52,7 +63,7 @@ async def link_notices_to_last_loss(connection: Connection, notice_ids: Collecti
 
 async def find_cluster_names(connection: Connection) -> list[str]:
     """Return the names of all clusters that have recorded events."""
-    return list((await connection.execute(select(events.c.cluster).distinct())).scalars())
+    return list(await connection.scalars(select_distinct(events.c.cluster)))
 
 
 async def find_notices_about(connection: Connection, event_id: int) -> list[Row]:
@@ -96,7 +107,14 @@ async def find(connection: Connection, **filters: Unpack[EventFilter]) -> list[R
     query = select(events).where(*conditions).limit(filters.get("limit", 200))
     if filters.get("by_time"):
         return await fetch(connection, query.order_by(events.c.at, events.c.id))
+    if filters.get("since") and filters.get("clusters") is None:
+        query = query.where(events.c.id >= _select_lowest_id_since(filters["since"]))
     return await fetch(connection, query.order_by(events.c.id.desc() if after is None else events.c.id.asc()))
+
+
+def _select_lowest_id_since(since: int | None) -> ColumnElement[int]:
+    """This ends a search by id at the start of its period. `+ 0` makes the database use the index of times."""
+    return select(func.min(events.c.id + 0)).where(events.c.at >= since).correlate(None).scalar_subquery()
 
 
 _SELECT_LAST_RUN: Select[Any] = (
@@ -112,7 +130,7 @@ _SELECT_LAST_RUN: Select[Any] = (
     .limit(1)
 )
 _REASON_OF_START = case((events.c.cause == "starting", events.c.reason), else_="").label("moved")
-_TRANSITION_COLUMNS = (
+TRANSITION_COLUMNS = (
     events.c.id,
     events.c.run_id,
     events.c.cluster,
@@ -121,19 +139,6 @@ _TRANSITION_COLUMNS = (
     events.c.to_state,
     _REASON_OF_START,
 )
-
-
-async def find_transitions(connection: Connection, clusters: Collection[str], since: int, until: int) -> list[Row]:
-    """Return all transitions in a time range, and each cluster's last transition before it, sorted by id."""
-    if not clusters:
-        return []
-    select_in_range: Select[Any] = select(*_TRANSITION_COLUMNS).where(
-        events.c.cluster.in_(clusters), events.c.kind == "state", events.c.at >= since, events.c.at < until
-    )
-    last_ids = select_last_event_ids(clusters, events.c.kind == "state", events.c.at < since)
-    select_last_before: Select[Any] = select(*_TRANSITION_COLUMNS).where(events.c.id.in_(last_ids))
-    rows = await fetch(connection, select_last_before) + await fetch(connection, select_in_range)
-    return sorted(rows, key=lambda row: int(row["id"]))
 
 
 def select_last_event_ids(
@@ -166,7 +171,7 @@ async def read_recorded_state(
 ) -> tuple[Row | None, list[Row], list[Row]]:
     """Return the last run like `last_run`, and the last recorded transition and all conditions of each cluster."""
     last_ids = select_last_event_ids(clusters or [""], events.c.kind == "state", by_time=False)
-    transitions: Select[Any] = select(*_TRANSITION_COLUMNS).where(events.c.id.in_(last_ids))
+    transitions: Select[Any] = select(*TRANSITION_COLUMNS).where(events.c.id.in_(last_ids))
     select_conditions = select(conditions).where(conditions.c.cluster.in_(clusters))
 
     run_rows, transition_rows, condition_rows = await execute_batch(

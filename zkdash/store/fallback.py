@@ -121,7 +121,7 @@ class FallbackStore:
             async with self._lock:
                 if self._outage is not None:
                     return await self._outage.memory.read(query, *args, **kwargs)
-        return await self.database.read(query, *args, **kwargs)
+        return await self.database.read_for_alerts(query, *args, **kwargs)
 
     async def read_with_history(
         self,

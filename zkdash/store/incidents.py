@@ -23,9 +23,9 @@ from sqlalchemy import (
 )
 from sqlalchemy.sql import ColumnElement
 
-from zkdash.store.deliveries import IS_OPEN_NOTICE, IS_PENDING, drop_pending
+from zkdash.store.deliveries import IS_OPEN_NOTICE, IS_PENDING, drop_pending, select_incident_ids_since
 from zkdash.store.periods import ClusterPeriod, find_overlapping
-from zkdash.store.queries import Upsert, delete_first, execute_batch, fetch, fetch_one, update_rows
+from zkdash.store.queries import Upsert, delete_first, execute_batch, fetch, fetch_one, select_distinct, update_rows
 from zkdash.store.rows import Row
 from zkdash.store.schema import (
     Connection,
@@ -59,6 +59,7 @@ _SELECT_NOTIFICATIONS_WITH_INCIDENTS = (
     .join(incidents, incidents.c.id == notifications.c.incident_id)
     .order_by(notifications.c.id)
 )
+_SELECT_OPEN_NOTIFICATION_IDS = select(notifications.c.id).where(IS_OPEN_NOTIFICATION).correlate(None)
 _CONNECTED_BEFORE_INCIDENT_AT = (
     select(events.c.at)
     .where(
@@ -265,8 +266,6 @@ async def find_page(
         query = query.where(incidents.c.severity.in_([str(severity) for severity in filters.severities]))
     if filters.is_open is not None:
         query = query.where(IS_OPEN if filters.is_open else ~IS_OPEN)
-    if filters.since is not None:
-        query = query.where(IS_OPEN | (incidents.c.resolved_at >= filters.since))
     if filters.until is not None:
         query = query.where(incidents.c.opened_at < filters.until)
     if filters.before is not None:
@@ -276,9 +275,17 @@ async def find_page(
     if filters.within is not None:
         query = query.where(affects_any(filters.within))
 
-    if open_first:
-        query = query.order_by(IS_OPEN.desc())
-    return await fetch(connection, query.order_by(incidents.c.id.desc()).limit(limit))
+    query = query.order_by(incidents.c.id.desc())
+    open_query = query.where(IS_OPEN)  # `since` excludes none of them
+    if filters.since is not None:
+        query = query.where(incidents.c.id.in_(select_incident_ids_since(filters.since)))
+    if not open_first or filters.is_open is not None:
+        return await fetch(connection, query.limit(limit))
+    open_rows = await fetch(connection, open_query.limit(limit))
+    open_ids = [row["id"] for row in open_rows]  # one may resolve between the two statements
+    return open_rows + await fetch(
+        connection, query.where(~IS_OPEN, incidents.c.id.not_in(open_ids)).limit(limit - len(open_rows))
+    )
 
 
 async def find_open(connection: Connection) -> list[Row]:
@@ -310,12 +317,9 @@ async def find_cluster_and_rule_names(
 ) -> tuple[list[str], list[str]]:
     """Return the names of all clusters and rules with incidents, optionally only for some clusters."""
     is_within = true() if within is None else incidents.c.cluster.in_(within)
-    cluster_rows, rule_rows = await execute_batch(
-        connection,
-        select(incidents.c.cluster).where(is_within).distinct().order_by(incidents.c.cluster),
-        select(incidents.c.rule).where(is_within).distinct().order_by(incidents.c.rule),
-    )
-    return [row["cluster"] for row in cluster_rows], [row["rule"] for row in rule_rows]
+    clusters = await connection.scalars(select_distinct(incidents.c.cluster))
+    rules = await connection.scalars(select(incidents.c.rule).where(is_within).distinct())
+    return sorted(cluster for cluster in clusters if within is None or cluster in within), sorted(rules)
 
 
 async def find_public_notes(connection: Connection, incident_ids: Collection[int]) -> list[Row]:
@@ -375,7 +379,7 @@ async def make_notifications_due(connection: Connection, incident_ids: Collectio
 
 async def find_notified_of_other_routes(connection: Connection, routes: Collection[str]) -> list[tuple[Row, Row]]:
     """Return the notifications that all other routes were sent and are still open, with their incidents."""
-    is_notified = IS_OPEN_NOTIFICATION & (notifications.c.state == "told")
+    is_notified = notifications.c.id.in_(_SELECT_OPEN_NOTIFICATION_IDS) & (notifications.c.state == "told")
     query = _SELECT_NOTIFICATIONS_WITH_INCIDENTS.where(is_notified, notifications.c.route.not_in(routes))
     return [(row, _extract_incident(row)) for row in await fetch(connection, query)]
 
@@ -410,7 +414,8 @@ async def find_busy_routes(connection: Connection) -> set[str]:
     """Return the routes with open notifications, pending deliveries, or an open notice about the database."""
     query = union(
         select(notifications.c.route).where(IS_OPEN_NOTIFICATION),
-        select(deliveries.c.route).where(IS_PENDING | IS_OPEN_NOTICE),
+        select(deliveries.c.route).where(IS_PENDING),
+        select(deliveries.c.route).where(IS_OPEN_NOTICE),
     )
     return set(await connection.scalars(query))
 

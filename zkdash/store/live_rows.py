@@ -14,6 +14,7 @@ from zkdash.store.incidents import IS_OPEN, IS_OPEN_NOTIFICATION
 from zkdash.store.queries import Upsert, execute_batch
 from zkdash.store.rows import Row
 from zkdash.store.schema import Connection, deliveries, delivery_incidents, events, incidents, notifications, silences
+from zkdash.store.silences import select_ids_not_ended
 
 TABLES = (
     schema.runs,
@@ -63,7 +64,7 @@ async def read_live_rows(connection: Connection, clusters: Collection[str], now:
     live_incidents = _select_live_incident_ids()
     live_deliveries = _select_live_delivery_ids(live_incidents)
     pending_escalations = select(deliveries.c.id).where(IS_PENDING, deliveries.c.kind == "escalation")
-    has_not_ended = silences.c.ended_at.is_(None) & (silences.c.ends_at.is_(None) | (silences.c.ends_at > now))
+    live_silences = union(*select_ids_not_ended(now), _select_newest_id(silences))
     live_notifications = union(
         select(notifications.c.id).where(notifications.c.incident_id.in_(live_incidents)),
         _select_newest_id(notifications),
@@ -76,7 +77,7 @@ async def read_live_rows(connection: Connection, clusters: Collection[str], now:
         select(schema.conditions),
         select(incidents).where(incidents.c.id.in_(live_incidents)),
         select(notifications).where(notifications.c.id.in_(live_notifications)),
-        select(silences).where(has_not_ended | silences.c.id.in_(_select_newest_id(silences))),
+        select(silences).where(silences.c.id.in_(live_silences)),
         select(schema.mutes).where(schema.mutes.c.incident_id.in_(live_incidents)),
         select(deliveries).where(deliveries.c.id.in_(live_deliveries)),
         select(delivery_incidents).where(delivery_incidents.c.delivery_id.in_(live_deliveries)),

@@ -4,12 +4,21 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from typing import Any
 
-from sqlalchemy import ColumnElement, Table, delete, false, func, or_, select
+from sqlalchemy import ColumnElement, Select, and_, delete, false, func, or_, select, union_all
 
 from zkdash.store.periods import ClusterPeriod, find_overlapping
-from zkdash.store.queries import build_conditions, delete_first, fetch, insert_into, update_rows
+from zkdash.store.queries import (
+    build_conditions,
+    collect_numbers,
+    delete_first,
+    fetch,
+    insert_into,
+    split_by_end,
+    update_rows,
+)
 from zkdash.store.rows import Row
 from zkdash.store.schema import Connection, blind_periods, incidents, outage_progress, outages, runs, watch_periods
 
@@ -22,6 +31,7 @@ class OutageKind(enum.StrEnum):
     OWN_FAULT = "own-fault"
 
 
+_MAX_SEPARATE_CLUSTERS = 50
 _HAS_IMPACT = outages.c.impact != "none"
 _IS_OF_KIND = {
     OutageKind.DOWNTIME: _HAS_IMPACT & ~outages.c.is_own_fault,
@@ -42,55 +52,134 @@ class OutageFilter:
     kinds: Collection[OutageKind] = (OutageKind.DOWNTIME,)
 
 
-def _to_conditions(filters: OutageFilter) -> list[ColumnElement[bool]]:
-    return build_conditions(
+def _select_matching(filters: OutageFilter, *columns: Any) -> list[Select[Any]]:
+    """Return a query for the ongoing records, and one for the others."""
+    conditions = build_conditions(
         (filters.clusters, outages.c.cluster.in_),
-        (filters.since, lambda since: _lasts_until(outages, since)),
         (filters.until, lambda until: outages.c.started_at <= until),
         (filters.before, lambda before: outages.c.id < before),
         (filters.event_id, lambda event_id: outages.c.event_id == event_id),
-        (filters.kinds, lambda kinds: or_(false(), *(_IS_OF_KIND[kind] for kind in kinds))),
+        (filters.kinds, _is_of_any_kind),
     )
+    query = select(*columns).where(*conditions)
+    if filters.since is None:
+        return [query.where(outages.c.ended_at.is_(None)), query.where(outages.c.ended_at.is_not(None))]
+    return split_by_end(query, outages.c.ended_at, filters.since)
 
 
-def _lasts_until(table: Table, at: int) -> ColumnElement[bool]:
-    return table.c.ended_at.is_(None) | (table.c.ended_at >= at)
+def _is_of_any_kind(kinds: Collection[OutageKind]) -> ColumnElement[bool]:
+    return or_(false(), *(_IS_OF_KIND[kind] for kind in kinds))
+
+
+async def find_page(connection: Connection, filters: OutageFilter, limit: int) -> list[Row]:
+    """Return the records with the highest ids that match the filter, highest first."""
+    ongoing, ended = _select_matching(filters, outages.c.id)
+    return await _fetch_by_ids(connection, [ongoing, ended.order_by(outages.c.id.desc()).limit(limit)], limit)
 
 
 async def find(connection: Connection, filters: OutageFilter, limit: int) -> list[Row]:
-    """Return the records that match the filter, highest id first."""
-    query = select(outages).where(*_to_conditions(filters)).order_by(outages.c.id.desc()).limit(limit)
-    return await fetch(connection, query)
+    """Return the records that match the filter, highest id first. Of too many, those that ended first are left out."""
+    return await _fetch_by_ids(connection, _select_latest(filters, limit, outages.c.id), limit)
 
 
-async def find_latest_in_turns(connection: Connection, filters: OutageFilter, limit: int) -> list[Row]:
-    """Choose the ongoing records, then the latest of each cluster, the second latest, and so on. In any order."""
-    turn = func.row_number().over(partition_by=outages.c.cluster, order_by=outages.c.id.desc()).label("turn")
-    has_ended = outages.c.ended_at.is_not(None).label("has_ended")
-    ranked = select(outages.c.id, has_ended, turn).where(*_to_conditions(filters)).subquery()
+def _select_latest(filters: OutageFilter, limit: int, *columns: Any) -> list[Select[Any]]:
+    ongoing, ended = _select_matching(filters, *columns)
+    return [ongoing, ended.order_by(outages.c.ended_at.desc()).limit(limit)]
+
+
+def _unite(queries: Sequence[Select[Any]]) -> Any:
+    return union_all(*(select(query.subquery()) for query in queries))  # SQLite has no LIMIT in the parts of a union
+
+
+async def _fetch_by_ids(connection: Connection, id_queries: Sequence[Select[Any]], limit: int) -> list[Row]:
+    query = select(outages).where(outages.c.id.in_(_unite(id_queries)))
+    return await fetch(connection, query.order_by(outages.c.id.desc()).limit(limit))
+
+
+async def find_latest_in_turns(
+    connection: Connection, filters: OutageFilter, counts: Mapping[str, int], limit: int
+) -> list[Row]:
+    """Choose the ongoing records, then the latest of each cluster, the second latest, and so on. In any order.
+
+    `counts` are those of `count_by_cluster`.
+    """
+    columns = outages.c["id", "cluster", "ended_at"]
+    busy_clusters = [cluster for cluster, count in counts.items() if count > limit][:_MAX_SEPARATE_CLUSTERS]
+    queries = _select_matching(replace(filters, clusters=counts.keys() - busy_clusters), *columns)
+    for cluster in busy_clusters:
+        queries += _select_latest(replace(filters, clusters=[cluster]), limit, *columns)
+    candidates = _unite(queries).subquery()
+
+    turn = func.row_number().over(partition_by=candidates.c.cluster, order_by=candidates.c.id.desc()).label("turn")
+    ranked = select(candidates.c.id, candidates.c.ended_at.is_not(None).label("has_ended"), turn).subquery()
     chosen = select(ranked.c.id).order_by(ranked.c.has_ended, ranked.c.turn, ranked.c.id.desc()).limit(limit)
     return await fetch(connection, select(outages).where(outages.c.id.in_(chosen)))
 
 
-async def find_during(connection: Connection, periods: Sequence[ClusterPeriod]) -> list[Row]:
-    return await find_overlapping(connection, periods, start=outages.c.started_at, end=outages.c.ended_at)
+async def find_during(
+    connection: Connection, periods: Sequence[ClusterPeriod], kinds: Collection[OutageKind], skipped: Sequence[Row] = ()
+) -> list[Row]:
+    """Return the records that overlap any period, except those in these rows of `sum_up_repeats`."""
+    conditions = [_is_of_any_kind(kinds)]
+    for repeats in skipped:
+        is_inside = _is_downtime_inside(ClusterPeriod(repeats["cluster"], repeats["started_at"], repeats["ended_at"]))
+        is_similar = and_(*(outages.c[name] == repeats[name] for name in ("rule", "subject", "impact")))
+        conditions.append(outages.c.ended_at.is_(None) | ~(is_inside & is_similar))
+    return await find_overlapping(connection, periods, *conditions, start=outages.c.started_at, end=outages.c.ended_at)
+
+
+async def sum_up_repeats(connection: Connection, period: ClusterPeriod) -> list[Row]:
+    """Sum up the outages that began and ended in a period, for each rule, subject and impact."""
+    similar = outages.c["cluster", "rule", "subject", "impact"]
+    query = select(
+        *similar,
+        *(func.min(column).label(column.name) for column in outages.c["id", "event_id", "started_at"]),
+        func.max(outages.c.ended_at).label("ended_at"),
+        func.count().label("count"),
+        func.sum(outages.c.ended_at - outages.c.started_at).label("total_ms"),
+    )
+    return await fetch(connection, query.where(_is_downtime_inside(period)).group_by(*similar))
+
+
+def _is_downtime_inside(period: ClusterPeriod) -> ColumnElement[bool]:
+    return and_(
+        outages.c.cluster == period.cluster,
+        outages.c.ended_at.between(period.since, period.until),
+        outages.c.started_at >= period.since,
+        _IS_OF_KIND[OutageKind.DOWNTIME],
+        ~outages.c.is_unwatched,
+    )
 
 
 async def count_by_cluster(connection: Connection, filters: OutageFilter) -> dict[str, int]:
-    query = select(outages.c.cluster, func.count()).where(*_to_conditions(filters)).group_by(outages.c.cluster)
-    return {cluster: count for cluster, count in await connection.execute(query)}
+    queries = _select_matching(filters, outages.c.cluster, func.count())
+    counts: dict[str, int] = {}
+    for cluster, count in await connection.execute(union_all(*(each.group_by(outages.c.cluster) for each in queries))):
+        counts[cluster] = counts.get(cluster, 0) + count
+    return counts
 
 
-async def find_periods(connection: Connection, filters: OutageFilter) -> list[Row]:
-    """Return only the columns that the uptime needs."""
-    columns = outages.c["cluster", "started_at", "ended_at", "is_own_fault", "fault"]
-    return await fetch(connection, select(*columns).where(*_to_conditions(filters)))
+async def find_periods(connection: Connection, clusters: Collection[str], since: int) -> list[Row]:
+    """Return up to two rows for each cluster, with the times of its downtimes and own faults for `parse_numbers`.
+
+    The row of the ongoing ones has no ends.
+    """
+    columns = []
+    for name, is_included in (("downtime", ~outages.c.is_own_fault), ("own_fault", outages.c.is_own_fault)):
+        columns.append(collect_numbers(outages.c.started_at, only=is_included).label(f"{name}_starts"))
+        columns.append(collect_numbers(outages.c.ended_at, only=is_included).label(f"{name}_ends"))
+
+    query = select(outages.c.cluster, *columns).where(outages.c.cluster.in_(clusters), _HAS_IMPACT)
+    return await fetch(
+        connection, union_all(*split_by_end(query.group_by(outages.c.cluster), outages.c.ended_at, since))
+    )
 
 
 async def find_watch_periods(connection: Connection, clusters: Collection[str], since: int) -> list[Row]:
     """Return the periods that lasted until `since` or haven't been closed, in order."""
-    query = select(watch_periods).where(watch_periods.c.cluster.in_(clusters), _lasts_until(watch_periods, since))
-    return await fetch(connection, query.order_by(watch_periods.c.event_id))
+    query = select(watch_periods).where(watch_periods.c.cluster.in_(clusters))
+    rows = await fetch(connection, union_all(*split_by_end(query, watch_periods.c.ended_at, since)))
+    return sorted(rows, key=lambda row: int(row["event_id"]))
 
 
 async def find_blind_periods(connection: Connection, since: int) -> list[Row]:

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from sqlalchemy import BigInteger, Column, Text, column, select, values
+from sqlalchemy import BigInteger, Column, ColumnElement, Text, column, select, union_all, values
 
-from zkdash.store.queries import fetch
+from zkdash.store.queries import fetch, split_by_end
 from zkdash.store.rows import Row
 from zkdash.store.schema import Connection
 
@@ -23,7 +23,11 @@ class ClusterPeriod(NamedTuple):
 
 
 async def find_overlapping(
-    connection: Connection, periods: Sequence[ClusterPeriod], *, start: Column[int], end: Column[int]
+    connection: Connection,
+    periods: Sequence[ClusterPeriod],
+    *conditions: ColumnElement[bool],
+    start: Column[int],
+    end: Column[int],
 ) -> list[Row]:
     """Return the rows of the table with these two columns that overlap a period. Rows without an end still last."""
     table = start.table
@@ -32,12 +36,7 @@ async def find_overlapping(
         batch = periods[index : index + _PERIODS_PER_QUERY]
         columns = (column("cluster", Text), column("since", BigInteger), column("until", BigInteger))
         wanted = values(*columns).data(batch).cte("wanted")
-        earliest = min(period.since for period in batch)
-        query = select(table).where(
-            table.c.cluster == wanted.c.cluster,
-            start <= wanted.c.until,
-            end.is_(None) | (end >= wanted.c.since),
-            end.is_(None) | (end >= earliest),  # lets the database skip older rows
-        )
-        rows_by_id |= {row["id"]: row for row in await fetch(connection, query.distinct())}
+        ids = select(table.c.id).where(table.c.cluster == wanted.c.cluster, start <= wanted.c.until, *conditions)
+        query = select(table).where(table.c.id.in_(union_all(*split_by_end(ids.correlate(None), end, wanted.c.since))))
+        rows_by_id |= {row["id"]: row for row in await fetch(connection, query)}
     return list(rows_by_id.values())

@@ -10,7 +10,21 @@ from dataclasses import dataclass
 from functools import cache
 from typing import Any
 
-from sqlalchemy import CTE, JSON, Column, Executable, Table, Text, bindparam, cast, func, literal_column
+import orjson
+from sqlalchemy import (
+    CTE,
+    JSON,
+    Column,
+    CursorResult,
+    Executable,
+    Select,
+    Table,
+    Text,
+    bindparam,
+    cast,
+    func,
+    literal_column,
+)
 from sqlalchemy.dialects import postgresql, sqlite
 from sqlalchemy.sql import ColumnElement, delete, insert, select, update
 
@@ -20,8 +34,12 @@ from zkdash.store.schema import Connection
 
 async def fetch(connection: Connection, query: Executable, parameters: Row | None = None) -> list[Row]:
     """Return the rows of a query."""
-    result = await connection.execute(query, parameters)
-    return list(result.mappings())
+    return _to_rows(await connection.execute(query, parameters))
+
+
+def _to_rows(result: CursorResult[Any]) -> list[Row]:
+    names = [str(name) for name in result.keys()]  # noqa: SIM118 - it's no dictionary
+    return [dict(zip(names, values, strict=True)) for values in result.fetchall()]
 
 
 async def fetch_one(connection: Connection, query: Executable) -> Row | None:
@@ -115,7 +133,7 @@ async def _execute_one_by_one(
             results.append(await connection.execute(statement, query.rows))
         else:
             results.append(await connection.execute(query, parameters))
-    return [list(result.mappings()) if result.returns_rows else [] for result in results]
+    return [_to_rows(result) if result.returns_rows else [] for result in results]
 
 
 async def _execute_in_one_request(
@@ -169,6 +187,34 @@ def _build_upsert(table: Table, column_names: tuple[str, ...], *, returning: str
 def build_conditions(*filters: tuple[Any, Callable[[Any], ColumnElement[bool]]]) -> list[ColumnElement[bool]]:
     """Return the conditions of the filters that are set, given as (value, condition). None means not set."""
     return [condition(value) for value, condition in filters if value is not None]
+
+
+def split_by_end(query: Select[Any], end: Column[int], since: int | ColumnElement[int]) -> list[Select[Any]]:
+    """Return a query for the rows without an end, and one for those that ended at `since` or later.
+
+    With an OR instead, SQLite would read all older rows, too.
+    """
+    return [query.where(end.is_(None)), query.where(end >= since)]
+
+
+def select_distinct(column: Column[Any], *conditions: ColumnElement[bool]) -> Select[Any]:
+    """Select the values of a column by jumping through its index from each to the next. DISTINCT would read it all."""
+    lowest = select(func.min(column)).where(*conditions).correlate_except(column.table)
+    found = select(lowest.scalar_subquery().label("value")).cte(recursive=True)
+    following = lowest.where(column > found.c.value).scalar_subquery()
+    found = found.union_all(select(following).where(found.c.value.is_not(None)))
+    return select(found.c.value).where(found.c.value.is_not(None))
+
+
+def collect_numbers(number: ColumnElement[int], only: ColumnElement[bool] | None = None) -> ColumnElement[str]:
+    """Aggregate integers into a text for `parse_numbers`, which is ten times as fast as fetching a row for each."""
+    numbers = func.aggregate_strings(cast(number, Text), ",")
+    return numbers if only is None else numbers.filter(only)
+
+
+def parse_numbers(text: str | None) -> list[int]:
+    numbers: list[int] = orjson.loads(f"[{text or ''}]")
+    return numbers
 
 
 async def find_row(connection: Connection, table: Table, /, **values: object) -> Row | None:

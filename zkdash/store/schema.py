@@ -184,6 +184,7 @@ incidents = _table_with_ids(
     Column("all_paths", Boolean, nullable=False, server_default=sa.false()),
     _phrases_column("reason_phrases"),
     _phrases_column("resolved_why_phrases"),
+    Index(None, "cluster", "resolved_at"),
 )
 # The next two tables are derived from the events. They have no foreign keys, because events are deleted without them.
 outages = _table_with_ids(
@@ -195,7 +196,8 @@ outages = _table_with_ids(
     *_columns(BigInteger, "ended_at", "session_event_id", "unseen_since", nullable=True),
     Column("review_at", BigInteger, index=True),  # when to look at the evidence for its cause again
     *_columns(Boolean, "is_unwatched", "is_own_fault"),
-    Index(None, "cluster", "ended_at"),
+    Index(None, "cluster", "ended_at", "started_at", "impact", "is_own_fault"),  # all that the uptime needs
+    Index(None, "cluster", "id"),
     Index(None, "event_id"),
     Index(None, "ended_at"),
 )
@@ -273,8 +275,10 @@ silences = _table_with_ids(
     Column("window", Text, nullable=False),  # when it recurs; else empty
     *_columns(Text, "reason", "author", "source"),
     Column("created_at", BigInteger, nullable=False),
-    Column("ended_at", BigInteger, index=True),
+    Column("ended_at", BigInteger),
     Column("ended_by", Text, nullable=False),
+    Index(None, "ended_at", "ends_at"),
+    Index(None, "source", "ended_at"),
 )
 # Which silence muted which incident.
 mutes = Table(
@@ -304,6 +308,7 @@ deliveries = Table(
     Column("created_at", BigInteger, nullable=False, index=True),
     Column("sent_at", BigInteger),
     Index(None, "incident_id"),
+    Index(None, "number", "route", "state", "tries"),  # lists and counts skip the large payloads
 )
 delivery_incidents = Table(
     "delivery_incidents",
@@ -333,6 +338,7 @@ server_changes = _table_with_ids(
     Column("epoch", BigInteger),
     *_columns(Text, "version", "why"),
     Index(None, "cluster", "server", "at"),
+    Index(None, "cluster", "at"),
 )
 # Each recorded change of a znode, with the value after it. See zkdash.features.recorder.changes.
 znode_changes = _table_with_ids(
@@ -380,6 +386,8 @@ losses = _table_with_ids(
     Column("announced", Text, nullable=False),  # the kind that is in the event log; empty before it's there
     Column("finding", Text),  # null in rows of versions up to 1.1
     Index(None, "cluster", "last"),
+    Index(None, "cluster", "id"),
+    Index(None, "cluster", "kind", "id"),
 )
 shares = _table_with_ids(
     "shares",
@@ -439,6 +447,11 @@ def _declare_partial_index(name: str, *columns: Column[Any], where: str, unique:
 
 
 _declare_partial_index("ix_events_about", events.c.about, where="about IS NOT NULL")
+_declare_partial_index(
+    "ix_events_transitions",
+    *events.c["cluster", "at", "id", "run_id", "cause", "from_state", "to_state", "lasted_ms"],
+    where="kind = 'state'",
+)
 _declare_partial_index(
     "uq_incidents_open",
     incidents.c.cluster,

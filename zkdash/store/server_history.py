@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 from sqlalchemy import delete, func, insert, select
 
-from zkdash.store.queries import delete_first, fetch, insert_into
+from zkdash.store.queries import delete_first, fetch, insert_into, select_distinct
 from zkdash.store.rows import Row
 from zkdash.store.schema import Connection, probed_servers, sample_blocks, samples, server_changes
 
@@ -163,23 +163,34 @@ async def find_state_changes_between(
 ) -> list[Row]:
     """Return each server's last change up to `since`, then the first `limit` changes up to `until`, sorted by time."""
     is_in_cluster = _change.cluster == cluster
+    servers = select_distinct(_change.server, is_in_cluster).subquery()
+    last_id = select(_change.id).where(is_in_cluster, _change.server == servers.c.value, _change.at <= since)
+    last_id = last_id.order_by(_change.at.desc(), _change.id.desc()).limit(1).correlate(servers)
+    last_ids = select(last_id.scalar_subquery()).select_from(servers)
+
     select_in_range = select(server_changes).where(is_in_cluster, _change.at > since, _change.at <= until)
-    last_ids = select(func.max(_change.id)).where(is_in_cluster, _change.at <= since).group_by(_change.server)
     rows = await fetch(connection, select(server_changes).where(_change.id.in_(last_ids)))
     rows += await fetch(connection, select_in_range.order_by(_change.at, _change.id).limit(limit))
     return sorted(rows, key=lambda row: (int(row["at"]), int(row["id"])))
 
 
+async def find_time_before_newest(connection: Connection, cluster: str, since: int, until: int, count: int) -> int:
+    """Return `since`, or a later time if more than `count` state changes follow it up to `until`."""
+    query = select(_change.at).where(_change.cluster == cluster, _change.at > since, _change.at <= until)
+    return await connection.scalar(query.order_by(_change.at.desc()).offset(count).limit(1)) or since
+
+
 async def find_restarts_since(connection: Connection, since: int) -> list[Row]:
-    """Return `cluster`, `server` and `at` of the last restart of each server that has restarted since a given time."""
-    query = select(_change.cluster, _change.server, func.max(_change.at).label("at"))
-    query = query.where(_change.at >= since, _change.restarted).group_by(_change.cluster, _change.server)
-    return await fetch(connection, query)
+    """Return `cluster`, `server` and `at` of the restarts since a given time, oldest first."""
+    query = select(_change.cluster, _change.server, _change.at).where(_change.at >= since, _change.restarted)
+    return await fetch(connection, query.order_by(_change.at))
 
 
-async def find_last_state_changes(connection: Connection, cluster: str) -> list[Row]:
-    """Return the last state change of every server of a cluster, including former servers."""
-    last_ids = select(func.max(_change.id)).where(_change.cluster == cluster).group_by(_change.server)
+async def find_last_state_changes(connection: Connection, clusters: Collection[str]) -> list[Row]:
+    """Return the last state change of every server of these clusters, including former servers."""
+    last_ids = (
+        select(func.max(_change.id)).where(_change.cluster.in_(clusters)).group_by(_change.cluster, _change.server)
+    )
     return await fetch(connection, select(server_changes).where(_change.id.in_(last_ids)))
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from typing import Any
 
-from sqlalchemy import Select, select
+from sqlalchemy import Select, select, union_all
 
 from zkdash.store.queries import (
     Upsert,
@@ -13,6 +13,7 @@ from zkdash.store.queries import (
     execute_batch,
     fetch,
     insert_into,
+    split_by_end,
     update_rows,
 )
 from zkdash.store.rows import Row
@@ -39,10 +40,36 @@ async def find_all(connection: Connection) -> list[Row]:
     return await fetch(connection, _SELECT_NEWEST_FIRST)
 
 
+async def find_by_id(connection: Connection, silence_id: int) -> list[Row]:
+    return await fetch(connection, select(silences).where(silences.c.id == silence_id))
+
+
+async def find_not_ended(connection: Connection, at: int) -> list[Row]:
+    return await fetch(connection, select_not_ended(at))
+
+
+async def find_last_ended(connection: Connection, now: int, limit: int) -> list[Row]:
+    """Return up to `limit` silences that have expired, and as many that were ended, the latest of each."""
+    expired = select(silences).where(silences.c.ended_at.is_(None), silences.c.ends_at <= now)
+    ended = select(silences).where(silences.c.ended_at.is_not(None))
+    rows = await fetch(connection, expired.order_by(silences.c.ends_at.desc()).limit(limit))
+    return rows + await fetch(connection, ended.order_by(silences.c.ended_at.desc()).limit(limit))
+
+
+async def find_configured(connection: Connection) -> list[Row]:
+    """Return the silences from the configuration that nobody has ended, even if they have expired, newest first."""
+    is_configured = (silences.c.source == "config") & silences.c.ended_at.is_(None)
+    return await fetch(connection, _SELECT_NEWEST_FIRST.where(is_configured))
+
+
 def select_not_ended(at: int) -> Select[Any]:
-    """Select the silences that haven't ended at a time (UTC ms), newest first."""
-    has_not_expired = silences.c.ends_at.is_(None) | (silences.c.ends_at > at)
-    return _SELECT_NEWEST_FIRST.where(silences.c.ended_at.is_(None), has_not_expired)
+    """Select the silences that nobody has ended, and that haven't expired at a time (UTC ms), newest first."""
+    return _SELECT_NEWEST_FIRST.where(silences.c.id.in_(union_all(*select_ids_not_ended(at))))
+
+
+def select_ids_not_ended(at: int) -> list[Select[Any]]:
+    ids = select(silences.c.id).where(silences.c.ended_at.is_(None)).correlate(None)
+    return split_by_end(ids, silences.c.ends_at, at + 1)
 
 
 async def record_mutes(connection: Connection, silence_and_incident_ids: Sequence[tuple[int, int]], at: int) -> None:

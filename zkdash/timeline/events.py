@@ -6,7 +6,7 @@ After that, the state is unknown until a process watches again.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -72,6 +72,29 @@ MAX_SIGN_OF_LIFE_AGE_MS = 15_000
 
 
 @dataclass(frozen=True, slots=True)
+class Flapping:
+    """What happened from one connection to a later one, if it's too much to read: how long and how often."""
+
+    trouble_ms_by_state: Mapping[State, int]
+    count_by_state: Mapping[State, int]
+
+    @property
+    def worst_state(self) -> State:
+        return State.LOST if self.count_by_state[State.LOST] else State.SUSPENDED
+
+    @property
+    def interruption_count(self) -> int:
+        return self.count_by_state[State.CONNECTED]
+
+    def split_ms(self, length_ms: int) -> dict[State, int]:
+        """Divide its length among the states. It's shorter than they are if a clock was set."""
+        lost_ms = min(self.trouble_ms_by_state[State.LOST], length_ms)
+        suspended_ms = min(self.trouble_ms_by_state[State.SUSPENDED], length_ms - lost_ms)
+        connected_ms = length_ms - lost_ms - suspended_ms
+        return {State.LOST: lost_ms, State.SUSPENDED: suspended_ms, State.CONNECTED: connected_ms}
+
+
+@dataclass(frozen=True, slots=True)
 class Transition:
     """The parts of a transition that lanes need. `run_id` is the run of the process that recorded it.
 
@@ -85,6 +108,8 @@ class Transition:
     cause: Cause
     state: State
     has_new_addresses: bool = False
+    flapping: Flapping | None = None
+    """Stands for the transitions that were left out between this one and the next."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,6 +138,8 @@ class LaneSegment:
     end: int
     event_id: int | None = None
     """The transition that started the state, which may be before `start`."""
+    flapping: Flapping | None = None
+    """If this is set, `state` is only the worst one."""
 
 
 def build_lane(
@@ -134,7 +161,7 @@ def build_lane(
 
         if start > filled_until:
             lane.append(LaneSegment(state=None, start=filled_until, end=start))
-        lane.append(LaneSegment(segment.state, start, end, event_id=segment.event_id))
+        lane.append(LaneSegment(segment.state, start, end, event_id=segment.event_id, flapping=segment.flapping))
         filled_until = end
 
     if filled_until < lane_end:
@@ -167,8 +194,9 @@ def _to_segments_with_known_state(
         if run is None or transition.cause is Cause.STOPPED:
             continue  # zkdash stopped watching, which says nothing about the cluster
         yield LaneSegment(
-            state=transition.state,
+            state=transition.state if transition.flapping is None else transition.flapping.worst_state,
             start=max(transition.at, run.started_at),
             end=min(end, run.end_as_of(now)),
             event_id=transition.event_id,
+            flapping=transition.flapping,
         )

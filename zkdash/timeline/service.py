@@ -14,10 +14,11 @@ import asyncio
 import time
 from collections import deque
 from collections.abc import Awaitable, Callable, Collection, Sequence
+from contextlib import nullcontext
 from dataclasses import replace
 from typing import Any, Unpack
 
-from zkdash.common import StartError, crashpoints
+from zkdash.common import StartError, crashpoints, priority
 from zkdash.common.bus import Bus
 from zkdash.common.clock import now_ms
 from zkdash.common.log import get_logger
@@ -38,11 +39,9 @@ from zkdash.timeline.events import (
     Event,
     LaneSegment,
     ProcessRun,
-    Transition,
     build_lane,
     event_from_row,
     to_event_row,
-    transition_from_row,
 )
 from zkdash.timeline.takeover import (
     MAX_OBSERVATION_DELAY_MS,
@@ -56,6 +55,7 @@ from zkdash.timeline.takeover import (
     state_key,
 )
 from zkdash.timeline.topics import EVENT_RECORDED
+from zkdash.timeline.transitions import read_transitions
 from zkdash.zookeeper.facts import ClusterFacts
 from zkdash.zookeeper.states import Cause, EventKind, Observation, State
 from zkdash.zookeeper.topics import CLUSTER_NOTICE, STATE_CHANGES
@@ -69,6 +69,8 @@ BATCH_WINDOW_S = 0.03
 SIGN_OF_LIFE_INTERVAL_S = 5.0
 OBSERVATION_RETENTION_MS = 60_000
 """How long observations are kept after they were recorded, in case PostgreSQL loses its last transactions."""
+_MAX_WAITING_WITHOUT_PRIORITY = 20
+"""With more observations, the next alert would have to wait for them."""
 _MAX_KEPT_IN_MEMORY = 20_000
 """How many events wait to be published, and how many observations to be compared with the log, at most."""
 NO_RUN = ProcessRun(id=0, started_at=0, alive_at=0)
@@ -170,6 +172,8 @@ class EventService(Service):
             self._remember(observation)
         if not self._is_standby:
             self._writer.add([observation])
+            if _is_loss(observation):
+                priority.ALERTS.hold_queues()
 
     def _remember(self, observation: Observation) -> None:
         self._recent_observations.append(observation)
@@ -212,7 +216,9 @@ class EventService(Service):
                 crashpoints.crash_if_enabled("before-commit")
             return new_events
 
-        new_events = await self.live_store.record(insert)
+        is_behind = self._writer.waiting > _MAX_WAITING_WITHOUT_PRIORITY
+        with priority.ALERTS.claim() if is_behind or any(map(_may_need_alert, batch)) else nullcontext():
+            new_events = await self.live_store.record(insert)
         if batch:
             crashpoints.crash_if_enabled("after-commit")
 
@@ -237,12 +243,17 @@ class EventService(Service):
         )
 
     async def _publish_committed(self) -> None:
+        """The next batch waits for this, so it doesn't give way to alerts."""
         while self._unpublished_events and not self.live_store.is_in_memory:
-            event = self._unpublished_events.popleft()
-            if event.id > self.newest_id:  # else the relay has found it in the database first
-                self.newest_id = event.id
-                self._bus.publish(EVENT_RECORDED, event)
-                await asyncio.sleep(0)  # subscribers render on this loop, so let other tasks run
+            slice_ends_at = time.perf_counter() + priority.SLICE_S
+            while self._unpublished_events and time.perf_counter() < slice_ends_at:
+                self._publish(self._unpublished_events.popleft())
+            await asyncio.sleep(0)
+
+    def _publish(self, event: Event) -> None:
+        if event.id > self.newest_id:  # else the relay has found it in the database first
+            self.newest_id = event.id
+            self._bus.publish(EVENT_RECORDED, event)
 
     def _on_store_switched(self) -> None:
         self._writer.add([])  # after each transaction, it publishes what is saved
@@ -373,10 +384,7 @@ class EventService(Service):
 
     async def lanes(self, clusters: Collection[str], since: int, until: int) -> dict[str, tuple[LaneSegment, ...]]:
         """Return the lane of each cluster over [since, until], ending now at the latest."""
-        async with self._store.connect() as connection:
-            transition_rows = await event_rows.find_transitions(connection, clusters, since, until)
-            run_rows = await event_rows.find_runs_alive_since(connection, since - MAX_SIGN_OF_LIFE_AGE_MS)
-
+        run_rows = await self._store.read(event_rows.find_runs_alive_since, since - MAX_SIGN_OF_LIFE_AGE_MS)
         now = self._now()
         own_run = self._run
         is_log_up_to_date = own_run.stopped_at is None and not self.trouble
@@ -385,14 +393,10 @@ class EventService(Service):
         process_runs = [from_row(ProcessRun, row) for row in run_rows if row["id"] != own_run.id]
         process_runs.append(own_run)
 
-        transitions_by_cluster: dict[str, list[Transition]] = {cluster: [] for cluster in clusters}
-        for row in transition_rows:
-            transitions_by_cluster[row["cluster"]].append(transition_from_row(row))
-
-        return {
-            cluster: build_lane(transitions_by_cluster[cluster], process_runs, since=since, until=until, now=now)
-            for cluster in clusters
-        }
+        lanes = {}
+        async for cluster, transitions in read_transitions(self._store, clusters, since, until):
+            lanes[cluster] = build_lane(transitions, process_runs, since=since, until=until, now=now)
+        return {cluster: lanes[cluster] for cluster in clusters}
 
     def find_end_of_run(self, run_row: Row) -> int:
         """Return until when (UTC ms) the log has all events of a run."""
@@ -406,6 +410,14 @@ class EventService(Service):
         """Return the types of applications that a cluster's events after a time (UTC ms) are about."""
         subjects = await self._store.read(event_rows.find_application_subjects, cluster, since)
         return sorted({_parse_application_type(subject) for subject in subjects})
+
+
+def _is_loss(observation: Observation) -> bool:
+    return observation.to_state is State.LOST and observation.cause not in (Cause.STARTING, Cause.STOPPED)
+
+
+def _may_need_alert(observation: Observation) -> bool:
+    return _is_loss(observation) or observation.kind is EventKind.NOTICE or observation.cause is Cause.FIRING
 
 
 def _parse_application_type(subject: str) -> str:

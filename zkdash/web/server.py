@@ -20,6 +20,7 @@ from zkdash.access.service import is_in_networks
 from zkdash.access.throttle import to_network_key
 from zkdash.common import StartError
 from zkdash.common.log import NOTICE, RepeatedWarning, get_logger
+from zkdash.common.priority import give_way
 from zkdash.common.services import Service
 from zkdash.common.tasks import pause_after_work
 from zkdash.config import Config
@@ -144,6 +145,7 @@ def restore_base_path(server: web.Server, base_path: str) -> None:
 async def load_templates() -> None:
     """Load all templates one by one, so that only the first requests have to wait for theirs."""
     for name in environment().list_templates():
+        await give_way()
         began_at = time.monotonic()
         environment().get_template(name)
         await pause_after_work(began_at, TEMPLATE_PAUSE_FACTOR, MIN_TEMPLATE_PAUSE_S)

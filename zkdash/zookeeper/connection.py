@@ -27,7 +27,8 @@ from kazoo.protocol.states import KeeperState
 
 from zkdash.common.clock import TICK_S
 from zkdash.common.log import get_logger
-from zkdash.common.tasks import TimeSlicedQueue, cancel
+from zkdash.common.priority import TimeSlicedQueue
+from zkdash.common.tasks import cancel
 from zkdash.config.clusters import SaslConfig
 from zkdash.zookeeper import InvalidReply, ReplyTooLarge
 from zkdash.zookeeper.addresses import KNOWN_HOST_TIMEOUT_S, Address, resolve, server_name

@@ -19,7 +19,8 @@ from kazoo.security import ACL
 from zkdash.common.bus import Bus
 from zkdash.common.clock import next_tick, now_ms
 from zkdash.common.log import NOTICE, get_logger
-from zkdash.common.tasks import TimeSlicedQueue, timeout_while
+from zkdash.common.priority import TimeSlicedQueue
+from zkdash.common.tasks import timeout_while
 from zkdash.config.clusters import ClusterConfig, create_tls_context
 from zkdash.zookeeper import ClusterUnavailable, InvalidPath, InvalidReply, WriteRefused, paths, protocol
 from zkdash.zookeeper.addresses import Address, server_name

@@ -17,7 +17,7 @@ from kazoo.protocol.serialization import Create, Exists, GetACL, GetChildren, Ge
 from kazoo.protocol.states import Callback
 
 from zkdash.common.log import get_logger
-from zkdash.common.tasks import TimeSlicedQueue
+from zkdash.common.priority import TimeSlicedQueue
 from zkdash.config.clusters import SaslConfig
 from zkdash.zookeeper import BlockingCall, WriteRefused, WrongThread
 from zkdash.zookeeper.connection import LoopConnection

@@ -11,7 +11,8 @@ from typing import Any
 import asab
 
 from zkdash.common.bus import Bus
-from zkdash.common.tasks import TimeSlicedQueue, add_task
+from zkdash.common.priority import TimeSlicedQueue
+from zkdash.common.tasks import add_task
 from zkdash.config.clusters import ClusterConfig
 from zkdash.zookeeper import ClusterUnavailable
 from zkdash.zookeeper.asab_types import ZooKeeperService

@@ -391,6 +391,20 @@ async def test_test_message_is_sent_and_its_result_shown(site: Site, there: Rece
     assert "Request of attempt 1" in page
 
 
+async def test_retry_that_failed_as_before_says_why_it_has_no_request(site: Site, there: Receiver) -> None:
+    there.script += [status(503)] * 9
+    await site.platform.alerts.send_test("ops", "Ada")
+    url = f"/alerts/deliveries/{(await delivered(site)).id}"
+
+    async def has_retry() -> bool:
+        return "Not stored again: this retry failed like the attempt before it." in await site.text(url)
+
+    await until(has_retry, what="a retry")
+    assert "Request of attempt 1" in await site.text(url)
+    first, retry, *_ = (await (await site.client.get(url.replace("/alerts", "/api/v1"))).json())["attempts"]
+    assert retry["request"] == first["request"] != ""
+
+
 async def test_last_answer_of_a_sent_message_is_that_it_was_accepted(site: Site) -> None:
     await site.platform.alerts.send_test("ops", "Ada")
     await delivered(site)
@@ -410,8 +424,10 @@ async def test_delivery_can_be_sent_again(site: Site, there: Receiver) -> None:
 async def test_preview_lists_the_messages_that_would_have_been_sent(site: Site, there: Receiver) -> None:
     await incident(site)
     await delivered(site)
-    page = await site.text("/alerts/routes/ops")
-    assert "<strong>1 message</strong>" in page
+    first_visit = await site.text("/alerts/routes/ops")
+    assert "Select <strong>Preview</strong>" in first_visit
+    assert "<strong>1 message</strong>" not in first_visit
+    assert "<strong>1 message</strong>" in await site.text("/alerts/routes/ops?since=7d")
     tuned = await site.text("/alerts/routes/ops?for=1h")
     assert "<strong>0 messages</strong>" in tuned
     assert "with the current configuration, <strong>1</strong>" in tuned

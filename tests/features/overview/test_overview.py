@@ -426,10 +426,9 @@ def test_every_cause_has_a_description(cause: Cause) -> None:
 async def test_rendering_many_cards_does_not_block_other_requests(tmp_path: Path) -> None:
     async with running_site(tmp_path, *(f"c{number}" for number in range(35))) as site:
         board = site.client.app[BOARD]  # type: ignore[union-attr]  # a running site has one
-        for task in board._tasks:
-            task.cancel()  # they render cards as well
         for number in range(35):
             site[f"c{number}"].drop()
+        await board.stop()  # else it renders rows by itself, and outdates those that were just rendered
         missing = partial(board._cards.list_unrendered_names, OPERATOR_OF_ALL, DEFAULT_ORDER)
         assert len(missing()) == 35
         turns: list[int] = []

@@ -342,6 +342,22 @@ async def test_restart_neither_repeats_nor_forgets_a_loss(store: Store) -> None:
         assert len(ensemble.recorded) == 1
 
 
+async def test_restart_loads_only_the_recent_losses(store: Store) -> None:
+    clock = Clock(T0)
+    async with following(store, clock) as ensemble:
+        for session in (7, 8):
+            await ensemble.tick(3600)
+            ensemble.expire(session)
+            await ensemble.tick(130)
+        newer, _older = await ensemble.losses()
+
+    async with following(store, clock) as ensemble:
+        ensemble.expire(9)
+        await ensemble.tick()
+
+        assert min(ensemble.service._ensemble_by_cluster["prod"].stored_losses) == newer["id"]
+
+
 async def test_rule_fires_with_the_newest_reason_and_resolves(store: Store) -> None:
     async with following(store) as ensemble:
         for session in range(11):

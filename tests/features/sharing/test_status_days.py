@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from zkdash.common.spans import DAY_MS, HOUR_MS, MINUTE_MS
 from zkdash.features.sharing.status_days import DayState, build_day_runs
-from zkdash.status.uptime import Period, UptimeHistory
+from zkdash.status.uptime import Period, PeriodIndex, UptimeHistory
 
 TODAY = 20_000 * DAY_MS
 NOW = TODAY + 8 * HOUR_MS
@@ -35,7 +35,7 @@ def test_restart_of_zkdash_leaves_a_day_monitored() -> None:
 
 def test_outage_over_midnight_is_split_and_overlaps_count_once() -> None:
     outages = [Period(TODAY - 10 * MINUTE_MS, TODAY + 5 * MINUTE_MS), Period(TODAY, TODAY + 7 * MINUTE_MS)]
-    assert list_runs(UptimeHistory(ALWAYS, outages)) == [
+    assert list_runs(UptimeHistory(ALWAYS, PeriodIndex.of(outages))) == [
         (88, DayState.UP, "No downtime"),
         (1, DayState.OUTAGE, "Down for 10 min"),
         (1, DayState.OUTAGE, "Down for 7 min"),

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Iterable, Iterator
+from dataclasses import replace
 from http import HTTPStatus
 from typing import Annotated, Any, Literal, TypeVar
 
@@ -15,6 +16,7 @@ from zkdash.alerts.incidents import Incident
 from zkdash.alerts.replay import PastMessage
 from zkdash.alerts.silences import MAX_PATTERNS, MAX_TEXT_LENGTH, Silence, SilenceSource
 from zkdash.common.clock import now_ms
+from zkdash.common.priority import in_slices
 from zkdash.config.alerts import AlertConfig
 from zkdash.features.alerts import deliveries, silences
 from zkdash.features.alerts import incidents as incident_pages
@@ -180,7 +182,7 @@ class AttemptJson(Fields, source=Attempt):
     took_ms: How long it took, in milliseconds.
     status: The HTTP status or exit code; null for none.
     error: Why it failed, or a remark if the receiver accepted the message.
-    request: The beginning of the request, without secrets.
+    request: The beginning of the request, without secrets. Retries that fail the same way repeat the first one's.
     response: The beginning of the response.
     """
 
@@ -494,8 +496,17 @@ async def get_delivery(request: web.Request) -> DeliveryDetails:
     return DeliveryDetails(
         _delivery_to_json(delivery),
         payload=delivery.payload,
-        attempts=[AttemptJson.from_object(attempt) for attempt in attempts],
+        attempts=[AttemptJson.from_object(attempt) for attempt in _fill_in_requests(attempts)],
     )
+
+
+def _fill_in_requests(attempts: Iterable[Attempt]) -> Iterator[Attempt]:
+    """Give each retry that failed as before, whose request isn't stored, that of the attempt before it."""
+    request_by_error: dict[str, str] = {}
+    for attempt in attempts:
+        if attempt.request:
+            request_by_error[attempt.error] = attempt.request
+        yield replace(attempt, request=request_by_error.get(attempt.error, ""))
 
 
 @alert_action(
@@ -522,7 +533,8 @@ async def resend_delivery(request: web.Request) -> DeliveryJson:
 @get("/api/v1/silences", tag="alerts", errors=[HTTPStatus.SERVICE_UNAVAILABLE])
 async def list_silences(request: web.Request) -> Silences:
     """List all silences."""
-    return Silences(silences=[_silence_to_json(silence) for silence in await visible_to(request).alerts.silences()])
+    silences = await visible_to(request).alerts.silences()
+    return Silences(silences=[_silence_to_json(silence) async for silence in in_slices(silences)])
 
 
 @get("/api/v1/silences/{id}", tag="alerts", errors=[HTTPStatus.SERVICE_UNAVAILABLE])

@@ -94,7 +94,7 @@ async def _render_overview(visible: Visible) -> Markup:
     now = now_ms()
     routes = alerts.routes()
     open_incidents = await alerts.find_incidents(IncidentFilter(is_open=True), MAX_LISTED + 1)
-    silences = [silence for silence in await alerts.silences() if not silence.is_over(now)]
+    silences = await alerts.find_silences_not_over(now)
 
     open_groups, resolved_groups = await _group_open_and_resolved(visible, open_incidents[:MAX_LISTED])
 

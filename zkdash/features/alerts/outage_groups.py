@@ -9,13 +9,12 @@ from zkdash.alerts.incidents import Incident
 from zkdash.common.clock import now_ms
 from zkdash.status.outages import Outage
 from zkdash.store.incidents import IncidentFilter
-from zkdash.store.outages import OutageFilter, OutageKind
+from zkdash.store.periods import ClusterPeriod
 from zkdash.web.core.visibility import Visible
 from zkdash.zookeeper.states import Severity
 
 _MAX_EXTRA_ALERTS = 50
 """How much longer a page may get to include all alerts of its outages."""
-_MAX_OUTAGES = 500
 
 
 async def read_page_of_alerts(visible: Visible, filters: IncidentFilter, size: int) -> tuple[list[Incident], bool]:
@@ -43,16 +42,11 @@ async def group_by_outage(visible: Visible, alerts: Sequence[Incident]) -> list[
 
 
 async def _read_outages(visible: Visible, alerts: Sequence[Incident]) -> list[Outage]:
-    """Return the outages around these alerts, oldest first."""
+    """Return the outages in which these alerts opened, oldest first."""
     if not alerts:
         return []
-    filters = OutageFilter(
-        clusters={alert.cluster for alert in alerts},
-        since=min(alert.opened_at for alert in alerts),
-        until=max(alert.opened_at for alert in alerts),
-        kinds=(OutageKind.DOWNTIME, OutageKind.OWN_FAULT),
-    )
-    return sorted(await visible.outages.find(filters, _MAX_OUTAGES), key=lambda outage: outage.started_at)
+    moments = {ClusterPeriod(alert.cluster, alert.opened_at, alert.opened_at) for alert in alerts}
+    return sorted(await visible.outages.find_during(moments), key=lambda outage: (outage.started_at, -outage.id))
 
 
 def _split_by_outage(group: IncidentGroup, all_outages: Sequence[Outage]) -> list[Sequence[Incident]]:

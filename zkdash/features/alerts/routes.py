@@ -11,6 +11,7 @@ from aiohttp import web
 
 from zkdash.alerts.replay import PastMessage, read_events_since, replay
 from zkdash.common.clock import now_ms
+from zkdash.common.priority import in_thread_slices
 from zkdash.common.spans import format_spans, parse_spans_ms
 from zkdash.config.alerts import AlertConfig
 from zkdash.store.deliveries import DeliveryFilter
@@ -44,11 +45,13 @@ _BY_SEVERITY = "by severity"
 async def show_route(request: web.Request) -> web.Response:
     """GET /alerts/routes/{route}?for=&group_wait=&group_interval=&repeat_interval=&send_resolved=&since="""
     route = require_route(request)
-    form = RoutePreviewForm(route, Query(request, _PREVIEW_FIELDS))
+    query = Query(request, _PREVIEW_FIELDS)
+    form = RoutePreviewForm(route, query)
     visible = visible_to(request)
 
     preview = None
-    if not form.problems and not is_live_update():
+    is_preview_requested = any(name in query for name in _PREVIEW_FIELDS)
+    if is_preview_requested and not form.problems and not is_live_update():
         preview = await compute_preview(visible, form, request.app[PREVIEW_LOCK])
 
     return render(
@@ -164,13 +167,13 @@ async def compute_preview(visible: Visible, form: RoutePreviewForm, lock: asynci
     events, is_truncated = await read_events_since(
         dashboard.store, since, MAX_PREVIEW_EVENTS, visible.events.limit_to_visible()
     )
-    silences = await visible.alerts.silences()
+    silences = await visible.alerts.find_silences_not_over(since)
 
     async def replay_route(route: AlertConfig) -> list[PastMessage]:
         return await asyncio.to_thread(
             replay,
             route,
-            events,
+            in_thread_slices(events),
             silences,
             now,
             alerting=dashboard.config.alerting,

@@ -57,11 +57,10 @@ async def list_silences(request: web.Request) -> web.Response:
     check_for_unknown_parameters(request)
     now = now_ms()
     silences_by_state: dict[str, list[Silence]] = {"active": [], "upcoming": [], "over": []}
-    for silence in await visible_to(request).alerts.silences():
+    alerts = visible_to(request).alerts
+    for silence in await alerts.find_silences_not_over(now):
         silences_by_state[words.silence_state(silence, now)].append(silence)
-
-    silences_by_state["over"].sort(key=lambda silence: silence.ended_at or silence.ends_at or 0, reverse=True)
-    del silences_by_state["over"][_MAX_ENDED_LISTED:]
+    silences_by_state["over"] = await alerts.find_last_ended_silences(now, _MAX_ENDED_LISTED)
     return render(request, "alerts/silences.html", groups=silences_by_state, now=now)
 
 

@@ -10,6 +10,7 @@ from typing import Annotated
 from aiohttp import web
 
 from zkdash.common.clock import format_iso_time, now_ms
+from zkdash.common.priority import in_slices
 from zkdash.ensemble.samples import MemberType, Server, ServerRole
 from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict
 from zkdash.features.clusters import chart_data
@@ -222,7 +223,7 @@ async def list_clusters(request: web.Request) -> Clusters:
     """List all clusters with their current states."""
     dashboard = request.app[ZKDASH]
     clusters = visible_to(request).clusters
-    return Clusters(clusters=[_to_cluster_json(dashboard, cluster) for cluster in clusters])
+    return Clusters(clusters=[_to_cluster_json(dashboard, cluster) async for cluster in in_slices(clusters)])
 
 
 @get("/api/v1/clusters/{name}", tag="clusters")

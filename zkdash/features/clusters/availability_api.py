@@ -107,7 +107,7 @@ def _to_window_json(window: str, session: SessionAvailability, uptime: Uptime) -
         suspended=session.suspended_ms / 1000,
         lost=session.lost_ms / 1000,
         unknown=session.unknown_ms / 1000,
-        outages_total=len(session.interruptions),
+        outages_total=len(session.interruptions) + session.unlisted_count,
         outages=session.interruptions[:MAX_LISTED_OUTAGES],
         uptime=UptimeJson.from_object(
             uptime, up=uptime.up_ms / 1000, down=uptime.down_ms / 1000, not_monitored=uptime.not_monitored_ms / 1000

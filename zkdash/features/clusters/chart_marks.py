@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 
 from markupsafe import Markup
 
+from zkdash.common.priority import give_way
 from zkdash.common.words import as_sentence
 from zkdash.ensemble.server_states import (
     ServerState,
@@ -17,6 +18,7 @@ from zkdash.ensemble.server_states import (
     list_newest_periods,
 )
 from zkdash.features.clusters.servers import to_element_id
+from zkdash.history.state_log import NewestChanges
 from zkdash.rules.catalog import is_about_data
 from zkdash.timeline.events import Event, LaneSegment
 from zkdash.timeline.wording import describe_event, format_event_title
@@ -66,6 +68,10 @@ class ClusterLanes:
     role_lane_by_server: Mapping[str, Markup]
     newest_periods: Sequence[tuple[str, StatePeriod]]
     """The servers' states as a list, each with its server."""
+    roles_since: int
+    """Later than `since` if the servers' states have changed too often to draw them all."""
+    events_since: int
+    """Likewise for the events."""
     ticks: Sequence[lanes.Tick]
     since: int
     until: int
@@ -92,7 +98,8 @@ async def read_lanes(
         since = lanes.find_axis_start([session_states], since, until)
 
     events = await visible.events.find(clusters=[name], since=since, until=until, limit=MAX_EVENT_MARKS)
-    server_changes = await visible.unfiltered.server_states.between(name, since, until)
+    server_changes = await visible.unfiltered.server_states.newest_between(name, since, until)
+    await give_way()
     return render_lanes(
         cluster,
         servers,
@@ -111,11 +118,11 @@ async def read_lanes_since_first_probe(
     """Like `read_lanes`, without events. A new cluster's lanes begin with its first probes, so that they are full."""
     name = cluster.name
     session_states = (await visible.events.lanes([name], since, until))[name]
-    server_changes = await visible.unfiltered.server_states.between(name, since, until)
+    server_changes = await visible.unfiltered.server_states.newest_between(name, since, until)
 
     watched_since = min((segment.start for segment in session_states if segment.state is not None), default=since)
     if watched_since > since:  # zkdash began to watch within the range
-        all_probed_at = _find_end_of_first_probes(server_changes, watched_since)
+        all_probed_at = _find_end_of_first_probes(server_changes.changes, watched_since)
         since = min(all_probed_at, until - MIN_RANGE_MS)
     return render_lanes(
         cluster,
@@ -143,8 +150,8 @@ def render_lanes(
     cluster: ClusterFacts,
     servers: Sequence[str],
     session_states: Sequence[LaneSegment],
-    events: Iterable[Event],
-    server_changes: Sequence[ServerStateChange],
+    events: Sequence[Event],
+    server_changes: NewestChanges,
     since: int,
     until: int,
     live_span_ms: int,
@@ -152,8 +159,9 @@ def render_lanes(
     """Like `read_lanes`, for data that has been read. Without data, it shows only the session's current state."""
     name = cluster.name
     watched_intervals = [(segment.start, segment.end) for segment in session_states if segment.state is not None]
+    roles_since = max(since, server_changes.complete_since)
     all_periods_by_server = build_state_periods(
-        server_changes, _merge_adjacent_intervals(watched_intervals), since, until
+        server_changes.changes, _merge_adjacent_intervals(watched_intervals), roles_since, until
     )
     periods_by_server = {server: all_periods_by_server.get(server, ()) for server in servers}
     is_live = live_span_ms != 0
@@ -168,6 +176,8 @@ def render_lanes(
             for server, periods in periods_by_server.items()
         },
         newest_periods=list_newest_periods(periods_by_server, MAX_LISTED_PERIODS),
+        roles_since=roles_since,
+        events_since=events[-1].at if len(events) == MAX_EVENT_MARKS else since,
         ticks=lanes.list_ticks(since, until, extends_to_present=is_live),
         since=since,
         until=until,

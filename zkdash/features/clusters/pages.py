@@ -25,6 +25,7 @@ from zkdash.features.clusters.servers import format_refusing_servers, merge_late
 from zkdash.features.clusters.verdict import render_verdict
 from zkdash.features.clusters.views import CLUSTER_VIEWS
 from zkdash.features.clusters.vitals import list_vitals
+from zkdash.history.state_log import NewestChanges
 from zkdash.status.uptime import WINDOW_WORDS, Uptime
 from zkdash.store.outages import OutageFilter
 from zkdash.web.components.applications import render_applications_section
@@ -130,7 +131,8 @@ async def _read_stored_parts(request: web.Request, cluster: ClusterReader) -> St
     )
 
     outages = await visible.outages.find(OutageFilter([cluster.name], since=now - RECENT_EVENTS_PERIOD_MS), MAX_LINES)
-    server_changes = await visible.unfiltered.server_states.between(cluster.name, now - RECENT_EVENTS_PERIOD_MS, now)
+    newest = await visible.unfiltered.server_states.newest_between(cluster.name, now - RECENT_EVENTS_PERIOD_MS, now)
+    server_changes = newest.changes
     return StoredParts(
         availability=drop_redundant_windows(availability),
         lanes=lanes,
@@ -151,7 +153,7 @@ def _build_placeholders(request: web.Request, cluster: ClusterReader) -> StoredP
         servers,
         session_states=(),
         events=(),
-        server_changes=(),
+        server_changes=NewestChanges(),
         since=period.since(now),
         until=now,
         live_span_ms=period.live,

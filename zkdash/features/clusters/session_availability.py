@@ -41,6 +41,8 @@ class SessionAvailability:
     lost_ms: int
     unknown_ms: int
     interruptions: tuple[Interruption, ...]
+    unlisted_count: int = 0
+    """How many further interruptions there were in periods of flapping."""
 
     @property
     def ratio(self) -> float | None:
@@ -58,14 +60,22 @@ def compute_session_availability(
     (the session timeout), it's unknown time, like time that the lane doesn't cover.
     """
     ms_by_state = dict.fromkeys(State, 0)
+    unlisted_count = 0
     for segment in _mark_startups_unknown(lane, startup_grace_ms):
         if segment.state is None or segment.end <= since:
             continue
-        start = max(segment.start, since)
-        ms_by_state[segment.state] += max(min(segment.end, until) - start, 0)
+        length_ms = max(min(segment.end, until) - max(segment.start, since), 0)
+        if segment.flapping is None:
+            ms_by_state[segment.state] += length_ms
+            continue
+        unlisted_count += segment.flapping.interruption_count
+        for state, state_ms in segment.flapping.split_ms(length_ms).items():
+            ms_by_state[state] += state_ms
 
     interruptions = [
-        _clip_interruption(interruption, since, until) for interruption in _find_interruptions(lane, startup_grace_ms)
+        _clip_interruption(interruption, since, until)
+        for interruption in _find_interruptions(lane, startup_grace_ms)
+        if interruption.end > since
     ]
     return SessionAvailability(
         since=since,
@@ -77,6 +87,7 @@ def compute_session_availability(
         interruptions=tuple(
             interruption for interruption in reversed(interruptions) if interruption.start < interruption.end
         ),
+        unlisted_count=unlisted_count,
     )
 
 
@@ -88,16 +99,17 @@ def _find_interruptions(lane: Sequence[LaneSegment], startup_grace_ms: int) -> l
     interruptions: list[Interruption] = []
     ongoing: Interruption | None = None
     for segment in _mark_startups_unknown(lane, startup_grace_ms):
-        if segment.state in (State.SUSPENDED, State.LOST):
+        if segment.state is State.CONNECTED or segment.flapping is not None:  # which begins with a connection
+            if ongoing is not None:
+                saw_recovery = ongoing.end == segment.start
+                interruptions.append(replace(ongoing, ended=saw_recovery))
+            ongoing = None
+        elif segment.state is not None:
             is_lost = segment.state is State.LOST
             if ongoing is None:
                 ongoing = Interruption(segment.start, segment.end, lost=is_lost, ended=False, event_id=segment.event_id)
             else:
                 ongoing = replace(ongoing, end=segment.end, lost=ongoing.lost or is_lost)
-        elif segment.state is State.CONNECTED and ongoing is not None:
-            saw_recovery = ongoing.end == segment.start
-            interruptions.append(replace(ongoing, ended=saw_recovery))
-            ongoing = None
 
     if ongoing is not None:
         interruptions.append(ongoing)
@@ -118,4 +130,6 @@ def _mark_startups_unknown(lane: Sequence[LaneSegment], startup_grace_ms: int) -
 
 
 def _clip_interruption(interruption: Interruption, since: int, until: int) -> Interruption:
+    if since <= interruption.start and interruption.end <= until:
+        return interruption
     return replace(interruption, start=max(interruption.start, since), end=min(interruption.end, until))

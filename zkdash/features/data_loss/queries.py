@@ -23,7 +23,9 @@ async def read_last_positions(connection: Connection) -> dict[str, dict[str, Pos
     last_served_at = select(func.max(history.at)).where(
         history.server_id == probed_servers.c.id, history.zxid.is_not(None), history.role.in_(serving_roles)
     )
-    last_served_by_server = select(probed_servers, last_served_at.scalar_subquery().label("at")).subquery()
+    # Without MATERIALIZED, SQLite would look for the last time again for each sample.
+    select_last_served = select(probed_servers, last_served_at.scalar_subquery().label("at"))
+    last_served_by_server = select_last_served.cte().prefix_with("MATERIALIZED")
     query = (
         select(
             last_served_by_server.c.cluster,

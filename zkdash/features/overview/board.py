@@ -17,8 +17,9 @@ from zkdash.apps.topics import APPLICATIONS_CHANGED
 from zkdash.common.bus import Subscriber, Topic
 from zkdash.common.clock import now_ms
 from zkdash.common.log import get_logger
+from zkdash.common.priority import in_slices
 from zkdash.common.spans import MINUTE_MS
-from zkdash.common.tasks import Version, Work, for_each_yielding
+from zkdash.common.tasks import Version, Work
 from zkdash.config.releases import Releases
 from zkdash.ensemble.topics import OFFLINE_CHANGED, SERVERS_SAMPLED, VERDICT_CHANGED
 from zkdash.features.overview.cards import (
@@ -178,8 +179,8 @@ class Board(SitePart):
 
     async def render_uncached_rows(self, viewer: Permissions, order: SortOrder = DEFAULT_ORDER) -> None:
         """Render all missing rows, a few at a time."""
-        names = self._cards.list_unrendered_names(viewer, order)
-        await for_each_yielding(names, lambda name: self._cards.render_row_into_cache(name, viewer, order))
+        async for name in in_slices(self._cards.list_unrendered_names(viewer, order)):
+            self._cards.render_row_into_cache(name, viewer, order)
 
     def get_visible_names(self, viewer: Permissions) -> Collection[str]:
         """Return the names of visible clusters, in the order of the configuration."""
@@ -547,7 +548,8 @@ class Board(SitePart):
         """Forget every row once a minute, because lanes and numbers change without a message."""
         while True:
             await asyncio.sleep(ROW_MAX_AGE_S)
-            await for_each_yielding(list(self._cards), self._record_numbers_and_refresh)
+            async for name in in_slices(list(self._cards)):
+                self._record_numbers_and_refresh(name)
 
     def _record_numbers_and_refresh(self, name: str) -> None:
         self._cards.record_minute_numbers(name)

@@ -16,6 +16,7 @@ from zkdash.access.permissions import OPERATOR_OF_ALL, Permissions
 from zkdash.alerts.wording import describe_observation
 from zkdash.apps.application import ApplicationStatus, keep_with_problems
 from zkdash.common.clock import now_ms
+from zkdash.common.priority import in_slices
 from zkdash.common.spans import DAY_MS
 from zkdash.common.words import count
 from zkdash.config.releases import Releases
@@ -205,7 +206,7 @@ class Cards(dict[str, Card]):
 
     async def read_outage_impacts(self, names: Iterable[str]) -> None:
         """Read what these clusters had before they were lost. Raises StoreUnavailable."""
-        for name in names:
+        async for name in in_slices(names):
             card = self.get(name)
             if card is None or not card.condition.is_lost:
                 self.outage_impacts.pop(name, None)
@@ -277,14 +278,16 @@ class Cards(dict[str, Card]):
         if viewer.team_view is not None:
             return viewer  # it has URLs of its own
 
-        names_on_ensemble = {name, *self._dashboard.clusters.on_same_ensemble(name)}
-        full_access_by_cluster = self._get_full_access_by_cluster(viewer)
-        fully_visible_names = frozenset(filter(full_access_by_cluster.get, names_on_ensemble))
+        names_on_ensemble = self._list_names_on_ensemble(name)
+        fully_visible_names = _keep_fully_visible(viewer, names_on_ensemble)
 
         alerts = self._alerts.get(name)
-        if fully_visible_names != names_on_ensemble and (alerts.groups or alerts.is_silenced):
+        if len(fully_visible_names) < len(names_on_ensemble) and (alerts.groups or alerts.is_silenced):
             return viewer  # incidents and silences may name paths, so the exact permissions matter
         return _build_permissions_for(fully_visible_names)
+
+    def _list_names_on_ensemble(self, name: str) -> tuple[str, ...]:
+        return tuple(self._dashboard.clusters.on_same_ensemble(name)) or (name,)
 
     def get_cell(self, name: str, grouping: Grouping) -> Markup:
         """Return a cluster's cell in a group, which leaves out the group's part of the label."""
@@ -351,7 +354,7 @@ class Cards(dict[str, Card]):
             alerts=self._get_redacted_alerts(name, viewer),
             marks=server_marks,
             numbers=meter.numbers,
-            sees_clients=Reader(self._dashboard, viewer).sees_clients(name),
+            sees_clients=_sees_clients(viewer, self._list_names_on_ensemble(name)),
             upgrade_advice=self._find_upgrade_advice(meter.numbers.versions),
             requests_svg_path=to_trend_path(request_rates),
             lane=self._render_lane(card.cluster, now_ms()),
@@ -618,6 +621,17 @@ class Cards(dict[str, Card]):
             connection_count=self._count_connections_before_outage(group),
             lane=self._render_lane(group[0].cluster, now_ms()),
         )
+
+
+# Each of an ensemble's paths asks these about all the others.
+
+
+@lru_cache(maxsize=4096)
+def _keep_fully_visible(viewer: Permissions, clusters: tuple[str, ...]) -> frozenset[str]:
+    return frozenset(filter(viewer.sees_whole, clusters))
+
+
+_sees_clients = lru_cache(maxsize=4096)(Permissions.sees_clients)
 
 
 @lru_cache(maxsize=4096)

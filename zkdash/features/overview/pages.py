@@ -78,16 +78,13 @@ class PageCache:
         self._cache_generation: object = None
         self._pages: dict[PageKey, bytes] = {}
 
-    def get_or_render(self, board: Board, key: PageKey, render_body: Callable[[], bytes]) -> bytes:
-        """Return the cached page if it's at most `PAGE_TTL_S` old and the board hasn't changed; otherwise render it."""
+    def get_current_pages(self, board: Board) -> dict[PageKey, bytes]:
+        """Return the pages that are at most `PAGE_TTL_S` old, if the board hasn't changed since."""
         generation = (board.change_counter.number, time.monotonic() // PAGE_TTL_S)
         if generation != self._cache_generation:
             self._cache_generation = generation
             self._pages = {}
-
-        if key not in self._pages:
-            self._pages[key] = render_body()
-        return self._pages[key]
+        return self._pages
 
 
 async def show_overview(request: web.Request) -> web.Response:
@@ -95,17 +92,17 @@ async def show_overview(request: web.Request) -> web.Response:
     viewer = get_permissions_key(request)
     board = request.app[BOARD]
     order = _read_order(request)
-    await board.render_uncached_rows(viewer, order)
-
     _redirect_if_needed(request, viewer)
     if request.query.get("view") == "wall" and not is_for_share_link(request):  # its snapshot is the overview
+        await board.render_uncached_rows(viewer, order)
         return _render_wall(request, viewer)
 
     grouping, state = _read_grouping_and_state(request)
     is_cacheable = not (request.query or is_partial(request) or read_flash_message(request))
     if is_cacheable:
-        return _respond_from_cache(request, viewer, grouping)
+        return await _respond_from_cache(request, viewer, grouping)
 
+    await board.render_uncached_rows(viewer, order)
     variables = _build_template_variables(
         request, viewer, grouping, filter_text=request.query.get("q", ""), state_filter=state, order=order
     )
@@ -171,7 +168,7 @@ def _read_grouping_and_state(request: web.Request) -> tuple[Grouping | None, str
     return grouping, state
 
 
-def _respond_from_cache(request: web.Request, viewer: Permissions, grouping: Grouping | None) -> web.Response:
+async def _respond_from_cache(request: web.Request, viewer: Permissions, grouping: Grouping | None) -> web.Response:
     encoding = choose_encoding(request)
     key = PageKey(
         viewer=viewer,
@@ -183,11 +180,13 @@ def _respond_from_cache(request: web.Request, viewer: Permissions, grouping: Gro
         encoding=encoding,
     )
 
-    def render_body() -> bytes:
+    board, cache = request.app[BOARD], request.app[PAGE_CACHE]
+    body = cache.get_current_pages(board).get(key)
+    if body is None:
+        await board.render_uncached_rows(viewer)
         html = render_page(request, "overview/page.html", **_build_template_variables(request, viewer, grouping))
-        return compress(html.encode(), encoding)
+        body = cache.get_current_pages(board)[key] = compress(html.encode(), encoding)
 
-    body = request.app[PAGE_CACHE].get_or_render(request.app[BOARD], key, render_body)
     headers = {"Vary": "HX-Request, Accept-Encoding, Cookie"}
     if encoding:
         headers["Content-Encoding"] = encoding

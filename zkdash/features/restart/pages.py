@@ -31,7 +31,7 @@ async def show_restart(request: web.Request) -> web.Response:
     cluster = require_cluster(request)
     visible = visible_to(request)
 
-    silences = await visible.alerts.silences()
+    silences = await visible.alerts.find_silences_not_over(now_ms())
     silence = next((silence for silence in silences if is_for_restart(silence, cluster.name)), None)
     began_at = now_ms() if silence is None else silence.starts_at
 

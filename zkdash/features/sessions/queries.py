@@ -52,7 +52,9 @@ async def find_losses(
 ) -> list[Row]:
     """Return the losses in [since, until) (UTC ms), newest first, optionally only those of a client."""
     # `first` and `last` are when the first and the last session of a loss expired.
-    conditions = [losses.c.cluster.in_(clusters), losses.c.last >= since]
+    conditions: list[sa.ColumnElement[bool]] = [losses.c.cluster.in_(clusters)]
+    if since:
+        conditions.append(losses.c.last >= since)
     if client:
         conditions.append(_has_client(client))
     if until is not None:
@@ -61,7 +63,13 @@ async def find_losses(
         conditions.append(losses.c.id < before_id)
     if kinds is not None:
         conditions.append(losses.c.kind.in_(kinds))
-    return await fetch(connection, select(losses).where(*conditions).order_by(losses.c.id.desc()).limit(limit))
+    order = losses.c.id + 0 if since else losses.c.id  # `+ 0` keeps the database from searching all losses by id
+    return await fetch(connection, select(losses).where(*conditions).order_by(order.desc()).limit(limit))
+
+
+async def find_time_of_last_loss(connection: Connection, cluster: str) -> int | None:
+    last_at: int | None = await connection.scalar(select(func.max(losses.c.last)).where(losses.c.cluster == cluster))
+    return last_at
 
 
 async def find_clusters_of_client(connection: Connection, client: str) -> set[str]:

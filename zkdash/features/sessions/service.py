@@ -8,6 +8,7 @@ import time
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 import orjson
@@ -15,6 +16,7 @@ import orjson
 from zkdash.common.bus import HOUSEKEEPING, TICK, Bus, Subscriber
 from zkdash.common.clock import format_duration
 from zkdash.common.log import get_logger
+from zkdash.common.priority import TimeSlicedQueue
 from zkdash.common.sentences import Phrase, Text, to_phrases
 from zkdash.common.services import Service
 from zkdash.common.spans import MINUTE_MS
@@ -390,6 +392,7 @@ class SessionService(Service):
         self._store = store
         self._ensemble_by_cluster: dict[str, TrackedEnsemble] = {}
         self._tick_count = 0
+        self._work_queue = TimeSlicedQueue()
         self._poll_lock = asyncio.Lock()
 
     def subscribers(self) -> Iterable[Subscriber]:
@@ -656,18 +659,26 @@ class SessionService(Service):
     # Causes
 
     def _on_tick(self, _message: str) -> None:
-        now = self._now_ms()
         self._tick_count += 1
-        for cluster, ensemble in self._ensemble_by_cluster.items():
-            ensemble.forget_losses_before_rule_window(now)
-            self._update_from_latest_samples(ensemble, now)
+        evaluates_rules = self._tick_count % TICKS_PER_EVALUATION == 0
+        for cluster in self._ensemble_by_cluster:
+            self._work_queue.do(partial(self._update_ensemble, cluster, evaluates_rules=evaluates_rules))
 
-            is_explaining = len(ensemble.tasks) != 1  # the task that polls is always there
-            is_pause_over = time.monotonic() >= ensemble.next_explanation_allowed_at
-            if ensemble.needs_explaining(now) and is_pause_over and not is_explaining:
-                add_task(ensemble.tasks, self._explain_store_and_announce(ensemble, now))
-            if self._tick_count % TICKS_PER_EVALUATION == 0:
-                self._rules.evaluate(cluster, self._count_clients(ensemble, now))
+    def _update_ensemble(self, cluster: str, *, evaluates_rules: bool) -> None:
+        ensemble = self._ensemble_by_cluster.get(cluster)
+        if ensemble is None:
+            return  # it was removed while this was waiting
+
+        now = self._now_ms()
+        ensemble.forget_losses_before_rule_window(now)
+        self._update_from_latest_samples(ensemble, now)
+
+        is_explaining = len(ensemble.tasks) != 1  # the task that polls is always there
+        is_pause_over = time.monotonic() >= ensemble.next_explanation_allowed_at
+        if ensemble.needs_explaining(now) and is_pause_over and not is_explaining:
+            add_task(ensemble.tasks, self._explain_store_and_announce(ensemble, now))
+        if evaluates_rules:
+            self._rules.evaluate(cluster, self._count_clients(ensemble, now))
 
     def _update_from_latest_samples(self, ensemble: TrackedEnsemble, now: int) -> None:
         full_samples: Collection[Sample] = ()
@@ -722,8 +733,12 @@ class SessionService(Service):
         ensemble.last_explained_at = now
 
     async def _read_stored_losses(self, cluster: str) -> LossRowsById:
-        """Return the latest losses."""
-        rows = await self._store.read(queries.find_losses, [cluster], limit=MAX_LOADED_LOSSES)
+        """Return the losses that an earlier process may still have had in memory."""
+        newest_at = await self._store.read(queries.find_time_of_last_loss, cluster)
+        if newest_at is None:
+            return {}
+        since = min(newest_at, self._now_ms()) - 2 * SESSION_RETENTION_MS
+        rows = await self._store.read(queries.find_losses, [cluster], since=since, limit=MAX_LOADED_LOSSES)
         return {row["id"]: dict(row) for row in rows}
 
     async def _gather_facts(self, ensemble: TrackedEnsemble, now: int) -> LossFacts:

@@ -7,7 +7,7 @@ An outage without alerts is an entry of its own.
 
 from __future__ import annotations
 
-import asyncio
+from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import chain
@@ -15,6 +15,7 @@ from itertools import chain
 from zkdash.alerts.causes import JOIN_WINDOW_MS, group_by_cause
 from zkdash.alerts.incidents import ClusterLookup, Incident
 from zkdash.alerts.queries import PublicNote
+from zkdash.common.priority import in_slices
 from zkdash.config.web import StatusConfig
 from zkdash.features.sharing.status_records import read_status_records
 from zkdash.rules.catalog import get_impact, is_about_data
@@ -41,7 +42,7 @@ class Trouble:
 
     @property
     def outage_count(self) -> int:
-        return len(self.outages)
+        return sum(outage.count for outage in self.outages)
 
     @property
     def is_end_unknown(self) -> bool:
@@ -104,7 +105,7 @@ async def read_public_incidents(
     recent = {(alert.id, alert.cluster) for alert in records.recent_alerts}
 
     entries = []
-    for group in group_by_cause(alerts, ClusterLookup()):
+    async for group in in_slices(group_by_cause(alerts, ClusterLookup())):
         oldest = min(group.incidents, key=lambda alert: alert.id)
         notes = chain.from_iterable(notes_by_id[alert.id] for alert in group.incidents)
         entry = PublicIncident(
@@ -120,11 +121,12 @@ async def read_public_incidents(
         is_recent = any((alert.id, alert.cluster) in recent for alert in group.incidents)
         if entry.is_major or (is_recent and entry.trouble is not None):
             entries.append(entry)
-        await asyncio.sleep(0)  # there may be hundreds
 
-    listed = {outage.id for entry in entries for outage in entry.outages}
+    listed_by_cluster: dict[str, list[Outage]] = defaultdict(list)
+    for entry in entries:
+        listed_by_cluster[entry.cluster] += entry.outages
     for outage in records.outages:
-        if outage.id not in listed:
+        if not any(listed.stands_for(outage) for listed in listed_by_cluster[outage.cluster]):
             entries.append(_build_entry_without_alerts(outage, label_by_cluster[outage.cluster], now))
     return tuple(sorted(entries, key=lambda entry: (entry.is_ongoing, entry.opened_at), reverse=True))
 

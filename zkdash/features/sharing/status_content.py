@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 
 from zkdash.access.permissions import Permissions
 from zkdash.common.clock import now_ms
+from zkdash.common.priority import in_slices
 from zkdash.config.web import StatusConfig
 from zkdash.features.sharing.public_incidents import PublicIncident, read_public_incidents
 from zkdash.features.sharing.status_days import DAYS, DAYS_ON_PHONES, DayRun, build_day_runs, find_first_day
@@ -110,8 +110,8 @@ class StatusPage:
     @property
     def unlisted_outage_count(self) -> int:
         """The number of outages that are in the bars, but too many for the lists."""
-        listed = {outage.id for incident in self.incidents for outage in incident.outages}
-        return max(sum(service.uptime.outage_count for service in self.services) - len(listed), 0)
+        listed = {outage.id: outage.count for incident in self.incidents for outage in incident.outages}
+        return max(sum(service.uptime.outage_count for service in self.services) - sum(listed.values()), 0)
 
 
 async def build_status_page(dashboard: Dashboard, config: StatusConfig, permissions: Permissions | None) -> StatusPage:
@@ -129,7 +129,7 @@ async def build_status_page(dashboard: Dashboard, config: StatusConfig, permissi
     incidents = await read_public_incidents(dashboard, config, label_by_cluster, since=since, now=now)
 
     services = []
-    for name, label in label_by_cluster.items():
+    async for name, label in in_slices(label_by_cluster.items()):
         history = histories[name]
         service = Service(
             name=name,
@@ -140,7 +140,6 @@ async def build_status_page(dashboard: Dashboard, config: StatusConfig, permissi
             uptime_on_phones=history.compute_uptime(find_first_day(now, DAYS_ON_PHONES), now),
         )
         services.append(service)
-        await asyncio.sleep(0)  # a page may have hundreds of clusters
 
     return StatusPage(
         config=config,

@@ -10,19 +10,23 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import islice
 
-from zkdash.alerts.causes import JOIN_WINDOW_MS
+from zkdash.alerts.causes import JOIN_WINDOW_MS, get_cause_name
 from zkdash.alerts.incidents import ClusterLookup, Incident
 from zkdash.common.spans import HOUR_MS
-from zkdash.status.outages import Outage
+from zkdash.status.outages import Outage, RepeatedOutage
 from zkdash.status.uptime import Period, merge_periods
 from zkdash.store.incidents import IncidentFilter
 from zkdash.store.outages import OutageFilter
 from zkdash.store.periods import ClusterPeriod
+from zkdash.timeline.wording import is_momentary
 from zkdash.web.core import Dashboard
 
 MAX_OUTAGES = 100
 """In addition to one for each service."""
 MAX_RECENT_ALERTS = 100
+MIN_FLAPPING_MS = HOUR_MS
+MAX_REPEATED_OUTAGES = 100
+"""Each is a condition of one query, whose size is limited. The outages of further ones are read one by one."""
 LEAD_UP_MS = HOUR_MS
 """How long before an outage its first alert is looked for, which gives the entry its id."""
 
@@ -39,13 +43,15 @@ class StatusRecords:
     """Further alerts, which may have the ids and the notes of the outages."""
     recorded_cluster_by_alert_id: Mapping[int, str]
     records_by_cluster: Mapping[str, Sequence[Outage]]
-    """The records of all kinds from the time of any of these alerts."""
+    """The outages and own faults from the time of any of these alerts."""
 
 
 async def read_status_records(dashboard: Dashboard, clusters: tuple[str, ...], since: int, now: int) -> StatusRecords:
     """Return what happened to these clusters since a time (UTC ms). Raises StoreUnavailable."""
     limit = MAX_OUTAGES + len(clusters)
-    outages = await dashboard.outages.find_latest_in_turns(OutageFilter(clusters, since=since), limit)
+    filters = OutageFilter(clusters, since=since)
+    counts = await dashboard.outages.count(filters)
+    outages = await dashboard.outages.find_latest_in_turns(filters, counts, limit)
 
     recent = await dashboard.alerts.incidents(IncidentFilter(clusters=clusters, since=since), MAX_RECENT_ALERTS)
     near = await dashboard.alerts.find_incidents_during(clusters, _list_outage_periods(dashboard, outages, now))
@@ -58,12 +64,15 @@ async def read_status_records(dashboard: Dashboard, clusters: tuple[str, ...], s
         if (alert.id, alert.cluster) not in copied
     ]
 
+    alerts = recent_copies + near_copies
+    alerts_of_busy_clusters = [alert for alert in alerts if counts.get(alert.cluster, 0) > MAX_OUTAGES]
+    repeats = await _sum_up_flapping(dashboard, alerts_of_busy_clusters, now)
     return StatusRecords(
         outages=outages,
         recent_alerts=recent_copies,
         alerts_near_outages=near_copies,
         recorded_cluster_by_alert_id={alert.id: alert.cluster for alert in (*recent, *near)},
-        records_by_cluster=await _read_records_during(dashboard, recent_copies + near_copies, now),
+        records_by_cluster=await _read_records_during(dashboard, alerts, repeats, now),
     )
 
 
@@ -90,7 +99,26 @@ def _copy_for_services(
         yield from (replace(alert, cluster=name) for name in lookup.affected_clusters(alert) if name in clusters)
 
 
-async def _read_records_during(dashboard: Dashboard, alerts: Iterable[Incident], now: int) -> dict[str, list[Outage]]:
+async def _sum_up_flapping(dashboard: Dashboard, alerts: Iterable[Incident], now: int) -> list[RepeatedOutage]:
+    """Return the outages of alerts that have very many. Alerts with one cause that overlap are one entry."""
+    periods_by_cause = defaultdict(list)
+    for alert in alerts:
+        if alert.has_impact and not is_momentary(alert.rule):
+            cause = (alert.cluster, get_cause_name(alert.rule, alert.subject))
+            periods_by_cause[cause].append(Period(alert.opened_at, alert.resolved_at or now))
+
+    repeats = []
+    for (cluster, cause_name), periods in periods_by_cause.items():
+        long_periods = [period for period in merge_periods(periods) if period.end - period.start > MIN_FLAPPING_MS]
+        for period in long_periods:
+            candidates = await dashboard.outages.sum_up_repeats(ClusterPeriod(cluster, period.start, period.end))
+            repeats += [each for each in candidates if each.cause_name == cause_name and each.count > MAX_OUTAGES]
+    return repeats[:MAX_REPEATED_OUTAGES]
+
+
+async def _read_records_during(
+    dashboard: Dashboard, alerts: Iterable[Incident], repeats: Sequence[RepeatedOutage], now: int
+) -> dict[str, list[Outage]]:
     periods_by_cluster = defaultdict(list)
     for alert in alerts:
         period = Period(alert.began_at - JOIN_WINDOW_MS, (alert.resolved_at or now) + JOIN_WINDOW_MS)
@@ -101,6 +129,6 @@ async def _read_records_during(dashboard: Dashboard, alerts: Iterable[Incident],
         periods += [ClusterPeriod(cluster, period.start, period.end) for period in merge_periods(cluster_periods)]
 
     records_by_cluster: dict[str, list[Outage]] = {cluster: [] for cluster in periods_by_cluster}
-    for record in await dashboard.outages.find_during(periods):
+    for record in (*repeats, *await dashboard.outages.find_during(periods, repeats)):
         records_by_cluster[record.cluster].append(record)
     return records_by_cluster

@@ -38,18 +38,14 @@ class ClusterLane:
         return self.current_state in TROUBLE_STATES
 
     @property
-    def down_spans(self) -> list[LaneSpan]:
-        return [span for span in self.spans if span.state in TROUBLE_STATES]
-
-    @property
     def is_uneventful(self) -> bool:
-        if self.is_down_now or self.down_spans or self.record_counts.total():
+        if self.is_down_now or self.record_counts.total() or any(span.state in TROUBLE_STATES for span in self.spans):
             return False
         return all(incident.severity is not Severity.CRITICAL for incident in self.incidents)
 
     @property
     def down_ms(self) -> int:
-        return sum(span.end - span.start for span in self.down_spans)
+        return sum(span.down_ms for span in self.spans)
 
     @property
     def watched_ms(self) -> int:

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
+from zkdash.common.priority import give_way
 from zkdash.common.spans import HOUR_MS
 from zkdash.common.words import count
 from zkdash.features.clusters.sequence import EventLine
@@ -18,6 +19,8 @@ from zkdash.web.core.visibility import Visible
 
 OUTAGES_PER_PAGE = 30
 MAX_RECORDS_PER_KIND = 3_000
+MAX_RECORDS_OF_FLAPPING = 500
+"""Clusters with more records of a kind share this limit, so that they don't displace the other clusters."""
 REPEAT_WINDOWS_PER_PERIOD = 24
 """Outages count as repeats if they are closer together than this part of the shown period."""
 
@@ -60,24 +63,25 @@ async def read_outages_of_period(
     """Return the records that overlap a period (UTC ms). Raises StoreUnavailable."""
     records = []
     counts = {}
+    cut_ids: set[int] = set()
     for kind in OutageKind:  # each has its own limit, so that disconnects don't displace outages
         filters = OutageFilter(clusters, since=since, until=until, kinds=(kind,))
-        newest = await visible.outages.find(filters, MAX_RECORDS_PER_KIND)
+        counts[kind] = Counter(await visible.outages.count(filters))
+        newest = await _read_newest(visible, filters, counts[kind])
         records += newest
-        if len(newest) < MAX_RECORDS_PER_KIND:
-            counts[kind] = Counter(record.cluster for record in newest)
-        else:
-            counts[kind] = Counter(await visible.outages.count(filters))
+        cut_ids |= _find_where_cut(newest, counts[kind])
 
     records_by_cluster: dict[str, list[Outage]] = {}
     for record in records:
         records_by_cluster.setdefault(record.cluster, []).append(record)
 
+    await give_way()
     rows = group_into_rows(
         records,
         {name: visible.clusters.label(name) for name in records_by_cluster},
         cluster_count=len(visible.clusters.names()),
         repeats_within_ms=min((until - since) // REPEAT_WINDOWS_PER_PERIOD, HOUR_MS) if len(clusters) > 1 else 0,
+        cut_ids=cut_ids,
     )
     return OutagesOfPeriod(
         records_by_cluster=records_by_cluster,
@@ -86,6 +90,24 @@ async def read_outages_of_period(
         is_truncated=sum(counts[kind].total() for kind in OutageKind) > len(records),
         is_incomplete=visible.outages.is_incomplete,
     )
+
+
+async def _read_newest(visible: Visible, filters: OutageFilter, count_by_cluster: Mapping[str, int]) -> list[Outage]:
+    flapping = {cluster for cluster, number in count_by_cluster.items() if number > MAX_RECORDS_OF_FLAPPING}
+    calm = count_by_cluster.keys() - flapping
+
+    records = []
+    for clusters, limit in ((calm, MAX_RECORDS_PER_KIND), (flapping, MAX_RECORDS_OF_FLAPPING)):
+        if clusters:
+            records += await visible.outages.find(replace(filters, clusters=clusters), limit)
+    return records
+
+
+def _find_where_cut(newest_first: Sequence[Outage], count_by_cluster: Mapping[str, int]) -> set[int]:
+    """Return the id of the oldest record of each cluster that has older ones which weren't read."""
+    read_counts = Counter(record.cluster for record in newest_first)
+    oldest_ids = {record.cluster: record.id for record in newest_first}
+    return {oldest_ids[cluster] for cluster, number in read_counts.items() if number < count_by_cluster[cluster]}
 
 
 async def read_page(visible: Visible, rows: Sequence[OutageRow], address: TimelineAddress, now: int) -> OutageList:

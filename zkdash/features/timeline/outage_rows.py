@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from zkdash.common.clock import format_duration
@@ -29,6 +29,8 @@ class OutageRow:
 
     outages: tuple[Outage, ...]
     label_by_cluster: Mapping[str, str]
+    may_lack_older: bool = False
+    """Whether its cluster has older records that weren't read."""
 
     @property
     def first(self) -> Outage:
@@ -78,6 +80,8 @@ class OutageRow:
     @property
     def title(self) -> str:
         """What is true of all its records: "No writes", "4 disconnects"."""
+        if self.is_repeated and self.may_lack_older:
+            return f"At least {count(len(self.outages), self.noun)}"
         if self.is_repeated or any(outage.title != self.first.title for outage in self.outages):
             return count(len(self.outages), self.noun)
         return self.first.title
@@ -110,7 +114,7 @@ class OutageRow:
         may_be_longer = any(outage.is_unwatched for outage in self.outages)
         if self.is_repeated:
             total = format_duration(sum(durations_ms))
-            return f"at least {total} in all" if may_be_longer else f"{total} in all"
+            return f"at least {total} in all" if may_be_longer or self.may_lack_older else f"{total} in all"
 
         shortest = format_duration(min(durations_ms))
         longest = format_duration(max(durations_ms))
@@ -130,11 +134,17 @@ class OutageRow:
 
 
 def group_into_rows(
-    outages: Iterable[Outage], label_by_cluster: Mapping[str, str], *, cluster_count: int, repeats_within_ms: int
+    outages: Iterable[Outage],
+    label_by_cluster: Mapping[str, str],
+    *,
+    cluster_count: int,
+    repeats_within_ms: int,
+    cut_ids: Collection[int] = (),
 ) -> list[OutageRow]:
     """Group the records of so many clusters, newest first.
 
     Those of one cluster that follow each other within `repeats_within_ms` are one row.
+    The records before those with `cut_ids` are missing.
     """
     similar_outages: dict[tuple[OutageKind, bool], list[Outage]] = {}
     for outage in sorted(outages, key=lambda outage: (outage.started_at, outage.id)):
@@ -151,7 +161,7 @@ def group_into_rows(
         for singles in singles_by_cluster.values():
             groups += _fold_repeats(singles, repeats_within_ms)
 
-    rows = [OutageRow(tuple(group), label_by_cluster) for group in groups]
+    rows = [OutageRow(tuple(group), label_by_cluster, may_lack_older=group[0].id in cut_ids) for group in groups]
     return sorted(rows, key=lambda row: (row.first.event_id, row.id), reverse=True)
 
 

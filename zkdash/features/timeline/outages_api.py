@@ -91,7 +91,7 @@ async def list_outages(request: web.Request) -> Outages:
         raise web.HTTPBadRequest(text="The parameter since must not be after until.")
 
     visible = visible_to(request)
-    outages = await visible.outages.find(filters, read_limit(query))
+    outages = await visible.outages.find_page(filters, read_limit(query))
     return Outages(incomplete=visible.outages.is_incomplete, outages=[_to_json(outage) for outage in outages])
 
 

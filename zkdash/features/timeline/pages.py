@@ -41,7 +41,7 @@ async def show_timeline(request: web.Request) -> web.Response:
         states=list(State),
         content=content,
         lacks_recent_events=visible.events.lacks_recent,
-        lanes=views.render_lanes(content),
+        lanes=await views.render_lanes(content),
         is_shared=is_for_share_link(request),
         watched=set(watched_names),
         max_steps=MAX_STEPS_SHOWN,

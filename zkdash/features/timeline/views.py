@@ -14,6 +14,7 @@ from zkdash.alerts.incidents import Incident
 from zkdash.alerts.topics import DELIVERY_CHANGED, INCIDENT_CHANGED
 from zkdash.common.bus import Subscriber
 from zkdash.common.clock import now_ms
+from zkdash.common.priority import in_slices
 from zkdash.common.spans import HOUR_MS, MINUTE_MS
 from zkdash.features.recorder.service import RecorderService
 from zkdash.features.timeline.address import TimelineAddress, View
@@ -219,14 +220,14 @@ class TimelineViews(SitePart):
         # Some events are recorded later than they happened, such as lost sessions.
         page_of_events.sort(key=lambda event: (event.at, event.id), reverse=True)
         row_by_event_id = {}
-        for event in page_of_events:
+        async for event in in_slices(page_of_events):
             label = visible.clusters.label(event.cluster)
             row_by_event_id[event.id] = self._render_event_row(event, label, incident_id_by_event.get(event.id))
         return replace(view, rows=row_by_event_id, has_older_events=len(events) > EVENTS_PER_PAGE)
 
     # Lanes
 
-    def render_lanes(self, view: TimelineView) -> RenderedLanes:
+    async def render_lanes(self, view: TimelineView) -> RenderedLanes:
         """Render the lanes of a view. Clusters that the URL names are never folded."""
         filters = view.address.filters
         now = now_ms()
@@ -234,7 +235,7 @@ class TimelineViews(SitePart):
         if filters.live:  # monitoring may have begun later
             since = lanes.find_axis_start(view.segments.values(), since, until)
 
-        lanes_by_cluster = self._make_cluster_lanes(view, now)
+        lanes_by_cluster = await self._make_cluster_lanes(view, now)
         if filters.clusters:
             groups = [to_own_group(lane) for lane in lanes_by_cluster.values()]
         else:
@@ -243,10 +244,10 @@ class TimelineViews(SitePart):
 
         render_lane = partial(self._render_lane, filters=filters, since=since, now=now)
         markup = {}
-        for name, lane in lanes_by_cluster.items():
+        async for name, lane in in_slices(lanes_by_cluster.items()):
             markup[name] = render_lane(name=name, title=name, spans=lane.spans, incidents=lane.incidents)
         folds = {}
-        for group in groups:
+        async for group in in_slices(groups):
             if group.title:
                 spans = lanes.merge_lanes(lane.spans for lane in group.lanes)
                 folds[group.key] = render_lane(name=f"~{group.key}", title=group.title, spans=spans, incidents=())
@@ -255,13 +256,13 @@ class TimelineViews(SitePart):
         ticks = lanes.list_ticks(since, until, tick_count, extends_to_present=bool(filters.live))
         return RenderedLanes(groups=groups, markup=markup, folds=folds, ticks=ticks, since=since, until=until)
 
-    def _make_cluster_lanes(self, view: TimelineView, now: int) -> dict[str, ClusterLane]:
+    async def _make_cluster_lanes(self, view: TimelineView, now: int) -> dict[str, ClusterLane]:
         """Return the states of each cluster. If a lane extends to now, it ends in the current state."""
         visible = Visible(self._dashboard, view.permissions)
         extends_to_now = view.address.filters.end is None
 
         lanes_by_cluster = {}
-        for name in view.segments or find_matching_clusters(visible, view.address):
+        async for name in in_slices(view.segments or find_matching_clusters(visible, view.address)):
             cluster = self._dashboard.clusters.get(name) if visible.clusters.sees(name) else None
             spans = build_lane(cluster, view.segments.get(name, ()), now, to_now=extends_to_now)
             spans = lanes.overlay_outages(spans, view.period.records_by_cluster.get(name, ()))

@@ -17,8 +17,8 @@ from zkdash.common.clock import format_duration
 from zkdash.common.spans import HOUR_MS
 from zkdash.common.words import count
 from zkdash.status.outages import Outage
-from zkdash.status.uptime import Period, merge_periods, subtract_periods
-from zkdash.timeline.events import LaneSegment
+from zkdash.status.uptime import Period, PeriodIndex, merge_periods, subtract_periods
+from zkdash.timeline.events import Flapping, LaneSegment
 from zkdash.web.core.rendering import fragment
 from zkdash.web.core.urls import url_for_incident
 from zkdash.web.core.words import STATE_WORDS, display_state, format_rule_name
@@ -54,12 +54,20 @@ _SEVERITY_ORDER = {"info": 0, "warning": 1, "critical": 2}
 
 @dataclass(frozen=True, slots=True)
 class LaneSpan:
-    """A time span (UTC ms) in one state, which `state` names."""
+    """A time span (UTC ms) in one state, which `state` names. With `flapping` or `is_merged`, that's the worst one."""
 
     state: str
     start: int
     end: int
     event_id: int | None = None
+    flapping: Flapping | None = None
+    is_merged: bool = False
+
+    @property
+    def down_ms(self) -> int:
+        if self.state not in TROUBLE_STATES:
+            return 0
+        return self.end - self.start if self.flapping is None else sum(self.flapping.trouble_ms_by_state.values())
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,7 +101,7 @@ def to_spans(segments: Sequence[LaneSegment], session_timeout_ms: int) -> tuple[
         is_brief = segment.end - segment.start <= session_timeout_ms
         if segment.state is State.LOST and follows_gap and is_brief:
             state_name = "connecting"
-        spans.append(LaneSpan(state_name, segment.start, segment.end, segment.event_id))
+        spans.append(LaneSpan(state_name, segment.start, segment.end, segment.event_id, segment.flapping))
     return tuple(spans)
 
 
@@ -174,7 +182,7 @@ def _merge_into_slots(lane: Sequence[LaneSpan], since: int, until: int, drawing_
         if merged and merged[-1].state == state_name and merged[-1].end == start:
             merged[-1] = replace(merged[-1], end=start + slot_ms)
         else:
-            merged.append(LaneSpan(state_name, start, start + slot_ms))
+            merged.append(LaneSpan(state_name, start, start + slot_ms, is_merged=True))
     return [*merged, lane[-1]]
 
 
@@ -200,19 +208,26 @@ def merge_lanes(lanes: Iterable[Sequence[LaneSpan]]) -> tuple[LaneSpan, ...]:
 
 def describe_lane(lane: Sequence[LaneSpan], since: int, until: int) -> str:
     """Describe a lane for screen readers: "lost 2 min, connected 2 h 58 min"."""
-    durations_by_state: dict[str, list[int]] = {state: [] for state in DRAWING_ORDER}
+    ms_by_state = Counter[str]()
+    count_by_state = Counter[str]()
     for span in lane:
         duration_ms = min(span.end, until) - max(span.start, since)
-        if duration_ms > 0:
-            durations_by_state.setdefault(span.state, []).append(duration_ms)
+        if duration_ms <= 0:
+            continue
+        if span.flapping is None:
+            ms_by_state[span.state] += duration_ms
+            count_by_state[span.state] += 1
+            continue
+        for state, state_ms in span.flapping.split_ms(duration_ms).items():
+            ms_by_state[STATE_WORDS[state]] += state_ms
+            count_by_state[STATE_WORDS[state]] += span.flapping.count_by_state[state]
 
     phrases = []
-    for state in reversed(DRAWING_ORDER):
-        durations = durations_by_state[state]
-        if state in TROUBLE_STATES and len(durations) > 1:
-            phrases.append(f"{state} {format_duration(sum(durations))} ({len(durations)} times)")
-        elif durations:
-            phrases.append(f"{state} {format_duration(sum(durations))}")
+    for word in reversed(DRAWING_ORDER):
+        if word in TROUBLE_STATES and count_by_state[word] > 1:
+            phrases.append(f"{word} {format_duration(ms_by_state[word])} ({count_by_state[word]:,} times)")
+        elif count_by_state[word]:
+            phrases.append(f"{word} {format_duration(ms_by_state[word])}")
     return ", ".join(phrases) or "nothing recorded"
 
 
@@ -266,8 +281,23 @@ def overlay_outages(lane: Sequence[LaneSpan], records: Collection[Outage]) -> tu
         elif not record.is_disconnect:
             own_faults.append(period)
 
+    if not downtimes and not own_faults:
+        return tuple(lane)
+
+    if any(span.flapping for span in lane):
+        downtime_index, own_fault_index = PeriodIndex.of(downtimes), PeriodIndex.of(own_faults)
+        lane = [_overlay_flapping(span, downtime_index, own_fault_index) if span.flapping else span for span in lane]
     lane = _replace_states(lane, merge_periods(downtimes), old=("connected",), new="outage")
     return _replace_states(lane, subtract_periods(own_faults, downtimes), old=("suspended", "lost"), new="unknown")
+
+
+def _overlay_flapping(span: LaneSpan, downtimes: PeriodIndex, own_faults: PeriodIndex) -> LaneSpan:
+    """Such a span can't be split, because the times of its states aren't known."""
+    if downtimes.sum_ms(span.start, span.end):
+        return replace(span, state="outage") if span.state == "suspended" else span
+    if own_faults.sum_ms(span.start, span.end):
+        return LaneSpan("unknown", span.start, span.end, is_merged=True)
+    return span
 
 
 def _replace_states(
@@ -277,7 +307,7 @@ def _replace_states(
     edges = list(chain.from_iterable((period.start, period.end) for period in periods))
     spans = []
     for span in lane:
-        if span.state not in old:
+        if span.state not in old or span.flapping is not None:
             spans.append(span)
             continue
         edges_in_span = edges[bisect_right(edges, span.start) : bisect_left(edges, span.end)]

@@ -18,7 +18,7 @@ RANGES_MS = parse_spans_ms("5m", "15m", "1h", "6h", "24h", "7d")
 RANGE_WORDS = format_spans(list(RANGES_MS)[1:])
 """The ranges to choose from. The shortest is only used for a cluster that has just failed."""
 TIMELINE_RANGES_MS = RANGES_MS | parse_spans_ms("30d")
-"""States are cheap to read, so the timeline reaches further back than charts."""
+"""The timeline reaches further back than charts."""
 DEFAULT_RANGE = "1h"
 CUSTOM_RANGE = "own"
 CLUSTER_NAME = re.compile(r"[A-Za-z0-9._-]+")

@@ -18,6 +18,7 @@ from zkdash.alerts.incidents import ClusterLookup, Incident
 from zkdash.alerts.queries import DeliveryProgress, PublicNote, SilencedIncident
 from zkdash.alerts.silences import Matchers, Silence
 from zkdash.common.moments import is_moment, is_moment_without_cluster
+from zkdash.common.priority import in_slices
 from zkdash.config.alerts import AlertConfig
 from zkdash.rules.catalog import is_about_data
 from zkdash.status.model import ClusterCondition
@@ -27,6 +28,7 @@ from zkdash.status.uptime import UptimeHistory
 from zkdash.store.deliveries import DeliveryFilter, VisibleTo
 from zkdash.store.incidents import IncidentFilter
 from zkdash.store.outages import OutageFilter
+from zkdash.store.periods import ClusterPeriod
 from zkdash.timeline.events import Event, LaneSegment
 from zkdash.web.core import ZKDASH, Dashboard
 from zkdash.web.core.permissions import cluster_not_found, current_person, get_permissions, get_route
@@ -36,6 +38,8 @@ from zkdash.znodes.reader import ClusterReader
 from zkdash.zookeeper import paths
 from zkdash.zookeeper.facts import ClusterFacts
 
+MAX_SEARCHED_SILENCES = 1_000
+"""Among how many ended silences those of the visible clusters are looked for."""
 MAX_ALERTS_OF_OUTAGE = 200
 NOT_REACHED = "the receiver could not be reached"
 UNMASK_GRANT = Grant("", Role.VIEWER, unmask=True)
@@ -177,6 +181,12 @@ class VisibleOutages:
 
     async def find(self, filters: OutageFilter, limit: int) -> list[Outage]:
         return await self._unfiltered.find(self._limit_to_visible(filters), limit)
+
+    async def find_page(self, filters: OutageFilter, limit: int) -> list[Outage]:
+        return await self._unfiltered.find_page(self._limit_to_visible(filters), limit)
+
+    async def find_during(self, periods: Iterable[ClusterPeriod]) -> list[Outage]:
+        return await self._unfiltered.find_during([period for period in periods if self._clusters.sees(period.cluster)])
 
     async def count(self, filters: OutageFilter) -> dict[str, int]:
         return await self._unfiltered.count(self._limit_to_visible(filters))
@@ -437,17 +447,29 @@ class VisibleAlerts:
 
     async def silences(self) -> list[Silence]:
         """Return silences, newest first, including those that have ended."""
-        silences = [self.reader.redact_silence(silence) for silence in await self._alerts.silences()]
+        return await self._keep_visible_silences(await self._alerts.silences())
+
+    async def find_silences_not_over(self, at: int) -> list[Silence]:
+        return await self._keep_visible_silences(await self._alerts.find_silences_not_over(at))
+
+    async def find_last_ended_silences(self, now: int, limit: int) -> list[Silence]:
+        read_limit = limit if self._sees_every_cluster else MAX_SEARCHED_SILENCES
+        silences = await self._keep_visible_silences(await self._alerts.find_last_ended_silences(now, read_limit))
+        return silences[:limit]
+
+    async def _keep_visible_silences(self, all_silences: Iterable[Silence]) -> list[Silence]:
+        silences = [self.reader.redact_silence(silence) async for silence in in_slices(all_silences)]
         if self._sees_every_cluster:
             return silences
 
         names = self._clusters.names()
         labels = [cluster.label for cluster in self._clusters]
-        return [silence for silence in silences if _has_only_matching_patterns(silence.matchers, names, labels)]
+        return [each async for each in in_slices(silences) if _has_only_matching_patterns(each.matchers, names, labels)]
 
     async def silence(self, silence_id: int) -> Silence | None:
         """Return a silence."""
-        return next((silence for silence in await self.silences() if silence.id == silence_id), None)
+        silence = await self._alerts.silence(silence_id)
+        return next(iter(await self._keep_visible_silences([silence] if silence else [])), None)
 
     def _keep_visible_incidents(self, incidents: list[Incident]) -> list[Incident]:
         return [incident for incident in map(self.to_visible_incident, incidents) if incident is not None]

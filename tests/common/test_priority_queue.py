@@ -12,7 +12,7 @@ import pytest
 
 from tests.support.until import until
 from zkdash.common import tasks
-from zkdash.common.tasks import SLICE_S, STEP_S, TimeSlicedQueue
+from zkdash.common.priority import SLICE_S, STEP_S, TimeSlicedQueue
 
 
 async def test_few_tasks_run_immediately(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,0 +1,161 @@
+"""With a year of data, pages and alerts read what they need, and scan nothing."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+import shutil
+from contextlib import AsyncExitStack
+from dataclasses import replace
+
+import pytest
+
+from tests.support.aged_pages import STATUS_PAGE, list_default_urls, list_longest_urls
+from tests.support.aged_store import FAILING_ROUTE, FLAPPING_CLUSTER, WORKING_ROUTE, Age, fill_stores, name_cluster
+from tests.support.ensembles import HEALTHY, serving
+from tests.support.hook_sink import HookSink
+from tests.support.site import running_site
+from tests.support.store_work import count_work
+from tests.support.stores import sqlite_store
+from tests.support.until import until
+from zkdash.alerts.notifiers.webhook import WebhookSettings
+from zkdash.config.alerts import AlertConfig
+from zkdash.config.web import SharingConfig, StatusConfig
+from zkdash.store import deliveries, prune
+from zkdash.store.access import prune_audit_entries
+
+AGE = Age(clusters=30, days=401, flapping_days=4, failing_receiver_days=3, has_metrics=False)
+CLUSTERS = [name_cluster(number) for number in range(AGE.clusters)]
+SERVER = "zk1.example:2181"
+NEED_A_REAL_SERVER = re.compile(r"/(znodes|tree|usage|count|holder|watchers|clients|export|apps|next)")
+REPLAYS = ("/api/v1/alert-routes/{route}/replay", "a route's preview, 30 days")
+"""They read every event of their period, up to a limit, and only on request."""
+MAX_STATEMENTS = 30
+MAX_ROWS, MAX_ROWS_OF_LONGEST_RANGE = 1_200, 5_000
+FREE_STEPS, STEPS_PER_ROW = 1_500, 100
+"""A statement with more steps reads far more rows than it returns."""
+ALLOWED_ON_PAGES = {
+    "group_concat(": "sums up the outages or transitions of the shown period",
+    "count(*) AS count": "counts them",
+    "FROM outages, wanted": "skips the outages that were summed up",
+    "row_number() OVER (PARTITION BY anon": "ranks the outages of the shown period",
+    "min(events.id + ?)": "finds the first event of the shown period",
+    "events.at >= ? AND events.at < ? ORDER BY events.id DESC": "sorts the events of the shown period",
+    "SELECT DISTINCT incidents.rule": "offers the rules as a filter",
+    "server_changes.now = ? AND server_changes.at >= ?": "looks for elections in the shown period",
+    "ORDER BY outages.ended_at DESC": "skips the other kinds of records in the shown period",
+    "ORDER BY server_changes.at DESC LIMIT": "finds where the newest changes begin",
+    "SELECT events.at FROM events WHERE events.kind = 'state'": "finds where the newest transitions begin",
+}
+ALLOWED_AT_START = {
+    "max(server_changes.id)": "finds each server's last state",
+    "SELECT DISTINCT server_changes.cluster": "finds the servers that have ever served",
+    "GROUP BY deliveries.": "counts the deliveries, and finds the routes that fail",
+    "max(deliveries.sent_at)": "finds since when a route fails",
+    "min((SELECT attempts.at": "likewise",
+}
+
+
+def list_scans(work, allowed=()):
+    return [
+        statement
+        for statement in work.statements
+        if statement.steps > FREE_STEPS + STEPS_PER_ROW * statement.rows
+        and not any(text in statement.sql for text in allowed)
+    ]
+
+
+@pytest.fixture(scope="module")
+def aged_file(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("aged")
+    fill_stores([sqlite_store(folder)], AGE)
+    return folder / "zkdash.sqlite"
+
+
+@pytest.fixture
+def store_url(aged_file, tmp_path):
+    shutil.copy(aged_file, tmp_path)
+    return sqlite_store(tmp_path)
+
+
+def make_routes(working_url="http://127.0.0.1:9/", failing_url="http://127.0.0.1:9/"):
+    return (
+        AlertConfig(WORKING_ROUTE, "webhook", settings=WebhookSettings(working_url)),
+        AlertConfig(FAILING_ROUTE, "webhook", settings=WebhookSettings(failing_url)),
+    )
+
+
+async def test_every_page_reads_little_more_than_it_shows(store_url, tmp_path):
+    async with running_site(tmp_path, *CLUSTERS, routes=make_routes()) as site:
+        statuses = (StatusConfig(STATUS_PAGE, clusters=("*",)),)
+        site.platform.ensemble.told(serving(SERVER, cluster=FLAPPING_CLUSTER))
+        site.platform.ensemble.judged(FLAPPING_CLUSTER, HEALTHY)
+        site.platform.config = replace(site.platform.config, sharing=SharingConfig(statuses=statuses))
+
+        async def get_json(url):
+            return await (await site.client.get(url)).json()
+
+        longest_urls = list_longest_urls()
+        work_by_page = {}
+        for page, url in (await list_default_urls(get_json, SERVER) | longest_urls).items():
+            if page not in REPLAYS and not NEED_A_REAL_SERVER.search(url):
+                with count_work(store_url) as work_by_page[page]:
+                    response = await site.client.get(url)
+                assert response.status < 500, url
+
+    assert len([work for work in work_by_page.values() if work.statements]) > 40
+    for page, work in work_by_page.items():
+        assert list_scans(work, ALLOWED_ON_PAGES) == [], page
+        assert len(work.statements) <= MAX_STATEMENTS, page
+        is_long = page in longest_urls or page.endswith("/availability")
+        assert work.rows <= (MAX_ROWS_OF_LONGEST_RANGE if is_long else MAX_ROWS), page
+
+
+async def test_start_and_an_alert_scan_nothing(store_url, tmp_path):
+    with HookSink().serving() as working, HookSink().serving() as failing:
+        failing.answer(502)
+        async with AsyncExitStack() as stack:
+            with count_work(store_url, includes_background=True) as start:
+                running = running_site(tmp_path, *CLUSTERS, routes=make_routes(working.url, failing.url))
+                site = await stack.enter_async_context(running)
+                await until(lambda: failing.hits, what="the retries")
+
+            with count_work(store_url, includes_background=True) as alert:
+                site["c002"].drop()
+                site["c002"].time_out()
+                await until(lambda: working.types("c002") == ["cluster.lost"], what="the alert")
+                site["c002"].connect(2)
+                await until(lambda: len(working.types("c002")) == 2, what="the resolved notice")
+
+    assert list_scans(start, ALLOWED_AT_START) == []
+    assert start.rows < 2_000
+    assert list_scans(alert) == []
+
+
+async def test_pruning_scans_nothing_when_little_is_due(store_url, store):
+    with count_work(store_url) as work:
+        await prune(store, 0, deliveries.prune, prune_audit_entries)
+
+    assert len(work.statements) == 2
+    assert list_scans(work) == []
+
+
+async def test_a_scan_is_noticed(store_url, store):
+    with count_work(store_url) as work:
+        await store.read(deliveries.count_states_and_find_failing_routes)
+
+    assert list_scans(work) != []
+
+
+async def test_alert_is_sent_while_pages_use_all_their_connections(tmp_path):
+    with HookSink().serving() as sink:
+        async with running_site(tmp_path, "a", routes=make_routes(sink.url, sink.url)[:1]) as site:
+            store = site.platform.store
+            async with store.connect(), store.connect():
+                waiting_page = asyncio.create_task(site.text("/alerts/history"))
+                site["a"].drop()
+                site["a"].time_out()
+
+                await until(lambda: sink.types("a") == ["cluster.lost"], what="the alert")
+                assert not waiting_page.done()
+            await waiting_page

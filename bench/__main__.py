@@ -34,7 +34,12 @@ NAMES = (
     "start",
     "transitions",
     "clusters",
+    "aged",
+    "lost_at_once",
+    "idle",
 )
+COMPANIONS = {"aged": ("lost_at_once", "idle")}
+"""These run together, because they are about the same promise."""
 RUNS = 5
 
 
@@ -52,7 +57,8 @@ def main() -> int:
     most_files = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
     measured: dict[str, results.Measured] = {}
-    for name in options.names or NAMES:
+    chosen = [each for name in options.names for each in (name, *COMPANIONS.get(name, ()))]
+    for name in dict.fromkeys(chosen or NAMES):
         began = time.monotonic()
         benchmark = load(name)
         try:

@@ -20,7 +20,7 @@ UNITS = {"CPU": "ms", "wall": "ms"}
 
 
 def ask(dash: ZkDash, path: str) -> Figures:
-    connection = http.client.HTTPConnection("127.0.0.1", int(dash.url.rpartition(":")[2]), timeout=30)
+    connection = http.client.HTTPConnection("127.0.0.1", dash.port, timeout=30)
     with timed(dash.process) as figures:
         for _ in range(REQUESTS):
             connection.request("GET", path, headers={"Accept-Encoding": "gzip"})

@@ -72,6 +72,8 @@ class ZkDash:
 
     def __init__(self, process: subprocess.Popen[bytes], port: int) -> None:
         self.process = psutil.Process(process.pid)
+        self.port = port
+        self.config_file = process.args[-1]
         self.url = f"http://127.0.0.1:{port}"
 
     def get(self, path: str) -> bytes:
@@ -83,6 +85,8 @@ class ZkDash:
         try:
             self.get("/healthz")
         except OSError:
+            if self.process.status() == psutil.STATUS_ZOMBIE:
+                raise  # it will never answer
             return False
         return True
 
@@ -116,13 +120,16 @@ class Slowest:
 
 
 @contextmanager
-def zkdash(config: str, port: int, source: Path = ROOT) -> Iterator[ZkDash]:
-    """Run the zkdash in `source` with this configuration, and a store of its own."""
+def zkdash(
+    config: str, port: int, source: Path = ROOT, *, store_url: str = "", module: str = "zkdash"
+) -> Iterator[ZkDash]:
+    """Run the zkdash in `source` with this configuration. Its store is empty unless `store_url` names one."""
     with tempfile.TemporaryDirectory(prefix="zkdash-bench-") as folder:
         file = Path(folder) / "zkdash.conf"
-        file.write_text(f"[web]\nlisten = 127.0.0.1:{port}\n[store]\nurl = sqlite:///{folder}/zkdash.db\n{config}")
+        store_url = store_url or f"sqlite:///{folder}/zkdash.db"
+        file.write_text(f"[web]\nlisten = 127.0.0.1:{port}\n[store]\nurl = {store_url}\n{config}")
         with (Path(folder) / "log").open("wb") as log:
-            command = [sys.executable, "-m", "zkdash", "-c", str(file)]
+            command = [sys.executable, "-m", module, "-c", str(file)]
             process = subprocess.Popen(command, stdout=log, stderr=log, cwd=source)
         try:
             yield ZkDash(process, port)

@@ -23,7 +23,7 @@ TABLE = re.compile(r"(?:^\|.*\n)+", re.MULTILINE)
 INTRODUCTION = """\
 # Benchmark results
 
-`make bench` measures all of this in about 15 minutes, and updates this page and the tables in
+`make bench` measures all of this in about 40 minutes, and updates this page and the tables in
 [performance](../docs/how-it-works/performance.md) and [operations](../docs/guides/operations.md#sizing).
 Each figure is the median (minimum–maximum) of several runs, in which zkdash and what it's compared with take turns.
 `python -m bench.profile NAME` shows where zkdash spends its time in a benchmark.
@@ -51,6 +51,7 @@ class Promise:
         return f"{number(statistics.median(run[self.figure] for run in runs))} {self.unit}" if runs else "not measured"
 
 
+AGED_FLEET = "zkdash, SQLite, 300 clusters"
 PROMISES = (
     Promise("a cluster is shown as suspended after its server was killed", "states", "SUSPENDED", "ms"),
     Promise("… and as lost after the session timeout", "states", "LOST", "ms"),
@@ -62,7 +63,7 @@ PROMISES = (
     Promise("the CPU time for a change of a cluster's state, with an open overview", "transitions", "CPU", "ms"),
     Promise("the overview with 100 clusters, CPU time", "pages", "CPU", "ms"),
     Promise("the first page of a znode with 100,000 children", "first_page", "first page", "ms"),
-    Promise("the next page of a znode with 100,000 children", "first_page", "next page", "ms", 8),
+    Promise("the next page of a znode with 100,000 children", "first_page", "next page", "ms"),
     Promise("from an arrow key in the tree to the next znode's data", "arrow_keys", "wall", "ms"),
     Promise("zooming into the timeline of 300 clusters and 30 days", "timeline_zoom", "wall", "ms"),
     Promise("the page of an outage, CPU time", "outage_page", "CPU", "ms"),
@@ -77,6 +78,10 @@ PROMISES = (
         "CPU time to follow 10,000 clients for a minute in which 1,000 lose their sessions", "lost_sessions", "CPU", "s"
     ),
     Promise("the page *Clients* with 100,000 sessions, CPU time", "clients", "CPU", "s"),
+    Promise("the timeline of 30 days with 300 clusters, CPU time", "aged", "longest timeline", "ms", None, AGED_FLEET),
+    Promise("a notification while pages, pruning and a backup run", "aged", "hook under load", "ms", None, AGED_FLEET),
+    Promise("the first notification when 1,000 clusters are lost at once", "lost_at_once", "first hook", "ms", 1000),
+    Promise("CPU time for one probe of all metrics", "idle", "a probe", "ms", None, "zkdash, 10 top-level znodes"),
     Promise("start with 50 clusters, until the first page", "start", "first page", "s"),
     Promise("idle, with 1,000 clusters on one server", "clusters", "CPU", "% of a core", 10, "zkdash, 1,000 clusters"),
     Promise("… and their memory", "clusters", "memory", "MiB", None, "zkdash, 1,000 clusters"),
@@ -93,13 +98,13 @@ PROMISES = (
 
 @dataclass(frozen=True, slots=True)
 class Ratio:
-    """A goal: a figure of zkdash divided by that of another contender in the same run, whatever the machine."""
+    """A figure of zkdash divided by that of another contender in the same run, whatever the machine."""
 
     benchmark: str
     figure: str
     contender: str
     other: str
-    goal: float
+    goal: float | None = None
 
     def measured(self, measured: Measured) -> str:
         if not measured.get(self.contender) or not measured.get(self.other):
@@ -109,6 +114,8 @@ class Ratio:
 
 
 RATIOS = (
+    Ratio("viewers", "last viewer", "zkdash", "bare aiohttp", goal=1.5),
+    Ratio("pages", "CPU", "zkdash", "health check", goal=3),
     Ratio("viewers", "last viewer", "zkdash, team view", "bare aiohttp", goal=1.5),
     Ratio("arrow_keys", "wall", "zkdash", "twice the API and a frame", goal=1),
     Ratio("timeline_zoom", "wall", "zkdash, zoom", "first load", goal=2),
@@ -121,9 +128,11 @@ RATIOS = (
     Ratio("moment_pages", "sizes", "zkdash", "the live cluster", goal=2),
     Ratio("moment_pages", "export", "zkdash", "the live cluster", goal=2),
     Ratio("clients", "CPU", "zkdash", "parsing cons", goal=1.5),
-    Ratio("start", "first page", "zkdash", "libraries and an empty page", goal=1.5),
-    Ratio("transitions", "CPU", "zkdash, no open page", "SQLite, a row each", goal=3),
+    Ratio("start", "first page", "zkdash", "libraries and an empty page"),
+    Ratio("transitions", "CPU", "zkdash, no open page", "SQLite, a row each"),
     Ratio("clusters", "slowest answer", "zkdash, 1,000 clusters", "version 1.1, 1,000 clusters", goal=1 / 8),
+    Ratio("idle", "CPU", "zkdash, 1,000 top-level znodes", "zkdash, 10 top-level znodes", goal=1.5),
+    Ratio("idle", "CPU for a server", "zkdash, 1,000 top-level znodes", "zkdash, 10 top-level znodes", goal=1.5),
 )
 
 
@@ -160,7 +169,10 @@ def section(benchmark: ModuleType, measured: Measured) -> str:
     for ratio in RATIOS:
         if ratio.benchmark == name:
             figure = f"{capitalise(ratio.figure)} of *{ratio.contender}*"
-            parts.append(f"{figure}: {ratio.measured(measured)} times *{ratio.other}*. The goal is {ratio.goal:g}.\n")
+            goal = "" if ratio.goal is None else f" The goal is {ratio.goal:g}."
+            parts.append(f"{figure}: {ratio.measured(measured)} times *{ratio.other}*.{goal}\n")
+    if measured and hasattr(benchmark, "describe_details"):
+        parts.append(benchmark.describe_details(measured))
     return "\n".join(parts)
 
 
@@ -193,7 +205,9 @@ DOCS = {"docs/how-it-works/performance.md": promises, "docs/guides/operations.md
 
 def goals(measured: Mapping[str, Measured]) -> str:
     rows = [
-        [each.text, each.measured(measured), f"{each.goal:g} {each.unit}"] for each in PROMISES if each.goal is not None
+        [each.text, each.measured(measured), f"{each.goal:,g} {each.unit}"]
+        for each in PROMISES
+        if each.goal is not None
     ]
     return table(["", "measured", "goal"], rows)
 

@@ -55,7 +55,12 @@ def test_ratio_compares_figures_of_the_same_run() -> None:
         "libraries and an empty page": [{"first page": 1.0}, {"first page": 6.0}, {"first page": 1.0}],
     }
     text = results.section(load("start"), measured)
-    assert text.endswith("*zkdash*: 2 (1.5–4) times *libraries and an empty page*. The goal is 1.5.\n")
+    assert text.endswith("*zkdash*: 2 (1.5–4) times *libraries and an empty page*.\n")
+
+
+def test_ratio_names_its_goal() -> None:
+    text = results.section(load("pages"), {"zkdash": [{"CPU": 2.0}], "health check": [{"CPU": 1.0}]})
+    assert text.endswith("*zkdash*: 2 times *health check*. The goal is 3.\n")
 
 
 def test_failed_benchmark_leaves_the_other_figures() -> None:

@@ -1,0 +1,123 @@
+"""A store of 401 days, beside an empty one and one of a day.
+
+`tests/support/aged_store.py` describes the data, in which one cluster has flapped 10,080 times. All pages and API lists
+are found from the routes, and are about that cluster. A page's CPU time includes PostgreSQL's, and is the lower of
+two rounds.
+
+| figure | what it compares | goal |
+| --- | --- | --- |
+| start, memory | the time until all are connected, and the peak until 5 s later, with an empty store | 1.5 |
+| default range | the median page with the same page and a store of one day | 2 for each page |
+| longest range | likewise, for the longest range of each page that has a choice | 10 for each page |
+| ten times | the worst page with the same page and a tenth of the clusters | 10 |
+| hook | LOST to the hook while the heaviest pages, pruning and a backup run, with its usual time | 2 |
+| longest stall | the slowest response to a health check meanwhile | 100 ms |
+"""
+
+from __future__ import annotations
+
+import statistics
+import time
+from collections.abc import Mapping
+from pathlib import Path
+
+from bench.aged.alerts import LOSSES, measure_alerts
+from bench.aged.fleet import Database, Fleet, running_databases, running_fleet
+from bench.aged.pages import PageCost, measure_pages
+from bench.processes import ZkDash
+from bench.results import Figures, Measured, number, table
+from tests.support.aged_pages import list_longest_urls
+
+CLUSTER_COUNTS, DAYS = (30, 300), 401
+MAX_ROUNDS = 2
+SETTLE_S = 5.0
+DEFAULT_RANGE_GOAL, LONGEST_RANGE_GOAL = 2, 10
+HEAVIEST_COUNT = 6
+UNITS = {
+    "start": "times",
+    "memory": "times",
+    "default range": "times",
+    "longest range": "times",
+    "ten times": "times",
+    "longest timeline": "ms",
+    "hook": "times",
+    "hook under load": "ms",
+    "longest stall": "ms",
+}
+
+
+def measure(runs: int) -> Measured:
+    measured: Measured = {}
+    costs_of_fewest: dict[str, Mapping[str, PageCost]] = {}
+    with running_fleet(max(CLUSTER_COUNTS) + 2 * LOSSES) as fleet, running_databases() as databases:
+        for clusters in CLUSTER_COUNTS:
+            stores = [fleet.create_stores(databases, clusters=clusters, days=days) for days in (0, 1, DAYS)]
+            for database, *urls in zip(databases, *stores, strict=True):
+                figures, costs = _measure_stores(fleet, database, urls, clusters, rounds=min(runs, MAX_ROUNDS))
+                fewest = costs_of_fewest.setdefault(database.name, costs)
+                if fewest is not costs:
+                    growth = {f"growth of {page}": cost.cpu_ms / fewest[page].cpu_ms for page, cost in costs.items()}
+                    figures |= growth | {"ten times": max(growth.values())}
+                measured[f"zkdash, {database.name}, {clusters} clusters"] = [figures]
+    return measured
+
+
+def _measure_stores(
+    fleet: Fleet, database: Database, store_urls: list[str], clusters: int, *, rounds: int
+) -> tuple[Figures, Mapping[str, PageCost]]:
+    empty_url, day_url, aged_url = store_urls
+    began = time.monotonic()
+    with fleet.watch(empty_url, clusters) as empty:
+        empty_start = _finish_start(empty, began)
+
+    began = time.monotonic()
+    with fleet.watch(aged_url, clusters) as aged:
+        figures = {name: value / empty_start[name] for name, value in _finish_start(aged, began).items()}
+        with fleet.watch(day_url, clusters) as day:
+            day_costs, costs = measure_pages([day, aged], database, fleet.proxies[1].address, rounds)
+
+    for page, cost in costs.items():
+        figures[f"CPU of {page}"] = cost.cpu_ms
+        figures[f"ratio of {page}"] = cost.cpu_ms / day_costs[page].cpu_ms
+        figures[f"size of {page}"] = cost.size_bytes / max(day_costs[page].size_bytes, 1)
+
+    longest = list_longest_urls()
+    figures["default range"] = statistics.median(figures[f"ratio of {page}"] for page in costs if page not in longest)
+    figures["longest range"] = statistics.median(figures[f"ratio of {page}"] for page in longest)
+    figures["longest timeline"] = costs["timeline, 30 days"].cpu_ms
+
+    heaviest = [cost.url for cost in sorted(costs.values(), reverse=True)[:HEAVIEST_COUNT]]
+    return figures | measure_alerts(fleet, database, aged_url, clusters, heaviest), costs
+
+
+def _finish_start(dash: ZkDash, began: float) -> Figures:
+    took_s = time.monotonic() - began
+    time.sleep(SETTLE_S)
+    status = Path(f"/proc/{dash.process.pid}/status").read_text()
+    return {"start": took_s, "memory": int(status.partition("VmHWM:")[2].split()[0])}
+
+
+def describe_details(measured: Measured) -> str:
+    """List the pages that miss their goal with any store."""
+    columns = [runs[0] for runs in measured.values()]
+    pages = [name.removeprefix("ratio of ") for name in columns[0] if name.startswith("ratio of ")]
+    longest = list_longest_urls()
+
+    rows = []
+    for page in pages:
+        goal = LONGEST_RANGE_GOAL if page in longest else DEFAULT_RANGE_GOAL
+        if any(figures[f"ratio of {page}"] > goal for figures in columns):
+            cells = [f"{number(each[f'ratio of {page}'])} ({number(each[f'CPU of {page}'])} ms)" for each in columns]
+            rows.append([page if page in longest else f"`{page}`", *cells, number(columns[0][f"size of {page}"])])
+
+    summary = ""
+    for contender, (figures, *_) in measured.items():
+        if "ten times" in figures:
+            page = next(page for page in pages if figures[f"growth of {page}"] == figures["ten times"])
+            summary += f"With *{contender}*, `{page}` has grown most: to {number(figures[f'CPU of {page}'])} ms.\n"
+    summary += f"\n{len(pages) - len(rows)} of {len(pages)} pages meet their goal with every store."
+    if not rows:
+        return f"{summary}\n"
+    head = ["", *(name.removeprefix("zkdash, ") for name in measured), "size"]
+    summary += " The others follow, with how many times as large their first response is.\n"
+    return f"{summary}\n{table(head, rows)}"

@@ -1,0 +1,54 @@
+"""1,000 clusters that are lost at once, with a route.
+
+They are chroots of one real server, which is killed. The time from the first LOST until the webhook's receiver has the
+first message, and the slowest response to a health check until all clusters are back.
+"""
+
+from __future__ import annotations
+
+import json
+import time
+from datetime import datetime
+
+from bench.processes import Slowest, ZkDash, sampled, wait_for, zkdash
+from bench.results import Figures, Measured, alternate
+from bench.trees import clusters_on, make_roots
+from tests.support.hook_sink import HookSink
+from tests.support.zookeeper import ZooKeeperServer
+from zkdash.demo import free_port
+
+CLUSTERS = 1000
+MAX_RUNS = 3
+SETTLE_S = 6.0
+"""Longer than a route groups incidents after a message."""
+UNITS = {"first hook": "ms", "slowest response": "ms"}
+
+
+def lose_all(server: ZooKeeperServer, dash: ZkDash, sink: HookSink) -> Figures:
+    time.sleep(SETTLE_S)
+    sink.hits.clear()
+    last_id = json.loads(dash.get("/api/v1/events?limit=1"))["events"][0]["id"]
+    with Slowest(dash) as slowest, sampled(dash.process.pid):
+        server.kill()
+        wait_for(lambda: bool(sink.hits), 120, "the first message")
+        arrived_at = time.time() - (time.monotonic() - sink.hits[0].at)
+        time.sleep(3)
+        server.start()
+        wait_for(lambda: len(sink.hits) > 1, 120, "the resolved notice")
+        time.sleep(3)
+    wait_for(lambda: dash.count("CONNECTED") == CLUSTERS, 120, "all back", 0.5)
+
+    (loss,) = json.loads(dash.get(f"/api/v1/events?state=LOST&after={last_id}&limit=1"))["events"]
+    lost_at = datetime.fromisoformat(loss["at"]).timestamp()
+    return {"first hook": 1000 * (arrived_at - lost_at), "slowest response": slowest.ms}
+
+
+def measure(runs: int) -> Measured:
+    with ZooKeeperServer(config={"maxClientCnxns": "0"}) as server, HookSink().serving() as sink:
+        make_roots(server.address, CLUSTERS)
+        config = clusters_on(server.address, CLUSTERS) + sink.config()
+        config += "[alerts]\nflap_changes = 100\n"
+        with zkdash(config, free_port()) as dash:
+            wait_for(dash.answers, 120, "the first page")
+            wait_for(lambda: dash.count("CONNECTED") == CLUSTERS, 120, "all connected", 0.5)
+            return alternate({"zkdash": lambda: lose_all(server, dash, sink)}, min(runs, MAX_RUNS), warm_up=False)

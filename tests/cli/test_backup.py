@@ -7,6 +7,7 @@ import sqlite3
 import stat
 from contextlib import closing
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -15,6 +16,7 @@ from tests.support.stores import sqlite_store
 from zkdash.cli import program
 from zkdash.cli.program import main
 from zkdash.store import Store
+from zkdash.store.backup import back_up
 
 
 @pytest.fixture
@@ -50,6 +52,25 @@ async def test_restore_replaces_everything_but_owner_and_mode(url: str, tmp_path
     add_run(path, 2)
     assert main(["restore", str(copy), "--store", url]) == 0
     assert (runs(path), stat.S_IMODE(path.stat().st_mode)) == ([1], 0o640)
+
+
+def test_backup_ends_although_zkdash_writes_after_each_step(url: str, tmp_path: Path, monkeypatch) -> None:
+    database, backup = file_of(url), tmp_path / "backup"
+    steps = []
+
+    def write_meanwhile(_file) -> None:
+        steps.append(add_run(database, -1))
+        assert len(steps) < 1000, "it starts again and again"
+
+    with closing(sqlite3.connect(database)) as running:
+        running.execute("PRAGMA journal_mode = WAL")
+        monkeypatch.setattr("zkdash.store.backup._PAGES_PER_SYNC", 10)
+        monkeypatch.setattr("zkdash.store.backup.os", SimpleNamespace(fsync=write_meanwhile))
+        back_up(database, backup)
+
+    assert len(steps) > 1
+    with closing(sqlite3.connect(backup)) as copy:
+        assert copy.execute("SELECT count(*) FROM runs WHERE started_at = -1").fetchone() == (0,)
 
 
 def test_restore_creates_no_files_beside_a_backup_which_may_be_in_a_read_only_folder(url: str, tmp_path: Path) -> None:

@@ -170,7 +170,7 @@ fmt: setup ## put the code into its form, and generate etc/zkdash.conf and the t
 types: setup ## mypy --strict
 	@$(BIN)/mypy
 
-bench: setup ## measure what docs/how-it-works/performance.md promises, in about 40 minutes, and update its table; or some of it (ARGS="viewers pages")
+bench: setup ## measure what docs/how-it-works/performance.md promises, in about an hour, and update its table; or some of it (ARGS="viewers pages")
 	@.ci/ensure zookeeper postgresql
 	@exec $(BIN)/python -m bench $(ARGS)
 

@@ -23,7 +23,7 @@ TABLE = re.compile(r"(?:^\|.*\n)+", re.MULTILINE)
 INTRODUCTION = """\
 # Benchmark results
 
-`make bench` measures all of this in about 40 minutes, and updates this page and the tables in
+`make bench` measures all of this in about an hour, and updates this page and the tables in
 [performance](../docs/how-it-works/performance.md) and [operations](../docs/guides/operations.md#sizing).
 Each figure is the median (minimum–maximum) of several runs, in which zkdash and what it's compared with take turns.
 `python -m bench.profile NAME` shows where zkdash spends its time in a benchmark.
@@ -65,7 +65,9 @@ PROMISES = (
     Promise("the first page of a znode with 100,000 children", "first_page", "first page", "ms"),
     Promise("the next page of a znode with 100,000 children", "first_page", "next page", "ms"),
     Promise("from an arrow key in the tree to the next znode's data", "arrow_keys", "wall", "ms"),
-    Promise("zooming into the timeline of 300 clusters and 30 days", "timeline_zoom", "wall", "ms"),
+    Promise(
+        "zooming into the timeline of 300 clusters and 30 days", "timeline_zoom", "wall", "ms", None, "zkdash, zoom"
+    ),
     Promise("the page of an outage, CPU time", "outage_page", "CPU", "ms"),
     Promise("a search through 111,000 znodes", "search", "end", "s"),
     Promise("opening a snapshot of a million znodes with all checks, CPU time", "snapshots", "CPU", "s"),

@@ -149,6 +149,7 @@ async def test_every_get_route_responds_as_with_a_working_database(site: Site, t
     site["prod"].drop()
     site["prod"].time_out()
     await until(site.platform.alerts.deliveries)
+    await until(site.platform.outages.find_ongoing)  # it's derived after the alert
 
     async with watched(site, "prod", tree, session_timeout_s=30.0):
         async with unwritable(site):

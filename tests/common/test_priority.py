@@ -9,7 +9,15 @@ import pytest
 
 from tests.support.until import until
 from zkdash.common import priority
-from zkdash.common.priority import HANDOVER_S, MAX_HOLD_S, PAUSE_S, RightOfWay, TimeSlicedQueue
+from zkdash.common.priority import (
+    BURST_GAP_S,
+    HANDOVER_S,
+    MAX_HOLD_S,
+    MAX_URGENT_S,
+    PAUSE_S,
+    RightOfWay,
+    TimeSlicedQueue,
+)
 
 
 class Clock:
@@ -47,6 +55,26 @@ def test_others_get_a_turn_during_a_long_claim(clock):
         assert priority.ALERTS.holds_others_back
 
 
+def test_first_lost_cluster_gives_others_no_turn(clock):
+    priority.ALERTS.note_loss()
+    with priority.ALERTS.claim():
+        clock.now += MAX_HOLD_S + PAUSE_S / 2
+        assert priority.ALERTS.holds_others_back
+
+
+def test_only_the_first_loss_of_a_burst_is_urgent(clock):
+    priority.ALERTS.note_loss()
+    with priority.ALERTS.claim():
+        for _ in range(3):
+            clock.now += BURST_GAP_S - 1
+            priority.ALERTS.note_loss()
+            assert not priority.ALERTS.is_urgent
+
+        clock.now += BURST_GAP_S
+        priority.ALERTS.note_loss()
+        assert priority.ALERTS.is_urgent
+
+
 async def work_on_the_loop(done):
     async for item in priority.in_slices("abc"):
         done.append(item)
@@ -72,13 +100,12 @@ async def test_work_waits_for_an_alert(clock, work):
 async def test_busy_queue_waits_for_a_lost_cluster_only_briefly(clock):
     queue = TimeSlicedQueue()
     done = []
-    priority.ALERTS.hold_queues()
+    priority.ALERTS.note_loss()
     with priority.ALERTS.claim():
         for _ in range(3):
             queue.do(lambda: done.append(time.sleep(0.001)))
         await asyncio.sleep(0.05)
         assert len(done) == 1
 
-        clock.now += 1
-        priority.ALERTS.hold_queues()  # the next lost cluster
+        clock.now += MAX_URGENT_S
         await until(lambda: len(done) == 3, what="the other calls")

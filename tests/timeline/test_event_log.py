@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import replace
@@ -18,6 +19,7 @@ from tests.support.history import record
 from tests.support.observations import T0, connected, lost, notice, starting, suspended
 from tests.support.stores import ONE_ENGINE, PostgreSQL
 from tests.support.until import until
+from zkdash.common import priority
 from zkdash.common.spans import DAY_MS
 from zkdash.config.store import StoreConfig
 from zkdash.store import Store
@@ -130,6 +132,25 @@ async def test_consequence_is_written_in_the_transaction_of_its_event(service: E
     found = await service.get(event.id)
     assert found is not None
     assert found.reason == "marked"
+
+
+async def test_transaction_that_delays_a_loss_gets_the_right_of_way(service, monkeypatch):
+    monkeypatch.setattr(priority, "ALERTS", priority.RightOfWay())
+    monkeypatch.setattr(priority, "MAX_URGENT_S", math.inf)
+    holds_others_back = []
+
+    async def lose_another_cluster(_connection, events):
+        if events[0].cluster == "a":
+            holds_others_back.append(priority.ALERTS.holds_others_back)
+            service.record(lost("b"))
+            holds_others_back.append(priority.ALERTS.holds_others_back)
+
+    service.consequences.append(lose_another_cluster)
+    service.record(suspended("a"))
+    await until(lambda: service.newest_id == 2)
+
+    assert holds_others_back == [False, True]
+    await until(lambda: not priority.ALERTS.holds_others_back)
 
 
 async def test_events_are_kept_while_the_store_fails(

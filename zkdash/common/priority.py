@@ -23,9 +23,10 @@ SLICE_S = 0.002
 MAX_HOLD_S = 0.5
 PAUSE_S = 0.1
 """If alerts keep coming, other work waits for MAX_HOLD_S, and then runs for this long."""
-MAX_QUEUE_HOLD_S = 0.8
-QUEUE_HOLD_INTERVAL_S = 5.0
-"""The work in queues is part of watching. So it waits only for the first of many lost clusters, and only briefly."""
+MAX_URGENT_S = 2.0
+"""How long the first of many lost clusters may also hold back the work in queues, which is part of watching."""
+BURST_GAP_S = 5.0
+"""A loss is the first if there was no other for this long."""
 HANDOVER_S = 0.015
 """How long a claim outlasts its block, so that the next step of the same alert can begin."""
 _POLL_INTERVAL_S = 0.005
@@ -37,7 +38,8 @@ class RightOfWay:
         self._claim_count = 0
         self._claimed_since = -math.inf
         self._released_at = -math.inf
-        self._queues_held_since = -math.inf
+        self._first_loss_at = -math.inf
+        self._last_loss_at = -math.inf
 
     @contextmanager
     def claim(self) -> Iterator[None]:
@@ -55,15 +57,21 @@ class RightOfWay:
 
     @property
     def holds_others_back(self) -> bool:
-        return self._is_claimed() and (self._clock() - self._claimed_since) % (MAX_HOLD_S + PAUSE_S) < MAX_HOLD_S
+        if not self._is_claimed():
+            return False
+        is_pausing = (self._clock() - self._claimed_since) % (MAX_HOLD_S + PAUSE_S) >= MAX_HOLD_S
+        return self.is_urgent or not is_pausing
 
-    def hold_queues(self) -> None:
-        if self._clock() >= self._queues_held_since + QUEUE_HOLD_INTERVAL_S:
-            self._queues_held_since = self._clock()
+    def note_loss(self) -> None:
+        now = self._clock()
+        if now >= self._last_loss_at + BURST_GAP_S:
+            self._first_loss_at = now
+        self._last_loss_at = now
 
     @property
-    def holds_queues_back(self) -> bool:
-        return self._is_claimed() and self._clock() < self._queues_held_since + MAX_QUEUE_HOLD_S
+    def is_urgent(self) -> bool:
+        """Whether the first alert of a burst may be on its way. Then all other work waits, without pauses."""
+        return self._is_claimed() and self._clock() < self._first_loss_at + MAX_URGENT_S
 
 
 ALERTS = RightOfWay()
@@ -134,7 +142,7 @@ class TimeSlicedQueue:
                 asyncio.get_running_loop().call_soon(self._begin_next_slice)
 
     def _begin_next_slice(self) -> None:
-        if self._waiting_calls and ALERTS.holds_queues_back:
+        if self._waiting_calls and ALERTS.is_urgent:
             asyncio.get_running_loop().call_later(_POLL_INTERVAL_S, self._begin_next_slice)
             return
         self._spent_s = 0.0

@@ -13,8 +13,8 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import deque
-from collections.abc import Awaitable, Callable, Collection, Sequence
-from contextlib import nullcontext
+from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
+from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from typing import Any, Unpack
 
@@ -130,6 +130,8 @@ class EventService(Service):
         self._next_seq = 1
         """The position of the next event within this run."""
         self._unpublished_events: deque[Event] = deque(maxlen=_MAX_KEPT_IN_MEMORY)
+        self._claims_of_commit: ExitStack | None = None
+        """Released when the current transaction ends; None between transactions."""
         self._backlog_size = 0
         """The number of observations that had to wait, such as for a takeover, and are still to be saved."""
 
@@ -173,7 +175,9 @@ class EventService(Service):
         if not self._is_standby:
             self._writer.add([observation])
             if _is_loss(observation):
-                priority.ALERTS.hold_queues()
+                priority.ALERTS.note_loss()
+                if self._claims_of_commit is not None:  # the loss has to wait for it
+                    self._claims_of_commit.enter_context(priority.ALERTS.claim())
 
     def _remember(self, observation: Observation) -> None:
         self._recent_observations.append(observation)
@@ -216,8 +220,7 @@ class EventService(Service):
                 crashpoints.crash_if_enabled("before-commit")
             return new_events
 
-        is_behind = self._writer.waiting > _MAX_WAITING_WITHOUT_PRIORITY
-        with priority.ALERTS.claim() if is_behind or any(map(_may_need_alert, batch)) else nullcontext():
+        with self._prioritize_commit(batch):
             new_events = await self.live_store.record(insert)
         if batch:
             crashpoints.crash_if_enabled("after-commit")
@@ -229,6 +232,18 @@ class EventService(Service):
         self._unpublished_events += new_events
         for listener in self.after_commit:
             listener(new_events)
+
+    @contextmanager
+    def _prioritize_commit(self, batch: Sequence[Observation]) -> Iterator[None]:
+        """Claim the right of way if an alert may depend on this transaction, now or before it ends."""
+        with ExitStack() as claims:
+            if self._writer.waiting > _MAX_WAITING_WITHOUT_PRIORITY or any(map(_may_need_alert, batch)):
+                claims.enter_context(priority.ALERTS.claim())
+            self._claims_of_commit = claims
+            try:
+                yield
+            finally:
+                self._claims_of_commit = None
 
     def _compute_run_after(self, batch: Sequence[Observation]) -> ProcessRun:
         """Return this run as it will be after the batch is written."""

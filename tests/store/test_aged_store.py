@@ -21,6 +21,7 @@ from tests.support.until import until
 from zkdash.alerts.notifiers.webhook import WebhookSettings
 from zkdash.config.alerts import AlertConfig
 from zkdash.config.web import SharingConfig, StatusConfig
+from zkdash.features.metrics.service import METRICS
 from zkdash.store import deliveries, prune
 from zkdash.store.access import prune_audit_entries
 
@@ -119,6 +120,9 @@ async def test_start_and_an_alert_scan_nothing(store_url, tmp_path):
                 running = running_site(tmp_path, *CLUSTERS, routes=make_routes(working.url, failing.url))
                 site = await stack.enter_async_context(running)
                 await until(lambda: failing.hits, what="the retries")
+                await until(
+                    lambda: site.find(METRICS)._servers_reached_in_earlier_runs, what="the last read of a start"
+                )
 
             with count_work(store_url, includes_background=True) as alert:
                 site["c002"].drop()

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any, TypedDict, Unpack, cast
 
-from sqlalchemy import ColumnElement, Text, case, column, func, literal_column, select, text, values
+from sqlalchemy import ColumnElement, case, func, literal_column, select, text
 from sqlalchemy.ext.asyncio import AsyncConnection
 from sqlalchemy.sql import Select
 
@@ -17,6 +17,7 @@ from zkdash.store.queries import (
     fetch,
     fetch_one,
     select_distinct,
+    to_table_of_texts,
     update_rows,
 )
 from zkdash.store.rows import Row
@@ -146,11 +147,11 @@ def select_last_event_ids(
 ) -> Select[Any]:
     """Select the id of each cluster's last event that meets the conditions: the latest, or the last recorded one."""
     # One index lookup per cluster instead of a scan of the whole table.
-    cluster_names = values(column("name", Text)).data([(name,) for name in clusters]).cte()
+    cluster_names = to_table_of_texts(clusters)
     order = [events.c.at.desc(), events.c.id.desc()] if by_time else [events.c.id.desc()]
     last_id = (
         select(events.c.id)
-        .where(events.c.cluster == cluster_names.c.name, *conditions)
+        .where(events.c.cluster == cluster_names.c.value, *conditions)
         .order_by(*order)
         .limit(1)
         .correlate(cluster_names)
@@ -170,7 +171,7 @@ async def read_recorded_state(
     connection: Connection, clusters: Collection[str]
 ) -> tuple[Row | None, list[Row], list[Row]]:
     """Return the last run like `last_run`, and the last recorded transition and all conditions of each cluster."""
-    last_ids = select_last_event_ids(clusters or [""], events.c.kind == "state", by_time=False)
+    last_ids = select_last_event_ids(clusters, events.c.kind == "state", by_time=False)
     transitions: Select[Any] = select(*TRANSITION_COLUMNS).where(events.c.id.in_(last_ids))
     select_conditions = select(conditions).where(conditions.c.cluster.in_(clusters))
 

@@ -119,13 +119,12 @@ def _select_live_delivery_ids(incident_ids: Select[Any]) -> Select[Any]:
 
 
 def _select_live_event_ids(incident_ids: Select[Any], clusters: Collection[str]) -> Select[Any]:
-    names = clusters or [""]
     ids = union(
         select(incidents.c.opened_event_id).where(incidents.c.id.in_(incident_ids)),
         select(incidents.c.resolved_event_id).where(incidents.c.id.in_(incident_ids)),
         select(schema.conditions.c.event_id),
-        select_last_event_ids(names, events.c.kind == "state", by_time=False),
-        select_last_event_ids(names, events.c.to_state == "CONNECTED", by_time=False),
+        select_last_event_ids(clusters, events.c.kind == "state", by_time=False),
+        select_last_event_ids(clusters, events.c.to_state == "CONNECTED", by_time=False),
         _select_newest_id(events),
     )
     return select(ids.cte("live_events"))

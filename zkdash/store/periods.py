@@ -11,7 +11,8 @@ from zkdash.store.queries import fetch, split_by_end
 from zkdash.store.rows import Row
 from zkdash.store.schema import Connection
 
-_PERIODS_PER_QUERY = 250
+_PERIODS_PER_QUERY = 100
+"""SQLAlchemy compiles each of these statements anew, on the event loop."""
 
 
 class ClusterPeriod(NamedTuple):

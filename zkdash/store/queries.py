@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass
@@ -19,14 +19,19 @@ from sqlalchemy import (
     Executable,
     Select,
     Table,
+    TableValuedAlias,
     Text,
     bindparam,
     cast,
     func,
+    literal,
     literal_column,
 )
 from sqlalchemy.dialects import postgresql, sqlite
+from sqlalchemy.ext.compiler import compiles
 from sqlalchemy.sql import ColumnElement, delete, insert, select, update
+from sqlalchemy.sql.compiler import SQLCompiler
+from sqlalchemy.sql.functions import FunctionElement
 
 from zkdash.store.rows import Row
 from zkdash.store.schema import Connection
@@ -204,6 +209,22 @@ def select_distinct(column: Column[Any], *conditions: ColumnElement[bool]) -> Se
     following = lowest.where(column > found.c.value).scalar_subquery()
     found = found.union_all(select(following).where(found.c.value.is_not(None)))
     return select(found.c.value).where(found.c.value.is_not(None))
+
+
+class _TextsOfJsonArray(FunctionElement[str]):
+    name = "texts"
+    inherit_cache = True
+
+
+@compiles(_TextsOfJsonArray)
+def _compile_texts_of_json_array(element: _TextsOfJsonArray, compiler: SQLCompiler, **options: Any) -> str:
+    array = compiler.process(element.clauses, **options)
+    return f"json_each({array})" if compiler.dialect.name == "sqlite" else f"json_array_elements_text({array}::json)"
+
+
+def to_table_of_texts(texts: Iterable[str]) -> TableValuedAlias:
+    """Return a table with the column `value`. Unlike VALUES, it lets SQLAlchemy compile the statement only once."""
+    return _TextsOfJsonArray(literal(json.dumps(list(texts)), Text)).table_valued("value")
 
 
 def collect_numbers(number: ColumnElement[int], only: ColumnElement[bool] | None = None) -> ColumnElement[str]:

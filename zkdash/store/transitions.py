@@ -29,7 +29,9 @@ async def find_last_before(connection: Connection, clusters: Collection[str], at
 
 
 async def find(connection: Connection, clusters: Collection[str], since: int, until: int) -> list[Row]:
-    return await fetch(connection, _SELECT_TRANSITIONS.where(_is_in_period(clusters, since, until)))
+    # Without the subquery, PostgreSQL would go through the events of all clusters in the period.
+    ids = select(events.c.id).where(_is_in_period(clusters, since, until)).correlate(None)
+    return await fetch(connection, _SELECT_TRANSITIONS.where(events.c.id.in_(ids)))
 
 
 async def find_by_ids(connection: Connection, ids: Collection[int]) -> list[Row]:

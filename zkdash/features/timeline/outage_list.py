@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -76,7 +77,8 @@ async def read_outages_of_period(
         records_by_cluster.setdefault(record.cluster, []).append(record)
 
     await give_way()
-    rows = group_into_rows(
+    rows = await asyncio.to_thread(
+        group_into_rows,
         records,
         {name: visible.clusters.label(name) for name in records_by_cluster},
         cluster_count=len(visible.clusters.names()),

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 from aiohttp import web
+from markupsafe import Markup
 
-from zkdash.features.timeline.address import RANGE_WORDS, VIEW_WORDS, parse_address
-from zkdash.features.timeline.views import TIMELINE, TimelineView, find_matching_clusters
+from zkdash.common.priority import in_slices
+from zkdash.features.timeline.address import RANGE_WORDS, VIEW_WORDS, TimelineAddress, parse_address
+from zkdash.features.timeline.views import TIMELINE, RenderedLanes, TimelineView, find_matching_clusters
 from zkdash.web.core.permissions import is_for_share_link
-from zkdash.web.core.rendering import render
-from zkdash.web.core.visibility import visible_to
+from zkdash.web.core.rendering import fragment, render
+from zkdash.web.core.urls import url_for_cluster
+from zkdash.web.core.visibility import Visible, visible_to
 from zkdash.zookeeper.states import State
 
 MAX_STEPS_SHOWN = 10
@@ -27,6 +30,9 @@ async def show_timeline(request: web.Request) -> web.Response:
     watched_names = visible.clusters.names()
     selected_names = address.filters.clusters
     unwatched_names = [name for name in selected_names if name not in watched_names]
+    cluster = visible.clusters.get(selected_names[0]) if len(selected_names) == 1 else None
+    lanes = await views.render_lanes(content)
+    lane_rows = {} if problems else await _render_lane_rows(visible, address, lanes, is_of_cluster=cluster is not None)
     return render(
         request,
         "timeline/page.html",
@@ -37,16 +43,33 @@ async def show_timeline(request: web.Request) -> web.Response:
         ranges=RANGE_WORDS,
         view_words=VIEW_WORDS,
         names=[*watched_names, *unwatched_names],
-        cluster=visible.clusters.get(selected_names[0]) if len(selected_names) == 1 else None,
+        cluster=cluster,
         states=list(State),
         content=content,
         lacks_recent_events=visible.events.lacks_recent,
-        lanes=await views.render_lanes(content),
+        lanes=lanes,
+        lane_rows=lane_rows,
         is_shared=is_for_share_link(request),
-        watched=set(watched_names),
         max_steps=MAX_STEPS_SHOWN,
         max_outages=MAX_OUTAGES_SHOWN,
     )
+
+
+async def _render_lane_rows(
+    visible: Visible, address: TimelineAddress, lanes: RenderedLanes, *, is_of_cluster: bool
+) -> dict[str, Markup]:
+    watched_names = set(visible.clusters.names())
+    rows = {}
+    async for lane in in_slices(lane for group in lanes.groups for lane in group.lanes):
+        url = url_for_cluster(lane.name) if is_of_cluster else address.url(clusters=(lane.name,))
+        rows[lane.name] = fragment(
+            "timeline/_lane_row.html",
+            lane=lane,
+            markup=lanes.markup[lane.name],
+            label=visible.clusters.label(lane.name),
+            url=url if lane.name in watched_names else "",
+        )
+    return rows
 
 
 def filter_clusters(request: web.Request) -> list[str] | None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import gzip
 import re
 import sys
+import threading
 from pathlib import Path
 
 import pytest
@@ -12,7 +13,8 @@ from aiohttp import ClientSession
 from aiohttp.test_utils import make_mocked_request
 
 from tests.support.site import running_site
-from zkdash.web.core.assets import choose_encoding
+from zkdash.web.core import middleware
+from zkdash.web.core.assets import choose_encoding, compress
 
 if sys.version_info >= (3, 14):
     from compression import zstd
@@ -60,3 +62,19 @@ async def test_a_page_is_the_same_in_each_encoding(tmp_path: Path, path: str) ->
                 bodies[encoding] = (re.sub(rb"\d", b"", opened(body)), len(body))  # times differ between requests
     assert bodies["zstd"][0] == bodies["gzip"][0] == bodies[""][0]
     assert bodies["zstd"][1] < bodies[""][1] / 2
+
+
+async def test_large_page_is_compressed_in_a_thread(tmp_path, monkeypatch):
+    threads = []
+
+    def note_thread(body, encoding):
+        threads.append(threading.current_thread())
+        return compress(body, encoding)
+
+    monkeypatch.setattr(middleware, "compress", note_thread)
+    monkeypatch.setattr(middleware, "MAX_COMPRESSED_ON_LOOP_BYTES", middleware.MIN_COMPRESSED_BYTES)
+    async with running_site(tmp_path, "prod") as site, site.client.get("/glossary") as answer:
+        assert "</html>" in await answer.text()
+
+    assert len(threads) == 1
+    assert threads[0] is not threading.current_thread()

@@ -27,6 +27,7 @@ from zkdash.web.core.urls import get_base_path, path_without_base
 
 MIN_COMPRESSED_BYTES = 4096
 """Smaller pages aren't compressed."""
+MAX_COMPRESSED_ON_LOOP_BYTES = 256 * 1024
 HEALTH_CHECK_PATHS = frozenset({"/healthz", "/readyz"})
 """Health checks of load balancers and containers use an IP address, so the Host header isn't checked for these."""
 DEFAULT_PORTS = {"http": 80, "https": 443}
@@ -130,7 +131,9 @@ async def compress_pages(request: web.Request, handler: Handler) -> web.StreamRe
     ):
         response.headers["Vary"] = f"{response.headers.get('Vary', 'HX-Request')}, Accept-Encoding"
         if encoding := choose_encoding(request):
-            response.body = compress(response.body, encoding)
+            body = response.body
+            is_small = len(body) <= MAX_COMPRESSED_ON_LOOP_BYTES
+            response.body = compress(body, encoding) if is_small else await asyncio.to_thread(compress, body, encoding)
             response.headers["Content-Encoding"] = encoding
     return response
 

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections import defaultdict
+from collections.abc import Iterable, Mapping, Sequence
 
 from zkdash.alerts.causes import IncidentGroup, group_by_cause
 from zkdash.alerts.incidents import Incident
 from zkdash.common.clock import now_ms
+from zkdash.common.priority import in_slices
 from zkdash.status.outages import Outage
 from zkdash.store.incidents import IncidentFilter
 from zkdash.store.periods import ClusterPeriod
@@ -35,29 +37,39 @@ async def read_page_of_alerts(visible: Visible, filters: IncidentFilter, size: i
 async def group_by_outage(visible: Visible, alerts: Sequence[Incident]) -> list[IncidentGroup]:
     """Return a group for each outage, and the other alerts by cause, newest first. Raises StoreUnavailable."""
     by_cause = group_by_cause(alerts, visible.alerts.names_of_clusters)
-    outages = await _read_outages(visible, [alert for alert in alerts if alert.has_impact])
+    outages_by_cluster = await _read_outages_by_cluster(visible, [alert for alert in alerts if alert.has_impact])
 
-    groups = [_lead_with_worst(part) for group in by_cause for part in _split_by_outage(group, outages)]
+    groups = []
+    async for group in in_slices(by_cause):
+        groups += [_lead_with_worst(part) for part in _split_by_outage(group, outages_by_cluster)]
     return sorted(groups, key=lambda group: group.first.id, reverse=True)
 
 
-async def _read_outages(visible: Visible, alerts: Sequence[Incident]) -> list[Outage]:
-    """Return the outages in which these alerts opened, oldest first."""
-    if not alerts:
-        return []
-    moments = {ClusterPeriod(alert.cluster, alert.opened_at, alert.opened_at) for alert in alerts}
-    return sorted(await visible.outages.find_during(moments), key=lambda outage: (outage.started_at, -outage.id))
+async def _read_outages_by_cluster(visible: Visible, alerts: Sequence[Incident]) -> Mapping[str, list[Outage]]:
+    """Return the outages in which these alerts opened."""
+    outages_by_cluster: dict[str, list[Outage]] = defaultdict(list)
+    if alerts:
+        moments = {ClusterPeriod(alert.cluster, alert.opened_at, alert.opened_at) for alert in alerts}
+        for outage in await visible.outages.find_during(moments):
+            outages_by_cluster[outage.cluster].append(outage)
+    return outages_by_cluster
 
 
-def _split_by_outage(group: IncidentGroup, all_outages: Sequence[Outage]) -> list[Sequence[Incident]]:
+def _split_by_outage(group: IncidentGroup, outages_by_cluster: Mapping[str, list[Outage]]) -> list[Sequence[Incident]]:
     """Separate outages that an alert connects by staying open, such as that about a restart."""
     now = now_ms()
     with_impact = [alert for alert in group.incidents if alert.has_impact]
+    records = [
+        outage
+        for alert in with_impact
+        for outage in outages_by_cluster[alert.cluster]
+        if outage.started_at <= alert.opened_at <= outage.end_as_of(now) and outage.includes_alert(alert)
+    ]
+
     outages: list[Outage] = []
-    for outage in all_outages:
-        is_of_group = any(_opened_during(alert, outage, now) for alert in with_impact)
+    for outage in sorted(records, key=lambda outage: (outage.started_at, -outage.id)):
         # Each path of an ensemble has its own record of the same outage.
-        if is_of_group and not (outages and outage.overlaps(outages[-1], now)):
+        if not (outages and outage.overlaps(outages[-1], now)):
             outages.append(outage)
     if len(outages) <= 1:
         return [group.incidents]
@@ -66,11 +78,6 @@ def _split_by_outage(group: IncidentGroup, all_outages: Sequence[Outage]) -> lis
     for alert in group.incidents:
         alerts_by_outage.setdefault(_choose_outage(alert, outages).id, []).append(alert)
     return list(alerts_by_outage.values())
-
-
-def _opened_during(alert: Incident, outage: Outage, now: int) -> bool:
-    is_in_time = outage.started_at <= alert.opened_at <= outage.end_as_of(now)
-    return is_in_time and alert.cluster == outage.cluster and outage.includes_alert(alert)
 
 
 def _choose_outage(alert: Incident, outages: Sequence[Outage]) -> Outage:

@@ -34,6 +34,7 @@ async def test_clusters_with_the_most_losses_lose_their_oldest(store: Store, mon
     service: Any = SimpleNamespace(_store=store, _ensemble_by_cluster={})
     monkeypatch.setattr("zkdash.store.BATCH", 3)
 
+    monkeypatch.setattr(queries, "ROWS_MEASURED_AT_ONCE", 3)
     monkeypatch.setattr(queries, "MAX_TOTAL_BYTES", 20 * LOSS_BYTES)
     await SessionService._on_housekeeping(service, "Application.housekeeping!")
     assert await find_ids(store, "noisy") == noisy

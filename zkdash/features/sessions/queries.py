@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection
 from functools import partial
 
@@ -10,6 +11,7 @@ from sqlalchemy import delete, func, select
 
 from zkdash import store
 from zkdash.common.log import get_logger
+from zkdash.common.priority import give_way
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.queries import delete_first, fetch, insert_one, update_row
 from zkdash.store.rows import Row
@@ -20,6 +22,7 @@ MAX_TOTAL_BYTES = 256 << 20
 """The limit for the losses of all clusters together."""
 ROW_OVERHEAD_BYTES = 100
 """About how much a row needs besides its texts: for numbers and indexes."""
+ROWS_MEASURED_AT_ONCE = 2_000
 NEW_LOSS_ID = 0
 """Stands for the id of a loss that isn't stored yet."""
 NOT_ANNOUNCED = ""
@@ -91,7 +94,7 @@ async def prune(connection: Connection, before: int, limit: int) -> int:
 async def prune_to_size(database: store.Store) -> list[str]:
     """Delete losses beyond MAX_TOTAL_BYTES, or log why that isn't possible now. Returns the affected clusters."""
     try:
-        first_kept_id_by_cluster = await database.read(_find_first_ids_to_keep, MAX_TOTAL_BYTES)
+        first_kept_id_by_cluster = await _find_first_ids_to_keep(database)
     except StoreUnavailable as error:
         L.warning("The size of lost sessions couldn't be measured.", struct_data={"why": str(error)})
         return []
@@ -103,22 +106,36 @@ async def prune_to_size(database: store.Store) -> list[str]:
     return list(first_kept_id_by_cluster)  # the clusters that were pruned
 
 
-async def _find_first_ids_to_keep(connection: Connection, max_bytes: int) -> dict[str, int]:
+async def _find_first_ids_to_keep(database: store.Store) -> dict[str, int]:
     """Return the id of the oldest loss that fits, for each cluster that has more than its share."""
-    row_bytes = _build_row_size_expression(connection)
-    totals = await connection.execute(select(losses.c.cluster, func.sum(row_bytes)).group_by(losses.c.cluster))
-    bytes_by_cluster = {cluster: int(size_bytes) for cluster, size_bytes in totals}
-    share_bytes = _compute_fair_share_bytes(bytes_by_cluster.values(), max_bytes)
+    bytes_by_cluster = Counter[str]()
+    last_id = 0
+    while sizes := await database.read(_measure_next_rows, last_id):
+        bytes_by_cluster.update({row["cluster"]: int(row["bytes"]) for row in sizes})
+        last_id = max(row["last_id"] for row in sizes)
+        await give_way()
 
-    first_kept_id_by_cluster = {}
-    for cluster, size_bytes in bytes_by_cluster.items():
-        if size_bytes <= share_bytes:
-            continue
-        bytes_including_newer = func.sum(row_bytes).over(order_by=losses.c.id.desc())
-        rows = select(losses.c.id, bytes_including_newer.label("bytes")).where(losses.c.cluster == cluster).subquery()
-        last_excess_id = await connection.scalar(select(func.max(rows.c.id)).where(rows.c.bytes > share_bytes))
-        first_kept_id_by_cluster[cluster] = (last_excess_id or 0) + 1
-    return first_kept_id_by_cluster
+    share_bytes = _compute_fair_share_bytes(bytes_by_cluster.values(), MAX_TOTAL_BYTES)
+    return {
+        cluster: await database.read(_find_first_id_to_keep, cluster, share_bytes)
+        for cluster, size_bytes in bytes_by_cluster.items()
+        if size_bytes > share_bytes
+    }
+
+
+async def _measure_next_rows(connection: Connection, after_id: int) -> list[Row]:
+    """Return the size and the last id of each cluster among the rows after this one."""
+    columns = (losses.c.id, losses.c.cluster, _build_row_size_expression(connection).label("bytes"))
+    rows = select(*columns).where(losses.c.id > after_id).order_by(losses.c.id).limit(ROWS_MEASURED_AT_ONCE).subquery()
+    sizes = select(rows.c.cluster, func.sum(rows.c.bytes).label("bytes"), func.max(rows.c.id).label("last_id"))
+    return await fetch(connection, sizes.group_by(rows.c.cluster))
+
+
+async def _find_first_id_to_keep(connection: Connection, cluster: str, max_bytes: int) -> int:
+    bytes_including_newer = func.sum(_build_row_size_expression(connection)).over(order_by=losses.c.id.desc())
+    rows = select(losses.c.id, bytes_including_newer.label("bytes")).where(losses.c.cluster == cluster).subquery()
+    last_excess_id = await connection.scalar(select(func.max(rows.c.id)).where(rows.c.bytes > max_bytes))
+    return (last_excess_id or 0) + 1
 
 
 def _build_row_size_expression(connection: Connection) -> sa.ColumnElement[int]:

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import sqlite3
 import stat
+import sys
 from contextlib import closing
 from pathlib import Path
 from types import SimpleNamespace
@@ -233,3 +235,16 @@ async def test_backup_replaces_no_part_of_a_database_in_use(url: str, tmp_path: 
         assert runs(path) == [1]
     finally:
         await store.close()
+
+
+async def test_backup_runs_with_a_lower_priority(url, tmp_path):
+    store = Store(url)
+    await store.open()
+    await store.close()
+    script = "import os, sys; from zkdash.cli.program import main; main(sys.argv[1:]); sys.exit(os.nice(0))"
+
+    backup = await asyncio.create_subprocess_exec(
+        sys.executable, "-c", script, "backup", tmp_path / "b", "--store", url
+    )
+
+    assert await backup.wait() == min(os.nice(0) + 10, 19)

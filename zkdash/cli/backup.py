@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import os
 import shutil
 import sys
 import tempfile
@@ -10,6 +11,9 @@ from pathlib import Path
 
 from zkdash.cli.program import Parser, add_config_option, load_config, say
 from zkdash.store.backup import back_up, database_file
+
+NICENESS = 10
+"""Lets a running zkdash have the processor first."""
 
 
 def parser() -> Parser:
@@ -28,6 +32,7 @@ def add_store_options(parser: Parser) -> None:
 
 def run(options: argparse.Namespace) -> int:
     database = database_file(load_config(options).store.url)
+    os.nice(NICENESS)
     writes_to_stdout = options.file == "-"
     if not writes_to_stdout:
         back_up(database, Path(options.file))

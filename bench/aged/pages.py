@@ -12,8 +12,11 @@ from dataclasses import dataclass
 from bench.aged.fleet import Database
 from bench.processes import ZkDash, cpu_s
 from tests.support.aged_pages import list_default_urls, list_longest_urls
+from zkdash.features.overview.board import ROW_MAX_AGE_S
 from zkdash.features.sharing.status import STATUS_TTL_S
 
+ROWS_EXPIRE_S = ROW_MAX_AGE_S + 5
+"""After this time from the start of a round, the overview has to render all its rows again, like any other page."""
 ACCOUNTING_DELAY_S = 0.005
 """The system adds a thread's CPU time to its total when it stops running."""
 
@@ -50,11 +53,11 @@ def measure_pages(
     dashes: Sequence[ZkDash], database: Database, server: str, rounds: int
 ) -> list[Mapping[str, PageCost]]:
     """Return the cost of each page for each zkdash: the lowest of several rounds, since background work only adds."""
+    began = time.monotonic()
     urls_of_dashes = [find_urls(dash, server) for dash in dashes]
     costs: list[dict[str, PageCost]] = [{} for _ in dashes]
-    began = time.monotonic()
     for _ in range(rounds):
-        time.sleep(max(0, began + STATUS_TTL_S + 1 - time.monotonic()))  # no page is cached for longer
+        time.sleep(max(STATUS_TTL_S + 1, began + ROWS_EXPIRE_S - time.monotonic()))
         began = time.monotonic()
         for name in urls_of_dashes[0]:
             for dash, urls, cost_by_page in zip(dashes, urls_of_dashes, costs, strict=True):

@@ -9,8 +9,11 @@ import pytest
 
 from tests.support.aged_store import FLAPPING_CLUSTER, Age, fill_stores, name_cluster
 from tests.support.ensembles import HEALTHY, serving
+from tests.support.history import record
 from tests.support.html import Page
+from tests.support.observations import starting
 from tests.support.site import running_site
+from tests.support.until import until as wait_until
 from zkdash.common.clock import now_ms
 from zkdash.common.spans import DAY_MS
 from zkdash.config.web import StatusConfig
@@ -123,6 +126,29 @@ async def test_old_outage_is_not_called_ongoing_while_its_end_is_being_derived(s
         assert "ongoing" not in text
         assert "Some outages may be missing" in text
     assert "Availability isn't known yet" in text
+
+
+async def test_outages_at_former_addresses_are_on_the_axis_but_not_in_the_availability(site):
+    for address in ("old.example:2181", "new.example:2181"):
+        await record(site.platform.events, replace(starting(FLAPPING_CLUSTER, now_ms()), subject=address))
+
+    async def are_outages_left_out():
+        histories = await site.platform.outages.read_uptime([FLAPPING_CLUSTER], now_ms() - 30 * DAY_MS)
+        uptime = histories[FLAPPING_CLUSTER].compute_uptime(now_ms() - 30 * DAY_MS, now_ms())
+        return histories[FLAPPING_CLUSTER].new_addresses_at and uptime.outage_count == 0
+
+    await wait_until(are_outages_left_out)
+    page = await site.text(f"/timeline?range=30d&cluster={FLAPPING_CLUSTER}")
+
+    axis_start = int(re.search(rf'id="lane-{FLAPPING_CLUSTER}".*?data-since="(\d+)"', page, re.DOTALL)[1])
+    assert axis_start < now_ms() - 2 * DAY_MS
+
+
+async def test_lane_of_a_removed_cluster_has_no_link(site):
+    page = await site.text("/timeline?cluster=gone")
+
+    assert '<span class="lanes__name">gone</span>' in page
+    assert ">1 cluster<" in page
 
 
 async def test_api_pages_through_outages_without_a_gap(site):

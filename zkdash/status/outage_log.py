@@ -159,7 +159,8 @@ class OutageLog:
             for own_fault in map(Period, *_parse_starts_and_ends(times[cluster], "own_fault", now)):
                 gaps += subtract_periods([own_fault], downtimes[cluster].list_pieces(own_fault))
             monitored = subtract_periods(_to_watched_periods(watches[cluster], end_by_run), gaps)
-            histories[cluster] = UptimeHistory(monitored, downtimes[cluster])
+            changes = [row["started_at"] for row in watches[cluster] if row["has_new_addresses"]]
+            histories[cluster] = UptimeHistory(monitored, downtimes[cluster], new_addresses_at=max(changes, default=0))
         return histories
 
     async def _find_proven_afterwards(

@@ -105,6 +105,8 @@ class UptimeHistory:
 
     monitored: Sequence[Period] = ()
     outages: PeriodIndex = field(default_factory=PeriodIndex)
+    new_addresses_at: int = 0
+    """Outages that ended until then don't count, because they may be those of another ensemble."""
 
     def compute_uptime_by_window(self, now: int) -> dict[str, Uptime]:
         return {name: self.compute_uptime(now - window_ms, now) for name, window_ms in WINDOWS_MS.items()}
@@ -118,8 +120,13 @@ class UptimeHistory:
             monitored_since=monitored[0].start if monitored else until,
             monitored_ms=sum(period.end - period.start for period in monitored),
             down_ms=sum(self.outages.sum_ms(period.start, period.end) for period in monitored),
-            outage_count=self.outages.count(since, until),
+            outage_count=self._count_outages(since, until),
         )
+
+    def _count_outages(self, since: int, until: int) -> int:
+        if self.new_addresses_at and since <= self.new_addresses_at:
+            since = self.new_addresses_at + 1
+        return self.outages.count(since, until) if since <= until else 0
 
     def compute_days(self, since: int, until: int) -> list[DayUptime]:
         """Return the days from `since`, at which the first one starts, to the one that contains `until`."""

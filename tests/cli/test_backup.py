@@ -10,6 +10,7 @@ import sys
 from contextlib import closing
 from pathlib import Path
 from types import SimpleNamespace
+from unittest import mock
 
 import pytest
 
@@ -248,3 +249,12 @@ async def test_backup_runs_with_a_lower_priority(url, tmp_path):
     )
 
     assert await backup.wait() == min(os.nice(0) + 10, 19)
+
+
+async def test_backup_works_if_its_priority_is_fixed(url, tmp_path, monkeypatch):
+    store = Store(url)
+    await store.open()
+    await store.close()
+    monkeypatch.setattr(os, "nice", mock.Mock(side_effect=PermissionError))
+
+    assert main(["backup", str(tmp_path / "copy"), "--store", url]) == 0

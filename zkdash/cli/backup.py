@@ -7,6 +7,7 @@ import os
 import shutil
 import sys
 import tempfile
+from contextlib import suppress
 from pathlib import Path
 
 from zkdash.cli.program import Parser, add_config_option, load_config, say
@@ -32,7 +33,8 @@ def add_store_options(parser: Parser) -> None:
 
 def run(options: argparse.Namespace) -> int:
     database = database_file(load_config(options).store.url)
-    os.nice(NICENESS)
+    with suppress(PermissionError):  # a hardened systemd unit forbids it
+        os.nice(NICENESS)
     writes_to_stdout = options.file == "-"
     if not writes_to_stdout:
         back_up(database, Path(options.file))

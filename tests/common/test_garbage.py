@@ -9,7 +9,8 @@ from typing import Any
 
 import pytest
 
-from zkdash.common.garbage import BASELINE_DELAY_S, GROWTH_CHECK_INTERVAL_S, GarbageTuner, read_resident_bytes
+from zkdash.common.garbage import BASELINE_DELAY_S, GROWTH_CHECK_INTERVAL_S, GarbageTuner
+from zkdash.common.system import read_resident_bytes
 
 
 class Ring:

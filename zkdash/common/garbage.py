@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import contextlib
 import gc
-import os
 import time
 from collections.abc import Callable
-from pathlib import Path
 from typing import NamedTuple
 
 from zkdash.common.services import Service
+from zkdash.common.system import read_resident_bytes
 
 BASELINE_DELAY_S = 20.0
 """How long after the start the baseline for growth is measured."""
@@ -22,14 +20,6 @@ OLDEST_GENERATION = 2
 """The oldest generation. Collecting it is a full collection."""
 FULL_COLLECTION_THRESHOLD = 2
 """Run a full collection after this many collections of the next younger generation. Python's default is 10."""
-
-
-def read_resident_bytes() -> int:
-    """Return this process's resident memory in bytes; 0 if the system doesn't report it."""
-    with contextlib.suppress(OSError):
-        _total_pages, resident_pages, *_ = Path("/proc/self/statm").read_text().split()
-        return int(resident_pages) * os.sysconf("SC_PAGE_SIZE")
-    return 0
 
 
 class _Usage(NamedTuple):

@@ -15,7 +15,6 @@ import contextlib
 import enum
 import os
 import pickle
-import resource
 import signal
 import socket
 import subprocess
@@ -31,6 +30,7 @@ from types import FrameType
 from typing import Any, TypeVar, cast
 
 from zkdash.common.log import RepeatedWarning, get_logger
+from zkdash.common.system import limit_decoding_process
 
 L = get_logger(__name__)
 T = TypeVar("T")
@@ -265,9 +265,7 @@ class _QuickTimer:
 
 def main() -> None:
     """Run functions until zkdash closes the connection."""
-    resource.setrlimit(resource.RLIMIT_AS, (MEMORY_BYTES, MEMORY_BYTES))
-    resource.setrlimit(resource.RLIMIT_FSIZE, (0, 0))
-    resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+    limit_decoding_process(MEMORY_BYTES)
     connection = Connection(os.dup(_STDIN_DESCRIPTOR))
     try:
         while True:

@@ -7,11 +7,11 @@ It reads {"template": …, "values": …} from standard input, and prints {"text
 from __future__ import annotations
 
 import json
-import resource
 import signal
 import sys
 
 from zkdash.alerts.notifiers.rendering import render_in_sandbox
+from zkdash.common.system import limit_decoding_process
 from zkdash.common.worker import MEMORY_BYTES
 
 SECONDS = 2
@@ -19,9 +19,7 @@ SECONDS = 2
 
 
 def main() -> None:
-    resource.setrlimit(resource.RLIMIT_AS, (MEMORY_BYTES, MEMORY_BYTES))
-    resource.setrlimit(resource.RLIMIT_FSIZE, (0, 0))
-    resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+    limit_decoding_process(MEMORY_BYTES)
     signal.setitimer(signal.ITIMER_PROF, SECONDS)
 
     request = json.load(sys.stdin)

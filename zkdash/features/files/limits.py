@@ -9,7 +9,6 @@ from __future__ import annotations
 import contextlib
 import os
 import pickle
-import resource
 import signal
 import subprocess
 import sys
@@ -17,6 +16,7 @@ from collections.abc import Callable, Iterator
 from types import FrameType
 from typing import TypeVar, cast
 
+from zkdash.common.system import limit_file_reading_process
 from zkdash.features.files.errors import FileError
 from zkdash.features.files.folders import ServerFiles
 
@@ -41,12 +41,7 @@ def _estimate_unpacked_bytes(all_files: tuple[ServerFiles, ...]) -> int:
 
 def limit_this_process(*files: ServerFiles) -> None:
     """Limit the memory besides mapped files, and forbid core dumps, which would contain the data."""
-    max_bytes = BASE_MEMORY_BYTES + MEMORY_PER_FILE_BYTE * _estimate_unpacked_bytes(files)
-    _, hard_limit = resource.getrlimit(resource.RLIMIT_DATA)
-    if hard_limit != resource.RLIM_INFINITY:
-        max_bytes = min(max_bytes, hard_limit)
-    resource.setrlimit(resource.RLIMIT_DATA, (max_bytes, hard_limit))
-    resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+    limit_file_reading_process(BASE_MEMORY_BYTES + MEMORY_PER_FILE_BYTE * _estimate_unpacked_bytes(files))
 
 
 @contextlib.contextmanager

@@ -1,0 +1,83 @@
+"""Calls that differ between Linux and macOS. Each does what the system allows, and leaves out the rest."""
+
+from __future__ import annotations
+
+import contextlib
+import ctypes
+import os
+import resource
+import signal
+import socket
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+
+PR_SET_PDEATHSIG = 1
+MACOS_MAX_OPEN_FILES = 10_240
+"""OPEN_MAX. macOS may refuse more, although it reports no hard limit."""
+
+
+def limit_decoding_process(memory_bytes: int) -> None:
+    """Limit this process's address space (not on macOS), and forbid it to write files and core dumps."""
+    _limit_memory(resource.RLIMIT_AS, memory_bytes)
+    resource.setrlimit(resource.RLIMIT_FSIZE, (0, 0))
+    resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+
+
+def limit_file_reading_process(memory_bytes: int) -> None:
+    """Limit this process's memory besides mapped files (not on macOS), and forbid core dumps."""
+    _limit_memory(resource.RLIMIT_DATA, memory_bytes)
+    resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+
+
+def _limit_memory(kind: int, max_bytes: int) -> None:
+    # macOS refuses a limit below what a process has mapped, which is many gigabytes from the start. Linux only refuses
+    # one above the hard limit, which then applies.
+    with contextlib.suppress(ValueError):
+        resource.setrlimit(kind, (max_bytes, max_bytes))
+
+
+def raise_open_files_limit(wanted: int) -> None:
+    """Raise the soft limit of open files, which is often 1,024 or 256, as close to `wanted` as the system allows."""
+    soft_limit, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if hard_limit != resource.RLIM_INFINITY:
+        wanted = min(wanted, hard_limit)
+    if soft_limit == resource.RLIM_INFINITY or soft_limit >= wanted:
+        return
+
+    try:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard_limit))
+    except ValueError:
+        if wanted > MACOS_MAX_OPEN_FILES:
+            raise_open_files_limit(MACOS_MAX_OPEN_FILES)
+
+
+def read_resident_bytes() -> int:
+    """Return this process's resident memory in bytes; 0 on macOS."""
+    with contextlib.suppress(OSError):
+        _total_pages, resident_pages, *_ = Path("/proc/self/statm").read_text().split()
+        return int(resident_pages) * os.sysconf("SC_PAGE_SIZE")
+    return 0
+
+
+def build_end_with_parent() -> Callable[[], object] | None:
+    """Return a `preexec_fn` that has a child killed when the thread that started it ends; None on macOS."""
+    prctl = getattr(ctypes.CDLL(None), "prctl", None)
+    if prctl is None:
+        return None
+    return partial(prctl, PR_SET_PDEATHSIG, signal.SIGKILL)
+
+
+def suspend_child(pid: int) -> None:
+    """Suspend a child process, and wait until all of its threads have stopped (on macOS, only from Python 3.13 on)."""
+    os.kill(pid, signal.SIGSTOP)
+    waitid = getattr(os, "waitid", None)
+    if waitid is not None:
+        waitid(os.P_PID, pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
+
+
+def set_unread_timeout(listener: socket.socket, timeout_s: float) -> None:
+    """Have accepted connections closed if their clients read nothing for so long (not on macOS)."""
+    option = getattr(socket, "TCP_USER_TIMEOUT", None)
+    if option is not None:
+        listener.setsockopt(socket.IPPROTO_TCP, option, round(timeout_s * 1000))

@@ -18,7 +18,6 @@ from tests.support.until import block_until
 from tests.support.zkdash_process import REPO
 from tests.support.zookeeper import Ensemble, ZooKeeperServer
 from zkdash.common import StartError
-from zkdash.demo.servers import find_zookeeper
 
 pytestmark = pytest.mark.zookeeper
 
@@ -59,6 +58,7 @@ def test_an_ensemble_elects_another_leader(own_ensemble: Ensemble) -> None:
     assert first.mode() == "follower"
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux ends children with their parent")
 @pytest.mark.parametrize("how", ["exit", "kill"])
 def test_no_server_outlives_the_program_that_started_it(how: str, tmp_path: Path) -> None:
     script = (
@@ -95,34 +95,6 @@ def test_server_chooses_another_port_if_its_own_is_taken_and_removes_its_files(o
 def test_a_server_that_cannot_start_says_why(tmp_path: Path) -> None:
     with pytest.raises(StartError, match=r"did not start: .*soon"):
         ZooKeeperServer(tmp_path / "server", config={"tickTime": "soon"}).start()
-
-
-def test_missing_zookeeper_names_the_package_to_install(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("ZOOKEEPER_HOME", str(tmp_path))
-    with pytest.raises(StartError, match=r"ZOOKEEPER_HOME=.* has no zookeeper-\*\.jar .*apt-get install zookeeper"):
-        find_zookeeper()
-    monkeypatch.setenv("ZOOKEEPER_HOME", "")
-    monkeypatch.setenv("PATH", str(tmp_path))
-    monkeypatch.setattr("zkdash.demo.servers.DEBIAN_JARS", tmp_path)
-    with pytest.raises(StartError, match=r"Java: apt-get install default-jre-headless"):
-        find_zookeeper()
-    (tmp_path / "java").touch(0o755)
-    with pytest.raises(StartError, match=r"there is no ZooKeeper .*apt-get install zookeeper"):
-        find_zookeeper()
-
-
-def test_zookeeper_is_found_by_its_home_and_on_the_path(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    jar = tmp_path / "lib" / "zookeeper-3.9.5.jar"
-    script = tmp_path / "bin" / "zkServer.sh"
-    for file in (jar, script):
-        file.parent.mkdir()
-        file.touch(0o755)
-    monkeypatch.setenv("ZOOKEEPER_HOME", str(tmp_path))
-    assert find_zookeeper().classpath == str(jar)
-    monkeypatch.delenv("ZOOKEEPER_HOME")
-    monkeypatch.setattr("zkdash.demo.servers.DEBIAN_JARS", tmp_path / "none")
-    monkeypatch.setenv("PATH", f"{script.parent}:{os.environ['PATH']}")
-    assert find_zookeeper().classpath == str(jar)
 
 
 def test_test_proxy_forwards_cuts_drops_and_refuses(zookeeper: ZooKeeperServer) -> None:

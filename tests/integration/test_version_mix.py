@@ -12,7 +12,7 @@ from tests.matrix import FOLDER
 from tests.support.probes import Container, config_of, watched
 from tests.support.server_logs import logged
 from tests.support.zookeeper import Ensemble
-from zkdash.demo.servers import Installation, find_classpath_in_release, find_zookeeper
+from zkdash.demo.installation import Installation, find_classpath_in_release, find_zookeeper
 from zkdash.ensemble.verdict import Health
 
 pytestmark = pytest.mark.zookeeper

@@ -31,7 +31,8 @@ from tests.support.site import running_site
 from tests.support.stores import compile_statements_once, sqlite_store
 from zkdash.apps.application import application_types
 from zkdash.common import crashpoints
-from zkdash.demo import PR_SET_PDEATHSIG, python_environment
+from zkdash.common.system import PR_SET_PDEATHSIG
+from zkdash.demo import python_environment
 from zkdash.web.core.rendering import compile_templates
 
 REPO = Path(__file__).parents[2]

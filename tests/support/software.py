@@ -14,7 +14,8 @@ from tests.support.html import Page
 from tests.support.maven import libraries
 from tests.support.zkdash_process import ZkDashProcess
 from zkdash.demo import spawn, stop_process, wait_until
-from zkdash.demo.servers import JVM_OPTIONS, find_zookeeper
+from zkdash.demo.installation import find_zookeeper
+from zkdash.demo.servers import JVM_OPTIONS
 
 LOGGING = "org.slf4j:slf4j-simple:1.7.36"
 COMPILER = "org.eclipse.jdt:ecj:3.33.0"

@@ -1,11 +1,10 @@
 """Real ZooKeeper servers, sample data and outages, for `zkdash demo` and the tests.
 
-The servers are child processes that end with their parent.
+The servers are child processes. On Linux, they end with their parent even if that is killed.
 """
 
 from __future__ import annotations
 
-import ctypes
 import os
 import random
 import signal
@@ -18,12 +17,11 @@ from pathlib import Path
 from typing import IO, TypeVar
 
 from zkdash.common import StartError
+from zkdash.common.system import build_end_with_parent
 
-PR_SET_PDEATHSIG = 1
 # The kernel sends the "parent died" signal when the thread that forked ends, not the process. All children are
 # therefore started by one thread that lives as long as the interpreter.
 _spawning_thread = ThreadPoolExecutor(max_workers=1, thread_name_prefix="forker")
-_libc = ctypes.CDLL(None)
 T = TypeVar("T")
 LOOPBACK = "127.0.0.1"
 # These are below the kernel's range for outgoing connections, so a killed server's port stays free for its restart.
@@ -34,7 +32,7 @@ _returned_ports: set[int] = set()
 def spawn(
     command: Sequence[str], *, folder: Path, output: IO[bytes] | int, environment: Mapping[str, str] | None = None
 ) -> subprocess.Popen[bytes]:
-    """Start `command` in `folder` in its own process group. The kernel kills it when this process ends.
+    """Start `command` in `folder` in its own process group. Linux kills it when this process ends.
 
     Because of its own process group, Ctrl-C doesn't reach it. Raises OSError if it can't be started.
     """
@@ -48,7 +46,7 @@ def spawn(
             stdout=output,
             stderr=subprocess.STDOUT,
             process_group=0,
-            preexec_fn=_die_with_parent,
+            preexec_fn=build_end_with_parent(),
         )
 
     forking = _spawning_thread.submit(fork)
@@ -57,10 +55,6 @@ def spawn(
     except KeyboardInterrupt:
         stop_process(forking.result(), sign=signal.SIGKILL)  # the caller never gets it, so it couldn't stop it
         raise
-
-
-def _die_with_parent() -> None:
-    _libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
 
 
 def stop_process(

@@ -129,7 +129,7 @@ def main(record_history: RecordHistory, port: int | None = None, *, small: bool 
 
     With `small`, all clusters are paths of a single server.
 
-    Raises StartError if ZooKeeper isn't installed, or if ZooKeeper or zkdash doesn't start.
+    Raises StartError if Java or ZooKeeper is missing, or if ZooKeeper or zkdash doesn't start.
     """
     for signal_number in STOP_SIGNALS:
         signal.signal(signal_number, _interrupt)

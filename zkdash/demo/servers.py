@@ -1,12 +1,11 @@
 """Real ZooKeeper servers and ensembles on free loopback ports.
 
-All calls block. The servers are killed when this process ends, even if it crashes.
+All calls block.
 """
 
 from __future__ import annotations
 
 import contextlib
-import os
 import re
 import shutil
 import signal
@@ -14,19 +13,15 @@ import socket
 import subprocess
 import tempfile
 from collections.abc import Sequence
-from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
 from typing import Self
 
 from zkdash.common import StartError
+from zkdash.common.system import suspend_child
 from zkdash.demo import LOOPBACK, free_port, is_port_free, spawn, stop_process, wait_until
+from zkdash.demo.installation import find_zookeeper
 
-DEBIAN_JARS = Path("/usr/share/java")
-DEBIAN_JAR_NAMES = ("zookeeper.jar", "slf4j-simple.jar", "servlet-api.jar", "netty-codec.jar", "netty-resolver.jar")
-WHAT_TO_INSTALL = (
-    "install Debian's package (apt-get install zookeeper), or set ZOOKEEPER_HOME to an unpacked Apache ZooKeeper"
-)
 MAIN_CLASS = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
 MAX_START_ATTEMPTS = 5
 TICK_MS = 500
@@ -35,6 +30,7 @@ ANSWER_TIMEOUT_S = 30.0
 START_TIMEOUT_S = 300.0
 """How long a server may take to start on a very busy machine. If it exits instead, that's noticed immediately."""
 JVM_OPTIONS = (
+    "-XX:+IgnoreUnrecognizedVMOptions",  # Java 8 lacks one of them
     "-Xmx128m",
     "-Xss512k",
     "-XX:+UseSerialGC",
@@ -44,59 +40,6 @@ JVM_OPTIONS = (
     "-Djava.awt.headless=true",
     "-Djava.net.preferIPv4Stack=true",
 )
-
-
-@dataclass(frozen=True, slots=True)
-class Installation:
-    """The Java executable and the class path for running ZooKeeper."""
-
-    java: str
-    classpath: str
-
-
-def find_zookeeper() -> Installation:
-    """Find ZooKeeper in $ZOOKEEPER_HOME, in Debian's package, or next to a zkServer.sh on the PATH.
-
-    Raises StartError, which says what to install.
-    """
-    return Installation(_find_java(), _find_classpath())
-
-
-def _find_java() -> str:
-    home = os.environ.get("JAVA_HOME")
-    java = shutil.which("java", path=str(Path(home) / "bin") if home else None) or shutil.which("java")
-    if java is None:
-        raise StartError("ZooKeeper needs Java: apt-get install default-jre-headless, or set JAVA_HOME")
-    return java
-
-
-def _find_classpath() -> str:
-    if home := os.environ.get("ZOOKEEPER_HOME"):
-        if classpath := find_classpath_in_release(Path(home)):
-            return classpath
-        raise StartError(f"ZOOKEEPER_HOME={home} has no zookeeper-*.jar in it or in its lib folder: {WHAT_TO_INSTALL}")
-
-    if (DEBIAN_JARS / "zookeeper.jar").exists():
-        # The manifest of zookeeper.jar lists its dependencies, except those for logging, AdminServer and TLS.
-        return os.pathsep.join(str(DEBIAN_JARS / name) for name in DEBIAN_JAR_NAMES)
-
-    if (script := shutil.which("zkServer.sh")) and (
-        classpath := find_classpath_in_release(Path(script).resolve().parent.parent)
-    ):
-        return classpath
-
-    raise StartError(f"there is no ZooKeeper on this machine: {WHAT_TO_INSTALL}")
-
-
-def find_classpath_in_release(home: Path) -> str:
-    """Return the class path of an unpacked release; "" if there is none.
-
-    The jars are in lib/, and in older releases partly in the top directory.
-    """
-    jars = [jar for folder in (home, home / "lib") for jar in sorted(folder.glob("*.jar"))]
-    if not any(jar.name.startswith("zookeeper-") for jar in jars):
-        return ""
-    return os.pathsep.join(str(jar) for jar in jars)
 
 
 class PortTaken(StartError):
@@ -316,10 +259,8 @@ class ZooKeeperServer(_Servers):
 
     def freeze(self) -> None:
         """Suspend the process. Its connections stay open, but it doesn't respond."""
-        if self.process is not None:
-            self.process.send_signal(signal.SIGSTOP)
-            # Wait for this, because threads may still respond until the last one has stopped.
-            os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
+        if self.process is not None and self.running:
+            suspend_child(self.process.pid)
 
     def thaw(self) -> None:
         """Resume a frozen process."""

@@ -24,6 +24,11 @@ from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 # Lines of npm's errors to leave out: the paths of its own logs help nobody.
 NOISE = ("A complete log", "npm error code", "npm error errno", "npm error syscall")
 
+WITHOUT_REGISTRY = (
+    "A build from source needs the npm registry: set npm_config_registry to a mirror, or install a wheel or an sdist "
+    "that was built elsewhere"
+)
+
 ETC = ("zkdash.conf", "zkdash.service", "zkdash.sysusers")
 CARRIED = {"templates": "zkdash/templates", "static": "zkdash/static"} | {
     f"etc/{name}": f"zkdash/etc/{name}" for name in ETC
@@ -194,7 +199,8 @@ def reason(work: Path, stderr: str) -> str:
             return f"{package} is not what package-lock.json names: its SHA-512 is another one, so nothing was built"
     errors = [line for line in stderr.splitlines() if line.startswith("npm error") and not line.startswith(NOISE)]
     said = [line.removeprefix("npm error").strip() for line in errors]
-    return f"the browser assets could not be fetched: {next(filter(None, said), 'npm failed and did not say why')}"
+    cause = next(filter(None, said), "npm failed and did not say why")
+    return f"the browser assets could not be fetched: {cause.rstrip('.')}. {WITHOUT_REGISTRY}"
 
 
 def packages_of(root: Path) -> dict[str, dict[str, Any]]:

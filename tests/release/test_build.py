@@ -168,6 +168,7 @@ def test_unreachable_registry_is_reported_in_one_line(
     ) as caught:
         hook.fetch(tree, developer=False)
     assert len(str(caught.value).splitlines()) == 1
+    assert "set npm_config_registry to a mirror, or install a wheel" in str(caught.value)
 
 
 # ---------------------------------------------------------------- the lock

@@ -16,6 +16,7 @@ import pytest
 import yaml
 
 from zkdash import config
+from zkdash.demo.installation import INSTALL_JAVA_BY_PACKAGE_MANAGER
 from zkdash.web.core.middleware import is_known_host
 
 ROOT = Path(__file__).parents[2]
@@ -57,6 +58,19 @@ def test_image_runs_unprivileged_and_writes_only_to_its_volume() -> None:
     assert stage["USER"] == "10001:10001"
     assert stage["VOLUME"] == stage["WORKDIR"] == "/var/lib/zkdash"
     assert "PYTHONDONTWRITEBYTECODE=1" in stage["ENV"]
+
+
+def test_image_installs_the_pinned_versions() -> None:
+    (install,) = [rest for word, rest in instructions() if word == "RUN" and "pip install" in rest]
+    assert re.search(r"PIP_CONSTRAINT=/src/constraints\.txt [^&]*pip install", install)
+    assert any(word == "COPY" and "constraints.txt" in rest for word, rest in instructions())
+
+
+def test_commands_in_the_manual_find_the_container_and_its_volume() -> None:
+    install, backup = ((ROOT / "docs/guides" / page).read_text() for page in ("install.md", "backup.md"))
+    assert "docker run --name zkdash " in install
+    assert "docker run --rm --volumes-from zkdash " in backup
+    assert "docker compose run --rm " in backup  # Compose puts its project's name before that of the volume
 
 
 def test_the_image_has_its_templates_compiled() -> None:
@@ -178,13 +192,17 @@ def test_the_unit_reloads_by_the_signal_that_zkdash_knows() -> None:
     assert "StateDirectory=zkdash" in lines
 
 
+def test_the_unit_lets_zkdash_read_what_its_process_metrics_need() -> None:
+    assert "ProcSubset=pid" not in UNIT.read_text().splitlines()  # prometheus_client reads /proc/stat
+
+
 # ---------------------------------------------------------------- a bare machine
 
 
 def bare(folder: Path, **programs: str) -> dict[str, str]:
     """Return an environment with only basic programs and these scripts on the PATH, as an unprivileged user."""
     folder.mkdir(exist_ok=True)
-    for name in ("sh", "cat", "mktemp", "rm", "tail", "env", "flock", "mkdir", "ln", "cp"):
+    for name in ("sh", "cat", "mktemp", "rm", "tail", "env", "mkdir", "ln", "cp"):
         (folder / name).symlink_to(shutil.which(name) or "")
     for name, script in {"id": "echo 1000", **programs}.items():
         (folder / name).write_text(f"#!/bin/sh\n{script}\n")
@@ -196,15 +214,29 @@ def ensure(environment: dict[str, str], *names: str) -> subprocess.CompletedProc
     return subprocess.run([ROOT / ".ci/ensure", *names], env=environment, capture_output=True, text=True, check=False)
 
 
-def test_missing_program_is_reported_with_its_package(tmp_path: Path) -> None:
-    (tmp_path / "zookeeper-3.4.14.jar").touch()
-    done = ensure(bare(tmp_path) | {"ZOOKEEPER_HOME": str(tmp_path)}, "zookeeper", "chromium")
-    needed = "default-jre-headless chromium chromium-l10n chromium-headless-shell"  # ZooKeeper is there, but not Java
+@pytest.mark.parametrize(
+    ("package_manager", "chromium_command"),
+    [
+        ("apt-get", "sudo apt-get install chromium"),
+        ("dnf", "sudo dnf install chromium"),
+        ("pacman", "sudo pacman -S chromium"),
+        ("brew", "brew install --cask google-chrome"),
+    ],
+)
+@pytest.mark.skipif(sys.platform == "darwin", reason="Java and Chrome are found outside the PATH there")
+def test_all_that_is_missing_is_named_with_this_systems_commands(
+    tmp_path: Path, package_manager: str, chromium_command: str
+) -> None:
+    java_placeholder_of_macos = "exit 1"
+    environment = bare(tmp_path, java=java_placeholder_of_macos, **{package_manager: "exit 1"})
+
+    done = ensure(environment, "zookeeper", "chromium")
+
+    java_command = INSTALL_JAVA_BY_PACKAGE_MANAGER[package_manager]
     assert done.returncode == 1
     assert done.stderr.splitlines() == [
-        f"zkdash: please install: {needed} (Debian: apt-get install {needed})",
-        "zkdash: or set JAVA_HOME to a Java",
-        "zkdash: or set CHROMIUM to the program of a Chromium or Chrome",
+        f"zkdash: ZooKeeper needs Java. Set JAVA_HOME to one, or run: {java_command}",
+        f"zkdash: the tests need Chromium or Chrome. Set CHROMIUM to its program, or run: {chromium_command}",
     ]
 
 
@@ -213,12 +245,7 @@ def test_own_chromium_is_used(tmp_path: Path) -> None:
     assert ensure(environment | {"CHROMIUM": "chrome"}, "chromium").returncode == 0
 
     misspelt = ensure(environment | {"CHROMIUM": "crome"}, "chromium")
-    assert (misspelt.returncode, misspelt.stderr) == (1, "zkdash: CHROMIUM=crome is no program\n")
-
-
-def test_misspelt_zookeeper_home_is_named(tmp_path: Path) -> None:
-    done = ensure(bare(tmp_path, java="exit 0") | {"ZOOKEEPER_HOME": "/nowhere"}, "zookeeper")
-    assert (done.returncode, done.stderr) == (1, "zkdash: ZOOKEEPER_HOME=/nowhere is no folder\n")
+    assert (misspelt.returncode, misspelt.stderr) == (1, "zkdash: CHROMIUM=crome isn't a program\n")
 
 
 def test_zookeeper_home_without_jars_is_named(tmp_path: Path) -> None:
@@ -227,8 +254,10 @@ def test_zookeeper_home_without_jars_is_named(tmp_path: Path) -> None:
     assert f"ZOOKEEPER_HOME={tmp_path} has no zookeeper-*.jar" in done.stderr
 
 
-def test_chromium_without_its_headless_shell_is_enough_for_who_cannot_install_it(tmp_path: Path) -> None:
-    assert ensure(bare(tmp_path, chromium="exit 0"), "chromium").returncode == 0
+@pytest.mark.parametrize("browser", ["chromium", "chromium-browser", "google-chrome"])
+def test_any_chromium_or_chrome_is_enough_also_for_root(tmp_path: Path, browser: str) -> None:
+    done = ensure(bare(tmp_path, **{"id": "echo 0", "apt-get": "exit 1", browser: "exit 0"}), "chromium")
+    assert (done.returncode, done.stderr) == (0, "")
 
 
 def test_installed_zookeeper_is_used(tmp_path: Path) -> None:
@@ -308,6 +337,6 @@ def test_every_dependency_is_used() -> None:
 
 
 def test_shell_scripts_have_valid_syntax() -> None:
-    for name, shell in ((".ci/ensure", "sh"), (".ci/run", "bash")):
+    for name, shell in ((".ci/ensure", "sh"), (".ci/install", "sh"), (".ci/test", "sh"), (".ci/run", "bash")):
         subprocess.run([shell, "-n", ROOT / name], check=True)
         assert os.access(ROOT / name, os.X_OK)

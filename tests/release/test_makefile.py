@@ -25,6 +25,7 @@ class Checkout:
         (folder / "static/vendor/.lock").touch()
         for program in (".ci/ensure", ".venv/bin/python", ".venv/bin/zkdash", "uv"):
             self.write_program(program)
+        shutil.copy(ROOT / ".ci/install", folder / ".ci")
 
     def write_program(self, name: str, exit_code: int = 0) -> None:
         program = self._folder / name
@@ -55,6 +56,16 @@ def test_demo_installs_only_zkdash_and_setup_adds_the_tools(checkout: Checkout) 
 def test_demo_after_setup_installs_nothing(checkout: Checkout) -> None:
     assert checkout.make("setup") == ["python .[dev]"]
     assert checkout.make("demo") == []
+
+
+@pytest.mark.parametrize("target", ["demo", "test"])
+def test_missing_program_is_reported_before_anything_is_installed(checkout: Checkout, target: str) -> None:
+    checkout.write_program(".ci/ensure", exit_code=1)
+    with pytest.raises(subprocess.CalledProcessError):
+        checkout.make(target)
+
+    checkout.write_program(".ci/ensure")
+    assert checkout.make("demo") == ["python ."]
 
 
 def test_demo_uses_uv(checkout: Checkout) -> None:

@@ -1,10 +1,20 @@
-"""Where Chromium is. `.ci/ensure` looks in the same places."""
+"""Where Chromium or Chrome is. `.ci/ensure` looks for the same programs."""
 
 from __future__ import annotations
 
 import os
 import shutil
+from pathlib import Path
 
-CHROMIUM = shutil.which(os.environ.get("CHROMIUM") or "chromium")
-HEADLESS_CHROMIUM = shutil.which(os.environ.get("CHROMIUM") or "chromium-headless-shell") or CHROMIUM
+NAMES = (Path(__file__).parents[2] / ".ci/chromiums").read_text().splitlines()
+
+
+def find_browser(names):
+    if own := os.environ.get("CHROMIUM"):
+        return shutil.which(own)
+    return next(filter(None, map(shutil.which, names)), None)
+
+
+CHROMIUM = find_browser(NAMES)
+HEADLESS_CHROMIUM = find_browser(["chromium-headless-shell", *NAMES])
 """The headless shell, where it's installed: it's half the work for the machine."""

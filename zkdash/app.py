@@ -6,10 +6,9 @@ import argparse
 import asyncio
 import logging
 import os
-import resource
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import replace
 from typing import Any
 
@@ -19,7 +18,10 @@ from zkdash.common import describe_local_shortage
 from zkdash.common.bus import HUP, Bus
 from zkdash.common.garbage import GarbageTuner
 from zkdash.common.log import NOTICE, RepeatedWarning, color_only_terminals, get_logger
-from zkdash.common.services import RunningServices
+from zkdash.common.plugins import list_failed_plugins
+from zkdash.common.services import RunningServices, Service
+from zkdash.common.system import raise_open_files_limit
+from zkdash.common.tasks import Work
 from zkdash.config import Config, SourceWatch, needs_restart, reload_named_files
 from zkdash.config.asab import pass_options_to_asab
 from zkdash.config.ini import ConfigError
@@ -37,6 +39,9 @@ THREAD_SWITCH_INTERVAL_S = 0.0005
 
 OPEN_FILES_LIMIT = 65_536
 """The limit of open files to ask for, which is enough for very many clusters and connections."""
+
+PLUGIN_CHECK_DELAY_S = 1.0
+"""So that connecting and the first page don't have to wait for the import of all plugins."""
 
 WATCHDOG_INTERVAL_S = 10
 """How often to check whether the event loop is blocked."""
@@ -116,7 +121,7 @@ class ZkDashApplication(asab.Application):  # type: ignore[misc]  # asab has no 
 
         self.platform.clusters.apply(config.clusters)
         self.sources = SourceWatch(lambda: self.platform.config, lambda: self._on_hup(""), self._use_named_files)
-        await self._running_services.start(GarbageTuner(), self.sources)
+        await self._running_services.start(GarbageTuner(), self.sources, FailedPluginLog())
         self._running_services.on_stop(self.platform.replicas.hand_over)
 
         for url in server.urls:
@@ -221,6 +226,19 @@ class ZkDashApplication(asab.Application):  # type: ignore[misc]  # asab has no 
         return f"Restart zkdash to apply the changes in {' and '.join(sections)}."
 
 
+class FailedPluginLog(Service):
+    """Logs the plugins that can't be loaded, once."""
+
+    def background(self) -> Iterable[Work]:
+        return (self._log_failures,)
+
+    async def _log_failures(self) -> None:
+        await asyncio.sleep(PLUGIN_CHECK_DELAY_S)
+        for plugin in await asyncio.to_thread(list_failed_plugins):
+            details = {"type": plugin.kind.noun, "name": plugin.name, "source": plugin.source, "error": plugin.error}
+            L.error("A plugin can't be loaded.", struct_data=details)
+
+
 def log_warnings(config: Config) -> None:
     for warning in config.warnings:
         L.warning("The configuration should be corrected.", struct_data={"warning": warning})
@@ -243,18 +261,10 @@ def log_shortages_briefly(loop: asyncio.AbstractEventLoop) -> None:
     loop.set_exception_handler(handle_exception)
 
 
-def raise_open_files_limit() -> None:
-    """Raise the soft limit of open files, which is often 1,024, to OPEN_FILES_LIMIT or the hard limit."""
-    soft_limit, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
-    new_limit = OPEN_FILES_LIMIT if hard_limit == resource.RLIM_INFINITY else min(OPEN_FILES_LIMIT, hard_limit)
-    if soft_limit != resource.RLIM_INFINITY and soft_limit < new_limit:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (new_limit, hard_limit))
-
-
 def run(config: Config, reload: Callable[[], Config], *, verbose: bool = False) -> int:
     """Run zkdash until it's stopped, and return the exit code. Raises StartError if it can't start."""
     sys.setswitchinterval(THREAD_SWITCH_INTERVAL_S)
-    raise_open_files_limit()
+    raise_open_files_limit(OPEN_FILES_LIMIT)
     asyncio.set_event_loop(asyncio.new_event_loop())  # asab asks for the current loop, and there is none yet
 
     app = ZkDashApplication(config, reload, verbose)

@@ -9,6 +9,7 @@ from unittest.mock import Mock
 import pytest
 
 from tests.support.models import statuses_of
+from tests.support.plugins import installed_plugin
 from tests.support.replay import tree
 from tests.support.rule_desk import list_outcomes, track_incidents
 from zkdash.alerts.redaction import Redactor
@@ -19,6 +20,7 @@ from zkdash.apps.rule_service import VANISHED_GRACE_PERIOD_MS, ApplicationRules
 from zkdash.apps.systems.locks import Entry, Locks, Queue, QueueKind
 from zkdash.apps.systems.patroni import Patroni
 from zkdash.common.clock import format_iso_time
+from zkdash.common.plugins import APPLICATIONS
 from zkdash.config.clusters import ClusterConfig
 from zkdash.config.rules import RulesConfig, default_rule_settings, parse, rule_options
 from zkdash.rules.engine import FiringRule, RuleEngine, RuleLog
@@ -188,6 +190,20 @@ async def test_an_application_that_vanishes_during_its_outage_stays_in_trouble_u
 
     judge.watch(await known("kafka", "kafka"), 0)
     assert ("app-unavailable", "kafka /kafka", Cause.RESOLVED) in judge.said()
+
+
+async def test_alert_stays_open_while_the_plugin_of_its_application_cannot_be_loaded(tmp_path) -> None:
+    (status,) = (await known("kafka-broker-down", "kafka")).statuses
+    own_application = replace(status.application, type=replace(status.application.type, name="own"))
+    judge = Judge()
+    judge.watch(ClusterApplications((replace(status, application=own_application),), at=1), 130)
+    assert ("app-unavailable", "own /kafka", Cause.FIRING) in judge.said()
+    judge.log.clear()
+
+    with installed_plugin(tmp_path, APPLICATIONS, "own = own_plugin", "import no_such_module"):
+        judge.watch(ClusterApplications(at=1), 600)
+
+    assert judge.log == []
 
 
 async def test_an_application_that_does_not_return_for_a_day_counts_as_removed() -> None:

@@ -20,7 +20,7 @@ from hypothesis import strategies as st
 from tests.support.application_pages import SUMMARIES, rendered
 from tests.support.models import applications_of, model_of, statuses_of
 from tests.support.replay import Captured, Replayed, names, tree
-from zkdash.apps.application import application_types
+from zkdash.apps.application import Form, application_types
 from zkdash.apps.model import Model, Rule
 from zkdash.apps.search import find_applications
 from zkdash.apps.systems.asab import Services
@@ -52,6 +52,16 @@ async def test_lock_with_many_waiting_clients_is_found_again() -> None:
     first, again = [await find_applications(server, types, too_wide=wide) for _ in range(2)]
     assert [one.places[0].path for one in first.applications] == ["/export"]
     assert first == again
+
+
+async def test_plugin_that_fails_while_looking_for_its_application_hides_no_other(caplog) -> None:
+    kafka = application_types()["kafka"]
+    broken = replace(kafka, name="broken", forms=(Form(fits=lambda _names, _path: 1 / 0, reads=()),))
+
+    found = await find_applications(Replayed(tree("kafka")), (broken, kafka))
+
+    assert [application.type.name for application in found.applications] == ["kafka"]
+    assert "A plugin failed" in caplog.text
 
 
 @pytest.mark.slow

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import importlib
-import pkgutil
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cache
@@ -12,13 +10,12 @@ from typing import Any, NamedTuple
 from urllib.parse import unquote
 
 from zkdash.apps.model import Model, Problem, Reading, Unclear
+from zkdash.common import plugins
 from zkdash.common.clock import format_duration, format_iso_time
 from zkdash.common.files import read_toml
 from zkdash.common.paths import to_relative_path
 from zkdash.zookeeper import paths
 from zkdash.zookeeper.states import Severity
-
-SYSTEMS_PACKAGE = "zkdash.apps.systems"
 
 
 class ChildNames:
@@ -163,7 +160,7 @@ class ApplicationType:
     sequence numbers first. With `names_clients`, its page asks the servers for the client addresses of its sessions.
     `tree` recognises the root of a tree that contains many subtrees of a type; a configured path is such a root, too.
     A `lasting` type is recognised by its members, but as long as its root znode exists, it's still there when all of
-    them have failed.
+    them have failed. `template` is the text of a plugin's template; the others are in `templates/apps/`.
     """
 
     name: str
@@ -177,6 +174,7 @@ class ApplicationType:
     names_clients: bool = False
     tree: Signature | None = None
     lasting: bool = False
+    template: str = field(default="", repr=False)
 
     @property
     def is_one_per_cluster(self) -> bool:
@@ -187,7 +185,7 @@ class ApplicationType:
 def application_type(
     module: str, read: Callable[[Reading], Model | None], *, fits: Signature | None = None, **more: Any
 ) -> ApplicationType:
-    """Return the type that a module and the TOML file of the same name describe.
+    """Return the type that a module, and the TOML file and the optional HTML template of the same name describe.
 
     `fits` is the signature of a form that has no `known_by`. For `more` see ApplicationType.
     """
@@ -195,7 +193,24 @@ def application_type(
     is_lasting = bool(toml_fields.get("lasting"))
     forms = tuple(_parse_form(form, fits, is_lasting=is_lasting) for form in toml_fields.pop("forms"))
     meanings = tuple(Meaning(path, *text_and_holder) for path, text_and_holder in toml_fields.pop("meanings").items())
-    return ApplicationType(Path(module).stem, forms=forms, read=read, meanings=meanings, **toml_fields, **more)
+    template = _read_template(Path(module).with_suffix(".html"))
+    return ApplicationType(
+        Path(module).stem, forms=forms, read=read, meanings=meanings, template=template, **toml_fields, **more
+    )
+
+
+def _read_template(file: Path) -> str:
+    """Return "" if there is none. A syntax error is raised now, so that `zkdash check` finds it."""
+    if not file.exists():
+        return ""
+    import jinja2  # slow to import, and most commands don't need it
+
+    text = file.read_text(encoding="utf-8-sig")
+    try:
+        jinja2.Environment(autoescape=True).parse(text)
+    except jinja2.TemplateSyntaxError as error:
+        raise ValueError(f"{file.name}, line {error.lineno}: {error.message}") from None
+    return text
 
 
 def _parse_form(table: Mapping[str, Any], signature: Signature | None, *, is_lasting: bool) -> Form:
@@ -210,18 +225,11 @@ def _parse_form(table: Mapping[str, Any], signature: Signature | None, *, is_las
 
 @cache
 def application_types() -> Mapping[str, ApplicationType]:
-    """Return all application types, keyed by name: one for each module in `systems/`.
+    """Return all application types, keyed by name: one for each module in `systems/`, and those of plugins.
 
     The types that are `together` or not `certain` come last, so that they only match znodes that no other type matches.
     """
-    package = importlib.import_module(SYSTEMS_PACKAGE)
-    types = []
-    for module_info in pkgutil.iter_modules(package.__path__):
-        module = importlib.import_module(f"{SYSTEMS_PACKAGE}.{module_info.name}")
-        app_type = getattr(module, "APPLICATION", None)
-        if isinstance(app_type, ApplicationType):
-            types.append(app_type)
-
+    types: list[ApplicationType] = list(plugins.get_loaded(plugins.APPLICATIONS).values())
     types.sort(key=lambda app_type: (app_type.is_one_per_cluster, not app_type.certain, app_type.name))
     return {app_type.name: app_type for app_type in types}
 

@@ -37,6 +37,7 @@ async def build_status(
             model = await asyncio.to_thread(application.type.read, reading)
         else:
             model = application.type.read(reading)
+        has_members = model is not None and model.membership() is not None
     except Exception as error:
         # Modules should never fail, whatever the data. If one does, the other applications and its own page still work.
         details = {"type": application.type.name, "path": application.root}
@@ -46,7 +47,7 @@ async def build_status(
     if model is None:
         return None
 
-    member_paths = [] if model.membership() is None else _find_member_paths(application, snapshot)
+    member_paths = _find_member_paths(application, snapshot) if has_members else []
     if unlisted_paths := snapshot.listing_errors.keys() & member_paths:
         path = min(unlisted_paths)
         trouble = f"zkdash can't tell which members are alive: {path} can't be listed ({snapshot.listing_errors[path]})"

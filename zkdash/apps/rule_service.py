@@ -16,6 +16,7 @@ from zkdash.apps.rules import APPLICATION_RULES, ApplicationEvidence, DataEvalua
 from zkdash.apps.service import ApplicationService
 from zkdash.apps.subjects import assign_subjects
 from zkdash.apps.topics import APPLICATIONS_CHANGED
+from zkdash.common import plugins
 from zkdash.common.bus import Bus, Subscriber
 from zkdash.common.clock import format_iso_time
 from zkdash.common.log import get_logger
@@ -46,6 +47,12 @@ NOT_RETURNED_REASON = (
 )
 EVALUATION_INTERVAL_S = 5.0
 _LOCK_RULES = ("app-deadlock", "app-lock-held")
+
+
+def _is_of_unavailable_type(subject: str) -> bool:
+    """Return whether an incident is about an application whose plugin can't be loaded, so nothing is known about it."""
+    type_name, _, _path = subject.partition(" ")
+    return type_name in plugins.list_unavailable_names(plugins.APPLICATIONS)
 
 
 class ContentRules(Service, ABC):
@@ -202,7 +209,7 @@ class ApplicationRules(ContentRules):
         for (rule, subject), state in self.tracker.states_by_cluster.get(cluster, {}).items():
             is_unavailable = rule == Rule.UNAVAILABLE and state.firing_severity is not None
             is_reconfigured = (rule, subject) in self._reconfigured_keys.get(cluster, ())
-            if not is_unavailable or is_reconfigured or subject in present_subjects:
+            if not is_unavailable or is_reconfigured or subject in present_subjects or _is_of_unavailable_type(subject):
                 continue
             vanished_at_by_subject[subject] = vanished_earlier.get(subject, now)
             if subject not in vanished_earlier:
@@ -217,6 +224,8 @@ class ApplicationRules(ContentRules):
             return UNKNOWN  # the search may have missed it
 
         rule, subject = key
+        if _is_of_unavailable_type(subject):
+            return UNKNOWN
         vanished_at = self._vanished_at_by_cluster[cluster].get(subject)
         if vanished_at is None:
             # Locks that are gone have been released. Anything else that is gone hasn't recovered.

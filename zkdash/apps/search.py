@@ -13,11 +13,14 @@ import asyncio
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
-from zkdash.apps.application import Application, ApplicationType, ChildNames, Subtree
+from zkdash.apps.application import Application, ApplicationType, ChildNames, Signature, Subtree
+from zkdash.common.log import RepeatedWarning, get_logger
 from zkdash.znodes.stat import SEQUENTIAL
 from zkdash.zookeeper import paths
 from zkdash.zookeeper.bulk_reads import BulkReads
 
+L = get_logger(__name__)
+_warn_of_failed_signature = RepeatedWarning(L, "A plugin failed while it looked for its application.")
 MAX_LEVELS_IN_SHALLOW_SEARCH = 5
 """How many levels are searched outside of trees, including the cluster's own path."""
 MAX_LISTED_IN_SHALLOW_SEARCH = 3000
@@ -124,7 +127,7 @@ class _Search:
 
     def _mark_paths_for_deep_search(self, candidates: Iterable[str]) -> None:
         for path in candidates:
-            if any(is_deep_root(self._child_names, path) for is_deep_root in self._deep_root_signatures):
+            if any(self._fits(signature, path) for signature in self._deep_root_signatures):
                 self._deep_search_paths.add(path)
 
         below_deep_paths = [path for path in self.paths_to_list if paths.parent(path) in self._deep_search_paths]
@@ -138,9 +141,16 @@ class _Search:
     def _find_first_match(self, path: str) -> _Match | None:
         for app_type in self._types:
             for layout in app_type.forms:
-                if layout.fits(self._child_names, path):
+                if self._fits(layout.fits, path):
                     return _Match(app_type, subtree=layout.at(path))
         return None
+
+    def _fits(self, signature: Signature, path: str) -> bool:
+        try:
+            return signature(self._child_names, path)
+        except Exception as error:  # a plugin's mistake must not hide the other applications
+            _warn_of_failed_signature(module=signature.__module__, error=repr(error))
+            return False
 
     def _choose_children_for_shallow_search(
         self, parents: Sequence[str], application_roots: Mapping[str, Subtree]

@@ -251,7 +251,7 @@ class ApplicationService(Service):
         began_at = now_ms()
         reads = self.open_reads(container)
         types = application_types()
-        configured = [(types[name], path) for name, path in container.config.applications]
+        configured = [(types[name], path) for name, path in container.config.applications if name in types]
         search = await find_applications(reads, types.values(), configured, too_wide=state.too_wide_paths)
 
         earlier = [status.application for status in state.applications.statuses]

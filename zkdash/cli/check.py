@@ -7,8 +7,9 @@ import asyncio
 import sys
 from collections.abc import Iterator
 
-from zkdash.cli.program import EXIT_FAILED, Parser, load_config, say
+from zkdash.cli.program import EXIT_FAILED, Parser, load_config, report_failed_plugins, say
 from zkdash.cli.run import parser as build_parser_of_run_command
+from zkdash.common.plugins import list_added_plugins
 from zkdash.config import Config
 from zkdash.config.access import ALLOW_SILENCING, GrantConfig
 from zkdash.config.alerts import AlertConfig
@@ -49,6 +50,8 @@ def run(options: argparse.Namespace) -> int:
 
     for warning in config.warnings:
         sys.stderr.write(f"{warning}\n")
+    if report_failed_plugins():
+        return EXIT_FAILED
     return EXIT_FAILED if config.warnings and options.strict else 0
 
 
@@ -63,18 +66,27 @@ def _describe_config(config: Config) -> Iterator[str]:
     yield from _describe_masking(config.masking)
     yield f"Store: {redact_url(config.store.url)}"
     yield f"  events are kept {config.store.keep_events_days} days, deliveries {config.store.keep_deliveries_days}"
+    yield from _describe_plugins()
     yield from _describe_routes(config)
     yield from _describe_clusters(config)
 
 
 def _describe_access(config: Config) -> Iterator[str]:
     urls = ", ".join(_format_listen_url(host, port) for host, port in config.web.listen)
+    if config.web.public_url:
+        urls = f"{config.web.public_url}, listening on {urls}"
     yield f"Pages: {urls}{_describe_sign_in(config)}"
     if config.access.sign_in == "none" and config.web.anonymous_role != "operator":
         yield f"  Visitors can't silence or acknowledge alerts. To allow that: {ALLOW_SILENCING}"
 
     for grant in config.access.grants:
         yield from _describe_grant(grant)
+
+
+def _describe_plugins() -> Iterator[str]:
+    for plugin in list_added_plugins():
+        if not plugin.error:
+            yield f"Plugin: {plugin.kind.noun} {plugin.name} ({plugin.source})"
 
 
 def _describe_routes(config: Config) -> Iterator[str]:

@@ -201,7 +201,19 @@ def read_or_report(read_config: Callable[[], Config]) -> Config:
             sys.stderr.write(f"{problem}\n")
             if problem.suggestion:
                 sys.stderr.writelines(f"{printable(line)}\n" for line in problem.suggestion.split("\n"))
+        report_failed_plugins()  # one of them may be the cause
         raise StartError(f"{count(len(error.errors), 'error')} in the configuration") from None
+
+
+def report_failed_plugins() -> bool:
+    """Print the plugins that can't be loaded, and return whether there are any."""
+    from zkdash.common.plugins import list_failed_plugins
+    from zkdash.config.ini import printable
+
+    failed_plugins = list_failed_plugins()
+    for plugin in failed_plugins:
+        sys.stderr.write(f"zkdash: {printable(plugin.describe_failure())}\n")
+    return bool(failed_plugins)
 
 
 def find_by_name(items: Iterable[T], name: str, noun: str) -> T:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import importlib
 import re
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
@@ -11,6 +10,7 @@ from fnmatch import fnmatchcase
 from functools import cache, partial
 from typing import Protocol
 
+from zkdash.common import plugins
 from zkdash.common.clock import now_ms
 from zkdash.config import values
 from zkdash.config.cleaning import Form
@@ -21,9 +21,6 @@ from zkdash.config.windows import Windows, parse_windows, time_zone
 
 ALERT_PREFIX = "alert:"
 SILENCE_PREFIX = "silence:"
-NOTIFIERS_PACKAGE = "zkdash.alerts.notifiers"
-"""The package of notifiers, which are plugins: each module declares its own options and is found automatically. It's
-imported by name, so that a new notifier needs no change elsewhere and config imports nothing from alerts."""
 DEFAULT_TYPE = "webhook"
 TRIGGERS = ("LOST", "CRITICAL", "RECOVERED")
 STATE_RULES = ("lost", "no-answer", "never-connected", "suspended", "session-replaced")
@@ -62,10 +59,20 @@ class NotifierType:
     settings: type | None = None
 
 
+@dataclass(frozen=True, slots=True)
+class UnavailableNotifier:
+    """The settings of a route whose notifier can't be used. The route stays, so that its notifications wait."""
+
+    name: str
+
+    def shown(self) -> str:
+        return f"nobody (the notifier {self.name} can't be loaded)"
+
+
 @cache
 def notifier_types() -> Mapping[str, NotifierType]:
     """Return all notifier types, keyed by name. The default type comes first."""
-    types: Mapping[str, NotifierType] = importlib.import_module(NOTIFIERS_PACKAGE).load_notifier_types()
+    types: Mapping[str, NotifierType] = plugins.get_loaded(plugins.NOTIFIERS)
     names = sorted(types, key=lambda name: (name != DEFAULT_TYPE, name))
     return {name: types[name] for name in names}
 
@@ -83,8 +90,13 @@ def find_notifier_type(section: Mapping[str, str | None]) -> NotifierType | None
     return types.get(DEFAULT_TYPE)
 
 
+def has_unavailable_notifier(section: Mapping[str, str | None]) -> bool:
+    """Return whether an `[alert:NAME]` names a notifier that can't be loaded, and whose options are unknown."""
+    return (section.get("type") or "").lower() in plugins.list_unavailable_names(plugins.NOTIFIERS)
+
+
 def _parse_type(text: str) -> str:
-    return values.one_of(*notifier_types())(text)
+    return values.one_of(*notifier_types(), *plugins.list_unavailable_names(plugins.NOTIFIERS))(text)
 
 
 def _parse_triggers(text: str) -> frozenset[str]:
@@ -215,12 +227,16 @@ def read_routes(document: Document) -> tuple[AlertConfig, ...]:
 def _read_route(document: Document, section: str) -> AlertConfig | None:
     """Return None if the section has errors."""
     reader = SectionReader(document, section, options_of(AlertConfig))
-    reader.read("type")  # only to report an error
+    type_name = reader.read("type")
     route = AlertConfig(reader.name(ALERT_PREFIX), **reader.fields(AlertConfig))
     _warn_of_missing_time_zone(reader, "active")
     if reader.has("escalate_after") != reader.has("escalate_to"):
         missing = "escalate_to" if reader.has("escalate_after") else "escalate_after"
         reader.error(missing, "escalate_after and escalate_to go together")
+
+    if has_unavailable_notifier(document.section(section)):
+        document.warning(section, "type", "this notifier can't be loaded, so this route's notifications have to wait")
+        return replace(route, type=type_name, settings=UnavailableNotifier(type_name)) if reader.is_valid else None
 
     notifier = find_notifier_type(document.section(section))
     if notifier is None:
@@ -230,7 +246,11 @@ def _read_route(document: Document, section: str) -> AlertConfig | None:
         return None
 
     notifier_reader = SectionReader(document, section, options_of(AlertConfig) + tuple(notifier.options))
-    settings = notifier.read(notifier_reader)
+    try:
+        settings = notifier.read(notifier_reader)
+    except Exception as error:  # a plugin may raise anything, and its text may contain a secret
+        reader.error("", f"the notifier {notifier.name} failed to read this section ({type(error).__name__})")
+        return None
     certificates = [
         notifier_reader.read(declared.key) for declared in notifier.options if declared.parse is readable_file
     ]

@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 import contextlib
-import importlib
 import importlib.util
 import re
 import ssl
 from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
-from functools import cache, partial
+from functools import partial
 from pathlib import Path
 
+from zkdash.common import plugins
 from zkdash.common.paths import is_within
 from zkdash.config import grammar, values
 from zkdash.config.cleaning import Form
@@ -29,8 +29,6 @@ CLUSTER_PREFIX = "zookeeper:"
 SERVERS_VARIABLE = "ASAB_ZOOKEEPER_SERVERS"
 COMMAND_LINE = SourceLocation("the command line")
 KUBERNETES = SourceLocation("Kubernetes")
-APPLICATIONS_MODULE = "zkdash.apps.application"
-"""Imported by name, because application types are plugins."""
 MIN_PROBE_S = 0.5
 HOUR_S = 3600.0
 PORTS_FROM_ENSEMBLE_CONFIG: tuple[tuple[str, int], ...] = ()
@@ -41,7 +39,7 @@ _MISSPELT_Z_PATH = re.compile(r"(?!zk://)[a-z]+:/|zookeepers?:|[./]", re.IGNOREC
 _DIGEST_PREFIX = re.compile(r"^\s*(?:addauth\s+)?digest[:\s]\s*(?=[^:]+:)", re.IGNORECASE)
 
 
-def _parse_asab_url(text: str) -> ConnectionString:
+def parse_asab_url(text: str) -> ConnectionString:
     """Parse the three forms that asab documents. A path that starts with ./ is relative to the path in [zookeeper]."""
     match = _Z_PATH.fullmatch(text)
     if match is None and _MISSPELT_Z_PATH.match(text):
@@ -66,10 +64,9 @@ def _parse_asab_url(text: str) -> ConnectionString:
     return replace(connection, path=connection.path or relative_path)
 
 
-@cache
-def _list_application_types() -> tuple[str, ...]:
-    """Return the names of all application types."""
-    return tuple(importlib.import_module(APPLICATIONS_MODULE).application_types())
+def _list_application_types() -> list[str]:
+    """Return all names, also of plugins that can't be loaded, so that these don't keep zkdash from starting."""
+    return sorted({plugin.name for plugin in plugins.load_plugins(plugins.APPLICATIONS)})
 
 
 def _parse_interval(text: str, longest_s: float) -> float:
@@ -220,7 +217,7 @@ class ClusterConfig:
     # fmt: off
     servers: tuple[tuple[str, int], ...] = combined(
         Option(
-            "z_path", "", _parse_asab_url,
+            "z_path", "", parse_asab_url,
             "Servers and path in one: zookeeper://h1:2181,h2:2181/path, or zookeeper:///path for the servers "
             "below, or zookeeper:./path for the servers and a path under that of [zookeeper]. It overrides "
             "servers and path.",
@@ -385,6 +382,19 @@ def read_clusters(document: Document, environ: Mapping[str, str]) -> tuple[Clust
     if are_all_valid and not any(cluster.tls or cluster.observer_tls for cluster in clusters):
         _reject_unused_tls_options(defaults)
     return tuple(_share_admin_urls(document, clusters))
+
+
+def read_defaults_for_trials(document: Document) -> ClusterConfig:
+    """Return what a new cluster would inherit, without credentials: a trial connects to servers that anybody types."""
+    reader = SectionReader(document, DEFAULTS, OPTIONS)
+    defaults = ClusterConfig(
+        name="",
+        path=reader.read("path"),
+        session_timeout_s=reader.read_either("session_timeout", "timeout"),
+        tls=read_tls_files(reader) if reader.read("tls") else None,
+        admin=reader.read("admin"),
+    )
+    return replace(defaults, admin=()) if defaults.lists_admin_urls else defaults
 
 
 def _needs_servers_from_environment(document: Document, cluster_sections: Collection[str]) -> bool:

@@ -7,10 +7,10 @@ import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from functools import cache, partial
-from importlib import import_module
 
 import re2
 
+from zkdash.common.plugins import load_rule_options
 from zkdash.config import values
 from zkdash.config.cleaning import QUOTES_STAY, Form
 from zkdash.config.ini import Document
@@ -62,12 +62,8 @@ class RuleOption:
 
 @cache
 def rule_options() -> Mapping[str, RuleOption]:
-    """Return the options of all rules, by the rule's name.
-
-    Rules are declared beside what they judge, above this package. They're looked up like the types of notifiers,
-    because the public `load` has no argument for them.
-    """
-    return {rule.name: rule for rule in import_module("zkdash.rules.catalog").rule_options()}
+    """Return the options of all rules, by the rule's name."""
+    return {rule.name: rule for rule in load_rule_options()}
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,7 +9,14 @@ from dataclasses import dataclass
 
 from zkdash.config import alerts, values
 from zkdash.config.access import AccessConfig, GrantConfig
-from zkdash.config.alerts import AlertConfig, AlertingConfig, SilenceConfig, find_notifier_type, notifier_types
+from zkdash.config.alerts import (
+    AlertConfig,
+    AlertingConfig,
+    SilenceConfig,
+    find_notifier_type,
+    has_unavailable_notifier,
+    notifier_types,
+)
 from zkdash.config.asab import ALERT_PROVIDERS, ASAB_OPTIONS, list_asab_keys
 from zkdash.config.cleaning import Form
 from zkdash.config.clusters import ClusterConfig
@@ -132,6 +139,9 @@ def _list_options(section: str, settings: Mapping[str, str | None]) -> tuple[Opt
 
     kind = find_section_kind(section)
     options = SECTIONS[kind].options
+    if kind == "alert:NAME" and has_unavailable_notifier(settings):
+        unknown_keys = settings.keys() - list_keys(options)
+        return options + tuple(Option(key, "", str, secret=True) for key in unknown_keys)
     if kind == "alert:NAME":
         chosen_type = find_notifier_type(settings)  # None if it's misspelt: then allow the options of every type
         notifiers = [chosen_type] if chosen_type else notifier_types().values()

@@ -9,10 +9,10 @@ import pytest
 
 from tests.support.config import Configured
 from tests.support.messages import NOW, delivery, message
-from zkdash.alerts import notifiers
-from zkdash.alerts.notifiers import load_notifier_types, send
+from tests.support.plugins import installed_plugin
+from zkdash.alerts.notifiers import send
 from zkdash.cli.check import describe
-from zkdash.common import StartError
+from zkdash.common.plugins import NOTIFIERS, get_loaded
 from zkdash.config.alerts import AlertConfig, notifier_types
 from zkdash.demo import free_port
 
@@ -42,8 +42,8 @@ def configured(tmp_path: Path) -> Configured:
 
 
 def test_every_notifier_is_a_file_and_a_test() -> None:
-    assert list(notifier_types()) == ["webhook", *sorted(set(load_notifier_types()) - {"webhook"})]
-    for name in load_notifier_types():
+    assert list(notifier_types()) == ["webhook", *sorted(set(get_loaded(NOTIFIERS)) - {"webhook"})]
+    for name in get_loaded(NOTIFIERS):
         assert (FOLDER / f"{name}.py").is_file()
         assert list(Path(__file__).parent.glob(f"test_{name}*.py")), f"no test file for {name}"
         assert f"## {name}" in DOCS.read_text(), f"docs/reference/notifiers.md doesn't tell of {name}"
@@ -166,10 +166,17 @@ async def test_unknown_notifier_type_is_a_permanent_error() -> None:
     assert (answer.error, answer.permanent) == ("there is no notifier of type pigeon", True)
 
 
-def test_notifier_that_cannot_be_loaded_is_an_error_with_its_file(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    (tmp_path / "pigeon.py").write_text("from zkdash.alerts import no_such_name\n")
-    monkeypatch.setattr(notifiers, "__path__", [*notifiers.__path__, str(tmp_path)])
-    with pytest.raises(StartError, match=rf"{tmp_path}/pigeon.py: this notifier can't be loaded: ImportError"):
-        load_notifier_types()
+def test_route_of_a_broken_plugin_is_kept_whatever_its_options_are(configured: Configured, tmp_path: Path) -> None:
+    with installed_plugin(tmp_path, NOTIFIERS, "pigeon = own_plugin", "import no_such_module"):
+        config = configured("[zookeeper:a]\nservers = a\n[alert:ops]\ntype = pigeon\nloft = 'north # 2\n")
+
+    assert [(route.name, route.type) for route in config.alerts] == [("ops", "pigeon")]
+    assert "type = pigeon: this notifier can't be loaded" in config.warnings[-1]
+
+
+def test_plugin_that_raises_while_reading_its_options_is_named(configured: Configured, tmp_path: Path) -> None:
+    source = "from zkdash.config.alerts import NotifierType\nKIND = NotifierType('pigeon', '', (), lambda _: 1 / 0)"
+    with installed_plugin(tmp_path, NOTIFIERS, "pigeon = own_plugin", source):
+        error = configured.error("[zookeeper:a]\nservers = a\n[alert:ops]\ntype = pigeon\n")
+
+    assert error.endswith("the notifier pigeon failed to read this section (ZeroDivisionError)")

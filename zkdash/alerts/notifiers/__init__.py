@@ -1,7 +1,7 @@
 """Notifiers, one module for each type of receiver. To add a type, add a module.
 
 The module's KIND declares the `type` that selects it, its options, and how to read them into settings, which send the
-messages. The configuration and its reference find it through `load_notifier_types()`.
+messages. The configuration and its reference find it through `common/plugins.py`.
 
 This package also removes secrets from the excerpts of requests and responses.
 """
@@ -9,16 +9,13 @@ This package also removes secrets from the excerpts of requests and responses.
 from __future__ import annotations
 
 import base64
-import importlib
 import json
-import pkgutil
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Protocol, runtime_checkable
 from urllib.parse import parse_qsl, quote, unquote, urlsplit
 
-from zkdash.common import StartError
-from zkdash.config.alerts import NotifierType, Settings
+from zkdash.config.alerts import Settings, UnavailableNotifier
 
 if TYPE_CHECKING:
     from zkdash.alerts.deliveries import Delivery
@@ -62,20 +59,6 @@ def is_pager(route: AlertConfig) -> bool:
     return can_acknowledge(route) or bool(getattr(route.settings, "can_resolve_incidents", False))
 
 
-def load_notifier_types() -> Mapping[str, NotifierType]:
-    """Return all notifier types, keyed by name. Raises StartError if a module can't be loaded."""
-    types_by_name: dict[str, NotifierType] = {}
-    for module_info in pkgutil.iter_modules(__path__):
-        try:
-            notifier_type = getattr(importlib.import_module(f"{__name__}.{module_info.name}"), "KIND", None)
-        except Exception as error:  # somebody's own module may raise anything
-            file = f"{getattr(module_info.module_finder, 'path', '')}/{module_info.name}.py"
-            raise StartError(f"{file}: this notifier can't be loaded: {type(error).__name__}: {error}") from error
-        if notifier_type:
-            types_by_name[notifier_type.name] = notifier_type
-    return types_by_name
-
-
 async def send(
     delivery: Delivery,
     route: AlertConfig,
@@ -90,6 +73,8 @@ async def send(
     since they were acknowledged. For others, it must not resolve or acknowledge them yet, because of their other
     incidents. `is_already_resolved`: everything in this late message has resolved, and its title says so.
     """
+    if isinstance(route.settings, UnavailableNotifier):  # not permanent: it's sent once somebody has fixed that
+        return SendResult(error=f"the notifier {route.type} can't be loaded: zkdash check says why")
     if not isinstance(route.settings, Receiver):
         return SendResult(error=f"there is no notifier of type {route.type}", permanent=True)
 

@@ -14,6 +14,7 @@ from aiohttp import web
 from zkdash.apps.application import ApplicationStatus, ClusterApplications, application_types
 from zkdash.apps.reading import ApplicationReader
 from zkdash.apps.znode_rules import evaluate_znode_rule, to_application
+from zkdash.common import plugins
 from zkdash.common.clock import now_ms
 from zkdash.config import values
 from zkdash.config.grammar import write_item
@@ -59,6 +60,7 @@ async def show_applications(request: web.Request) -> web.Response:
         applications=visible_applications(applications, cluster),
         sees_only_part=not cluster.may_see_all(),
         application_url=build_application_url,
+        unavailable_types=await asyncio.to_thread(plugins.list_unavailable_names, plugins.APPLICATIONS),
     )
 
 
@@ -96,6 +98,8 @@ async def find_requested_application(request: web.Request) -> tuple[ApplicationS
     path = paths.from_text(Query(request, ("path",)).text("path", "/"))
     type_name = request.match_info["app"]
     app_type = application_types().get(type_name)
+    if type_name in plugins.list_unavailable_names(plugins.APPLICATIONS):
+        raise web.HTTPServiceUnavailable(text=f"The plugin {type_name} can't be loaded. zkdash check says why.")
     if app_type is None:
         raise web.HTTPNotFound(text=f"zkdash knows no application {type_name}: {', '.join(application_types())}.")
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import platform
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -10,6 +11,7 @@ from aiohttp import web
 
 import zkdash
 from zkdash.common.files import read_toml
+from zkdash.common.plugins import list_added_plugins
 from zkdash.web.core import ZKDASH, menus
 from zkdash.web.core.permissions import current_person
 from zkdash.web.core.rendering import render
@@ -55,7 +57,7 @@ async def show_shortcuts(request: web.Request) -> web.Response:
 
 
 async def show_about(request: web.Request) -> web.Response:
-    """GET /about. Host names, and warnings, which quote paths, are only shown to people who see everything."""
+    """GET /about. Host names, warnings and errors, which quote paths, are only for people who see everything."""
     dashboard = request.app[ZKDASH]
     sees_everything = get_permissions_key(request).sees_everything
     person = current_person(request)
@@ -67,6 +69,8 @@ async def show_about(request: web.Request) -> web.Response:
         store_location=dashboard.store.where if sees_everything else "",
         warnings=dashboard.config.warnings if sees_everything else (),
         warning_places=dashboard.config.warning_places if person and person.is_admin else (),
+        plugins=await asyncio.to_thread(list_added_plugins),
+        sees_everything=sees_everything,
         replicas=dashboard.replicas.running_replicas if sees_everything else (),
         active_replica_id=dashboard.replicas.active_id,
         own_replica_id=dashboard.replicas.id,

@@ -31,7 +31,7 @@ from zkdash.web.core.elements import is_live_update, live_part
 from zkdash.web.core.permissions import current_person, get_route
 from zkdash.web.core.query import IGNORED_PARAMETERS
 from zkdash.web.core.team_view import current_team_view
-from zkdash.web.core.template_loader import UnindentingLoader
+from zkdash.web.core.template_loader import UnindentingLoader, remove_indentation
 from zkdash.web.core.urls import url_for
 from zkdash.web.core.visibility import get_permissions_key, visible_to
 from zkdash.web.core.words import render_mark_icons
@@ -187,7 +187,13 @@ def _add_globals(env: jinja2.Environment) -> None:
         delivery_word=words.name_delivery_state,
         delivery_icons=words.STATE_ICONS,
         pid=os.getpid,
+        plugin_template=compile_plugin_template,
     )
+
+
+@cache
+def compile_plugin_template(source: str) -> jinja2.Template:
+    return environment().from_string(remove_indentation(source))
 
 
 def compile_templates() -> None:

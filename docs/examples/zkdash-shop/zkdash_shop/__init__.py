@@ -1,0 +1,1 @@
+"""An example of plugins for zkdash. See docs/guides/plugins.md."""

@@ -1,0 +1,69 @@
+"""The registry of plugins. tests/integration/test_plugins.py installs a real one."""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+
+from tests.support.forked import REPO
+from tests.support.plugins import installed_plugin
+from zkdash.alerts import notifiers
+from zkdash.common import plugins
+from zkdash.common.plugins import APPLICATIONS, NOTIFIERS
+
+NOTIFIER = (
+    "from zkdash.config.alerts import NotifierType\nKIND = NotifierType({name!r}, '', (), lambda _reader: None)\n"
+)
+
+
+@pytest.mark.parametrize("target", ["own_plugin", "own_plugin:KIND"])
+def test_entry_point_names_a_module_or_its_value(tmp_path, target):
+    with installed_plugin(tmp_path, NOTIFIERS, f"pigeon = {target}", NOTIFIER.format(name="pigeon")):
+        assert plugins.get_loaded(NOTIFIERS)["pigeon"].name == "pigeon"
+
+
+@pytest.mark.parametrize(
+    ("name", "source", "error"),
+    [
+        ("pigeon", "\nimport no_such_module", r"ModuleNotFoundError: .* \(own_plugin.py, line 2\)"),
+        ("pigeon", "def", r"SyntaxError: .* \(own_plugin.py, line 1\)"),
+        ("pigeon", "raise SystemExit('no licence')", "SystemExit: no licence.*"),
+        ("pigeon", "", "own_plugin has no KIND"),
+        ("pigeon", "KIND = 1", "its KIND isn't an instance of NotifierType"),
+        ("pigeon", NOTIFIER.format(name="dove"), "its entry point must be called dove"),
+        ("webhook", NOTIFIER.format(name="webhook"), r"its name is already used by .*/webhook\.py"),
+    ],
+)
+def test_plugin_that_cannot_be_loaded_fails_alone_and_says_why(tmp_path, name, source, error):
+    built_in = dict(plugins.get_loaded(NOTIFIERS))
+
+    with installed_plugin(tmp_path, NOTIFIERS, f"{name} = own_plugin", source):
+        (failed,) = plugins.list_failed_plugins()
+        assert (failed.name, failed.source) == (name, "own-plugin 2.0")
+        assert re.fullmatch(error, failed.error)
+        assert plugins.get_loaded(NOTIFIERS) == built_in
+
+
+def test_module_that_was_copied_into_zkdash_fails_with_its_file(tmp_path, monkeypatch):
+    (tmp_path / "dove.py").write_text("from zkdash.alerts import no_such_name\n")
+    monkeypatch.setattr(notifiers, "__path__", [*notifiers.__path__, str(tmp_path)])
+
+    with installed_plugin(tmp_path, NOTIFIERS, "", ""):
+        (failed,) = plugins.list_failed_plugins()
+        assert failed.describe_failure().startswith(f"the notifier dove ({tmp_path}/dove.py) can't be loaded: Import")
+
+
+def test_syntax_error_in_a_template_is_found_when_its_plugin_is_loaded(tmp_path):
+    (tmp_path / "own_plugin.toml").write_text('title = "Own"\nforms = []\n[meanings]\n')
+    (tmp_path / "own_plugin.html").write_text("\n{% if %}")
+    source = "from zkdash.apps.application import application_type\nAPPLICATION = application_type(__file__, print)\n"
+
+    with installed_plugin(tmp_path, APPLICATIONS, "own_plugin = own_plugin", source):
+        (failed,) = plugins.list_failed_plugins()
+        assert "own_plugin.html, line 2" in failed.error
+
+
+def test_configuration_imports_nothing_by_name():
+    by_name = re.compile("import_module|resolve_name|__import__")
+    assert [file.name for file in (REPO / "zkdash/config").glob("*.py") if by_name.search(file.read_text())] == []

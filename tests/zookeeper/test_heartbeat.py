@@ -21,7 +21,7 @@ async def test_ping_is_sent_within_a_third_of_the_timeout_and_silence_is_reporte
         pings.append(time.monotonic())
         beat.note_request_sent()
 
-    beat = Heartbeat(ping, reported.set_result)
+    beat = Heartbeat(ping, reported.set_result, asyncio.get_running_loop())
     began = time.monotonic()
     beat.start(timeout_s)
     try:
@@ -37,7 +37,7 @@ async def test_ping_is_sent_within_a_third_of_the_timeout_and_silence_is_reporte
 @pytest.mark.parametrize("timer_is_first", [False, True])
 async def test_data_that_waited_while_zkdash_was_paused_does_not_end_the_silence(timer_is_first: bool) -> None:
     """A session may have expired in the meantime."""
-    beat = Heartbeat(lambda: None, lambda _: None)
+    beat = Heartbeat(lambda: None, lambda _: None, asyncio.get_running_loop())
     beat.start(0.3)
     try:
         beat.note_data_received()
@@ -53,7 +53,7 @@ async def test_data_that_waited_while_zkdash_was_paused_does_not_end_the_silence
 
 async def test_reply_that_the_session_has_expired_does_not_end_the_silence() -> None:
     """It comes through a new connection, a while after zkdash was paused."""
-    beat = Heartbeat(lambda: beat.note_request_sent(), lambda _: None)
+    beat = Heartbeat(lambda: beat.note_request_sent(), lambda _: None, asyncio.get_running_loop())
     beat.start(1.2)
     time.sleep(1.3)  # noqa: ASYNC251 - the process is paused
     await asyncio.sleep(0.01)

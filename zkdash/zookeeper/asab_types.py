@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
 __all__ = ["KazooWrapper", "ZooKeeperContainer", "ZooKeeperService"]
@@ -16,6 +17,8 @@ if TYPE_CHECKING:
         def __init__(self, app: Any, service_name: str) -> None: ...
 
     class ZooKeeperContainer:
+        Config: Mapping[str, object]
+
         def is_connected(self) -> bool: ...
 
     class KazooWrapper:

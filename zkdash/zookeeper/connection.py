@@ -113,7 +113,7 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
         self, client: Any, credentials: Credentials, *, listener: Callable[[Signal], None], work_queue: TimeSlicedQueue
     ) -> None:
         super().__init__(client, retry_sleeper=None, logger=logging.getLogger(__name__))
-        self._loop = asyncio.get_running_loop()
+        self._loop: asyncio.AbstractEventLoop = client.loop
         self._on_signal = listener
         self._work_queue = work_queue
         self.credentials = credentials
@@ -139,7 +139,7 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
         """Whether the last connection ended because its server stopped responding."""
         self._silent_servers: dict[Address, Failure] = {}
         """The servers that timed out in the last round."""
-        self._heartbeat = Heartbeat(self._send_ping, self._on_silence)
+        self._heartbeat = Heartbeat(self._send_ping, self._on_silence, self._loop)
 
         self.negotiated_timeout_s = 0.0
         self.is_session_overdue = False
@@ -652,8 +652,10 @@ class Heartbeat:
     for two thirds of it.
     """
 
-    def __init__(self, ping: Callable[[], None], on_silence: Callable[[float], None]) -> None:
-        self._loop = asyncio.get_running_loop()
+    def __init__(
+        self, ping: Callable[[], None], on_silence: Callable[[float], None], loop: asyncio.AbstractEventLoop
+    ) -> None:
+        self._loop = loop
         self._send_ping = ping
         self._on_silence = on_silence
         self._timeout_s = 0.0

@@ -6,10 +6,10 @@ import asyncio
 import logging
 import random
 import time
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any, TypeVar, overload
 
 import asab
 import kazoo.exceptions
@@ -22,6 +22,7 @@ from zkdash.common.log import NOTICE, get_logger
 from zkdash.common.priority import TimeSlicedQueue
 from zkdash.common.tasks import timeout_while
 from zkdash.config.clusters import ClusterConfig, create_tls_context
+from zkdash.config.container import read_container_config
 from zkdash.zookeeper import ClusterUnavailable, InvalidPath, InvalidReply, WriteRefused, paths, protocol
 from zkdash.zookeeper.addresses import Address, server_name
 from zkdash.zookeeper.admin import Members
@@ -73,14 +74,64 @@ class ClusterContainer(ZooKeeperContainer):
     It supports these parts of asab's API: `Path`, the reads of `ZooKeeper` and its `Client`, `is_connected()` and the
     three messages `ZooKeeperContainer.state/…!`. While a message is published, `observation` contains its details.
     Unlike asab's container, it creates no znodes, starts no thread, and reports LOST when the session timeout has
-    passed. All clusters share one `work_queue`.
+    passed.
+
+    With a ClusterConfig, its owner starts and stops it, and all clusters share one `work_queue`. With the arguments of
+    asab's container, it registers with the service, and starts and stops with the application. Then it raises
+    ConfigError for invalid settings.
     """
 
+    @overload
     def __init__(
         self, service: ZooKeeperService, config: ClusterConfig, work_queue: TimeSlicedQueue | None = None
-    ) -> None:
+    ) -> None: ...
+
+    @overload
+    def __init__(
+        self,
+        service: ZooKeeperService,
+        config_section_name: str = "zookeeper",
+        config: Mapping[str, object] | None = None,
+        z_path: str | None = None,
+    ) -> None: ...
+
+    def __init__(self, service: ZooKeeperService, *arguments: Any, **options: Any) -> None:
         # asab's own __init__ would start a blocking KazooClient on a thread, so only its base class's is called.
+        config = arguments[0] if arguments else options.get("config")
+        if isinstance(config, ClusterConfig):
+            self._init_for_zkdash(service, *arguments, **options)
+        else:
+            self._init_like_asab(service, *arguments, **options)
+
+    def _init_for_zkdash(
+        self, service: ZooKeeperService, config: ClusterConfig, work_queue: TimeSlicedQueue | None = None
+    ) -> None:
         asab.Configurable.__init__(self, config_section_name=config.section or "zookeeper", config={})
+        self._announces_start = True
+        self._set_up(service, config, work_queue or TimeSlicedQueue(), asyncio.get_running_loop())
+
+    def _init_like_asab(
+        self,
+        service: ZooKeeperService,
+        config_section_name: str = "zookeeper",
+        config: Mapping[str, object] | None = None,
+        z_path: str | None = None,
+    ) -> None:
+        asab.Configurable.__init__(self, config_section_name=config_section_name, config=config)
+        self._announces_start = False  # asab's container doesn't, so the application would take it for an outage
+        loop = service.App.Loop  # it isn't running yet in an application's __init__
+        self._set_up(service, read_container_config(config_section_name, self.Config, z_path), TimeSlicedQueue(), loop)
+
+        service.Containers.append(self)
+        loop.call_soon(self.start)
+
+    def _set_up(
+        self,
+        service: ZooKeeperService,
+        config: ClusterConfig,
+        work_queue: TimeSlicedQueue,
+        loop: asyncio.AbstractEventLoop,
+    ) -> None:
         self.App = service.App
         self.bus = Bus(service.App.PubSub)
         self.ConfigSectionName = config.section
@@ -112,8 +163,8 @@ class ClusterContainer(ZooKeeperContainer):
         self._is_path_missing = False
 
         self.read_timeout_s = READ_DEADLINE_S
-        self.work_queue = work_queue or TimeSlicedQueue()
-        self.ZooKeeper = ReadOnlyWrapper(self)
+        self.work_queue = work_queue
+        self.ZooKeeper = ReadOnlyWrapper(self, loop)
         self.connection = self.ZooKeeper.Client.connection
 
     def apply_if_only_label_changed(self, config: ClusterConfig) -> bool:
@@ -134,7 +185,9 @@ class ClusterContainer(ZooKeeperContainer):
 
     # Lifecycle
     def start(self) -> None:
-        """Start watching: report LOST (starting) and connect in the background."""
+        """Start watching: report LOST (starting) and connect in the background. Further calls do nothing."""
+        if self._write_checks is not None:
+            return
         self._write_checks = WriteChecks(
             self.ZooKeeper.Client,
             sync_every_s=self.config.sync_every_s,
@@ -236,7 +289,8 @@ class ClusterContainer(ZooKeeperContainer):
 
         self._since = now
         self._state_since_monotonic = now_monotonic
-        self.bus.publish(TOPIC_OF_STATE[observation.to_state], self)
+        if observation.cause is not Cause.STARTING or self._announces_start:
+            self.bus.publish(TOPIC_OF_STATE[observation.to_state], self)
 
     def _update_checks(self, *, is_connected: bool) -> None:
         """Resume or pause the checks of writes and of the configured path after a transition."""
@@ -492,7 +546,7 @@ async def fetch_features(container: ClusterContainer) -> Features:
 class ReadOnlyWrapper(KazooWrapper):
     """asab's `container.ZooKeeper`: its `Client` is read-only, and its writing methods raise an error."""
 
-    def __init__(self, container: ClusterContainer) -> None:
+    def __init__(self, container: ClusterContainer, loop: asyncio.AbstractEventLoop) -> None:
         config = container.config
         self.App = container.App
         self.ProactorService = container.ProactorService
@@ -505,6 +559,7 @@ class ReadOnlyWrapper(KazooWrapper):
             sasl=config.sasl,
             tls=(lambda: create_tls_context(tls)) if tls is not None else None,
             work_queue=container.work_queue,
+            loop=loop,
         )
 
     async def _refuse(self, *args: Any, **kwargs: Any) -> None:

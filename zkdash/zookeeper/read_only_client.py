@@ -11,10 +11,10 @@ from functools import partial
 from typing import Any, cast
 
 from kazoo.client import KazooClient
-from kazoo.exceptions import OperationTimeoutError
+from kazoo.exceptions import ConnectionClosedError, OperationTimeoutError
 from kazoo.handlers.threading import KazooTimeoutError
 from kazoo.protocol.serialization import Create, Exists, GetACL, GetChildren, GetChildren2, GetData, Sync
-from kazoo.protocol.states import Callback
+from kazoo.protocol.states import Callback, WatchedEvent
 
 from zkdash.common.log import get_logger
 from zkdash.common.priority import TimeSlicedQueue
@@ -25,9 +25,11 @@ from zkdash.zookeeper.features import FeatureFinder
 from zkdash.zookeeper.handshake import Credentials
 from zkdash.zookeeper.protocol import AddWatch, GetAllChildrenNumber, MultiRead, RemoveWatches, SetWatches2
 from zkdash.zookeeper.states import Signal
+from zkdash.zookeeper.watcher_thread import ThreadedWatcher, WatcherThread
 from zkdash.zookeeper.watches import Watches
 
 L = get_logger(__name__)
+Watcher = Callable[[WatchedEvent], object]
 READS = frozenset(
     request.type
     for request in (
@@ -123,12 +125,14 @@ class LoopHandler:
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
         self.running = False
+        self.watcher_thread = WatcherThread()
 
     def start(self) -> None:
         self.running = True
 
     def stop(self) -> None:
         self.running = False
+        self.watcher_thread.stop()
 
     def async_result(self) -> LoopResult:
         return LoopResult(self._loop)
@@ -137,16 +141,17 @@ class LoopHandler:
         self._loop.call_soon(callback.func, *callback.args)
 
     def spawn(self, func: Callable[..., object], *args: object, **kwargs: object) -> None:
-        raise BlockingCall
+        """kazoo's DataWatch and ChildrenWatch call this after a reconnect."""
+        self.watcher_thread.submit(partial(func, *args, **kwargs))
 
 
 class ReadOnlyClient(KazooClient):  # type: ignore[misc]  # kazoo has no types
-    """A KazooClient that refuses all requests except reads, and neither blocks nor starts threads.
+    """A KazooClient that refuses all requests except reads, and needs no thread.
 
     `listener` receives each signal of the connection (states.Signal) on the event loop. There, await kazoo's `…_async`
     methods; the blocking ones raise BlockingCall. Blocking reads work on other threads, such as those of asab's
-    ProactorService. Clients share `work_queue`, so that they don't block the event loop if they all lose their
-    connections at once.
+    ProactorService, and their watches are called on a thread, too. Clients share `work_queue`, so that they don't block
+    the event loop if they all lose their connections at once.
     """
 
     def __init__(
@@ -159,8 +164,9 @@ class ReadOnlyClient(KazooClient):  # type: ignore[misc]  # kazoo has no types
         sasl: SaslConfig | None = None,
         tls: Callable[[], ssl.SSLContext] | None = None,
         work_queue: TimeSlicedQueue | None = None,
+        loop: asyncio.AbstractEventLoop | None = None,
     ) -> None:
-        self._loop = loop = asyncio.get_running_loop()
+        self.loop = loop = loop or asyncio.get_running_loop()
         self._loop_thread = threading.get_ident()
         super().__init__(hosts=hosts, timeout=session_timeout_s, handler=LoopHandler(loop), auth_data=set(auth))
         self.connection = LoopConnection(
@@ -177,14 +183,14 @@ class ReadOnlyClient(KazooClient):  # type: ignore[misc]  # kazoo has no types
         self._call(request, result)
         return result
 
-    def exists(self, *arguments: Any, **options: Any) -> Any:
-        return self._read_blocking(partial(self.exists_async, *arguments, **options))
+    def exists(self, path: str, watch: Watcher | None = None) -> Any:
+        return self._read_blocking(partial(self.exists_async, path, self._to_threaded(watch)))
 
-    def get(self, *arguments: Any, **options: Any) -> Any:
-        return self._read_blocking(partial(self.get_async, *arguments, **options))
+    def get(self, path: str, watch: Watcher | None = None) -> Any:
+        return self._read_blocking(partial(self.get_async, path, self._to_threaded(watch)))
 
-    def get_children(self, *arguments: Any, **options: Any) -> Any:
-        return self._read_blocking(partial(self.get_children_async, *arguments, **options))
+    def get_children(self, path: str, watch: Watcher | None = None, include_data: bool = False) -> Any:
+        return self._read_blocking(partial(self.get_children_async, path, self._to_threaded(watch), include_data))
 
     def get_acls(self, *arguments: Any, **options: Any) -> Any:
         return self._read_blocking(partial(self.get_acls_async, *arguments, **options))
@@ -196,6 +202,10 @@ class ReadOnlyClient(KazooClient):  # type: ignore[misc]  # kazoo has no types
         """Refuse it at once. kazoo would first read whether the path exists."""
         return self.ask(Create(path, b"", [], 0))
 
+    def _to_threaded(self, watch: Watcher | None) -> Watcher | None:
+        """The callback of a blocking read may block, too."""
+        return None if watch is None else ThreadedWatcher(watch, self.handler.watcher_thread)
+
     def _read_blocking(self, send: Callable[[], LoopResult]) -> Any:
         """Send a read on the event loop, and block the calling thread until it's answered.
 
@@ -203,13 +213,18 @@ class ReadOnlyClient(KazooClient):  # type: ignore[misc]  # kazoo has no types
         """
         if threading.get_ident() == self._loop_thread:
             raise BlockingCall
+        if self.loop.is_closed():
+            raise ConnectionClosedError
+
+        # A watch waits for the end of an outage. After each timeout, kazoo would pause longer, and so miss that end.
+        timeout_s = None if self.handler.watcher_thread.is_current else self.connection.session_timeout_s
 
         async def read() -> Any:
             return await send()
 
-        answer = asyncio.run_coroutine_threadsafe(read(), self._loop)
+        answer = asyncio.run_coroutine_threadsafe(read(), self.loop)
         try:
-            return answer.result(self.connection.session_timeout_s)
+            return answer.result(timeout_s)
         except TimeoutError:
             answer.cancel()
             raise OperationTimeoutError from None

@@ -1,7 +1,7 @@
 # zkdash with everything it needs, and nothing that it was built with.
 #
-#   docker build -t zkdash .       (for the Helm chart, add its version as the tag: see docs/guides/kubernetes.md)
-#   docker run -p 127.0.0.1:2180:2180 -v zkdash:/var/lib/zkdash zkdash prod=zk1:2181,zk2:2181,zk3:2181
+#   docker build -t zkdash .       (for the Helm chart, see docs/guides/kubernetes.md)
+#   docker run --name zkdash -p 127.0.0.1:2180:2180 -v zkdash:/var/lib/zkdash zkdash prod=zk1:2181,zk2:2181,zk3:2181
 #
 # Then open http://127.0.0.1:2180. For other machines, see [web] in etc/zkdash.docker.conf.
 # The root file system may be read-only: the log of what happened is the only thing written, to /var/lib/zkdash.
@@ -10,7 +10,7 @@ ARG PYTHON=3.13
 
 FROM python:${PYTHON}-slim AS build
 WORKDIR /src
-COPY pyproject.toml hatch_build.py package.json package-lock.json README.md LICENSE ./
+COPY pyproject.toml constraints.txt hatch_build.py package.json package-lock.json README.md LICENSE ./
 COPY etc/zkdash.conf etc/zkdash.service etc/zkdash.sysusers etc/
 COPY docs docs
 COPY templates templates
@@ -18,7 +18,8 @@ COPY static static
 COPY zkdash zkdash
 # With -P, Python imports the installed zkdash, and not the one in this folder, which is thrown away.
 RUN python -m venv /opt/zkdash \
-    && /opt/zkdash/bin/pip install --no-cache-dir --disable-pip-version-check '.[dns]' \
+    && PIP_CONSTRAINT=/src/constraints.txt PIP_BUILD_CONSTRAINT=/src/constraints.txt \
+       /opt/zkdash/bin/pip install --no-cache-dir --disable-pip-version-check '.[dns]' \
     && /opt/zkdash/bin/pip uninstall --yes --quiet pip \
     && /opt/zkdash/bin/python -P -c "from zkdash.web.core.rendering import compile_templates; compile_templates()"
 
@@ -28,7 +29,8 @@ LABEL org.opencontainers.image.title="zkdash" \
       org.opencontainers.image.licenses="BSD-3-Clause"
 RUN groupadd --system --gid 10001 zkdash \
     && useradd --system --uid 10001 --gid zkdash --home-dir /var/lib/zkdash --shell /usr/sbin/nologin zkdash \
-    && install --directory --owner=zkdash --group=zkdash --mode=0750 /var/lib/zkdash
+    && install --directory --owner=zkdash --group=zkdash --mode=0750 /var/lib/zkdash \
+    && mkdir --parents /etc/zkdash/conf.d
 COPY --from=build /opt/zkdash /opt/zkdash
 COPY etc/zkdash.docker.conf /etc/zkdash/zkdash.conf
 ENV PATH=/opt/zkdash/bin:$PATH \

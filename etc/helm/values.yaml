@@ -6,7 +6,7 @@ replicaCount: 1
 image:
   # Your registry's name for the image that you built.
   repository: zkdash
-  # Empty: the chart's appVersion.
+  # Give each build its own, such as the commit: pods are only replaced if the tag changes. Empty: the chart's appVersion.
   tag: ""
   pullPolicy: IfNotPresent
 imagePullSecrets: []

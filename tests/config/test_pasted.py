@@ -111,6 +111,7 @@ def test_secure_nodes_are_watched_with_tls(configured: Configured) -> None:
         (f"{CLUSTER}[rules]\nwatches = 10.000\n", "write 10000 if it separates thousands, or else 10"),
         (f"{CLUSTER}[rules]\nwatches = 5 / 12.345 for 1m\n", "write 12345 if it separates thousands, or else 12.3450"),
         (f"{CLUSTER}auth_file = empty\n", "auth_file = empty: this file is empty, so auth isn't set"),
+        (f"{CLUSTER}auth_file =\n", "auth_file = : this names no file, so auth isn't set"),
     ],
 )
 def test_what_a_release_started_with_starts_with_a_warning(configured: Configured, text: str, advice: str) -> None:

@@ -6,8 +6,10 @@ import threading
 from dataclasses import replace
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
+from urllib.parse import urlencode
 
 import pytest
+from kazoo.security import make_digest_acl
 
 from tests.conftest import Tree
 from tests.support.faults import Proxy
@@ -112,3 +114,21 @@ async def test_name_that_is_taken_is_reported_before_connecting(tmp_path: Path, 
         async with site.client.post("/add-cluster", data=form, headers=OUR_FORM) as answer:
             assert (answer.status, "A cluster with this name already exists." in await answer.text()) == (400, True)
     assert link.accepted == 0
+
+
+def test_form_uses_the_defaults_of_clusters_but_sends_no_password(zkdash, proxy, tree: Tree) -> None:
+    tree.make("/secret", acl=[make_digest_acl("me", "password", all=True)])
+    admin_server = proxy()
+    form = urlencode({"name": "new", "servers": tree.server.address}).encode()
+    headers = OUR_FORM | {"Content-Type": "application/x-www-form-urlencoded"}
+    defaults = (
+        f"[zookeeper]\nadmin = http://{{host}}:{admin_server.port}/commands\npath = {tree.root}/secret\n"
+        "auth = me:password\n[zookeeper:old]\nservers = 127.0.0.1:1\nadmin = off\n"
+    )
+    dash = zkdash(config=defaults).start()
+
+    page = Page(request(dash.port, "POST", "/add-cluster", headers=headers, body=form).text).text
+
+    assert admin_server.accepted > 0
+    assert f"The ACL of {tree.root}/secret doesn't allow zkdash to read it" in page
+    tree.client.delete(f"{tree.root}/secret")

@@ -70,6 +70,10 @@ def test_zkdash_understands_its_configuration(tmp_path: Path) -> None:
     assert loaded.web.public_url == "https://zkdash.example.com"
     for host in ("zkdash.example.com", "10.0.0.7:2180", "[fd00::7]:2180", "localhost:2180"):
         assert is_known_host(host, loaded.web), host
+    service = made["Service"]["metadata"]["name"]
+    for host in (service, f"{service}.prod.svc", f"{service}.prod.svc.cluster.local:80"):
+        assert is_known_host(host, loaded.web), host
+    assert not is_known_host(f"{service}.prod.svc.evil.example", loaded.web)
 
 
 def test_sign_in_can_be_added_in_config(tmp_path: Path) -> None:

@@ -45,6 +45,14 @@ def test_sign_in_is_added_in_a_mounted_file(
     assert load_here([Path(entry_point[1])], {"PUBLIC_URL": ""}).web == without_sign_in.web  # so it needs no restart
 
 
+def test_image_has_no_warning_with_an_empty_directory_of_files(entry_point: list[str], tmp_path: Path) -> None:
+    assert "mkdir --parents /etc/zkdash/conf.d" in (ROOT / "Dockerfile").read_text()
+    assert main([*entry_point, "check", "--strict"]) == 0
+
+    (tmp_path / "conf.d/misnamed.cfg").touch()
+    assert main([*entry_point, "check", "--strict"]) == 1
+
+
 def test_files_behind_the_entry_point_are_read_after_its_own(
     entry_point: list[str], tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -16,7 +16,7 @@ from tests.support.http import request
 from tests.support.site import Site, running_site
 from zkdash.common import StartError
 from zkdash.config.web import WebConfig
-from zkdash.web.server import WebServer, explain_listen_error, load_templates
+from zkdash.web.server import WebServer, explain_listen_error, list_browser_urls, load_templates
 
 
 async def server_of(site: Site, *listen: tuple[str, int]) -> WebServer:
@@ -74,3 +74,16 @@ async def test_loading_templates_leaves_most_of_the_time_to_others(monkeypatch: 
     monkeypatch.setattr("zkdash.common.tasks.asyncio", SimpleNamespace(sleep=rests))
     await load_templates()
     assert [rest.args[0] >= 4 * compile_s for rest in rests.await_args_list] == [True, True]
+
+
+@pytest.mark.parametrize(
+    ("addresses", "public_url", "urls"),
+    [
+        ([("0.0.0.0", 2180), ("0.0.0.0", 8080)], "https://zk.example.com", ["https://zk.example.com/"]),  # noqa: S104 - not bound
+        ([("0.0.0.0", 2180), ("::", 2180)], "", ["http://127.0.0.1:2180/", "http://[::1]:2180/"]),  # noqa: S104 - not bound
+        ([("127.0.0.1", 9)], "https://zk.example.com", ["http://127.0.0.1:9/", "https://zk.example.com/"]),
+        ([("127.0.0.1", 9)], "http://127.0.0.1:9", ["http://127.0.0.1:9/"]),
+    ],
+)
+def test_printed_urls_can_be_opened(addresses, public_url, urls):
+    assert list_browser_urls(addresses, public_url) == urls

@@ -12,7 +12,7 @@ import sys
 from pathlib import Path
 
 from zkdash import config
-from zkdash.cli.program import EXIT_FAILED, Parser, add_config_option, check_cluster_argument, say
+from zkdash.cli.program import EXIT_FAILED, Parser, add_config_option, check_cluster_argument, get_config_files, say
 from zkdash.common import StartError
 from zkdash.common.files import write_file
 from zkdash.config.clusters import ClusterConfig
@@ -36,7 +36,7 @@ def run(options: argparse.Namespace) -> int:
     """Run the command, and return the exit code: 0, or 1 if the connection failed. Raises StartError."""
     logging.getLogger().addHandler(logging.NullHandler())
     config_file = Path(options.config[-1]) if options.config else None
-    cluster = _load_cluster(options.cluster, config_file)
+    cluster = _load_cluster(options.cluster, get_config_files(options))
 
     connection_test = asyncio.run(try_cluster(cluster))
     for line in (*connection_test.found, *connection_test.problems):
@@ -50,9 +50,9 @@ def run(options: argparse.Namespace) -> int:
     return 0 if connection_test.connected else EXIT_FAILED
 
 
-def _load_cluster(argument: str, path: Path | None) -> ClusterConfig:
-    """Return the cluster's configuration, with the defaults from the file. Raises StartError."""
-    files = [path] if path is not None and path.exists() else []
+def _load_cluster(argument: str, config_files: list[Path]) -> ClusterConfig:
+    """Return the cluster's configuration, with the defaults from the files. Raises StartError."""
+    files = [file for file in config_files if file.exists()]  # the last one may be new
     try:
         clusters = config.load(files, os.environ, [argument]).clusters
     except ConfigError as error:

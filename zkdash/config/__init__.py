@@ -1,7 +1,7 @@
 """The configuration: load() reads INI files, the environment and the command line.
 
 Every call reads everything again, so that SIGHUP works. All errors are reported together in one ConfigError.
-Nothing else in zkdash uses asab.Config or reads options from the environment. `SourceWatch` reloads the configuration
+No other package uses asab.Config or reads options from the environment. `SourceWatch` reloads the configuration
 when included files, servers in DNS or clusters in Kubernetes change. When a file that an option names changes, such as
 url_file, `reload_named_files` applies only that.
 """
@@ -22,7 +22,7 @@ from zkdash.config import values
 from zkdash.config.access import AccessConfig, read_access, read_users_path
 from zkdash.config.alerts import ALERT_PREFIX, AlertConfig, AlertingConfig, SilenceConfig, read_routes, read_silences
 from zkdash.config.asab import read_asab_options
-from zkdash.config.clusters import ClusterConfig, add_command_line_clusters, read_clusters
+from zkdash.config.clusters import ClusterConfig, add_command_line_clusters, read_clusters, read_defaults_for_trials
 from zkdash.config.discovery import Answers, look_up_servers, resolve_srv_records
 from zkdash.config.folders import FolderConfig, read_folder_configs
 from zkdash.config.includes import Includes, read_file_states
@@ -83,6 +83,7 @@ class Config:
     warnings: tuple[str, ...] = ()
     warning_places: tuple[str, ...] = field(default=(), compare=False)
     asab: tuple[tuple[str, str, str], ...] = field(default=(), repr=False)
+    defaults_for_trials: ClusterConfig = field(default=ClusterConfig(""), compare=False, repr=False)
     origin: Origin | None = field(default=None, compare=False, repr=False)
 
 
@@ -170,6 +171,7 @@ def _build_config(inputs: _Inputs, named_files: NamedFiles, running: Config | No
 
     config = Config(
         clusters=clusters,
+        defaults_for_trials=read_defaults_for_trials(document),
         web=read_web(document),
         store=running.store if running else read_store(document, environ),
         access=read_access(document, cluster_names, running.access.users if running else None),

@@ -51,6 +51,12 @@ def find_included_files(folder: Path, pattern: str) -> list[Path]:
     return [] if glob.has_magic(pattern) else [folder / pattern]
 
 
+def is_for_empty_directory(folder: Path, pattern: str) -> bool:
+    """Return whether a pattern's directory exists and has only hidden files, so that a typo can't be missing any."""
+    directory = (folder / pattern).parent
+    return directory.is_dir() and os.access(directory, os.R_OK) and not _glob(glob.escape(str(directory)), "*")
+
+
 def _glob(base: str, pattern: str) -> list[Path]:
     files = glob.glob(os.path.join(base, pattern))  # noqa: PTH118, PTH207 - patterns may be absolute
     return [Path(file) for file in sorted(files)]

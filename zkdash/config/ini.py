@@ -18,7 +18,14 @@ from pathlib import Path
 from zkdash.config import zoo_cfg
 from zkdash.config.cleaning import DOUBLED_DOLLAR, Form, Forms, clean_value
 from zkdash.config.grammar import remove_doubtful_comments
-from zkdash.config.includes import FileState, Includes, advise_on_doubtful_copies, find_included_files, read_file_states
+from zkdash.config.includes import (
+    FileState,
+    Includes,
+    advise_on_doubtful_copies,
+    find_included_files,
+    is_for_empty_directory,
+    read_file_states,
+)
 from zkdash.config.named_files import NamedFiles
 from zkdash.config.text_files import file_text
 
@@ -423,7 +430,7 @@ def _read_included_pattern(
         return
 
     document.includes[folder, pattern] = read_file_states(folder, pattern)
-    if not document.includes[folder, pattern]:
+    if not document.includes[folder, pattern] and not is_for_empty_directory(folder, pattern):
         advice = "no file matches this yet: it's looked up beside this file, then in the working directory"
         document.warnings.append(_build_include_problem(pattern, advice, location))
     for advice in advise_on_doubtful_copies(folder, pattern):

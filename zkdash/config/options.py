@@ -204,6 +204,8 @@ class SectionReader:
             return self._parse_value(section, file_key, declared)
 
         if key not in settings:  # only an empty KEY_file
+            if settings[file_key] == "":  # as when its variable is empty
+                self.document.warning(section, file_key, f"this names no file, so {key} isn't set")
             return declared.value
         if settings[key] == "" and declared.unset is not ...:
             return declared.value

@@ -30,11 +30,14 @@ def file_text(path: Path) -> str:
     return _decode(content)
 
 
+def detect_encoding(content: bytes) -> str:
+    return "utf-16" if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig"
+
+
 def _decode(content: bytes) -> str:
     """Return the text of a file with plain line breaks. Raises ValueError with a readable message."""
-    encoding = "utf-16" if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig"
     try:
-        text = content.decode(encoding)
+        text = content.decode(detect_encoding(content))
     except UnicodeDecodeError as error:
         line = content.count(b"\n", 0, error.start) + 1
         raise ValueError(f"not text in UTF-8 (byte {error.start}, line {line}): save it in this encoding") from None

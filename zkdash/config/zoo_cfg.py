@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
-_SETTING = re.compile(r"^[ \t]*([\w.]+)[ \t]*[=: \t][ \t]*(\S+)", re.MULTILINE)
+_SETTING = re.compile(r"^[ \t]*([\w.]+)[ \t]*[=: \t][ \t]*([^#\s][^#\n]*)", re.MULTILINE)
 _SERVER_KEY = re.compile(r"server\.\d+")
 _KEYS_OF_ZOOKEEPER = {"dataDir", "clientPort", "secureClientPort", "dynamicConfigFile"}
 _HOST = re.compile(r"\[[^\]]*\]|[^:]*")
@@ -23,7 +23,7 @@ def is_zoo_cfg(text: str) -> bool:
 def suggest_section(text: str) -> str:
     """Return what to do to watch the servers of a zoo.cfg, in several lines."""
     settings = _read_settings(text)
-    members = [value for key, value in settings.items() if _SERVER_KEY.fullmatch(key)]
+    members = [member.split()[0] for member in find_members(text).values() if member]
     if not members and "dynamicConfigFile" in settings:
         return f"Its servers are in another file. To see them, run: zkdash check -c {settings['dynamicConfigFile']}"
 
@@ -42,10 +42,19 @@ def suggest_section(text: str) -> str:
     return "\n".join(["To watch its servers, save these lines as zkdash.conf:", "", *lines, ""])
 
 
+def find_members(text: str) -> dict[str, str]:
+    """Return the values of the server.N lines by key, without comments."""
+    members = {}
+    for key, value in _read_settings(text).items():
+        if _SERVER_KEY.fullmatch(key):
+            members[key] = re.sub(r"\s*;\s*", ";", value)
+    return members
+
+
 def _read_settings(text: str) -> dict[str, str]:
-    """Read a file of Java properties, in which a backslash may stand before a colon, without quotes around values."""
+    """Read a file of Java properties, in which a backslash may stand before a colon, without quotes and comments."""
     settings = _SETTING.findall(text.replace("\\:", ":"))
-    return {key: value.strip("\"'") for key, value in settings}
+    return {key: value.strip().strip("\"'") for key, value in settings}
 
 
 def _find_client_address(member: str, usual_port: str) -> str:

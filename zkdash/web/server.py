@@ -10,6 +10,7 @@ import resource
 import socket
 import time
 from collections import Counter
+from collections.abc import Iterable
 from typing import Any, cast
 
 from aiohttp import web
@@ -22,6 +23,7 @@ from zkdash.common import StartError
 from zkdash.common.log import NOTICE, RepeatedWarning, get_logger
 from zkdash.common.priority import give_way
 from zkdash.common.services import Service
+from zkdash.common.system import set_unread_timeout
 from zkdash.common.tasks import pause_after_work
 from zkdash.config import Config
 from zkdash.config.web import WebConfig
@@ -58,6 +60,7 @@ Compiling one blocks the event loop, of which a transaction needs dozens of turn
 MIN_TEMPLATE_PAUSE_S = 0.01
 SHUTDOWN_TIMEOUT_S = 1.0
 """How long zkdash waits for running requests when it stops."""
+LOOPBACK_BY_WILDCARD = {"0.0.0.0": "127.0.0.1", "::": "::1"}  # noqa: S104 - nothing is bound here
 
 
 class WebServer(Service):
@@ -89,10 +92,10 @@ class WebServer(Service):
             await self.stop()
             raise
 
+        addresses = []
         for listener in self._listeners:
-            for listening_socket in listener.sockets:
-                host, port, *_ = listening_socket.getsockname()
-                self.urls.append(_to_browser_url(host, port))
+            addresses += [listening_socket.getsockname()[:2] for listening_socket in listener.sockets]
+        self.urls = list_browser_urls(addresses, self._config.public_url)
 
         self._template_loading = asyncio.create_task(load_templates(), name="zkdash: load templates")
         for url in self.urls:
@@ -151,9 +154,16 @@ async def load_templates() -> None:
         await pause_after_work(began_at, TEMPLATE_PAUSE_FACTOR, MIN_TEMPLATE_PAUSE_S)
 
 
-def _to_browser_url(host: str, port: int) -> str:
-    """Return the URL to open in a browser."""
-    return f"http://{server_name(host, port)}{url_for('/')}"
+def list_browser_urls(addresses: Iterable[tuple[str, int]], public_url: str) -> list[str]:
+    """Return the URLs to open for the addresses that zkdash listens on. 0.0.0.0 is none: browsers refuse it."""
+    urls = []
+    for host, port in addresses:
+        if host in LOOPBACK_BY_WILDCARD and public_url:
+            continue
+        urls.append(f"http://{server_name(LOOPBACK_BY_WILDCARD.get(host, host), port)}{url_for('/')}")
+    if public_url:
+        urls.append(f"{public_url}/")
+    return list(dict.fromkeys(urls))
 
 
 def explain_listen_error(error: OSError, port: int) -> str:
@@ -188,9 +198,8 @@ async def listen(server: web.Server, limits: ConnectionLimits, host: str, port: 
     )
 
     listener = await loop.create_server(connection_factory, host, port, backlog=BACKLOG, start_serving=False)
-    if hasattr(socket, "TCP_USER_TIMEOUT"):  # Linux; accepted connections inherit it
-        for listening_socket in listener.sockets:
-            listening_socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, round(UNREAD_S * 1000))
+    for listening_socket in listener.sockets:
+        set_unread_timeout(listening_socket, UNREAD_S)
     await listener.start_serving()
     return listener
 

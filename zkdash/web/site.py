@@ -28,7 +28,7 @@ from zkdash.web.core import (
     ShareMode,
 )
 from zkdash.web.core.team_view import TEAM_VIEW_PARTS, TeamViewPart
-from zkdash.web.core.urls import url_for
+from zkdash.web.core.urls import get_base_path, url_for
 
 T = TypeVar("T")
 
@@ -105,6 +105,12 @@ class Site:
     ) -> None:
         """Add a URL that programs, scripts or other pages read."""
         self.add(Route("GET", path, handler, role), live)
+
+    def add_monitoring_resource(self, path: str, handler: Handler, role: RequiredRole = RequiredRole.VIEWER) -> None:
+        """Add a URL that also works without base_path, because probes and scrapers ask zkdash directly."""
+        self.add_resource(path, handler, role)
+        if get_base_path():
+            self.app.router.add_get(path, handler)
 
     def add_action(self, path: str, handler: Handler, role: RequiredRole = RequiredRole.OPERATOR) -> None:
         """Add an action. Pages of other origins can't call it (see middleware.py), and none writes to a cluster."""

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.config import Configured
 from tests.support.http import OUR_FORM
 from tests.support.site import running_site
 
@@ -19,3 +20,11 @@ async def test_error_is_shown_at_its_field(tmp_path: Path, name: str, servers: s
     async with running_site(tmp_path) as site, site.client.post("/add-cluster", data=form, headers=OUR_FORM) as answer:
         assert answer.status == 400
         assert f'<p class="field__wrong" id="hint-{invalid_field}">' in await answer.text()
+
+
+@pytest.mark.parametrize("admin", ["off", "http://a:8080/commands"])
+def test_trial_asks_no_admin_server_if_they_are_off_or_only_listed_for_other_servers(
+    tmp_path: Path, admin: str
+) -> None:
+    config = Configured(tmp_path)(f"[zookeeper]\nservers = a\nadmin = {admin}\n")
+    assert config.defaults_for_trials.admin == ()

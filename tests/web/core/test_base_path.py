@@ -86,6 +86,7 @@ async def test_redirects_cookies_and_the_api_stay_below_base_path(site: Site) ->
     async with site.client.get("/api/v1/clusters") as answer:
         assert answer.status == 404
     await site.text("/healthz")
+    assert "zkdash_cluster_status" in await site.text("/metrics")
 
 
 async def test_websocket_is_below_base_path(site: Site) -> None:

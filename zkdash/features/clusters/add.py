@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
 
 from aiohttp import web
 
@@ -43,7 +44,7 @@ async def submit_form(request: web.Request) -> web.Response:
         return _render_form(request, field_values, problems, connection_test=None)
 
     try:
-        cluster = _parse_cluster(field_values)
+        cluster = _parse_cluster(field_values, request.app[ZKDASH].config.defaults_for_trials)
     except InvalidFields as error:
         return _render_form(request, field_values, error.errors, connection_test=None)
 
@@ -51,7 +52,7 @@ async def submit_form(request: web.Request) -> web.Response:
         return _render_form(request, field_values, problems={}, connection_test=await try_cluster(cluster))
 
 
-def _parse_cluster(field_values: dict[str, str]) -> ClusterConfig:
+def _parse_cluster(field_values: dict[str, str], defaults: ClusterConfig) -> ClusterConfig:
     """Return the configuration that the form describes. Raises InvalidFields."""
     try:
         values.name(field_values["name"])  # raises ValueError if it's invalid
@@ -71,7 +72,15 @@ def _parse_cluster(field_values: dict[str, str]) -> ClusterConfig:
         )
     except ConfigError as error:
         raise InvalidFields({"servers": f"{capitalise(error.errors[0].allowed)}."}) from None
-    return loaded.clusters[0]
+
+    (typed,) = loaded.clusters
+    return replace(
+        defaults,
+        name=typed.name,
+        servers=typed.servers,
+        path=defaults.path if typed.path == "/" else typed.path,
+        tls=defaults.tls or typed.tls,
+    )
 
 
 def _render_form(

@@ -12,6 +12,8 @@ from zlib import adler32
 
 from zkdash.common.invisible import escape_invisible
 from zkdash.common.words import count, listed
+from zkdash.config.text_files import detect_encoding
+from zkdash.config.zoo_cfg import find_members
 from zkdash.features.files.archive import Archive, Moment
 from zkdash.features.files.check import CheckResult, Outcome, check_loading
 from zkdash.features.files.contents import Contents, count_contents
@@ -53,7 +55,7 @@ CLOSED_ACL: Acl = (AclEntry(0, "world", "anyone"),)
 MAX_EPOCH = 0x7FFFFFFF
 MAX_ZOO_CFG_BYTES = 1 << 20
 COPIED_BYTES_PER_STEP = 8 << 20
-_SERVER_LINE = re.compile(r"^[ \t]*(server\.\d+)[ \t]*=[ \t]*([^;\s]+)(;\S+)?[ \t\r]*$", re.MULTILINE)
+_MEMBER = re.compile(r"(?P<address>[^;\s]+:\d+(?::participant|:observer)?)(?P<client_address>;(?:\S+:)?\d+)?;?")
 
 
 def write_moment(files: ServerFiles, when: str | None, folder: Path, zoo_cfg: Path | None) -> str:
@@ -130,10 +132,15 @@ def _close_unknown_acls(tree: Tree) -> list[str]:
 def read_members(zoo_cfg: Path) -> bytes:
     """Return the servers in a zoo.cfg, as /zookeeper/config announces them. Raises FileError."""
     with open_file(zoo_cfg) as opened:
-        text = opened.read(MAX_ZOO_CFG_BYTES).decode(errors="replace")
+        content = opened.read(MAX_ZOO_CFG_BYTES)
+    text = content.decode(detect_encoding(content), errors="replace")
 
     lines = []
-    for name, address, client_address in _SERVER_LINE.findall(text):
+    for name, value in find_members(text).items():
+        member = _MEMBER.fullmatch(value)
+        if member is None:
+            raise FileError(f"{show_path(zoo_cfg)}: write {name} as HOST:2888:3888 or HOST:2888:3888;2181")
+        address, client_address = member.groups(default="")
         if not address.endswith((":participant", ":observer")):
             address += ":participant"
         lines.append(f"{name}={address}{client_address}")

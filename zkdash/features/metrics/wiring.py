@@ -16,4 +16,4 @@ def setup(app: App) -> None:
 
     service = Metrics(site.dashboard, site.app[LIVE_PAGES], streams, recorder)
     site.provide(METRICS, app.services.add(service))
-    site.add_resource("/metrics", serve_metrics)
+    site.add_monitoring_resource("/metrics", serve_metrics)

@@ -28,6 +28,7 @@ from zkdash.web.core.urls import get_base_path, path_without_base
 MIN_COMPRESSED_BYTES = 4096
 """Smaller pages aren't compressed."""
 MAX_COMPRESSED_ON_LOOP_BYTES = 256 * 1024
+KUBERNETES_SERVICE_DOMAINS = (".svc", ".svc.cluster.local")
 HEALTH_CHECK_PATHS = frozenset({"/healthz", "/readyz"})
 """Health checks of load balancers and containers use an IP address, so the Host header isn't checked for these."""
 DEFAULT_PORTS = {"http": 80, "https": 443}
@@ -168,8 +169,8 @@ def is_known_host(host_header: str, config: WebConfig, *, signs_in: bool = False
     """Return whether zkdash accepts requests with this Host header.
 
     This prevents DNS rebinding: a malicious website lets its own name resolve to zkdash's address, so that its scripts
-    can read zkdash's pages. Such a name always has a dot. With sign-in, the attack is useless, because the browser
-    doesn't send the session cookie to that name.
+    can read zkdash's pages. Such a name is in a domain that somebody can register. With sign-in, the attack is useless,
+    because the browser doesn't send the session cookie to that name.
     """
     host = _parse_host(host_header)
     configured_hosts = (*config.hosts, urlsplit(config.public_url).netloc)
@@ -181,7 +182,8 @@ def is_known_host(host_header: str, config: WebConfig, *, signs_in: bool = False
         return is_loopback(host)
     if config.hosts:
         return False
-    return signs_in or is_loopback(host) or _is_ip_address(host) or "." not in host
+    is_private_name = "." not in host or host.endswith(KUBERNETES_SERVICE_DOMAINS)
+    return signs_in or is_loopback(host) or _is_ip_address(host) or is_private_name
 
 
 def _is_ip_address(host: str) -> bool:

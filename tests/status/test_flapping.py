@@ -142,6 +142,7 @@ async def test_outages_at_former_addresses_are_on_the_axis_but_not_in_the_availa
 
     axis_start = int(re.search(rf'id="lane-{FLAPPING_CLUSTER}".*?data-since="(\d+)"', page, re.DOTALL)[1])
     assert axis_start < now_ms() - 2 * DAY_MS
+    assert "All server addresses were replaced" in await site.text(f"/clusters/{FLAPPING_CLUSTER}/availability")
 
 
 async def test_lane_of_a_removed_cluster_has_no_link(site):

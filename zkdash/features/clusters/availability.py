@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from aiohttp import web
 
 from zkdash.common.clock import now_ms
-from zkdash.status.uptime import LONGEST_WINDOW_MS, WINDOW_WORDS, WINDOWS_MS, Uptime
+from zkdash.status.uptime import LONGEST_WINDOW_MS, WINDOW_WORDS, WINDOWS_MS, Uptime, UptimeHistory
 from zkdash.store.outages import OutageFilter
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import render
@@ -26,7 +26,9 @@ async def show_availability(request: web.Request) -> web.Response:
         raise web.HTTPBadRequest(text=f"The window is one of {', '.join(WINDOWS_MS)}.")
 
     visible = visible_to(request)
-    uptime_by_window = await read_uptime_by_window(visible, cluster.name, now_ms())
+    now = now_ms()
+    history = await _read_history(visible, cluster.name, now)
+    uptime_by_window = history.compute_uptime_by_window(now)
     uptime = uptime_by_window[window]
     filters = OutageFilter((cluster.name,), since=uptime.since, until=uptime.until)
     outages = await visible.outages.find(filters, MAX_LISTED_OUTAGES)
@@ -38,6 +40,7 @@ async def show_availability(request: web.Request) -> web.Response:
         window=window,
         uptime=uptime,
         window_words=WINDOW_WORDS,
+        new_addresses_at=history.new_addresses_at if history.new_addresses_at > uptime.since else None,
         outages=outages,
         unlisted_count=max(uptime.outage_count - MAX_LISTED_OUTAGES, 0),
         is_incomplete=visible.outages.is_incomplete,
@@ -46,8 +49,13 @@ async def show_availability(request: web.Request) -> web.Response:
 
 async def read_uptime_by_window(visible: Visible, cluster: str, now: int) -> dict[str, Uptime]:
     """Return a cluster's uptime in each window, shortest first. Raises StoreUnavailable."""
+    history = await _read_history(visible, cluster, now)
+    return history.compute_uptime_by_window(now)
+
+
+async def _read_history(visible: Visible, cluster: str, now: int) -> UptimeHistory:
     histories = await visible.outages.read_uptime([cluster], now - LONGEST_WINDOW_MS)
-    return histories[cluster].compute_uptime_by_window(now)
+    return histories[cluster]
 
 
 def drop_redundant_windows(uptime_by_window: Mapping[str, Uptime]) -> dict[str, Uptime]:

@@ -232,9 +232,9 @@ class TimelineViews(SitePart):
         filters = view.address.filters
         now = now_ms()
         since, until = filters.since(now), filters.until(now)
-        if filters.live:  # monitoring may have begun later, but outages from before a change of addresses are listed
-            oldest_outage_at = min((row.first.started_at for row in view.period.rows), default=until)
-            since = min(lanes.find_axis_start(view.segments.values(), since, until), max(since, oldest_outage_at))
+        if filters.live:
+            outage_starts = [row.first.started_at for row in view.period.rows]
+            since = lanes.find_axis_start(view.segments.values(), since, until, outage_starts)
 
         lanes_by_cluster = await self._make_cluster_lanes(view, now)
         if filters.clusters:

@@ -114,11 +114,16 @@ def append_current_state(recorded: Iterable[LaneSpan], state_name: str, since: i
     return (*past, LaneSpan(state_name, since, max(now, since), event_id))
 
 
-def find_axis_start(recorded: Iterable[Sequence[LaneSegment]], since: int, until: int) -> int:
-    """Return the start of the time axis (UTC ms): `since`, or the time when zkdash began to watch if that was later."""
+def find_axis_start(
+    recorded: Iterable[Sequence[LaneSegment]], since: int, until: int, outage_starts: Iterable[int] = ()
+) -> int:
+    """Return the start of the time axis (UTC ms): `since`, or the time when zkdash began to watch if that was later.
+
+    It includes the listed outages, which are older than the lanes if a cluster's addresses were replaced.
+    """
     segments = chain.from_iterable(recorded)
     watched_since = min((segment.start for segment in segments if segment.state is not None), default=since)
-    return max(since, min(watched_since, until - MIN_LANE_SPAN_MS))
+    return max(since, min(watched_since, until - MIN_LANE_SPAN_MS, *outage_starts))
 
 
 def lay_out_bars(

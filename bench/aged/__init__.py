@@ -4,13 +4,14 @@
 are found from the routes, and are about that cluster. A page's CPU time includes PostgreSQL's, and is the lower of
 two rounds.
 
-| figure | what it compares | goal |
+| figure | what it is | goal |
 | --- | --- | --- |
-| start, memory | the time until all are connected, and the peak until 5 s later, with an empty store | 1.5 |
-| default range | the median page with the same page and a store of one day | 2 for each page |
-| longest range | likewise, for the longest range of each page that has a choice | 10 for each page |
-| ten times | the worst page with the same page and a tenth of the clusters | 10 |
-| hook | LOST to the hook while the heaviest pages, pruning and a backup run, with its usual time | 2 |
+| start | the time until all clusters are connected, compared with an empty store | 1.5 |
+| memory | the peak until 5 s after that, compared with an empty store | 1.5 |
+| default range | a page's CPU time, compared with a one-day store (median of all pages) | 2 for each page |
+| longest range | the same at a page's longest range (median of the pages with a range selector) | 10 for each page |
+| ten times | a page's CPU time, compared with a tenth of the clusters (the worst page) | 10 |
+| hook | the time from LOST to the hook during heavy pages, pruning and a backup, compared with idle | 2 |
 | longest stall | the slowest response to a health check meanwhile | 100 ms |
 """
 

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from tests.support.linux import ONLY_ON_LINUX
 from zkdash.common.garbage import BASELINE_DELAY_S, GROWTH_CHECK_INTERVAL_S, GarbageTuner
 from zkdash.common.system import read_resident_bytes
 
@@ -126,5 +127,6 @@ async def test_shutdown_is_not_delayed_by_a_full_collection(house: House) -> Non
     assert gc.get_threshold() == house.thresholds
 
 
+@ONLY_ON_LINUX
 def test_the_system_says_how_much_memory_is_taken() -> None:
     assert read_resident_bytes() > 10 * 2**20

@@ -11,6 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from tests.support.limited import get_killed, swallow_interruption
+from tests.support.linux import ONLY_ON_LINUX
 from zkdash.common import worker
 from zkdash.common.worker import PROCESSES, Failed, Unavailable, on_worker_thread, run_limited
 
@@ -29,7 +30,7 @@ def test_result_is_returned_from_another_process() -> None:
 @pytest.mark.parametrize(
     ("function", "arguments"),
     [
-        (operator.mul, (b"x", 4 << 30)),
+        pytest.param(operator.mul, (b"x", 4 << 30), marks=ONLY_ON_LINUX),
         (operator.mul, (b"x", worker.RESULT_BYTES + 1)),
         (operator.truediv, (1, 0)),
         (os.abort, ()),

@@ -14,6 +14,7 @@ from kazoo.client import KazooClient, KazooState
 
 from tests.support.deadlines import SESSION_TIMEOUT_S, patience_s
 from tests.support.faults import Proxy, without_session
+from tests.support.linux import ONLY_ON_LINUX
 from tests.support.until import block_until
 from tests.support.zkdash_process import REPO
 from tests.support.zookeeper import Ensemble, ZooKeeperServer
@@ -58,7 +59,7 @@ def test_an_ensemble_elects_another_leader(own_ensemble: Ensemble) -> None:
     assert first.mode() == "follower"
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="only Linux ends children with their parent")
+@ONLY_ON_LINUX
 @pytest.mark.parametrize("how", ["exit", "kill"])
 def test_no_server_outlives_the_program_that_started_it(how: str, tmp_path: Path) -> None:
     script = (

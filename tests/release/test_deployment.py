@@ -15,6 +15,7 @@ from typing import Any
 import pytest
 import yaml
 
+from tests.support.linux import ONLY_ON_LINUX
 from zkdash import config
 from zkdash.demo.installation import INSTALL_JAVA_BY_PACKAGE_MANAGER
 from zkdash.web.core.middleware import is_known_host
@@ -223,7 +224,7 @@ def ensure(environment: dict[str, str], *names: str) -> subprocess.CompletedProc
         ("brew", "brew install --cask google-chrome"),
     ],
 )
-@pytest.mark.skipif(sys.platform == "darwin", reason="Java and Chrome are found outside the PATH there")
+@ONLY_ON_LINUX  # on macOS, Java and Chrome are found outside the PATH
 def test_all_that_is_missing_is_named_with_this_systems_commands(
     tmp_path: Path, package_manager: str, chromium_command: str
 ) -> None:

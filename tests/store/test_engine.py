@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import gc
-import os
 import sqlite3
 import subprocess
 import sys
@@ -14,6 +13,7 @@ import time
 from pathlib import Path
 from typing import Any
 
+import psutil
 import pytest
 from sqlalchemy import event, text
 
@@ -41,7 +41,7 @@ async def refusal(url: str) -> str:
 
 def open_files(folder: Path) -> list[str]:
     """Return the files in this folder that the test's own process has open."""
-    files = [os.path.realpath(one) for one in Path("/proc/self/fd").iterdir()]
+    files = [file.path for file in psutil.Process().open_files()]
     return [file for file in files if file.startswith(str(folder))]
 
 

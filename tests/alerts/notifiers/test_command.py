@@ -6,6 +6,7 @@ import json
 import shlex
 from pathlib import Path
 
+import psutil
 import pytest
 
 from tests.support.deadlines import brief_s, patience_s
@@ -60,8 +61,8 @@ async def test_program_that_exceeds_the_timeout_is_killed_with_its_children(tmp_
 def is_gone(pid: str) -> bool:
     """Return whether a process has ended, even if its new parent hasn't reaped it yet."""
     try:
-        return "\nState:\tZ" in Path(f"/proc/{pid}/status").read_text()
-    except OSError:
+        return psutil.Process(int(pid)).status() == psutil.STATUS_ZOMBIE
+    except psutil.NoSuchProcess:
         return True
 
 

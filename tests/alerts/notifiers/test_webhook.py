@@ -14,6 +14,7 @@ import pytest
 from tests.support.certificates import self_signed, server_context
 from tests.support.deadlines import brief_s, patience_s
 from tests.support.http_proxy import HttpProxy, http_proxy
+from tests.support.linux import ONLY_ON_LINUX
 from tests.support.messages import NOW, URL, delivery, message
 from tests.support.receiver import Receiver, endless, hang_up, headers_only, receiver, slow, status
 from tests.support.serving import serving_tcp
@@ -286,7 +287,7 @@ async def test_body_rendered_by_a_template_is_signed(there: Receiver) -> None:
         ("{{ 1 / 0 }}", "ZeroDivisionError"),
         ("{{ ''.__class__.__mro__ }}", "unsafe"),
         ("{% for i in range(99999) %}{{ 'x' * 9999 }}{% endfor %}", "its result has more than 262144 characters"),
-        ("{{ 'x' * 10 ** 10 }}", "it uses too much memory"),
+        pytest.param("{{ 'x' * 10 ** 10 }}", "it uses too much memory", marks=ONLY_ON_LINUX),
     ],
 )
 async def test_broken_template_falls_back_to_the_default_message(there: Receiver, template: str, reason: str) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import sys
 from collections.abc import AsyncIterator
 from pathlib import Path
 
@@ -83,7 +84,8 @@ async def test_metrics_include_loop_process_deliveries_and_build(site: Site) -> 
     assert values["zkdash_config_last_reload_successful",] == 1
     site.platform.reload_trouble = "zkdash.conf:3: [zookeeper:x] servrs: unknown option"
     assert (await samples(site))["zkdash_config_last_reload_successful",] == 0
-    assert values["process_resident_memory_bytes",] > 0
+    if sys.platform == "linux":
+        assert values["process_resident_memory_bytes",] > 0
     assert any(key[0] == "zkdash_build_info" and zkdash.__version__ in key for key in values)
 
 

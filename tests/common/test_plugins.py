@@ -64,6 +64,10 @@ def test_syntax_error_in_a_template_is_found_when_its_plugin_is_loaded(tmp_path)
         assert "own_plugin.html, line 2" in failed.error
 
 
+def test_all_of_zkdashs_own_modules_are_listed_as_built_in():
+    assert plugins.list_added_plugins() == [], "add the module to zkdash/common/plugins.toml"
+
+
 def test_configuration_imports_nothing_by_name():
     by_name = re.compile("import_module|resolve_name|__import__")
     assert [file.name for file in (REPO / "zkdash/config").glob("*.py") if by_name.search(file.read_text())] == []

@@ -6,7 +6,7 @@ import contextlib
 import sys
 
 from zkdash.apps.application import application_types
-from zkdash.common.plugins import load_plugins
+from zkdash.common.plugins import _has_added_plugins, load_plugins
 from zkdash.config.alerts import notifier_types
 
 
@@ -30,5 +30,5 @@ def installed_plugin(directory, kind, entry_point, source):
 
 
 def forget_plugins():
-    for cached in (load_plugins, notifier_types, application_types):
+    for cached in (load_plugins, _has_added_plugins, notifier_types, application_types):
         cached.cache_clear()

@@ -19,6 +19,9 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any
 
+from zkdash.common import StartError
+from zkdash.common.files import read_toml
+
 
 @dataclass(frozen=True, slots=True)
 class PluginKind:
@@ -45,6 +48,7 @@ APPLICATIONS = PluginKind(
     attribute="APPLICATION",
     class_name="zkdash.apps.application:ApplicationType",
 )
+_BUILT_IN_MODULES = read_toml(__file__, "plugins.toml")
 _RULE_OPTIONS = "zkdash.rules.catalog:rule_options"
 
 
@@ -58,7 +62,7 @@ class Plugin:
     kind: PluginKind
     name: str
     source: str
-    is_from_entry_point: bool
+    is_built_in: bool = False
     value: Any = None
     error: str = ""
 
@@ -77,9 +81,26 @@ def list_unavailable_names(kind: PluginKind) -> list[str]:
 
 
 def list_added_plugins() -> list[Plugin]:
-    """Return the plugins of other distributions, and all that can't be loaded. The first call imports all of them."""
-    plugins = (*load_plugins(NOTIFIERS), *load_plugins(APPLICATIONS))
-    return [plugin for plugin in plugins if plugin.is_from_entry_point or plugin.error]
+    """Return the plugins that aren't built in. If there are none, this imports nothing."""
+    added = []
+    for kind in (NOTIFIERS, APPLICATIONS):
+        if _has_added_plugins(kind):
+            added += [plugin for plugin in load_plugins(kind) if not plugin.is_built_in]
+    return added
+
+
+@cache
+def _has_added_plugins(kind: PluginKind) -> bool:
+    has_copied_module = any(not _is_built_in(kind, module) for module in _list_modules(kind))
+    return has_copied_module or bool(entry_points(group=kind.entry_point_group))
+
+
+def _list_modules(kind: PluginKind) -> Iterator[pkgutil.ModuleInfo]:
+    return pkgutil.iter_modules(importlib.import_module(kind.package).__path__)
+
+
+def _is_built_in(kind: PluginKind, module: pkgutil.ModuleInfo) -> bool:
+    return module.name in _BUILT_IN_MODULES[kind.package]
 
 
 def list_failed_plugins() -> list[Plugin]:
@@ -93,7 +114,10 @@ def load_rule_options() -> tuple[Any, ...]:
 
 @cache
 def load_plugins(kind: PluginKind) -> tuple[Plugin, ...]:
-    """Import all plugins of a kind. Of two with the same name, the second fails; zkdash's own come first."""
+    """Import all plugins of a kind. Of two with the same name, the second fails; zkdash's own come first.
+
+    Raises StartError if one of those can't be loaded.
+    """
     plugins = []
     source_by_name: dict[str, str] = {}
     for plugin in (*_load_from_package(kind), *_load_from_entry_points(kind)):
@@ -106,10 +130,12 @@ def load_plugins(kind: PluginKind) -> tuple[Plugin, ...]:
 
 
 def _load_from_package(kind: PluginKind) -> Iterator[Plugin]:
-    for module in pkgutil.iter_modules(importlib.import_module(kind.package).__path__):
+    for module in sorted(_list_modules(kind), key=lambda module: not _is_built_in(kind, module)):
         file = f"{getattr(module.module_finder, 'path', '')}/{module.name}.py"
-        unloaded = Plugin(kind, module.name, source=file, is_from_entry_point=False)
+        unloaded = Plugin(kind, module.name, source=file, is_built_in=_is_built_in(kind, module))
         plugin = _load(unloaded, partial(importlib.import_module, f"{kind.package}.{module.name}"))
+        if plugin.error and plugin.is_built_in:
+            raise StartError(f"{plugin.describe_failure()}. Install zkdash again")
         if plugin.error:
             yield plugin
         elif plugin.value is not None:  # other modules help these
@@ -120,7 +146,7 @@ def _load_from_entry_points(kind: PluginKind) -> Iterator[Plugin]:
     for entry_point in sorted(entry_points(group=kind.entry_point_group), key=lambda entry: (entry.name, entry.value)):
         distribution = entry_point.dist
         source = f"{distribution.name} {distribution.version}" if distribution else entry_point.value
-        plugin = _load(Plugin(kind, entry_point.name, source=source, is_from_entry_point=True), entry_point.load)
+        plugin = _load(Plugin(kind, entry_point.name, source=source), entry_point.load)
         if plugin.error:
             yield plugin
         elif plugin.value is None:

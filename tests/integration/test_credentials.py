@@ -48,6 +48,7 @@ def sasl_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ZooKeeperS
     jaas = folder / "jaas.conf"
     jaas.write_text(JAAS)
     properties = {"java.security.auth.login.config": str(jaas), "zookeeper.sessionRequireClientSASLAuth": "true"}
+    properties["zookeeper.fips-mode"] = "false"  # it excludes DIGEST-MD5
     config = {"authProvider.1": "org.apache.zookeeper.server.auth.SASLAuthenticationProvider"}
     with ZooKeeperServer(folder / "server", config=config, properties=properties) as server:
         yield server

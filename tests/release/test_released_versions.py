@@ -11,6 +11,7 @@ import json
 import lzma
 import re
 import sqlite3
+import ssl
 import tomllib
 from collections.abc import Callable, Iterable
 from pathlib import Path
@@ -144,7 +145,9 @@ def test_options_keep_their_names_and_defaults(version: str) -> None:
     check(version, "options", [line for line in before if line not in now])
 
 
-def test_configurations_mean_the_same(version: str, tmp_path: Path) -> None:
+def test_configurations_mean_the_same(version: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    where_recorded = ssl.get_default_verify_paths()._replace(cafile="/etc/ssl/certs/ca-certificates.crt")
+    monkeypatch.setattr(ssl, "get_default_verify_paths", lambda: where_recorded)
     unpack(RELEASES / version / "configurations.tar.xz", tmp_path)
 
     def read(name: str) -> dict[str, str]:

@@ -40,6 +40,8 @@ POLL_INTERVAL_S = 5.0
 FIRST_READ_TIMEOUT_S = 2.0
 RETRY_DELAY_S = 0.5
 """How long to wait before following an application again after its root znodes or its cluster have changed."""
+FULL_READ_INTERVAL_S = 60.0
+"""How often everything is read although watches report changes. They don't report those of ACLs."""
 EVERYTHING_CHANGED = ZnodeChange(ChangeKind.GAP, "/")
 
 
@@ -260,10 +262,15 @@ class ApplicationWatcher:
             subscriptions += [watch(container, path, recursive=True) for path in subtree.paths_to_watch]
         listeners = [asyncio.create_task(self._collect_changes(subscription)) for subscription in subscriptions]
 
+        read_all_at = time.monotonic()
         try:
             while self._clusters.get(self._cluster) is container and self._get_application() == application:
                 await self._wakeup.sleep(POLL_INTERVAL_S)
-                if self._pending_changes or _may_miss_changes(subscriptions):
+                interval_s = POLL_INTERVAL_S if _may_miss_changes(subscriptions) else FULL_READ_INTERVAL_S
+                if time.monotonic() - read_all_at >= interval_s:
+                    read_all_at = time.monotonic()
+                    self._pending_changes = [EVERYTHING_CHANGED]
+                if self._pending_changes:
                     await self._read_changes(container, reader, subscriptions)
         finally:
             for listener, subscription in zip(listeners, subscriptions, strict=True):
@@ -273,7 +280,7 @@ class ApplicationWatcher:
     async def _read_changes(
         self, container: ClusterContainer, reader: ApplicationReader, subscriptions: list[Subscription]
     ) -> None:
-        changes = self._pending_changes or [EVERYTHING_CHANGED]
+        changes = self._pending_changes
         self._pending_changes = []
         for change in changes:
             reader.forget(change)
@@ -299,5 +306,5 @@ class ApplicationWatcher:
 
 
 def _may_miss_changes(subscriptions: Iterable[Subscription]) -> bool:
-    # Old servers have no recursive watches, so they don't report changes further down.
+    # Without recursive watches, changes further down aren't reported.
     return any(subscription.shallow for subscription in subscriptions)

@@ -372,4 +372,4 @@ def _select_lowest_levels(levels: Sequence[TreeLevel]) -> tuple[TreeLevel, ...]:
 
 
 def _to_version(stat: ZnodeStat) -> Version:
-    return Version(stat.pzxid, stat.cversion)
+    return Version(stat.pzxid, stat.cversion, stat.aversion)

@@ -199,10 +199,11 @@ def find_page_around(names: Sequence[str], name: str, limit: int = PAGE_SIZE) ->
 
 @dataclass(frozen=True, slots=True)
 class Version:
-    """The version of a list of children. It changes whenever a child is added or removed."""
+    """The version of a list of children. It changes whenever a child is added or removed, or the ACL changes."""
 
     pzxid: int
     cversion: int
+    aversion: int = 0
 
 
 @dataclass(slots=True)

@@ -55,6 +55,8 @@ class Features:
     """Whether it has reported a version of Apache ZooKeeper. ClickHouse Keeper doesn't change pzxid on deletions."""
     is_known: bool = field(default=True, compare=False)
     """False if the server didn't answer in time, so that it may support more."""
+    has_refused_watches: bool = field(default=False, compare=False)
+    """Whether its version has persistent watches, but its watch manager doesn't, such as WatchManagerOptimized."""
 
 
 NO_FEATURES = Features(multi_read=False, all_children_number=False, persistent_watches=False)
@@ -100,6 +102,10 @@ class FeatureFinder:
         if self._connection.address is not None:
             self._cache_features(self._connection.address.server, NO_FEATURES, TEST_RESULT_TTL_S)
         self._detected_connection_number = 0
+
+    def note_persistent_watches_refused(self) -> None:
+        """Remember this for the connection. The next one asks again, because the server may have been reconfigured."""
+        self._features = replace(self._features, persistent_watches=False, has_refused_watches=True)
 
     async def _detect_features(self, address: Address) -> Features:
         if address.private_socket is not None:

@@ -1,9 +1,9 @@
 """Watches shared by many listeners and restored after each reconnect.
 
-Since ZooKeeper 3.6, they are persistent (addWatch) and need only one request. On older servers, they are one-shot
-watches. These are set again after each change, before the change is reported, so that a listener who then reads misses
-nothing. Servers forget watches when a connection ends, even if the session continues. After a reconnect, all of
-them are restored with few requests, and every listener receives a GAP.
+Since ZooKeeper 3.6, they are persistent (addWatch) and need only one request. On older servers, and on those that
+refuse them, they are one-shot watches. These are set again after each change, before the change is reported, so that a
+listener who then reads misses nothing. Servers forget watches when a connection ends, even if the session continues.
+After a reconnect, all of them are restored with few requests, and every listener receives a GAP.
 """
 
 from __future__ import annotations
@@ -20,6 +20,7 @@ from kazoo.exceptions import (
     AuthFailedError,
     ConnectionClosedError,
     ConnectionLoss,
+    MarshallingError,
     NoAuthError,
     NoNodeError,
     NoWatcherError,
@@ -30,17 +31,19 @@ from kazoo.exceptions import (
 from kazoo.protocol.serialization import Watch
 from kazoo.protocol.states import KazooState
 
-from zkdash.common.log import get_logger
+from zkdash.common.log import RepeatedWarning, get_logger
 from zkdash.zookeeper.protocol import INT, AddWatch, RemoveWatches, SetWatches2, WatchMode
 
 MAX_QUEUED_CHANGES = 256
 """The maximum number of changes queued for a listener. If there are more, a GAP replaces them."""
 L = get_logger(__name__)
+_warn_of_refused_watch = RepeatedWarning(L, "A server refused to set a watch.")
 
 
 MAX_REQUEST_BYTES = 64 * 1024
 WATCH_KIND_CHECK_INTERVAL_S = 10.0
 """How often to check whether a server whose version is unknown has turned out to support persistent watches."""
+RETRY_AFTER_REFUSAL_S = 2.0
 CONNECTION_ERRORS = (ConnectionLoss, SessionExpiredError, ConnectionClosedError, AuthFailedError)
 
 
@@ -95,7 +98,7 @@ class OneShotWatches:
         while not (state.has_data_watch and state.has_child_watch):
             if not state.has_data_watch:
                 state.has_data_watch = True
-                if await self._client.exists_async(path, watch=_ignore_event) is None:
+                if not await self._watch_existence(path):
                     state.has_child_watch = True  # its creation will be reported
                     continue
             if not state.has_child_watch:
@@ -108,6 +111,13 @@ class OneShotWatches:
                     pass  # without read permission, its children can't be watched
         changes, state.unreported_changes = state.unreported_changes, []
         return changes
+
+    async def _watch_existence(self, path: str) -> bool:
+        """Set the watch on a znode's data, and return whether the znode exists."""
+        try:
+            return await self._client.exists_async(path, watch=_ignore_event) is not None
+        except NoAuthError:  # newer servers check the ACL here, too. The other paths must still be watched
+            return True
 
     def forget(self, path: str) -> None:
         """Forget a path without listeners. Its watch stays on the server until it triggers, as 3.4 can't remove it."""
@@ -136,7 +146,7 @@ class Subscription:
 
     The first change is a GAP, sent when the watch is set. Read the data then; later changes keep it current. Another
     GAP follows after each reconnect, or if the listener was too slow. Without `recursive`, changes cover the znode and
-    the names of its children (CHILDREN); with it, the whole subtree. If the server is too old for recursive watches,
+    the names of its children (CHILDREN); with it, the whole subtree. If the server has no recursive watches,
     or as long as its version is unknown, `shallow` is true.
     """
 
@@ -338,8 +348,19 @@ class Watches:
             except CONNECTION_ERRORS:
                 continue  # the loop condition checks whether there is a new connection
             except ZookeeperError as error:
-                L.warning("A server refused to set a watch.", struct_data={"error": repr(error)})
-                return
+                await self._handle_refusal(error)
+
+    async def _handle_refusal(self, error: ZookeeperError) -> None:
+        # A server sends MarshallingError for any exception of its own, here UnsupportedOperationException.
+        if isinstance(error, MarshallingError) and self._uses_persistent_watches:
+            L.info("A server refuses persistent watches, so one-shot watches are used.")
+            self._client.features.note_persistent_watches_refused()
+            self._kind_chosen_for_connection = 0
+            return
+
+        _warn_of_refused_watch(error=repr(error))
+        self._one_shot_watches.clear()
+        await asyncio.sleep(RETRY_AFTER_REFUSAL_S)
 
     def _choose_watch_kind(self, connection_number: int, *, persistent: bool, is_final: bool) -> None:
         """Choose the kind of watches for a connection. One-shot watches do until the server's version is known.

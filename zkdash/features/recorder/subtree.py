@@ -72,6 +72,10 @@ MAX_BATCH_BYTES = 4 * 1024 * 1024
 MAX_PARENT_READS = 20
 """How many parents are read after a batch: their pzxid identifies the latest deletions, and so the clients."""
 SERVER_TOO_OLD = "Recording changes needs ZooKeeper 3.6 or newer."
+WATCHES_REFUSED = (
+    "Changes aren't being recorded, because the server refuses persistent watches, as WatchManagerOptimized does. "
+    "Remove zookeeper.watchManagerName on the servers, or record an ensemble as an observer."
+)
 VERSION_UNKNOWN = "Changes aren't being recorded, because the server hasn't reported its version. zkdash keeps asking."
 
 
@@ -286,15 +290,19 @@ class SubtreeRecorder(Recorder):
         return drained
 
     async def _report_unwatched_subtree(self) -> None:
-        """Say why the subtree isn't watched, and try again unless the server is too old."""
+        """Say why the subtree isn't watched, and try again if the server may be able to watch it."""
         features = await fetch_features(self.container)
-        is_server_too_old = features.is_known and not features.persistent_watches
-        problem = SERVER_TOO_OLD if is_server_too_old else VERSION_UNKNOWN
+        if features.has_refused_watches:
+            problem = WATCHES_REFUSED
+        elif features.is_known and not features.persistent_watches:
+            problem = SERVER_TOO_OLD
+        else:
+            problem = VERSION_UNKNOWN
         if problem != self.problem:
             self.problem = problem
             self.publish_update()
 
-        if not is_server_too_old:  # it may only be slow to answer
+        if not features.is_known or features.persistent_watches:  # it may only be slow to answer
             self._schedule_reread()
             await asyncio.sleep(RETRY_DELAY_S)
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import time
 from collections.abc import AsyncGenerator, Callable, Iterable
 from dataclasses import dataclass, replace
@@ -38,6 +39,8 @@ MAX_PAUSE_S = 2.0
 PAUSE_FACTOR = 5.0
 """The pause after each read, as a multiple of how long the read took."""
 CLUSTER_POLL_INTERVAL_S = 1.0
+CHECK_INTERVAL_S = 15.0
+"""How often a znode's stat is read although its watch reports nothing. Watches don't report changes of ACLs."""
 NOTHING_SHOWN = -1
 """Differs from every version of a znode, so that a new viewer gets the current one at once."""
 
@@ -205,7 +208,8 @@ class WatchedZnode:
                 if stat is None:
                     return NO_ZNODE
                 has_same_data = stat.mzxid == previous.stat.mzxid and stat.czxid == previous.stat.czxid
-                if has_same_data:
+                has_same_acl = stat.aversion == previous.stat.aversion  # else the data may no longer be readable
+                if has_same_data and has_same_acl:
                     return ZnodeSnapshot(previous.value, stat._replace(dataLength=previous.stat.dataLength))
 
             value, stat = await cluster.data(self.path)
@@ -236,7 +240,9 @@ class WatchedZnode:
 
     async def _read_after_changes(self) -> None:
         while True:
-            await self._needs_read.wait()
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(CHECK_INTERVAL_S):
+                    await self._needs_read.wait()
             self._needs_read.clear()
             began = time.monotonic()
             try:

@@ -9,6 +9,8 @@ const MAX_URL_LENGTH = 7000;
 const DEBOUNCE_MS = 200;
 // How long new and deleted znodes are marked.
 const MARK_MS = 4000;
+// In a busy queue, more would push the existing rows out of sight.
+const MAX_DELETED_PER_BRANCH = 5;
 
 const tree = document.getElementById("tree");
 const socket = document.getElementById("tree-socket");
@@ -21,7 +23,7 @@ const getGroup = (entry) => entry.querySelector(":scope > [role=group]");
 
 function getChildren(entry) {
   const children = [...getGroup(entry)?.children ?? []];
-  return children.filter((child) => !child.matches(".tree__gone"));
+  return children.filter((child) => !child.matches(".tree__gone, .tree__found"));
 }
 
 /** Return the path of an entry's znode, encoded as in URLs; undefined for entries such as "Show more". */
@@ -131,6 +133,8 @@ function markAsNew(entry) {
 
 /** Keep the place of a deleted znode for a moment, with its name struck through. */
 function markAsDeleted(entry) {
+  if (entry.parentElement.querySelectorAll(":scope > .tree__gone").length >= MAX_DELETED_PER_BRANCH) return;
+
   const gone = document.createElement("li");
   Object.assign(gone, { className: "tree__gone", role: "none", ariaHidden: "true" });
   gone.dataset.name = entry.querySelector(".tree__link").textContent;

@@ -31,10 +31,10 @@ function findVisibleRows() {
   return rows.filter((row) => !row.closest("[role=group][hidden], [data-filtered], .tree__gone"));
 }
 
-/** Return the row of the znode in the page's URL, if it has been loaded. */
-function findRowInUrl() {
+/** Return the row of the znode at a URL, if it has been loaded. */
+export function findRow(url) {
   const toPath = (href) => decodeURIComponent(new URL(href, location.href).pathname).replace(/\/$/, "");
-  const path = toPath(location.href);
+  const path = toPath(url);
   return [...tree.querySelectorAll(".tree__row")].find((row) => toPath(getLink(row).href) === path);
 }
 
@@ -58,7 +58,7 @@ function focusRow(row) {
 }
 
 /** Its children are loaded the first time. Errors are shown as a row. */
-async function expandRow(row) {
+export async function expandRow(row) {
   if (row.getAttribute("aria-expanded") !== "false" || row.ariaBusy === "true") return;
   if (!getGroup(row) && !(await fetchChildren(row))) return;
   getGroup(row).hidden = false;
@@ -106,26 +106,43 @@ function expandSiblings(row) {
   entries.map(findRowInEntry).filter(Boolean).forEach(expandRow);
 }
 
-function selectRow(row) {
+function clearSelection() {
   const previous = tree.querySelector(SELECTED);
-  if (previous) {
-    previous.setAttribute("aria-selected", "false");
-    getLink(previous).removeAttribute("aria-current");
-  }
+  if (!previous) return;
+  previous.setAttribute("aria-selected", "false");
+  getLink(previous).removeAttribute("aria-current");
+}
+
+function selectRow(row) {
+  clearSelection();
   row.setAttribute("aria-selected", "true");
   getLink(row).setAttribute("aria-current", "page");
 }
 
-function loadZnode(url, historyOptions) {
+export function loadZnode(url, historyOptions) {
   htmx.ajax("GET", url, { source: "#node", target: "#node", swap: "innerHTML show:none", ...historyOptions });
+}
+
+/** Return the query that keeps the chosen tab. The holder's isn't kept, because it asks all servers about each znode. */
+function getTabQuery() {
+  const tab = new URLSearchParams(location.search).get("tab");
+  return tab && tab !== "holder" ? `?${new URLSearchParams({ tab })}` : "";
 }
 
 /** Successive steps share an entry of the history, so that Back returns to where they began. */
 function showZnode(row, { isStep }) {
-  const replacesEntry = isWalking && (isStep || row.ariaSelected === "true");
+  const continuesWalk = isStep || row.ariaSelected === "true";
+  const historyOptions = isWalking && continuesWalk ? { push: "false", replace: "true" } : { push: "true" };
   isWalking = isStep;
   selectRow(row);
-  loadZnode(getLink(row).getAttribute("href"), replacesEntry ? { push: "false", replace: "true" } : { push: "true" });
+  loadZnode(getLink(row).getAttribute("href") + (continuesWalk ? getTabQuery() : ""), historyOptions);
+}
+
+/** Show why a URL has no znode in the pane, and leave the tree as it is. */
+export function showMissingZnode(url) {
+  isWalking = false;
+  clearSelection();
+  loadZnode(url, { push: "true" });
 }
 
 /** Focus a row, and show its znode if it has one. */
@@ -137,6 +154,14 @@ export function moveTo(row) {
 function moveToAdjacentRow(row, step) {
   const rows = findVisibleRows();
   moveTo(rows[rows.indexOf(row) + step]);
+}
+
+/** Move by as many rows as the tree shows at once, or to its end. `direction` is 1 or -1. */
+function moveByPage(row, direction) {
+  const rows = findVisibleRows();
+  const rowsPerPage = Math.max(1, Math.floor(tree.parentElement.clientHeight / row.offsetHeight) - 1);
+  const index = rows.indexOf(row) + direction * rowsPerPage;
+  moveTo(rows[Math.max(0, Math.min(index, rows.length - 1))]);
 }
 
 function moveToFirstChild(parent) {
@@ -161,6 +186,8 @@ const ACTIONS = {
   ArrowUp: (row) => moveToAdjacentRow(row, -1),
   ArrowRight: (row) => (isExpanded(row) ? moveToFirstChild(row) : expandRow(row)),
   ArrowLeft: (row) => (isExpanded(row) ? collapseRow(row) : moveTo(getParent(row))),
+  PageDown: (row) => moveByPage(row, 1),
+  PageUp: (row) => moveByPage(row, -1),
   Home: () => moveTo(findVisibleRows()[0]),
   End: () => moveTo(findVisibleRows().at(-1)),
   Enter: (row) => getLink(row)?.click(),
@@ -244,7 +271,7 @@ document.addEventListener("htmx:after:swap", () => {
 // Back and Forward load only the znode, so that the tree stays as it is.
 document.addEventListener("htmx:before:history:restore", ({ detail }) => {
   isWalking = false;
-  const row = findRowInUrl();
+  const row = findRow(location.href);
   if (!row) return location.reload();
 
   selectRow(row);
@@ -252,12 +279,12 @@ document.addEventListener("htmx:before:history:restore", ({ detail }) => {
   loadZnode(detail.path, { push: "false" });
 });
 
-// Live updates have changed the rows. The selected znode may have been deleted and created again.
-tree.addEventListener("zkdash:rows", () => {
-  const row = tree.querySelector(SELECTED) ? null : findRowInUrl();
+// Rows have been added or removed. The selected znode may have been deleted and created again.
+new MutationObserver(() => {
+  const row = tree.querySelector(SELECTED) ? null : findRow(location.href);
   if (row) selectRow(row);
   ensureOneTabStop();
-});
+}).observe(tree, { subtree: true, childList: true });
 
 ensureOneTabStop();
 scrollToSelectedRow();

@@ -19,6 +19,7 @@ from zkdash.common.clock import now_ms
 from zkdash.common.invisible import escape_invisible
 from zkdash.common.moments import is_moment
 from zkdash.features.znodes.view import (
+    MAX_FILTER_CHARS,
     MISSING_AS_PAGE,
     MISSING_IN_PANE,
     NOT_LIVE,
@@ -44,6 +45,7 @@ from zkdash.znodes import data_view
 from zkdash.znodes.children import ChildrenLister, TreeLevel, add_summaries
 from zkdash.znodes.commands import commands
 from zkdash.znodes.data_view import Charset
+from zkdash.znodes.pages import ChildrenQuery
 from zkdash.znodes.reader import ClusterReader
 from zkdash.zookeeper import ClusterUnavailable, InvalidPath, ReplyTooLarge, paths
 
@@ -252,15 +254,17 @@ async def _read_tree(
 
 
 async def render_tree_level(request: web.Request, cluster: ClusterReader, path: str, side: TreeSide) -> web.Response:
-    """Return a page of a znode's children as rows of the tree. An error is shown as a row."""
-    after = Query(request).text("after")
+    """Return a page of a znode's children as rows of the tree, optionally filtered. An error is shown as a row."""
+    query = Query(request)
+    after = query.text("after")
+    children_query = ChildrenQuery(filter=query.text("filter")[:MAX_FILTER_CHARS], after=after)
     context: dict[str, Any] = {"cluster": cluster, "path": path, "side": side}
     try:
-        page, _ = await request.app[CHILDREN].page(cluster, path, after)
+        listing = await request.app[CHILDREN_LISTER].page(cluster, path, children_query)
     except READ_ERRORS as error:
         failure = to_failure(error, request)
         return render(request, "znodes/_trouble.html", status=failure.status, failure=failure, after=after, **context)
-    (level,) = await add_summaries(cluster, (TreeLevel(path, page),))
+    (level,) = await add_summaries(cluster, (TreeLevel(path, listing.page),))
     return render(request, "znodes/_rows.html", branch=level, ends=(side,), **context)
 
 

@@ -20,9 +20,9 @@ from zkdash.features.recorder.service import Gap, RecorderService
 from zkdash.features.recorder.writers import Writer
 from zkdash.web.components.applications import find_application_title, list_owner_roles
 from zkdash.web.core import ZKDASH
-from zkdash.web.core.query import check_for_unknown_parameters, format_datetime_local, parse_time
+from zkdash.web.core.query import check_for_unknown_parameters, format_datetime_local
 from zkdash.web.core.rendering import fragment, render
-from zkdash.web.core.time_range import parse_event_id
+from zkdash.web.core.time_range import parse_event_id, parse_start_and_end
 from zkdash.web.core.urls import url_for_cluster, with_query
 from zkdash.web.core.visibility import require_cluster
 from zkdash.znodes import data_view
@@ -103,8 +103,7 @@ def parse_changes_query(cluster: str, query: MultiMapping[str]) -> tuple[Changes
     client = _parse_client(query.get("client", ""), problem_by_field)
     operations = _parse_operations(query.getall("operation", []), problem_by_field)
 
-    start = parse_time(query.get("from", ""), "from", problem_by_field)
-    end = parse_time(query.get("to", ""), "to", problem_by_field)
+    start, end = parse_start_and_end(query, problem_by_field)
     if start is not None and end is not None and end <= start:
         problem_by_field["to"] = "The end must be after the beginning."
 

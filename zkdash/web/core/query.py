@@ -20,6 +20,9 @@ E = TypeVar("E", bound=enum.StrEnum)
 T = TypeVar("T")
 MAX_ID = (1 << 63) - 1
 MAX_ID_DIGITS = len(str(MAX_ID))
+FIRST_TIME_MS = -62_135_596_800_000
+LAST_TIME_MS = 253_402_300_799_999
+"""The years 1 to 9999 in UTC. With another zone, a time in them can lie outside, where it can't be formatted."""
 MAX_PARAMETERS = 200
 MAX_QUOTED_CHARS = 60
 IGNORED_PARAMETERS = web.RequestKey("ignored", list[str])
@@ -167,7 +170,7 @@ def parse_time(text: str, key: str, problems: dict[str, str]) -> int | None:
         when = datetime.fromisoformat(text)
         if when.tzinfo is None:
             when = when.replace(tzinfo=UTC)
-        return round(when.timestamp() * 1000)
+        return min(max(round(when.timestamp() * 1000), FIRST_TIME_MS), LAST_TIME_MS)
     except (ValueError, OverflowError):
         problems[key] = f"{text[:40]!r} is not a time like 2026-11-03T12:00 (UTC)."
         return None

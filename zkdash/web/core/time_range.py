@@ -21,6 +21,8 @@ TIMELINE_RANGES_MS = RANGES_MS | parse_spans_ms("30d")
 """The timeline reaches further back than charts."""
 DEFAULT_RANGE = "1h"
 CUSTOM_RANGE = "own"
+LATEST_TIME_MS = 32_503_680_000_000
+"""3000-01-01. Near the year 9999, the end of an axis would overflow."""
 CLUSTER_NAME = re.compile(r"[A-Za-z0-9._-]+")
 
 
@@ -83,11 +85,24 @@ def parse_timeline_query(
     return filters, problems
 
 
+def parse_start_and_end(query: MultiMapping[str], problems: dict[str, str]) -> tuple[int | None, int | None]:
+    """Parse `from` and `to` to UTC ms. A time beyond those that pages can draw means "always" or "forever"."""
+    start = parse_time(query.get("from", ""), "from", problems)
+    end = parse_time(query.get("to", ""), "to", problems)
+    if start is not None and start >= LATEST_TIME_MS:
+        problems["from"] = "The start is too far in the future."
+        start = None
+    return _clamp_time(start), _clamp_time(end)
+
+
+def _clamp_time(at: int | None) -> int | None:
+    return None if at is None else max(0, min(at, LATEST_TIME_MS))
+
+
 def _parse_period(
     query: MultiMapping[str], ranges: Collection[str], default: str, problems: dict[str, str]
 ) -> TimelineQuery:
-    start = parse_time(query.get("from", ""), "from", problems)
-    end = parse_time(query.get("to", ""), "to", problems)
+    start, end = parse_start_and_end(query, problems)
     has_times = start is not None or end is not None
     range_name = query.get("range", CUSTOM_RANGE if has_times else default)
 

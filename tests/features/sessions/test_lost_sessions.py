@@ -13,6 +13,7 @@ import orjson
 import pytest
 
 from tests.support.connections import cons, taken
+from tests.support.ensembles import HEALTHY
 from tests.support.fake_access import FakeAccess, someone
 from tests.support.html import Page
 from tests.support.share_links import share
@@ -20,6 +21,7 @@ from tests.support.site import Site, config_of, running_site
 from zkdash.access.permissions import Role
 from zkdash.common.clock import format_iso_time, now_ms
 from zkdash.ensemble.clients import ConnectedClients
+from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.features.sessions import queries
 from zkdash.features.sessions.coverage import ADDRESSES_CHECK, LOSSES_CHECK, SessionVisibility
 from zkdash.features.sessions.losses import LostSession
@@ -140,6 +142,14 @@ async def test_page_of_a_client_folds_many_sessions_and_says_nothing_unknown(sit
     assert "silent since" not in text  # its timeout isn't known
     await lose(site, sessions=orjson.dumps([session] * 6).decode())
     assert "<details><summary>6 sessions" in await site.text(f"/clusters/prod/clients/{CLIENT}")
+
+
+async def test_standalone_server_is_not_advised_to_have_an_observer(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    standalone = replace(HEALTHY, leader=None, standalone=("zk1:2181",))
+    monkeypatch.setattr(site.platform.ensemble, "latest", lambda _cluster: EnsembleStatus("prod", verdict=standalone))
+    assert "observer = yes" not in await site.text("/clusters/prod/losses")
 
 
 async def test_pages_say_how_losses_are_noticed(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -98,12 +98,18 @@ async def _render_losses_page(
         harmless=await summarize_harmless_sessions(request, cluster, address),
         what_to_check=advise_on_loss,
         visibility=visibility,
+        could_be_observer=cluster.config.observer is None and not _is_standalone(request, cluster),
         checked_since=checked_since,
         not_checked=skipped_checks[0] if skipped_checks else None,
         whitelist_advice=advise_on_whitelist(),
         unwatched_periods=unwatched_periods,
         **content,
     )
+
+
+def _is_standalone(request: web.Request, cluster: ClusterReader) -> bool:
+    status = request.app[ZKDASH].ensemble.latest(cluster.name)
+    return status is not None and bool(status.verdict.standalone)
 
 
 async def _find_unwatched_periods_of_last_day(request: web.Request, cluster: ClusterReader) -> list[LaneSegment]:

@@ -9,6 +9,7 @@ from collections.abc import AsyncIterator, Iterator
 
 import pytest
 
+from tests.support.linux import NEEDS_LOOPBACK_ALIASES
 from tests.support.probes import Container, watched
 from tests.support.server_answers import SRVR
 from tests.support.serving import serving_tcp
@@ -57,6 +58,7 @@ def cluster(port: int, *hosts: str) -> Container:
 
 
 @pytest.mark.parametrize("listening", [("127.0.0.2",), ("127.0.0.3",), ("127.0.0.2", "127.0.0.3")])
+@NEEDS_LOOPBACK_ALIASES
 async def test_server_is_probed_at_any_address_that_responds(names: Names, listening: tuple[str, ...]) -> None:
     names["localhost"] = ["127.0.0.2", "127.0.0.3"]
     port = free_port()
@@ -66,6 +68,7 @@ async def test_server_is_probed_at_any_address_that_responds(names: Names, liste
         assert all(sample.ok for sample in probing.samples)
 
 
+@NEEDS_LOOPBACK_ALIASES
 async def test_servers_behind_one_name_are_distinguished_by_their_replies(names: Names) -> None:
     names["headless"] = ["127.0.0.2", "127.0.0.3", "127.0.0.4"]
     port = free_port()
@@ -80,6 +83,7 @@ async def test_servers_behind_one_name_are_distinguished_by_their_replies(names:
 
 
 @pytest.mark.slow
+@NEEDS_LOOPBACK_ALIASES
 async def test_a_server_with_a_new_address_is_found_soon(names: Names, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(discovery, "MIN_LOOKUP_INTERVAL_S", 0.5)
     names["pod"] = ["127.0.0.2"]
@@ -95,6 +99,7 @@ async def test_a_server_with_a_new_address_is_found_soon(names: Names, monkeypat
 
 
 @pytest.mark.slow
+@NEEDS_LOOPBACK_ALIASES
 async def test_a_pod_that_starts_behind_a_shared_name_is_found_soon(
     names: Names, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -115,6 +120,7 @@ async def test_a_pod_that_starts_behind_a_shared_name_is_found_soon(
 
 
 @pytest.mark.slow
+@NEEDS_LOOPBACK_ALIASES
 async def test_a_load_balancer_is_recognised(names: Names) -> None:
     names["lb"] = ["127.0.0.2"]
     port = free_port()

@@ -15,6 +15,7 @@ import pytest
 
 from tests.support.admin_servers import flood, garbage, half, nothing, silence, word
 from tests.support.deadlines import PROBE_S, patience_s
+from tests.support.linux import NEEDS_LOOPBACK_ALIASES
 from tests.support.probes import Container, watched
 from tests.support.scripted_server import Conversation, ScriptedServer, Wire, scripted_server
 from tests.support.server_answers import KEEPER, KEEPER_MNTR, SRVR
@@ -392,6 +393,7 @@ async def test_removed_or_disabled_clusters_are_not_probed() -> None:
 
 
 @pytest.mark.slow
+@NEEDS_LOOPBACK_ALIASES
 async def test_alerts_are_held_back_while_all_clusters_are_silent(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(service, "MAX_LOOP_DELAY_S", math.inf)  # a pause of this process would hold them back, too
     talks = [word(SRVR)]

@@ -18,6 +18,7 @@ from kazoo.exceptions import ConnectionLoss, NoNodeError
 
 from tests.support.certificates import self_signed, server_context
 from tests.support.deadlines import patience_s
+from tests.support.linux import NEEDS_LOOPBACK_ALIASES
 from tests.support.scripted_server import ScriptedServer, Wire, connect_response, scripted_server
 from tests.support.serving import serving_tcp
 from tests.support.until import until
@@ -601,6 +602,7 @@ async def test_a_name_that_takes_long_to_look_up_does_not_delay_the_other_server
 
 
 @pytest.mark.slow
+@NEEDS_LOOPBACK_ALIASES
 async def test_after_a_connection_is_lost_its_server_is_found_at_a_new_address(monkeypatch: pytest.MonkeyPatch) -> None:
     addresses = {"pod": "127.0.0.2"}
 

@@ -139,6 +139,21 @@ async def test_a_problem_began_when_its_znode_changed_but_not_before_it_was_last
     assert later.log == []
 
 
+@pytest.mark.parametrize("since", [0, 1], ids=["unknown", "before it was last seen fine"])
+async def test_incident_begins_no_earlier_than_zkdash_can_know(since: int) -> None:
+    judge, down, up = Judge(), await known("kafka-broker-down", "kafka"), await known("kafka", "kafka")
+    (status,) = down.statuses
+    problems = tuple(replace(problem, since=since) for problem in status.problems)
+    down = replace(down, statuses=(replace(status, model=replace(status.model, problems=problems)),))
+    judge.now = last_fine_at = 10**12
+
+    judge.watch(up, 0)
+    judge.watch(down, 40)
+
+    began_at = last_fine_at if since else last_fine_at + 5 * SECOND
+    assert f"since {format_iso_time(began_at)}" in judge.log[0].reason
+
+
 async def test_a_member_that_was_away_between_two_readings_is_logged() -> None:
     judge, up = Judge(), await known("kafka", "kafka")
     first = up.statuses[0]

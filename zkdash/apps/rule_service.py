@@ -129,7 +129,7 @@ class ContentRules(Service, ABC):
             elif evaluation.is_true:
                 # The data may tell when the problem began, but that can't be before it was last seen to be absent.
                 last_false_at = self._last_false_at.get((cluster, key), 0)
-                began_at = max(evaluation.since or evaluation.at, last_false_at)
+                began_at = max(evaluation.began_at or evaluation.at, last_false_at)
                 new_state = RuleState(since=min(began_at, evaluation.at), last_seen_at=now)
                 state = self.tracker.states_by_cluster[cluster].setdefault(key, new_state)
                 was_read_after_delay = evaluation.at - state.since >= 1000 * settings.for_s

@@ -24,10 +24,10 @@ def to_incident_subject(application: Application, *, with_path: bool = True) -> 
 
 @dataclass(frozen=True, slots=True)
 class DataEvaluation(Evaluation):
-    """An evaluation of data that was read `at` this time. The condition is true `since` then, 0 if unknown (UTC ms)."""
+    """An evaluation of data that was read `at` this time. `began_at` is what the data says, else 0 (UTC ms)."""
 
     at: int = 0
-    since: int = 0
+    began_at: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,7 +79,7 @@ def _evaluate_application(status: ApplicationStatus, *, rule: str, settings: Rul
             ),
             advice="the application's page",
             at=status.at,
-            since=min((problem.since for problem in problems if problem.since), default=0),
+            began_at=min((problem.since for problem in problems if problem.since), default=0),
         )
 
     if any(_find_severity_of_duration(now - timed_problem.earliest, settings) for timed_problem in timed_problems):

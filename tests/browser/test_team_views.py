@@ -154,6 +154,17 @@ def test_reader_walks_the_tree_and_uses_go_to(dash, open_page):
     expect(page).to_have_url(f"{url}/clusters/kafka/charts")
 
 
+def test_reader_filters_the_tree(dash, open_page):
+    url = create_team_view(open_page(own=True), dash)
+    page = open_page(own=True)
+    errors = []
+    page.on("pageerror", lambda error: errors.append(error))
+    page.goto(f"{url}/clusters/shop/znodes/apps/shop#filter=config")
+
+    expect(page.locator("#tree-found")).to_contain_text("in the open branches")
+    assert errors == []
+
+
 def test_reader_is_led_to_the_shared_paths_and_told_where_the_view_ends(dash, open_page):
     url = create_team_view(open_page(own=True), dash, "/brokers")
     page = open_page(own=True)

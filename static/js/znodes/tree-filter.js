@@ -76,6 +76,7 @@ function describeMatches(count) {
 function showMatchCount(count) {
   const [label, link] = note.children;
   setText(label, describeMatches(count));
+  if (!link) return; // a team view has no search
 
   const search = new URL(link.href);
   search.searchParams.set("name", field.value.trim());

@@ -120,7 +120,7 @@ function selectRow(row) {
 }
 
 export function loadZnode(url, historyOptions) {
-  htmx.ajax("GET", url, { source: "#node", target: "#node", swap: "innerHTML show:none", ...historyOptions });
+  return htmx.ajax("GET", url, { source: "#node", target: "#node", swap: "innerHTML show:none", ...historyOptions });
 }
 
 /** Return the query that keeps the chosen tab. The holder's isn't kept, because it asks all servers about each znode. */
@@ -139,10 +139,10 @@ function showZnode(row, { isStep }) {
 }
 
 /** Show why a URL has no znode in the pane, and leave the tree as it is. */
-export function showMissingZnode(url) {
+export async function showMissingZnode(url) {
   isWalking = false;
-  clearSelection();
-  loadZnode(url, { push: "true" });
+  await loadZnode(url, { push: "true" });
+  if (!findRow(location.href)) clearSelection();
 }
 
 /** Focus a row, and show its znode if it has one. */

@@ -68,7 +68,8 @@ class WriteRefused(Exception):
     """The request isn't on the list of allowed reads. zkdash never writes to a watched cluster."""
 
     def __init__(self, request: object) -> None:
-        super().__init__(f"zkdash only reads: {type(request).__name__} refused before it was sent")
+        name = request if isinstance(request, str) else type(request).__name__
+        super().__init__(f"zkdash only reads: {name} refused before it was sent")
 
 
 class BlockingCall(RuntimeError):

@@ -520,7 +520,7 @@ class ClusterContainer(ZooKeeperContainer):
         )
 
     def advertise(self, data: object, path: str) -> None:
-        raise WriteRefused(data)
+        raise WriteRefused("advertise()")
 
 
 def watch(
@@ -563,6 +563,6 @@ class ReadOnlyWrapper(KazooWrapper):
         )
 
     async def _refuse(self, *args: Any, **kwargs: Any) -> None:
-        raise WriteRefused(args)
+        raise WriteRefused("a write")
 
     ensure_path = set_data = delete = create = upsert = _refuse

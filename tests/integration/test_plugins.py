@@ -72,6 +72,21 @@ def test_installed_notifier_sends_and_installed_application_is_shown(zkdash, env
     block_until(lambda: alerts.exists() and "prod" in alerts.read_text(), "the notification")
 
 
+def test_template_that_fails_leaves_the_summary(zkdash, packages, environment, tree):
+    tree.make("/shop/prices")
+    tree.make("/shop/tills/north")
+    (packages / "zkdash_shop/shop.html").write_text("{{ model.no_such.name }}")
+    config = f"[zookeeper:prod]\nservers = {tree.server.address}{tree.root}\n"
+    dash = zkdash(config=config, environment=environment).start()
+    dash.wait_state("prod", "CONNECTED")
+
+    page = read_page(dash, "/clusters/prod/apps/shop")
+
+    assert "1 till" in page
+    assert "The template of the plugin shop failed." in page
+    block_until(lambda: "no_such" in dash.log, "the error in the log")
+
+
 def test_broken_plugins_fail_alone_and_their_notifications_wait(zkdash, packages, environment, installed, tree, link):
     tree.make("/ledgers/available/b1:3181")
     tree.make("/ledgers/cookies/b1:3181")

@@ -12,7 +12,7 @@ from zkdash.cli.run import parser as build_parser_of_run_command
 from zkdash.common.plugins import list_added_plugins
 from zkdash.config import Config
 from zkdash.config.access import ALLOW_SILENCING, GrantConfig
-from zkdash.config.alerts import AlertConfig
+from zkdash.config.alerts import AlertConfig, UnavailableNotifier
 from zkdash.config.clusters import ClusterConfig
 from zkdash.config.grammar import format_list
 from zkdash.config.ini import printable
@@ -50,7 +50,7 @@ def run(options: argparse.Namespace) -> int:
 
     for warning in config.warnings:
         sys.stderr.write(f"{warning}\n")
-    if report_failed_plugins():
+    if report_failed_plugins() or any(isinstance(route.settings, UnavailableNotifier) for route in config.alerts):
         return EXIT_FAILED
     return EXIT_FAILED if config.warnings and options.strict else 0
 

@@ -56,7 +56,8 @@ _RULE_OPTIONS = "zkdash.rules.catalog:rule_options"
 class Plugin:
     """A notifier or an application. `source` is its distribution with the version, or its file in zkdash's package.
 
-    `value` is None if it can't be loaded, and `error` says why.
+    `value` is None if it can't be loaded, and `error` says why. `other_name` is the name in its module, if that isn't
+    the name of its entry point.
     """
 
     kind: PluginKind
@@ -65,6 +66,7 @@ class Plugin:
     is_built_in: bool = False
     value: Any = None
     error: str = ""
+    other_name: str = ""
 
     def describe_failure(self) -> str:
         return f"the {self.kind.noun} {self.name} ({self.source}) can't be loaded: {self.error}"
@@ -77,7 +79,8 @@ def get_loaded(kind: PluginKind) -> Mapping[str, Any]:
 
 def list_unavailable_names(kind: PluginKind) -> list[str]:
     """Return the names that only plugins have which can't be loaded. A configuration may still use them."""
-    return sorted({plugin.name for plugin in load_plugins(kind)} - get_loaded(kind).keys())
+    names = {name for plugin in load_plugins(kind) for name in (plugin.name, plugin.other_name) if name}
+    return sorted(names - get_loaded(kind).keys())
 
 
 def list_added_plugins() -> list[Plugin]:
@@ -152,7 +155,8 @@ def _load_from_entry_points(kind: PluginKind) -> Iterator[Plugin]:
         elif plugin.value is None:
             yield replace(plugin, error=f"{entry_point.value} has no {kind.attribute}")
         elif plugin.value.name != entry_point.name:
-            yield replace(plugin, value=None, error=f"its entry point must be called {plugin.value.name}")
+            name = plugin.value.name
+            yield replace(plugin, value=None, error=f"its entry point must be called {name}", other_name=name)
         else:
             yield plugin
 
@@ -170,6 +174,12 @@ def _load(plugin: Plugin, load: Callable[[], object]) -> Plugin:
     if value is not None and not isinstance(value, expected_class):
         return replace(plugin, error=f"its {kind.attribute} isn't an instance of {expected_class.__name__}")
     return replace(plugin, value=value)
+
+
+def describe_crash(error: BaseException) -> str:
+    """Return an error's class and where it was raised, without its text, which may contain a secret."""
+    frame = traceback.extract_tb(error.__traceback__)[-1]
+    return f"{type(error).__name__} in {Path(frame.filename).name}, line {frame.lineno}"
 
 
 def _describe_error(error: BaseException) -> str:

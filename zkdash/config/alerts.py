@@ -235,8 +235,7 @@ def _read_route(document: Document, section: str) -> AlertConfig | None:
         reader.error(missing, "escalate_after and escalate_to go together")
 
     if has_unavailable_notifier(document.section(section)):
-        document.warning(section, "type", "this notifier can't be loaded, so this route's notifications have to wait")
-        return replace(route, type=type_name, settings=UnavailableNotifier(type_name)) if reader.is_valid else None
+        return _keep_waiting(reader, replace(route, type=type_name), why="this notifier can't be loaded")
 
     notifier = find_notifier_type(document.section(section))
     if notifier is None:
@@ -248,9 +247,11 @@ def _read_route(document: Document, section: str) -> AlertConfig | None:
     notifier_reader = SectionReader(document, section, options_of(AlertConfig) + tuple(notifier.options))
     try:
         settings = notifier.read(notifier_reader)
-    except Exception as error:  # a plugin may raise anything, and its text may contain a secret
-        reader.error("", f"the notifier {notifier.name} failed to read this section ({type(error).__name__})")
-        return None
+        if settings is not None:
+            settings.shown()  # if that fails, then here and not on a page
+    except (Exception, SystemExit) as error:  # a plugin may do anything
+        why = f"the notifier {notifier.name} failed on this section ({plugins.describe_crash(error)})"
+        return _keep_waiting(reader, replace(route, type=notifier.name), why=why)
     certificates = [
         notifier_reader.read(declared.key) for declared in notifier.options if declared.parse is readable_file
     ]
@@ -262,6 +263,12 @@ def _read_route(document: Document, section: str) -> AlertConfig | None:
         settings=settings,
         _certificate_hashes=tuple(hash(document.named_files.contents[file]) for file in certificates if file),
     )
+
+
+def _keep_waiting(reader: SectionReader, route: AlertConfig, *, why: str) -> AlertConfig | None:
+    """Warn of a notifier that doesn't work, and keep its route, so that zkdash runs and no notification is lost."""
+    reader.document.warning(reader.section, "type", f"{why}, so this route's notifications have to wait")
+    return replace(route, settings=UnavailableNotifier(route.type)) if reader.is_valid else None
 
 
 def _find_type_of_settings(settings: Settings | None) -> str | None:

@@ -13,7 +13,7 @@ from tests.support.plugins import installed_plugin
 from zkdash.alerts.notifiers import send
 from zkdash.cli.check import describe
 from zkdash.common.plugins import NOTIFIERS, get_loaded
-from zkdash.config.alerts import AlertConfig, notifier_types
+from zkdash.config.alerts import AlertConfig, UnavailableNotifier, notifier_types
 from zkdash.demo import free_port
 
 FOLDER = Path(__file__).parents[3] / "zkdash/alerts/notifiers"
@@ -174,9 +174,51 @@ def test_route_of_a_broken_plugin_is_kept_whatever_its_options_are(configured: C
     assert "type = pigeon: this notifier can't be loaded" in config.warnings[-1]
 
 
-def test_plugin_that_raises_while_reading_its_options_is_named(configured: Configured, tmp_path: Path) -> None:
-    source = "from zkdash.config.alerts import NotifierType\nKIND = NotifierType('pigeon', '', (), lambda _: 1 / 0)"
-    with installed_plugin(tmp_path, NOTIFIERS, "pigeon = own_plugin", source):
-        error = configured.error("[zookeeper:a]\nservers = a\n[alert:ops]\ntype = pigeon\n")
+PIGEON_ROUTE = "[zookeeper:a]\nservers = a\n[alert:ops]\ntype = pigeon\n"
+PIGEON = """import asyncio, sys
+from zkdash.config.alerts import NotifierType
+class Settings:
+    def shown(self): return {shown}
+    async def send(self, *_): {send}
+KIND = NotifierType("pigeon", "", (), lambda _reader: {read})
+"""
 
-    assert error.endswith("the notifier pigeon failed to read this section (ZeroDivisionError)")
+
+def install_pigeon(directory, *, entry_point="pigeon", read="Settings()", shown="'a loft'", send="pass"):
+    source = PIGEON.format(read=read, shown=shown, send=send)
+    return installed_plugin(directory, NOTIFIERS, f"{entry_point} = own_plugin", source)
+
+
+@pytest.mark.parametrize(
+    ("fault", "warning"),
+    [
+        ({"read": "1 / 0"}, "pigeon failed on this section (ZeroDivisionError in own_plugin.py, line 6)"),
+        ({"shown": "sys.exit()"}, "pigeon failed on this section (SystemExit in own_plugin.py, line 4)"),
+        ({"entry_point": "dove"}, "this notifier can't be loaded"),
+    ],
+)
+def test_route_of_a_faulty_plugin_waits(configured, tmp_path, fault, warning):
+    with install_pigeon(tmp_path, **fault):
+        config = configured(PIGEON_ROUTE)
+
+    assert config.alerts[0].settings == UnavailableNotifier("pigeon")
+    assert warning in config.warnings[-1]
+
+
+@pytest.mark.parametrize(
+    ("body", "error"),
+    [
+        ("raise ValueError('sesame')", "failed: ValueError in own_plugin.py, line 5"),
+        ("raise TimeoutError", "failed: TimeoutError in own_plugin.py, line 5"),
+        ("sys.exit()", "failed: SystemExit in own_plugin.py, line 5"),
+        ("pass", "returned no SendResult"),
+        ("await asyncio.Event().wait()", "didn't finish within 0.01 s"),
+    ],
+)
+async def test_fault_of_a_plugin_only_fails_its_attempt(configured, tmp_path, monkeypatch, body, error):
+    monkeypatch.setattr("zkdash.alerts.notifiers.PLUGIN_TIMEOUT_S", 0.01)
+    with install_pigeon(tmp_path, send=body):
+        result = await send(delivery(message()), configured(PIGEON_ROUTE).alerts[0], NOW)
+
+    assert result.error == f"the notifier pigeon {error}"
+    assert not result.permanent

@@ -1,4 +1,4 @@
-"""Notifiers, one module for each type of receiver. To add a type, add a module.
+"""Notifiers, one module for each type of receiver. To add a type, add a module, and its name to `plugins.toml`.
 
 The module's KIND declares the `type` that selects it, its options, and how to read them into settings, which send the
 messages. The configuration and its reference find it through `common/plugins.py`.
@@ -8,13 +8,16 @@ This package also removes secrets from the excerpts of requests and responses.
 
 from __future__ import annotations
 
+import asyncio
 import base64
 import json
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol, runtime_checkable
 from urllib.parse import parse_qsl, quote, unquote, urlsplit
 
+from zkdash.common import plugins
 from zkdash.config.alerts import Settings, UnavailableNotifier
 
 if TYPE_CHECKING:
@@ -23,6 +26,8 @@ if TYPE_CHECKING:
 
 Message = Mapping[str, Any]
 """The parsed payload of a delivery; see docs/schemas/message.json."""
+PLUGIN_TIMEOUT_S = 360
+"""More than any `timeout` of a route, so that this only ends attempts that hang."""
 
 
 @runtime_checkable
@@ -93,7 +98,25 @@ async def send(
         if not data["incidents"]:
             return SendResult(note="nothing was sent: the receiver's incident includes others that are still open")
 
+    if any(plugin.name == route.type and plugin.value for plugin in plugins.list_added_plugins()):
+        return await _guard_plugin(route.type, partial(route.settings.send, delivery, message, now))
     return await route.settings.send(delivery, message, now)
+
+
+async def _guard_plugin(name: str, attempt: Callable[[], Awaitable[object]]) -> SendResult:
+    """Make a plugin's attempt. If it hangs, raises, exits or returns something else, the attempt has failed."""
+    time_limit = asyncio.timeout(PLUGIN_TIMEOUT_S)
+    try:
+        async with time_limit:
+            result = await attempt()
+    except (Exception, SystemExit) as error:
+        if time_limit.expired():
+            return SendResult(error=f"the notifier {name} didn't finish within {PLUGIN_TIMEOUT_S} s")
+        return SendResult(error=f"the notifier {name} failed: {plugins.describe_crash(error)}")
+
+    if not isinstance(result, SendResult):
+        return SendResult(error=f"the notifier {name} returned no SendResult")
+    return result
 
 
 def is_unwatched(message: Message) -> bool:

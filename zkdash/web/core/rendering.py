@@ -17,11 +17,13 @@ import jinja2
 import orjson
 from aiohttp import web
 from jinja2.bccache import Bucket, FileSystemBytecodeCache
+from jinja2.runtime import Context
 from markupsafe import Markup
 
 import zkdash
 from zkdash.common.clock import format_duration, format_iso_time, now_ms
 from zkdash.common.invisible import escape_invisible
+from zkdash.common.log import get_logger
 from zkdash.common.moments import is_moment
 from zkdash.common.words import count, format_exact_size, format_size
 from zkdash.web.core import LIVE, MOMENT_NOTES, RAIL_VIEWS, SHARE_MODES, ZKDASH, formatting, menus, urls, words
@@ -38,6 +40,8 @@ from zkdash.web.core.words import render_mark_icons
 from zkdash.znodes.reader import ClusterReader
 from zkdash.zookeeper import paths
 from zkdash.zookeeper.states import CAUSE_WORDS, explain
+
+L = get_logger(__name__)
 
 CACHE_FOLDER_PREFIX = "templates-"
 MAX_LIVE_URL_LENGTH = 8000
@@ -187,12 +191,27 @@ def _add_globals(env: jinja2.Environment) -> None:
         delivery_word=words.name_delivery_state,
         delivery_icons=words.STATE_ICONS,
         pid=os.getpid,
-        plugin_template=compile_plugin_template,
+        render_plugin_template=render_plugin_template,
     )
 
 
+@jinja2.pass_context
+def render_plugin_template(context: Context, name: str, source: str) -> Markup | None:
+    """Render an application's template with the variables of the calling one. Returns None if that fails."""
+    try:
+        return Markup(_compile_plugin_template(source).render(context.get_all()))  # noqa: S704 - it has escaped them
+    except Exception as error:  # a plugin's template may raise anything
+        _warn_once_of_failed_template(plugin=name, error=repr(error))
+        return None
+
+
+@lru_cache(maxsize=100)
+def _warn_once_of_failed_template(*, plugin: str, error: str) -> None:
+    L.warning("A plugin's template failed.", struct_data={"plugin": plugin, "error": error})
+
+
 @cache
-def compile_plugin_template(source: str) -> jinja2.Template:
+def _compile_plugin_template(source: str) -> jinja2.Template:
     return environment().from_string(remove_indentation(source))
 
 

@@ -23,7 +23,7 @@ from markupsafe import Markup
 import zkdash
 from zkdash.common.clock import format_duration, format_iso_time, now_ms
 from zkdash.common.invisible import escape_invisible
-from zkdash.common.log import get_logger
+from zkdash.common.log import RepeatedWarning, get_logger
 from zkdash.common.moments import is_moment
 from zkdash.common.words import count, format_exact_size, format_size
 from zkdash.web.core import LIVE, MOMENT_NOTES, RAIL_VIEWS, SHARE_MODES, ZKDASH, formatting, menus, urls, words
@@ -42,6 +42,7 @@ from zkdash.zookeeper import paths
 from zkdash.zookeeper.states import CAUSE_WORDS, explain
 
 L = get_logger(__name__)
+_warn_of_failed_template = RepeatedWarning(L, "A plugin's template failed.")
 
 CACHE_FOLDER_PREFIX = "templates-"
 MAX_LIVE_URL_LENGTH = 8000
@@ -201,13 +202,8 @@ def render_plugin_template(context: Context, name: str, source: str) -> Markup |
     try:
         return Markup(_compile_plugin_template(source).render(context.get_all()))  # noqa: S704 - it has escaped them
     except Exception as error:  # a plugin's template may raise anything
-        _warn_once_of_failed_template(plugin=name, error=repr(error))
+        _warn_of_failed_template(plugin=name, error=repr(error))
         return None
-
-
-@lru_cache(maxsize=100)
-def _warn_once_of_failed_template(*, plugin: str, error: str) -> None:
-    L.warning("A plugin's template failed.", struct_data={"plugin": plugin, "error": error})
 
 
 @cache

@@ -8,7 +8,7 @@ import logging
 import os
 import sys
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
@@ -19,9 +19,8 @@ from zkdash.common.bus import HUP, Bus
 from zkdash.common.garbage import GarbageTuner
 from zkdash.common.log import NOTICE, RepeatedWarning, color_only_terminals, get_logger
 from zkdash.common.plugins import list_failed_plugins
-from zkdash.common.services import RunningServices, Service
+from zkdash.common.services import RunningServices
 from zkdash.common.system import raise_open_files_limit
-from zkdash.common.tasks import Work
 from zkdash.config import Config, SourceWatch, needs_restart, reload_named_files
 from zkdash.config.asab import pass_options_to_asab
 from zkdash.config.ini import ConfigError
@@ -39,9 +38,6 @@ THREAD_SWITCH_INTERVAL_S = 0.0005
 
 OPEN_FILES_LIMIT = 65_536
 """The limit of open files to ask for, which is enough for very many clusters and connections."""
-
-PLUGIN_CHECK_DELAY_S = 1.0
-"""So that connecting and the first page don't have to wait for the import of all plugins."""
 
 WATCHDOG_INTERVAL_S = 10
 """How often to check whether the event loop is blocked."""
@@ -111,6 +107,7 @@ class ZkDashApplication(asab.Application):  # type: ignore[misc]  # asab has no 
     async def _start(self) -> None:
         config = self._initial_config
         log_warnings(config)
+        log_failed_plugins()
         self.platform = Platform(self._bus, config, ClusterService(self))
         self._running_services.on_stop(self.platform.stop)
         await self.platform.start()
@@ -121,7 +118,7 @@ class ZkDashApplication(asab.Application):  # type: ignore[misc]  # asab has no 
 
         self.platform.clusters.apply(config.clusters)
         self.sources = SourceWatch(lambda: self.platform.config, lambda: self._on_hup(""), self._use_named_files)
-        await self._running_services.start(GarbageTuner(), self.sources, FailedPluginLog())
+        await self._running_services.start(GarbageTuner(), self.sources)
         self._running_services.on_stop(self.platform.replicas.hand_over)
 
         for url in server.urls:
@@ -226,17 +223,11 @@ class ZkDashApplication(asab.Application):  # type: ignore[misc]  # asab has no 
         return f"Restart zkdash to apply the changes in {' and '.join(sections)}."
 
 
-class FailedPluginLog(Service):
-    """Logs the plugins that can't be loaded, once."""
-
-    def background(self) -> Iterable[Work]:
-        return (self._log_failures,)
-
-    async def _log_failures(self) -> None:
-        await asyncio.sleep(PLUGIN_CHECK_DELAY_S)
-        for plugin in await asyncio.to_thread(list_failed_plugins):
-            details = {"type": plugin.kind.noun, "name": plugin.name, "source": plugin.source, "error": plugin.error}
-            L.error("A plugin can't be loaded.", struct_data=details)
+def log_failed_plugins() -> None:
+    """Load the plugins at the start: later, importing them would block watching, or fail for lack of open files."""
+    for plugin in list_failed_plugins():
+        details = {"type": plugin.kind.noun, "name": plugin.name, "source": plugin.source, "error": plugin.error}
+        L.error("A plugin can't be loaded.", struct_data=details)
 
 
 def log_warnings(config: Config) -> None:

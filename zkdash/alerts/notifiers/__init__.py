@@ -98,9 +98,9 @@ async def send(
         if not data["incidents"]:
             return SendResult(note="nothing was sent: the receiver's incident includes others that are still open")
 
-    if any(plugin.name == route.type and plugin.value for plugin in plugins.list_added_plugins()):
-        return await _guard_plugin(route.type, partial(route.settings.send, delivery, message, now))
-    return await route.settings.send(delivery, message, now)
+    if any(plugin.is_built_in and plugin.name == route.type for plugin in plugins.load_plugins(plugins.NOTIFIERS)):
+        return await route.settings.send(delivery, message, now)
+    return await _guard_plugin(route.type, partial(route.settings.send, delivery, message, now))
 
 
 async def _guard_plugin(name: str, attempt: Callable[[], Awaitable[object]]) -> SendResult:

@@ -89,7 +89,7 @@ class ZkDashApplication(asab.Application):  # type: ignore[misc]  # asab has no 
                 blocked_s = 0
             last_tick = self.LastOnTick60
 
-        L.error("The event loop is blocked. zkdash ends.", struct_data={"seconds": blocked_s})
+        L.error("The event loop is blocked. Exiting.", struct_data={"seconds": blocked_s})
         os._exit(5)
 
     async def initialize(self) -> None:
@@ -191,7 +191,7 @@ class ZkDashApplication(asab.Application):  # type: ignore[misc]  # asab has no 
                 self._named_file_error = "zkdash failed while it applied a changed file: its log has the details."
                 L.exception("A changed file was not applied, or only in part.")
             else:
-                L.log(NOTICE, "Files that the configuration names were read again.")
+                L.log(NOTICE, "Reloaded the files referenced by the configuration.")
             self._report_reload_trouble()
 
     async def _apply(self, config: Config) -> None:

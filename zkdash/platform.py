@@ -267,7 +267,7 @@ class Platform:
         self.alerts.set_hold(problem)
 
     def _on_clock_set(self, by_ms: int) -> None:
-        L.log(NOTICE, "The clock was set.", struct_data={"seconds": round(by_ms / 1000)})
+        L.log(NOTICE, "The system clock changed.", struct_data={"seconds": round(by_ms / 1000)})
         self.alerts.clock_was_set()
 
     # As a ReplicaHost
@@ -304,7 +304,7 @@ class Platform:
         try:
             rows = await self.store.read(incidents.find_active_conditions)
         except StoreUnavailable as error:
-            raise StartError(f"can't read which rules fire: {error}") from error
+            raise StartError(f"can't read the firing alerts: {error}") from error
 
         self.rules.load(from_row(FiringRule, row) for row in rows)
         self.server_rules.forget_quiet_clusters()

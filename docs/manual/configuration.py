@@ -32,12 +32,12 @@ HEAD = """\
 #
 """
 SECTION_TEXTS = {
-    "general": "The process.",
-    "web": "The pages.",
-    "access": "How people sign in. See docs/guides/access.md.",
+    "general": "Process settings.",
+    "web": "The web server.",
+    "access": "How users sign in. See docs/guides/access.md.",
     "grant:NAME": (
-        "Permissions for people who sign in; use as many sections as you like. If several grants match "
-        "somebody, the highest role applies, and anything that one of them denies is denied. See "
+        "Permissions for signed-in users; use as many sections as you like. If several grants match "
+        "a user, the highest role applies, and anything that one of them denies is denied. See "
         "docs/guides/access.md."
     ),
     "sharing": "Links to a single view for people who don't sign in. See docs/guides/sharing.md.",
@@ -46,13 +46,12 @@ SECTION_TEXTS = {
         "shows the state of clusters without paths, addresses and reasons."
     ),
     "masking": (
-        "Secrets that are hidden in the data of znodes, wherever zkdash shows or exports it. "
-        "See docs/reference/masking.md."
+        "Secrets that are masked in znode data, wherever zkdash shows or exports it. See docs/reference/masking.md."
     ),
-    "store": "The database with events, incidents and history.",
+    "store": "The database for events, alerts and history.",
     "replicas": "Replicas that share a PostgreSQL database. See docs/guides/scaling.md.",
     "kubernetes": (
-        "Clusters that Kubernetes lists: they come and go by themselves, and have the options of [zookeeper]."
+        "Clusters discovered in Kubernetes. They are added and removed automatically, and use [zookeeper]'s options."
         " See docs/reference/discovery.md."
     ),
     "zookeeper": (
@@ -83,7 +82,7 @@ SECTION_TEXTS = {
         "sections as you like. See docs/guides/change-rules.md."
     ),
     "files:NAME": (
-        "The snapshots and transaction logs of a ZooKeeper server, in which people can open any past moment; use as "
+        "The snapshots and transaction logs of a ZooKeeper server, which users can open at any point in time; use as "
         "many sections as you like. See docs/guides/files.md."
     ),
     "logging": "zkdash's own log.",

@@ -14,7 +14,7 @@ document.addEventListener("click", async (event) => {
 
   button.dataset.local = isCopied ? "copied" : "failed";
   if (text === null) announce("The text couldn't be loaded");
-  else announce(isCopied ? "Copied" : "The browser did not allow copying");
+  else announce(isCopied ? "Copied" : "The browser blocked copying");
   setTimeout(() => { delete button.dataset.local; }, CONFIRMATION_MS);
 });
 

@@ -1,5 +1,6 @@
-// form[data-filters]: hides rows that don't match, as the server does without JavaScript.
-import { setText } from "./lib/dom.js";
+// form[data-filters]: hides rows that don't match, as the server does without JavaScript. In its field, Enter opens the
+// first row, and the down arrow moves to it. The arrows then move between the rows.
+import { hasModifier, setText } from "./lib/dom.js";
 
 const FORM = "form[data-filters]";
 const VISIBLE_ROW = "[data-find]:not([hidden])";
@@ -42,6 +43,23 @@ function showCounts(form, list, isFiltered) {
   setText(form.querySelector("[data-found]"), isFiltered ? result : "");
 }
 
+function findRowLinks(form) {
+  const links = document.getElementById(form.dataset.filters).querySelectorAll("[data-step]");
+  return [...links].filter((link) => link.offsetParent);
+}
+
+function moveFocus(event) {
+  const form = document.querySelector(FORM);
+  const step = { ArrowDown: 1, ArrowUp: -1 }[event.key];
+  if (!form || !step || hasModifier(event)) return;
+
+  const stops = [form.elements.q, ...findRowLinks(form)];
+  const index = stops.indexOf(event.target);
+  if (index < 0) return;
+  event.preventDefault();
+  stops[index + step]?.focus();
+}
+
 function addFilterToUrl(href, form) {
   const url = new URL(href);
   const parameters = { q: form.elements.q.value.trim(), state: form.elements.state?.value };
@@ -58,8 +76,12 @@ document.addEventListener("input", ({ target }) => {
   history.replaceState(history.state, "", addFilterToUrl(location.href, target.form));
 });
 document.addEventListener("submit", (event) => {
-  if (event.target.matches(FORM)) event.preventDefault();
+  const form = event.target;
+  if (!form.matches(FORM)) return;
+  event.preventDefault();
+  if (form.elements.q.value.trim()) findRowLinks(form)[0]?.click();
 });
+document.addEventListener("keydown", moveFocus);
 document.addEventListener("change", ({ target }) => {
   if (target.matches("select") && target.form?.matches(FORM)) target.form.submit();
 });

@@ -32,7 +32,7 @@ function assessFeed(feed) {
   const isOpen = feed.socket === "open";
   if (!isOpen && feed.offlineMs >= GRACE_MS) {
     if (feed.isAnswered === false) {
-      return { state: "gone", text: `no answer from zkdash since ${formatClock(new Date(lastMessageAt()))}` };
+      return { state: "gone", text: `no response from zkdash since ${formatClock(new Date(lastMessageAt()))}` };
     }
     if (feed.isAnswered && feed.hasFailed && feed.ageMs < MAX_POLLED_AGE_MS) {
       return { state: "polling", text: "not live: polling every 5 s" };
@@ -72,12 +72,12 @@ function updateMark() {
 /** Returns what the mark says if the page's content doesn't follow its clusters, and otherwise null. */
 function describeFrozenContent() {
   if (document.getElementById("moments")) {
-    return { text: "past moment", title: "Only the states of the clusters are live." };
+    return { text: "point in time", title: "Only cluster status is live." };
   }
   if (findSockets().some((socket) => "content" in socket.dataset)) return null;
   return {
     text: `as of ${formatClock(new Date(loadedAt))}`,
-    title: "Only the states of the clusters are live. Reload the page to update the rest.",
+    title: "Only cluster status is live. Reload the page to update the rest.",
   };
 }
 

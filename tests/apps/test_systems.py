@@ -62,6 +62,7 @@ async def test_plugin_that_fails_while_looking_for_its_application_hides_no_othe
 
     assert [application.type.name for application in found.applications] == ["kafka"]
     assert "A plugin failed" in caplog.text
+    assert not found.complete  # so its application doesn't count as removed
 
 
 @pytest.mark.slow

@@ -8,6 +8,7 @@ import pytest
 
 from tests.support.forked import REPO
 from tests.support.plugins import installed_plugin
+from zkdash import config
 from zkdash.alerts import notifiers
 from zkdash.common import plugins
 from zkdash.common.plugins import APPLICATIONS, NOTIFIERS
@@ -62,6 +63,17 @@ def test_syntax_error_in_a_template_is_found_when_its_plugin_is_loaded(tmp_path)
     with installed_plugin(tmp_path, APPLICATIONS, "own_plugin = own_plugin", source):
         (failed,) = plugins.list_failed_plugins()
         assert "own_plugin.html, line 2" in failed.error
+
+
+def test_configuration_may_use_an_application_whose_entry_point_has_the_wrong_name(tmp_path):
+    (tmp_path / "own_plugin.toml").write_text('title = "Own"\nforms = []\n[meanings]\n')
+    (tmp_path / "own_plugin.html").write_text("")
+    source = "from zkdash.apps.application import application_type\nAPPLICATION = application_type(__file__, print)\n"
+    (tmp_path / "zkdash.conf").write_text("[zookeeper:a]\nservers = zk1\napp = own_plugin:/own\n")
+
+    with installed_plugin(tmp_path, APPLICATIONS, "other = own_plugin", source):
+        assert plugins.list_unavailable_names(APPLICATIONS) == ["other", "own_plugin"]
+        assert len(config.load([tmp_path / "zkdash.conf"]).clusters) == 1
 
 
 def test_all_of_zkdashs_own_modules_are_listed_as_built_in():

@@ -10,8 +10,10 @@ from collections.abc import AsyncIterator, Callable, Iterator
 from datetime import datetime
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
+from kazoo.protocol.serialization import CloseInstance, PingInstance
 
 from tests.support.deadlines import patience_s
 from tests.support.jdwp import AGENT, Debugger
@@ -118,6 +120,21 @@ async def test_both_checks_confirm_writes_and_close_their_sessions(debugged: Ens
     assert set(Counter(one.kind for one in done)) == {"createSession", "closeSession"}
     opened = Counter(one.session for one in done if one.kind == "createSession")
     assert opened == Counter(one.session for one in done if one.kind == "closeSession")
+
+
+async def test_stopping_during_a_close_does_not_close_the_session_again(debugged: Ensemble, monkeypatch) -> None:
+    async with reading(debugged.hosts) as client:
+        session = write_checks.CheckSession(client, session_timeout_s=10)
+        await session.measure_sync_ms()
+        send_request = Mock(wraps=session._frames.send_request)
+        monkeypatch.setattr(session._frames, "send_request", send_request)
+
+        closing = asyncio.create_task(session.measure_close_ms())
+        await asyncio.sleep(0)  # it has sent its requests, and waits for the replies
+        closing.cancel()
+        session.close_without_waiting()
+
+    assert [call.args[1] for call in send_request.call_args_list] == [PingInstance, CloseInstance]
 
 
 async def test_sync_creates_no_transaction(debugged: Ensemble) -> None:

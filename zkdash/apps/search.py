@@ -37,7 +37,10 @@ ZOOKEEPER_SYSTEM_PATH = "/zookeeper"
 
 @dataclass(frozen=True, slots=True)
 class SearchResult:
-    """The applications found in a cluster. `complete` is False if it has more znodes than were searched."""
+    """The applications found in a cluster.
+
+    `complete` is False if it has more znodes than were searched, or if a plugin failed to look at some.
+    """
 
     applications: tuple[Application, ...]
     complete: bool
@@ -87,6 +90,7 @@ class _Search:
         self._depth = 0
         self._shallow_listing_count = 0
         self._has_skipped_children = False
+        self._has_failed_signature = False
         self._is_deep_search_complete = True
 
         self._matches_by_path: dict[str, _Match] = {}
@@ -150,6 +154,7 @@ class _Search:
             return signature(self._child_names, path)
         except Exception as error:  # a plugin's mistake must not hide the other applications
             _warn_of_failed_signature(module=signature.__module__, error=repr(error))
+            self._has_failed_signature = True
             return False
 
     def _choose_children_for_shallow_search(
@@ -236,6 +241,8 @@ class _Search:
     def _has_searched_everything(self) -> bool:
         has_reached_listing_limit = self._shallow_listing_count >= MAX_LISTED_IN_SHALLOW_SEARCH
         if self._has_skipped_children or has_reached_listing_limit or not self._is_deep_search_complete:
+            return False
+        if self._has_failed_signature:
             return False
         return not any(self._child_names.exists(path) for path in self._too_wide_paths)
 

@@ -1,4 +1,4 @@
-"""Connect to a cluster, say what was found, and add it to a configuration file if you agree. Nothing is written to the
+"""Connect to a cluster, print what was found, and offer to add it to a configuration file. Nothing is written to the
 cluster.
 """
 
@@ -27,8 +27,8 @@ def parser() -> Parser:
         "cluster", type=check_cluster_argument, metavar="NAME=SERVERS", help="such as prod=zk1:2181,zk2:2181/kafka"
     )
     add_config_option(parser, "the file to add it to; without it, only print the lines")
-    parser.add_argument("--label", default="", metavar="TEXT", help="the name that pages show")
-    parser.add_argument("--yes", action="store_true", help="add it without asking, also if there is no connection")
+    parser.add_argument("--label", default="", metavar="TEXT", help="the display name")
+    parser.add_argument("--yes", action="store_true", help="add it without asking, even if it's unreachable")
     return parser
 
 
@@ -46,7 +46,7 @@ def run(options: argparse.Namespace) -> int:
     say(f"\n{section_text}")
     if config_file is not None and (options.yes or _confirm(f"Add these lines to {config_file}?")):
         _append_section(config_file, section_text)
-        say(f"Added to {config_file}. A running zkdash reads it after: kill -HUP PID")
+        say(f"Added to {config_file}. To reload a running zkdash: kill -HUP PID")
     return 0 if connection_test.connected else EXIT_FAILED
 
 
@@ -64,7 +64,7 @@ def _load_cluster(argument: str, config_files: list[Path]) -> ClusterConfig:
 
 def _confirm(question: str) -> bool:
     if not sys.stdin.isatty():
-        say("Nothing was written. Use --yes to add the lines without a question.")
+        say("Nothing was written. Use --yes to add the lines without asking.")
         return False
     return input(f"{question} [y/N] ").strip().lower() in ("y", "yes")
 

@@ -1,4 +1,4 @@
-"""Send a test message, or print the messages that would have been sent."""
+"""Send a test notification, or print the notifications that would have been sent."""
 
 from __future__ import annotations
 
@@ -37,16 +37,16 @@ def parser() -> Parser:
 
     test_command = commands.add_parser(
         "test",
-        help="send a test message to a receiver",
-        description="Send a test message to the receiver of [alert:NAME] and print the result. zkdash "
+        help="send a test notification to a receiver",
+        description="Send a test notification to the receiver of [alert:NAME] and print the result. zkdash "
         "doesn't need to be running.",
     )
-    test_command.add_argument("route", metavar="NAME", help="the NAME of an [alert:NAME] of the configuration")
+    test_command.add_argument("route", metavar="NAME", help="the route's name, as in [alert:NAME]")
 
     replay_command = commands.add_parser(
         "replay",
-        help="print the messages for past events",
-        description="Print the messages that would have been sent for past events. Nothing is sent or changed.",
+        help="print the notifications for past events",
+        description="Print the notifications that would have been sent for past events. Nothing is sent or changed.",
     )
     replay_command.add_argument(
         "--since",
@@ -78,7 +78,7 @@ def run(options: argparse.Namespace) -> int:
     if options.route:
         routes = (find_by_name(config.alerts, options.route, "alert"),)
     if not routes:
-        raise StartError("no alert route is configured: name a file that has an [alert:NAME] with -c FILE")
+        raise StartError("no alert route is configured: use -c FILE with a file that has an [alert:NAME] section")
     asyncio.run(_replay(config, routes, options.since))
     return 0
 
@@ -90,7 +90,7 @@ async def _send_test(route: AlertConfig, public_url: str) -> int:
     result = await send(delivery, route, now)
 
     if result.error:
-        retry = "" if result.permanent else "; zkdash would try again"
+        retry = "" if result.permanent else "; zkdash would retry"
         say(f"{route.name} didn't accept the test: {result.error}{retry}")
         return EXIT_FAILED
 
@@ -122,7 +122,7 @@ async def _replay(config: Config, routes: Sequence[AlertConfig], span_ms: int) -
 
 
 def _print_messages(route: AlertConfig, messages: Sequence[PastMessage], event_count: int) -> None:
-    """Print the messages that would have been sent through a route."""
+    """Print the notifications that would have been sent through a route."""
     for message in messages:
         incident_names = [" ".join(filter(None, incident.key)) for incident in message.incidents]
         shown_names = ", ".join(incident_names[:MAX_SHOWN_INCIDENTS])
@@ -130,7 +130,7 @@ def _print_messages(route: AlertConfig, messages: Sequence[PastMessage], event_c
         if len(incident_names) > MAX_SHOWN_INCIDENTS:
             line += f", and {len(incident_names) - MAX_SHOWN_INCIDENTS} more"
         say(line)
-    say(f"{route.name}: {count(len(messages), 'message')}, from {count(event_count, 'event')}")
+    say(f"{route.name}: {count(len(messages), 'notification')} from {count(event_count, 'event')}")
 
 
 def _parse_span_ms(text: str) -> int:

@@ -1,4 +1,4 @@
-"""Copy the SQLite database to a file, also while zkdash runs. For PostgreSQL, use pg_dump."""
+"""Copy the SQLite database to a file, even while zkdash is running. For PostgreSQL, use pg_dump."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ NICENESS = 10
 
 def parser() -> Parser:
     parser = Parser(prog="zkdash backup", description=__doc__)
-    parser.add_argument("file", metavar="FILE", help="the copy, which replaces an older one; - for standard output")
+    parser.add_argument("file", metavar="FILE", help="the backup file, which is overwritten; - for standard output")
     add_store_options(parser)
     return parser
 

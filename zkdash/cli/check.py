@@ -32,7 +32,7 @@ NO_CLUSTERS = (
 
 def parser() -> Parser:
     parser = build_parser_of_run_command()
-    parser.add_argument("--strict", action="store_true", help="return 1 for warnings, too")
+    parser.add_argument("--strict", action="store_true", help="exit with 1 on warnings as well")
     return parser
 
 
@@ -65,7 +65,7 @@ def _describe_config(config: Config) -> Iterator[str]:
     yield from _describe_access(config)
     yield from _describe_masking(config.masking)
     yield f"Store: {redact_url(config.store.url)}"
-    yield f"  events are kept {config.store.keep_events_days} days, deliveries {config.store.keep_deliveries_days}"
+    yield f"  retention: events {config.store.keep_events_days} days, deliveries {config.store.keep_deliveries_days} days"
     yield from _describe_plugins()
     yield from _describe_routes(config)
     yield from _describe_clusters(config)
@@ -93,7 +93,7 @@ def _describe_routes(config: Config) -> Iterator[str]:
     for route in config.alerts:
         yield f"Alert {route.name}: {_describe_route(route)}"
     if config.alerts and not config.web.public_url:
-        yield "  Notifications carry no link to zkdash. Set [web] public_url, such as https://zkdash.example.com"
+        yield "  Notifications won't link to zkdash. Set [web] public_url, such as https://zkdash.example.com"
 
 
 def _describe_clusters(config: Config) -> Iterator[str]:
@@ -113,9 +113,9 @@ def _describe_grant(grant: GrantConfig) -> Iterator[str]:
     if grant.role == "none":
         yield f"Grant {grant.name} denies access"
     elif grant.unmask:
-        yield f"Grant {grant.name} gives the role {grant.role}, with masked values"
+        yield f"Grant {grant.name} gives the {grant.role} role and can unmask values"
     else:
-        yield f"Grant {grant.name} gives the role {grant.role}"
+        yield f"Grant {grant.name} gives the {grant.role} role"
     yield from _describe_lists(users=grant.users, groups=grant.groups, clusters=grant.clusters)
     yield f"  paths {format_list(grant.paths, are_patterns=False)}"
     legacy_items = grant.unlikely  # how earlier versions read the same lines
@@ -166,7 +166,7 @@ def _describe_cluster(cluster: ClusterConfig) -> Iterator[str]:
     if cluster.record:
         yield f"records {format_list(cluster.record)}"
     if cluster.observer is not None and cluster.record:
-        yield "Changes also has values that ACLs protect, for everybody who may see their znodes in zkdash"
+        yield "Changes also shows ACL-protected values to all users who can see those znodes in zkdash"
 
 
 def _describe_route(route: AlertConfig) -> str:

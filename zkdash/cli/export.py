@@ -49,8 +49,8 @@ def parser() -> Parser:
     parser.add_argument(
         "-o", "--output", default="-", metavar="FILE", help="write to this file instead of standard output"
     )
-    parser.add_argument("--no-stat", dest="stat", action="store_false", help="leave stats out, to compare clusters")
-    parser.add_argument("--no-acl", dest="acl", action="store_false", help="leave ACLs out")
+    parser.add_argument("--no-stat", dest="stat", action="store_false", help="omit stats, to compare clusters")
+    parser.add_argument("--no-acl", dest="acl", action="store_false", help="omit ACLs")
     parser.add_argument("--unmask", action="store_true", help="include secrets that [masking] would hide")
     parser.add_argument(
         "--at",
@@ -62,7 +62,7 @@ def parser() -> Parser:
         type=make_number_parser(maximum=999_999),
         default=0,
         metavar="SECONDS",
-        help="if the cluster is lost during the export, wait this long for it and continue",
+        help="if the connection is lost during the export, wait this long for it and resume",
     )
     return parser
 
@@ -202,5 +202,5 @@ def _print_summary(export_options: ExportOptions, walk: TreeWalk) -> None:
     if walk.too_large:
         parts.append(f"{walk.too_large:,} skipped (too large)")
     if walk.gone:
-        parts.append(f"{walk.gone:,} deleted meanwhile")
+        parts.append(f"{walk.gone:,} deleted during the export")
     sys.stderr.write(f"zkdash: {', '.join(parts)}\n")

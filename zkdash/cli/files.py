@@ -1,4 +1,4 @@
-"""Read ZooKeeper's own files: check whether servers start from them, and browse or restore a past moment."""
+"""Read ZooKeeper's own files: check whether servers can start from them, and browse or restore a point in time."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ if TYPE_CHECKING:
 EXIT_NOT_CHECKED = 3
 FOLDER_HELP = "a server's dataDir, a copy of it, or a snapshot"
 CHECK_DESCRIPTION = (
-    "Say whether servers start from their files, what would be lost, which files are best, and what to do. "
+    "Check whether servers can start from their files, what would be lost, which copy is best, and what to do next. "
     "The exit code is 0 if all start with all their data and share one history, 1 if not, "
-    "and 3 if a folder can't be checked."
+    "and 3 if a directory can't be checked."
 )
-OPEN_DESCRIPTION = "Show any moment in a server's files in the browser, as if it were a cluster."
-SNAPSHOT_DESCRIPTION = "Write a snapshot of a past moment for a new ensemble, or scripts that restore one subtree."
+OPEN_DESCRIPTION = "Browse a server's files at any point in time, as if they were a cluster."
+SNAPSHOT_DESCRIPTION = "Write a point-in-time snapshot for a new ensemble, or scripts that restore one subtree."
 
 
 def parser() -> Parser:
@@ -34,17 +34,17 @@ def parser() -> Parser:
     commands = parser.add_subparsers(metavar="COMMAND")
 
     check_command = commands.add_parser(
-        "check", help="say whether servers start from them", description=CHECK_DESCRIPTION
+        "check", help="check whether servers can start from them", description=CHECK_DESCRIPTION
     )
     _add_check_arguments(check_command)
     check_command.set_defaults(run_action=_run_check)
 
-    open_command = commands.add_parser("open", help="browse any moment in them", description=OPEN_DESCRIPTION)
+    open_command = commands.add_parser("open", help="browse them at any point in time", description=OPEN_DESCRIPTION)
     add_open_arguments(open_command)
     open_command.set_defaults(run_action=run_open)
 
     snapshot_command = commands.add_parser(
-        "snapshot", help="write what restores a moment", description=SNAPSHOT_DESCRIPTION
+        "snapshot", help="write a snapshot or restore scripts", description=SNAPSHOT_DESCRIPTION
     )
     _add_snapshot_arguments(snapshot_command)
     snapshot_command.set_defaults(run_action=_run_snapshot)
@@ -62,19 +62,19 @@ def run(options: argparse.Namespace) -> int:
 
 
 def _add_check_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("folders", nargs="+", type=Path, metavar="FOLDER", help=FOLDER_HELP)
+    parser.add_argument("folders", nargs="+", type=Path, metavar="DIR", help=FOLDER_HELP)
     parser.add_argument(
         "--logs",
         action="append",
         type=Path,
-        metavar="FOLDER",
-        help="its dataLogDir, if zkdash doesn't find it; once for each FOLDER, in the same order",
+        metavar="DIR",
+        help="its dataLogDir, if zkdash doesn't find it; once for each DIR, in the same order",
     )
     parser.add_argument(
         "--zookeeper",
         type=_parse_release,
         metavar="VERSION",
-        help="the version that is to start, such as 3.8.4 (default: one that writes such files)",
+        help="the ZooKeeper version to check for, such as 3.8.4 (default: inferred from the files)",
     )
     parser.add_argument(
         "--jute-maxbuffer",
@@ -97,7 +97,7 @@ def _parse_release(text: str) -> Releases:
 def _parse_jute_maxbuffer(text: str) -> int:
     """Parse a number as Java does for this property. It would ignore a value with a unit."""
     if not re.fullmatch(r"[1-9][0-9]{0,9}|0[xX]0*[1-9a-fA-F][0-9a-fA-F]{0,7}", text):
-        raise argparse.ArgumentTypeError("write the number of bytes as after -Djute.maxbuffer=, such as 8388608")
+        raise argparse.ArgumentTypeError("use the number of bytes, as in -Djute.maxbuffer=, such as 8388608")
     return int(text, 0)
 
 
@@ -109,7 +109,7 @@ def _run_check(options: argparse.Namespace) -> int:
 
     log_folders = options.logs or [None] * len(options.folders)
     if len(log_folders) != len(options.folders):
-        parser().error("give --logs once for each folder, in the same order")
+        parser().error("give --logs once for each directory, in the same order")
 
     def check(files: ServerFiles) -> CheckResult:
         return run_in_worker(check_files, files, options.zookeeper, options.jute_maxbuffer)
@@ -127,7 +127,7 @@ def _run_check(options: argparse.Namespace) -> int:
 
 
 def _add_snapshot_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("folder", type=Path, metavar="FOLDER", help=FOLDER_HELP)
+    parser.add_argument("folder", type=Path, metavar="DIR", help=FOLDER_HELP)
     parser.add_argument(
         "--at",
         type=check_moment_argument,
@@ -135,8 +135,10 @@ def _add_snapshot_arguments(parser: argparse.ArgumentParser) -> None:
         help="a zxid, a time such as '2026-12-24 03:10' (UTC), or 'loaded' for what a server would load "
         "(default: the last)",
     )
-    parser.add_argument("-o", "--output", required=True, type=Path, metavar="FOLDER", help="a new folder to write into")
-    parser.add_argument("--logs", type=Path, metavar="FOLDER", help="its dataLogDir, if zkdash doesn't find it")
+    parser.add_argument(
+        "-o", "--output", required=True, type=Path, metavar="DIR", help="a new directory for the output"
+    )
+    parser.add_argument("--logs", type=Path, metavar="DIR", help="its dataLogDir, if zkdash doesn't find it")
 
     output_kinds = parser.add_mutually_exclusive_group()
     output_kinds.add_argument(
@@ -155,7 +157,7 @@ def _add_snapshot_arguments(parser: argparse.ArgumentParser) -> None:
 
 def _parse_znode_path(text: str) -> str:
     if not text.startswith("/"):
-        raise argparse.ArgumentTypeError("write a znode's whole path, such as /kafka/config")
+        raise argparse.ArgumentTypeError("use an absolute znode path, such as /kafka/config")
     return text.rstrip("/") or "/"
 
 

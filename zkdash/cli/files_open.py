@@ -26,7 +26,7 @@ MAX_NAME_CHARACTERS = 60
 
 def add_open_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
-        "folders", nargs="+", type=Path, metavar="FOLDER", help="a server's dataDir, a copy of it, or a snapshot"
+        "folders", nargs="+", type=Path, metavar="DIR", help="a server's dataDir, a copy of it, or a snapshot"
     )
     parser.add_argument(
         "--at",
@@ -34,7 +34,7 @@ def add_open_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="WHEN",
         help="a zxid, a time such as '2026-12-24 03:10', or 'loaded' for what a server would load (default: the last)",
     )
-    parser.add_argument("--logs", type=Path, metavar="FOLDER", help="its dataLogDir, if zkdash doesn't find it")
+    parser.add_argument("--logs", type=Path, metavar="DIR", help="its dataLogDir, if zkdash doesn't find it")
     parser.add_argument(
         "--port",
         type=make_number_parser(maximum=65535),
@@ -57,7 +57,7 @@ def run_open(options: argparse.Namespace) -> int:
     from zkdash import app, config
 
     if options.logs and len(options.folders) > 1:
-        raise StartError("--logs belongs to one server: name only one folder with it")
+        raise StartError("--logs applies to one server: give only one directory with it")
     _check_port(options.port)
     folders = _open_folders(options)
 
@@ -113,7 +113,7 @@ def _open_folders(options: argparse.Namespace) -> list[FolderConfig]:
         zxids[folder] = 0 if facts is None else facts.zxid
 
     if all(folder.start_key is None for folder in zxids):
-        raise StartError("there is no moment to show. zkdash files check says how far the files go")
+        raise StartError("no point in time can be shown. Run zkdash files check to see what the files cover")
     return sorted(zxids, key=lambda folder: zxids[folder], reverse=True)
 
 
@@ -122,7 +122,7 @@ def _describe_moment(facts: MomentFacts) -> str:
 
     text = format_transaction(facts.zxid, facts.time)
     if facts.doubt:
-        return f"{text}; what a server would load, not an exact moment: {facts.doubt}."
+        return f"{text}; what a server would load, not an exact point in time: {facts.doubt}."
     text += "; the server's digest confirms it." if facts.is_confirmed else "; no digest confirms it."
     if facts.may_be_uncommitted:
         text += " Its last transactions may never have been committed."

@@ -126,7 +126,7 @@ def check_cluster_argument(text: str) -> str:
     if text in commands:
         raise argparse.ArgumentTypeError(f"the command must be the first argument, as in: zkdash {text}")
     if similar := difflib.get_close_matches(text, commands, n=1):
-        raise argparse.ArgumentTypeError(f"there is no command {text}; did you mean {similar[0]}?")
+        raise argparse.ArgumentTypeError(f"unknown command {text}; did you mean {similar[0]}?")
     if Path(text).is_file():
         raise argparse.ArgumentTypeError(f"use -c for a configuration file: zkdash -c {text}")
     raise argparse.ArgumentTypeError(f"give the cluster {text} a name, as in: zkdash prod={text}")
@@ -137,7 +137,7 @@ def make_number_parser(maximum: int) -> Callable[[str], int]:
 
     def parse(text: str) -> int:
         if not text.isascii() or not text.isdigit() or int(text[:_MAX_PARSED_DIGITS]) > maximum:
-            raise argparse.ArgumentTypeError(f"write a number from 0 to {maximum}")
+            raise argparse.ArgumentTypeError(f"use a number from 0 to {maximum}")
         return int(text)
 
     return parse
@@ -221,7 +221,7 @@ def find_by_name(items: Iterable[T], name: str, noun: str) -> T:
     items_by_name = {item.name: item for item in items}
     if name not in items_by_name:
         names = ", ".join(items_by_name) or "none; name the configuration file with -c FILE"
-        raise StartError(f"there is no {noun} {name} (configured: {names})")
+        raise StartError(f"{noun} {name} not found (configured: {names})")
     return items_by_name[name]
 
 

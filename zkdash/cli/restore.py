@@ -1,4 +1,4 @@
-"""Replace the SQLite database by a backup. Stop zkdash first. For PostgreSQL, use pg_restore."""
+"""Replace the SQLite database with a backup. Stop zkdash first. For PostgreSQL, use pg_restore."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from zkdash.store.revocations import Credential, RestoredAccess
 
 def parser() -> Parser:
     parser = Parser(prog="zkdash restore", description=__doc__)
-    parser.add_argument("file", metavar="FILE", type=Path, help="what zkdash backup has written")
+    parser.add_argument("file", metavar="FILE", type=Path, help="a file written by zkdash backup")
     add_store_options(parser)
     return parser
 
@@ -36,11 +36,13 @@ def run(options: argparse.Namespace) -> int:
 
 def _report_access(restored_access: RestoredAccess) -> None:
     if restored_access.revoked:
-        say(f"Revoked or ended after the backup, and still so: {_format_counts_by_kind(restored_access.revoked)}.")
+        say(f"Revoked or ended after the backup, and still revoked: {_format_counts_by_kind(restored_access.revoked)}.")
     if not restored_access.unverified:
         return
 
-    say("These work again, even if they were revoked after the backup, because no replaced database could tell:")
+    say(
+        "These work again, even if they were revoked after the backup, because there was no previous database to check:"
+    )
     for credential in restored_access.unverified:
         name = f' "{escape_invisible(credential.name)}"' if credential.name else ""
         owner = f" of {escape_invisible(credential.owner)}" if credential.owner else ""

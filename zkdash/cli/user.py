@@ -75,21 +75,23 @@ def _print_users(users: dict[str, User]) -> None:
 def _change_users(users: dict[str, User], options: argparse.Namespace) -> str:
     """Change the users as the command says, and return what was done."""
     if not is_valid_name(options.name):
-        raise StartError("a name is printable, has no space, comma, colon, *, ?, [ or ], and at most 100 characters")
+        raise StartError(
+            "a username must have at most 100 printable characters, and no space, comma, colon, *, ?, [ or ]"
+        )
 
     if options.action == "add":
         _check_name_is_free(users, options.name)
         users[options.name] = User(options.name, _read_password_hash(), _parse_groups(options.groups))
-        return f"Created the user {options.name}"
+        return f"Created user {options.name}"
 
     user = _find_user(users, options.name)
     if options.action == "remove":
         del users[user.name]
-        return f"Deleted the user {user.name}"
+        return f"Deleted user {user.name}"
 
     if options.action == "groups":
         if user.groups and not options.groups:
-            sys.stderr.write(f"zkdash: {user.name} is in no group any more; until now: {','.join(user.groups)}\n")
+            sys.stderr.write(f"zkdash: {user.name} is no longer in any group; previously: {','.join(user.groups)}\n")
         users[user.name] = replace(user, groups=_parse_groups(options.groups))
         return f"Changed the groups of {user.name}"
 
@@ -111,9 +113,9 @@ def _find_user(users: dict[str, User], name: str) -> User:
 
     spellings = _find_names_ignoring_case(users, name)
     if not spellings:
-        raise StartError(f"there is no user {name}")
+        raise StartError(f"user {name} not found")
     if len(spellings) > 1:
-        raise StartError(f"there is no user {name}; there are {' and '.join(spellings)}")
+        raise StartError(f"user {name} not found; similar users: {' and '.join(spellings)}")
     return users[spellings[0]]
 
 
@@ -125,7 +127,7 @@ def _parse_groups(text: str) -> tuple[str, ...]:
     groups = tuple(dict.fromkeys(word.strip() for word in text.split(",") if word.strip()))
     for group in groups:
         if not is_valid_name(group):
-            raise StartError(f"{group} can't be a group: leave out spaces, colons, *, ?, [ and ]")
+            raise StartError(f"{group} isn't a valid group name: remove spaces, colons, *, ?, [ and ]")
     return groups
 
 
@@ -135,14 +137,14 @@ def _read_password_hash() -> str:
 
     if sys.stdin.isatty():
         password = getpass.getpass("Password: ")
-        if getpass.getpass("Once more: ") != password:
+        if getpass.getpass("Repeat password: ") != password:
             raise StartError("the passwords don't match")
     else:
         password = sys.stdin.readline()
 
     password = password.strip()
     if not MIN_PASSWORD_CHARS <= len(password) <= MAX_PASSWORD_CHARS:
-        raise StartError(f"a password has {MIN_PASSWORD_CHARS} to {MAX_PASSWORD_CHARS} characters")
+        raise StartError(f"a password must have {MIN_PASSWORD_CHARS} to {MAX_PASSWORD_CHARS} characters")
     return hash_password(password)
 
 

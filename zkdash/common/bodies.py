@@ -12,7 +12,7 @@ class BodyTooLarge(ValueError):
     """A body is larger than its limit."""
 
     def __init__(self, received: bytearray, max_bytes: int) -> None:
-        super().__init__(f"the answer has more than {max_bytes:,} bytes")
+        super().__init__(f"the response exceeds {max_bytes:,} bytes")
         self._received = received
         self._max_bytes = max_bytes
 

@@ -78,7 +78,7 @@ def get_loaded(kind: PluginKind) -> Mapping[str, Any]:
 
 
 def list_unavailable_names(kind: PluginKind) -> list[str]:
-    """Return the names that only plugins have which can't be loaded. A configuration may still use them."""
+    """Return the names of failed plugins, unless a working one has the same. A configuration may still use them."""
     names = {name for plugin in load_plugins(kind) for name in (plugin.name, plugin.other_name) if name}
     return sorted(names - get_loaded(kind).keys())
 
@@ -138,7 +138,7 @@ def _load_from_package(kind: PluginKind) -> Iterator[Plugin]:
         unloaded = Plugin(kind, module.name, source=file, is_built_in=_is_built_in(kind, module))
         plugin = _load(unloaded, partial(importlib.import_module, f"{kind.package}.{module.name}"))
         if plugin.error and plugin.is_built_in:
-            raise StartError(f"{plugin.describe_failure()}. Install zkdash again")
+            raise StartError(f"{plugin.describe_failure()}. Reinstall zkdash")
         if plugin.error:
             yield plugin
         elif plugin.value is not None:  # other modules help these

@@ -40,7 +40,7 @@ class Service:
             try:
                 return await work()
             except Exception:
-                L.exception("Background work failed, and starts again.", struct_data={"service": type(self).__name__})
+                L.exception("A background task failed and is restarting.", struct_data={"service": type(self).__name__})
                 await asyncio.sleep(RESTART_DELAY_S)
 
     async def stop(self) -> None:

@@ -55,7 +55,7 @@ _QUICK_THREADS = ThreadPoolExecutor(PROCESSES - SLOW_PROCESSES, thread_name_pref
 _SLOW_THREADS = ThreadPoolExecutor(SLOW_PROCESSES, thread_name_prefix="worker-slow")
 _THREADS = ThreadPoolExecutor(2, thread_name_prefix="worker")
 _SLOW_SLOTS = Semaphore(SLOW_PROCESSES)
-_warn_unavailable = RepeatedWarning(L, "A process that decodes data failed twice. Check the machine's memory and load.")
+_warn_unavailable = RepeatedWarning(L, "A decoder process failed twice. Check the machine's memory and load.")
 
 
 class Failed(Exception):
@@ -185,7 +185,7 @@ class _Worker:
             return _Crashed()
         if isinstance(error, TimeoutError):
             return Unavailable(f"it didn't reply within {_WAIT_S:.0f} s")
-        return Unavailable(f"it ended with status {status}")
+        return Unavailable(f"it exited with status {status}")
 
 
 class _Process:

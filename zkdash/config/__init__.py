@@ -279,7 +279,7 @@ class SourceWatch(Service):
         self._contents_at_last_check: FileContents = {}
         self._last_reported: tuple[Origin, FileContents] | None = None
         self._warn_of_missing_folder = RepeatedWarning(
-            L, "The folder of included files is missing. Their clusters are still watched."
+            L, "The directory of included files is missing. Their clusters are still watched."
         )
 
     def background(self) -> Iterable[Work]:

@@ -113,7 +113,7 @@ class GrantConfig:
     )
     """Groups of users, or patterns, separated by commas. Put names with spaces in quotes."""
     role: str = option("role", "viewer", lambda text: _parse_role(text.lower()))
-    """viewer: may look. operator: may also acknowledge, silence and share. admin: may also read the audit log and
+    """viewer: read-only access. operator: may also acknowledge, silence and share. admin: may also read the audit log and
     revoke sessions, tokens and links. none: denies access to everything that this grant covers."""
     clusters: tuple[str, ...] = option("clusters", "*", values.patterns)
     """Clusters: names or patterns, separated by commas."""
@@ -177,7 +177,7 @@ class AccessConfig:
     """With sign_in = proxy: the header that names the user's groups, separated by commas."""
     oidc: OidcConfig | None = combined(*options_of(OidcConfig), default=None)
     ignore_case: bool = option("ignore_case", "yes", yes_no)
-    """Names of users and groups that differ only in upper and lower case are the same. Say no only if your proxy or
+    """Names of users and groups that differ only in upper and lower case are the same. Set it to no only if your proxy or
     provider tells them apart."""
     apart: frozenset[str] = frozenset()
     """Names, in lower case, that several users have. These are always told apart by upper and lower case."""
@@ -186,7 +186,7 @@ class AccessConfig:
     lifetime_s: float = option("lifetime", "7d", partial(values.seconds, low=60, high=366 * DAY_S))
     """Every session ends after this time."""
     token_lifetime_s: float = option("token_lifetime", "365d", partial(values.seconds, low=DAY_S, high=3660 * DAY_S))
-    """The longest lifetime of an API token."""
+    """The maximum lifetime of an API token."""
 
     @property
     def uses_groups(self) -> bool:
@@ -224,9 +224,9 @@ def read_access(document: Document, clusters: Iterable[str], users: tuple[User, 
     config = AccessConfig(**reader.fields(AccessConfig), grants=grants)
 
     if config.sign_in == "proxy" and not config.proxies and not reader.has("proxy_addresses"):
-        reader.error("proxy_addresses", "name the proxy's addresses, such as 127.0.0.1")
+        reader.error("proxy_addresses", "set the proxy's addresses, such as 127.0.0.1")
     if config.sign_in != "none" and not grants:
-        reader.error("sign_in", f"nobody has access yet: add a [{GRANT_PREFIX}NAME] section with users or groups")
+        reader.error("sign_in", f"no user has access yet: add a [{GRANT_PREFIX}NAME] section with users or groups")
 
     if config.sign_in == "oidc":
         config = replace(config, oidc=_read_oidc(reader))
@@ -284,7 +284,7 @@ def read_users_path(document: Document) -> Path | None:
 
 def _read_configured_users(reader: SectionReader, path: Path | None) -> tuple[User, ...]:
     if path is None:
-        reader.error("users_file", "name the users file; zkdash user add NAME creates it")
+        reader.error("users_file", "set the users file; zkdash user add NAME creates it")
         return ()
     try:
         return read_users(path)
@@ -296,7 +296,7 @@ def _read_configured_users(reader: SectionReader, path: Path | None) -> tuple[Us
 def _read_oidc(reader: SectionReader) -> OidcConfig:
     for key in ("issuer", "client_id"):
         if not reader.has(key):
-            reader.error(key, "sign_in = oidc needs it")
+            reader.error(key, "required with sign_in = oidc")
     return OidcConfig(**reader.fields(OidcConfig))
 
 
@@ -304,9 +304,9 @@ def _read_grant(document: Document, section: str) -> GrantConfig:
     reader = SectionReader(document, section, options_of(GrantConfig))
     grant = GrantConfig(reader.name(GRANT_PREFIX), **reader.fields(GrantConfig))
     if reader.is_valid and not grant.users and not grant.groups:
-        reader.error("", "set users, groups, or both; * means everybody who is signed in")
+        reader.error("", "set users, groups, or both; * means all signed-in users")
     if grant.unmask and grant.role == "none":
-        reader.error("unmask", "a grant that denies can't show secrets")
+        reader.error("unmask", "a grant that denies access can't unmask secrets")
     if grant.role == "none":
         return _read_denial(reader, grant)
 
@@ -350,7 +350,7 @@ def read_users_text(path: Path) -> str:
 
     text = file_text(path)
     if mode & FORBIDDEN_MODE_BITS:
-        raise ValueError(f"others than its owner and group may read or write it: chmod 600 {path}")
+        raise ValueError(f"other users can read or write it: chmod 600 {path}")
     return text
 
 

@@ -32,7 +32,7 @@ def _parse_logger_levels(text: str) -> str:
             case [logger, level] if level.upper() in LEVELS:
                 lines.append(f"{logger} {level}")
             case _:
-                raise ValueError(f"write on each line a logger and one of {', '.join(LEVELS)}")
+                raise ValueError(f"write one logger per line, followed by one of {', '.join(LEVELS)}")
     return "\n".join(lines)
 
 
@@ -40,7 +40,7 @@ def _parse_log_format(text: str) -> str:
     try:
         logging.Formatter(text)
     except ValueError:
-        raise ValueError("write a format of Python's logging, such as %(asctime)s %(levelname)s %(message)s") from None
+        raise ValueError("write a Python logging format, such as %(asctime)s %(levelname)s %(message)s") from None
     return text
 
 
@@ -65,7 +65,7 @@ def _parse_duration(text: str) -> str:
     return f"{values.seconds(text, 0, MAX_NUMBER):g}"
 
 
-_parse_time_of_day = matching("([01]?[0-9]|2[0-3]):[0-5]?[0-9]", "write a time of the day, such as 03:00")
+_parse_time_of_day = matching("([01]?[0-9]|2[0-3]):[0-5]?[0-9]", "write a time of day, such as 03:00")
 _parse_rotation = matching(
     "([1-9][0-9]{0,5}[dHMs])?", "write a number and d, H, M or s (days, hours, minutes, seconds), such as 1d"
 )

@@ -38,7 +38,7 @@ class Form(enum.Enum):
 Forms = Callable[[str, Mapping[str, str | None]], Mapping[str, Form]]
 """Returns the forms of a section's options, by key, from the section's name and its unread values."""
 
-COMMENT_STAYS = "the text after {} belongs to the value: a comment needs a line of its own"
+COMMENT_STAYS = "the text after {} belongs to the value: put comments on their own line"
 QUOTES_STAY = "the quotes belong to the value: remove them unless that's what you want"
 COMMENT_OR_ITEM = '"{}" may be a comment or another item: write # before a comment, and a comma before an item'
 ONE_VALUE_PER_LINE = "the text after the comma or semicolon belongs to the value: others need a line of their own"

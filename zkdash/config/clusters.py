@@ -66,7 +66,7 @@ def parse_asab_url(text: str) -> ConnectionString:
 
 def _list_application_types() -> list[str]:
     """Return all names, also of plugins that can't be loaded, so that these don't keep zkdash from starting."""
-    return sorted({plugin.name for plugin in plugins.load_plugins(plugins.APPLICATIONS)})
+    return sorted([*plugins.get_loaded(plugins.APPLICATIONS), *plugins.list_unavailable_names(plugins.APPLICATIONS)])
 
 
 def _parse_interval(text: str, longest_s: float) -> float:
@@ -117,7 +117,7 @@ def _parse_subtrees(text: str) -> tuple[str, ...]:
 def _parse_subtree(item: Item) -> str:
     has_space = re.search(r"\s", item.text) is not None
     if not item.text.startswith("/") or (has_space and item.is_bare):
-        raise ValueError("write paths of znodes, such as /config /brokers; put a path with a space between backticks")
+        raise ValueError("write znode paths, such as /config /brokers; put a path with a space between backticks")
     return values.znode_path(item.text)
 
 
@@ -248,7 +248,7 @@ class ClusterConfig:
             "session_timeout",
             "10s",
             _parse_session_timeout,
-            "How long servers may be silent until the cluster counts as lost, 1s to 1h: 500ms, 10s, 2m, or seconds. "
+            "How long servers may be unresponsive before the session is LOST, 1s to 1h: 500ms, 10s, 2m, or seconds. "
             "The servers may grant a different session timeout, which then applies.",
         ),
         Option("timeout", "10s", _parse_session_timeout, "asab's name for session_timeout."),
@@ -260,10 +260,10 @@ class ClusterConfig:
     auth: tuple[tuple[str, str], ...] = option("auth", "", _parse_digests, secret=True, from_file=True)
     """Credentials for ACLs of scheme digest: user:password, one per line, further lines indented."""
     sasl: SaslConfig | None = option("sasl", "", _parse_sasl, secret=True, from_file=True, unset=None)
-    """How to sign in with SASL: user:password (DIGEST-MD5), or kerberos, which takes the keytab that the variable
+    """SASL credentials: user:password (DIGEST-MD5), or kerberos, which takes the keytab that the variable
     KRB5_CLIENT_KTNAME names, or else the ticket cache."""
     admin: tuple[str, ...] = option("admin", "http://{host}:8080/commands", values.admin_urls)
-    """The URLs of the servers' AdminServers, which zkdash prefers to four-letter words: one URL with {host} in it, one
+    """The URLs of the servers' AdminServers, which zkdash prefers to four-letter commands: one URL with {host} in it, one
     URL for each server in the order of servers, or off."""
     probe: bool = option("probe", "yes", yes_no)
     """Probe each server regularly: yes or no."""
@@ -284,7 +284,7 @@ class ClusterConfig:
     """zkdash finds Kafka, locks and other applications in the tree by the names of their znodes. Where it doesn't, name
     them, one per line: kafka:/prod/kafka. off: look for none."""
     applications_every_s: float = option("app_every", "1m", partial(values.seconds, low=10, high=HOUR_S))
-    """How often applications are read while nobody looks at them, 10s to 1h."""
+    """How often applications are read while their pages aren't open, 10s to 1h."""
     record: tuple[str, ...] = option("record", "", _parse_subtrees, form=Form.NAMES)
     """Record who changes which znode, with the values before and after: the subtrees to record, separated by spaces,
     such as /config /brokers, or / for all. Empty: off. See docs/guides/recorder.md."""
@@ -298,7 +298,7 @@ class ClusterConfig:
     observer_sasl: SaslConfig | None = option(
         "observer_sasl", "", _parse_digest_md5, secret=True, from_file=True, unset=None
     )
-    """How to sign in if the servers require SASL from each other: user:password (DIGEST-MD5) as in the section
+    """Credentials if the servers require SASL from each other: user:password (DIGEST-MD5) as in the section
     QuorumLearner of their JAAS file."""
     section: str = ""
     srv: str = ""
@@ -370,7 +370,7 @@ def read_clusters(document: Document, environ: Mapping[str, str]) -> tuple[Clust
     )
     default_cluster = _read_cluster(defaults, needs_servers=is_default_a_cluster)  # checks the options in any case
     if is_default_a_cluster and CLUSTER_PREFIX + DEFAULTS in configured_sections:
-        message = f"the file's [{DEFAULTS}] is a cluster of this name: take another one"
+        message = f"the file's [{DEFAULTS}] is a cluster with this name: choose another name"
         document.errors.append(ConfigProblem("", DEFAULTS, None, message, COMMAND_LINE))
 
     clusters_or_none = [default_cluster] if is_default_a_cluster else []
@@ -560,7 +560,7 @@ def _read_cluster(reader: SectionReader, *, needs_servers: bool = True) -> Clust
         **reader.fields(ClusterConfig),
     )
     if config.srv and importlib.util.find_spec("dns") is None:
-        reader.error("", "SRV records of DNS need another package: pip install 'zkdash[dns]'")
+        reader.error("", "DNS SRV records need another package: pip install 'zkdash[dns]'")
     _check_admin_urls(reader, config)
     _check_probe_intervals(reader, config)
     _warn_of_timeout_without_unit(reader)
@@ -586,7 +586,7 @@ def _check_probe_intervals(reader: SectionReader, config: ClusterConfig) -> None
     if reader.invalid & {"probe_every", "probe_full_every"}:
         return
     if config.probe_full_every_s < config.probe_every_s:
-        reader.error("probe_full_every", "full probes can't be more often than the others (probe_every)")
+        reader.error("probe_full_every", "must not be shorter than probe_every")
 
 
 def _warn_of_timeout_without_unit(reader: SectionReader) -> None:
@@ -601,7 +601,7 @@ def _warn_of_timeout_without_unit(reader: SectionReader) -> None:
 def _warn_of_wildcards_in_paths(reader: SectionReader) -> None:
     """Warn of a * in options that take only exact paths. ZooKeeper allows it in a name, so it's no error."""
     advice = (
-        "* is no pattern here, but a part of a znode's name. A path includes everything below it, so write /config "
+        "* isn't a wildcard here, but part of the znode's name. A path includes everything below it, so write /config "
         "for /config/*; put a path that really has a * between backticks"
     )
     for key in ("path", "record", "app"):
@@ -628,9 +628,9 @@ def _reject_unused_tls_options(reader: SectionReader) -> None:
 
     for key in ("ca", "cert", "key"):
         if reader.has(key):
-            reader.error(key, f"{key} does nothing without tls = yes")
+            reader.error(key, f"{key} has no effect without tls = yes")
     if reader.has("verify") and not reader.own().read("verify"):
-        reader.error("verify", "verify does nothing without tls = yes")
+        reader.error("verify", "verify has no effect without tls = yes")
 
 
 def read_tls_files(reader: SectionReader) -> TlsConfig:
@@ -639,7 +639,7 @@ def read_tls_files(reader: SectionReader) -> TlsConfig:
     tls = TlsConfig(**reader.fields(TlsConfig), _last_valid=named_files.last_valid)
     for key, other in (("cert", "key"), ("key", "cert")):
         if reader.text(key) and not reader.text(other):
-            reader.error(key, f"{key} needs {other} beside it")
+            reader.error(key, f"{key} also requires {other}")
             return tls
 
     if not tls.ca and not tls.cert:

@@ -149,7 +149,7 @@ def _parse_java_addresses(text: str) -> ConnectionString:
         return address["before"] + format_server(address["host"] or address["ip"], address["port"])
 
     plain = split_servers_and_path(_JAVA_ADDRESS.sub(to_server, text))
-    advice = f"this is read as an address in a log of Java. To be clear, write {plain.servers}{plain.path}"
+    advice = f"this is read as an address from a Java log. To be clear, write {plain.servers}{plain.path}"
     return ConnectionString(plain.servers, plain.path, advice)
 
 

@@ -1,6 +1,6 @@
 """Keep the credentials in [zookeeper] from servers whose addresses others choose.
 
-Whoever may create a Service in Kubernetes, a record in DNS or a file in an included folder can name a server of their
+Whoever may create a Service in Kubernetes, a record in DNS or a file in an included directory can name a server of their
 own, and would receive the password. So such clusters only inherit credentials if TLS verifies the servers with a
 certificate authority that the configuration names, and in Kubernetes only in configured namespaces.
 """
@@ -24,7 +24,7 @@ class _Source(enum.StrEnum):
     """Where a cluster's servers come from, in the words of a warning."""
 
     KUBERNETES = "Kubernetes"
-    FOLDER = "a file in an included folder"
+    FOLDER = "a file in an included directory"
     DNS = "DNS"
 
 
@@ -103,7 +103,7 @@ def _warn_of_withheld_secret(document: Document, section: str, source: _Source, 
     if source is _Source.KUBERNETES:
         document.warn_of_section(
             "kubernetes",
-            f"clusters that Kubernetes lists don't get {key} from [zookeeper], because everybody who may create a "
+            f"clusters that Kubernetes lists don't get {key} from [zookeeper], because anyone who can create a "
             f"Service could receive it; to send it, write namespaces = NAMES here, and {tls_key} = yes and ca = FILE "
             "in [zookeeper]",
         )

@@ -42,7 +42,7 @@ def read_folder_configs(document: Document, clusters: Sequence[str]) -> tuple[Fo
 
 def _read_folder_config(document: Document, section: str, clusters: Sequence[str]) -> FolderConfig:
     reader = SectionReader(document, section, options_of(FolderConfig))
-    reader.require("folder", "name the server's dataDir, which contains version-2")
+    reader.require("folder", "set the server's dataDir, which contains version-2")
     config = FolderConfig(reader.name(PREFIX), **reader.fields(FolderConfig))
 
     if config.cluster and config.cluster not in clusters:

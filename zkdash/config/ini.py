@@ -157,7 +157,7 @@ class _Variables:
                 " ${section:key} is another value of the configuration; a plain $ is written $$"
             )
         except UnicodeEncodeError:
-            message = "not text in UTF-8"
+            message = "not UTF-8 text"
         else:
             return value
         self._document.error(section, key, message, show=False)
@@ -286,7 +286,7 @@ def _read_file(document: Document, variables: _Variables, path: Path, included_a
 
     document.files.append(path)
     if zoo_cfg.is_zoo_cfg(text):
-        message = "this is a configuration of ZooKeeper, and zkdash needs a file of its own"
+        message = "this is a ZooKeeper configuration file; zkdash needs its own"
         document.add_source_error(location, message, zoo_cfg.suggest_section(text))
         return
 
@@ -357,7 +357,7 @@ class _FileParser:
         if "]" not in text:
             self._add_error_at_current_line(f"the ] is missing: write [{redact(section)}]")
         elif header.end() < len(text):
-            self._add_error_at_current_line(f"text after [{redact(section)}]: a section's name has a line of its own")
+            self._add_error_at_current_line(f"text after [{redact(section)}]: put the section name on its own line")
 
         first_line = self._first_line_numbers.setdefault((section, ""), self._line_number)
         if first_line != self._line_number and ":" in section:  # [web] may go on later; a repeated name is a slip
@@ -425,7 +425,7 @@ def _read_included_pattern(
 ) -> None:
     """Read the files that match one pattern of `include`, except those that have been read before."""
     if pattern.startswith(("zookeeper:", "zookeepers:")):
-        message = "zkdash reads no configuration from ZooKeeper: name a file"
+        message = "zkdash doesn't read its configuration from ZooKeeper: use a file"
         document.errors.append(_build_include_problem(pattern, message, location))
         return
 
@@ -438,7 +438,7 @@ def _read_included_pattern(
 
     for path in find_included_files(folder, pattern):
         if glob.has_magic(pattern) and path.parent.stat().st_mode & stat.S_IWOTH:
-            message = f"everybody on this machine can add files to this folder: chmod o-w {path.parent}"
+            message = f"this directory is world-writable: chmod o-w {path.parent}"
             document.errors.append(_build_include_problem(pattern, message, location))
             return
         # Path.resolve() raises RuntimeError for a symlink that leads to itself.

@@ -38,7 +38,7 @@ KUBERNETES_POLL_INTERVAL_S = 5.0
 TIMEOUT_S = 5.0
 MIN_EMPTY_ANSWERS = 12
 """How many consecutive responses must list no clusters before zkdash stops watching them."""
-EMPTY_LIST_ERROR = "It lists none any more. If that lasts for a minute, zkdash stops watching them."
+EMPTY_LIST_ERROR = "Kubernetes no longer lists any cluster. If that lasts for a minute, zkdash stops watching them."
 MAX_RESPONSE_BYTES = 32 << 20
 MAX_ERROR_CHARS = 300
 SECTION = "kubernetes"
@@ -61,7 +61,7 @@ _REQUIREMENT = rf"!?{_LABEL}|{_LABEL_WITH_OPERATOR}[\w.-]*|{_LABEL} (?:not)?in ?
 def _parse_namespaces(text: str) -> tuple[str, ...]:
     namespaces = tuple(dict.fromkeys(values.words(text)))
     if not all(map(_NAME.fullmatch, namespaces)):
-        raise ValueError("write names of namespaces, separated by commas")
+        raise ValueError("write namespace names, separated by commas")
     return namespaces
 
 
@@ -89,7 +89,7 @@ class KubernetesConfig:
     url: str = option("url", "https://kubernetes.default.svc", values.http_url)
     """The API server. The default is that of the Kubernetes in which zkdash runs."""
     token_file: Path | None = option("token_file", f"{_SERVICE_ACCOUNT_FOLDER}/token", path)
-    """A file with the token to sign in with, which may change at any time. It's only sent to https addresses."""
+    """A file with the service account token, which may change at any time. It's only sent to https addresses."""
     ca: Path | None = option("ca", f"{_SERVICE_ACCOUNT_FOLDER}/ca.crt", path)
     """A PEM file with the certificate authorities to trust. Empty: those of the system."""
     tls: bool = False
@@ -158,7 +158,7 @@ class Kubernetes:
             async with asyncio.timeout(TIMEOUT_S):
                 clusters = await _list_clusters(config, credentials)
         except (OSError, ValueError) as error:
-            error_message = printable(str(error))[:MAX_ERROR_CHARS] or f"no answer within {TIMEOUT_S:.0f} s"
+            error_message = printable(str(error))[:MAX_ERROR_CHARS] or f"no response within {TIMEOUT_S:.0f} s"
         if config is not self._config:
             return False  # the configuration was reloaded in the meantime
 
@@ -181,7 +181,9 @@ class Kubernetes:
         if clusters != self.clusters:
             added_names = sorted(clusters.keys() - self.clusters.keys())
             removed_names = sorted(self.clusters.keys() - clusters.keys())
-            L.log(NOTICE, "Kubernetes lists other clusters.", struct_data={"new": added_names, "gone": removed_names})
+            L.log(
+                NOTICE, "The clusters in Kubernetes changed.", struct_data={"new": added_names, "gone": removed_names}
+            )
             self.clusters = clusters
             await asyncio.to_thread(self._save_list)
 
@@ -204,7 +206,7 @@ class Kubernetes:
             draft.write_bytes(orjson.dumps({"asked": self._build_query_key(), "clusters": self.clusters}))
             draft.replace(self._saved_list_file)
         except OSError as error:
-            L.warning("The clusters that Kubernetes lists can't be remembered.", struct_data={"why": str(error)})
+            L.warning("The clusters that Kubernetes lists can't be saved.", struct_data={"why": str(error)})
 
     def _load_saved_list(self) -> Mapping[str, str]:
         """Load the saved list of clusters; an empty one if none was saved with the current options."""
@@ -270,7 +272,7 @@ async def _list_clusters(config: KubernetesConfig, credentials: _CredentialReade
         reason = error.args[-1] if error.args else type(error).__name__  # str(error) has the address of an object
         raise OSError(f"{config.url} can't be reached: {reason}") from error
     except (KeyError, TypeError, AttributeError, orjson.JSONDecodeError) as error:
-        raise ValueError(f"{config.url} doesn't answer like Kubernetes") from error
+        raise ValueError(f"{config.url} doesn't respond like Kubernetes") from error
     except ValueError as error:
         raise ValueError(str(error).replace(token, HIDDEN) if token else str(error)) from None
 
@@ -362,7 +364,7 @@ async def _get_json(session: aiohttp.ClientSession, url: str, selector: str = ""
         try:
             body = await read_body(response, MAX_RESPONSE_BYTES)
         except BodyTooLarge:
-            advice = f"the answer has more than {MAX_RESPONSE_BYTES >> 20} MiB; choose labels that fewer have"
+            advice = f"the response exceeds {MAX_RESPONSE_BYTES >> 20} MiB; use a narrower label selector"
             raise ValueError(advice) from None
 
     if response.status == 200:

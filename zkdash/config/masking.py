@@ -120,7 +120,7 @@ class MaskingConfig:
     """Settings for masking secrets in the data of znodes."""
 
     enabled: bool = option("enabled", "yes", yes_no)
-    """Hide secrets in the data of znodes: yes or no."""
+    """Mask secrets in znode data: yes or no."""
     fields: tuple[str, ...] = option(
         "fields", ", ".join(read_toml(__file__, "masking.toml")["fields"]), _parse_fields, form=Form.NAMES
     )
@@ -139,7 +139,7 @@ class MaskingConfig:
     """More regular expressions (RE2) for secrets, one per line; if an expression has a group, only the first group is
     hidden. Private keys, well-known access tokens, and passwords in URLs and SQL are always hidden."""
     unmask_without_sign_in: bool = option("unmask_without_sign_in", "no", yes_no)
-    """If nobody signs in, let everybody see masked values on request: yes or no. Otherwise use a grant with unmask =
+    """If nobody signs in, let anyone see masked values on request: yes or no. Otherwise use a grant with unmask =
     yes."""
     unlikely: LegacyItems = field(default=(), repr=False)
     """Not in the repr, by whose hash stored snapshots recognise their rules: a comment doesn't make them invalid."""

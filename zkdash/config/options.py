@@ -174,7 +174,7 @@ class SectionReader:
         for section in self._sections:
             settings = self.document.section(section)
             if key in settings and other_name in settings and self.read(key) != self.read(other_name):
-                self.error(other_name, f"this is another name for {key}: write only one of them", section=section)
+                self.error(other_name, f"this is an alias of {key}: write only one of them", section=section)
             if key in settings:
                 return self.read(key)
             if other_name in settings:

@@ -108,7 +108,7 @@ def read_rules(document: Document, clusters: Iterable[str]) -> RulesConfig:
     for section in document.list_sections(f"{RULES_SECTION}:"):
         name = section.partition(":")[2]
         if name not in names:
-            document.error(section, "", f"there is no cluster {name}; there are {', '.join(names[:20]) or 'none'}")
+            document.error(section, "", f"cluster {name} not found; configured: {', '.join(names[:20]) or 'none'}")
         by_cluster[name] = _read_rule_settings(SectionReader(document, section, options, RULES_SECTION))
 
     common = _read_rule_settings(SectionReader(document, RULES_SECTION, options))
@@ -152,13 +152,13 @@ def _parse_limits(rule: RuleOption, text: str, for_s: float) -> RuleConfig:
     warning = _parse_limit(rule, parts[0])
     critical = _parse_limit(rule, parts[1]) if len(parts) == 2 else None
     if warning is None and critical is None:
-        raise ValueError(f"{_advise_on_syntax(rule)}; off alone takes the rule away")
+        raise ValueError(f"{_advise_on_syntax(rule)}; a single off disables the rule")
 
     if warning is not None and critical is not None:
         if rule.below and critical > warning:
-            raise ValueError(f"the limit for critical comes second and is the lower one: {rule.usual}")
+            raise ValueError(f"the critical limit comes second and must be lower: {rule.usual}")
         if not rule.below and critical < warning:
-            raise ValueError(f"the limit for critical comes second and is the higher one: {rule.usual}")
+            raise ValueError(f"the critical limit comes second and must be higher: {rule.usual}")
     return RuleConfig(warning, critical, for_s)
 
 
@@ -207,7 +207,7 @@ def parse_znode_condition(text: str) -> ZnodeCondition:
         try:
             re2.compile(match[1])
         except re2.error:
-            raise ValueError("the expression isn't one of RE2") from None
+            raise ValueError("not a valid RE2 expression") from None
         return ZnodeCondition("matches", expression=match[1])
     raise ValueError(
         "write missing, exists, changed, znodes < 2, children < 2, children > 1000, age > 1h, or data matches "

@@ -229,7 +229,7 @@ def _advise_on_section(section: str) -> str:
     if f"{section}:NAME" in SECTIONS:
         return f"it needs a name: [{section}:NAME]"
     if section == "DEFAULT":
-        return "there is no such section; settings for all clusters belong in [zookeeper]"
+        return "unknown section; settings for all clusters belong in [zookeeper]"
 
     first_word, _, rest = section.partition(" ")
     if f"{first_word}:NAME" in SECTIONS:
@@ -239,25 +239,25 @@ def _advise_on_section(section: str) -> str:
     prefixes = ["zookeeper", "alert", "silence", "grant", "rules", "logging"] if colon else list(SECTIONS)
     similar = difflib.get_close_matches(prefix.lower(), prefixes, 1)
     if similar and ":" not in similar[0]:
-        return f"there is no such section; did you mean [{similar[0]}{colon}{name}]?"
+        return f"unknown section; did you mean [{similar[0]}{colon}{name}]?"
 
     all_sections = ", ".join(f"[{kind}]" for kind in SECTIONS)
-    return f"there is no such section; there are {all_sections}"
+    return f"unknown section; allowed: {all_sections}"
 
 
 def _advise_on_key(section: str, key: str, allowed_keys: frozenset[str]) -> str:
     """Return what to write in place of an option that doesn't exist."""
     kind = find_section_kind(section)
     if kind == "rules" and _RULES_OF_THE_CONNECTION.fullmatch(key):
-        return "this rule can't be changed; to hear nothing of it, leave it out of a route's option on, or silence it"
+        return "this rule can't be changed; to mute it, remove it from the route's on option, or silence it"
 
     if advice := _suggest_other_key(kind, key, allowed_keys):
-        return f"there is no such option; {advice}"
+        return f"unknown option; {advice}"
     if where_it_belongs := _describe_where_key_belongs(kind, key):
-        return f"there is no such option here; it belongs {where_it_belongs}"
+        return f"unknown option here; it belongs {where_it_belongs}"
 
     documented_keys = allowed_keys if kind == "alert:NAME" else list_keys(SECTIONS[kind].options)
-    return f"there is no such option; there are {', '.join(sorted(documented_keys or allowed_keys))}"
+    return f"unknown option; allowed: {', '.join(sorted(documented_keys or allowed_keys))}"
 
 
 def _suggest_other_key(kind: str, key: str, allowed_keys: frozenset[str]) -> str:

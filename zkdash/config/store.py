@@ -181,7 +181,7 @@ class StoreConfig:
     """How many days the audit log is kept."""
     samples: SamplesConfig = combined(*options_of(SamplesConfig), default=SamplesConfig())
     record_days: int = option("record_days", "30", _parse_days)
-    """How many days recorded changes of znodes are kept."""
+    """How many days recorded znode changes are kept."""
     record_bytes: int = option("record_size", "256 MiB", partial(values.size, low=MIB, high=100 * TIB))
     """The maximum size of recorded changes. Beyond it, the oldest are deleted."""
 

@@ -15,18 +15,18 @@ def file_text(path: Path) -> str:
     try:
         mode = path.stat().st_mode
         if stat.S_ISDIR(mode):
-            raise ValueError("this is a folder, not a file")
+            raise ValueError("this is a directory, not a file")
         if not stat.S_ISREG(mode):
             raise ValueError("this is not a regular file")
         if mode & stat.S_IWOTH:
-            raise ValueError(f"everybody on this machine can write to it: chmod o-w {path}")
+            raise ValueError(f"this file is world-writable: chmod o-w {path}")
         with path.open("rb") as file:
             content = file.read(MAX_FILE_BYTES + 1)
     except OSError as error:
         raise ValueError(f"cannot be read: {(error.strerror or str(error)).lower()}") from None
 
     if len(content) > MAX_FILE_BYTES:
-        raise ValueError(f"this file has more than {MAX_FILE_BYTES >> 20} MiB")
+        raise ValueError(f"this file exceeds {MAX_FILE_BYTES >> 20} MiB")
     return _decode(content)
 
 
@@ -40,7 +40,7 @@ def _decode(content: bytes) -> str:
         text = content.decode(detect_encoding(content))
     except UnicodeDecodeError as error:
         line = content.count(b"\n", 0, error.start) + 1
-        raise ValueError(f"not text in UTF-8 (byte {error.start}, line {line}): save it in this encoding") from None
+        raise ValueError(f"not UTF-8 text (byte {error.start}, line {line}): save it in this encoding") from None
 
     if "\0" in text:
         raise ValueError(f"not text: it has a zero byte (byte {text.index(chr(0))})")

@@ -85,7 +85,7 @@ class WebConfig:
     hosts: tuple[str, ...] = option("hosts", "", values.host_names)
     """Host names and addresses, without a port, that browsers use to reach zkdash, separated by commas. The host of
     public_url is always included. Other names are refused, so that no website can read zkdash under a name of its own
-    (DNS rebinding). If the list is empty, zkdash answers to localhost, and if it listens on other addresses, to every
+    (DNS rebinding). If the list is empty, zkdash accepts localhost, and if it listens on other addresses, to every
     IP address, every name without a dot, and Kubernetes' NAME.NAMESPACE.svc[.cluster.local]; with sign-in, to all
     names."""
     without_sign_in: str = option("without_sign_in", "", _parse_without_sign_in)
@@ -106,7 +106,7 @@ class WebConfig:
     connections_per_address: int = option("connections_per_address", "1000", _parse_connections)
     """The maximum number of open connections from one address. proxy_addresses of [access] have no such limit."""
     releases: Path | None = option("releases", "", path)
-    """A newer table of ZooKeeper's releases and vulnerabilities for the page Versions: releases.json of a newer zkdash,
+    """A newer list of ZooKeeper releases and CVEs for the Versions page: releases.json of a newer zkdash,
     relative to this file."""
     editor: str = option("editor", "", _parse_editor_url, unset="")
     """Another tool in which people can change znodes, such as https://editor.example.com/{cluster}{path}. The page of a
@@ -136,7 +136,7 @@ def read_web(document: Document) -> WebConfig:
     if sign_in.lower() == "none":
         _check_exposure_is_intended(reader, config)
     elif config.without_sign_in and not _is_sign_in_added_later(document):
-        reader.error("without_sign_in", "leave it out: with [access] sign_in people sign in")
+        reader.error("without_sign_in", "remove it: it has no effect with [access] sign_in")
     return replace(config, release_table=_read_release_table(document, config.releases) if config.releases else None)
 
 
@@ -161,7 +161,7 @@ def _check_exposure_is_intended(reader: SectionReader, config: WebConfig) -> Non
     if exposed_hosts:
         reader.error(
             "listen",
-            f"{exposed_hosts[0]} can be reached from other machines, and nobody has to sign in: everybody who "
+            f"{exposed_hosts[0]} is reachable from other machines without sign-in: anyone who "
             "reaches it can see all clusters. Set [access] sign_in, or, if you want that, set in [web]: "
             "without_sign_in = anyone may look",
         )
@@ -187,15 +187,15 @@ class StatusConfig:
     hostnames: bool = option("hostnames", "no", yes_no)
     """Show the host names of affected servers: yes or no."""
     public: bool = option("public", "no", yes_no)
-    """Show it to everybody who can reach zkdash, even without sign-in: yes or no."""
+    """Show it to anyone who can reach zkdash, even without sign-in: yes or no."""
 
 
 @dataclass(frozen=True, slots=True)
 class SharingConfig:
-    """The longest lifetime of share links, and the status pages."""
+    """The maximum lifetime of share links, and the status pages."""
 
     longest_s: float = option("longest", "90d", _parse_lifetime)
-    """The longest lifetime of a share link, 1m to 400d."""
+    """The maximum lifetime of a share link, 1m to 400d."""
     statuses: tuple[StatusConfig, ...] = ()
 
 
@@ -208,5 +208,5 @@ def _read_status_page(document: Document, section: str) -> StatusConfig:
     reader = SectionReader(document, section, options_of(StatusConfig))
     page = StatusConfig(reader.name(STATUS_PREFIX), **reader.fields(StatusConfig))
     if reader.is_valid and not page.clusters:
-        reader.error("", "set the clusters that it shows: clusters")
+        reader.error("", "set clusters to the clusters that it shows")
     return replace(page, title=page.title or page.name)

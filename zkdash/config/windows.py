@@ -115,13 +115,15 @@ def _parse_window(text: str) -> Window:
     start = _parse_minute_of_day(match["from"])
     end = _parse_minute_of_day(match["to"])
     if start in (end, _DAY_MINUTES):
-        raise ValueError("a window begins before 24:00 and ends at another time than it begins; all day is 00:00-24:00")
+        raise ValueError(
+            "a window must start before 24:00, and its end must differ from its start; all day is 00:00-24:00"
+        )
 
     zone = match["zone"] or "UTC"
     try:
         time_zone(zone)
     except ValueError:
-        raise ValueError(f"there is no time zone {zone[:40]}: write one such as UTC or Europe/Prague") from None
+        raise ValueError(f"unknown time zone {zone[:40]}: write one such as UTC or Europe/Prague") from None
     return Window(_parse_days(match["days"] or "mon-sun"), start, end, zone)
 
 

@@ -146,7 +146,7 @@ def main(record_history: RecordHistory, port: int | None = None, *, small: bool 
         finally:
             for signal_number in STOP_SIGNALS:
                 signal.signal(signal_number, signal.SIG_IGN)
-    _print_line("everything is stopped and removed")
+    _print_line("stopped and cleaned up")
     return 0
 
 
@@ -187,7 +187,7 @@ class Demo:
         self._start_servers()
 
         _print_line(
-            "filling them: Kafka, Solr, services, a lock that clients wait for, 20,000 documents, a made-up history"
+            "loading sample data: Kafka, Solr, services, a lock that clients wait for, 20,000 documents, a made-up history"
         )
         self._create_znodes()
         self._back_up_after_deletion()
@@ -207,7 +207,7 @@ class Demo:
         _print_line(f"\n  open  {self.url}\n")
         _print_line("its public status page is at /status/shop")
         _print_line(f"a team view, as its readers see it: {self._share_team_view()}")
-        _print_line(f"somebody has deleted {sample_data.SYNONYMS_PATH} in Search prod: its page leads to past moments")
+        _print_line(f"{sample_data.SYNONYMS_PATH} was deleted in Search prod: its page links to earlier points in time")
         _print_line(f"the first outage starts in {PAUSE_BEFORE_FIRST_OUTAGE_S:g} s; press Ctrl-C to stop\n")
 
     def _start_servers(self) -> None:
@@ -314,7 +314,7 @@ class Demo:
         log = log_file.read_text(errors="replace")
         if self.zkdash_process is not None and self.zkdash_process.poll() is not None:
             last_line = log.splitlines()[-1] if log else "it printed nothing"
-            raise StartError(f"the demo's zkdash ended: {last_line}")
+            raise StartError(f"the demo's zkdash exited: {last_line}")
         return log
 
     def cause_outages(self) -> None:
@@ -327,19 +327,19 @@ class Demo:
 
     def _cause_outages_of_only_server(self) -> None:
         self._cause_outage(
-            [self.search_server], ZooKeeperServer.kill, LOST_QUORUM_S, "all clusters: their only server is killed"
+            [self.search_server], ZooKeeperServer.kill, LOST_QUORUM_S, "all clusters: killing their only server"
         )
         self._cause_outage(
-            [self.search_server], ZooKeeperServer.freeze, OUTAGE_S, "all clusters: their only server is frozen"
+            [self.search_server], ZooKeeperServer.freeze, OUTAGE_S, "all clusters: freezing their only server"
         )
         self._cause_outage(
-            [self.search_server], ZooKeeperServer.stop, RESTART_S, "all clusters: their only server is stopped"
+            [self.search_server], ZooKeeperServer.stop, RESTART_S, "all clusters: stopping their only server"
         )
 
     def _cause_outages_of_orders_and_search(self) -> None:
         connected_server = self._find_connected_orders_server()
         other_servers = [server for server in self.orders_ensemble.servers if server is not connected_server]
-        message = "orders: two of three servers are killed, there is no quorum"
+        message = "orders: killing two of three servers, which loses the quorum"
         self._cause_outage(other_servers, ZooKeeperServer.kill, LOST_QUORUM_S, message, note=PUBLIC_NOTE)
         self._wait(PAUSE_AFTER_FIRST_OUTAGE_S)
 
@@ -347,14 +347,14 @@ class Demo:
         message = f"orders: {connected_server.address} is frozen; zkdash was connected to it"
         self._cause_outage([connected_server], ZooKeeperServer.freeze, SHORT_FREEZE_S, message)
 
-        message = "search and catalogue: their only server is killed"
+        message = "search and catalogue: killing their only server"
         self._cause_outage([self.search_server], ZooKeeperServer.kill, OUTAGE_S, message)
 
         connected_server = self._find_connected_orders_server()
         message = f"orders: {connected_server.address} is stopped; zkdash was connected to it"
         self._cause_outage([connected_server], ZooKeeperServer.stop, RESTART_S, message)
 
-        message = "search and catalogue: their only server is frozen"
+        message = "search and catalogue: freezing their only server"
         self._cause_outage([self.search_server], ZooKeeperServer.freeze, OUTAGE_S, message)
 
     def _cause_outage(
@@ -373,7 +373,7 @@ class Demo:
         for server in servers:
             cause_failure(server)
             if server is not servers[-1]:
-                _print_event(f"{clusters}: a first server fails")
+                _print_event(f"{clusters}: one server fails")
                 self._wait(PAUSE_BETWEEN_FAILURES_S)
         _print_event(message)
         self._wait(duration_s)
@@ -388,7 +388,7 @@ class Demo:
         deadline = time.monotonic() + seconds
         while time.monotonic() < deadline:
             if self.zkdash_process is not None and self.zkdash_process.poll() is not None:
-                raise StartError(f"the demo's zkdash ended with exit code {self.zkdash_process.returncode}")
+                raise StartError(f"the demo's zkdash exited with exit code {self.zkdash_process.returncode}")
             time.sleep(0.2)
 
     def _request_api(self, path: str) -> dict[str, Any]:
@@ -435,7 +435,7 @@ def _choose_port(preferred: int) -> int:
         return free_port()
     if is_port_free(preferred):
         return preferred
-    _print_line(f"port {preferred} is taken, so zkdash gets another one")
+    _print_line(f"port {preferred} is in use; using another one")
     return free_port()
 
 

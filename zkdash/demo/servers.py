@@ -272,7 +272,7 @@ def _find_exit_reason(log: str) -> str:
     """Return the line of a server's log that best explains why it ended."""
     lines = [line.strip() for line in log.splitlines() if line.strip()]
     causes = [line for line in lines if re.match(r"(Caused by: |Error|[\w.$]+(Exception|Error)\b)", line)]
-    return (causes or lines or ["it said nothing"])[-1]
+    return (causes or lines or ["no output"])[-1]
 
 
 class Ensemble(_Servers):

@@ -61,7 +61,7 @@ class HistoryService(Service):
         self._find_free_bytes = free or store.free_bytes
         self._keep_free_bytes = config.keep_free_bytes
         self._writer: BatchWriter[tuple[str, Sample]] = BatchWriter(
-            "The servers' history",
+            "Server history",
             self._save,
             gather_s=GATHER_S,
             max_waiting=_MAX_QUEUED_SAMPLES,
@@ -138,7 +138,7 @@ class HistoryService(Service):
         """
         unique_metrics = rollups.validate_metrics(metrics)
         if until <= since:
-            raise ValueError("a range ends after it begins")
+            raise ValueError("the end must be after the start")
 
         async with self._store.connect() as connection:
             server_rows = await server_history.find_servers(connection, cluster)
@@ -179,9 +179,9 @@ class HistoryService(Service):
                 if self._is_recording:
                     await self.run_upkeep()
             except StoreUnavailable as error:
-                L.warning("The servers' history could not be tidied up.", struct_data={"why": str(error)})
+                L.warning("Pruning server history failed.", struct_data={"why": str(error)})
             except Exception:
-                L.exception("The servers' history could not be tidied up.")
+                L.exception("Pruning server history failed.")
 
             ms_into_quarter = (self._now() - WRITE_DELAY_MS) % QUARTER_MS
             await self._due.sleep((QUARTER_MS - ms_into_quarter) / 1000)
@@ -209,7 +209,7 @@ class HistoryService(Service):
         if free_bytes is not None and free_bytes < self._keep_free_bytes:
             free_mib = free_bytes // _MIB
             raise StoreUnavailable(
-                f"{free_mib} MiB are free on the store's disk, and {self._keep_free_bytes // _MIB} MiB are kept"
-                " for the log of events ([store] keep_free)"
+                f"{free_mib} MiB is free on the database's disk, and {self._keep_free_bytes // _MIB} MiB is reserved"
+                " for the event log ([store] keep_free)"
             )
         return [sample_to_row(sample) for _, sample in batch]

@@ -81,7 +81,7 @@ class ServerStateLog(Service):
         self._recorded_at: dict[tuple[str, str], int] = {}
         self._clock_watch = ClockWatch(self._on_clock_set)
         self._writer: BatchWriter[ServerStateChange | ProbedServers] = BatchWriter(
-            "The log of server states", self._save_entries, max_waiting=MAX_WAITING_CHANGES
+            "The server state log", self._save_entries, max_waiting=MAX_WAITING_CHANGES
         )
         SERVERS_SAMPLED.subscribe(self._bus, self._on_sampled)
         CLUSTERS_CHANGED.subscribe(self._bus, self._on_clusters_changed)

@@ -19,9 +19,9 @@ async def describe_unwatched_clusters(config: Config) -> str:
         return f"The running zkdash can't be asked which clusters it watches: {error}"
 
     if active_replica is None:
-        return "No zkdash records events and sends alerts now"
+        return "No zkdash is recording events or sending alerts"
     if not active_replica.watched_clusters:  # version 1.0 doesn't list them
-        return f"{active_replica.name} records events and sends alerts now, but doesn't say which clusters it watches"
+        return f"{active_replica.name} is recording events and sending alerts, but doesn't report which clusters it monitors"
 
     unwatched = sorted({cluster.name for cluster in config.clusters} - active_replica.watched_clusters)
     if unwatched:

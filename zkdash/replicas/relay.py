@@ -118,10 +118,10 @@ class Relay(Service):
                 await self._send_and_publish_changes()
             except StoreUnavailable as error:
                 if not has_warned_of_outage:
-                    L.warning("Changes of other replicas can't be followed.", struct_data={"why": str(error)})
+                    L.warning("Can't receive updates from other replicas.", struct_data={"why": str(error)})
                 has_warned_of_outage = True
             except Exception:
-                L.exception("Changes of other replicas couldn't be followed.")
+                L.exception("Receiving updates from other replicas failed.")
             else:
                 has_warned_of_outage = False
                 continue

@@ -42,14 +42,14 @@ RULES = (
     Rule(
         name="zones-disagree",
         description=(
-            "The cluster is lost from some [zones](scaling.md#zones) and connected from others. `[alerts] "
+            "The cluster is unreachable from some [zones](scaling.md#zones) and connected from others. `[alerts] "
             "lost_from` decides the severity."
         ),
         severity="warning or critical",
         default="for 1m",
         condition=_evaluate_zone_disagreement,
-        firing="is lost from some zones, and connected from others",
-        resolved="looks the same from all zones again",
+        firing="is unreachable from some zones",
+        resolved="has the same state in all zones again",
         cause=CauseGroup.OUTAGE,
         rank_in_cause=100,
     ),

@@ -410,7 +410,7 @@ class ReplicaService(Service):
             self._clock_minus_database_ms = now_ms() - database_now_ms
             await self._run_lease_cycle()
         except (StoreUnavailable, TimeoutError) as error:
-            raise StartError(f"can't find out which zkdash records events: {error or 'no answer in time'}") from error
+            raise StartError(f"can't find out which zkdash records events: {error or 'timed out'}") from error
 
         self._background_tasks = [
             asyncio.create_task(self._repeat_lease_cycles(), name="zkdash: hold the lease"),
@@ -476,12 +476,12 @@ class ReplicaService(Service):
         try:
             await self._run_lease_cycle()
         except (StoreUnavailable, TimeoutError) as error:
-            L.warning("The lease can't be renewed.", struct_data={"why": str(error) or "no answer in time"})
+            L.warning("The lease can't be renewed.", struct_data={"why": str(error) or "timed out"})
             if isinstance(error, TimeoutError):
                 self._store.is_unavailable = True
             self._is_database_failing = was_paused_before or not self._was_just_paused
         except Exception:
-            L.exception("Deciding which zkdash records has failed.")
+            L.exception("Electing the active replica failed.")
 
     def _snapshot_what_pages_show(self) -> _PageSnapshot:
         """Return a value that changes whenever pages say something else about replicas."""
@@ -650,7 +650,7 @@ class ReplicaService(Service):
         self.event_clock_offset_ms = step_offset_towards_zero(self.event_clock_offset_ms)
 
         if reason_to_resign:
-            L.log(NOTICE, "Another zkdash records from now on.", struct_data={"why": reason_to_resign})
+            L.log(NOTICE, "Another replica is taking over.", struct_data={"why": reason_to_resign})
             await self._release_lease()
             return
 
@@ -780,7 +780,9 @@ class ReplicaService(Service):
         if lease is None:
             return  # another replica was faster
 
-        L.log(NOTICE, "This zkdash records events and sends alerts now.", struct_data={"term": lease.term})
+        L.log(
+            NOTICE, "This replica is now active: it records events and sends alerts.", struct_data={"term": lease.term}
+        )
         self._store.lease = self._held_lease = lease
         self.active_id = self.id
         self._lease_trusted_until = asked_at + LEASE_TRUST_S
@@ -858,7 +860,7 @@ def _log_lost_lease(*, was_lost_by_database: bool) -> None:
     if was_lost_by_database:
         L.log(NOTICE, "PostgreSQL was restarted or restored.")
     else:
-        L.log(NOTICE, "Another zkdash records events and sends alerts now.")
+        L.log(NOTICE, "Another replica is now active: it records events and sends alerts.")
 
 
 def hash_shared_config(config: Config) -> str:

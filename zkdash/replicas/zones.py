@@ -32,7 +32,7 @@ class ZoneStates:
         return bool(self.lost and self.connected)
 
     def __str__(self) -> str:
-        return f"lost from {' and '.join(self.lost)}, connected from {' and '.join(self.connected)}"
+        return f"unreachable from {' and '.join(self.lost)}, reachable from {' and '.join(self.connected)}"
 
     def is_lost_in_enough_zones(self, zone_requirement: str) -> bool:
         """Return whether enough zones can't reach the cluster: "any", "majority" or "all" of them."""

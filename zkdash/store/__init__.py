@@ -337,7 +337,7 @@ def _prepare_file(path: Path, busy_timeout_s: float) -> None:
     with closing(sqlite3.connect(url, uri=True)) as connection:
         tables = {name for (name,) in connection.execute("SELECT name FROM sqlite_master WHERE type = 'table'")}
     if tables and "alembic_version" not in tables:
-        raise sqlite3.DatabaseError("it is a database of another program")
+        raise sqlite3.DatabaseError("it belongs to another program")
 
     _enable_wal(path, busy_timeout_s)
 

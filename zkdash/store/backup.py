@@ -55,7 +55,7 @@ def back_up(database: Path, target: Path) -> None:
             copy.touch(mode=0o600)
             _copy_database(database, copy)
             if not _is_backup(copy):
-                raise StartError(f"{database} is not a database of zkdash: check [store] url")
+                raise StartError(f"{database} is not a zkdash database: check [store] url")
             copy.replace(target.resolve())
     except (OSError, sqlite3.Error) as error:
         raise StartError(f"can't back up {database} to {target}: {error}") from error
@@ -67,16 +67,16 @@ def _check_target(target: Path, database: Path) -> None:
     if file == database:
         raise StartError(f"{target} is the database itself: choose another file")
     if file in _list_side_files(database):
-        raise StartError(f"{target} is a part of the database: choose another file")
+        raise StartError(f"{target} is part of the database: choose another file")
     if not file.parent.is_dir():
-        raise StartError(f"there is no folder {file.parent}")
+        raise StartError(f"directory {file.parent} not found")
     if not target.exists():
         return
 
     if not target.is_file():
         raise StartError(f"{target} is not a file: choose a file, or - for standard output")
     if file.stat().st_size and not _is_backup(file):
-        raise StartError(f"{target} exists and is not a backup of zkdash: choose another file, or remove it first")
+        raise StartError(f"{target} exists and is not a zkdash backup: choose another file, or remove it first")
     if any(side_file.exists() for side_file in _list_side_files(file)):
         raise StartError(f"{target} is a database that is in use, or wasn't closed: choose another file")
 
@@ -87,7 +87,7 @@ def restore(backup: Path, database: Path) -> RestoreReport:
     The replaced database stays under another name. Raises StartError, also if zkdash runs.
     """
     if backup.resolve() == database:
-        raise StartError(f"{backup} is the database itself: choose the file of a backup")
+        raise StartError(f"{backup} is the database itself: choose a backup file")
     _check_backup(backup)
 
     try:
@@ -128,7 +128,7 @@ def _check_replaceable(database: Path) -> bool:
         with closing(_connect(database, "rw")) as connection:
             tables = _list_tables(connection)
             if tables - {"alembic_version"} and not tables >= _ZKDASH_TABLES:
-                raise StartError(f"{database} is not a database of zkdash: check [store] url, or move that file away")
+                raise StartError(f"{database} is not a zkdash database: check [store] url, or move that file away")
             connection.execute("PRAGMA journal_mode = WAL")
             connection.execute("PRAGMA journal_mode = DELETE")  # fails as long as others have it open
     except sqlite3.OperationalError as error:
@@ -216,18 +216,18 @@ def _connect(path: Path, mode: str) -> sqlite3.Connection:
 def _check_backup(backup: Path) -> None:
     """Raise StartError unless a file is an undamaged database that this version can open."""
     if not backup.is_file():
-        raise StartError(f"there is no backup {backup}")
+        raise StartError(f"backup {backup} not found")
     try:
         with closing(_connect(backup, _choose_open_mode(backup))) as connection:
             if not _list_tables(connection) >= _ZKDASH_TABLES:
-                raise StartError(f"{backup} is not a backup of zkdash: it doesn't have zkdash's tables")
+                raise StartError(f"{backup} is not a zkdash backup: it doesn't have zkdash's tables")
             (integrity,) = connection.execute("PRAGMA quick_check(1)").fetchone()
             (version,) = connection.execute("SELECT version_num FROM alembic_version").fetchone()
             oldest_compatible_version = version
             with suppress(sqlite3.Error, TypeError):
                 (oldest_compatible_version,) = connection.execute("SELECT oldest FROM compatibility").fetchone()
     except (sqlite3.Error, TypeError) as error:
-        raise StartError(f"{backup} is not a backup of zkdash: {error}") from error
+        raise StartError(f"{backup} is not a zkdash backup: {error}") from error
     if integrity != "ok":
         raise StartError(f"{backup} is damaged: {integrity}")
     if min(version, oldest_compatible_version) > HEAD:

@@ -185,7 +185,7 @@ class FallbackStore:
                 async with asyncio.timeout(_BEGIN_TIMEOUT_S):
                     connection = await stack.enter_async_context(transaction)
             except TimeoutError:
-                raise StoreUnavailable(f"{self.database.where}: no answer in time") from None
+                raise StoreUnavailable(f"{self.database.where}: timed out") from None
             with collect_written_rows() as written:
                 result = await change(connection)
 

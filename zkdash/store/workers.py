@@ -35,7 +35,7 @@ class WriteProblem:
     reason: str
 
     def describe(self, what: str, *, waiting: int, lost: int) -> str:
-        message = f"{what} can't be written since {format_iso_time(self.since)}: {self.reason}."
+        message = f"{what} hasn't been writable since {format_iso_time(self.since)}: {self.reason}."
         message += f" Waiting in memory: {waiting}."
         return f"{message} Lost: {lost}." if lost else message
 

@@ -39,7 +39,7 @@ IDLE_S = 20.0
 """A connection is closed if no complete request head arrives for this long."""
 UNREAD_S = 30.0
 """A connection is closed if the client reads none of the pending data for this long."""
-_warn_of_malformed_request = RepeatedWarning(L, "Refused a request that can't be read as HTTP.")
+_warn_of_malformed_request = RepeatedWarning(L, "Refused a malformed HTTP request.")
 RESERVED_OPEN_FILES = 250
 """The number of open files that zkdash needs besides its connections to browsers and ZooKeeper."""
 PROXY_HINT = "If all come from one address, and it's a proxy's, add it to [access] proxy_addresses."
@@ -171,14 +171,14 @@ def explain_listen_error(error: OSError, port: int) -> str:
     match error.errno:
         case errno.EADDRINUSE:
             if port in LIKELY_OWNERS:
-                return f"another program listens there, probably {LIKELY_OWNERS[port]}"
-            return "another program listens there"
+                return f"the address is already in use, probably by {LIKELY_OWNERS[port]}"
+            return "the address is already in use"
         case errno.EADDRNOTAVAIL:
             return "this machine doesn't have that address"
         case errno.EACCES:
             return "this user isn't allowed to listen there"
     if isinstance(error, socket.gaierror):
-        return "that host name isn't known"
+        return "host name not found"
     return os.strerror(error.errno).lower() if error.errno else str(error)
 
 
@@ -237,7 +237,7 @@ class Connection(web.RequestHandler):
             return super().handle_error(request, status, exc, message)
         _warn_of_malformed_request(address=request.remote, error=type(exc).__name__)
         headers = {"Server": "zkdash", "Zkdash-Response": "1"}
-        response = web.Response(status=status, text="This request can't be read as HTTP.", headers=headers)
+        response = web.Response(status=status, text="Malformed HTTP request.", headers=headers)
         response.force_close()
         return response
 

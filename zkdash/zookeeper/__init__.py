@@ -98,7 +98,7 @@ class ReplyTooLarge(Exception):
     def __init__(self, path: str, length: int, limit: int) -> None:
         mib = 1024 * 1024
         super().__init__(
-            f"the answer about {path or 'a batch of znodes'} has {length / mib:.0f} MiB, and zkdash reads no more than "
+            f"the response for {path or 'a batch of znodes'} is {length / mib:.0f} MiB, and zkdash reads no more than "
             f"{limit // mib} MiB at once. ZooKeeper's own clients stop at jute.maxbuffer (1 MiB, unless "
             "Java is started with -Djute.maxbuffer=BYTES): a znode with so many children or so much data is beyond its "
             "design"

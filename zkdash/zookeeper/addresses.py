@@ -79,7 +79,7 @@ async def resolve(host: str, port: int, timeout_s: float) -> list[Address]:
     if answer.done():
         error = OSError("host name not found")
     else:
-        error = TimeoutError(f"no answer from the name service within {timeout_s:.0f} s")
+        error = TimeoutError(f"no DNS response within {timeout_s:.0f} s")
     if not last_known_ips:
         raise error
     return _shuffle(Address(host, port, ip, lookup_error=str(error)) for ip in last_known_ips)

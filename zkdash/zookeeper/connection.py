@@ -66,8 +66,8 @@ MAX_ATTEMPT_TIMEOUT_S = 5.0
 MIN_ATTEMPT_TIMEOUT_S = 1.0
 OTHER_ENSEMBLE_REASON = "belongs to another ensemble"
 CLOSES_EVERYTHING_REASON = (
-    "closes every new connection: it has too many from this machine (raise maxClientCnxns), "
-    "or it's a relay in front of a server that is down"
+    "is closing every new connection: it has too many from this host (raise maxClientCnxns), "
+    "or it's a proxy in front of a server that is down"
 )
 
 
@@ -533,7 +533,7 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
         try:
             await frames.deliver_until_closed(self._dispatch_reply, self._skip_too_long_reply)
         except asyncio.IncompleteReadError:
-            reason = self._drop_reason or "the server closed the connection"
+            reason = self._drop_reason or "closed by server"
         except OSError as error:
             reason = self._drop_reason or describe_network_error(error)
         except Exception as error:  # nothing that a server sends may affect more than its own connection
@@ -631,7 +631,7 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
 
     def _on_silence(self, silence_s: float) -> None:
         self._last_server_fell_silent = True
-        self._drop_connection(f"nothing heard for {silence_s:.1f} s")
+        self._drop_connection(f"no response for {silence_s:.1f} s")
 
     def _drop_connection(self, reason: str) -> None:
         self._drop_reason = reason

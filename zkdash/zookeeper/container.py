@@ -488,13 +488,13 @@ class ClusterContainer(ZooKeeperContainer):
             ):
                 return await reply
         except TimeoutError:
-            raise self._unavailable_error(f"no answer within {timeout_s:.1f} s") from None
+            raise self._unavailable_error(f"no response within {timeout_s:.1f} s") from None
         except (*CONNECTION_ERRORS, kazoo.exceptions.OperationTimeoutError):
             raise self._unavailable_error() from None
         except InvalidReply as error:
             raise self._unavailable_error(f"the server sent an invalid reply: {error}") from None
         except kazoo.exceptions.BadArgumentsError:
-            raise InvalidPath("ZooKeeper refuses this path") from None
+            raise InvalidPath("ZooKeeper rejected this path") from None
 
     async def _parse_reply(
         self, parse: Callable[[bytes, int], T], frame: bytes, offset: int, min_bytes_for_thread: int

@@ -272,7 +272,7 @@ class _Crawl:
             ConnectionLoss: "the connection was lost",
             SessionExpiredError: "the session has expired",
             ConnectionClosedError: "the connection was closed",
-            AuthFailedError: "the credentials were refused",
+            AuthFailedError: "the credentials were rejected",
             UnimplementedError: "the server doesn't support MultiRead; the next crawl won't use it",
         }.get(type(error), str(error))
         is_disconnected = isinstance(error, (ConnectionLoss, SessionExpiredError, ConnectionClosedError))

@@ -47,26 +47,26 @@ class Explanation:
 
 
 OTHER_PROTOCOLS = {
-    b"HTTP": Explanation("an HTTP server answers on this port", Diagnosis.NOT_ZOOKEEPER),
-    b"<": Explanation("an HTTP server answers on this port", Diagnosis.NOT_ZOOKEEPER),
-    b"SSH-": Explanation("an SSH server answers on this port", Diagnosis.NOT_ZOOKEEPER),
+    b"HTTP": Explanation("an HTTP server is listening on this port", Diagnosis.NOT_ZOOKEEPER),
+    b"<": Explanation("an HTTP server is listening on this port", Diagnosis.NOT_ZOOKEEPER),
+    b"SSH-": Explanation("an SSH server is listening on this port", Diagnosis.NOT_ZOOKEEPER),
     _TLS_ALERT: Explanation(EXPECTS_TLS, Diagnosis.TLS_MISMATCH),
     _TLS_HANDSHAKE: Explanation(EXPECTS_TLS, Diagnosis.TLS_MISMATCH),
-    b"-": Explanation("a Redis server answers on this port", Diagnosis.NOT_ZOOKEEPER),
-    b"AMQP": Explanation("an AMQP server answers on this port", Diagnosis.NOT_ZOOKEEPER),
-    b"220": Explanation("a mail or FTP server answers on this port", Diagnosis.NOT_ZOOKEEPER),
+    b"-": Explanation("a Redis server is listening on this port", Diagnosis.NOT_ZOOKEEPER),
+    b"AMQP": Explanation("an AMQP server is listening on this port", Diagnosis.NOT_ZOOKEEPER),
+    b"220": Explanation("a mail or FTP server is listening on this port", Diagnosis.NOT_ZOOKEEPER),
 }
 """The first bytes sent by servers that don't speak ZooKeeper's protocol, and what they mean."""
 
 TLS_REASONS = {
     "CERTIFICATE_REQUIRED": "the server requires a client certificate: set cert and key",
     "ALERT_BAD_CERTIFICATE": "the server requires a client certificate: set cert and key",
-    "ALERT_HANDSHAKE_FAILURE": "the server refuses the handshake: it may require a client certificate (cert and key)",
+    "ALERT_HANDSHAKE_FAILURE": "the server rejected the handshake: it may require a client certificate (cert and key)",
     "ALERT_CERTIFICATE_UNKNOWN": "the server doesn't accept the client certificate: check cert",
-    "ALERT_UNKNOWN_CA": "the server doesn't know the authority of the client certificate: check cert",
+    "ALERT_UNKNOWN_CA": "the server doesn't trust the client certificate's CA: check cert",
     "ALERT_CERTIFICATE_EXPIRED": "the client certificate has expired: renew cert",
     "WRONG_VERSION_NUMBER": "the server doesn't speak TLS on this port",
-    "ALERT_PROTOCOL_VERSION": "the server and zkdash have no version of TLS in common",
+    "ALERT_PROTOCOL_VERSION": "the server and zkdash have no TLS version in common",
 }
 """Explanations of OpenSSL's errors, keyed by the end of the error's reason."""
 
@@ -168,7 +168,7 @@ async def open_session(
                 frames.send_request(1, CloseInstance)
                 frames.abort()
     except TimeoutError:
-        raise ConnectFailed(f"no answer within {timeout_s:.1f} s", timed_out=True, got_answer=False) from None
+        raise ConnectFailed(f"no response within {timeout_s:.1f} s", timed_out=True, got_answer=False) from None
     except asyncio.IncompleteReadError:
         reason = "closed the connection, not serving"
         raise ConnectFailed(reason, hung_up=True, diagnosis=Diagnosis.NOT_SERVING) from None
@@ -183,7 +183,7 @@ async def open_session(
     except (struct.error, ValueError, KeyError, RuntimeError) as error:
         if isinstance(error, NotAFrame) and (other_service := _recognize_protocol(error.head)):
             raise ConnectFailed(other_service.text, diagnosis=other_service.diagnosis) from None
-        raise ConnectFailed(f"answered something that is not ZooKeeper's protocol ({error})") from None
+        raise ConnectFailed(f"the response isn't ZooKeeper's protocol ({error})") from None
 
 
 async def _open_connection(address: Address, tls: ssl.SSLContext | None, create_frames: Callable[[], Frames]) -> Frames:
@@ -351,7 +351,7 @@ def describe_network_error(error: OSError) -> str:
         case ConnectionResetError():
             return "connection reset"
         case TimeoutError():
-            return "no answer"
+            return "no response"
 
     # asyncio replaces the system's error message with "Connect call failed".
     message = os.strerror(error.errno) if error.errno else str(error)
@@ -373,12 +373,12 @@ def _describe_certificate_error(error: ssl.SSLCertVerificationError) -> str:
     if error.verify_code == _CERTIFICATE_EXPIRED:
         return "the server's certificate has expired"
     if error.verify_code == _CERTIFICATE_NOT_YET_VALID:
-        return "the validity of the server's certificate begins later: compare the clocks"
+        return "the server's certificate isn't valid yet: check the clocks"
     if error.verify_code in _WRONG_NAME_CODES:
         return f"the server's certificate is for another name ({error.verify_message.rstrip('.')})"
     if error.verify_code in _UNKNOWN_AUTHORITY_CODES:
         return "the server's certificate is signed by an unknown authority: set ca"
-    return f"the server's certificate is refused: {error.verify_message}"
+    return f"the server's certificate was rejected: {error.verify_message}"
 
 
 async def explain_wrong_server(address: Address, *, uses_tls: bool) -> str:

@@ -212,7 +212,7 @@ async def find_quorum_servers(container: ClusterContainer) -> tuple[frozenset[in
 
     quorum_address_by_id = parse_quorum_addresses(config.decode(errors="replace"))
     if not quorum_address_by_id:
-        raise CannotListen("this is a single server, and only ensembles can be listened to")
+        raise CannotListen("observer mode needs an ensemble, and this server is standalone")
 
     connected_host = (container.status.server or "").rpartition(":")[0].strip("[]")
     quorum_ports = [
@@ -223,7 +223,7 @@ async def find_quorum_servers(container: ClusterContainer) -> tuple[frozenset[in
     addresses = [address for address in await resolve_servers(servers) if isinstance(address, Address)]
     if not addresses:
         names = ", ".join(server_name(host, port) for host, port in servers)
-        raise CannotListen(f"no address is known of {names}")
+        raise CannotListen(f"no address is known for {names}")
     return frozenset(quorum_address_by_id), addresses
 
 
@@ -234,7 +234,7 @@ async def fetch_last_zxid(container: ClusterContainer) -> int:
         async with asyncio.timeout(ANSWER_TIMEOUT_S):
             await client.sync_async("/")
     except (KazooException, TimeoutError):
-        raise CannotListen("the cluster doesn't answer") from None
+        raise CannotListen("the cluster isn't responding") from None
     return int(client.last_zxid)
 
 
@@ -284,7 +284,7 @@ async def listen(
                 if len(chunk) < MIN_BATCH_BYTES:
                     await _pause_reading(writer, BATCH_WINDOW_S)
     except TimeoutError:
-        raise CannotListen(f"{server} doesn't answer") from None
+        raise CannotListen(f"{server} isn't responding") from None
     except ssl.SSLError as error:  # with TLS 1.3, servers reject a certificate only after the handshake
         raise CannotListen(f"{server}: TLS failed, because {describe_tls_error(error)}") from None
     except ConnectionResetError:
@@ -301,7 +301,7 @@ async def listen(
     except InvalidReply as error:
         if not observer.is_accepted and tls is None and await has_tls_mismatch(address, uses_tls=False):
             raise CannotListen(_advise_tls(server)) from None
-        raise CannotListen(f"{server} answered something that zkdash doesn't understand: {error}") from None
+        raise CannotListen(f"{server} sent an unexpected response: {error}") from None
     finally:
         if writer is not None:
             writer.transport.abort()

@@ -150,7 +150,7 @@ class WriteChecks:
                 if self._should_check():
                     await check()
             except Exception:
-                L.exception("A check of writes failed.")
+                L.exception("A write check failed.")
 
             are_writes_stuck = self.status.stuck_since is not None
             wait_s = min(interval_s, STUCK_CHECK_INTERVAL_S) if are_writes_stuck else interval_s
@@ -184,7 +184,7 @@ async def _ask_servers_until_answered(
     for timeout_count in itertools.count():
         is_last_chance = timeout_count >= TIMEOUTS_UNTIL_STUCK - 1
         if is_last_chance and (frozen_names := await session.check_for_frozen_servers()):
-            yield status.as_unknown(f"no answer to anything from {frozen_names}")
+            yield status.as_unknown(f"no response from {frozen_names}")
             return
         if timeout_count >= TIMEOUTS_UNTIL_STUCK:
             status = status.unanswered(asked_at)
@@ -226,6 +226,8 @@ class CheckSession:
         """The servers that have timed out since the last successful request."""
         self._client = client
         self._frames: Frames | None = None
+        self._has_sent_close = False
+        """Whether the current connection has carried a close request. The server logs each as a transaction."""
         self._last_tried_address: Address | None = None
         self._frozen_addresses: frozenset[Address] = frozenset()
         self._frozen_until = -math.inf
@@ -308,7 +310,7 @@ class CheckSession:
 
     def close_without_waiting(self) -> None:
         """Close the session without waiting for the answer. If it's still being opened, the server closes it then."""
-        if self._frames is not None:
+        if self._frames is not None and not self._has_sent_close:
             self._frames.send_request(next(self._xids), CloseInstance)
         self._session_id = 0
         self.hang_up()
@@ -333,7 +335,7 @@ class CheckSession:
                 await self._open_session(address)
             except (ConnectFailed, SessionExpiredError, AuthFailedError) as error:
                 if isinstance(error, ConnectFailed) and error.hung_up:
-                    reason = "isn't serving, or accepts no more connections"
+                    reason = "isn't serving requests, or is refusing new connections"
                 else:
                     reason = str(error) or "no session"
                 last_error = ConnectFailed(f"{address.server}: {reason}")
@@ -374,6 +376,7 @@ class CheckSession:
 
     async def _shake_hands(self, address: Address, *, new_session: bool) -> None:
         self.has_reached_server = False
+        self._has_sent_close = False
         _, reply = await open_session(
             self,
             address,
@@ -420,6 +423,7 @@ class CheckSession:
             xid = PING_XID if request is PingInstance else next(self._xids)
             xids.append(xid)
             self._frames.send_request(xid, request)
+        self._has_sent_close = CloseInstance in requests
 
         try:
             headers = [ReplyHeader.deserialize(await self._frames.read(), 0)[0] for _ in requests]

@@ -44,7 +44,7 @@ from zkdash.zookeeper.facts import ClusterFacts
 from zkdash.zookeeper.topics import CLUSTERS_CHANGED, STATE_CHANGES
 
 LAG_NAME = "zkdash_loop_lag_seconds"
-LAG_HELP = "The delay of the event loop."
+LAG_HELP = "Event loop lag."
 LAG_MEASURING_INTERVAL_S = 0.1
 STORE_RETRY_DELAY_S = 10.0
 LAG_BUCKETS_S = (0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0)

@@ -358,7 +358,7 @@ def _infer_path_parameters(path: str) -> dict[str, Any]:
         "apps": Annotated[str, f"The type of application: {', '.join(application_types())}."],
         "events": Annotated[Id, "The event's id."],
         "outages": Annotated[Id, "The outage's id."],
-        "incidents": Annotated[Id, "The incident's id."],
+        "incidents": Annotated[Id, "The alert's id."],
         "deliveries": Annotated[str, "The delivery's id."],
         "silences": Annotated[Id, "The silence's id."],
         "alert-routes": Annotated[str, "The route's name: NAME in the section [alert:NAME] of the configuration."],

@@ -149,7 +149,7 @@ async def serve_asset(request: web.Request) -> web.Response:
     assets = get_assets()
     asset = assets.files.get(request.match_info["path"])
     if asset is None:
-        raise web.HTTPNotFound(text="There is no such file.")
+        raise web.HTTPNotFound(text="File not found.")
 
     is_current = request.match_info["version"] == assets.version
     headers = {"Cache-Control": CACHE_FOREVER if is_current else "no-store", "Vary": "Accept-Encoding"}

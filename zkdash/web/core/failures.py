@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import difflib
 import secrets
 from collections.abc import Awaitable
 from dataclasses import dataclass, replace
@@ -40,10 +41,15 @@ from zkdash.zookeeper.states import State
 L = get_logger(__name__)
 FORWARDED_HEADERS = ("WWW-Authenticate", "HX-Redirect", "Retry-After")
 """The headers of an exception that are kept in the response."""
-ACL_DENIED_MESSAGE = (
-    "The znode's ACL doesn't allow zkdash to read it. Set credentials with the option auth of the cluster."
-)
-INTERNAL_ERROR_ADVICE = "Try again. If the problem remains, look at zkdash's log."
+ACL_DENIED_MESSAGE = "The znode's ACL doesn't allow zkdash to read it. Set credentials in the cluster's auth option."
+INTERNAL_ERROR_ADVICE = "Try again. If the problem persists, check zkdash's log."
+UNAVAILABLE_TITLES = {
+    DisplayState.CONNECTING: "Connecting to {}",
+    DisplayState.CONNECTED: "{} isn't responding",
+    DisplayState.SUSPENDED: "{} is disconnected",
+    DisplayState.LOST: "{} is unreachable",
+}
+MIN_NAME_SIMILARITY = 0.8
 GENERIC_STORE_ERROR = "An administrator can find the reason in zkdash's log."
 UNSAVED_CHANGE = "Your change wasn't saved. Try again when the database is back."
 UNSAVED_REVOCATION = (
@@ -88,7 +94,7 @@ def to_failure(error: Exception, request: web.Request) -> Failure:
         case NoNodeError():
             return Failure(404, "Znode not found", "This znode doesn't exist, or it has just been deleted.")
         case NoAuthError():
-            return Failure(403, "Not allowed to read", ACL_DENIED_MESSAGE)
+            return Failure(403, "No read permission", ACL_DENIED_MESSAGE)
         case ReplyTooLarge():
             return Failure(502, "Too large to read", f"{error}")
         case InvalidPath():
@@ -127,8 +133,8 @@ def _describe_unavailable_cluster(error: ClusterUnavailable, request: web.Reques
     """Describe an unavailable cluster: its state, when that began, and why. Pages show its label, the API its name."""
     label = error.cluster if is_for_api(request) else visible_to(request).clusters.label(error.cluster)
     display_state = DisplayState.CONNECTING if error.starting else DisplayState(STATE_WORDS[error.state])
-    title = f"{label} does not answer" if error.state is State.CONNECTED else f"{label} is {display_state}"
-    detail = capitalise(error.reason) or f"It is {display_state} since {formatting.format_utc(error.since)}"
+    title = UNAVAILABLE_TITLES[display_state].format(label)
+    detail = capitalise(error.reason) or f"Since {formatting.format_utc(error.since)}"
 
     return Failure(
         status=503,
@@ -160,14 +166,14 @@ def _describe_http_error(error: web.HTTPException, request: web.Request) -> Fail
 def _explain_http_error(error: web.HTTPException, request: web.Request) -> str:
     if isinstance(error, web.HTTPMethodNotAllowed):
         if error.allowed_methods <= {"GET", "HEAD"}:
-            return f"{request.method} is not possible here: zkdash is read-only."
-        return f"{request.method} is not possible here."
+            return f"{request.method} isn't allowed here: zkdash is read-only."
+        return f"{request.method} isn't allowed here."
 
     text = (error.text or "").removeprefix(f"{error.status}: ")
     if text == error.reason:  # aiohttp's default, which only repeats the title
         text = ""
     if error.status == 404 and not text:
-        return "There is no page at this URL."
+        return "Check the URL, or search with Go to."
 
     person = current_person(request)
     if isinstance(error, OperatorRequired) and person is not None and person.via == "none":
@@ -252,11 +258,11 @@ def _find_cluster_page_name(request: web.Request) -> str:
 
 def _list_links_back(request: web.Request) -> list[tuple[str, str]]:
     """Return links to the closest existing pages for an error page: (text, URL)."""
-    overview_link = ("Overview", urls.url_for("/"))
+    overview_link = ("All clusters", urls.url_for("/"))
     name = request.match_info.get("name", "")
     cluster = visible_to(request).clusters.get(name)
     if cluster is None:
-        return [overview_link]
+        return [*_suggest_clusters(request, name), overview_link]
 
     links = []
     znode_path = "/" + request.match_info.get("path", "").strip("/")
@@ -264,11 +270,20 @@ def _list_links_back(request: web.Request) -> list[tuple[str, str]]:
     if parent is not None:
         if parent != "/":
             links.append((f"Up to {parent}", urls.url_for_znode(name, parent)))
-        links.append(("The root of its znodes", urls.url_for_znode(name)))
+        links.append(("Root znode", urls.url_for_znode(name)))
 
     if request.path != urls.url_for_cluster(name):
-        links.append((f"State of {cluster.label}", urls.url_for_cluster(name)))
+        links.append((f"Summary of {cluster.label}", urls.url_for_cluster(name)))
     return [*links, overview_link]
+
+
+def _suggest_clusters(request: web.Request, mistyped_name: str) -> list[tuple[str, str]]:
+    """Return a link to the reader's cluster with a similar name, if there is one."""
+    if not mistyped_name:
+        return []
+    names = visible_to(request).clusters.names()
+    similar_names = difflib.get_close_matches(mistyped_name, names, n=1, cutoff=MIN_NAME_SIMILARITY)
+    return [(f"Did you mean “{name}”?", urls.url_for_cluster(name)) for name in similar_names]
 
 
 async def read_or_none(dashboard: Dashboard, reading: Awaitable[T]) -> T | None:

@@ -238,8 +238,8 @@ def format_percent(ratio: float | None) -> str:
     steps_per_percent = 1000 if is_near_an_end else 10
     floored = math.floor(ratio * 100 * steps_per_percent) / steps_per_percent
     if ratio and not floored:
-        return "under 0.001 %"
-    return f"{floored:g} %"
+        return "under 0.001%"
+    return f"{floored:g}%"
 
 
 def format_value(value: float, unit: str = "") -> str:

@@ -106,7 +106,7 @@ def read_text_field(body: Mapping[str, Any], field: str, longest: int, errors: d
     if len(text) > longest:
         errors[field] = f"{field} has {len(text)} characters, but at most {longest} are allowed."
     elif not text.isprintable():
-        errors[field] = f"{field} has characters that can't be shown."
+        errors[field] = f"{field} contains unprintable characters."
     else:
         return text
     return ""
@@ -131,7 +131,7 @@ def _refuse_unknown_fields(names: Collection[str], allowed: Collection[str]) -> 
 
     if len(unknown_field) > MAX_QUOTED_CHARS:
         unknown_field = unknown_field[:MAX_QUOTED_CHARS] + "…"
-    hint = f"Allowed: {', '.join(allowed)}." if allowed else "None is allowed here."
+    hint = f"Allowed: {', '.join(allowed)}." if allowed else "This request takes no fields."
     raise InvalidFields({unknown_field: f"Unknown field “{unknown_field}”. {hint}"})
 
 

@@ -65,7 +65,7 @@ HSTS_POLICY = "max-age=31536000"
 """One year. Subdomains are excluded, because they may belong to other services."""
 L = get_logger(__name__)
 _warn_of_foreign_origin = RepeatedWarning(
-    L, "A page of another origin was refused. If it is zkdash's own, set [web] public_url."
+    L, "Refused a cross-origin request. If it came from zkdash's own page, set [web] public_url."
 )
 
 
@@ -235,7 +235,7 @@ def refuse_foreign_read(request: web.Request) -> None:
     opens_allowed_frame = is_in_frame(request) and may_be_framed(request)
     is_allowed = opens_page or opens_allowed_frame or path_without_base(request).startswith(STATUS_PREFIX)
     if headers.get("Sec-Fetch-Site") in OTHER_ORIGINS and not is_allowed:
-        raise web.HTTPForbidden(text="Pages of other sites can't load this. Open it in a tab of its own.")
+        raise web.HTTPForbidden(text="Other sites can't embed this page. Open it in a new tab.")
 
 
 def is_in_frame(request: web.Request) -> bool:
@@ -273,7 +273,7 @@ def refuse_foreign_change(request: web.Request) -> None:
 def refuse_foreign_origin(request: web.Request) -> None:
     """Raise 403 if a page of another origin opens a websocket. Scripts don't send an Origin and are allowed."""
     if is_from_own_page(request) is False:
-        raise web.HTTPForbidden(text=f"Pages of other sites can't connect to zkdash. {WRONG_ORIGIN_ADVICE}")
+        raise web.HTTPForbidden(text=f"Other sites can't connect to zkdash. {WRONG_ORIGIN_ADVICE}")
 
 
 def is_from_own_page(request: web.Request) -> bool | None:

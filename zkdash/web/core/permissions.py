@@ -69,9 +69,9 @@ def _build_missing_role_error(person: Person | None, required_role: RequiredRole
     role = None if person is None else person.permissions.role_anywhere
     if required_role is RequiredRole.ADMIN:
         own_role = "you have it on some" if role is Role.ADMIN else _describe_own_role(role)
-        return web.HTTPForbidden(text=f"This requires the role admin on all clusters; {own_role}.")
+        return web.HTTPForbidden(text=f"This requires the admin role on all clusters; {own_role}.")
 
-    text = f"This requires the role {required_role.name.lower()}; {_describe_own_role(role)}."
+    text = f"This requires the {required_role.name.lower()} role; {_describe_own_role(role)}."
     if required_role is RequiredRole.OPERATOR:
         return OperatorRequired(text=text)
     return web.HTTPForbidden(text=text)
@@ -132,18 +132,18 @@ def require_operator(person: Person, cluster: str) -> None:
 
     role = person.permissions.role_on(cluster)
     own_role = "you have it only on some of its paths" if role and role >= Role.OPERATOR else _describe_own_role(role)
-    raise OperatorRequired(text=f"This requires the role operator on {cluster}; {own_role}.")
+    raise OperatorRequired(text=f"This requires the operator role on {cluster}; {own_role}.")
 
 
 def require_operator_somewhere(person: Person) -> None:
     """Raise 403 unless the user is an operator of at least one whole cluster."""
     if not person.permissions.operates_some:
-        raise OperatorRequired(text="This requires the role operator on a whole cluster, not only on some paths.")
+        raise OperatorRequired(text="This requires the operator role on a whole cluster, not only on some paths.")
 
 
 def cluster_not_found(name: str) -> web.HTTPNotFound:
     """Return a 404 that doesn't reveal whether the cluster exists."""
-    return web.HTTPNotFound(text=f"There is no cluster {name}.")
+    return web.HTTPNotFound(text=f"Cluster “{name}” not found.")
 
 
 def sign_in_required(request: web.Request) -> web.HTTPException:

@@ -22,7 +22,7 @@ from zkdash.timeline.events import SESSIONS_SUBJECT, Event
 from zkdash.web.core import Dashboard
 from zkdash.zookeeper.states import Cause
 
-DETAILS_HIDDEN = "Only people with access to the whole cluster can see the details."
+DETAILS_HIDDEN = "Details require access to the whole cluster."
 NO_PERMISSION = "(no permission)"
 """Shown instead of a text that may mention something the user has no permission to see."""
 _PATH = re.compile(r"(?<![\w/])/[^\s,;)]+")
@@ -39,7 +39,7 @@ class FixedSentence:
     is_shared: bool = False
 
 
-_SESSIONS_LOST = FixedSentence("Clients lost their sessions.", is_shared=True)
+_SESSIONS_LOST = FixedSentence("Client sessions expired.", is_shared=True)
 _APPLICATION_CHANGED = FixedSentence("An application has changed.")
 _APPLICATION_RULES = (
     "app-unavailable",
@@ -53,10 +53,10 @@ _SESSION_RULES = ("sessions-lost", "sessions-silent")
 _SLOWNESS_RULES = ("slow", "average-latency", "outstanding-requests", "pending-syncs", "throttling")
 _FIXED_BY_RULE = {
     **dict.fromkeys(_APPLICATION_RULES, FixedSentence("An application has a problem.")),
-    **dict.fromkeys(_SESSION_RULES, FixedSentence("Clients have problems with their sessions.", is_shared=True)),
+    **dict.fromkeys(_SESSION_RULES, FixedSentence("Clients are having session problems.", is_shared=True)),
     **dict.fromkeys(_SLOWNESS_RULES, FixedSentence("A server is slower or busier than usual.", is_shared=True)),
-    ZNODE_RULE: FixedSentence("A rule about znodes has fired."),
-    "breaks-soon": FixedSentence("Something will break soon.", is_shared=True),
+    ZNODE_RULE: FixedSentence("A znode rule is firing."),
+    "breaks-soon": FixedSentence("A limit will be reached soon.", is_shared=True),
 }
 """For the rules of versions up to 1.1. Later ones always have phrases."""
 
@@ -156,7 +156,7 @@ class Reader:
         if replacement is None:
             return record.reason
         if record.cause is Cause.RESOLVED:
-            return f"It has resolved. {DETAILS_HIDDEN}"
+            return f"Resolved. {DETAILS_HIDDEN}"
         return f"{replacement.text} {DETAILS_HIDDEN}"
 
     def _find_replacement_if_hidden(self, record: Event | Incident) -> FixedSentence | None:

@@ -21,7 +21,7 @@ from zkdash.access.throttle import RateLimit
 READ_PERIOD_S = 10
 LIVE_ROUTE = "/live"
 NOT_IN_VIEW = "This page isn't part of this view."
-TOO_MANY_READS = "This link has read many znodes in a short time. Try again in a few seconds."
+TOO_MANY_READS = "Too many znode requests through this link. Try again in a few seconds."
 
 
 class TeamViewPart(enum.Enum):

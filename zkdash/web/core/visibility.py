@@ -41,7 +41,7 @@ from zkdash.zookeeper.facts import ClusterFacts
 MAX_SEARCHED_SILENCES = 1_000
 """Among how many ended silences those of the visible clusters are looked for."""
 MAX_ALERTS_OF_OUTAGE = 200
-NOT_REACHED = "the receiver could not be reached"
+NOT_REACHED = "the receiver couldn't be reached"
 UNMASK_GRANT = Grant("", Role.VIEWER, unmask=True)
 """The permission that [masking] unmask_without_sign_in grants."""
 ADMIN_MARKER = Grant("", Role.VIEWER, clusters=("~",))
@@ -129,7 +129,7 @@ class VisibleEvents:
         """Say why an event, incident or delivery may be missing. Notifications link to them before they are saved."""
         if self.lacks_recent:
             return f"{noun} not found. zkdash may not have saved it yet: try again when its database is back."
-        return f"{noun} not found. It may have been deleted because of its age."
+        return f"{noun} not found. It may be past the retention period."
 
     def limit_to_visible(self, requested: Collection[str] | None = None) -> Collection[str] | None:
         """Return the requested clusters that the user can see. None means all clusters."""
@@ -516,7 +516,7 @@ def require_cluster(request: web.Request, *, unmask: bool = False) -> ClusterRea
     if cluster is None:
         raise cluster_not_found(name)
     if is_moment(name) and get_route(request) not in MOMENT_ROUTES:
-        raise web.HTTPNotFound(text="A past moment has only znodes and applications, so it doesn't have this page.")
+        raise web.HTTPNotFound(text="A point in time only has znodes and applications.")
     return cluster
 
 

@@ -27,7 +27,7 @@ async def live_updates(request: web.Request) -> web.StreamResponse:
 
     addresses = list(dict.fromkeys(filter(None, request.query.getall("page", []))))
     if not 0 < len(addresses) <= MAX_PAGES:
-        raise web.HTTPBadRequest(text=f"Name one to {MAX_PAGES} pages: /live?page=/timeline")
+        raise web.HTTPBadRequest(text=f"Specify 1 to {MAX_PAGES} pages: /live?page=/timeline")
     return await serve_pages(request, [await _to_live_page_request(request, address) for address in addresses])
 
 

@@ -138,7 +138,7 @@ def to_command_failure(target: CommandTarget, command: Command, failures: Sequen
     """Combine the errors of all transports into one failure, which has the type of the last error or a timeout."""
     kinds = {failure.kind for failure in failures}
     kind = failures[-1].kind if failures else FailureReason.NO_ADMIN_SERVER
-    reasons = [failure.reason for failure in reversed(failures)] or ["no AdminServer is configured to ask"]
+    reasons = [failure.reason for failure in reversed(failures)] or ["no AdminServer is configured"]
     has_timed_out = FailureReason.SILENT in kinds or any(isinstance(failure, LateAnswer) for failure in failures)
 
     helpful_settings: list[str] = []
@@ -236,11 +236,11 @@ class ConnectionRefused(CommandError):
 
 
 def make_too_large_error(limit_bytes: int) -> CommandError:
-    return CommandError(FailureReason.TOO_LARGE, f"its answer has more than {limit_bytes // (1024 * 1024)} MiB")
+    return CommandError(FailureReason.TOO_LARGE, f"its response exceeds {limit_bytes // (1024 * 1024)} MiB")
 
 
 def make_hung_up_error() -> CommandError:
-    return CommandError(FailureReason.HUNG_UP, "it closes connections without an answer")
+    return CommandError(FailureReason.HUNG_UP, "it's closing connections without responding")
 
 
 def to_command_error(error: OSError) -> CommandError:

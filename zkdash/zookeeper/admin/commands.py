@@ -75,7 +75,7 @@ async def ask(target: CommandTarget, command: Command) -> CommandAnswer | Comman
                 else:
                     return CommandAnswer(target.name, command, transport, body, now_ms())
     except TimeoutError:
-        failures.append(CommandError(FailureReason.SILENT, f"no complete answer within {COMMAND_TIMEOUT_S:.0f} s"))
+        failures.append(CommandError(FailureReason.SILENT, f"timed out after {COMMAND_TIMEOUT_S:.0f} s"))
     return to_command_failure(target, command, failures)
 
 
@@ -90,9 +90,7 @@ async def _ask_admin_server(target: CommandTarget, command: Command) -> bytes:
             body, _ = await client.fetch_admin_body_and_json(target, command, MAX_ANSWER_BYTES)
             return body
     except TimeoutError:
-        raise CommandError(
-            FailureReason.SILENT, f"its AdminServer at {target.admin} gave no complete answer in time"
-        ) from None
+        raise CommandError(FailureReason.SILENT, f"its AdminServer at {target.admin} timed out") from None
     finally:
         await client.close()
 
@@ -101,7 +99,7 @@ def make_foreign_admin_error(target: CommandTarget, port: int | None) -> Command
     """Return the error for an AdminServer that belongs to another server, whose client port is `port`."""
     return CommandError(
         FailureReason.FOREIGN_ADMIN_SERVER,
-        f"the AdminServer at {target.admin} is that of client port {port or 'unknown'}, not {target.port} "
+        f"the AdminServer at {target.admin} belongs to client port {port or 'unknown'}, not {target.port} "
         "(check [zookeeper] admin)",
     )
 
@@ -232,7 +230,7 @@ def _convert_network_errors(admin_url: str) -> Iterator[None]:
         message = f"no AdminServer at {admin_url} ({reason or 'no connection'})"
         raise CommandError(FailureReason.NO_ADMIN_SERVER, message) from None
     except (aiohttp.ClientError, ValueError):
-        raise CommandError(FailureReason.NONSENSE, f"{admin_url} doesn't answer like an AdminServer") from None
+        raise CommandError(FailureReason.NONSENSE, f"{admin_url} doesn't respond like an AdminServer") from None
 
 
 async def _fetch_admin_answer(
@@ -272,6 +270,6 @@ def _parse_admin_answer(url: URL, status: int, body: bytes) -> tuple[bytes, dict
     if error:
         text = str(error)[:MAX_ERROR_CHARS]
         if "not currently serving" in text:  # ZooKeeper has no code for this
-            raise CommandError(FailureReason.NOT_SERVING, "it is not serving now")
+            raise CommandError(FailureReason.NOT_SERVING, "it's not serving requests")
         raise CommandRejected(FailureReason.NO_ADMIN_SERVER, f"its AdminServer says: {text}")
     return body, answer_json

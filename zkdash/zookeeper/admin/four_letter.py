@@ -79,13 +79,13 @@ def validate_answer(word: str, body: bytes) -> bytes:
     """Return the answer if it's valid. Raises CommandError."""
     head = body[:MAX_REFUSAL_BYTES]
     if NOT_ALLOWED_TEXT in head:
-        raise CommandError(FailureReason.NOT_ALLOWED, "not allowed as a four-letter word")
+        raise CommandError(FailureReason.NOT_ALLOWED, "not in 4lw.commands.whitelist")
     if NOT_SERVING_TEXT in head:
-        raise CommandError(FailureReason.NOT_SERVING, "it is not serving now")
+        raise CommandError(FailureReason.NOT_SERVING, "it's not serving requests")
     if not body:
         raise make_hung_up_error()
     if not _looks_like_answer_to(word, body):
-        raise CommandError(FailureReason.NONSENSE, f"it answered {word} with something else")
+        raise CommandError(FailureReason.NONSENSE, f"unexpected response to {word}")
     return body
 
 

@@ -73,7 +73,7 @@ def test_configuration_may_use_an_application_whose_entry_point_has_the_wrong_na
 
     with installed_plugin(tmp_path, APPLICATIONS, "other = own_plugin", source):
         assert plugins.list_unavailable_names(APPLICATIONS) == ["other", "own_plugin"]
-        assert len(config.load([tmp_path / "zkdash.conf"]).clusters) == 1
+        assert len(config.load([tmp_path / "zkdash.conf"], {"HOME": str(tmp_path)}).clusters) == 1
 
 
 def test_all_of_zkdashs_own_modules_are_listed_as_built_in():

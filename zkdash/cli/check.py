@@ -65,7 +65,7 @@ def _describe_config(config: Config) -> Iterator[str]:
     yield from _describe_access(config)
     yield from _describe_masking(config.masking)
     yield f"Store: {redact_url(config.store.url)}"
-    yield f"  retention: events {config.store.keep_events_days} days, deliveries {config.store.keep_deliveries_days} days"
+    yield f"  retention: events {config.store.keep_events_days} d, deliveries {config.store.keep_deliveries_days} d"
     yield from _describe_plugins()
     yield from _describe_routes(config)
     yield from _describe_clusters(config)

@@ -113,8 +113,8 @@ class GrantConfig:
     )
     """Groups of users, or patterns, separated by commas. Put names with spaces in quotes."""
     role: str = option("role", "viewer", lambda text: _parse_role(text.lower()))
-    """viewer: read-only access. operator: may also acknowledge, silence and share. admin: may also read the audit log and
-    revoke sessions, tokens and links. none: denies access to everything that this grant covers."""
+    """viewer: read-only access. operator: may also acknowledge, silence and share. admin: may also read the audit log
+    and revoke sessions, tokens and links. none: denies access to everything that this grant covers."""
     clusters: tuple[str, ...] = option("clusters", "*", values.patterns)
     """Clusters: names or patterns, separated by commas."""
     paths: tuple[str, ...] = option("paths", "/", _parse_paths, form=Form.NAMES)
@@ -177,8 +177,8 @@ class AccessConfig:
     """With sign_in = proxy: the header that names the user's groups, separated by commas."""
     oidc: OidcConfig | None = combined(*options_of(OidcConfig), default=None)
     ignore_case: bool = option("ignore_case", "yes", yes_no)
-    """Names of users and groups that differ only in upper and lower case are the same. Set it to no only if your proxy or
-    provider tells them apart."""
+    """Names of users and groups that differ only in upper and lower case are the same. Set it to no only if your proxy
+    or provider tells them apart."""
     apart: frozenset[str] = frozenset()
     """Names, in lower case, that several users have. These are always told apart by upper and lower case."""
     idle_s: float = option("idle", "12h", partial(values.seconds, low=60, high=366 * DAY_S))

@@ -263,8 +263,8 @@ class ClusterConfig:
     """SASL credentials: user:password (DIGEST-MD5), or kerberos, which takes the keytab that the variable
     KRB5_CLIENT_KTNAME names, or else the ticket cache."""
     admin: tuple[str, ...] = option("admin", "http://{host}:8080/commands", values.admin_urls)
-    """The URLs of the servers' AdminServers, which zkdash prefers to four-letter commands: one URL with {host} in it, one
-    URL for each server in the order of servers, or off."""
+    """The URLs of the servers' AdminServers, which zkdash prefers to four-letter commands: one URL with {host} in it,
+    one URL for each server in the order of servers, or off."""
     probe: bool = option("probe", "yes", yes_no)
     """Probe each server regularly: yes or no."""
     probe_every_s: float = option("probe_every", "2s", partial(values.seconds, low=MIN_PROBE_S, high=HOUR_S))

@@ -1,7 +1,7 @@
 """Keep the credentials in [zookeeper] from servers whose addresses others choose.
 
-Whoever may create a Service in Kubernetes, a record in DNS or a file in an included directory can name a server of their
-own, and would receive the password. So such clusters only inherit credentials if TLS verifies the servers with a
+Whoever may create a Service in Kubernetes, a record in DNS or a file in an included directory can name a server of
+their own, and would receive the password. So such clusters only inherit credentials if TLS verifies the servers with a
 certificate authority that the configuration names, and in Kubernetes only in configured namespaces.
 """
 

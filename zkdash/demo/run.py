@@ -186,9 +186,7 @@ class Demo:
         """Start servers, sample data, the webhook receiver and zkdash, and print the URL."""
         self._start_servers()
 
-        _print_line(
-            "loading sample data: Kafka, Solr, services, a lock that clients wait for, 20,000 documents, a made-up history"
-        )
+        _print_line("loading sample data: Kafka, Solr, services, a contended lock, 20,000 documents, a made-up history")
         self._create_znodes()
         self._back_up_after_deletion()
         self._start_clients()

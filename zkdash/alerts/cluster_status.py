@@ -34,7 +34,7 @@ class ClusterStatuses:
         try:
             return self._describe(incident.cluster, alerts)
         except Exception:
-            L.exception("An alert is sent without its cluster's status.")
+            L.exception("Sending a notification without the cluster's status.")
             return None
 
     def _ends_with(self, alert: Incident, reported: Incident) -> bool:

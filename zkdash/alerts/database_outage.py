@@ -124,7 +124,7 @@ class DatabaseOutageReporter:
         """Drop those that haven't arrived, and resolve the incident that each has opened at a pager."""
         unsent_ids = [notice.id for notice in notices if notice.state is DeliveryState.PENDING]
         if unsent_ids:
-            for row in await self._store.write(delivery_rows.drop_by_ids, unsent_ids, "the database works again"):
+            for row in await self._store.write(delivery_rows.drop_by_ids, unsent_ids, "the database recovered"):
                 self._on_delivery_dropped(from_row(Delivery, row))
 
         routes = (*self._get_settings().routes, *self._get_retired_routes())
@@ -166,7 +166,7 @@ class DatabaseOutageReporter:
         settings = self._get_settings()
         incident = pair.incident
         if incident.is_open:
-            reason = "zkdash reported it without its database, and reports it separately if it continues"
+            reason = "zkdash reported it while its database was unavailable, and will alert again if it continues"
             incident = incident.close_as_unwatched(now, reason)
 
         context = MessageContext(
@@ -188,8 +188,8 @@ def _takes_new_alerts(route: AlertConfig, now: int) -> bool:
 def _build_notice(route: AlertConfig, unwritable_since: int, now: int, public_url: str) -> Delivery:
     text = (
         f"zkdash hasn't been able to write to its database for {format_duration(now - unwritable_since)}.\n"
-        "It's still watching and sending alerts, and keeps events in memory until the database works again.\n"
-        "Check the database and its free disk space. Don't restart zkdash before then: it would lose these events."
+        "Monitoring and notifications continue. Events are kept in memory until the database recovers.\n"
+        "Check the database and its free disk space. Don't restart zkdash until then, or these events will be lost."
     )
     payload = build_announcement(
         route.name, now, title="Warning: zkdash can't record events", text=text, public_url=public_url, path="/"
@@ -213,7 +213,7 @@ def _build_end_of_notice(notice: Delivery, now: int) -> Delivery:
         last_seen_at=now,
         resolved_at=now,
         resolved_event_id=0,
-        resolved_why="the database works again",
+        resolved_why="the database recovered",
     )
     context = MessageContext(threads={incident.id: notice.id})
     message = json.loads(build_message(DeliveryKind.RESOLVED, [incident], notice.route, now, context))

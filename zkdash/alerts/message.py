@@ -120,8 +120,8 @@ def build_test_message(route: str, by: str, now: int, public_url: str) -> str:
     data: dict[str, Any] = {
         "kind": DeliveryKind.TEST.value,
         "route": route,
-        "title": f"Test of the route {route}",
-        "text": f"Nothing is wrong. This was sent from zkdash by {by}, to check that alerts arrive here.",
+        "title": f"Test notification from zkdash ({route})",
+        "text": f"This is a test, sent by {by}. No action is needed.",
         "doubt": None,
         "url": _build_url(public_url, "/alerts"),
         "incidents": [],
@@ -152,11 +152,11 @@ def reword_overtaken_resolution(payload: str, recurred_ids: Set[int]) -> str:
         incident["cluster_status"] = None  # the newer alert has a newer one
         if incident["id"] in recurred_ids:
             incident["recurred"] = True
-            incident["headline"] = f"an earlier problem in {incident['cluster']} ended, but has come back"
+            incident["headline"] = f"an earlier problem in {incident['cluster']} ended, but has recurred"
             clusters.add(incident["cluster"])
 
-    data["title"] = f"Problem is back: the newer alert about {listed(sorted(clusters))} still applies"
-    data["text"] = f"This message was delayed, and is about an earlier incident.\n{data['text']}"
+    data["title"] = f"Recurred: the newer alert for {listed(sorted(clusters))} still applies"
+    data["text"] = f"This notification was delayed and refers to an earlier alert.\n{data['text']}"
     data.pop("state", None)
     data.pop("cluster_status", None)
     return json.dumps({**message, "type": _TYPE_BY_KIND[DeliveryKind.RESOLVED]})

@@ -70,13 +70,13 @@ def find_mute(route: AlertConfig, incident: Incident, context: PlanningContext) 
     now = context.now
     hold = context.hold
     if hold is not None and abs(now - hold.since) < MAX_HOLD_MS:  # the clock may have been set back
-        return Mute(HELD, f"held back: {hold.reason}", until=hold.since + MAX_HOLD_MS)
+        return Mute(HELD, f"on hold: {hold.reason}", until=hold.since + MAX_HOLD_MS)
 
     affected_clusters = context.cluster_lookup.affected_clusters(incident)
     if incident.rule not in CLUSTER_IS_GONE and context.lost_clusters.issuperset(affected_clusters):
-        return Mute(INHIBITED, "the whole cluster is lost")
+        return Mute(INHIBITED, "the whole cluster is unreachable")
     if _should_wait_for_possible_loss(route, incident, context):
-        reason = "zkdash has no session, so the whole cluster may be lost"
+        reason = "zkdash has no session, so the whole cluster may be unreachable"
         return Mute(INHIBITED, reason, until=now + _LOSS_POLL_INTERVAL_MS)
 
     for silence in context.silences:

@@ -16,8 +16,8 @@ from zkdash.alerts.causes import IncidentGroup, get_cause_name
 from zkdash.alerts.deliveries import DeliveryKind
 from zkdash.alerts.incidents import (
     CLUSTER_IS_GONE,
+    CLUSTER_UNWATCHED_REASON,
     CONNECTED_REASON,
-    LOST,
     NOTIFIED_LATE_SUFFIX,
     SUSPENDED,
     ClusterLookup,
@@ -27,7 +27,7 @@ from zkdash.common.clock import format_duration, format_iso_time
 from zkdash.common.words import as_sentence, count
 from zkdash.timeline.events import Event
 from zkdash.timeline.wording import drop_timing, format_rule_statement
-from zkdash.zookeeper.states import Severity, explain
+from zkdash.zookeeper.states import Cause, Severity, explain
 
 _MAX_FULL_PARAGRAPHS = 20
 """Further paragraphs of a message only have their heading."""
@@ -39,7 +39,7 @@ _MAX_LABEL_CHARS_IN_OPENING = 110
 """Few enough that no receiver cuts off the end of a paragraph's first sentence."""
 _SIMULTANEOUS_WITHIN_MS = 60_000
 _ISO_TIME = re.compile(r"(?<![^\s(])(?P<date>\d{4}-\d\d-\d\d)T(?P<time>\d\d:\d\d:\d\d)\.\d{3}Z\b")
-UNWATCHED_PREFIX = "No longer watched"
+UNWATCHED_PREFIX = "No longer monitored"
 _PREFIX_BY_KIND = {
     DeliveryKind.RESOLVED: "Resolved",
     DeliveryKind.REPEAT: "Reminder",
@@ -89,7 +89,7 @@ class MessageWriter:
         if self.kind is DeliveryKind.RESOLVED:
             title = f"Resolved: {count(len(problems), 'problem')} in {self._format_affected_clusters(problems)}"
             recurred_count = sum(problem.has_recurred for problem in problems)
-            return f"{title}, but {recurred_count} came back" if recurred_count else title
+            return f"{title}, but {recurred_count} recurred" if recurred_count else title
 
         others = list(chain.from_iterable(other_groups))
         heading = self._write_heading(most_important)
@@ -128,7 +128,7 @@ class MessageWriter:
         if problem.incident.is_unwatched:
             return UNWATCHED_PREFIX
         if problem.has_recurred and not problem.incident.is_open:
-            return "Problem is back"
+            return "Recurred"
         return _PREFIX_BY_KIND.get(self.kind, problem.incident.severity.capitalize())
 
     def _write_headline(self, similar_problems: Sequence[Problem]) -> str:
@@ -142,15 +142,14 @@ class MessageWriter:
         if not other_clusters:
             return headline
         is_plain_loss = incident.rule in CLUSTER_IS_GONE and not problem.has_recurred and not incident.is_flapping
-        if not is_plain_loss or incident.is_unwatched:
+        is_denied = incident.is_open and incident.cause is Cause.AUTH_FAILED
+        if not is_plain_loss or is_denied or incident.is_unwatched:
             return f"{headline} (also in {self.cluster_lookup.join_labels(other_clusters, _MAX_CLUSTERS_IN_TITLE)})"
 
         cluster_names = ClusterLookup().join_labels(clusters, _MAX_CLUSTERS_IN_TITLE)
         if not incident.is_open:
             return f"{len(clusters)} clusters are connected again ({cluster_names})"
-        if incident.rule == LOST:
-            return f"{len(clusters)} clusters are lost ({cluster_names})"
-        return f"{len(clusters)} clusters can't be reached ({cluster_names})"
+        return f"{len(clusters)} clusters are unreachable ({cluster_names})"
 
     # The first sentences
 
@@ -164,7 +163,7 @@ class MessageWriter:
         is_simultaneous = _are_simultaneous(similar_problems)
 
         if first.is_unwatched:
-            return f"zkdash has closed its alert about {labels}. The problem may still exist."
+            return f"zkdash closed the alert for {labels}. The problem may still exist."
         if not first.is_open:
             period = self._describe_period(incidents) if is_simultaneous else "has ended"
             if first.has_impact:
@@ -174,17 +173,15 @@ class MessageWriter:
         start_time = format_iso_time(min(incident.began_at for incident in incidents))
         since_clause = f" since {start_time}" if is_simultaneous else ""
         if first.is_flapping:
-            return f"The problem in {labels} has come and gone{since_clause}."
+            return f"The problem in {labels} has been flapping{since_clause}."
         if first.rule in _CONNECTION_RULES:
             return f"zkdash has had no connection to {labels}{since_clause}."
         if first.has_impact:
-            return f"{labels} {'has' if len(clusters) == 1 else 'have'} had an outage{since_clause}."
+            return f"Outage in {labels}{since_clause}."
         if first.severity is Severity.INFO:
             at_clause = f" at {start_time}" if is_simultaneous else ""
-            return f"zkdash noticed this in {labels}{at_clause}."
-        if len(clusters) == 1:
-            return f"{labels} has had a problem{since_clause}."
-        return f"{labels} have had the same problem{since_clause}."
+            return f"Detected in {labels}{at_clause}."
+        return f"Firing in {labels}{since_clause}."
 
     def _count_clusters_in_opening(self, clusters: Sequence[str]) -> int:
         """Return how many clusters the opening of a paragraph has room for; at least one."""
@@ -211,7 +208,7 @@ class MessageWriter:
     def _explain_why_sent(self, similar_problems: Sequence[Problem]) -> str:
         """Say why people get this message, if they have heard of the problem before or aren't the first to."""
         if self.kind is DeliveryKind.FLAPPING:
-            return "You'll get the next message when it's stable."
+            return "Notifications are paused until it stabilizes."
         if self.kind not in (DeliveryKind.REPEAT, DeliveryKind.ESCALATION):
             return ""
         if any(problem.incident.is_acknowledged for problem in similar_problems):
@@ -221,8 +218,8 @@ class MessageWriter:
         age_s = max(self.now - newest_began_at, 0) // 1000
         age = format_duration(age_s * 1000)
         if self.kind is DeliveryKind.ESCALATION:
-            return f"It's still unacknowledged after {age}, so it's escalated to you."
-        return f"It's still unacknowledged after {age}."
+            return f"Escalated to you: still unacknowledged after {age}."
+        return f"Still unacknowledged after {age}."
 
     # The rest of a paragraph
 
@@ -233,13 +230,15 @@ class MessageWriter:
         unnamed_clusters = clusters[self._count_clusters_in_opening(clusters) :]
         if len(unnamed_clusters) > 1:  # a single one is named instead of "1 more"
             lines.append(
-                f"The others are {self.cluster_lookup.join_labels(unnamed_clusters, _MAX_CLUSTERS_PER_PARAGRAPH)}."
+                f"Also affected: {self.cluster_lookup.join_labels(unnamed_clusters, _MAX_CLUSTERS_PER_PARAGRAPH)}."
             )
 
         incidents = [problem.incident for problem in similar_problems]
         if incidents[0].is_open:
-            lines.append(self._find_common_text(incidents, wording.describe_known_impact))
-            lines.append(self._find_common_text(incidents, wording.format_advice_as_instruction))
+            if impact := self._find_common_text(incidents, wording.describe_known_impact):
+                lines.append(f"Impact: {impact}")
+            if next_step := self._find_common_text(incidents, wording.format_advice_as_instruction):
+                lines.append(f"Next step: {next_step}")
             lines += self._write_owner_and_runbook_lines(incidents)
 
         url = similar_problems[0].url if len(similar_problems) == 1 else self.alerts_url
@@ -285,12 +284,12 @@ class MessageWriter:
         else:
             sentences = [_explain_resolution(incident), _describe_related_incidents(problem)]
             if problem.has_recurred:
-                sentences.append("The problem has come back since.")
+                sentences.append("The problem has since recurred.")
         return [sentence for sentence in sentences if sentence]
 
     def _describe_observation(self, incident: Incident, *, is_one_of_several: bool) -> list[str]:
         if not incident.firing:
-            return [f"It isn't there at the moment. Last time: {wording.describe_observation(incident)}"]
+            return [wording.COMES_AND_GOES + wording.describe_observation(incident)]
 
         quorum_loss = wording.find_quorum_loss(incident, self.cluster_lookup)
         if quorum_loss is not None:
@@ -378,6 +377,7 @@ def _group_similar_problems(problems: Iterable[Problem]) -> list[list[Problem]]:
             incident.rule,
             get_cause_name(incident.rule, incident.subject),
             incident.severity,
+            incident.cause is Cause.AUTH_FAILED,
             incident.is_open,
             incident.is_flapping,
             problem.has_recurred,
@@ -406,7 +406,7 @@ def _describe_related_incidents(problem: Problem) -> str:
 
     clauses = [format_rule_statement(incident.rule, incident.subject, is_open=incident.is_open) for incident in related]
     unique_clauses = dict.fromkeys(clauses)
-    return f"Also, {'; '.join(unique_clauses)}."
+    return f"Related: {'; '.join(unique_clauses)}."
 
 
 def _explain_resolution(incident: Incident) -> str:
@@ -415,7 +415,9 @@ def _explain_resolution(incident: Incident) -> str:
     reason = drop_timing(incident.resolved_why.removesuffix(NOTIFIED_LATE_SUFFIX), incident.resolved_why_phrases)
 
     sentences = []
-    if reason and reason != CONNECTED_REASON:
+    if reason == CLUSTER_UNWATCHED_REASON:  # it's stored and compared, so it keeps its released wording
+        sentences.append("The cluster is no longer monitored")
+    elif reason and reason != CONNECTED_REASON:
         sentences.append(as_sentence(reason))
     if is_notified_late:
         sentences.append(NOTIFIED_LATE_SUFFIX)

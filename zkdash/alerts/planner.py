@@ -283,7 +283,7 @@ def _decide_next_step(
     if notification.state not in OPEN_STATES:
         return _Candidate(notification, incident)
     if incident.is_unwatched and notification.state is NotificationState.WAITING:
-        return previous.skip("it's no longer watched")
+        return previous.skip("it's no longer monitored")
 
     candidate = _Candidate(_reset_future_times(notification, context.now), incident, previous.outage_thread)
     mute = find_mute(route, incident, context)
@@ -296,7 +296,7 @@ def _decide_next_step(
         if not incident.is_open and notification.muted:
             return candidate.skip(f"it resolved while {notification.why}")
         if _is_explained_by_sent_incident(candidate, notified, context.cluster_lookup):
-            reason = "a worse problem with the same cause is open"
+            reason = "a more severe alert with the same cause is firing"
             return _hold_back(candidate, Mute(INHIBITED, reason, until=context.now + _INHIBITION_CHECK_INTERVAL_MS))
         return _decide_first_message(candidate, route, context)
 
@@ -407,7 +407,7 @@ def _decide_follow_up(
 
     was_reported_as_flapping = notification.flapping_told_at is not None
     if incident.is_flapping and was_reported_as_flapping:
-        return candidate.postpone_until(NEVER, "it's flapping; the next message is sent when it's stable")
+        return candidate.postpone_until(NEVER, "it's flapping; notifications resume when it stabilizes")
     if incident.is_flapping:
         return replace(candidate, kind_to_send=DeliveryKind.FLAPPING)
     if was_reported_as_flapping:
@@ -484,10 +484,10 @@ def _wait_for_related(candidates: Sequence[_Candidate], now: int) -> list[_Candi
         if candidate.kind_to_send is None or due_at <= now:
             return candidate
         if candidate.kind_to_send is not DeliveryKind.RESOLVED:
-            return candidate.postpone_until(due_at, "waiting for related incidents")
+            return candidate.postpone_until(due_at, "waiting for related alerts")
         has_come_back = candidate.incident.key in open_keys
         if candidate.batch_key in open_groups and not has_come_back:
-            return candidate.postpone_until(due_at, "waiting for related incidents to resolve")
+            return candidate.postpone_until(due_at, "waiting for related alerts to resolve")
         return candidate
 
     return [wait_if_early(candidate) for candidate in candidates]
@@ -517,7 +517,7 @@ def _apply_rate_limit(
     delayed = []
     for candidate in candidates:
         if candidate.kind_to_send in kinds:
-            candidate = candidate.postpone_until(limit.next_message_at, "waiting a moment for related incidents")
+            candidate = candidate.postpone_until(limit.next_message_at, "waiting briefly for related alerts")
         delayed.append(candidate)
     return delayed, limit
 

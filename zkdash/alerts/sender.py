@@ -296,7 +296,7 @@ class Sender:
                 delivery, route, started_at, threads_to_reopen_or_spare, is_already_resolved=is_already_resolved
             )
         except Exception as error:
-            L.exception("Sending an alert failed.", struct_data={"route": route.name})
+            L.exception("Failed to send a notification.", struct_data={"route": route.name})
             result = SendResult(error=f"zkdash failed to send it: {type(error).__name__}")
         crashpoints.crash_if_enabled("after-send")
         if result.error and result.retry_after_s and route in self._routes:

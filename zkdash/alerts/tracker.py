@@ -461,7 +461,7 @@ class IncidentTracker:
         if condition.is_true or any(other.is_true for other in others):
             self._set_incident(replace(incident, last_seen_at=at))
         else:
-            reason = "it was flapping and has been stable since"
+            reason = "it has stopped flapping"
             self._resolve(incident, at=at, event_id=condition.event_id, reason=reason)
 
     # Clusters that are paths of one ensemble

@@ -8,7 +8,6 @@ from dataclasses import dataclass
 from zkdash.alerts.causes import IncidentGroup
 from zkdash.alerts.incidents import LOST, NO_ANSWER, ClusterLookup, Incident
 from zkdash.common.clock import format_iso_time
-from zkdash.common.words import capitalise
 from zkdash.ensemble.failures import QuorumLoss
 from zkdash.rules.catalog import incident_types
 from zkdash.rules.rule import Impact
@@ -16,16 +15,16 @@ from zkdash.timeline.events import Event
 from zkdash.timeline.wording import drop_timing, format_rule_statement
 from zkdash.zookeeper.states import CAUSE_WORDS, Cause, EventKind, explain
 
-COMES_AND_GOES = "It comes and goes, and isn't there at the moment. Last time: "
+COMES_AND_GOES = "Flapping, currently clear. Last occurrence: "
 """Precedes the reason of a flapping incident while its condition isn't true."""
 _MAX_AGE_OF_RELATED_CHANGE_MS = 600_000
 """How long before a problem a change may have happened to be worth mentioning."""
-_DEFAULT_ADVICE = "The cluster's page, with its servers and their metrics."
+_DEFAULT_ADVICE = "Check the servers and their metrics on the cluster's page."
 _DEFAULT_EFFECT_BY_IMPACT = {
     Impact.UNAVAILABLE: "Clients can't read or write.",
     Impact.NO_WRITES: "Clients can't write.",
-    Impact.DATA_LOST: "Data that clients have written is missing.",
-    Impact.APP_UNAVAILABLE: "At least a part of the application is unavailable.",
+    Impact.DATA_LOST: "Data written by clients is missing.",
+    Impact.APP_UNAVAILABLE: "The application is partly or fully unavailable.",
 }
 
 
@@ -50,7 +49,9 @@ def find_quorum_loss(incident: Incident, cluster_lookup: ClusterLookup) -> Quoru
 
 def describe_impact(incident: Incident, cluster_lookup: ClusterLookup) -> str:
     """Return what an incident means for clients or, if that isn't known, which clients it affects. Never empty."""
-    return describe_known_impact(incident, cluster_lookup) or f"Clients of {incident.subject or 'the cluster'}."
+    return (
+        describe_known_impact(incident, cluster_lookup) or f"May affect clients of {incident.subject or 'the cluster'}."
+    )
 
 
 def describe_known_impact(incident: Incident, cluster_lookup: ClusterLookup) -> str:
@@ -66,13 +67,16 @@ def describe_known_impact(incident: Incident, cluster_lookup: ClusterLookup) -> 
 
 
 def find_advice(incident: Incident, cluster_lookup: ClusterLookup) -> str:
-    """Return what to check first: "The server's log." Never empty."""
-    _observation, advice_in_reason = incident.split_reason()
-    return _find_advice_for_rule(incident, cluster_lookup) or capitalise(advice_in_reason) or _DEFAULT_ADVICE
+    """Return the next step: "Check the server log." Never empty."""
+    return format_advice_as_instruction(incident, cluster_lookup) or _DEFAULT_ADVICE
 
 
 def format_advice_as_instruction(incident: Incident, cluster_lookup: ClusterLookup) -> str:
-    """Return the advice as a sentence: "Check the server's log."; empty if there is none."""
+    """Return the advice as a sentence: "Check the server log."; empty if there is none."""
+    loss = find_quorum_loss(incident, cluster_lookup)
+    if loss is not None:
+        return loss.advice
+
     advice_for_rule = _find_advice_for_rule(incident, cluster_lookup)
     if advice_for_rule:
         return f"Check {_decapitalise(advice_for_rule)}"
@@ -82,13 +86,10 @@ def format_advice_as_instruction(incident: Incident, cluster_lookup: ClusterLook
 
 
 def _find_advice_for_rule(incident: Incident, cluster_lookup: ClusterLookup) -> str:
-    loss = find_quorum_loss(incident, cluster_lookup)
-    if loss is not None:
-        return loss.advice
     is_lost = incident.rule in (LOST, NO_ANSWER)
     if is_lost and cluster_lookup.has_single_server(incident.cluster):
         # The usual advice is about the quorum, which a single server doesn't have.
-        return "Whether the server runs, its log and free disk space, and whether the network reaches it from here."
+        return "the server log, and that ZooKeeper is running, has free disk space and is reachable from zkdash."
 
     incident_type = incident_types().get(incident.rule)
     return "" if incident_type is None else incident_type.advice
@@ -109,11 +110,13 @@ def format_headline(incident: Incident, cluster_lookup: ClusterLookup, *, has_re
 
     is_ongoing = incident.is_open or incident.is_flapping or has_recurred
     headline = format_rule_statement(incident.rule, incident.subject, is_open=is_ongoing, where=affected)
+    if is_ongoing and incident.cause is Cause.AUTH_FAILED:
+        headline = f"{affected} is denying access to zkdash"  # it responds, so it isn't unreachable
 
     if incident.is_flapping:
-        return f"{headline}, on and off"
+        return f"{headline} (intermittent)"
     if has_recurred and not incident.is_open:
-        return f"{headline} again, after a recovery"
+        return f"{headline} again after recovering"
     return headline
 
 
@@ -164,7 +167,7 @@ def describe_preceding_changes(group: IncidentGroup, history: Sequence[Event]) -
     if not changes:
         return ""
     changes.reverse()
-    return f"Shortly before: {format_events(changes)}."
+    return f"Preceded by: {format_events(changes)}."
 
 
 def _describe_event(event: Event) -> str:
@@ -172,7 +175,7 @@ def _describe_event(event: Event) -> str:
         case EventKind.STATE | EventKind.NOTICE:
             return CAUSE_WORDS[event.cause]
         case EventKind.RULE if event.is_unwatched:
-            return f"the rule {event.rule} is no longer checked"
+            return f"rule {event.rule} is no longer evaluated"
         case EventKind.RULE:
             return format_rule_statement(event.rule, event.subject, is_open=event.cause is Cause.FIRING)
         case EventKind.APPLICATION:

@@ -49,8 +49,8 @@ from zkdash.zookeeper.members import (
 if TYPE_CHECKING:
     from zkdash.zookeeper.container import ClusterContainer
 
-NO_CLIENT_PORT = "their client ports aren't known"
-NOT_REACHABLE = "not reachable from zkdash"
+NO_CLIENT_PORT = "client port unknown"
+NOT_REACHABLE = "no address is reachable"
 NO_IDENTITIES = Identities()
 GONE_AFTER_S = 10.0
 """A server that hasn't answered for this long may have been replaced."""
@@ -574,9 +574,7 @@ class _Matching:
             _assign_members(servers_on_host, members)
             surplus_count = len(members) - len(servers_on_host)
             if surplus_count > 0:
-                self._unprobed_members.append(
-                    (f"{surplus_count} more of the ensemble, on {members[0].host}", NO_CLIENT_PORT)
-                )
+                self._unprobed_members.append((f"{surplus_count} more on {members[0].host}", NO_CLIENT_PORT))
 
     def set_aside_former_members(self) -> None:
         former_endpoints = self._find_former_endpoints()
@@ -646,7 +644,7 @@ class _Matching:
         surplus_count = len(members) - len(unmatched_servers)
         if surplus_count > 0 and not any(candidate.is_load_balancer for candidate in unmatched_servers):
             hosts = ", ".join(dict.fromkeys(member.host for member in members))
-            self._unprobed_members.append((f"{surplus_count} more of the ensemble (among {hosts})", NOT_REACHABLE))
+            self._unprobed_members.append((f"{surplus_count} more (among {hosts})", NOT_REACHABLE))
 
     def _find_unusable_hosts(self) -> set[str]:
         """Return the listed hosts that only mean "this server", such as 0.0.0.0, and can't be used from here.
@@ -746,7 +744,7 @@ class _Matching:
             taken_endpoints = _collect_endpoints(self._list_candidates_without_outsiders())
             is_taken = any(to_endpoint(address) in taken_endpoints for address in addresses)
             if port is None or member.host in WILDCARD_HOSTS or is_taken:
-                self._unprobed_members.append((f"1 more of the ensemble, on {member.host}", NO_CLIENT_PORT))
+                self._unprobed_members.append((f"1 more on {member.host}", NO_CLIENT_PORT))
                 continue
 
             candidate = _Candidate(

@@ -13,7 +13,8 @@ from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict, shorten_ser
 MAX_NAMED_SERVERS = 3
 STATUS_COMMAND = """ssh -- {host} "systemctl status '*keeper*'\""""
 """Shows whether the service runs, and its last log lines, also for ClickHouse Keeper and other names of the unit."""
-NUMBER_WORDS = ("None", "One", "Two", "Three", "Four")
+NUMBER_WORDS = ("none", "one", "two", "three", "four")
+_NOT_SERVING = "is up but not serving requests"
 
 
 class _FailedGroup(NamedTuple):
@@ -26,17 +27,17 @@ class _FailedGroup(NamedTuple):
 
 def _list_failed_groups(verdict: Verdict) -> list[_FailedGroup]:
     groups = (
-        _FailedGroup(verdict.down, "refuses connections", "refuse connections"),
-        _FailedGroup(verdict.silent, "doesn't answer", "don't answer"),
-        _FailedGroup(verdict.closing, "closes connections", "close connections"),
-        _FailedGroup(verdict.looking, "isn't serving" if verdict.servers == 1 else "has no leader", "have no leader"),
-        _FailedGroup(verdict.out_of_quorum, "is out of the quorum", "are out of the quorum"),
+        _FailedGroup(verdict.down, "is refusing connections", "are refusing connections"),
+        _FailedGroup(verdict.silent, "isn't responding", "aren't responding"),
+        _FailedGroup(verdict.closing, "is closing connections", "are closing connections"),
+        _FailedGroup(verdict.looking, _NOT_SERVING if verdict.servers == 1 else "has no leader", "have no leader"),
+        _FailedGroup(verdict.out_of_quorum, "is out of quorum", "are out of quorum"),
     )
     return [group for group in groups if group.names]
 
 
 def describe_failed_servers(verdict: Verdict, short_names: Mapping[str, str]) -> Iterator[str]:
-    """Yield what is wrong with the servers of each kind: "zk1 and zk2 refuse connections"."""
+    """Yield what is wrong with the servers of each kind: "zk1 and zk2 are refusing connections"."""
     for group in _list_failed_groups(verdict):
         subject = listed(short_names.get(name, name) for name in group.names)
         predicate = group.singular_phrase if len(group.names) == 1 else group.plural_phrase
@@ -64,31 +65,25 @@ def explain_lost_quorum(status: EnsembleStatus) -> SentenceParts:
     verdict = status.verdict
     clauses = list(describe_failed_servers(verdict, shorten_server_names(status.servers)))
     if verdict.servers != 1:
-        return SentenceParts(
-            start=f"{_describe_answering_count(verdict)}: ", problem="; ".join(clauses) or "no server leads"
-        )
+        return SentenceParts(start=f"{_describe_answering_count(verdict)}. ", problem="; ".join(clauses) or "No leader")
 
     failed_groups = _list_failed_groups(verdict)
-    predicate = failed_groups[0].singular_phrase if failed_groups else "doesn't serve"
+    predicate = failed_groups[0].singular_phrase if failed_groups else "isn't serving requests"
     other_clauses = clauses[1:]  # about load balancers, which don't count as servers
-    return SentenceParts(start="Its only server ", problem="; ".join([predicate, *other_clauses]))
+    return SentenceParts(start="The server ", problem="; ".join([predicate, *other_clauses]))
 
 
 def _describe_answering_count(verdict: Verdict) -> str:
     answering_count = len(verdict.looking) + len(verdict.out_of_quorum)
-    if answering_count == 0:
-        text = f"None of {verdict.servers} servers answers"
-    elif answering_count == 1:
-        text = f"1 of {verdict.servers} servers answers"
-    else:
-        text = f"{answering_count} of {verdict.servers} servers answer"
-    return f"{text}, {verdict.quorum_size} are needed" if verdict.quorum_size else text
+    may_others_be_up = verdict.silent or verdict.closing or verdict.unknown
+    text = f"{answering_count} of {verdict.servers} {'responding' if may_others_be_up else 'up'}"
+    return f"{text}; quorum needs {verdict.quorum_size}" if verdict.quorum_size else text
 
 
 def describe_effect_on_clients(verdict: Verdict) -> str:
     """Return what clients can't do while an ensemble has no quorum."""
     if verdict.out_of_quorum:
-        return "Clients can't write, and read only from servers in read-only mode."
+        return "Clients can't write, and can only read from servers in read-only mode."
     return "Clients can't read or write."
 
 
@@ -121,17 +116,17 @@ def choose_first_step(status: EnsembleStatus, advice: str, fallback_address: tup
 
     command = f"echo srvr | nc {host} {port}"
     if verdict.down:
-        what = f"Whether the server runs on {server_names}."
+        what = f"Check that ZooKeeper is running on {server_names}."
         command = STATUS_COMMAND.format(host=host)
     elif verdict.silent:
-        what = f"The machine of {server_names}, and the network to it."
+        what = f"Check the host and network of {server_names}."
         command = f"echo srvr | nc -w 5 {host} {port}"
     elif verdict.closing:
-        what = f"The log of {server_names}, and its number of connections."
+        what = f"Check the log and connection count on {server_names}."
     elif verdict.servers == 1:
-        what = f"The log of {server_names}."
+        what = f"Check the log on {server_names}."
     else:
-        what = f"The log of {server_names}, and the network between the servers."
+        what = f"Check the log on {server_names}, and the network between the servers."
     return FirstStep(what, why=_describe_servers_needed_for_quorum(verdict, len(failed_servers)), command=command)
 
 
@@ -150,8 +145,8 @@ def _describe_servers_needed_for_quorum(verdict: Verdict, failed_count: int) -> 
     if not are_only_some_needed or missing_count >= len(NUMBER_WORDS):
         return ""
     if missing_count == 1:
-        return "One of them is enough for a quorum."
-    return f"{NUMBER_WORDS[missing_count]} of them are enough for a quorum."
+        return "Any one of them restores quorum."
+    return f"Any {NUMBER_WORDS[missing_count]} of them restore quorum."
 
 
 def count_answering_servers(verdict: Verdict) -> int:
@@ -173,7 +168,7 @@ def describe_quorum_loss(status: EnsembleStatus | None) -> QuorumLoss | None:
     if status is None or status.verdict.health is not Health.NO_QUORUM or not are_all_members_known(status.verdict):
         return None
     unused_address = ("", 0)  # it's only for the step's command, which isn't shown
-    step = choose_first_step(status, advice="The logs of the servers.", fallback_address=unused_address)
+    step = choose_first_step(status, advice="Check the server logs.", fallback_address=unused_address)
     advice = f"{step.what} {step.why}".rstrip()
     return QuorumLoss(
         explanation="".join(explain_lost_quorum(status)),

@@ -419,15 +419,15 @@ def find_evidence_of_other_data(
     If nothing in their lists of members differs (`member_lists_agree`), it takes more evidence.
     """
     if samples[server].role is ServerRole.STANDALONE:
-        return "it runs standalone"
+        return "it's running standalone"
     if samples[member].role is ServerRole.STANDALONE:
-        return f"it is in an ensemble, and {member} runs standalone"
+        return f"it's in an ensemble, but {member} is standalone"
 
     # With the same list of members, one of them may only be slow to replicate.
     is_behind = _lags_too_far_behind(server, member, samples, earlier_samples, may_be_slow=member_lists_agree)
     is_ahead = _lags_too_far_behind(member, server, samples, earlier_samples, may_be_slow=member_lists_agree)
     if is_behind or is_ahead:
-        return f"its transactions ({samples[server].zxid:#x}) aren't those of {member} ({samples[member].zxid:#x})"
+        return f"its zxid ({samples[server].zxid:#x}) doesn't match that of {member} ({samples[member].zxid:#x})"
     return ""
 
 

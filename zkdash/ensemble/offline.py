@@ -51,7 +51,7 @@ def find_own_problem(
     """
     was_loop_delayed_recently = loop_delay_s > MAX_LOOP_DELAY_S and since_loop_delay_s < LOOP_DELAY_AFTEREFFECT_S
     if was_loop_delayed_recently:
-        reason = f"zkdash is overloaded, or was stopped: it was late by {loop_delay_s:.0f} s"
+        reason = f"zkdash is overloaded or was paused: it stalled for {loop_delay_s:.0f} s"
         return OwnProblem(reason, is_pause=True, unnoticed_s=loop_delay_s + since_loop_delay_s)
     reason = find_connectivity_problem(clusters)
     return OwnProblem(reason) if reason else None
@@ -68,7 +68,7 @@ def find_connectivity_problem(clusters: Collection[Reachability]) -> str:
 
     answer_times = [cluster.answered_at for cluster in clusters if cluster.answered_at is not None]
     if not answer_times:
-        return f"zkdash is offline: none of {len(clusters)} clusters has answered since it was started"
+        return f"zkdash is offline: none of {len(clusters)} clusters has responded since startup"
 
     # Clusters that had stopped answering earlier don't count.
     last_answer_at = max(answer_times)
@@ -76,6 +76,6 @@ def find_connectivity_problem(clusters: Collection[Reachability]) -> str:
     if simultaneous_count < MIN_CLUSTERS:
         return ""
     return (
-        f"zkdash is offline: all {len(clusters)} clusters are silent, "
-        f"{simultaneous_count} of them since the same moment"
+        f"zkdash is offline: all {len(clusters)} clusters are unresponsive, "
+        f"{simultaneous_count} of them since the same time"
     )

@@ -77,7 +77,7 @@ MAX_PARSED_ON_LOOP_METRICS = 5000
 PARALLEL_BALANCER_REQUESTS = 5
 """How many requests to send to a load balancer at once: more than the number of servers behind most of them."""
 FAILURES_WITHOUT_ANSWER = {*NO_ANSWER_FAILURES, FailureReason.NEVER_REACHED}
-TIMEOUT_REASON = "no complete answer in time"
+TIMEOUT_REASON = "timed out"
 """The reason of a server that may only be slow."""
 SITE_PREFIX_BITS = 16, 48
 """The prefix length that the IP addresses of one site share: IPv4, IPv6."""
@@ -104,7 +104,7 @@ class Probe:
         self._cluster = cluster
         self._client = client
         self._refused_commands = RefusedCommands()
-        self._first_attempt_failure = CommandError(FailureReason.SILENT, "not asked yet")
+        self._first_attempt_failure = CommandError(FailureReason.SILENT, "not probed yet")
         """Why the first attempt of the last cheap probe failed."""
         self.has_ever_accepted_connection = False
         """Whether its host has ever accepted a connection. Frozen and slow servers do that, too."""
@@ -291,7 +291,7 @@ class Probe:
                 if failure is None or transport is Transport.WORD:
                     failure = error
 
-        return self._record_failure(failure or CommandError(FailureReason.SILENT, "none of its commands can be used"))
+        return self._record_failure(failure or CommandError(FailureReason.SILENT, "no usable commands"))
 
     # The full probe
 
@@ -337,9 +337,7 @@ class Probe:
             async with asyncio.timeout(timeout_s):
                 stats = await self._fetch_stats(request, timeout_s)
         except TimeoutError:
-            self._refused_commands.add(
-                request, LateAnswer(FailureReason.NONSENSE, "mntr gave no complete answer in time")
-            )
+            self._refused_commands.add(request, LateAnswer(FailureReason.NONSENSE, "mntr timed out"))
             return None
         except CommandError as failure:
             self._refused_commands.add(request, failure)
@@ -417,7 +415,7 @@ class Probe:
                 await self._verify_admin_url()
                 answer = await self._client.ask_admin_server(self.target, command)
         except TimeoutError:
-            reason = f"its AdminServer at {self.target.admin} gave no complete answer in time"
+            reason = f"AdminServer at {self.target.admin} timed out"
             raise LateAnswer(FailureReason.NO_ADMIN_SERVER, reason) from None
         parse_answer = parse_server_stats if command is Command.SRVR else parse_monitor
         return _require_stats(await _parse_in_thread_if_large(parse_answer, answer))
@@ -431,7 +429,7 @@ class Probe:
             if self.target.tls is None:
                 raise make_foreign_admin_error(self.target, port)
             if not await self._does_admin_count_our_packets():  # AdminServer doesn't report the TLS port
-                reason = f"the AdminServer at {self.target.admin} is another server's (check [zookeeper] admin)"
+                reason = f"the AdminServer at {self.target.admin} belongs to another server (check [zookeeper] admin)"
                 raise CommandError(FailureReason.FOREIGN_ADMIN_SERVER, reason)
         self._is_admin_url_verified = True
 
@@ -597,7 +595,7 @@ def _get_packets_received(stats: ServerStats | None) -> float:
 
 def _require_stats(stats: ServerStats | None) -> ServerStats:
     if stats is None:
-        raise CommandError(FailureReason.NONSENSE, "its answer contains no usable information")
+        raise CommandError(FailureReason.NONSENSE, "its response contains no usable data")
     return stats
 
 

@@ -54,8 +54,8 @@ async def try_cluster(config: ClusterConfig) -> ConnectionTest:
             path_test = await _try_reading_path(config, container)
             status = await _probe_until_complete(container)
     except ClusterUnavailable as error:
-        reason = (error.reason or "no server answered").rstrip(".")
-        return ConnectionTest(config, problems=(f"No connection: {reason}.", _advise_on_connecting(config, error)))
+        reason = (error.reason or "no server responded").rstrip(".")
+        return ConnectionTest(config, problems=(f"Connection failed: {reason}.", _advise_on_connecting(config, error)))
 
     return ConnectionTest(
         config,
@@ -82,12 +82,12 @@ async def _try_reading_path(config: ClusterConfig, container: ClusterContainer) 
 
 def _advise_on_connecting(config: ClusterConfig, error: ClusterUnavailable) -> str:
     if error.diagnosis is Diagnosis.NOT_ZOOKEEPER:
-        return "This isn't ZooKeeper. Use the port for ZooKeeper's clients, usually 2181."
+        return "This isn't ZooKeeper. Use ZooKeeper's client port, usually 2181."
 
     host, port = config.servers[0]
     return (
         f"To check the network from this machine, run: nc -vz {host} {port}. "
-        f"If {server_name(host, port)} expects TLS or authentication, add the option tls, auth or sasl."
+        f"If {server_name(host, port)} expects TLS or authentication, set the tls, auth or sasl option."
     )
 
 
@@ -142,9 +142,9 @@ def _advise_on_refused_commands(status: EnsembleStatus) -> list[str]:
         return []
 
     instructions = [f"set {setting}" if setting == ADMIN_SERVER else setting for setting in settings]
-    advice = f"The servers refuse some commands. To see more, on each of them {', or '.join(instructions)}."
+    advice = f"Some commands are disabled. For full monitoring, on each server {', or '.join(instructions)}."
     if ADMIN_SERVER in settings:
-        advice += " If AdminServer is already on, set the option admin in zkdash's configuration to its address."
+        advice += " If AdminServer is already enabled, set zkdash's admin option to its address."
     return [advice]
 
 

@@ -20,6 +20,7 @@ from dataclasses import dataclass, field, replace
 from types import MappingProxyType
 from typing import TYPE_CHECKING
 
+from zkdash.common.words import count
 from zkdash.ensemble.facts import ServerConfig, find_config_drift, find_diverged_digests
 from zkdash.ensemble.groups import AllGroups, Group, Names, ServerGroups, group_servers
 from zkdash.ensemble.networks import guess_network
@@ -118,8 +119,8 @@ class Verdict(ServerGroups):
         return bool(self.balanced) and not is_any_member_seen_directly
 
 
-NOT_ASKED = Verdict(Health.UNKNOWN, "no server has been asked yet")
-NOT_PROBED = Verdict(Health.NOT_PROBED, "its servers are not probed (probe = no)")
+NOT_ASKED = Verdict(Health.UNKNOWN, "not probed yet")
+NOT_PROBED = Verdict(Health.NOT_PROBED, "probes are disabled (probe = no)")
 
 
 @dataclass(frozen=True, slots=True)
@@ -151,7 +152,7 @@ def account_for_stuck_writes(verdict: Verdict, writes: WriteStatus) -> Verdict:
     """Return the verdict, changed to NO_WRITES if writes are stuck, however healthy the servers look."""
     if writes.stuck_since is None or verdict.health is Health.NO_QUORUM:
         return verdict
-    return replace(verdict, health=Health.NO_WRITES, sentence=f"nothing can be written; {verdict.sentence}")
+    return replace(verdict, health=Health.NO_WRITES, sentence=f"writes stalled; {verdict.sentence}")
 
 
 def assess_ensemble(
@@ -344,14 +345,14 @@ def _assess_health(verdict: Verdict, votes: Votes) -> Health:
 def _describe_verdict(verdict: Verdict, groups: AllGroups, votes: Votes, evidence: Evidence) -> str:
     """Return the verdict as a sentence without a full stop."""
     if not evidence.servers:
-        return "no server is known"
+        return "no known servers"
     if not evidence.samples:
         return NOT_ASKED.sentence
 
     short_names = shorten_server_names(evidence.servers)
     own_servers = [server.name for server in evidence.servers if server.name not in verdict.foreign]
     if not own_servers:
-        return f"of another ensemble: {_format_names([short_names[name] for name in verdict.foreign])}"
+        return f"in another ensemble: {_format_names([short_names[name] for name in verdict.foreign])}"
 
     leader_remark = _choose_remark_on_leader(verdict, groups, votes)
     if verdict.servers == 1:
@@ -365,14 +366,14 @@ def _describe_verdict(verdict: Verdict, groups: AllGroups, votes: Votes, evidenc
 
     clauses += _describe_non_members(verdict, short_names)
     if verdict.diverged:
-        clauses.append("the data of its servers differs")
+        clauses.append("data differs between servers")
     return "; ".join(clauses)
 
 
 def _choose_remark_on_leader(verdict: Verdict, groups: AllGroups, votes: Votes) -> str:
     """Return the words that follow the leader's name, if any."""
     if verdict.leader is not None and verdict.leader not in groups.leaders:
-        return " (takes no clients)"  # with leaderServes=no, it doesn't report that it leads
+        return " (not accepting clients)"  # with leaderServes=no, it doesn't report that it leads
 
     # If zkdash itself sees too few servers for a quorum, the leader's own count explains why there is one.
     if votes.synced_count and votes.serving_count < (votes.quorum_size or votes.synced_count):
@@ -393,34 +394,34 @@ def _get_failure_reason_of_only_server(names: Sequence[str], samples: Mapping[st
 def _describe_only_server(verdict: Verdict, name: str, leader_remark: str, failure_reason: str) -> str:
     for servers_in_group, sentence in (
         (verdict.standalone, "standalone server, serving"),
-        (verdict.unsteady, "serving through a load balancer, but some connections get no answer"),
+        (verdict.unsteady, "serving through a load balancer, but some connections get no response"),
         (verdict.balanced, "serving through a load balancer"),
         (verdict.followers, "serving as a follower"),
         (verdict.observers, "serving as an observer"),
         (verdict.down, f"{name} is down"),
-        (verdict.silent, f"{name} doesn't answer"),
-        (verdict.closing, f"{name} closes connections without an answer"),
-        (verdict.looking, f"{name} isn't serving"),
-        (verdict.out_of_quorum, f"{name} has lost its quorum"),
+        (verdict.silent, f"{name} isn't responding"),
+        (verdict.closing, f"{name} is closing connections without responding"),
+        (verdict.looking, f"{name} is up but not serving requests"),
+        (verdict.out_of_quorum, f"{name} has lost quorum"),
     ):
         if servers_in_group:
             return sentence
 
     if verdict.unreachable:
         details = f" ({failure_reason})" if failure_reason else ""
-        return f"{name} can't be reached from zkdash{details}"
+        return f"{name} is unreachable from zkdash{details}"
     if verdict.leader is not None:
         return f"serving as the leader{leader_remark}"
     if verdict.quorum:
-        return f"serving, but {name} doesn't say how it is"
+        return f"serving, but {name} doesn't report its status"
     if failure_reason:
-        return f"{name} can't be asked: {failure_reason}"
-    return f"{name} doesn't say how it is"
+        return f"{name} can't be probed: {failure_reason}"
+    return f"{name} doesn't report its status"
 
 
 def _describe_ensemble(verdict: Verdict, short_names: Mapping[str, str], leader_remark: str) -> str:
     if len(verdict.standalone) > 1:
-        return f"{verdict.serving} standalone servers, which form no ensemble"
+        return f"{verdict.serving} standalone servers, not an ensemble"
     if verdict.standalone:
         return "standalone server, serving"
     if verdict.is_behind_balancer:
@@ -439,7 +440,7 @@ def _describe_serving_count(verdict: Verdict) -> str:
         if verdict.quorum is None:
             return ""
         if verdict.quorum:  # zkdash's session can read
-            return "serving, but no server says how it is"
+            return "serving, but no server reports its status"
 
     # The total isn't meaningful if some servers can't be probed.
     if verdict.voters is None or verdict.nameless or verdict.unreachable:
@@ -451,7 +452,7 @@ def _describe_leader(verdict: Verdict, short_names: Mapping[str, str], leader_re
     if verdict.leader is not None:
         return f"leader {short_names[verdict.leader]}{leader_remark}"
     if verdict.contested:
-        return "can't tell who leads"
+        return "leader unknown"
     if verdict.quorum and verdict.serving:
         return "leader not seen"
     return ""
@@ -459,17 +460,20 @@ def _describe_leader(verdict: Verdict, short_names: Mapping[str, str], leader_re
 
 def _describe_quorum(verdict: Verdict) -> str:
     if verdict.quorum is None:
-        return "can't tell whether there is a quorum"
+        return "quorum unknown"
     if not verdict.quorum:
         return f"no quorum ({verdict.quorum_size} needed)" if verdict.quorum_size else "no quorum"
+    return describe_fault_tolerance(verdict)
 
+
+def describe_fault_tolerance(verdict: Verdict) -> str:
+    """Return how many more servers can fail: "tolerates 1 failure"; empty if that's unknown."""
     if verdict.may_fail is None:
         return ""
     if verdict.may_fail == 0:
-        return "no more may fail"
-    if verdict.at_least:
-        return f"at least {verdict.may_fail} more may fail"
-    return f"{verdict.may_fail} more may fail"
+        return "no fault tolerance left"
+    failures = count(verdict.may_fail, "failure")
+    return f"tolerates at least {failures}" if verdict.at_least else f"tolerates {failures}"
 
 
 def _describe_servers_not_serving(verdict: Verdict, short_names: Mapping[str, str]) -> list[str]:
@@ -480,13 +484,13 @@ def _describe_servers_not_serving(verdict: Verdict, short_names: Mapping[str, st
             clauses.append(f"{heading}: {_format_names([short_names[name] for name in names], nameless_count)}")
 
     add_clause("down", verdict.down)
-    add_clause("no answer to some connections", verdict.unsteady)
-    add_clause("no answer", verdict.silent)
+    add_clause("some connections get no response", verdict.unsteady)
+    add_clause("not responding", verdict.silent)
     add_clause("closing connections", verdict.closing)
     add_clause("looking for a leader", verdict.looking)
-    add_clause("claiming to lead" if verdict.contested else "out of the quorum", verdict.out_of_quorum)
+    add_clause("claiming leadership" if verdict.contested else "out of quorum", verdict.out_of_quorum)
     nameless_count = 0 if verdict.balanced else verdict.nameless  # they may be behind the load balancer
-    add_clause("not reachable from zkdash", verdict.unreachable, nameless_count)
+    add_clause("unreachable from zkdash", verdict.unreachable, nameless_count)
     add_clause("status unknown", verdict.unknown)
     return clauses
 
@@ -497,7 +501,7 @@ def _describe_non_members(verdict: Verdict, short_names: Mapping[str, str]) -> l
 
     clauses = []
     if foreign:
-        clauses.append(f"of another ensemble: {_format_names(foreign)}")
+        clauses.append(f"in another ensemble: {_format_names(foreign)}")
     if harmless_outsiders:
         clauses.append(f"not a member: {_format_names(harmless_outsiders)}")
     return clauses

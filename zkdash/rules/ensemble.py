@@ -13,7 +13,7 @@ from zkdash.rules.probes import WINDOW_MS, Probes, for_each_server, for_whole_cl
 from zkdash.rules.rule import UNKNOWN, CauseGroup, Evaluation, Evaluations, Impact, Rule
 from zkdash.zookeeper.states import CheckStatus, Severity
 
-_SERVER_LOG = "the server's log"
+_SERVER_LOG = "the server log"
 _MIN_REPETITIONS = 3
 """How often the same thing must happen to a server. In a rolling restart, it happens once."""
 _MAX_TIME_TO_RECOGNISE_FOREIGN_MS = 2 * MINUTE_MS
@@ -39,20 +39,20 @@ def _check_quorum_at_risk(probes: Probes) -> Evaluation:
         return UNKNOWN
 
     if tolerated_failures == 0:
-        summary = "one more failure would lose the quorum"
+        summary = "one more failure would break quorum"
     else:
-        summary = f"{count(tolerated_failures, 'more server')} may fail without losing the quorum"
+        summary = f"the ensemble tolerates {count(tolerated_failures, 'failure')}"
     is_at_risk = voter_count >= 3 and tolerated_failures <= 0
-    return Evaluation(is_at_risk, summary=summary, advice="the servers that don't serve")
+    return Evaluation(is_at_risk, summary=summary, advice="the servers that aren't serving")
 
 
 def _check_several_leaders(probes: Probes) -> Evaluation:
     leaders = _find_claimed_leaders(probes.status)
     return _build_evaluation(
         len(leaders) > 1 if probes.status.samples else None,
-        summary_if_true=f"{len(leaders)} servers say that they lead: {', '.join(sorted(leaders))}",
-        summary_if_false="no more than one server says that it leads",
-        advice="the network between the servers: the ensemble may be split",
+        summary_if_true=f"{len(leaders)} servers claim to be the leader: {', '.join(sorted(leaders))}",
+        summary_if_false="at most one server claims to be the leader",
+        advice="the network between the servers: the ensemble may be partitioned",
     )
 
 
@@ -81,22 +81,22 @@ def _check_no_leader(probes: Probes) -> Evaluation:
 
     if verdict.quorum:
         if verdict.leader and verdict.servers != 1:
-            summary = f"{verdict.leader} leads again"
+            summary = f"{verdict.leader} is the leader"
         elif has_several_servers:
-            summary = "there is a quorum again"
+            summary = "quorum is restored"
         else:
-            summary = "the server serves again"
+            summary = "the server is back up"
         return Evaluation(False, Severity.CRITICAL, summary=summary)
 
     if verdict.quorum is None and not verdict.losing:
         return UNKNOWN
 
     if has_several_servers:
-        summary = "no server leads"
-        advice = "the logs of the servers, and the network between them"
+        summary = "no leader"
+        advice = "the server logs and the network between the servers"
     else:
-        summary = "the server doesn't serve"
-        advice = f"its process, and {_SERVER_LOG}"
+        summary = "the server isn't serving requests"
+        advice = f"the ZooKeeper process and {_SERVER_LOG}"
     # A leader without followers keeps serving for up to a tick. If it serves for longer, it has a quorum.
     is_confirmed = verdict.quorum is False
     return Evaluation(True, Severity.CRITICAL, summary=summary, advice=advice, is_confirmed=is_confirmed)
@@ -106,9 +106,9 @@ def _check_sync_timeout(probes: Probes) -> Evaluation:
     writer = "the server" if probes.status.verdict.servers == 1 else "the leader"
     return _check_write_probe(
         probes.status.writes.sync,
-        summary_if_stuck="no server answers a sync, so nothing can be written",
-        summary_if_answered=f"{writer} answers syncs again",
-        advice=f"{writer}: its log, a thread dump, and its disk",
+        summary_if_stuck="no server is responding to sync requests, so writes are stalled",
+        summary_if_answered=f"{writer} is responding to sync requests again",
+        advice=f"{writer}'s log and disk, and take a thread dump",
     )
 
 
@@ -118,9 +118,9 @@ def _check_commit_timeout(probes: Probes) -> Evaluation:
         return UNKNOWN  # sessions can't be opened then either, which is one incident and not two
     return _check_write_probe(
         writes.commits,
-        summary_if_stuck="no session can be opened and closed, so nothing is committed",
+        summary_if_stuck="sessions can't be opened or closed, so transactions aren't being committed",
         summary_if_answered="sessions can be opened and closed again",
-        advice="the disks of dataLogDir on all servers, and their logs",
+        advice="the dataLogDir disk and the log on every server",
     )
 
 
@@ -128,7 +128,7 @@ def _check_write_probe(
     check: CheckStatus, *, summary_if_stuck: str, summary_if_answered: str, advice: str
 ) -> Evaluation:
     if check.is_switched_off:
-        return Evaluation.unwatched("It's no longer checked")
+        return Evaluation.unwatched("The check is disabled")
     is_stuck = None if check.answered is None else not check.answered
     summary = summary_if_stuck if is_stuck else summary_if_answered
     return Evaluation(is_stuck, Severity.CRITICAL, summary, advice=advice, since=check.unanswered_since)
@@ -147,7 +147,7 @@ def _check_followers_behind(probes: Probes) -> Evaluation:
     followers_text = count(round(synced_followers), "follower")
     return Evaluation(
         synced_followers < needed_followers,
-        summary=f"{verdict.leader} has {followers_text} in sync, and needs {needed_followers} for a quorum",
+        summary=f"{verdict.leader} has {followers_text} in sync; quorum needs {needed_followers}",
         advice="the followers' disks and the network to them",
     )
 
@@ -156,12 +156,12 @@ def _check_election(probes: Probes) -> Evaluation:
     electing_servers = dict.fromkeys(counter.server for counter in probes.elections if counter.growth > 0)
     if electing_servers:
         summary = f"{', '.join(electing_servers)} took part in an election in the last 5 minutes"
-        return Evaluation(True, Severity.INFO, summary=summary, advice="which server stopped leading, and why")
+        return Evaluation(True, Severity.INFO, summary=summary, advice="which server lost leadership, and why")
 
     is_fully_observed = probes.elections and all(
         counter.observed_ms >= WINDOW_MS - MINUTE_MS for counter in probes.elections
     )
-    return Evaluation(False if is_fully_observed else None, summary="the last election was some minutes ago")
+    return Evaluation(False if is_fully_observed else None, summary="no recent election")
 
 
 def _check_unstable(probes: Probes) -> Evaluation:
@@ -174,16 +174,16 @@ def _check_unstable(probes: Probes) -> Evaluation:
         if occurrences >= _MIN_REPETITIONS:
             description_by_server.setdefault(interruption.server, _describe_interruption(interruption, occurrences))
     if description_by_server:
-        advice = "the logs of these servers for OutOfMemoryError, their liveness probes, and their disks and network"
+        advice = "these servers' logs for OutOfMemoryError, then their liveness probes, disks and network"
         if len(description_by_server) == 1:
-            advice = f"{_SERVER_LOG} for OutOfMemoryError, its liveness probe, and its disk and network"
+            advice = f"{_SERVER_LOG} for OutOfMemoryError, then the liveness probe, disk and network"
         return Evaluation(True, summary=f"{listed(description_by_server.values())} within 15 minutes", advice=advice)
 
     if interruption_counts or probes.watched_ms < INTERRUPTION_WINDOW_MS:
         return UNKNOWN  # an open incident stays open until a whole window has passed without interruptions
     if probes.status.verdict.servers == 1:
-        return Evaluation(False, summary="zkdash has seen no restart for 15 minutes")
-    return Evaluation(False, summary="zkdash has seen no restart and no election for 15 minutes")
+        return Evaluation(False, summary="no restarts seen for 15 minutes")
+    return Evaluation(False, summary="no restarts or elections seen for 15 minutes")
 
 
 def _describe_interruption(interruption: Interruption, times: int) -> str:
@@ -194,7 +194,7 @@ def _describe_interruption(interruption: Interruption, times: int) -> str:
         case InterruptionKind.WENT_DOWN:
             return f"{interruption.server} has gone down at least {times} times"
         case InterruptionKind.STOPPED_LEADING:
-            return f"{interruption.server} has stopped leading at least {times} times"
+            return f"{interruption.server} has lost leadership at least {times} times"
 
 
 def _check_foreign_server(probes: Probes) -> Evaluation:
@@ -204,9 +204,9 @@ def _check_foreign_server(probes: Probes) -> Evaluation:
         if server.configured and server.other_ensemble:
             evidence[server.name] = server.other_ensemble
 
-    findings = [f"{server} serves another ensemble: {reason}" for server, reason in evidence.items()]
+    findings = [f"{server} belongs to another ensemble: {reason}" for server, reason in evidence.items()]
     if len(verdict.standalone) > 1:
-        findings.append(f"{listed(verdict.standalone)} run standalone, each with its own data")
+        findings.append(f"{listed(verdict.standalone)} are running standalone, each with its own data")
     if findings:
         return Evaluation(
             True,
@@ -216,17 +216,17 @@ def _check_foreign_server(probes: Probes) -> Evaluation:
 
     if not probes.has_verdict or probes.watched_ms < _MAX_TIME_TO_RECOGNISE_FOREIGN_MS:
         return UNKNOWN
-    return Evaluation(False, summary="no configured server is known to serve another ensemble")
+    return Evaluation(False, summary="no configured server is known to belong to another ensemble")
 
 
 def _check_diverged(probes: Probes) -> Evaluation:
     diverged = probes.status.verdict.diverged
-    sides = " against ".join(", ".join(servers) for servers in diverged.values())
+    sides = " vs. ".join(", ".join(servers) for servers in diverged.values())
     return _build_evaluation(
         bool(diverged) if probes.has_verdict else None,
-        summary_if_true=f"the servers have different data at the same transaction: {sides}",
+        summary_if_true=f"the servers have different data at the same zxid: {sides}",
         summary_if_false="the servers have the same data again",
-        advice="the logs of these servers before anything is restarted",
+        advice="these servers' logs before restarting anything",
     )
 
 
@@ -243,7 +243,7 @@ def _check_drift(probes: Probes) -> Evaluation:
         bool(differences) if probes.has_verdict else None,
         summary_if_true=f"the servers have different {' and '.join(differences)}",
         summary_if_false="the servers have the same version and settings again",
-        advice="the versions and settings of the servers",
+        advice="each server's version and settings",
         severity=Severity.INFO,
     )
 
@@ -276,13 +276,13 @@ def _check_server_down(status: EnsembleStatus, server: str, *, is_voter: bool) -
     if server in verdict.closing or server in verdict.down or server in verdict.silent:
         problem = _describe_missing_answer(server, sample)
     elif is_up_without_serving:
-        problem = f"{server} doesn't serve, although there is a quorum"
+        problem = f"{server} isn't serving requests, although the ensemble has quorum"
 
     no_other_may_fail = is_voter and verdict.may_fail is not None and verdict.may_fail <= 0
     return _build_evaluation(
         bool(problem),
         summary_if_true=problem,
-        summary_if_false=f"{server} serves again",
+        summary_if_false=f"{server} is back up",
         advice=_advise_on_down_server(closes_connections=server in verdict.closing),
         severity=Severity.CRITICAL if no_other_may_fail else Severity.WARNING,
     )
@@ -290,22 +290,22 @@ def _check_server_down(status: EnsembleStatus, server: str, *, is_voter: bool) -
 
 def _describe_missing_answer(server: str, sample: Sample) -> str:
     if sample.refusal:
-        return f"{server} doesn't answer: {sample.refusal.reason}"
-    return f"{server} doesn't answer"
+        return f"{server} isn't responding: {sample.refusal.reason}"
+    return f"{server} isn't responding"
 
 
 def _advise_on_down_server(*, closes_connections: bool) -> str:
     if closes_connections:
-        return "whether its process runs behind the relay or load balancer, and its connections (maxClientCnxns)"
-    return f"the machine of the server: its process, free disk space and network; {_SERVER_LOG}"
+        return "that ZooKeeper is running behind the proxy or load balancer, and its connection limit (maxClientCnxns)"
+    return f"the ZooKeeper process, free disk space, the network and {_SERVER_LOG}"
 
 
 def _check_restarted(probes: Probes, server: str, _settings: RuleConfig) -> Evaluation:
     restarted_at = probes.status.restarts.get(server)
     return _build_evaluation(
         restarted_at is not None and probes.now - restarted_at < WINDOW_MS,
-        summary_if_true=f"{server} has restarted in the last 5 minutes",
-        summary_if_false=f"{server} last restarted some minutes ago",
+        summary_if_true=f"{server} restarted in the last 5 minutes",
+        summary_if_false=f"{server} hasn't restarted recently",
         advice=_SERVER_LOG,
         severity=Severity.INFO,
     )
@@ -338,56 +338,56 @@ RULES: tuple[Rule[Probes], ...] = (
         firing="isn't serving",
         resolved="is serving again",
         impact=Impact.UNAVAILABLE,
-        affected="Clients can't write until it's serving again.",
+        affected="Clients can't write until the cluster is serving again.",
         cause=CauseGroup.OUTAGE,
         rank_in_cause=40,
     ),
     Rule(
         name="several-leaders",
-        description="Several servers say that they lead.",
+        description="More than one server claims to be the leader.",
         severity="critical",
         default="for 10s",
         condition=for_whole_cluster(_check_several_leaders),
-        firing="has several leaders",
+        firing="has multiple leaders",
         resolved="has one leader again",
-        affected="Clients may read outdated data.",
+        affected="Clients may read stale data.",
         cause=CauseGroup.OUTAGE,
         rank_in_cause=70,
     ),
     Rule(
         name="sync-timeout",
-        description="No server answers a `sync`: the leader [processes no requests](probes.md#whether-writes-work).",
+        description="No server responds to a `sync`: the leader [isn't processing requests](probes.md#whether-writes-work).",
         severity="critical",
         default="on",
         condition=for_whole_cluster(_check_sync_timeout),
-        firing="accepts no writes: no server answers a sync",
-        resolved="processes requests again",
+        firing="has stalled writes: no response to sync",
+        resolved="is processing requests again",
         impact=Impact.NO_WRITES,
-        affected="Clients' writes hang.",
+        affected="Client writes hang.",
         cause=CauseGroup.OUTAGE,
         rank_in_cause=60,
     ),
     Rule(
         name="commit-timeout",
-        description="No session can be opened and closed: the disks of a quorum hang.",
+        description="Sessions can't be opened or closed: disk writes are stalled on a quorum of servers.",
         severity="critical",
         default="for 20s",
         condition=for_whole_cluster(_check_commit_timeout),
-        firing="accepts no writes: nothing is committed",
-        resolved="commits transactions again",
+        firing="has stalled writes: no commits",
+        resolved="is committing transactions again",
         impact=Impact.NO_WRITES,
-        affected="Clients' writes hang, and new clients get no session.",
+        affected="Client writes hang, and new clients can't open a session.",
         cause=CauseGroup.OUTAGE,
         rank_in_cause=50,
     ),
     Rule(
         name="quorum-at-risk",
-        description="One more failure would lose the quorum, for longer than a restart takes.",
+        description="The ensemble has had no fault tolerance left for longer than a restart takes.",
         severity="warning",
         default="for 30s",
         condition=for_whole_cluster(_check_quorum_at_risk),
-        firing="loses its quorum if one more server fails",
-        resolved="can lose another server again",
+        firing="has no fault tolerance left",
+        resolved="is fault tolerant again",
         affected="If one more server fails, clients can't write.",
         cause=CauseGroup.OUTAGE,
         rank_in_cause=110,
@@ -395,15 +395,15 @@ RULES: tuple[Rule[Probes], ...] = (
     Rule(
         name="server-down",
         description=(
-            "A server doesn't answer, or doesn't serve although there is a quorum. An observer's failure is "
+            "A server isn't responding, or isn't serving although the ensemble has quorum. An observer's failure is "
             "always a warning, because it doesn't vote."
         ),
-        severity="warning, or critical if no other server may fail",
+        severity="warning, or critical if no fault tolerance is left",
         default="for 1m",
         condition=_check_servers_down,
         firing="{subject} is down",
-        resolved="{subject} is back",
-        affected="Clients that have no other server can't read or write.",
+        resolved="{subject} is back up",
+        affected="Clients configured with only this server can't read or write.",
         cause=CauseGroup.OUTAGE,
         rank_in_cause=120,
     ),
@@ -420,24 +420,24 @@ RULES: tuple[Rule[Probes], ...] = (
     ),
     Rule(
         name="zxid-lag",
-        description="A server is so many transactions behind the leader.",
+        description="The number of transactions by which a server lags behind the leader.",
         severity="info",
         default="1000 for 1m",
         unit=Unit.NUMBER,
         condition=for_each_server(_check_lag),
-        firing="{subject} is behind its leader",
+        firing="{subject} is lagging behind the leader",
         resolved="{subject} is in sync again",
         cause=CauseGroup.OUTAGE,
         rank_in_cause=150,
     ),
     Rule(
         name="election",
-        description="A leader was elected in the last 5 minutes, or a server looked for one.",
+        description="A leader was elected in the last 5 minutes, or a server was looking for one.",
         severity="info",
         default="on",
         condition=for_whole_cluster(_check_election),
         firing="has elected a leader",
-        resolved="has had no election lately",
+        resolved="has had no recent election",
         is_momentary=True,
         cause=CauseGroup.OUTAGE,
         rank_in_cause=160,
@@ -449,7 +449,7 @@ RULES: tuple[Rule[Probes], ...] = (
         default="on",
         condition=for_each_server(_check_restarted),
         firing="{subject} restarted",
-        resolved="{subject} has kept running since its restart",
+        resolved="{subject} has stayed up since its restart",
         is_momentary=True,
         cause=CauseGroup.OUTAGE,
         rank_in_cause=170,
@@ -457,7 +457,7 @@ RULES: tuple[Rule[Probes], ...] = (
     Rule(
         name="unstable",
         description=(
-            "The same server has restarted, or has stopped leading, three times in 15 minutes. It resolves after 15 "
+            "The same server has restarted or lost leadership three times in 15 minutes. Resolves after 15 "
             "minutes without a restart or an election."
         ),
         severity="warning",
@@ -465,27 +465,27 @@ RULES: tuple[Rule[Probes], ...] = (
         condition=for_whole_cluster(_check_unstable),
         firing="has an unstable server",
         resolved="has been stable for 15 minutes",
-        affected="Each time, clients lose their connections and have to reconnect.",
+        affected="Clients are disconnected each time and have to reconnect.",
     ),
     Rule(
         name="foreign-server",
-        description="A configured server serves another ensemble, or runs standalone beside the others.",
+        description="A configured server belongs to another ensemble, or runs standalone alongside the others.",
         severity="warning",
         default="for 30s",
         condition=for_whole_cluster(_check_foreign_server),
-        firing="has a configured server that serves another ensemble",
-        resolved="has no configured server that is known to serve another ensemble any more",
-        affected="Clients with the same addresses get the data of either ensemble by chance.",
+        firing="lists a server from another ensemble",
+        resolved="no longer lists a server known to be from another ensemble",
+        affected="Clients that use these addresses may get either ensemble's data.",
     ),
     Rule(
         name="diverged",
-        description="Two servers' data differs at the same transaction.",
+        description="Two servers have different data at the same zxid.",
         severity="critical",
         default="on",
         condition=for_whole_cluster(_check_diverged),
-        firing="has servers whose data differs",
-        resolved="has no servers whose data differs any more",
-        affected="What clients read depends on their server.",
+        firing="has inconsistent data across servers",
+        resolved="has consistent data again",
+        affected="Clients may read different data depending on their server.",
         cause=CauseGroup.DATA,
         rank_in_cause=10,
     ),
@@ -495,7 +495,7 @@ RULES: tuple[Rule[Probes], ...] = (
         severity="info",
         default="for 1m",
         condition=for_whole_cluster(_check_drift),
-        firing="has servers that differ in version or settings",
-        resolved="has servers with the same version and settings again",
+        firing="has mismatched server versions or settings",
+        resolved="has matching server versions and settings again",
     ),
 )

@@ -131,12 +131,12 @@ def _explain_if_obsolete(
 ) -> str:
     """Return the reason why a rule no longer applies, or "" if it does."""
     if not is_on:
-        return "The rule is off."
+        return "The rule is disabled."
 
     _rule, subject = key
     is_about_removed_server = subject and servers and subject not in servers
     if is_about_removed_server and key not in evaluations:
-        return "The server is not part of the ensemble any more."
+        return "The server is no longer part of the ensemble."
     return ""
 
 
@@ -221,7 +221,7 @@ def _explain_firing(evaluation: Evaluation, since: int, delay_s: float) -> tuple
 
     texts: list[Text] = [evaluation.summary, limit, Phrase(f", since {format_iso_time(since)}", is_timing=True), "."]
     if evaluation.cause:
-        texts += [" The cause: ", evaluation.cause, "."]
+        texts += [" Cause: ", evaluation.cause, "."]
     if evaluation.advice:
-        texts.append(Phrase(f" Look at {evaluation.advice}.", is_advice=True))
+        texts.append(Phrase(f" Check {evaluation.advice}.", is_advice=True))
     return to_phrases(*texts)

@@ -139,7 +139,9 @@ def format_amount(value: float, unit: str, *, plural: str = "") -> str:
     if unit == "bytes":
         return format_size(value)
     number = f"{value:,.4g}" if abs(value) < 1e4 else f"{value:,.0f}"
-    if unit in ("", "ms", "%"):
+    if unit == "%":
+        return f"{number}%"
+    if unit in ("", "ms"):
         return f"{number} {unit}".rstrip()
 
     plural = plural or f"{unit}s"

@@ -177,7 +177,7 @@ class ServerRules(Service):
         """End the rules that no round of probes will evaluate any more."""
         reporting_cluster = self._find_reporting_cluster(cluster)
         if reporting_cluster != cluster:
-            reason = f"It is now reported for {reporting_cluster}, which is the same ensemble"
+            reason = f"Now reported for {reporting_cluster}, which is the same ensemble"
             self.tracker.end_unwatched(cluster, lambda _key: reason)
         elif self._is_probing_off(cluster):
             self._evaluate_if_needed(cluster, samples=())

@@ -4,70 +4,67 @@ from __future__ import annotations
 
 from zkdash.rules.rule import CauseGroup, Impact, IncidentType
 
+_OUTAGE_ADVICE = "that ZooKeeper is running, has quorum and free disk space, and is reachable from zkdash."
+
 RULES = (
     IncidentType(
         name="lost",
-        description="There is no session: it timed out, expired, or its credentials were rejected.",
+        title="unreachable",
+        description="zkdash's session is LOST: it timed out or expired, or its credentials were rejected.",
         severity="critical",
-        firing="is lost",
+        firing="is unreachable",
         resolved="is connected again",
         impact=Impact.UNAVAILABLE,
-        affected=(
-            "Clients that can't connect either lose their sessions, and with them their ephemeral znodes and locks."
-        ),
-        advice=(
-            "Whether the servers run, whether they have a quorum and free disk space, and whether the network "
-            "reaches them from here."
-        ),
+        affected=("Any client that can't connect will lose its session, including its ephemeral znodes and locks."),
+        advice=_OUTAGE_ADVICE,
         cause=CauseGroup.OUTAGE,
         rank_in_cause=10,
     ),
     IncidentType(
         name="no-answer",
-        description="No server has accepted a connection for 60 s, though the session timeout has not passed yet.",
+        title="no response",
+        description="No server has accepted a connection for 60 s, but the session hasn't timed out yet.",
         severity="critical",
-        firing="hasn't accepted a session for 60 s",
+        firing="has been unreachable for 60 s",
         resolved="is connected again",
         impact=Impact.UNAVAILABLE,
-        affected="If other clients can't connect either, their sessions end when their session timeouts have passed.",
-        advice=(
-            "Whether the servers run, whether they have a quorum and free disk space, and whether the network "
-            "reaches them from here."
-        ),
+        affected="Any client that can't connect will lose its session after its session timeout.",
+        advice=_OUTAGE_ADVICE,
         cause=CauseGroup.OUTAGE,
         rank_in_cause=20,
     ),
     IncidentType(
         name="never-connected",
-        description="No server has accepted a session since zkdash started watching.",
+        description="No server has accepted a session since monitoring started.",
         severity="critical",
         firing="can't be reached",
         resolved="is connected",
         impact=Impact.UNAVAILABLE,
-        affected=("Other clients may be fine: zkdash hasn't had a connection since it was started, so it can't tell."),
-        advice="Whether the servers run, and whether their addresses and zkdash's access to them are right.",
+        affected="Unknown: zkdash hasn't connected since it started. Other clients may be unaffected.",
+        advice="that ZooKeeper is running, and that the addresses and credentials are correct.",
         cause=CauseGroup.OUTAGE,
         rank_in_cause=30,
     ),
     IncidentType(
         name="suspended",
-        description="There has been no connection for longer than `[alerts] suspended_for` (5 s).",
+        title="disconnected",
+        description="zkdash has been disconnected for longer than `[alerts] suspended_for` (5 s).",
         severity="warning",
-        firing="is suspended",
-        resolved="is no longer suspended",
-        affected="Clients of the same server may lose their sessions if this lasts.",
-        advice="The server that zkdash was connected to, and the network to it.",
+        firing="is disconnected",
+        resolved="is no longer disconnected",
+        affected="Clients of the same server may lose their sessions if this continues.",
+        advice="the server that zkdash was connected to, and the network path to it.",
         cause=CauseGroup.OUTAGE,
         rank_in_cause=90,
     ),
     IncidentType(
         name="session-replaced",
-        description="A server opened a new session without saying that the previous one had ended.",
+        description="A server issued a new session without reporting that the previous one had expired.",
         severity="warning",
         firing="replaced the session without notice",
-        resolved="is connected in a new session",
-        affected="The ephemeral znodes and watches of the old session are gone.",
-        advice="Whether the servers were restarted or lost their sessions.",
+        resolved="is connected with a new session",
+        affected="The old session's ephemeral znodes and watches are gone.",
+        advice="whether the servers restarted or lost their sessions.",
         cause=CauseGroup.OUTAGE,
         rank_in_cause=80,
     ),

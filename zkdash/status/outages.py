@@ -12,8 +12,8 @@ from zkdash.store.outages import OutageKind
 from zkdash.timeline.wording import is_momentary
 
 _TITLE_BY_IMPACT = {
-    Impact.NO_WRITES: "No writes",
-    Impact.DATA_LOST: "Data lost",
+    Impact.NO_WRITES: "Writes stalled",
+    Impact.DATA_LOST: "Data loss",
     Impact.APP_UNAVAILABLE: "Application unavailable",
     Impact.NONE: "Disconnect",
 }

@@ -255,7 +255,7 @@ class OutageRecorder(Service):
         except StoreUnavailable:
             raise
         except Exception:  # it would stay due, and keep all others from being reviewed
-            L.exception("zkdash can't find the cause of an outage.", struct_data={"outage": row["id"]})
+            L.exception("Failed to determine the cause of an outage.", struct_data={"outage": row["id"]})
             return outage_from_row(row)
 
 

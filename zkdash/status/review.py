@@ -77,7 +77,7 @@ def _has_trouble_outside(session: Evidence, outage: Outage, now: int) -> bool:
 
 async def _explain(sources: Sources, outage: Outage, evidence: Evidence) -> Story:
     if await _was_lost_in_too_few_zones(sources, outage):
-        sentence = "This zone of zkdash lost the cluster, but other zones stayed connected."
+        sentence = "The cluster was unreachable from this zone, but other zones stayed connected."
         return Story(FaultLocation.ZKDASH, sentence, why=(), servers=())
     story = explain_outage(evidence)
     if evidence.was_blind is None and story.whose is FaultLocation.UNREACHABLE:

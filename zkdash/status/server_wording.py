@@ -6,9 +6,8 @@ from typing import NamedTuple
 
 from zkdash.common.words import capitalise, count, listed
 from zkdash.ensemble.failures import are_all_members_known, describe_failed_servers, explain_lost_quorum
-from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict, shorten_server_names
+from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict, describe_fault_tolerance, shorten_server_names
 
-NUMBER_WORDS = ("no", "one", "two", "three", "four")
 SERVING_HEALTHS = (Health.HEALTHY, Health.DEGRADED, Health.AT_RISK)
 
 
@@ -41,38 +40,31 @@ def explain_servers(ensemble: EnsembleStatus) -> Reason:
     if not are_all_members_known(verdict):
         return Reason(f"{format_verdict_sentence(ensemble)}.")
 
-    headline = f"{verdict.serving} of {verdict.servers} servers serve"
+    headline = f"{verdict.serving} of {verdict.servers} serving"
+    headline_with_tolerance = ", ".join(filter(None, [headline, describe_fault_tolerance(verdict)]))
     failed_servers = "; ".join(describe_failed_servers(verdict, shorten_server_names(ensemble.servers)))
     match verdict.health:
         case Health.NO_WRITES:
-            details = f": {count(verdict.serving, 'server')} of {verdict.servers} serve reads only."
-            return Reason(start="", point="Nothing can be written", end=details)
+            details = f": {headline} reads only."
+            return Reason(start="", point="Writes are stalled", end=details)
         case Health.NO_QUORUM:
             return Reason(*explain_lost_quorum(ensemble))
         case Health.AT_RISK:
             details = f": {failed_servers}." if failed_servers else "."
-            return Reason(f"{headline}, ", "it can't lose another one", details)
+            return Reason(f"{headline}, ", "no fault tolerance left", details)
         case Health.DEGRADED if failed_servers:
-            return Reason(f"{headline}{_describe_failure_tolerance(verdict)}: ", failed_servers, ".")
+            return Reason(f"{headline_with_tolerance}: ", failed_servers, ".")
         case Health.HEALTHY if verdict.servers == 1:
-            return Reason("Its only server serves.")
+            return Reason(_describe_single_serving_server(verdict))
         case Health.HEALTHY if verdict.serving >= verdict.servers:
-            return Reason(f"{headline}{_describe_failure_tolerance(verdict)}.")
+            return Reason(f"{headline_with_tolerance}.")
     return Reason(f"{format_verdict_sentence(ensemble)}.")
 
 
-def _describe_failure_tolerance(verdict: Verdict) -> str:
-    if verdict.may_fail is None:
-        return ""
-    if verdict.may_fail == 0:
-        return ", and it can't lose another one"
-    return f", and it can lose {_format_tolerated_failures(verdict)}"
-
-
-def _format_tolerated_failures(verdict: Verdict) -> str:
-    failure_count = verdict.may_fail or 0
-    text = NUMBER_WORDS[failure_count] if failure_count < len(NUMBER_WORDS) else f"{failure_count}"
-    return f"at least {text}" if verdict.at_least else text
+def _describe_single_serving_server(verdict: Verdict) -> str:
+    if verdict.standalone and verdict.health is Health.HEALTHY:
+        return "Healthy, standalone."
+    return "The server is serving requests."
 
 
 def describe_answering_servers(ensemble: EnsembleStatus) -> str:
@@ -80,65 +72,58 @@ def describe_answering_servers(ensemble: EnsembleStatus) -> str:
     verdict = ensemble.verdict
     answering_count = len(verdict.looking) + len(verdict.out_of_quorum)
     if len(ensemble.servers) == 1:
-        subject = "Its only server" if verdict.voters == 1 else "The only configured server"
-        return f"{subject} answers, but isn't serving." if answering_count else f"{subject} doesn't answer."
+        subject = "The server" if verdict.voters == 1 else "The only configured server"
+        return f"{subject} is up but not serving requests." if answering_count else f"{subject} isn't responding."
 
     if answering_count == 0:
-        return "No server answers."
+        return "No server is responding."
     if answering_count == 1:
-        return "1 server answers, but isn't serving."
-    return f"{count(answering_count, 'server')} answer, but none is serving."
+        return "1 server is up but not serving requests."
+    return f"{count(answering_count, 'server')} are up but not serving requests."
 
 
 def describe_missing_quorum(verdict: Verdict) -> str:
     if verdict.servers <= 1:
         if verdict.down:
-            return "Its only server is down."
-        return "Its only server does not answer." if verdict.silent else "Its only server is not serving."
+            return "The server is down."
+        return "The server isn't responding." if verdict.silent else "The server is up but not serving requests."
 
     failed_count = len(verdict.down) + len(verdict.silent)
     if failed_count == 0:
-        return "No quorum: the servers have no leader."
+        return "No quorum: no leader has been elected."
 
     if verdict.down and verdict.silent:
-        failure = "are down or don't answer"
+        failure = "are down or not responding"
     elif verdict.down:
         failure = "is down" if failed_count == 1 else "are down"
     else:
-        failure = "doesn't answer" if failed_count == 1 else "don't answer"
+        failure = "isn't responding" if failed_count == 1 else "aren't responding"
     return f"No quorum: {failed_count} of {verdict.servers} servers {failure}."
 
 
 def describe_connected_cluster(verdict: Verdict) -> Description:
     if verdict.health not in SERVING_HEALTHS or not verdict.serving:
-        return Description("Connected.", "zkdash can read. Nothing is known about the single servers.")
+        return Description("Connected.", "zkdash can read. The status of individual servers is unknown.")
 
     effect_on_clients = " ".join(["Clients can read and write.", *_list_wrong_addresses(verdict)])
     if verdict.is_behind_balancer:
         if verdict.unsteady:
-            return Description("Some connections through the load balancer get no answer.", effect_on_clients)
+            return Description("Some connections through the load balancer get no response.", effect_on_clients)
         return Description("The servers behind the load balancer are serving.", effect_on_clients)
     if verdict.servers <= 1:
-        return Description("Its only server is serving.", effect_on_clients)
+        return Description(_describe_single_serving_server(verdict), effect_on_clients)
 
-    are_all_serving = verdict.serving == verdict.servers
     if verdict.unreachable or verdict.nameless or verdict.unknown:
         headline = _describe_partly_known_servers(verdict)
-    elif are_all_serving:
+    elif verdict.serving == verdict.servers:
         headline = f"All {verdict.servers} servers are serving."
     else:
         headline = f"{verdict.serving} of {verdict.servers} servers are serving."
 
+    if tolerance := describe_fault_tolerance(verdict):
+        headline += f" {capitalise(tolerance)}."
     if verdict.may_fail == 0:
-        headline += " It can't lose another one."
-        effect_on_clients += " One more failure stops the cluster."
-    elif verdict.may_fail is not None:
-        tolerated_failures = _format_tolerated_failures(verdict)
-        headline += (
-            f" The cluster can lose {tolerated_failures}."
-            if are_all_serving
-            else f" The cluster can lose {tolerated_failures} more."
-        )
+        effect_on_clients += " One more failure will take the cluster down."
     return Description(headline, effect_on_clients)
 
 
@@ -159,11 +144,11 @@ def _describe_partly_known_servers(verdict: Verdict) -> str:
     unknown_count = len(verdict.unknown)
     failed_count = verdict.servers - verdict.serving - unreachable_count - unknown_count
 
-    parts = [count(verdict.serving, "server answers and serves", "servers answer and serve")]
+    parts = [count(verdict.serving, "server is serving", "servers are serving")]
     if failed_count > 0:
-        parts.append("1 doesn't serve" if failed_count == 1 else f"{failed_count} don't serve")
+        parts.append(f"{failed_count} not serving")
     if unreachable_count:
-        parts.append(f"{unreachable_count} can't be asked from here")
+        parts.append(f"{unreachable_count} unreachable from zkdash")
     if unknown_count:
-        parts.append(f"the status of {unknown_count} is unknown")
+        parts.append(f"{unknown_count} with unknown status")
     return f"{'; '.join(parts)}."

@@ -56,14 +56,14 @@ class FaultLocation(enum.StrEnum):
 
 
 _TITLES = {
-    FaultLocation.LINK: "The connection between zkdash and the cluster",
-    FaultLocation.SERVER: "The server that the session was with",
-    FaultLocation.ENSEMBLE: "The ensemble: no quorum",
-    FaultLocation.ELECTION: "The ensemble: no leader",
-    FaultLocation.UNREACHABLE: "The network, or all servers at once",
+    FaultLocation.LINK: "Connection between zkdash and the cluster",
+    FaultLocation.SERVER: "Failure of the connected server",
+    FaultLocation.ENSEMBLE: "No quorum",
+    FaultLocation.ELECTION: "No leader",
+    FaultLocation.UNREACHABLE: "Network, or all servers at once",
     FaultLocation.ZKDASH: "zkdash's own network",
     FaultLocation.CREDENTIALS: "zkdash's credentials",
-    FaultLocation.UNKNOWN: "Not known",
+    FaultLocation.UNKNOWN: "Unknown",
 }
 
 
@@ -89,7 +89,7 @@ class Story:
     def title(self) -> str:
         """Where the fault was, as a heading."""
         if self.whose is FaultLocation.ENSEMBLE and len(self.servers) == 1:
-            return "Its only server"
+            return "Server failure"
         return _TITLES[self.whose]
 
 
@@ -137,7 +137,7 @@ def _locate_fault(evidence: Evidence, servers: Sequence[ServerDuringOutage]) -> 
 
     if not any(server.was_reached for server in servers):
         reason = _describe_missing_probes(is_ongoing=evidence.is_ongoing, was_probed=bool(servers))
-        sentence = f"Nothing is known about the servers, because {reason}."
+        sentence = f"The servers' status is unknown because {reason}."
         return Fault(FaultLocation.UNKNOWN, sentence, _quote_session_errors(evidence))
 
     snapshots = _take_snapshots(evidence, servers)
@@ -147,7 +147,7 @@ def _locate_fault(evidence: Evidence, servers: Sequence[ServerDuringOutage]) -> 
     first = servers[0]
     is_standalone = len(servers) == 1 and MEMBER_STATES.isdisjoint(first.during)
     if is_standalone and first.has_failed:
-        return Fault(FaultLocation.ENSEMBLE, f"Its only server, {first.server}, {_describe_failure(first)}.")
+        return Fault(FaultLocation.ENSEMBLE, f"{first.server} {_describe_failure(first)}.")
 
     elections = _find_elections(evidence, servers, until=evidence.until + FAILURE_DETECTION_MS)
     ensemble_fault = _find_ensemble_fault(evidence, servers, snapshots, elections)
@@ -162,8 +162,8 @@ def _describe_missing_probes(*, is_ongoing: bool, was_probed: bool) -> str:
     if is_ongoing:
         return "zkdash isn't probing them"
     if was_probed:
-        return "zkdash couldn't reach them at that time"
-    return "zkdash wasn't probing them at that time"
+        return "zkdash couldn't reach them at the time"
+    return "zkdash wasn't probing them at the time"
 
 
 def _take_snapshots(evidence: Evidence, servers: Sequence[ServerDuringOutage]) -> list[StatesByServer]:
@@ -203,26 +203,26 @@ def _blame_network(evidence: Evidence, servers: Sequence[ServerDuringOutage]) ->
 
     if evidence.was_blind is None and evidence.affects_all_ensembles and not evidence.was_alert_delivered:
         sentence = (
-            f"{subject} stopped answering, and so did other clusters at the same time: the problem was on "
+            f"{subject} stopped responding, and so did other clusters at the same time: the problem was on "
             "zkdash's side."
         )
         if evidence.has_hidden_clusters:
             return Fault(FaultLocation.ZKDASH, sentence, [comparison])
-        watched = count(len(evidence.other_clusters), "other cluster is watched", "other clusters are watched")
+        watched = count(len(evidence.other_clusters), "other cluster is monitored", "other clusters are monitored")
         return Fault(FaultLocation.ZKDASH, sentence, [f"{comparison} {watched}."])
 
     hosts = "its host" if reached_count == 1 else "all hosts"
-    sentence = f"{subject} stopped answering. From here, a network problem and a failure of {hosts} look the same."
+    sentence = f"{subject} stopped responding. zkdash can't tell a network problem from a failure of {hosts}."
     return Fault(FaultLocation.UNREACHABLE, sentence, [comparison])
 
 
 def _compare_with_other_clusters(evidence: Evidence) -> str:
     if evidence.has_hidden_clusters:
-        return "zkdash has also compared it with clusters that you can't see."
+        return "zkdash also compared it with clusters that you don't have access to."
     if len(evidence.also_affected) == 1:
-        return f"Within seconds, {evidence.also_affected[0]} lost its connection too."
+        return f"Within seconds, {evidence.also_affected[0]} disconnected too."
     if evidence.also_affected:
-        return f"Within seconds, {listed(evidence.also_affected)} lost their connections too."
+        return f"Within seconds, {listed(evidence.also_affected)} disconnected too."
     if len(evidence.other_clusters) == 1:
         return "1 other cluster wasn't affected."
     if evidence.other_clusters:
@@ -258,7 +258,7 @@ def _find_ensemble_fault(
     elif elections.signs:
         sentence = "The ensemble elected a leader"
     else:
-        sentence = "The ensemble had no leader for a while"
+        sentence = "The ensemble was temporarily without a leader"
 
     failed_leader = _find_failed_leader(servers, elections)
     if failed_leader is None:
@@ -297,18 +297,18 @@ def _describe_missing_quorum(absent: Sequence[ServerDuringOutage], voters: Seque
     if all(voter.current is ServerState.DOWN for voter in absent):
         failure = "is down" if len(absent) == 1 else "are down"
     else:
-        failure = "doesn't answer" if len(absent) == 1 else "don't answer"
+        failure = "isn't responding" if len(absent) == 1 else "aren't responding"
     needed = _quorum_size(voters)
-    return f"The ensemble has no quorum: {len(absent)} of {len(voters)} servers {failure}, and {needed} are needed."
+    return f"No quorum: {len(absent)} of {len(voters)} servers {failure}; quorum needs {needed}."
 
 
 def _describe_lost_quorum(absent: Sequence[ServerDuringOutage], voters: Sequence[ServerDuringOutage]) -> str:
     if all(ServerState.DOWN in voter.during for voter in absent):
         failure = "was down" if len(absent) == 1 else "were down"
     else:
-        failure = "didn't answer"
+        failure = "didn't respond"
     needed = _quorum_size(voters)
-    return f"The ensemble lost its quorum: {len(absent)} of {len(voters)} servers {failure}, and {needed} are needed."
+    return f"Quorum lost: {len(absent)} of {len(voters)} servers {failure}; quorum needs {needed}."
 
 
 def _find_elections(evidence: Evidence, servers: Sequence[ServerDuringOutage], until: int) -> Elections:
@@ -346,10 +346,10 @@ def _find_elections(evidence: Evidence, servers: Sequence[ServerDuringOutage], u
 
 def _describe_election(change: ServerStateChange, *, takes_lead: bool) -> str:
     if not takes_lead:
-        return f"A leader began epoch {change.epoch}."
+        return f"Leader elected (epoch {change.epoch})."
     if change.epoch:
-        return f"{change.server} became the leader, epoch {change.epoch}."
-    return f"{change.server} became the leader."
+        return f"{change.server} elected leader (epoch {change.epoch})."
+    return f"{change.server} elected leader."
 
 
 def _find_failed_leader(servers: Sequence[ServerDuringOutage], elections: Elections) -> ServerDuringOutage | None:
@@ -380,8 +380,8 @@ def _locate_fault_of_session(
     if session_server is not None and session_server.has_failed:
         healthy = [server.server for server in servers if server.was_reached and not server.has_failed]
         if healthy:
-            reasons.append(f"{', '.join(healthy)} answered all probes.")
-        sentence = f"{session_server.server}, which the session was connected to, {_describe_failure(session_server)}."
+            reasons.append(f"{', '.join(healthy)} responded to every probe.")
+        sentence = f"{session_server.server}, which zkdash was connected to, {_describe_failure(session_server)}."
         return Fault(FaultLocation.SERVER, sentence, reasons)
 
     # If the session's server isn't among the probed ones, it may be any of them under another address.
@@ -392,8 +392,8 @@ def _locate_fault_of_session(
     without_uptime = [suspect.server for suspect in suspects if suspect.server not in evidence.servers_with_uptime]
     if without_uptime:
         reasons.append(
-            f"{listed(without_uptime)} answered all probes, but may have restarted between two of them: zkdash has no "
-            "uptime from that time."
+            f"{listed(without_uptime)} responded to every probe, but may have restarted between two probes: "
+            "no uptime was recorded."
         )
         return _admit_unknown_fault(evidence, session_server, reasons)
     return _blame_connection(evidence, servers, reasons)
@@ -440,15 +440,14 @@ def _blame_connection(evidence: Evidence, servers: Sequence[ServerDuringOutage],
     else:
         subject = "every server that zkdash can reach"
     sentence = (
-        f"The connection to {evidence.server or 'the cluster'} broke, although {subject} answered all probes and "
-        "didn't restart. There was no election."
+        f"The connection to {evidence.server or 'the cluster'} dropped, although {subject} responded to every probe "
+        "and didn't restart. There was no election."
     )
 
     reasons = list(reasons)
     if any(event.cause is Cause.SESSION_EXPIRED for event in evidence.transitions):
         reasons.append(
-            "The session expired on the servers, because they received nothing from zkdash for the whole session "
-            "timeout."
+            "The session expired because the servers received no heartbeat from zkdash within the session timeout."
         )
     return Fault(FaultLocation.LINK, sentence, reasons + _quote_session_errors(evidence))
 
@@ -463,11 +462,11 @@ def _admit_unknown_fault(
 
     reasons = list(reasons)
     if session_server is not None and has_restarted_between_probes(evidence, session_server.server):
-        reasons.append(f"{session_server.server} restarted at about the same time, which may be the reason.")
+        reasons.append(f"{session_server.server} restarted at about the same time, which may be the cause.")
     elif _session_found_server_not_serving(evidence):
-        reasons.append("The session found servers that weren't serving, so there may have been an election.")
+        reasons.append("zkdash reached servers that weren't serving, so there may have been an election.")
     elif not reasons:
-        reasons.append("No probe found a problem, but a short failure between two probes isn't visible.")
+        reasons.append("No probe found a problem, but a brief failure between two probes would go unnoticed.")
     return Fault(FaultLocation.UNKNOWN, f"{sentence}.", reasons + _quote_session_errors(evidence))
 
 
@@ -476,7 +475,7 @@ def _admit_unknown_fault(
 
 def _quote_session_errors(evidence: Evidence) -> list[str]:
     errors = dict.fromkeys(event.reason.rstrip(".") for event in evidence.session_events if event.reason)
-    return [f"The session saw: {error}." for error in errors]
+    return [f"Connection error: {error}." for error in errors]
 
 
 def _list_failures(servers: Sequence[ServerDuringOutage]) -> list[str]:
@@ -484,20 +483,20 @@ def _list_failures(servers: Sequence[ServerDuringOutage]) -> list[str]:
 
 
 _PRESENT_FAILURES = {
-    ServerState.DOWN: "refuses connections: it isn't running, or a firewall rejects them",
-    ServerState.SILENT: "doesn't answer: it's frozen or unreachable",
-    ServerState.CLOSING: "closes connections without an answer: it's down behind a relay, or has too many of them",
-    ServerState.NOT_SERVING: "is running, but not serving",
-    ServerState.READ_ONLY: "is read-only: it has lost the quorum",
-    ServerState.ODD: "gives no usable answer",
+    ServerState.DOWN: "is refusing connections (not running, or blocked by a firewall)",
+    ServerState.SILENT: "isn't responding (frozen or unreachable)",
+    ServerState.CLOSING: "is closing connections (down behind a proxy, or at its connection limit)",
+    ServerState.NOT_SERVING: "is up but not serving requests",
+    ServerState.READ_ONLY: "is read-only (no quorum)",
+    ServerState.ODD: "is sending invalid responses",
 }
 _PAST_FAILURES = {
-    ServerState.DOWN: "refused connections: it wasn't running, or a firewall rejected them",
-    ServerState.SILENT: "didn't answer: it was frozen or unreachable",
-    ServerState.CLOSING: "closed connections without an answer: it was down behind a relay, or had too many of them",
-    ServerState.NOT_SERVING: "was running, but not serving",
-    ServerState.READ_ONLY: "was read-only: it had lost the quorum",
-    ServerState.ODD: "gave no usable answer",
+    ServerState.DOWN: "refused connections (not running, or blocked by a firewall)",
+    ServerState.SILENT: "didn't respond (frozen or unreachable)",
+    ServerState.CLOSING: "closed connections (down behind a proxy, or at its connection limit)",
+    ServerState.NOT_SERVING: "was up but not serving requests",
+    ServerState.READ_ONLY: "was read-only (no quorum)",
+    ServerState.ODD: "sent invalid responses",
 }
 """If a server was in several of these states, the first one describes it."""
 

@@ -18,41 +18,52 @@ from zkdash.status.server_wording import (
     explain_servers,
 )
 from zkdash.timeline.wording import format_rule_statement
-from zkdash.zookeeper.states import Cause, explain
+from zkdash.zookeeper.states import explain
 
 APPLICATION_PROBLEM = "An application has a problem."
 _WORD_BY_PROBLEM = {
-    Problem.NONE: "fine",
-    Problem.DISCONNECTED: "suspended",
-    Problem.UNREACHABLE: "lost",
+    Problem.NONE: "healthy",
+    Problem.NO_WRITES: "writes stalled",
     Problem.APPLICATION: "application problem",
 }
 """Other problems go by their own names."""
 _WORD_BY_IMPACT = {
     Impact.UNAVAILABLE: "unavailable",
-    Impact.NO_WRITES: "no writes",
-    Impact.DATA_LOST: "data lost",
+    Impact.NO_WRITES: "writes stalled",
+    Impact.DATA_LOST: "data loss",
     Impact.APP_UNAVAILABLE: "application problem",
 }
+_RELEASED_WORDS = {
+    "healthy": "fine",
+    "disconnected": "suspended",
+    "unreachable": "lost no answer",
+    "writes stalled": "no writes",
+    "data loss": "data lost",
+}
+"""What earlier versions called each problem. Saved filters and shared links may still contain these words."""
 _WORD_BY_LEVEL = {Level.WARNING: "degraded", Level.OK: "fine"}
-_NOT_MONITORED = Description("zkdash can't monitor it at the moment.", "Whether clients are affected isn't known.")
+_NOT_MONITORED = Description("zkdash can't monitor this cluster right now.", "The impact on clients is unknown.")
 
 
 def name_problem(condition: ClusterCondition) -> str:
-    """Return a word or two: "fine", "no quorum", "data lost"."""
+    """Return a word or two: "healthy", "no quorum", "data loss"."""
     verdict = condition.ensemble.verdict
     match condition.problem:
         case Problem.NO_QUORUM if verdict.servers == 1:
             return "down" if verdict.down else "not serving"
-        case Problem.UNREACHABLE if condition.session.cause is Cause.NO_ANSWER:
-            return "no answer"
         case Problem.ALERT:
             return _WORD_BY_IMPACT.get(condition.impact, f"{condition.level} alert")
     return _WORD_BY_PROBLEM.get(condition.problem, condition.problem.replace("-", " "))
 
 
+def list_search_words(condition: ClusterCondition) -> str:
+    """Return the words by which a filter finds a cluster's problem: its name, and its name in earlier versions."""
+    word = name_problem(condition)
+    return f"{word} {_RELEASED_WORDS.get(word, '')}".rstrip()
+
+
 def name_level(condition: ClusterCondition) -> str:
-    """Return the word under which a cluster is counted and filtered. Of the critical ones, the lost are set apart."""
+    """Return the value by which a cluster is counted and filtered, as in URLs. Pages show a label instead."""
     return "lost" if condition.is_lost else _WORD_BY_LEVEL.get(condition.level, condition.level.value)
 
 
@@ -60,13 +71,13 @@ def describe_condition(condition: ClusterCondition) -> Description:
     """Describe the most important problem, or else how the servers are."""
     zookeeper = describe_zookeeper(condition)
     if condition.problem is Problem.APPLICATION:
-        effect_on_clients = "ZooKeeper itself is fine." if condition.is_serving else zookeeper.effect_on_clients
+        effect_on_clients = "ZooKeeper itself is healthy." if condition.is_serving else zookeeper.effect_on_clients
         return Description(APPLICATION_PROBLEM, effect_on_clients)
     if not condition.rule:
         return zookeeper
 
     statement = as_sentence(format_rule_statement(condition.rule, subject="", is_open=True))
-    sentence = f"{statement}, on and off." if condition.problem is Problem.FLAPPING else f"{statement}."
+    sentence = f"{statement} (flapping)." if condition.problem is Problem.FLAPPING else f"{statement}."
     if condition.impact is Impact.NONE:
         return Description(sentence, zookeeper.effect_on_clients)
     return Description(sentence, incident_types()[condition.rule].affected)
@@ -81,9 +92,9 @@ def describe_zookeeper(condition: ClusterCondition) -> Description:
         case Problem.NO_QUORUM:
             return Description(describe_missing_quorum(verdict), describe_effect_on_clients(verdict))
         case Problem.NO_WRITES:
-            return Description("Nothing can be written.", "Clients can read, but get no answer when they write.")
+            return Description("Writes are stalled.", "Clients can read, but their writes hang.")
         case Problem.PATH_NOT_FOUND:
-            advice = "zkdash never creates the configured path: check the option path."
+            advice = "zkdash never creates the configured path. Check the path option."
             return Description(
                 f"{condition.session.missing_path} doesn't exist in this cluster.",
                 f"{describe_connected_cluster(verdict).sentence} {advice}",
@@ -101,21 +112,21 @@ def _describe_missing_session(condition: ClusterCondition) -> Description:
             effect_on_clients = ""
         case Problem.DISCONNECTED:
             server = condition.session.server
-            sentence = f"The connection to {server} broke." if server else "The connection broke."
-            effect_on_clients = "Clients keep their sessions if a server answers within their session timeout."
+            sentence = f"Disconnected from {server}." if server else "Disconnected."
+            effect_on_clients = "Clients keep their sessions if they reconnect within their session timeout."
         case Problem.ACCESS_DENIED:
-            sentence = "The servers deny access to zkdash."
-            effect_on_clients = "Other clients may be fine: only zkdash's credentials were rejected."
+            sentence = "The servers are denying access to zkdash."
+            effect_on_clients = "Other clients may be unaffected: only zkdash's credentials were rejected."
         case _:
             sentence = (
-                "zkdash has no session, although the servers serve."
+                "zkdash has no session, although the servers are serving."
                 if are_servers_serving
                 else describe_answering_servers(condition.ensemble)
             )
-            effect_on_clients = "From here, nobody can read or write. Whether clients elsewhere can isn't known."
+            effect_on_clients = "No reads or writes from zkdash's host. The impact on other clients is unknown."
 
     if are_servers_serving:
-        effect_on_clients = "The servers serve, so other clients can read and write."
+        effect_on_clients = "The servers are serving, so other clients can read and write."
     return Description(sentence, effect_on_clients)
 
 

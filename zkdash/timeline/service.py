@@ -201,7 +201,7 @@ class EventService(Service):
             except Exception as error:
                 if len(batch) > 1:
                     raise  # they are then written one by one
-                L.exception("An event couldn't be saved with its incidents and notifications.")
+                L.exception("Failed to save an event with its alerts and notifications.")
                 last_error = str(error) or type(error).__name__
 
         self._backlog_size = 0

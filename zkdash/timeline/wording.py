@@ -34,7 +34,7 @@ def describe_event(event: Event) -> str:
 
 
 def _is_recovery_from_outage(resolved_event: Event) -> bool:
-    """Return whether the reason of a resolved rule speaks for itself, like "zk1 leads again", and isn't a number."""
+    """Return whether the reason of a resolved rule speaks for itself, like "zk1 is the leader", and isn't a number."""
     incident_type = incident_types().get(resolved_event.rule)
     is_about_outage = incident_type is not None and incident_type.cause is CauseGroup.OUTAGE
     return is_about_outage and not _was_rule_turned_off(resolved_event)
@@ -50,14 +50,14 @@ def _was_rule_turned_off(resolved_event: Event) -> bool:
 
 
 def format_event_title(event: Event) -> str:
-    """Name an event in a few words, without values: "zk2:2181 restarted", "the connection broke"."""
+    """Name an event in a few words, without values: "zk2:2181 restarted", "disconnected"."""
     if event.kind is not EventKind.RULE:
         return CAUSE_WORDS[event.cause]
     if event.cause is Cause.FIRING:
         return format_rule_statement(event.rule, event.subject, is_open=True)
     if event.subject:
-        return f"the alert {event.rule} for {event.subject} ended"
-    return f"the alert {event.rule} ended"
+        return f"alert {event.rule} for {event.subject} ended"
+    return f"alert {event.rule} ended"
 
 
 def is_momentary(rule: str) -> bool:
@@ -95,7 +95,7 @@ def format_rule_statement(rule: str, subject: str, *, is_open: bool, where: str 
 
 
 def _describe_unknown_rule(rule: str, subject: str, cluster: str, *, is_open: bool) -> str:
-    sentence = f"{cluster} triggers the rule {rule}" if is_open else f"{cluster} no longer triggers the rule {rule}"
+    sentence = f"{cluster} is triggering rule {rule}" if is_open else f"{cluster} is no longer triggering rule {rule}"
     return f"{sentence} for {subject}" if subject else sentence
 
 

@@ -48,30 +48,30 @@ class Cause(enum.StrEnum):
 
 
 CAUSE_WORDS = {
-    Cause.STARTING: "zkdash started watching it",
-    Cause.CONNECTED: "a server opened a new session",
-    Cause.RECONNECTED: "reconnected in the same session",
-    Cause.CONNECTION_LOST: "the connection broke",
+    Cause.STARTING: "monitoring started",
+    Cause.CONNECTED: "connected (new session)",
+    Cause.RECONNECTED: "reconnected (same session)",
+    Cause.CONNECTION_LOST: "disconnected",
     Cause.SESSION_TIMEOUT: "zkdash couldn't reconnect within the session timeout",
-    Cause.SESSION_EXPIRED: "the session had expired on the servers",
-    Cause.NEW_SESSION: "the previous session had ended unnoticed",
+    Cause.SESSION_EXPIRED: "session expired",
+    Cause.NEW_SESSION: "previous session ended unnoticed",
     Cause.NEVER_CONNECTED: "zkdash couldn't connect",
-    Cause.NO_ANSWER: "zkdash hasn't been able to connect for 60 s",
-    Cause.AUTH_FAILED: "the servers denied access",
-    Cause.STOPPED: "zkdash stopped watching it",
-    Cause.FIRING: "a rule fires",
-    Cause.RESOLVED: "a rule has resolved",
-    Cause.APPLICATION: "an application has changed",
+    Cause.NO_ANSWER: "no connection for 60 s",
+    Cause.AUTH_FAILED: "access denied",
+    Cause.STOPPED: "monitoring stopped",
+    Cause.FIRING: "alert fired",
+    Cause.RESOLVED: "alert resolved",
+    Cause.APPLICATION: "application changed",
 }
 
 
 def explain(cause: Cause, reason: str) -> str:
-    """Combine a cause and its reason into a sentence: "The connection broke: refused by zk1:2181."."""
+    """Combine a cause and its reason into a sentence: "Disconnected: refused by zk1:2181."."""
     cause_text = capitalise(CAUSE_WORDS[cause])
     if not reason or cause is Cause.STOPPED:  # that reason would only repeat the cause
         return f"{cause_text}."
 
-    if cause in (Cause.FIRING, Cause.RESOLVED, Cause.APPLICATION):
+    if cause in (Cause.FIRING, Cause.RESOLVED, Cause.APPLICATION) or reason.startswith(CAUSE_WORDS[cause]):
         sentence = as_sentence(reason)
         return sentence if sentence.endswith((".", "!", "?")) else f"{sentence}."
     if cause is Cause.STARTING:
@@ -325,7 +325,7 @@ def _on_connected(status: ConnectionStatus, signal: Connected) -> StepResult:
     missed_loss: tuple[Observation, ...] = ()
     if replaces_session and status.state is not State.LOST:
         # The session was replaced without an expiry message, so report the missed LOST before CONNECTED.
-        status, missed_loss = _change_state(status, State.LOST, Cause.NEW_SESSION, "the server gave another session")
+        status, missed_loss = _change_state(status, State.LOST, Cause.NEW_SESSION, "the server issued a new one")
 
     status = replace(status, session_id=signal.session_id, server=signal.server)
     cause = Cause.RECONNECTED if is_same_session else Cause.CONNECTED
@@ -357,7 +357,7 @@ def _on_timeout_passed(status: ConnectionStatus) -> StepResult:
 
 
 def _on_expired(status: ConnectionStatus, server: str) -> StepResult:
-    reason = f"{server} says that the session has expired"
+    reason = f"session expired (reported by {server})"
     if status.state is not State.LOST:
         result = _change_state(status, State.LOST, Cause.SESSION_EXPIRED, reason)
     elif status.session_id is not None:
@@ -382,7 +382,7 @@ def _on_auth_failed(status: ConnectionStatus, reason: str) -> StepResult:
 def _on_stopped(status: ConnectionStatus) -> StepResult:
     if status.state is State.LOST:
         return StepResult(replace(status, cause=Cause.STOPPED))
-    return _change_state(status, State.LOST, Cause.STOPPED, "zkdash stopped watching")
+    return _change_state(status, State.LOST, Cause.STOPPED, "monitoring stopped")
 
 
 def _change_state(

@@ -79,9 +79,9 @@ async def send(
     incidents. `is_already_resolved`: everything in this late message has resolved, and its title says so.
     """
     if isinstance(route.settings, UnavailableNotifier):  # not permanent: it's sent once somebody has fixed that
-        return SendResult(error=f"the notifier {route.type} can't be loaded: zkdash check says why")
+        return SendResult(error=f"the notifier {route.type} can't be loaded: run zkdash check for details")
     if not isinstance(route.settings, Receiver):
-        return SendResult(error=f"there is no notifier of type {route.type}", permanent=True)
+        return SendResult(error=f"unknown notifier type {route.type}", permanent=True)
 
     message = json.loads(delivery.payload)
     data = message["data"]
@@ -96,7 +96,7 @@ async def send(
             incident for incident in data["incidents"] if thread_of(incident) not in threads_to_reopen_or_spare
         ]
         if not data["incidents"]:
-            return SendResult(note="nothing was sent: the receiver's incident includes others that are still open")
+            return SendResult(note="not sent: the receiver groups it with alerts that are still firing")
 
     if any(plugin.is_built_in and plugin.name == route.type for plugin in plugins.load_plugins(plugins.NOTIFIERS)):
         return await route.settings.send(delivery, message, now)
@@ -269,5 +269,5 @@ def headline(incident: Mapping[str, Any]) -> str:
 
     rule = incident.get("rule", "")
     if incident.get("subject"):
-        return f"{cluster}: {rule} of {incident['subject']}"
+        return f"{cluster}: {rule} on {incident['subject']}"
     return f"{cluster}: {rule}"

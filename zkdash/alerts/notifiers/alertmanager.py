@@ -33,7 +33,7 @@ def _parse_urls(text: str) -> tuple[str, ...]:
     urls = [values.http_url(word) for word in values.words(text)]
     base_urls = [_API_PATH_AT_END.sub("", url) for url in urls]
     if not base_urls or any("?" in url for url in base_urls):
-        raise ValueError("write URLs such as http://am1:9093, http://am2:9093, without a ?")
+        raise ValueError("expected URLs without a query string, such as http://am1:9093, http://am2:9093")
     return tuple(dict.fromkeys(base_urls))
 
 
@@ -113,7 +113,7 @@ class AlertmanagerSettings:
         # The next incident about the same problem has the same labels, and must not end with the earlier one.
         incidents = [incident for incident in message["data"]["incidents"] if not incident.get("recurred")]
         if not incidents:
-            return SendResult(note="nothing was sent: the same alert is firing again")
+            return SendResult(note="not sent: the same alert is firing again")
         return await self.refresh(incidents, now)
 
     async def refresh(self, incidents: list[Mapping[str, Any]], now: int) -> SendResult:
@@ -143,7 +143,7 @@ def _read_settings(reader: SectionReader) -> AlertmanagerSettings | None:
 
 KIND = NotifierType(
     "alertmanager",
-    "Prometheus Alertmanager (API version 2): one alert for each incident, refreshed while it's open.",
+    "Prometheus Alertmanager (API v2). Each alert is forwarded, and refreshed while it's firing.",
     options_of(AlertmanagerSettings),
     _read_settings,
 )
@@ -214,7 +214,7 @@ def build_alert(incident: Mapping[str, Any], now_ms: int, settings: Alertmanager
         labels["server"] = subject
 
     description = incident.get("text") or "\n".join(list_details(incident))
-    summary = f"No longer watched: {headline(incident)}" if incident.get("unwatched") else headline(incident)
+    summary = f"No longer monitored: {headline(incident)}" if incident.get("unwatched") else headline(incident)
     alert = {
         "labels": labels,
         "annotations": {"summary": summary, "description": description},
@@ -231,7 +231,7 @@ def _build_test_alert(delivery_id: str, now_ms: int, settings: AlertmanagerSetti
     own_labels = {"alertname": "ZkdashTest", "severity": "info", "service": "zookeeper", "delivery": delivery_id}
     return {
         "labels": {**dict(settings.labels), **own_labels},
-        "annotations": {"summary": "Test from zkdash: alerts arrive here."},
+        "annotations": {"summary": "Test notification from zkdash"},
         "startsAt": format_iso_time(now_ms),
         "endsAt": format_iso_time(now_ms + round(_TEST_ALERT_LIFETIME_S * 1000)),
     }

@@ -159,7 +159,7 @@ class AppriseSettings:
             async with asyncio.timeout(self.timeout_s):
                 is_accepted, log_lines = await _run_in_thread(lambda: _notify(self.url, delivery, message))
         except TimeoutError:
-            return SendResult(error=f"no answer within {self.timeout_s:g} s", request=request)
+            return SendResult(error=f"no response within {self.timeout_s:g} s", request=request)
 
         response = bounded(secrets.hide("\n".join(log_lines)))
         error = "" if is_accepted else explain_log(log_lines, secrets.hide)
@@ -255,25 +255,25 @@ def _parse_url(text: str, example: str) -> str:
     scheme, separator, after_scheme = text.partition("://")
     scheme = scheme.lower()
     if not separator or not text.isprintable() or " " in text:
-        raise ValueError("write one URL of Apprise, such as slack://… or mailto://…, without spaces")
+        raise ValueError("expected one Apprise URL, such as slack://… or mailto://…, without spaces")
 
     service = parse_apprise_url(text)
     if _has_unencoded_credentials(after_scheme, service, scheme):
         raise ValueError(
-            "percent-encode the user and the password: write %40 for @, %3A for :, %2F for /, %23 for #, %3F for ?"
+            "percent-encode the username and password: use %40 for @, %3A for :, %2F for /, %23 for #, %3F for ?"
         )
     if service is not None:
         return text
 
     is_teams_connector = scheme == "msteams" or re.search(r"//([\w-]+\.webhook|outlook)\.office(365)?\.com/", text)
     if is_teams_connector:
-        raise ValueError("Microsoft has retired connectors: create a workflow for webhooks in Teams, and use its URL")
+        raise ValueError("Microsoft has retired connectors: create a webhook workflow in Teams and use its URL")
     if scheme == "https":
-        raise ValueError("this is only a part of the webhook's URL: copy all of it")
+        raise ValueError("the webhook URL is incomplete: copy the whole URL")
     template = _describe_url_format(scheme)
     if not template:
-        raise ValueError("Apprise knows no service of this scheme: see https://appriseit.com/services/")
-    raise ValueError(f"the format of this URL is wrong: write {example if example.startswith(scheme) else template}")
+        raise ValueError("Apprise doesn't support this URL scheme: see https://appriseit.com/services/")
+    raise ValueError(f"invalid URL format: expected {example if example.startswith(scheme) else template}")
 
 
 def _has_unencoded_credentials(after_scheme: str, service: Any, scheme: str) -> bool:
@@ -355,15 +355,15 @@ def define_apprise_notifier(
     parse = partial(_parse_url, example=example)
     options = (
         Option("url", "", parse, f"The URL, such as {example}. Required.", secret=True, from_file=True, unset=None),
-        Option("timeout", "30s", partial(values.seconds, low=0.1, high=300), "Timeout of an attempt, 100ms to 5m."),
+        Option("timeout", "30s", partial(values.seconds, low=0.1, high=300), "Timeout per attempt, 100ms to 5m."),
     )
     read = partial(_read_service_settings, settings_type=settings, example=example)
     return NotifierType(name, description, options, read, url_patterns, settings=settings)
 
 
 _DESCRIPTION = (
-    "mail, Slack, Google Chat, ntfy and over a hundred more services through Apprise (see "
-    "https://appriseit.com/services/). One URL for each alert."
+    "email, Slack, Google Chat, ntfy and over a hundred more services through Apprise (see "
+    "https://appriseit.com/services/). One URL per route."
 )
 _EXAMPLE_URL = "mailtos://user:password@mail.example.com?to=ops@example.com"
 KIND = replace(
@@ -395,7 +395,7 @@ def _notify(url: str, delivery: Delivery, message: Message) -> tuple[bool, list[
     """Return whether the service accepted the message, and what the library logged in the meantime."""
     service = parse_apprise_url(url)
     if service is None:
-        return False, ["Apprise doesn't accept the url"]
+        return False, ["Apprise rejected the URL"]
     log_lines = _LOG_CAPTURE.start_capturing()
 
     # Apprise calls `throttle` before each request.

@@ -74,14 +74,14 @@ def _read_settings(reader: SectionReader) -> AsabSettings | None:
     for provider in requested_providers:
         if provider not in configured_providers:
             reader.error(
-                "providers", f"there is no [{_SECTION_PREFIX}{provider}]: write {' or '.join(configured_providers)}"
+                "providers", f"there is no [{_SECTION_PREFIX}{provider}]: use {' or '.join(configured_providers)}"
             )
             break
         section = f"{_SECTION_PREFIX}{provider}"
         provider_reader = SectionReader(document, section, ALERT_PROVIDERS[section])
         provider_reader.read("url")
         for key in _REQUIRED_OPTIONS_BY_PROVIDER[provider]:
-            provider_reader.require(key, "it is needed to send alerts")
+            provider_reader.require(key, "required to send notifications")
 
         options = tuple((key, value) for key, value in document.section(section).items() if value is not None)
         sections.append((provider, options))

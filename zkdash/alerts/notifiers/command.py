@@ -30,12 +30,12 @@ def _parse_command(text: str) -> tuple[str, ...]:
     try:
         program, *arguments = shlex.split(text)
     except ValueError:
-        raise ValueError("write a program and its arguments, as for a shell; a quote is not closed here") from None
+        raise ValueError("unclosed quote: expected a program and its arguments, as in a shell") from None
     program_path = shutil.which(program, path=PATH)
     if "/" in program and not program.startswith("/"):
-        raise ValueError("write the program's absolute path")
+        raise ValueError("use the program's absolute path")
     if program_path is None:
-        raise ValueError(f"there is no such program, or it may not be run; without a path it is looked for in {PATH}")
+        raise ValueError(f"program not found or not executable; names without a path are looked up in {PATH}")
     return (program_path, *arguments)
 
 
@@ -84,7 +84,7 @@ class CommandSettings:
             async with asyncio.timeout(self.timeout_s):
                 exit_code = await _run_until_exit(process, delivery.payload.encode(), output)
         except TimeoutError:
-            error_text = f"it didn't finish within {self.timeout_s:g} s and was killed"
+            error_text = f"timed out after {self.timeout_s:g} s and was killed"
             return SendResult(error=error_text, request=request, response=_build_output_excerpt(output, secrets))
         finally:
             await end(process)
@@ -159,12 +159,12 @@ def _describe_exit_code(exit_code: int) -> str:
     if exit_code == 0:
         return ""
     if exit_code > 0:
-        return f"it exited with code {exit_code}"
+        return f"exited with code {exit_code}"
 
     signal_number = -exit_code
     if signal_number in set(signal.Signals):
-        return f"it was killed by signal {signal.Signals(signal_number).name}"
-    return f"it was killed by signal {signal_number}"
+        return f"killed by signal {signal.Signals(signal_number).name}"
+    return f"killed by signal {signal_number}"
 
 
 def _build_output_excerpt(output: bytearray, secrets: Secrets) -> str:

@@ -62,5 +62,5 @@ def build_content(service: Any, delivery: Delivery, message: Message) -> dict[st
 
 
 KIND = define_apprise_notifier(
-    "discord", "a channel of Discord.", "https://discord.com/api/webhooks/ID/TOKEN", DiscordSettings, *_URLS
+    "discord", "a Discord channel.", "https://discord.com/api/webhooks/ID/TOKEN", DiscordSettings, *_URLS
 )

@@ -43,11 +43,11 @@ def _interpret_response(status: int, headers: Mapping[str, str], now_ms: int) ->
     """Interpret the status and headers of a response. Only 2xx counts as accepted."""
     if 200 <= status < 300:
         return SendResult(status)
-    error = f"answered {status} {http.client.responses.get(status, '')}".rstrip()
+    error = f"HTTP {status} {http.client.responses.get(status, '')}".rstrip()
     if 300 <= status < 400:
         error += ": a redirect, which zkdash doesn't follow; set url to the new address"
     elif status == http.HTTPStatus.GONE:
-        error += ": the receiver no longer exists; remove the alert from the configuration"
+        error += ": the receiver no longer exists; remove the route from the configuration"
 
     retry_after_s = parse_retry_after(headers.get("Retry-After"), now_ms)
     return SendResult(status, error=error, retry_after_s=retry_after_s, permanent=is_permanent(status))
@@ -80,19 +80,19 @@ def _interpret_error(error: Exception, timeout_s: float) -> SendResult:
 
 def _describe_error(error: Exception, timeout_s: float) -> str:
     if isinstance(error, TimeoutError):
-        return f"no answer within {timeout_s:g} s"
+        return f"no response within {timeout_s:g} s"
     if isinstance(error, aiohttp.ClientHttpProxyError):
-        return f"the proxy answered {error.status} {error.message}".rstrip()
+        return f"the proxy returned {error.status} {error.message}".rstrip()
     if isinstance(error, aiohttp.ClientProxyConnectionError):
         return f"can't connect to the proxy {error.host}:{error.port}: {_describe_os_error(error.os_error)}"
     if isinstance(error, aiohttp.ClientConnectorCertificateError):
-        return f"its certificate is refused: {error.certificate_error}"
+        return f"certificate verification failed: {error.certificate_error}"
     if isinstance(error, (aiohttp.InvalidURL, ValueError)):
-        return "the url is invalid: it must look like https://example.com/hook"
+        return "invalid URL: expected a URL such as https://example.com/hook"
     if isinstance(error, aiohttp.ClientConnectorError):
         return _describe_connection_error(error)
     if isinstance(error, (aiohttp.ServerDisconnectedError, OSError)):
-        return "the connection was closed before an answer came"
+        return "connection closed without a response"
     return "the response wasn't HTTP"
 
 
@@ -102,12 +102,12 @@ def _describe_connection_error(error: aiohttp.ClientConnectorError) -> str:
     if isinstance(error, aiohttp.ClientConnectorDNSError):
         return f"{error.host}: {cause}"
     if isinstance(cause, ssl.SSLError):
-        return f"{address} doesn't speak TLS as expected: {cause.reason or 'handshake failed'}"
+        return f"TLS error from {address}: {cause.reason or 'handshake failed'}"
     return describe_local_shortage(cause) or f"can't connect to {address}: {_describe_os_error(cause)}"
 
 
 def _describe_os_error(error: OSError) -> str:
-    return os.strerror(error.errno).lower() if error.errno and error.errno > 0 else "no way there"
+    return os.strerror(error.errno).lower() if error.errno and error.errno > 0 else "unreachable"
 
 
 def _parse_proxy(text: str) -> str:
@@ -118,7 +118,7 @@ def _parse_proxy(text: str) -> str:
 
     url = urlsplit(values.http_url(text))
     if url.path.strip("/") or url.query:
-        raise ValueError("write http://HOST:PORT, or off")
+        raise ValueError("expected http://HOST:PORT or off")
     return text
 
 
@@ -131,7 +131,7 @@ def _parse_headers(text: str) -> tuple[tuple[str, str], ...]:
 
         name, colon, value = line.strip().partition(":")
         if not colon or not re.fullmatch(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+", name):
-            raise ValueError("write Name: value, one header per line, without quotes around it")
+            raise ValueError("expected Name: value, one header per line, without quotes")
         if not value.isprintable() or not value.isascii():
             raise ValueError("a header's value may only contain printable ASCII characters")
         if name.lower() in _RESERVED_HEADERS:
@@ -175,7 +175,7 @@ class HttpOptions:
         try:
             tls_context = True if self.tls is None else await asyncio.to_thread(create_tls_context, self.tls)
         except (OSError, ValueError):  # the error's text would reveal a path
-            return SendResult(error="the files of ca, cert or key can't be used any more", request=request)
+            return SendResult(error="the ca, cert or key file can no longer be loaded", request=request)
 
         result = SendResult()
         response_body = b""
@@ -236,7 +236,7 @@ def read_connection(reader: SectionReader) -> HttpOptions:
     options = reader.fields(HttpOptions)
     has_authorization_header = any(name.lower() == "authorization" for name, _ in options["headers"])
     if has_authorization_header and "@" in reader.text("url"):
-        reader.error("headers", "write either a user in url or the header Authorization, not both")
+        reader.error("headers", "use either credentials in url or an Authorization header, not both")
     return HttpOptions(tls=None if tls == TlsConfig() else tls, **options)
 
 

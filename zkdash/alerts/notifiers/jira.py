@@ -56,7 +56,7 @@ class JiraSettings(AppriseSettings):
         result = await self.send_incidents(
             delivery, build_pager_incidents(delivery, message, _MAX_TEXT_LENGTH), send_incident
         )
-        return result if result.error else replace(result, note="queued: the service processes it in a moment")
+        return result if result.error else replace(result, note="queued by the service")
 
     def _build_alerts_url(self, service: Any) -> str:
         if not self.url.lower().startswith("opsgenie"):
@@ -86,5 +86,5 @@ class JiraSettings(AppriseSettings):
 
 
 KIND = define_apprise_notifier(
-    "jira", "alerts of Jira Service Management or Opsgenie.", "jira://API_KEY", JiraSettings, "jira://*", "opsgenie://*"
+    "jira", "Jira Service Management or Opsgenie alerts.", "jira://API_KEY", JiraSettings, "jira://*", "opsgenie://*"
 )

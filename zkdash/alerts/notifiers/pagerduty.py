@@ -77,5 +77,5 @@ def build_event(service: Any, incident: PagerIncident, action: str) -> dict[str,
 
 
 KIND = define_apprise_notifier(
-    "pagerduty", "PagerDuty's incidents.", "pagerduty://INTEGRATION_KEY@zkdash", PagerDutySettings, "pagerduty://*"
+    "pagerduty", "PagerDuty incidents.", "pagerduty://INTEGRATION_KEY@zkdash", PagerDutySettings, "pagerduty://*"
 )

@@ -14,7 +14,7 @@ _SMTP_AUTHENTICATION_FAILED = "535"
 _REASON_FIELDS = ("errors", "error", "message", "description", "detail", "error_description")
 _ADVICE_BY_STATUS = {
     401: "Check the key or token in its URL",
-    403: "Check the key or token in its URL, and what it's allowed to do",
+    403: "Check the key or token in its URL, and its permissions",
     404: "Check whether the channel or webhook in its URL still exists",
     410: "Check whether the channel or webhook in its URL still exists",
 }
@@ -22,7 +22,7 @@ _EXPLANATION_BY_NETWORK_ERROR = {
     "Connection refused": "refused the connection. Check the host and port in its URL",
     "NameResolutionError|Name or service not known|name resolution": "wasn't found in DNS. Check the host in its URL",
     "CERTIFICATE_VERIFY_FAILED": "has a TLS certificate that zkdash doesn't trust",
-    "timed out": "didn't answer in time",
+    "timed out": "timed out",
 }
 _BYTES_LITERAL = re.compile(r"""b(['"])(?:\\.|(?!\1).)*\1""")
 
@@ -37,10 +37,10 @@ def explain_log(log_lines: Sequence[str], hide_secrets: Callable[[str], str]) ->
         status = int(match[1])
         answer = f"{status} {http.client.responses.get(status, '')}".rstrip()
         advice = f". {_ADVICE_BY_STATUS[status]}" if status in _ADVICE_BY_STATUS else ""
-        return f"the service answered {answer}{reason_clause}{advice}"
+        return f"the service returned {answer}{reason_clause}{advice}"
     if match := re.search(r"\(([45]\d\d), b['\"]", log):
-        advice = ". Check the user and password in its URL" if match[1] == _SMTP_AUTHENTICATION_FAILED else ""
-        return f"the mail server answered {match[1]}{reason_clause}{advice}"
+        advice = ". Check the username and password in its URL" if match[1] == _SMTP_AUTHENTICATION_FAILED else ""
+        return f"the mail server returned {match[1]}{reason_clause}{advice}"
     for pattern, explanation in _EXPLANATION_BY_NETWORK_ERROR.items():
         if re.search(pattern, log):
             return f"the service {explanation}"

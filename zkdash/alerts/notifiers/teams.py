@@ -31,7 +31,7 @@ class TeamsSettings(AppriseSettings):
             extract_paragraphs(data), _MAX_CARD_LENGTH, lambda text: len(json.dumps(_build_card(data, text)))
         )
         result = await self.post(build_workflow_url(self.url), _build_card(data, text), now)
-        note = "the workflow has started; whether it could post the message is in its run history"
+        note = "workflow started; check its run history to confirm that the message was posted"
         return result if result.error else replace(result, note=note)
 
 

@@ -128,7 +128,7 @@ def parse_secret(text: str) -> bytes:
         except (binascii.Error, ValueError):
             key = b""
         if not key:
-            raise ValueError(f"after {_BASE64_KEY_PREFIX} there must be base64")
+            raise ValueError(f"expected base64 after {_BASE64_KEY_PREFIX}")
     return text.encode()
 
 
@@ -159,9 +159,9 @@ async def render(template: str, message: Message) -> str:
     try:
         result = await run_limited_async(render_in_sandbox, template, values)
     except Unavailable:
-        raise TemplateTrouble("the process that renders it failed") from None
+        raise TemplateTrouble("the rendering process failed") from None
     except Failed:
-        raise TemplateTrouble(f"it wasn't rendered within {SECONDS} s") from None
+        raise TemplateTrouble(f"rendering timed out after {SECONDS} s") from None
     if result.error:
         raise TemplateTrouble(result.error)
     return result.text
@@ -172,19 +172,19 @@ def checked_template(text: str) -> str:
     if not text.strip():
         raise ValueError("it is empty")
     if len(text) > _MAX_TEMPLATE_LENGTH:
-        raise ValueError(f"a template has {_MAX_TEMPLATE_LENGTH} characters at most")
+        raise ValueError(f"a template can have at most {_MAX_TEMPLATE_LENGTH} characters")
     environment = ImmutableSandboxedEnvironment()
     try:
         tree = environment.parse(text)
     except jinja2.TemplateSyntaxError as error:
-        raise ValueError(f"this is not a Jinja template: line {error.lineno}") from None
+        raise ValueError(f"invalid Jinja template: line {error.lineno}") from None
     except (RecursionError, MemoryError, ValueError):
-        raise ValueError("this is not a Jinja template: it is nested too deeply") from None
+        raise ValueError("invalid Jinja template: it is nested too deeply") from None
 
     for node_type, available in ((nodes.Filter, environment.filters), (nodes.Test, environment.tests)):
         for node in tree.find_all(node_type):
             if node.name not in available:
-                raise ValueError(f"line {node.lineno}: there is no such {node_type.__name__.lower()}")
+                raise ValueError(f"line {node.lineno}: unknown {node_type.__name__.lower()}")
     for unsupported in (nodes.Include, nodes.Import, nodes.FromImport, nodes.Extends):
         for statement in tree.find_all(unsupported):
             raise ValueError(f"line {statement.lineno}: include, import and extend aren't supported")
@@ -245,7 +245,7 @@ class WebhookSettings:
                 body = await self._render_body(message, headers["Content-Type"])
             except TemplateTrouble as error:
                 reason = self.secrets().hide(str(error))
-                note = f"the template wasn't used, and the default message was sent: {reason}"
+                note = f"the template failed, so the default message was sent: {reason}"
                 headers["Content-Type"] = _JSON_CONTENT_TYPE
 
         headers.update(_build_signature_headers(self.secret, delivery.id, now // 1000, body))
@@ -270,7 +270,7 @@ def _report_if_not_a_webhook(reader: SectionReader, url: str) -> None:
     for pattern, replacement in _REPLACEMENT_BY_NON_WEBHOOK_URL.items():
         if not re.match(pattern, url_without_scheme):
             continue
-        advice = f"this address doesn't understand webhooks: write url = {replacement}"
+        advice = f"this service doesn't accept generic webhooks: use url = {replacement}"
         if reader.has("type"):
             reader.document.warning(reader.section, "type", f"{advice}, without type")
         else:
@@ -304,7 +304,7 @@ def _read_settings(reader: SectionReader) -> Any:
         reader.error("secret", "it is empty; leave it out to send without a signature")
     options = reader.fields(WebhookSettings)
     if options["template"] and options["cloudevents"] is CloudEventMode.STRUCTURED:
-        reader.error("cloudevents", "write either template or cloudevents = structured: both make the body")
+        reader.error("cloudevents", "use either template or cloudevents = structured: both define the body")
     connection = read_connection(reader)
     if not reader.is_valid:
         return None

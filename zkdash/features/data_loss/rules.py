@@ -12,8 +12,8 @@ from zkdash.zookeeper.states import Severity
 WHOLE_CLUSTER = ""
 """The subject of an evaluation that is about no single server."""
 ADVICE = (
-    "the volumes of dataDir and dataLogDir. If the old data still exists, stop all servers and put it back first. "
-    "If it doesn't, restart the clients. Then acknowledge this incident, which resolves it"
+    "the dataDir and dataLogDir volumes. If the old data still exists, stop all servers and restore it first. "
+    "Otherwise, restart the clients. Then acknowledge this alert to resolve it"
 )
 
 
@@ -27,7 +27,7 @@ class LossStatus:
 
 def _evaluate_data_lost(status: LossStatus, _settings: RuleConfig) -> Evaluations:
     if status.is_acknowledged:
-        summary = "somebody has acknowledged the loss, and zkdash doesn't check whether the data is back"
+        summary = "the data loss was acknowledged; zkdash doesn't check whether the data was restored"
         return {WHOLE_CLUSTER: Evaluation(is_true=False, severity=Severity.CRITICAL, summary=summary)}
     if status.loss is None:
         return {WHOLE_CLUSTER: UNKNOWN}  # an earlier process may have seen one
@@ -38,23 +38,23 @@ def _evaluate_data_lost(status: LossStatus, _settings: RuleConfig) -> Evaluation
 def _describe_loss(loss: DataLoss) -> str:
     before = loss.before
     after = loss.after
-    text = f"the last transaction of {loss.server} went back from {before.zxid:#x} to {after.zxid:#x}"
+    text = f"the last zxid on {loss.server} went back from {before.zxid:#x} to {after.zxid:#x}"
     if before.znode_count is not None and after.znode_count is not None and before.znode_count != after.znode_count:
-        text += f", and its number of znodes from {before.znode_count:,} to {after.znode_count:,}"
-    return f"{text}, so the later changes are gone"
+        text += f", and its znode count from {before.znode_count:,} to {after.znode_count:,}"
+    return f"{text}, so later changes are lost"
 
 
 DATA_LOST = Rule(
     name="data-lost",
     description=(
-        "The servers have [gone back to an earlier transaction](rules.md#lost-data), as after a start without their "
-        "volumes. It resolves when somebody acknowledges it."
+        "The servers have [gone back to an earlier transaction](rules.md#lost-data), for example after starting "
+        "without their volumes. Resolves when acknowledged."
     ),
     severity="critical",
     default="on",
     condition=_evaluate_data_lost,
     firing="has lost data",
-    resolved="has lost data, which has been acknowledged",
+    resolved="has lost data (acknowledged)",
     impact=Impact.DATA_LOST,
     affected=(
         "The servers refuse clients that have seen a later transaction. Java clients may keep trying until they are "

@@ -58,7 +58,9 @@ class DataLossService(Service):
         try:
             self._positions_before_start = dict(await self._store.read(queries.read_last_positions))
         except StoreUnavailable as error:
-            L.warning("Data that was lost while zkdash was stopped won't be noticed.", struct_data={"why": str(error)})
+            L.warning(
+                "Data loss that occurred while zkdash was stopped won't be detected.", struct_data={"why": str(error)}
+            )
         await super().start()
 
     def get_status(self, cluster: str) -> LossStatus:

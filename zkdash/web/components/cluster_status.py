@@ -81,10 +81,10 @@ def render_connection_advice(cluster: ClusterFacts) -> Markup:
     if status.cause is not Cause.NEVER_CONNECTED or cluster.has_worked or status.diagnosis is Diagnosis.TLS_MISMATCH:
         return Markup()
     if status.diagnosis is Diagnosis.NOT_ZOOKEEPER:
-        return Markup("Is the port right? ZooKeeper's clients usually use 2181.")
+        return Markup("Check the port. ZooKeeper's client port is usually 2181.")
 
     host, port = cluster.config.servers[0]
-    return Markup("Is the address right? <code>nc -vz {} {}</code>").format(host, port)
+    return Markup("Check the address: <code>nc -vz {} {}</code>").format(host, port)
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,11 +107,13 @@ def list_server_marks(ensemble: EnsembleStatus | None) -> list[ServerMark]:
 
 def _choose_server_mark(server: str, short_name: str, verdict: Verdict) -> ServerMark:
     if server == verdict.leader:
-        return ServerMark("leader", f"{short_name} leads")
-    if server in (*verdict.down, *verdict.silent):
+        return ServerMark("leader", f"{short_name} is the leader")
+    if server in verdict.down:
         return ServerMark("lost", f"{short_name} is down")
+    if server in verdict.silent:
+        return ServerMark("lost", f"{short_name} isn't responding")
     if server in (*verdict.looking, *verdict.closing, *verdict.out_of_quorum):
-        return ServerMark("suspended", f"{short_name} doesn't serve")
+        return ServerMark("suspended", f"{short_name} isn't serving")
     if server in (*verdict.followers, *verdict.observers, *verdict.standalone, *verdict.balanced):
-        return ServerMark("connected", f"{short_name} serves")
-    return ServerMark("unknown", f"{short_name} is unknown")
+        return ServerMark("connected", f"{short_name} is serving")
+    return ServerMark("unknown", f"{short_name}: status unknown")

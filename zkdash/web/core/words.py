@@ -68,15 +68,24 @@ LEVEL_SYMBOLS = {
     Level.OK: "connected",
 }
 """The shape and colour of each level of a cluster's status."""
+COUNT_LABELS = {
+    "lost": "unavailable",
+    "critical": "critical",
+    "degraded": "degraded",
+    "connecting": "connecting",
+    "unknown": "unknown",
+    "fine": "healthy",
+}
+"""The label of each value of `name_level`, worst first. The values are part of URLs, so they can't change."""
 COUNT_SYMBOLS = {
-    "lost": "lost",
+    "unavailable": "lost",
     "critical": "lost",
     "degraded": "suspended",
     "connecting": "connecting",
     "unknown": "unknown",
-    "fine": "connected",
+    "healthy": "connected",
 }
-"""The words under which clusters are counted, worst first, each with its shape and colour."""
+"""The shape and colour of each label under which clusters are counted."""
 SEVERITY_SYMBOLS: Mapping[Severity | None, str] = {
     Severity.CRITICAL: DisplayState.LOST,
     Severity.WARNING: DisplayState.SUSPENDED,
@@ -115,13 +124,13 @@ def choose_event_symbol(event: Event) -> str:
 
 
 def count_clusters(words: Iterable[str]) -> dict[str, int]:
-    """Count clusters by their words in COUNT_SYMBOLS, worst first. Words without clusters are left out."""
+    """Count values of `name_level` by their labels, worst first. Labels without clusters are left out."""
     count_by_word = Counter(words)
-    return {word: count_by_word[word] for word in COUNT_SYMBOLS if count_by_word[word]}
+    return {label: count_by_word[word] for word, label in COUNT_LABELS.items() if count_by_word[word]}
 
 
 def summarize_counts(words: Iterable[str]) -> str:
-    """Summarise the words under which clusters are counted: "1 lost, 3 fine"; "no clusters" if there are none."""
+    """Summarise the words under which clusters are counted: "1 degraded, 3 healthy"; "no clusters" if there are none."""
     return ", ".join(f"{number} {word}" for word, number in count_clusters(words).items()) or "no clusters"
 
 
@@ -129,15 +138,15 @@ def list_warnings(ensemble: EnsembleStatus) -> Iterable[str]:
     """Yield a sentence for each anomaly of an ensemble, with the names of the servers."""
     verdict = ensemble.verdict
     if verdict.out_of_quorum:
-        yield f"Not part of the quorum: {listed(verdict.out_of_quorum)}."
+        yield f"Out of quorum: {listed(verdict.out_of_quorum)}."
 
     if verdict.skew:
         versions = ", ".join(f"{version} on {listed(servers)}" for version, servers in verdict.skew.items())
         yield f"Versions differ: {versions}."
 
     for setting, servers_by_value in (verdict.drift or {}).items():
-        values = ", ".join(f"{value or 'nothing'} on {listed(servers)}" for value, servers in servers_by_value.items())
-        yield f"The setting {setting} differs: {values}."
+        values = ", ".join(f"{value or 'unset'} on {listed(servers)}" for value, servers in servers_by_value.items())
+        yield f"Setting {setting} differs: {values}."
 
     for server, lag in (verdict.lag or {}).items():
         if lag >= MIN_NOTABLE_LAG:
@@ -145,19 +154,19 @@ def list_warnings(ensemble: EnsembleStatus) -> Iterable[str]:
 
     if verdict.diverged:
         groups = "; ".join(listed(servers) for servers in verdict.diverged.values())
-        yield f"Servers have different data at the same zxid, according to their digests: {groups}."
+        yield f"Data digests differ at the same zxid: {groups}."
 
 
 def list_unreachable_servers(ensemble: EnsembleStatus) -> Iterable[str]:
     """Yield a sentence for each server that zkdash can't reach, with the reason."""
     for server, reason in ensemble.unprobed_members:
-        yield f"{server} can't be reached from zkdash: {reason}."
+        yield f"Can't probe {server}: {reason}."
 
 
 def name_delivery_kind(delivery: Delivery) -> str:
     if delivery.is_about_database:
         return "can't record events" if delivery.kind is DeliveryKind.TEST else "recording again"
-    return "no longer watched" if delivery.is_unwatched else str(KIND_WORDS[delivery.kind])
+    return "no longer monitored" if delivery.is_unwatched else str(KIND_WORDS[delivery.kind])
 
 
 def choose_incident_level(incident: Incident) -> str:

@@ -18,18 +18,18 @@
       {% set trouble = incident.trouble %}
       <content>
         {%- if trouble %}
-          Began {{ trouble.opened_at|utc }}.
+          Started {{ trouble.opened_at|utc }}.
           {% if trouble.server %}
             Server: {{ trouble.server }}.
           {% endif %}
           {% if trouble.outage_count > 1 %}
-            It happened {{ trouble.outage_count }} times, for {{ trouble.down_ms|duration }} in total.
+            Occurred {{ trouble.outage_count }} times, for {{ trouble.down_ms|duration }} in total.
           {% endif %}
         {% endif %}
         {% for note in incident.notes %}
           {{ note.at|utc }}: {{ note.text }}
         {% endfor %}
-        {% if trouble %}{{ "Over " ~ trouble.resolved_at|utc ~ "." if trouble.resolved_at else "Ongoing." }}{% endif %}</content>
+        {% if trouble %}{{ "Resolved " ~ trouble.resolved_at|utc ~ "." if trouble.resolved_at else "Ongoing." }}{% endif %}</content>
     </entry>
   {% endfor %}
 </feed>

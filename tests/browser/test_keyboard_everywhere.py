@@ -124,7 +124,7 @@ def test_a_view_is_saved_opened_and_removed(site: ZkDashProcess, same_page: Page
     expect(same_page).to_have_url(site.url("/timeline?range=24h&state=LOST"))
     keys(same_page, "gv")
     expect(same_page).to_have_url(site.url("/views"))
-    tab_to(same_page, "Change Losses")
+    tab_to(same_page, "Edit Losses")
     same_page.keyboard.press("Enter")
     tab_to(same_page, "Remove Losses")
     same_page.keyboard.press("Enter")

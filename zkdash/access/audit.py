@@ -64,9 +64,7 @@ class AuditLog:
         self._unsaved_rows: deque[Row] = deque()
         self._saver = Saver("The audit log", self._write_unsaved)
         self._visit_limit = RateLimit(VISITS_PER_ADDRESS, VISITS_PER_HOUR, period_s=3600.0)
-        self._warn_of_dropped_entry = RepeatedWarning(
-            L, "Too many visitors: what this one did is not in the audit log."
-        )
+        self._warn_of_dropped_entry = RepeatedWarning(L, "Too many visitors: an action was left out of the audit log.")
 
     async def record(
         self,
@@ -97,7 +95,7 @@ class AuditLog:
         )
         if len(self._unsaved_rows) >= MAX_UNSAVED_ENTRIES:
             L.warning(
-                "Too many audit entries are waiting for the database: this one is dropped.",
+                "Audit entry dropped: too many are waiting for the database.",
                 struct_data={"action": action, "who": entry.who, "address": address},
             )
             return

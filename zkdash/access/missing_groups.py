@@ -35,13 +35,13 @@ class MissingGroups:
         oidc = self.config.oidc
         if oidc is None:
             return (
-                f"Let the proxy send the header {self.config.groups_header} with the user's groups, "
+                f"Configure the proxy to send the user's groups in the {self.config.groups_header} header, "
                 "or correct [access] groups_header."
             )
         if not oidc.groups_claim:
             return "Set [access] groups_claim, which is empty. Then these users must sign in again."
         return (
-            f"Let the provider send the claim “{oidc.groups_claim}” to zkdash, and check groups_claim and scopes in "
+            f"Configure the provider to send the “{oidc.groups_claim}” claim, and check groups_claim and scopes in "
             "[access]. Then these users must sign in again."
         )
 
@@ -81,7 +81,7 @@ class MissingGroups:
         if user not in self.users and self._is_relevant:
             self.users.add(user)
             L.warning(
-                "Denials for groups don't apply to a user, because zkdash received no groups.",
+                "Group deny rules aren't enforced for a user, because zkdash received no groups.",
                 struct_data={"user": user, "fix": self.advice},
             )
             self._bus.publish(MISSING_GROUPS_CHANGED)

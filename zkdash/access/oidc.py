@@ -51,7 +51,7 @@ GROUPS_SCOPE = "groups"
 ISSUER_ALIASES = {"https://accounts.google.com": "accounts.google.com"}
 """Google documents both spellings for its ID tokens."""
 L = get_logger(__name__)
-_warn_of_failed_userinfo = RepeatedWarning(L, "The OpenID provider's userinfo can't be read. The ID token is enough.")
+_warn_of_failed_userinfo = RepeatedWarning(L, "The OpenID provider's userinfo can't be read. Using the ID token only.")
 
 
 class SignInRejected(Exception):
@@ -92,7 +92,7 @@ def read_identity(claims: Mapping[str, Any], config: OidcConfig) -> Identity:
 def _read_user_name(claims: Mapping[str, Any], config: OidcConfig) -> str:
     name = _find_claim(claims, config.user_claim)
     if not isinstance(name, str) or not name.strip() or len(name) > MAX_NAME_CHARS or not name.isprintable():
-        raise UnusableClaims(f"the provider sent no claim {config.user_claim}")
+        raise UnusableClaims(f"the provider sent no {config.user_claim} claim")
     if config.user_claim == "email" and claims.get("email_verified", True) not in (True, "true"):
         raise UnusableClaims("the provider has not verified this email address")
     return name.strip()
@@ -238,7 +238,7 @@ class Provider:
                 needed_claims.append(self.config.groups_claim)
             for name in needed_claims:
                 if _find_claim(claims, name) is None:
-                    raise ProviderDown(f"the ID token has no claim {name}, and userinfo failed: {error}") from None
+                    raise ProviderDown(f"the ID token has no {name} claim, and userinfo failed: {error}") from None
             _warn_of_failed_userinfo(error=f"{error}")
         return read_identity(claims, self.config)
 
@@ -356,7 +356,7 @@ class Provider:
                 ) as final_response,
             ):
                 if not all(_is_secure_url(f"{response.url}") for response in (*final_response.history, final_response)):
-                    raise ProviderDown(f"{urlsplit(url).netloc} redirects to an address that is not https")
+                    raise ProviderDown(f"{urlsplit(url).netloc} redirects to a non-HTTPS URL")
                 body = await read_body(final_response, MAX_RESPONSE_BYTES)
                 status = final_response.status
         except (aiohttp.ClientError, TimeoutError, ValueError) as error:
@@ -366,12 +366,12 @@ class Provider:
         with contextlib.suppress(ValueError):
             content = orjson.loads(body)
         if not isinstance(content, dict):
-            raise ProviderDown(f"{urlsplit(url).netloc} answers {status} without a JSON object")
+            raise ProviderDown(f"{urlsplit(url).netloc} returned HTTP {status} without a JSON object")
         if form is not None and 400 <= status < 500:
             # Its description isn't logged, because it may repeat the code or the client secret.
             raise _read_error({"error": content.get("error", "")}, "the provider rejected the code:")
         if status != 200:
-            raise ProviderDown(f"{urlsplit(url).netloc} answers {status}")
+            raise ProviderDown(f"{urlsplit(url).netloc} returned HTTP {status}")
         return content
 
 

@@ -228,8 +228,8 @@ class Users:
             self._unfinished_since_s = time.monotonic()
         if time.monotonic() - self._unfinished_since_s < MAX_UNFINISHED_S:
             raise ValueError(
-                f"this file is empty or cut off, so zkdash keeps the previous users for {MAX_UNFINISHED_S} s."
-                " To apply it now, end it with a line break"
+                f"this file is empty or truncated, so zkdash keeps the previous users for {MAX_UNFINISHED_S} s."
+                " To apply it now, end it with a newline"
             )
 
     def _report_trouble(self, path: Path, reason: str) -> None:

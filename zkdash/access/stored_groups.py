@@ -33,7 +33,7 @@ class StoredGroups:
         self._store = store
         self._normalize = normalize
         self._unsaved: dict[tuple[str, str], _Change] = {}
-        self._saver = Saver("The groups of users", self._write_unsaved)
+        self._saver = Saver("User groups", self._write_unsaved)
 
     def get_latest(self, user: str, via: str, *, stored: tuple[str, ...]) -> tuple[str, ...]:
         """Return the user's groups that aren't saved yet, or else the stored ones."""

@@ -332,7 +332,7 @@ class ApplicationStatus:
     def summary(self) -> str:
         """A one-line summary of the application."""
         if self.model is None:
-            return self.trouble or "not understood"
+            return self.trouble or "unrecognised data"
         return self.model.summary
 
     def summary_at(self, now: int) -> str:

@@ -52,7 +52,7 @@ def _describe_member_changes(before: Membership, after: Membership, recreated_na
 
     still_present = before.members & after.members
     if returned := {member for member in still_present if _extract_member_id(member) in recreated_names}:
-        texts.append(f"{listed(sorted(returned), MAX_LISTED_NAMES)} left and joined again")
+        texts.append(f"{listed(sorted(returned), MAX_LISTED_NAMES)} left and rejoined")
     return texts
 
 

@@ -26,7 +26,14 @@ SEQUENCE_DIGITS = 10
 MAX_LISTED_NAMES = 5
 """How many members or parts one sentence names."""
 MAX_FIELD_NAME_CHARS = 60
-_TYPE_NAMES = {dict: "an object", list: "a list", str: "a text", int: "a number", float: "a number", bool: "yes or no"}
+_TYPE_NAMES = {
+    dict: "an object",
+    list: "a list",
+    str: "a string",
+    int: "a number",
+    float: "a number",
+    bool: "a boolean",
+}
 
 
 class Rule(enum.StrEnum):
@@ -330,7 +337,7 @@ class Znodes:
         text = self.text(path).strip()
         number = parse_integer(text)
         if number is None and text:
-            self.note(path, "it isn't a number")
+            self.note(path, "not a number")
         return number
 
     def json(self, path: str = "") -> Fields:
@@ -350,11 +357,11 @@ class Znodes:
         try:
             value = orjson.loads(bytes(data))  # orjson doesn't accept a MaskedValue
         except ValueError:
-            self.note(path, "it isn't valid JSON")
+            self.note(path, "invalid JSON")
             return expected_type()
 
         if not isinstance(value, expected_type):
-            self.note(path, f"it isn't {_TYPE_NAMES[expected_type]}")
+            self.note(path, f"not {_TYPE_NAMES[expected_type]}")
             return expected_type()
         return value
 
@@ -363,7 +370,7 @@ class Znodes:
         data = self.data(path)
         message = ProtobufMessage.decode(data)
         if message is None:
-            self.note(path, "it isn't a Protocol Buffers message")
+            self.note(path, "not a Protocol Buffers message")
         return message or ProtobufMessage({})
 
     def note(self, path: str, reason: str) -> None:

@@ -41,8 +41,8 @@ async def build_status(
     except Exception as error:
         # Modules should never fail, whatever the data. If one does, the other applications and its own page still work.
         details = {"type": application.type.name, "path": application.root}
-        L.exception("The data of an application can't be understood.", struct_data=details)
-        trouble = f"zkdash failed to understand it ({type(error).__name__}): its log has the details."
+        L.exception("Failed to parse application data.", struct_data=details)
+        trouble = f"Failed to parse its data ({type(error).__name__}). See the zkdash log."
         return ApplicationStatus(application, snapshot.at, trouble=trouble)
     if model is None:
         return None

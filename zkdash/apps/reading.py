@@ -251,7 +251,7 @@ class ApplicationWatcher:
                 try:
                     await self._follow_until_replaced(container, application)
                 except Exception:
-                    L.exception("Following an application failed.")
+                    L.exception("Failed to watch an application.")
             await asyncio.sleep(RETRY_DELAY_S)
 
     async def _follow_until_replaced(self, container: ClusterContainer, application: Application) -> None:

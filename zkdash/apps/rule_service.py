@@ -34,17 +34,15 @@ from zkdash.zookeeper.service import ClusterService
 from zkdash.zookeeper.states import Cause, EventKind, Observation
 
 L = get_logger("zkdash.apps.rules")  # its name in released versions
-RECONFIGURED_REASON = "The configuration has changed, and this is no longer checked"
-GONE_REASON = "The application is no longer there"
+RECONFIGURED_REASON = "No longer checked after a configuration change"
+GONE_REASON = "The application no longer exists"
 VANISHED_GRACE_PERIOD_MS = 24 * 3_600_000
 """How long the incidents of an application stay open after its znodes have vanished during an outage."""
 VANISHED_REASON = Phrase(
-    "The znodes of the application have vanished during its outage. It counts as unavailable until they return, for "
-    "24 hours at most"
+    "The application's znodes disappeared during its outage. It counts as unavailable until they return, for "
+    "up to 24 hours"
 )
-NOT_RETURNED_REASON = (
-    "The znodes of the application haven't returned for 24 hours, so zkdash assumes that it was removed"
-)
+NOT_RETURNED_REASON = "The application's znodes have been missing for 24 hours, so zkdash assumes it was removed"
 EVALUATION_INTERVAL_S = 5.0
 _LOCK_RULES = ("app-deadlock", "app-lock-held")
 
@@ -83,7 +81,7 @@ class ContentRules(Service, ABC):
                 try:
                     self._check_cluster(container)
                 except Exception:
-                    L.exception("Rules about znodes failed.", struct_data={"cluster": container.name})
+                    L.exception("Failed to evaluate znode rules.", struct_data={"cluster": container.name})
 
     @abstractmethod
     def _check_cluster(self, container: ClusterContainer) -> None:
@@ -164,7 +162,7 @@ class ApplicationRules(ContentRules):
 
     def _follow_configuration(self, config: ClusterConfig) -> None:
         cluster = config.name
-        why_unwatched = "Applications are switched off for this cluster" if config.applications is None else ""
+        why_unwatched = "Application monitoring is disabled for this cluster" if config.applications is None else ""
         self.tracker.end_unwatched(cluster, lambda _key: why_unwatched)
 
         search_scope = (config.ensemble, config.path, config.applications)
@@ -256,7 +254,7 @@ class ApplicationRules(ContentRules):
 
         title = current.application.type.title
         description = Phrase(f"{title}: {'; '.join(changes)}", instead=f"{title} has changed", path="/")
-        time_note = f", at some time after {format_iso_time(previous.at)}" if previous.outdated else ""
+        time_note = f", sometime after {format_iso_time(previous.at)}" if previous.outdated else ""
 
         subject = to_incident_subject(current.application, with_path=self._may_name_paths(cluster))
         event = Observation(cluster, self._rule_log.now(), EventKind.APPLICATION, Cause.APPLICATION, subject=subject)

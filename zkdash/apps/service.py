@@ -215,7 +215,7 @@ class ApplicationService(Service):
             async with slots:
                 await self.refresh_if_older(cluster)
         except Exception:  # nobody awaits this task, so the error must be logged here
-            L.exception("Reading applications failed.", struct_data={"cluster": cluster})
+            L.exception("Failed to read applications.", struct_data={"cluster": cluster})
         finally:
             del self._running_read_by_cluster[cluster]
 
@@ -246,7 +246,7 @@ class ApplicationService(Service):
     ) -> ClusterApplications:
         """Look for the cluster's applications, and read those that no watcher keeps current."""
         if container.config.applications is None:
-            return ClusterApplications(trouble="They are switched off for this cluster.")
+            return ClusterApplications(trouble="Application monitoring is disabled for this cluster.")
 
         began_at = now_ms()
         reads = self.open_reads(container)

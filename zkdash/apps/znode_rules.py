@@ -183,7 +183,7 @@ class _ZnodeTracker(RuleTracker[None]):
     def _restrict_to_viewers_of_znode(self, cluster: str, change: RuleTransition, reason: str) -> Phrase:
         """Return the reason with a replacement for people who may not see the znode that it names."""
         rule_name, _, path = change.subject.partition(" ")
-        without_path = f"The rule {rule_name} is firing." if change.firing else f"The rule {rule_name} has resolved."
+        without_path = f"Rule {rule_name} is firing." if change.firing else f"Rule {rule_name} has resolved."
         return Phrase(reason, instead=without_path, path=path or self._find_root_of_rule(cluster, rule_name))
 
     def _find_root_of_rule(self, cluster: str, rule: str) -> str:

@@ -86,7 +86,7 @@ async def test_sign_in_at_the_provider_opens_a_session(site: Site) -> None:
         assert (answer.status, answer.headers["Location"]) == (303, "/clusters/prod")
         assert answer.cookies["zkdash-way"]["max-age"] == "0"
     assert 'id="who">ada<' in await site.text("/clusters/prod")
-    assert "in ops, all" in await site.text("/account")
+    assert "Groups: ops, all" in await site.text("/account")
     assert await actions(site) == [("sign-in", "ada", "")]
 
 

@@ -35,10 +35,10 @@ async def test_proxy_header_identifies_the_user(site: Site) -> None:
     assert 'id="who">ada<' in page
     assert "/sign-out" not in page  # only the proxy can end the session
     page = await site.text("/account", headers=ADA)
-    assert "in ops, all" in page
+    assert "Groups: ops, all" in page
     assert "Your sessions" not in page
     keycloak = [("X-Forwarded-User", "ada"), ("X-Forwarded-Groups", "/ops")]
-    assert "in /ops, ops" in await site.text("/account", headers=keycloak)
+    assert "Groups: /ops, ops" in await site.text("/account", headers=keycloak)
 
 
 async def test_request_without_a_user_header_is_anonymous(site: Site) -> None:

@@ -327,7 +327,7 @@ async def test_only_admins_end_the_sessions_of_others(site: Site) -> None:
 
 async def test_account_pages_do_not_exist_without_sign_in(tmp_path: Path) -> None:
     async with running_site(tmp_path, "prod") as site:
-        assert "sign-in is switched off" in await site.text("/account", 404)
+        assert "sign-in is disabled" in await site.text("/account", 404)
         assert await status_of(site, "/sign-in") == 303
         page = await site.text("/")
         assert 'id="who"' not in page
@@ -380,7 +380,7 @@ async def test_groups_come_from_the_users_file_at_every_request(site: Site, tmp_
     for groups, role in (((), "viewer"), (("ops",), "operator")):
         write_users(tmp_path / "users", [user("ada", *groups), user("root")])
         await site.platform.access.reload_and_clean_up()
-        assert f"<dd>{role}</dd>" in await site.text("/account")
+        assert f"{role.capitalize()} on " in await site.text("/account")
     while (message := await socket.receive(timeout=patience_s())).type is WSMsgType.TEXT:
         pass
     assert message.data == 1001  # the page reconnects with the current role

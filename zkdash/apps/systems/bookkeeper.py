@@ -48,15 +48,15 @@ def _read_model(reading: Reading) -> BookKeeper:
         for name in missing_bookies
     ]
     if not writable:
-        text = "No bookie accepts data, so nothing can be written."
+        text = "No writable bookies: writes will fail."
         problems.append(Problem(Rule.UNAVAILABLE, text, "bookies", Severity.CRITICAL, znodes.path("available")))
     for name in read_only:
         text = f"{name} is read-only: its disks may be full."
         problems.append(Problem(Rule.BEHIND, text, name, path=znodes.path(f"available/readonly/{name}")))
     if under_replicated := _count_at_depth(znodes, UNDER_REPLICATED_PATH, levels=4):
         summary_parts.append(f"{under_replicated:,} under-replicated")
-        note = ". Automatic recovery is disabled" if znodes.has("underreplication/disable") else ""
-        text = f"{count(under_replicated, 'ledger')} {'has' if under_replicated == 1 else 'have'} too few copies{note}."
+        note = ". AutoRecovery is disabled" if znodes.has("underreplication/disable") else ""
+        text = f"{count(under_replicated, 'ledger')} {'is' if under_replicated == 1 else 'are'} under-replicated{note}."
         problems.append(Problem(Rule.BEHIND, text, "ledgers", path=znodes.path(UNDER_REPLICATED_PATH)))
 
     return BookKeeper(

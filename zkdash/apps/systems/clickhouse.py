@@ -291,7 +291,7 @@ def _report_dead_servers(tables: Iterable[ReplicatedTable], dead_servers: Iterab
         replicas = [(table, replica) for table in tables for replica in table.replicas if replica.server == server]
         task_count = sum((replica.behind or 0) + replica.queue for _, replica in replicas)
         backlog_note = f", {count(task_count, 'task')} behind" if task_count else ""
-        text = f"{server} is down: it has replicas of {count(len(replicas), 'table')}{backlog_note}."
+        text = f"{server} is down: it hosts replicas of {count(len(replicas), 'table')}{backlog_note}."
         first_table, first_replica = replicas[0]
         yield Problem(Rule.MEMBER_MISSING, text, server, path=f"{first_table.path}/replicas/{first_replica.name}")
 
@@ -306,7 +306,7 @@ def _find_problems(table: ReplicatedTable, dead_servers: Collection[str]) -> Ite
         yield Problem(Rule.BEHIND, text, table.path, path=table.path)
         return
     if table.replicas and not any(replica.active for replica in table.replicas):
-        text = f"{table.path} is unavailable, because all of its replicas are down."
+        text = f"{table.path} is unavailable: all replicas are down."
         yield Problem(Rule.UNAVAILABLE, text, table.path, Severity.CRITICAL, table.path)
     for replica in table.replicas:
         path = f"{table.path}/replicas/{replica.name}"
@@ -314,7 +314,7 @@ def _find_problems(table: ReplicatedTable, dead_servers: Collection[str]) -> Ite
         task_count = (replica.behind or 0) + replica.queue
         backlog_note = f", {count(task_count, 'task')} behind" if task_count else ""
         if replica.lost:
-            text = f"{replica.name} of {table.path} is lost: it has to be cloned."
+            text = f"{replica.name} of {table.path} is marked as lost and must be re-cloned."
             yield Problem(Rule.MEMBER_MISSING, text, subject, path=path)
         elif not replica.active and replica.server not in dead_servers:
             text = f"{replica.name} of {table.path} is down{backlog_note}, though its server {replica.server} is up."

@@ -19,7 +19,7 @@ LATCH_PATH_BY_ROLE = {"coordinator": "coordinator/_COORDINATOR", "overlord": "ov
 """The roles of which one server leads, with the znodes of its latch."""
 EFFECT_BY_REQUIRED_ROLE = {
     "coordinator": "segments aren't balanced or deleted",
-    "overlord": "no task starts",
+    "overlord": "tasks can't start",
     "broker": "queries fail",
     "historical": "stored data can't be queried",
 }
@@ -90,13 +90,13 @@ def _read_roles(reading: Reading) -> Iterator[DruidRole]:
 def _find_problems(znodes: Znodes, roles: Sequence[DruidRole]) -> Iterator[Problem]:
     for role in roles:
         if not role.servers:
-            text = f"No {role.name} is registered: {EFFECT_BY_REQUIRED_ROLE.get(role.name, 'no task runs')}."
+            text = f"No {role.name} is registered: {EFFECT_BY_REQUIRED_ROLE.get(role.name, 'no tasks can run')}."
             yield Problem(Rule.UNAVAILABLE, text, role.name, Severity.CRITICAL, znodes.path(SERVERS_PATH))
 
     for role in roles:
         is_leader_missing = role.leader == ""  # None means that the role needs none
         if role.servers and is_leader_missing:
-            text = f"No {role.name} leads: {EFFECT_BY_REQUIRED_ROLE[role.name]}."
+            text = f"No {role.name} leader: {EFFECT_BY_REQUIRED_ROLE[role.name]}."
             yield Problem(
                 Rule.UNAVAILABLE,
                 text,

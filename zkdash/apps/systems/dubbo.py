@@ -132,7 +132,7 @@ def _report_unserved_consumers(interface: Interface) -> Problem:
     elif interface.applications:
         reason = f"{INSTANCES_PATH} has no instance of {listed(interface.applications)}"
     else:
-        reason = "nobody provides it"
+        reason = "no providers"
     text = f"{interface.name} has {count(len(unserved), 'consumer')}, but {reason}."
     return Problem(Rule.UNAVAILABLE, text, interface.name, path=paths.parent(unserved[0].path) or "")
 
@@ -149,7 +149,7 @@ def _read_endpoints(znodes: Znodes, path: str) -> Iterator[Endpoint]:
             url = urlsplit(unquote(name))
             fields = dict(parse_qsl(url.query))
         except ValueError:
-            znodes.note(f"{path}/{name}", "its name isn't a URL")
+            znodes.note(f"{path}/{name}", "name isn't a URL")
             continue
         yield Endpoint(
             application=fields.get("application", ""),

@@ -52,7 +52,7 @@ def _read_model(reading: Reading) -> Flink:
     has_leader = bool(candidate_count or dispatcher)
     problems = []
     if not has_leader:
-        text = "No job manager leads" + (f", and {count(len(jobs), 'job')} should run." if jobs else ".")
+        text = "No JobManager leader" + (f"; {count(len(jobs), 'job')} should be running." if jobs else ".")
         problems.append(Problem(Rule.UNAVAILABLE, text, "job manager", Severity.CRITICAL, znodes.path("leader")))
 
     standby_count = max(0, candidate_count - 1)
@@ -85,7 +85,7 @@ def _read_leader_address(znodes: Znodes, component: str) -> str:
     address_start = len(JAVA_STREAM_PREFIX) + 3
     address_end = address_start + int.from_bytes(data[address_start - 2 : address_start], "big")
     if not data.startswith(JAVA_STREAM_PREFIX) or len(data) < address_end:
-        znodes.note(path, "it isn't a leader's address as Flink writes it")
+        znodes.note(path, "not a Flink leader address")
         return ""
     return data[address_start:address_end].decode(errors="replace")
 

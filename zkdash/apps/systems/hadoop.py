@@ -44,7 +44,7 @@ def _read_model(reading: Reading) -> Hadoop:
         text = f"No {role} is active. The last one was {last_active}." if last_active else f"No {role} is active."
         problems.append(Problem(Rule.UNAVAILABLE, text, name, Severity.CRITICAL, znodes.path()))
     elif last_active and last_active != active:
-        text = f"The last failover wasn't clean: {last_active} may still believe that it's active."
+        text = f"The last failover wasn't clean: {last_active} may still consider itself active."
         problems.append(Problem(Rule.ATTENTION, text, name, path=znodes.path(BREADCRUMB_ZNODE)))
 
     state = f"{active} is the active {role}" if active else f"no active {role}"

@@ -60,11 +60,9 @@ def _read_model(reading: Reading) -> HBase:
 
     problems = []
     if is_running and not znodes.has("master"):
-        problems.append(
-            Problem(Rule.UNAVAILABLE, "There is no active master.", "master", Severity.CRITICAL, znodes.path())
-        )
+        problems.append(Problem(Rule.UNAVAILABLE, "No active master.", "master", Severity.CRITICAL, znodes.path()))
     if is_running and not servers:
-        text = "No region server is running: no data can be read."
+        text = "No region servers are running: data is unavailable."
         problems.append(Problem(Rule.UNAVAILABLE, text, "region servers", Severity.CRITICAL, znodes.path("rs")))
     summary_parts = [f"master {master}" if master else "no master", count(len(servers), "region server")]
 

@@ -52,7 +52,7 @@ def _read_model(reading: Reading) -> Helix:
         f"{len(live)} of {len(live) + len(missing)} instances" if missing else count(len(live), "instance")
     ]
     summary_parts.append(
-        f"{count(faulty_partitions, 'partition')} not as configured"
+        f"{count(faulty_partitions, 'partition')} not in ideal state"
         if faulty_partitions
         else count(len(resources), "resource")
     )
@@ -95,7 +95,7 @@ def _read_resource(znodes: Znodes, name: str) -> Resource:
 
 def _find_problems(znodes: Znodes, missing: tuple[str, ...], resources: tuple[Resource, ...]) -> Iterator[Problem]:
     if not znodes.has("CONTROLLER/LEADER"):
-        text = "There is no controller: nothing is moved when an instance fails."
+        text = "No controller: partitions won't be rebalanced if an instance fails."
         yield Problem(Rule.UNAVAILABLE, text, "controller", Severity.CRITICAL, znodes.path("CONTROLLER"))
     for name in missing:
         yield Problem(Rule.MEMBER_MISSING, f"{name} is missing.", name, path=znodes.path(f"INSTANCES/{name}"))
@@ -103,7 +103,7 @@ def _find_problems(znodes: Znodes, missing: tuple[str, ...], resources: tuple[Re
         path = znodes.path(f"EXTERNALVIEW/{resource.name}")
         if resource.errors:
             verb = "is" if len(resource.errors) == 1 else "are"
-            text = f"{resource.name}: {listed(resource.errors, MAX_LISTED_NAMES)} {verb} in state ERROR."
+            text = f"{resource.name}: {listed(resource.errors, MAX_LISTED_NAMES)} {verb} in ERROR state."
             yield Problem(Rule.ATTENTION, text, resource.name, path=path)
         if resource.short:
             partitions = count(len(resource.short), "partition")

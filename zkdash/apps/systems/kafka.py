@@ -219,7 +219,7 @@ class Kafka(Model):
     def named_parts(self, root: str) -> Iterable[NamedPart]:
         for topic in self.topics:
             yield NamedPart("topic", topic.name, f"{root}/brokers/topics/{topic.name}")
-            yield NamedPart("settings of the topic", topic.name, f"{root}/config/topics/{topic.name}")
+            yield NamedPart("topic config", topic.name, f"{root}/config/topics/{topic.name}")
 
     def related_part(self, root: str, path: str) -> NamedPart | None:
         parent, _, topic = path.rpartition("/")
@@ -239,7 +239,7 @@ class Kafka(Model):
         for broker in self.brokers:
             if names := broker.only_copies:
                 topics = f"{'topic' if len(names) == 1 else 'topics'} {listed(names, MAX_LISTED_NAMES)}"
-                yield f"While broker {broker.id} restarts, {topics} can't be used: no other replica is in sync."
+                yield f"Restarting broker {broker.id} makes {topics} unavailable: no other replica is in sync."
 
 
 def _read_model(reading: Reading) -> Kafka:
@@ -335,7 +335,7 @@ def _read_topic(
     for key in replicas:
         partition_number = parse_integer(key)
         if partition_number is None:
-            znodes.note(path, f"{key[:MAX_QUOTED_KEY_CHARS]} isn't a partition's number")
+            znodes.note(path, f"{key[:MAX_QUOTED_KEY_CHARS]} isn't a partition number")
             continue
 
         state_path = f"{path}/partitions/{partition_number}/state"
@@ -384,8 +384,8 @@ def _explain_stalled_reassignment(partition: Partition, live_ids: frozenset[int]
     if not partition.adding:
         return partition
     if dead_ids := sorted({*partition.adding} - live_ids):
-        return replace(partition, stalled=f"waits for {_describe_brokers(dead_ids)}")
-    return replace(partition, stalled="there is no leader to copy from" if partition.is_offline else "")
+        return replace(partition, stalled=f"waiting for {_describe_brokers(dead_ids)}")
+    return replace(partition, stalled="no leader to replicate from" if partition.is_offline else "")
 
 
 def _describe_brokers(ids: Sequence[int]) -> str:
@@ -449,13 +449,13 @@ def _find_problems(znodes: Znodes, kafka: Kafka) -> Iterator[Problem]:
 
 def _check_controller(znodes: Znodes, kafka: Kafka) -> Iterator[Problem]:
     if kafka.controller is None and not znodes.has("controller"):
-        text = "There is no controller: nobody elects leaders, and topics can't be changed."
+        text = "No controller: partition leaders can't be elected, and topics can't be changed."
         yield Problem(Rule.UNAVAILABLE, text, "controller", Severity.CRITICAL, znodes.path(), brief=True)
     if kafka.controller is not None and not kafka.kraft and _was_metadata_copied_to_kraft(znodes):
         path = znodes.path("migration")
         text = (
             f"Broker {kafka.controller} is the controller, but {path} says that the metadata was copied "
-            "to KRaft. If you have rolled a migration back, finish the steps in Kafka's manual before you migrate "
+            "to KRaft. If you have rolled back a migration, finish the steps in Kafka's docs before you migrate "
             "again: otherwise, KRaft skips copying the metadata from here, and deletes or overwrites it."
         )
         yield Problem(Rule.ATTENTION, text, "migration", Severity.CRITICAL, path)
@@ -471,7 +471,7 @@ def _check_offline_partitions(znodes: Znodes, kafka: Kafka) -> Iterator[Problem]
     for name, partitions in list(offline_by_topic.items())[:MAX_TOPIC_PROBLEMS]:
         noun = "partition" if len(partitions) == 1 else "partitions"
         numbers = listed([partition.number for partition in partitions], MAX_LISTED_NAMES)
-        text = f"Topic {name}: {noun} {numbers} can't be used, because none of the replicas leads."
+        text = f"Topic {name}: {noun} {numbers} offline (no leader)."
         since = min(partition.since for partition in partitions)
         yield Problem(
             Rule.UNAVAILABLE, text, name, Severity.CRITICAL, path=znodes.path(f"brokers/topics/{name}"), since=since
@@ -480,7 +480,7 @@ def _check_offline_partitions(znodes: Znodes, kafka: Kafka) -> Iterator[Problem]
         yield Problem(Rule.UNAVAILABLE, f"{more_topics:,} more topics have offline partitions.", "*", Severity.CRITICAL)
 
     if electing := sum(partition.electing for topic in kafka.topics_in_use for partition in topic.partitions):
-        text = f"{count(electing, 'partition')} can't be used until the controller elects another leader."
+        text = f"{count(electing, 'partition')} offline until the controller elects a new leader."
         yield Problem(Rule.UNAVAILABLE, text, "election", Severity.CRITICAL, znodes.path("controller"), brief=True)
 
 
@@ -490,7 +490,7 @@ def _check_replication(znodes: Znodes, kafka: Kafka) -> Iterator[Problem]:
             text = f"Broker {broker.id} is missing: it has {count(broker.replicas, 'replica')}, but isn't registered."
             yield Problem(Rule.MEMBER_MISSING, text, f"broker {broker.id}", path=znodes.path("brokers/ids"))
     if unwritable := sum(topic.below_min_isr_count or 0 for topic in kafka.topics_in_use):
-        text = f"{count(unwritable, 'partition')} can't be written with acks=all: too few replicas are in sync."
+        text = f"{count(unwritable, 'partition')} below min ISR: writes with acks=all will fail."
         yield Problem(Rule.BEHIND, text, "min.insync.replicas")
     if under_replicated := sum(topic.under_replicated_count for topic in kafka.topics_in_use):
         text = f"{count(under_replicated, 'partition')} {'is' if under_replicated == 1 else 'are'} under-replicated."
@@ -524,7 +524,7 @@ def _check_reassignments(znodes: Znodes, kafka: Kafka) -> Iterator[Problem]:
     """Report reassignments that stand still, and what they have left behind."""
     stalled_by_reason = Counter(partition.stalled for _, partition in kafka.reassignments if partition.stalled)
     for reason, partition_count in stalled_by_reason.items():
-        text = f"The reassignment of {count(partition_count, 'partition')} stands still: {reason}."
+        text = f"Reassignment of {count(partition_count, 'partition')} is stalled: {reason}."
         yield Problem(Rule.BEHIND, text, f"reassignment {reason}", path=znodes.path("brokers/topics"))
 
     # A rate has no effect without a list of replicas, nor the list without a rate.
@@ -567,7 +567,7 @@ def _describe_partitions(kafka: Kafka) -> list[str]:
     if under_replicated := sum(topic.under_replicated_count for topic in topics):
         parts.append(f"{under_replicated:,} under-replicated")
     if refusing := kafka.topics_with_too_few_replicas:
-        parts.append(f"{count(len(refusing), 'topic')} may refuse acks=all")
+        parts.append(f"{count(len(refusing), 'topic')} may reject acks=all")
     if reassigning := sum(topic.reassigning_count for topic in topics):
         parts.append(f"{reassigning:,} being reassigned")
     if unread := sum(topic.unread_count for topic in topics):
@@ -599,7 +599,7 @@ def _read_acls(znodes: Znodes, root: str, *, names_are_prefixes: bool) -> Iterat
         noun = _split_camel_case(resource_type)
         for name in znodes.names(f"{root}/{resource_type}"):
             path = f"{root}/{resource_type}/{name}"
-            resource = f"{noun}s that begin with {name}" if names_are_prefixes else f"{noun} {name}"
+            resource = f"{noun}s prefixed with {name}" if names_are_prefixes else f"{noun} {name}"
             for acl in znodes.json(path).objects("acls"):
                 yield KafkaSetting(_describe_acl(acl, resource), znodes.path(path))
 
@@ -614,7 +614,7 @@ def _describe_acl(acl: Fields, resource: str) -> str:
     origin = "" if host in ("*", "") else f" from {host}"
     user = acl.text("principal").removeprefix("User:")
     if user == "*":
-        user = "everybody"
+        user = "any user"
 
     if is_denied:
         return f"{user} may not {operation} {resource}{origin}"
@@ -629,7 +629,7 @@ def _split_camel_case(name: str) -> str:
 QUOTA_TEMPLATES = {
     "producer_byte_rate": "may produce {} bytes/s",
     "consumer_byte_rate": "may consume {} bytes/s",
-    "request_percentage": "may use {} % of the time of request threads",
+    "request_percentage": "may use {}% of request thread time",
     "controller_mutation_rate": "may create and delete {} partitions/s",
     "connection_creation_rate": "may open {} connections/s",
 }

@@ -351,8 +351,8 @@ def _list_owner_roles(queues: Iterable[Queue]) -> dict[str, str]:
 
 def _describe_deadlock(cycle: Sequence[tuple[Entry, Queue]]) -> Problem:
     """Describe a deadlock. `cycle` contains each client with the queue that it's waiting in."""
-    waits = [f"{_describe_client(entry)} waits for {queue.path}" for entry, queue in cycle]
-    text = f"Possible deadlock: {'; '.join(waits)}, and each holds what the one before waits for."
+    waits = [f"{_describe_client(entry)} is waiting for {queue.path}" for entry, queue in cycle]
+    text = f"Possible deadlock: {'; '.join(waits)}. Each holds a lock that another needs."
     subject = " ".join(sorted(queue.path for _, queue in cycle))
     _, first_queue = cycle[0]
     return Problem(Rule.DEADLOCK, text, subject, Severity.CRITICAL, first_queue.path)

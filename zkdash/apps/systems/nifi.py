@@ -15,7 +15,7 @@ from zkdash.zookeeper.states import Severity
 
 EFFECT_BY_MISSING_ROLE = {
     "Cluster Coordinator": "nodes can't join, and flows can't be changed",
-    "Primary Node": "processors that run only on the primary node stand still",
+    "Primary Node": "primary-only processors aren't running",
 }
 """What happens if nobody has a role."""
 
@@ -53,7 +53,7 @@ def _read_model(reading: Reading) -> NiFi:
     for role, leader in leader_by_role.items():
         if not leader:
             summary_parts.append(f"no {role.lower()}")
-            text = f"There is no {role.lower()}: {EFFECT_BY_MISSING_ROLE[role]}."
+            text = f"No {role.lower()}: {EFFECT_BY_MISSING_ROLE[role]}."
             path = znodes.path("leaders")
             problems.append(Problem(Rule.UNAVAILABLE, text, role, Severity.CRITICAL, path, brief=bool(nodes)))
 

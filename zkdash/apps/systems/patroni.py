@@ -70,7 +70,7 @@ def _read_model(reading: Reading) -> Patroni:
 
     problems = list(_find_problems(znodes, primary, missing, members))
     if config.flag("synchronous_mode") and not standby and primary:
-        text = "Synchronous mode is on, but no standby is in sync: if the primary fails, none is promoted."
+        text = "Synchronous mode is on, but no standby is in sync: if the primary fails, none will be promoted."
         problems.append(Problem(Rule.BEHIND, text, "synchronous standby", path=znodes.path("sync")))
 
     expected_count = len(members) + len(missing)
@@ -114,9 +114,9 @@ def _find_problems(
     znodes: Znodes, primary: str, missing: tuple[str, ...], members: tuple[PatroniMember, ...]
 ) -> Iterator[Problem]:
     if not znodes.has("leader"):
-        yield Problem(Rule.UNAVAILABLE, "There is no primary.", "primary", Severity.CRITICAL, znodes.path())
+        yield Problem(Rule.UNAVAILABLE, "No primary.", "primary", Severity.CRITICAL, znodes.path())
     for name in missing:
-        text = f"{name} is missing. Its replication slot is still kept."
+        text = f"{name} is missing. Its replication slot is still retained."
         yield Problem(Rule.MEMBER_MISSING, text, name, path=znodes.path("members"))
     primary_timeline = next((member.timeline for member in members if member.name == primary), None)
     for member in members:
@@ -124,7 +124,7 @@ def _find_problems(
         if member.state not in ("running", "streaming", "in archive recovery", ""):
             yield Problem(Rule.BEHIND, f"{member.name} is {member.state}.", member.name, path=path)
         elif primary_timeline is not None and member.timeline is not None and member.timeline < primary_timeline:
-            text = f"{member.name} is on timeline {member.timeline}, the primary on {primary_timeline}."
+            text = f"{member.name} is on timeline {member.timeline}, but the primary is on {primary_timeline}."
             yield Problem(Rule.BEHIND, text, member.name, path=path)
 
 

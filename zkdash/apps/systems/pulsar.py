@@ -70,22 +70,23 @@ def _read_model(reading: Reading) -> Pulsar:
 
     leader_urls = (znodes.json(path).text("serviceUrl") for path in LEADER_PATHS)
     leader = next(filter(None, leader_urls), "").partition("://")[2]
+    leadership = f"leader {leader}" if leader else "no leader"
     migrated = phase == "COMPLETED"
 
     problems = []
     if not brokers and not migrated:
-        text = "No broker is registered, so no topic can be used."
+        text = "No brokers are registered: all topics are unavailable."
         problems.append(
             Problem(Rule.UNAVAILABLE, text, "brokers", Severity.CRITICAL, znodes.path("loadbalance/brokers"))
         )
     elif not leader and not migrated:
-        text = "No broker leads, so load isn't balanced."
+        text = "No leader broker: load isn't being balanced."
         problems.append(Problem(Rule.UNAVAILABLE, text, "leader", path=znodes.path("loadbalance"), brief=True))
     if phase == "FAILED":
         problems.append(Problem(Rule.ATTENTION, migration, "migration", path=znodes.path(MIGRATION_PATH)))
 
     return Pulsar(
-        summary=f"moved to {target}" if migrated else f"{count(len(brokers), 'broker')}, led by {leader or 'nobody'}",
+        summary=f"migrated to {target}" if migrated else f"{count(len(brokers), 'broker')}, {leadership}",
         problems=tuple(problems),
         brokers={
             name: fields.text("brokerVersionString") or fields.text("brokerVersion") for name, fields in brokers.items()

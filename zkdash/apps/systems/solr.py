@@ -112,7 +112,7 @@ def _read_model(reading: Reading) -> Solr:
 
     problems = list(_find_problems(znodes, active_shards, missing_nodes, live_nodes))
     if waiting_operations > MAX_WAITING_OPERATIONS:
-        text = f"{waiting_operations:,} operations wait for the overseer."
+        text = f"{waiting_operations:,} operations are queued for the overseer."
         problems.append(Problem(Rule.BEHIND, text, "overseer", path=znodes.path("overseer")))
 
     node_count = len(live_nodes) + len(missing_nodes)
@@ -192,11 +192,11 @@ def _read_replicas(
 
         why_not_serving = ""
         if node not in live_nodes:
-            why_not_serving = "its node is gone"
+            why_not_serving = "node down"
         elif state != "active":
-            why_not_serving = state.replace("_", " ") or "its state isn't known"
+            why_not_serving = state.replace("_", " ") or "state unknown"
         elif term is not None and term < highest_term:
-            why_not_serving = "it's out of date"
+            why_not_serving = "out of sync"
 
         serves = not why_not_serving
         yield ShardReplica(
@@ -216,21 +216,21 @@ def _find_problems(
     live_nodes: tuple[str, ...],
 ) -> Iterator[Problem]:
     if not live_nodes:
-        yield Problem(Rule.UNAVAILABLE, "No node is live.", "nodes", Severity.CRITICAL, znodes.path("live_nodes"))
+        yield Problem(Rule.UNAVAILABLE, "No live nodes.", "nodes", Severity.CRITICAL, znodes.path("live_nodes"))
     for collection, shard in active_shards:
         path = znodes.path(f"collections/{collection}/state.json")
         subject = f"{collection}/{shard.name}"
         if not shard.serving_count:
-            reason = "none of its replicas serves" if shard.replicas else "it has no replicas"
-            text = f"{collection}: {shard.name} is unavailable, because {reason}."
+            reason = "no active replicas" if shard.replicas else "no replicas"
+            text = f"{collection}: {shard.name} is unavailable ({reason})."
             yield Problem(Rule.UNAVAILABLE, text, subject, Severity.CRITICAL, path)
             continue
         if not shard.is_writable:
-            reason = "a leader is being elected" if shard.is_electing else "no leader can be elected"
-            text = f"{collection}: {shard.name} can't be written, because {reason}."
+            reason = "leader election in progress" if shard.is_electing else "no leader can be elected"
+            text = f"{collection}: {shard.name} can't accept writes ({reason})."
             yield Problem(Rule.UNAVAILABLE, text, subject, Severity.CRITICAL, path, brief=shard.is_electing)
         if shard.serving_count < len(shard.replicas):
-            text = f"{collection}: {shard.serving_count} of {len(shard.replicas)} replicas of {shard.name} serve."
+            text = f"{collection}: {shard.name} has {shard.serving_count} of {len(shard.replicas)} replicas active."
             yield Problem(Rule.BEHIND, text, subject, path=path)
     for node in missing_nodes:
         yield Problem(Rule.MEMBER_MISSING, f"{node} is missing.", node, path=znodes.path("live_nodes"))

@@ -45,7 +45,7 @@ def _read_model(reading: Reading) -> Spark:
 
     problems = []
     if not masters:
-        text = "No master is running: no application can be started."
+        text = "No master is running: applications can't be started."
         problems.append(Problem(Rule.UNAVAILABLE, text, "master", Severity.CRITICAL, znodes.path("leader_election")))
 
     masters_summary = count(len(masters), "master") if masters else "no master"

@@ -28,7 +28,7 @@ FORMULA_PREFIXES = ("=", "+", "-", "@", "\t", "\r")
 
 
 class AuditEntryJson(Fields, source=AuditEntry):
-    """An entry in the audit log: somebody's action.
+    """An audit log entry: one user action.
 
     id: The entry's id. Later entries have higher ones.
     at: When it happened.
@@ -36,7 +36,7 @@ class AuditEntryJson(Fields, source=AuditEntry):
     via: How the user was identified: none, basic, proxy, oidc, token or share (a share link).
     address: The IP address of the client.
     action: The action, such as sign-in, share-open or silence-create.
-    what: The object of the action; may be empty. It's (no permission) if you may not see the znode that it names.
+    what: The target of the action; may be empty. It's (no permission) if you may not see the znode that it names.
     cluster: The cluster's name; empty if the action concerned none or several.
     details: Further details, which depend on the action. They never contain secrets.
     """
@@ -92,7 +92,7 @@ PLAIN_TEXT_SCHEMA = {"schema": {"type": "string"}}
 async def list_audit(request: web.Request) -> AuditEntries | web.StreamResponse:
     """Read the audit log, or download it as a file.
 
-    This requires the role admin.
+    This requires the admin role.
     """
     query = Query(request)
     audit_filter = parse_audit_filter(query)

@@ -11,6 +11,7 @@ from zkdash.access.groups import list_group_names
 from zkdash.access.permissions import Person, Role
 from zkdash.access.service import AccessService
 from zkdash.common.spans import DAY_MS
+from zkdash.features.account.roles import group_by_role
 from zkdash.features.account.sign_in import redirect_after_sign_out
 from zkdash.web.core import ZKDASH, forms
 from zkdash.web.core.audit import write_audit_entry
@@ -23,7 +24,7 @@ from zkdash.web.core.rendering import render
 from zkdash.web.core.urls import url_for
 from zkdash.web.core.visibility import visible_to
 
-LIFETIME_LABELS = {"7": "a week", "30": "30 days", "90": "90 days", "365": "a year"}
+LIFETIME_LABELS = {"7": "7 days", "30": "30 days", "90": "90 days", "365": "1 year"}
 MAX_TOKEN_NAME_CHARS = 80
 MAX_TOKENS_PER_PERSON = 50
 BROWSER_SIGN_IN_METHODS = ("basic", "proxy", "oidc")
@@ -67,9 +68,7 @@ def _render_account(request: web.Request, person: Person, **overrides: Any) -> w
         sessions=access.sessions.list_entries(person.name) if person.via != "proxy" else [],
         tokens=access.tokens.list_entries(person.name),
         roles=[role.word for role in Role if role <= person.role],
-        clusters=[
-            (name, role.word) for name in cluster_names if (role := person.permissions.role_on(name)) is not None
-        ],
+        role_groups=group_by_role(person.permissions, cluster_names),
         lifetimes=_list_token_lifetimes(access),
         **context,
     )
@@ -108,7 +107,7 @@ async def create_token(request: web.Request) -> web.Response:
     problems: dict[str, str] = {}
     name = read_text_field(form, "name", MAX_TOKEN_NAME_CHARS, problems)
     if not name and not problems:
-        problems["name"] = "Enter the token's purpose."
+        problems["name"] = "Enter a token name."
     role = _parse_role_held_by(person, form["role"])
     if role is None:
         problems["role"] = "You don't have this role."
@@ -117,7 +116,7 @@ async def create_token(request: web.Request) -> web.Response:
         problems["clusters"] = "Enter names of existing clusters, separated by commas."
     lifetime_days = form["lasts"]
     if lifetime_days not in _list_token_lifetimes(access):
-        problems["lasts"] = "Choose when it expires."
+        problems["lasts"] = "Choose an expiration."
     if len(access.tokens.list_entries(person.name)) >= MAX_TOKENS_PER_PERSON:
         problems["name"] = f"You already have {MAX_TOKENS_PER_PERSON} tokens. Revoke one first."
     if problems or role is None:
@@ -183,7 +182,7 @@ def _require_account(request: web.Request) -> Person:
     """Return the signed-in user. Raises 403 for a token and 404 if sign-in is switched off."""
     person = require_person(request)
     if person.via == "none":
-        raise web.HTTPNotFound(text="There are no accounts, because sign-in is switched off. See [access] sign_in.")
+        raise web.HTTPNotFound(text="There are no accounts, because sign-in is disabled. See [access] sign_in.")
     if person.via not in BROWSER_SIGN_IN_METHODS:
         raise web.HTTPForbidden(text="Tokens can't manage sessions and tokens. Sign in to do that.")
     return person

@@ -30,26 +30,22 @@ from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import render
 from zkdash.web.core.urls import url_for
 
-WRONG_CREDENTIALS = "Wrong name or password."
+WRONG_CREDENTIALS = "Incorrect username or password."
 L = get_logger("zkdash.web.account.sign_in")  # its name in released versions
 CALLBACK_PATH = "/sign-in/callback"
 MAX_NEXT_URL_CHARS = 1000
-PROVIDER_IS_DOWN = "The sign-in provider doesn't answer. Existing sessions still work."
-PROVIDER_REFUSED = "Signing in at the provider failed. Try again."
-INSECURE_CONNECTION_WARNING = (
-    "Browsers don't keep a sign-in over http. If the address of this page begins with http, open {} instead."
-)
-TOO_MANY_FAILURES = "Too many sign-ins from your network have failed. Try again in a minute."
+PROVIDER_IS_DOWN = "The sign-in provider isn't responding. Existing sessions still work."
+PROVIDER_REFUSED = "Single sign-on failed. Try again."
+INSECURE_CONNECTION_WARNING = "Sign-in requires HTTPS. If this page's URL begins with http://, open {} instead."
+TOO_MANY_FAILURES = "Too many failed sign-ins from your network. Try again in a minute."
 
 
 _warn_provider_down = RepeatedWarning(L, "The OpenID provider is down.")
-_warn_of_many_refusals = RepeatedWarning(L, "Too many OpenID sign-ins are refused to log each of them.")
+_warn_of_many_refusals = RepeatedWarning(L, "Too many rejected OpenID sign-ins to log them all.")
 _warn_of_refused_scope = RepeatedWarning(
     L, "The OpenID provider may have refused the scope groups, so zkdash retries without it. Allow it for this client."
 )
-_warn_too_many_failures = RepeatedWarning(
-    L, "Too many failed sign-ins: the OpenID provider isn't asked about this one."
-)
+_warn_too_many_failures = RepeatedWarning(L, "Too many failed sign-ins: this one wasn't sent to the OpenID provider.")
 
 
 async def show_sign_in(request: web.Request) -> web.Response:
@@ -87,7 +83,7 @@ async def sign_in(request: web.Request) -> web.Response:
     form = await read_form(request, ("user", "password", "next"))
     next_url = safe_return_url(form["next"])
     if access.config.sign_in != "basic":
-        raise web.HTTPConflict(text="Signing in with a password isn't available.")
+        raise web.HTTPConflict(text="Password sign-in isn't enabled.")
 
     try:
         signed_in = await sign_in_with_password(access, form["user"], form["password"][:MAX_PASSWORD_CHARS], request)
@@ -99,7 +95,7 @@ async def sign_in(request: web.Request) -> web.Response:
         return response
     except TooManySignIns:
         return _render_sign_in(
-            request, next_url, status=503, problem="Too many people are signing in. Try again.", user=form["user"]
+            request, next_url, status=503, problem="Too many sign-ins at once. Try again.", user=form["user"]
         )
 
     if signed_in is None:
@@ -188,7 +184,7 @@ async def finish_oidc_sign_in(request: web.Request) -> web.StreamResponse:
             return await _redirect_to_provider(request, next_url, wants_groups=False)
         _log_refusal(request, error)
         await access.audit.record("sign-in-failed", None, "oidc", address=address, reason=f"{error}")
-        reason = f"Signing in failed: {error}." if isinstance(error, UnusableClaims) else PROVIDER_REFUSED
+        reason = f"Sign-in failed: {error}." if isinstance(error, UnusableClaims) else PROVIDER_REFUSED
         response = _render_sign_in(request, next_url, status=403, problem=reason)
     except ProviderDown as error:
         _warn_provider_down(issuer=provider.config.issuer, error=f"{error}")
@@ -235,7 +231,7 @@ def _require_provider(request: web.Request) -> Provider:
     dashboard = request.app[ZKDASH]
     provider = None if dashboard.config.access.oidc is None else dashboard.access.provider
     if provider is None:
-        raise web.HTTPNotFound(text="Signing in at a provider isn't available.")
+        raise web.HTTPNotFound(text="Single sign-on isn't enabled.")
     return provider
 
 

@@ -31,10 +31,10 @@ def setup(app: App) -> None:
         Menu.OTHERS,
         MenuItem(
             key="locale",
-            text="Numbers and dates",
+            text="Locale",
             href="/locale",
             shortcut="g f",
-            search_terms="locale language format time",
+            search_terms="numbers and dates language format time",
         ),
     )
     menus.add(
@@ -53,6 +53,6 @@ def setup(app: App) -> None:
     menus.add(
         Menu.ADMINS,
         MenuItem(
-            key="everybody", text="All sessions and tokens", href="/account/everybody", search_terms="users people"
+            key="everybody", text="Users", href="/account/everybody", search_terms="all sessions and tokens people"
         ),
     )

@@ -56,11 +56,11 @@ class ApplicationJson(Fields, source=ApplicationStatus):
 
 
 class Applications(Fields):
-    """The applications that zkdash has recognised in a cluster, those with the most severe problems first.
+    """The applications detected in a cluster, most severe problems first.
 
     cluster: The cluster's name.
     complete: Whether zkdash searched the whole cluster. If not, applications may be missing.
-    trouble: Why the cluster can't be read at the moment; empty if it can.
+    trouble: Why the cluster can't be read right now; empty if it can.
     """
 
     applications: list[ApplicationJson]

@@ -99,9 +99,11 @@ async def find_requested_application(request: web.Request) -> tuple[ApplicationS
     type_name = request.match_info["app"]
     app_type = application_types().get(type_name)
     if type_name in plugins.list_unavailable_names(plugins.APPLICATIONS):
-        raise web.HTTPServiceUnavailable(text=f"The plugin {type_name} can't be loaded. zkdash check says why.")
+        raise web.HTTPServiceUnavailable(text=f"The {type_name} plugin failed to load. Run zkdash check for details.")
     if app_type is None:
-        raise web.HTTPNotFound(text=f"zkdash knows no application {type_name}: {', '.join(application_types())}.")
+        raise web.HTTPNotFound(
+            text=f"Unknown application type “{type_name}”. Known types: {', '.join(application_types())}."
+        )
 
     applications = visible_applications(await _read_applications(request, cluster), cluster)
     candidates = [status for status in applications.statuses if status.application.type is app_type]
@@ -114,7 +116,7 @@ async def find_requested_application(request: web.Request) -> tuple[ApplicationS
     if applications.trouble:
         raise web.HTTPServiceUnavailable(text=applications.trouble)
     where = f" at {path}" if path != "/" else ""
-    raise web.HTTPNotFound(text=f"{cluster.label} has no {app_type.title}{where} that you may see.")
+    raise web.HTTPNotFound(text=f"{cluster.label} has no {app_type.title}{where} that you can access.")
 
 
 async def _read_applications(request: web.Request, cluster: ClusterReader) -> ClusterApplications:

@@ -87,11 +87,11 @@ _ACKNOWLEDGED = replace(_LOST, acknowledged_at=EXAMPLE_TIME, acknowledged_by="ad
 ALERT_SUMMARIES = (
     AlertSummary(
         (IncidentGroup((_LOST,)),),
-        notified=(NotificationLine("ops", "ops was notified", EXAMPLE_TIME),),
-        next=NotificationLine("boss", "boss follows unless somebody acknowledges by", EXAMPLE_TIME + HOUR_MS),
+        notified=(NotificationLine("ops", "Notified ops", EXAMPLE_TIME),),
+        next=NotificationLine("boss", "Escalates to boss unless acknowledged by", EXAMPLE_TIME + HOUR_MS),
     ),
     AlertSummary((IncidentGroup((_ACKNOWLEDGED,)),)),
-    AlertSummary((IncidentGroup((_LOST,)),), notified=(NotificationLine("ops", "ops couldn't be notified", bad=True),)),
+    AlertSummary((IncidentGroup((_LOST,)),), notified=(NotificationLine("ops", "Failed to notify ops", bad=True),)),
     AlertSummary(
         silence=Silence(
             1,
@@ -109,9 +109,9 @@ ALERT_SUMMARIES = (
 )
 FAILURES = (
     Failure(404, "Znode not found", "/apps/nowhere doesn't exist, or it has just been deleted."),
-    Failure(403, "Not allowed to read", ACL_DENIED_MESSAGE),
+    Failure(403, "Access denied", ACL_DENIED_MESSAGE),
     Failure(502, "Too large to read", "The list of children has 80 MiB; jute.maxbuffer is 64 MiB."),
-    Failure(503, "prod is lost", "Connection refused by zk1:2181.", True, "prod", State.LOST, EXAMPLE_TIME),
+    Failure(503, "prod is unreachable", "Connection refused by zk1:2181.", True, "prod", State.LOST, EXAMPLE_TIME),
     Failure(500, "Something went wrong in zkdash", INTERNAL_ERROR_ADVICE, True, reference="1f2e3d4c"),
 )
 

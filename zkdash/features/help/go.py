@@ -115,7 +115,7 @@ async def _search_all_kinds(
 
     hits_by_kind = {
         "Clusters": select_best(_to_cluster_hit(viewer, cluster) for cluster in visible_clusters),
-        "Incidents": await _find_incidents(viewer, typed_text, is_open=True),
+        "Alerts": await _find_incidents(viewer, typed_text, is_open=True),
     }
     if not typed_text:
         return hits_by_kind | {
@@ -130,8 +130,8 @@ async def _search_all_kinds(
         "Clients": await _find_clients(request, visible_clusters, current_cluster, typed_text),
         "Actions": select_best(action_hits),
         "Pages": select_best(page_hits),
-        "Resolved incidents": await _find_incidents(viewer, typed_text, is_open=False),
-        "Words": select_best(map(_to_glossary_hit, GLOSSARY), limit=MAX_GLOSSARY_HITS),
+        "Resolved alerts": await _find_incidents(viewer, typed_text, is_open=False),
+        "Glossary": select_best(map(_to_glossary_hit, GLOSSARY), limit=MAX_GLOSSARY_HITS),
         "Manual": select_best(_list_manual_hits(await asyncio.to_thread(load_manual_pages))),
         "Search": _offer_full_search(typed_text, current_cluster),
     }
@@ -201,13 +201,13 @@ async def _find_incidents(viewer: Visible, typed_text: str, *, is_open: bool) ->
         incidents = await viewer.alerts.find_incidents(IncidentFilter(is_open=is_open), MAX_SEARCHED_INCIDENTS)
     except StoreUnavailable:
         return ()
-    status_keywords = "open" if is_open else "resolved over"
+    status_keywords = "open active firing" if is_open else "resolved over"
     hits = [
         Hit(
             f"{viewer.clusters.label(incident.cluster)}: {format_rule_name(incident.rule)} {incident.subject}".rstrip(),
             href=urls.url_for_incident(incident.id),
-            note=f"incident {incident.id}",
-            keywords=f"#{incident.id} {incident.id} {incident.cluster} {status_keywords} incident",
+            note=f"alert {incident.id}",
+            keywords=f"#{incident.id} {incident.id} {incident.cluster} {status_keywords} alert incident",
             display_state=SEVERITY_DISPLAY_STATES.get(incident.severity, "") if is_open else "",
             rank=incident.severity.rank if is_open else 0,
         )
@@ -269,7 +269,7 @@ async def _complete_path(request: web.Request, cluster: ClusterReader, typed_tex
     except (ClusterUnavailable, TimeoutError):
         typed_path = paths.join(path, prefix) if prefix else path
         href = urls.url_for_znode(cluster.name, typed_path)
-        return [Hit(escape_invisible(typed_path), href, f"{cluster.label} didn't answer in time", is_monospace=True)]
+        return [Hit(escape_invisible(typed_path), href, f"{cluster.label} timed out", is_monospace=True)]
 
     exact_match_first = sorted(children_page.names, key=lambda name: name != prefix)
     completed_paths = [paths.join(path, name) for name in exact_match_first]
@@ -311,12 +311,12 @@ async def _find_clients(
 
 def _offer_client_search(address: str, cluster_name: str, cluster_label: str) -> Hit:
     href = urls.with_query(f"{urls.url_for_cluster(cluster_name)}/clients", {"find": address})
-    return Hit(f"Look for {address} in {cluster_label}", href, "its clients aren't known yet")
+    return Hit(f"Search for {address} in {cluster_label}", href, "clients not loaded yet")
 
 
 def _to_client_hit(client: FoundClient, cluster_label: str) -> Hit:
     href = f"{urls.url_for_cluster(client.cluster)}/clients/{client.address}"
-    note = f"connected to {cluster_label}" if client.is_connected else f"lost a session in {cluster_label}"
+    note = f"connected to {cluster_label}" if client.is_connected else f"session expired in {cluster_label}"
     return Hit(client.address, href, note, is_monospace=True)
 
 
@@ -401,7 +401,7 @@ def _offer_to_acknowledge(viewer: Visible, cluster: ClusterReader, rank: int) ->
     for group in viewer.unfiltered.alerts.current(cluster.name).groups:
         if group.unacknowledged:
             href = f"{urls.url_for_incident(group.unacknowledged.id)}#act"
-            return Hit(f"Acknowledge {cluster.label}", href, "open incident", keywords=f"{cluster.name} ack", rank=rank)
+            return Hit(f"Acknowledge {cluster.label}", href, "active alert", keywords=f"{cluster.name} ack", rank=rank)
     return None
 
 

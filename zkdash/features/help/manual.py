@@ -137,7 +137,7 @@ async def show_page(request: web.Request) -> web.Response:
     name = request.match_info["page"]
     pages = await asyncio.to_thread(load_manual_pages)
     if name not in pages:
-        raise web.HTTPNotFound(text="There is no such page in the documentation.")
+        raise web.HTTPNotFound(text="Page not found in the manual.")
 
     own_part = next(part for part in load_manual_parts() if any(entry.name == name for entry in part.entries))
     moved = list(_find_moved_sections(name))

@@ -25,10 +25,10 @@ def setup(app: App) -> None:
     )
     menus.add(
         Menu.OTHERS,
-        MenuItem(key="glossary", text="Glossary", href="/glossary", shortcut="g w", search_terms="words help"),
+        MenuItem(key="glossary", text="Glossary", href="/glossary", shortcut="g w", search_terms="terms words help"),
     )
     menus.add(
         Menu.OTHERS,
-        MenuItem(key="keys", text="Keys", href="/keys", shortcut="?", search_terms="keyboard shortcuts help"),
+        MenuItem(key="keys", text="Keyboard shortcuts", href="/keys", shortcut="?", search_terms="keys hotkeys help"),
     )
     menus.add(Menu.OTHERS, MenuItem(key="about", text="About", href="/about", search_terms="version replicas database"))

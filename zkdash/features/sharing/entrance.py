@@ -126,7 +126,9 @@ async def reject_link(request: web.Request, started_at: float) -> web.Response:
 
 def _reject_too_many_guesses() -> web.Response:
     """Return 429 for a client that sends new guesses before its earlier ones were answered."""
-    return web.Response(status=429, text="Wait a little.", headers=PRIVACY_HEADERS | {"Retry-After": "10"})
+    return web.Response(
+        status=429, text="Too many requests. Try again shortly.", headers=PRIVACY_HEADERS | {"Retry-After": "10"}
+    )
 
 
 async def record_visit(request: web.Request, share: ShareLink) -> None:

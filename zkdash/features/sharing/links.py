@@ -63,7 +63,7 @@ async def _may_see_title_and_url(request: web.Request, share: ShareLink) -> bool
 def forbid_api_token_callers(request: web.Request) -> None:
     """Raise 403 for a token, because the link wouldn't inherit the token's restrictions."""
     if require_person(request).via == "token":
-        raise web.HTTPForbidden(text="A token can't create share links: sign in for that.")
+        raise web.HTTPForbidden(text="Tokens can't create shared links. Sign in to create one.")
 
 
 def list_lifetimes(request: web.Request) -> dict[str, str]:
@@ -105,7 +105,7 @@ async def extend_link(request: web.Request) -> web.Response:
 
     expires_at = now_ms() + get_lifetime_ms(request, lifetime)
     if expires_at <= share.expires_at:
-        raise web.HTTPConflict(text=f"This link already works until {format_utc(share.expires_at)}.")
+        raise web.HTTPConflict(text=f"This link is already valid until {format_utc(share.expires_at)}.")
 
     await request.app[SHARING].links.extend(share.id, expires_at)
     await audit_link(request, "share-extend", share, until=format_utc(expires_at))
@@ -132,7 +132,7 @@ async def release_held_link(request: web.Request) -> web.Response:
     await read_form(request, ())
     share = await _require_own_link(request, require_person(request))
     if not share.is_held:
-        raise web.HTTPConflict(text="This link works already, or its content was deleted.")
+        raise web.HTTPConflict(text="This link is already active, or its content was deleted.")
 
     sharing = request.app[SHARING]
     try:

@@ -219,7 +219,7 @@ def _check_options(request: web.Request, form: ShareForm) -> None:
     if form.typed["kind"] not in KINDS:
         form.problems["kind"] = "Choose a team view, this page or a snapshot."
     if len(form.typed["password"]) > MAX_PASSWORD_LENGTH:
-        form.problems["password"] = f"A password has at most {MAX_PASSWORD_LENGTH} characters."
+        form.problems["password"] = f"The password must be at most {MAX_PASSWORD_LENGTH} characters."
 
 
 async def _draft_link(request: web.Request, form: ShareForm) -> NewShareLink | None:
@@ -276,7 +276,7 @@ def _restrict_to_page(creator: Person, page: SharedPage) -> Person:
         raise NotShared("The page doesn't exist.")
     operator_permissions = creator.permissions.at_least(Role.OPERATOR)
     if not covers(operator_permissions, page.scope):
-        raise NotShared("This requires the role operator on every cluster of the page.")
+        raise NotShared("This requires the operator role on every cluster on this page.")
     return Person(restrict_to_scope(operator_permissions, page.scope), creator.name, creator.groups, via="share")
 
 

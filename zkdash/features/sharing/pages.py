@@ -53,7 +53,7 @@ async def find_shared_page(request: web.Request, page_url: str, edition: int = C
     try:
         page_request = await build_content_request(request, page_url)
     except ValueError:
-        raise NotShared("The URL has parameters that can't be read.") from None
+        raise NotShared("The URL has invalid parameters.") from None
 
     route = get_route(page_request)
     sharing_mode = request.app[SHARE_MODES].get(route)
@@ -66,7 +66,7 @@ async def find_shared_page(request: web.Request, page_url: str, edition: int = C
     except InvalidPath as error:
         raise NotShared(str(error)) from None
     if any(is_moment(name) for name in scope.clusters):
-        raise NotShared("A past moment can't be shared outside the team. Send its URL to people who can sign in.")
+        raise NotShared("A point in time can't be shared outside the team. Send its URL to users who can sign in.")
     return SharedPage(request=page_request, route=route, scope=scope, can_be_live=sharing_mode is ShareMode.LIVE_PAGE)
 
 

@@ -25,7 +25,7 @@ from zkdash.web.core import Dashboard
 from zkdash.web.core.words import TEXTS
 from zkdash.zookeeper.states import Severity
 
-NOTE_ONLY = "A note from the team"
+NOTE_ONLY = "Status update"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

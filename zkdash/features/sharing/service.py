@@ -153,7 +153,7 @@ async def _render_live_content(share: ShareLink, access: LinkAccess) -> SharedPa
         content = await render_content(access.page, access.creator)
     except (ClusterUnavailable, NoNodeError, NoAuthError) as error:
         failure = to_failure(error, access.page.request)
-        content = Markup('<p class="blank"><strong>{0.title}.</strong> {0.detail}</p>').format(failure)
+        content = Markup('<p class="empty"><strong>{0.title}.</strong> {0.detail}</p>').format(failure)
     except web.HTTPException:
         raise NotShared from None
 

@@ -65,7 +65,7 @@ async def show_badge(request: web.Request) -> web.Response:
         service = services_by_cluster[cluster]
         svg = _render_badge(service.label, service.level)
     else:
-        raise web.HTTPNotFound(text="There is no such service on this page.")
+        raise web.HTTPNotFound(text="Service not found on this status page.")
     return _build_response(svg, "image/svg+xml", status.config)
 
 

@@ -17,7 +17,7 @@ from zkdash.status.uptime import Uptime
 from zkdash.web.core import Dashboard
 from zkdash.web.core.words import TEXTS
 
-_STATE_BY_LEVEL = {Level.OK: "Healthy", Level.WARNING: "Disrupted", Level.CRITICAL: "Down"}
+_STATE_BY_LEVEL = {Level.OK: "Operational", Level.WARNING: "Partial outage", Level.CRITICAL: "Major outage"}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -34,6 +34,11 @@ class Service:
     @property
     def state_text(self) -> str:
         return _STATE_BY_LEVEL.get(self.level, "Unknown")
+
+    @property
+    def condition(self) -> str:
+        """The state for use in a sentence, such as "down"."""
+        return describe_level(self.level)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -61,13 +66,13 @@ class StatusPage:
     @property
     def headline(self) -> str:
         if self.level is Level.OK:
-            return "All services are operational"
+            return "All systems operational"
         if self.level is Level.WARNING:
-            return "Service disruption"
+            return "Partial outage"
         if self.level is not Level.CRITICAL:
             return "Status unknown"
         is_everything_down = all(service.level is Level.CRITICAL for service in self.services)
-        return "Outage" if is_everything_down else "Partial outage"
+        return "Major outage" if is_everything_down else "Partial outage"
 
     @property
     def summary(self) -> str:

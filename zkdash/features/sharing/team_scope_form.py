@@ -33,7 +33,7 @@ def parse_team_scope(
     clusters = scope.list_clusters(operated)
     for path in znode_paths:
         if clusters and not any(permissions.sees_name(cluster, path) for cluster in clusters):
-            problems["paths"] = f"You can't share {path}: that requires the role operator on it."
+            problems["paths"] = f"You can't share {path}: that requires the operator role on it."
     return TeamScope(scope.clusters, scope.patterns, znode_paths)
 
 
@@ -43,7 +43,7 @@ def _parse_chosen_clusters(text: str, operated: Sequence[str], problems: dict[st
     if not names:
         problems["clusters"] = "Choose at least one cluster."
     elif refused:
-        problems["clusters"] = f"Cluster “{refused[0]}” not found, or you don't have the role operator on it."
+        problems["clusters"] = f"Cluster “{refused[0]}” not found, or you don't have the operator role on it."
     return names
 
 
@@ -70,7 +70,7 @@ def _parse_paths(text: str, problems: dict[str, str]) -> tuple[str, ...]:
     elif len(lines) > MAX_PATHS:
         problems["paths"] = f"Enter at most {MAX_PATHS} paths."
     elif any(not line.startswith("/") or SEVERAL_PATHS.search(line) for line in lines):
-        problems["paths"] = "Enter one path on each line, starting with /."
+        problems["paths"] = "Enter one path per line, starting with /."
     elif any(line.endswith("*") for line in lines):
         problems["paths"] = "Enter paths without *. A path includes all znodes below it."
     else:

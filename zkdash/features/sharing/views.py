@@ -62,7 +62,7 @@ async def save_view(request: web.Request) -> web.Response:
         problems["of"] = "Only zkdash's own pages can be saved."
     if not owner and not problems and not await _is_operator_of_page(unread_request, page_url):
         problems["for"] = (
-            "Saving for the team requires the role operator on every cluster in this view. Save it for yourself "
+            "Saving for the team requires the operator role on every cluster in this view. Save it for yourself "
             "instead."
         )
     if problems:
@@ -123,7 +123,7 @@ async def _require_changeable_view(request: web.Request) -> SavedView:
     view_id = parse_id(request.match_info["id"])
     view = None if view_id is None else await _get_saved_views(request).get(view_id)
     if view is None or not await _may_change(request, view):
-        raise web.HTTPNotFound(text="View not found, or you may not change it.")
+        raise web.HTTPNotFound(text="View not found, or you don't have permission to edit it.")
     return view
 
 

@@ -1,28 +1,16 @@
-// form[data-auto-submit]: submits the form when a choice changes, unless the choice reveals a field that is still
-// empty. What is typed is submitted with Enter, or when the focus leaves the form.
-// [data-applied-in-place]: a field that its page's own script applies. Leaving it submits nothing.
+// form[data-auto-submit]: submits the form when a choice changes. What is typed is submitted with Enter, or when the
+// focus leaves the form.
+// [data-applied-in-place]: around a field that its page's own script applies. Leaving it submits nothing.
 const FORM = "form[data-auto-submit]";
 const formsWithTypedText = new WeakSet();
 
-function revealChosenFields() {
-  for (const choice of document.querySelectorAll(`${FORM} [data-reveals]`)) {
-    document.getElementById(choice.dataset.reveals).hidden = !choice.checked;
-  }
-}
-
-function hasEmptyRevealedField(form) {
-  const revealed = document.getElementById(form.querySelector("[data-reveals]:checked")?.dataset.reveals);
-  return revealed && !revealed.querySelector("input").value;
-}
-
 document.addEventListener("change", ({ target }) => {
   const form = target.closest(FORM);
-  if (!form || target.matches("[data-applied-in-place]")) return;
+  if (!form || target.closest("[data-applied-in-place]")) return;
 
-  revealChosenFields();
   const isChoice = target.matches("select, [type=radio], [type=checkbox]");
-  if (!isChoice) formsWithTypedText.add(form);
-  else if (!hasEmptyRevealedField(form)) form.requestSubmit();
+  if (isChoice) form.requestSubmit();
+  else formsWithTypedText.add(form);
 });
 
 document.addEventListener("focusout", ({ target, relatedTarget }) => {
@@ -34,8 +22,6 @@ document.addEventListener("focusout", ({ target, relatedTarget }) => {
 });
 
 document.addEventListener("submit", (event) => formsWithTypedText.delete(event.target));
-document.addEventListener("htmx:after:swap", revealChosenFields);
-revealChosenFields();
 
 // These forms, and form[data-short-url], leave empty fields out of the URL.
 document.addEventListener("formdata", ({ target, formData }) => {

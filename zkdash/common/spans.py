@@ -4,19 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from zkdash.common.parsing import parse_duration_ms
+
 MINUTE_MS = 60_000
 HOUR_MS = 3_600_000
 DAY_MS = 86_400_000
-_UNITS_MS = {"m": MINUTE_MS, "h": HOUR_MS, "d": DAY_MS}
 
 
 def parse_spans_ms(*names: str) -> dict[str, int]:
     """Return the lengths (ms) of spans of time by their names, as in URLs and the configuration: "15m", "24h", "7d"."""
-    ms_by_name = {}
-    for name in names:
-        amount, unit = name[:-1], name[-1]
-        ms_by_name[name] = int(amount) * _UNITS_MS[unit]
-    return ms_by_name
+    return {name: parse_duration_ms(name) for name in names}
 
 
 def format_spans(names: Iterable[str]) -> dict[str, str]:

@@ -12,12 +12,13 @@ from typing import Protocol
 
 from zkdash.common import plugins
 from zkdash.common.clock import now_ms
+from zkdash.common.parsing import AmbiguousTime, describe_ambiguity, parse_datetime, to_ms
 from zkdash.config import values
 from zkdash.config.cleaning import Form
 from zkdash.config.ini import Document
 from zkdash.config.options import Option, SectionReader, combined, option, options_of, readable_file
 from zkdash.config.values import yes_no
-from zkdash.config.windows import Windows, parse_windows, time_zone
+from zkdash.config.windows import Windows, parse_windows
 
 ALERT_PREFIX = "alert:"
 SILENCE_PREFIX = "silence:"
@@ -156,11 +157,11 @@ class AlertConfig:
     name: str
     type: str = combined(Option("type", "webhook", _parse_type), default=DEFAULT_TYPE)
     """The type of receiver. Each type has its own options, listed below. Without it, URLs of Slack, Discord, Teams,
-    Google Chat, ntfy.sh, PagerDuty, Jira Service Management, Opsgenie and mail are recognised, and webhook is used for
+    Google Chat, ntfy.sh, PagerDuty, Jira Service Management, Opsgenie and email are recognised, and webhook is used for
     all others."""
     on: frozenset[str] = option("on", "LOST, CRITICAL, RECOVERED", _parse_triggers)
     """What to notify about: LOST (the cluster is lost, or has never been reachable), CRITICAL (any other critical
-    incident, such as no-leader), RECOVERED (it has recovered), warning or info (any incident of this severity), and
+    alert, such as no-leader), RECOVERED (it has recovered), warning or info (any alert of this severity), and
     names or patterns of rules such as suspended, server-* or *."""
     clusters: tuple[str, ...] = option("clusters", "*", _parse_cluster_patterns)
     """Names of clusters, or patterns with * and ?, separated by commas. Each must match at least one cluster, so that a
@@ -168,28 +169,28 @@ class AlertConfig:
     labels: tuple[str, ...] = option("label", "", _parse_labels, form=Form.TEXT)
     """Only clusters with these labels: patterns, one per line. Empty: any."""
     severities: frozenset[str] = option("severity", "", _parse_severities)
-    """Only incidents of these severities: critical, warning or info, separated by commas. Empty: any, but on = * omits
+    """Only alerts of these severities: critical, warning or info, separated by commas. Empty: any, but on = * omits
     info."""
     for_s: float = option("for", "0", _parse_delay)
-    """Only incidents that last at least this long: 30s, 5m, 1h."""
+    """Only alerts that last at least this long: 30s, 5m, 1h."""
     group_wait_s: float | None = option("group_wait", "", _make_optional_parser(_parse_delay))
-    """How long to wait for related incidents that can share the message. Incidents that resolve earlier aren't sent.
+    """How long to wait for related alerts that can share the notification. Alerts that resolve earlier aren't sent.
     Empty: 0s for critical ones, 30s for all others."""
     group_interval_s: float = option("group_interval", "5m", _parse_delay)
-    """How long to wait before sending resolved notices for a message that still has open incidents. When all of them
+    """How long to wait before sending resolutions for a notification that still has firing alerts. When all of them
     have resolved, the notice is sent immediately."""
     repeat_interval_s: float | None = option("repeat_interval", "4h", _parse_repeat_interval)
-    """How often to repeat the notification until somebody acknowledges the incident, or never."""
+    """How often to repeat the notification until the alert is acknowledged, or never."""
     send_resolved: bool | None = option("send_resolved", "", _make_optional_parser(yes_no))
-    """Notify when an incident resolves: yes or no. Empty: yes if on contains RECOVERED, or doesn't contain LOST."""
+    """Notify when an alert resolves: yes or no. Empty: yes if on contains RECOVERED, or doesn't contain LOST."""
     weekly: bool = option("weekly", "no", yes_no)
-    """Also send once a week what breaks next in the clusters of this route: yes or no."""
+    """Also send a weekly risk report for this route's clusters: yes or no."""
     escalate_after_s: float | None = option("escalate_after", "", _make_optional_parser(_parse_delay))
-    """Also notify escalate_to if nobody has acknowledged the incident after this time, such as 15m."""
+    """Also notify escalate_to if the alert is still unacknowledged after this time, such as 15m."""
     escalate_to: str = option("escalate_to", "", str, form=Form.WORD)
-    """NAME of another [alert:NAME]. Its own filters don't apply to escalated incidents."""
+    """NAME of another [alert:NAME]. Its own filters don't apply to escalated alerts."""
     hours: Windows | None = option("active", "", _make_optional_parser(parse_windows), form=Form.LIST)
-    """Active hours, such as Mon-Fri 08:00-18:00 Europe/Prague, several separated by ; incidents that are still open
+    """Active hours, such as Mon-Fri 08:00-18:00 Europe/Prague, several separated by ; alerts that are still firing
     when they begin are sent then. Empty: always."""
     settings: Settings | None = field(default=None, repr=False)
     _certificate_hashes: tuple[int, ...] = field(default=(), repr=False)
@@ -232,7 +233,7 @@ def _read_route(document: Document, section: str) -> AlertConfig | None:
     _warn_of_missing_time_zone(reader, "active")
     if reader.has("escalate_after") != reader.has("escalate_to"):
         missing = "escalate_to" if reader.has("escalate_after") else "escalate_after"
-        reader.error(missing, "escalate_after and escalate_to go together")
+        reader.error(missing, "escalate_after and escalate_to must be set together")
 
     if has_unavailable_notifier(document.section(section)):
         return _keep_waiting(reader, replace(route, type=type_name), why="this notifier can't be loaded")
@@ -241,7 +242,7 @@ def _read_route(document: Document, section: str) -> AlertConfig | None:
     if notifier is None:
         return None
     if notifier.name in (DEFAULT_TYPE, "apprise") and _MAIL_WITHOUT_APPRISE.fullmatch(reader.text("url")):
-        reader.error("url", f"to send mail, name your mail server and the recipient: write {MAIL_LINE}")
+        reader.error("url", f"to send email, specify your mail server and the recipient: write {MAIL_LINE}")
         return None
 
     notifier_reader = SectionReader(document, section, options_of(AlertConfig) + tuple(notifier.options))
@@ -267,7 +268,7 @@ def _read_route(document: Document, section: str) -> AlertConfig | None:
 
 def _keep_waiting(reader: SectionReader, route: AlertConfig, *, why: str) -> AlertConfig | None:
     """Warn of a notifier that doesn't work, and keep its route, so that zkdash runs and no notification is lost."""
-    reader.document.warning(reader.section, "type", f"{why}, so this route's notifications have to wait")
+    reader.document.warning(reader.section, "type", f"{why}, so this route's notifications stay queued")
     return replace(route, settings=UnavailableNotifier(route.type)) if reader.is_valid else None
 
 
@@ -293,23 +294,23 @@ class AlertingConfig:
     """Settings for all alerts: when a suspended cluster is an incident, when a rule is flapping, and the heartbeat."""
 
     suspended_for_s: float = option("suspended_for", "5s", partial(values.seconds, low=0, high=3600))
-    """A cluster that stays suspended for longer opens an incident of the rule suspended."""
+    """The rule suspended fires when the session stays SUSPENDED for longer than this."""
     no_answer: bool = option("no_answer", "yes", yes_no)
-    """Open a critical incident when no server has accepted a connection for 60 s, even if the session timeout is
+    """Fire a critical alert when no server has accepted a connection for 60 s, even if the session timeout is
     longer: yes or no."""
     lost_from: str = option("lost_from", "any", values.one_of("any", "majority", "all"))
-    """If zkdash runs in several zones: from how many of them a cluster must be lost before you are notified, any,
+    """If zkdash runs in several zones: from how many of them a session must be LOST before you are notified, any,
     majority or all."""
     flap_changes: int = option(
-        "flap_changes", "6", partial(values.whole_number, low=2, high=100, what="how many changes")
+        "flap_changes", "6", partial(values.whole_number, low=2, high=100, what="the number of changes")
     )
-    """An incident that opens or resolves this many times within flap_within is flapping, which is sent only once."""
+    """An alert that fires or resolves this many times within flap_within is flapping, which is sent only once."""
     flap_within_s: float = option("flap_within", "10m", partial(values.seconds, low=1, high=_DAY_S))
     """See flap_changes."""
     flap_calm_s: float = option("flap_calm", "10m", partial(values.seconds, low=1, high=_DAY_S))
-    """An incident that hasn't changed for this long is no longer flapping, and notifications continue."""
+    """An alert that hasn't changed for this long is no longer flapping, and notifications continue."""
     heartbeat_url: str = option("heartbeat_url", "", values.http_url, secret=True, from_file=True, unset="")
-    """A URL that zkdash calls every 30 s while it's watching clusters and sending alerts, so that a service such as
+    """A URL that zkdash calls every 30 s while it's monitoring clusters and sending alerts, so that a service such as
     Healthchecks or Uptime Kuma can notify you when zkdash itself is down."""
 
 
@@ -317,7 +318,13 @@ def _warn_of_missing_time_zone(reader: SectionReader, *keys: str) -> None:
     """Mention options with a time but without a time zone, which means UTC."""
     for key in keys:
         if reader.has(key) and key not in reader.invalid and _has_no_time_zone(reader.text(key)):
-            reader.document.warning(reader.section, key, "this time is in UTC: write its time zone, or UTC")
+            reader.document.warning(reader.section, key, "no time zone, so UTC is assumed: add a time zone, or UTC")
+
+
+def _warn_of_ambiguous_times(reader: SectionReader, *keys: str) -> None:
+    for key in keys:
+        if reader.has(key) and key not in reader.invalid and (warning := describe_ambiguity(reader.text(key))):
+            reader.document.warning(reader.section, key, warning)
 
 
 def _has_no_time_zone(text: str) -> bool:
@@ -329,24 +336,13 @@ def _has_no_time_zone(text: str) -> bool:
 
 
 def parse_time(text: str) -> int | None:
-    """Parse an ISO 8601 time to UTC ms; None if empty. Times without an offset are UTC."""
-    text = text.strip()
-    if not text:
+    """Parse a time to UTC ms; None if empty. An ambiguous one is accepted: warn with `describe_ambiguity`."""
+    if not text.strip():
         return None
-
-    iso_time, _, zone = text.rpartition(" ")
-    ends_with_zone_name = zone[:1].isalpha()
-    if not ends_with_zone_name:
-        iso_time = text
-        zone = "UTC"
-
     try:
-        time = datetime.fromisoformat(iso_time)
-        if time.tzinfo is None:
-            time = time.replace(tzinfo=time_zone(zone))
-        return round(time.timestamp() * 1000)
-    except (ValueError, OverflowError):
-        raise ValueError("write a time such as 2026-01-31T22:00+01:00 or 2026-01-31 21:00 (UTC)") from None
+        return to_ms(parse_datetime(text))
+    except AmbiguousTime as error:
+        return to_ms(error.assumed)
 
 
 @dataclass(frozen=True, slots=True)
@@ -366,7 +362,7 @@ class SilenceConfig:
     labels: tuple[str, ...] = option("label", "", _parse_labels, form=Form.TEXT)
     """Labels of clusters: patterns, one per line. Empty: any."""
     subjects: tuple[str, ...] = option("subjects", "", values.patterns)
-    """Servers, HOST:PORT, or patterns. Empty: any, including incidents that concern the whole cluster."""
+    """Servers, HOST:PORT, or patterns. Empty: any, including alerts that concern the whole cluster."""
     starts_at: int | None = option("starts", "", parse_time)
     """When it starts, such as 2026-01-31T22:00+01:00. Empty: when zkdash reads it."""
     ends_at: int | None = option("ends", "", parse_time)
@@ -389,20 +385,21 @@ def _read_silence(document: Document, section: str) -> SilenceConfig:
     silence = SilenceConfig(reader.name(SILENCE_PREFIX), **reader.fields(SilenceConfig))
 
     _warn_of_missing_time_zone(reader, "starts", "ends", "window")
+    _warn_of_ambiguous_times(reader, "starts", "ends")
     _check_end_of_silence(reader, silence)
     if not silence.reason.strip():
-        reader.error("reason", "say why")
+        reader.error("reason", "enter a reason")
     if not silence.author.strip():
-        reader.error("author", "set who created it")
+        reader.error("author", "enter the author")
     return silence
 
 
 def _check_end_of_silence(reader: SectionReader, silence: SilenceConfig) -> None:
     if silence.ends_at is None:
         if not silence.window and not reader.has("ends"):
-            reader.error("ends", "set when it ends, or a window")
+            reader.error("ends", "set an end time or a window")
     elif silence.starts_at is not None and silence.ends_at <= silence.starts_at:
         reader.error("ends", "it ends before it starts")
     elif silence.ends_at < now_ms():
-        advice = "this silence is over: remove its section, or write a later time"
+        advice = "this silence has expired: remove its section, or set a later end time"
         reader.document.warning(reader.section, "ends", advice)

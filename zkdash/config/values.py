@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import difflib
 import ipaddress
 import math
@@ -11,8 +12,9 @@ from fnmatch import fnmatchcase
 from typing import TypeVar
 from urllib.parse import urlsplit
 
-from asab.utils import convert_to_seconds, string_to_boolean
+from asab.utils import string_to_boolean
 
+from zkdash.common.parsing import parse_configured_duration_s, parse_size_bytes
 from zkdash.common.words import format_size
 from zkdash.config.ini import printable
 
@@ -20,8 +22,6 @@ T = TypeVar("T")
 ZOOKEEPER_PORT = 2181
 MAX_NAME_CHARACTERS = 100
 LOOPBACK = "127.0.0.1"
-_SIZE = re.compile(r"(?P<number>[0-9]{1,15}(?:\.[0-9]{1,3})?)\s*(?P<unit>[KMGT]?)(?:i?B)?", re.IGNORECASE)
-_BYTES_PER_UNIT = {"": 1, "k": 1 << 10, "m": 1 << 20, "g": 1 << 30, "t": 1 << 40}
 
 
 def name(text: str) -> str:
@@ -79,7 +79,7 @@ def named(text: str) -> tuple[tuple[str, str], ...]:
     for line in lines(str)(text):
         match = re.fullmatch(r"(?P<name>[A-Za-z_][A-Za-z0-9_]*)\s*=\s*(?P<value>[^\0]*)", line)
         if match is None:
-            raise ValueError("write NAME=value, each on a line of its own")
+            raise ValueError("write NAME=value, one per line")
         values_by_name[match["name"]] = match["value"]
     return tuple(values_by_name.items())
 
@@ -91,10 +91,10 @@ def whole_number(text: str, low: int, high: int, what: str) -> int:
 
 
 def seconds(text: str, low: float, high: float) -> float:
-    """Parse a duration in asab's notation to seconds: 500ms, 10s, 2m, 1h, or a number of seconds."""
+    """Parse a duration to seconds: 500ms, 10s, 2m, 2 h 5 min, or a number of seconds."""
     try:
-        value = float(convert_to_seconds(text))
-    except (ValueError, OverflowError):
+        value = parse_configured_duration_s(text)
+    except ValueError:
         value = math.nan
     if not low <= value <= high:  # also rejects nan
         span = f"from {_format_duration(low)} to {_format_duration(high)}"
@@ -108,8 +108,8 @@ def _format_duration(value_s: float) -> str:
 
 def size(text: str, low: int, high: int) -> int:
     """Parse a size to bytes: 500 MB, 2 GiB, or a number. K, M, G and T are powers of 1024."""
-    if match := _SIZE.fullmatch(text.strip()):
-        size_bytes = round(float(match["number"]) * _BYTES_PER_UNIT[match["unit"].lower()])
+    with contextlib.suppress(ValueError):
+        size_bytes = parse_size_bytes(text)
         if low <= size_bytes <= high:
             return size_bytes
     raise ValueError(f"write a size from {format_size(low)} to {format_size(high)}, such as 500 MiB or 2 GiB")
@@ -135,16 +135,16 @@ _FORBIDDEN_PATH_CHARACTER = re.compile("[\x00-\x1f\x7f-\x9f\ud800-\uf8ff\ufff0-\
 def path_error(path: str) -> str:
     """Return why ZooKeeper's PathUtils.validatePath would reject a znode's path; "" if it's valid."""
     if not path.startswith("/"):
-        return "a path starts with /"
+        return "a path must start with /"
 
     names = path[1:].split("/") if path != "/" else []
     if "" in names:
-        return "a path has no empty component: neither // nor a / at its end"
+        return "a path can't contain // or end with /"
     if "." in names or ".." in names:
-        return "a path has no component . or .."
+        return "a path can't contain . or .. as a component"
 
     refused = _FORBIDDEN_PATH_CHARACTER.search(path)
-    return f"ZooKeeper allows no character U+{ord(refused[0]):04X} in a path" if refused else ""
+    return f"ZooKeeper doesn't allow the character U+{ord(refused[0]):04X} in a path" if refused else ""
 
 
 def znode_path(text: str) -> str:
@@ -163,9 +163,9 @@ _MISTAKES_IN_SERVERS = tuple(
         (r"\bserver\.[0-9]+\s*=", "write HOST:PORT,HOST:PORT with the client ports, not the server.N lines of zoo.cfg"),
         (
             r"(?:^|[\s,])[^\s,:\[]*[^\s,:\[0-9a-f][^\s,:\[]*:[0-9]+:[0-9a-z]",
-            "write HOST:PORT with the client port alone",
+            "write HOST:PORT with only the client port",
         ),
-        (r"\[[0-9a-z]+-[0-9a-z]+\]|\{.*\}|:[0-9]+-|\|", "write every server by itself: HOST:PORT,HOST:PORT"),
+        (r"\[[0-9a-z]+-[0-9a-z]+\]|\{.*\}|:[0-9]+-|\|", "list each server separately: HOST:PORT,HOST:PORT"),
         (r"\?", "remove the ? and everything after it: write HOST:PORT,HOST:PORT"),
         (r"(?:^|[\s,;])[0-9]+(?:[\s,;]|$)", "write a colon between a host and its port: HOST:PORT,HOST:PORT"),
     )
@@ -198,16 +198,16 @@ def servers(text: str) -> tuple[tuple[str, int], ...]:
 
     srv_names = [server_host for server_host, _ in addresses if is_srv(server_host)]
     if srv_names and len(addresses) > 1:
-        raise ValueError(f"write {srv_names[0]} alone: its SRV records in DNS name all servers")
+        raise ValueError(f"write {srv_names[0]} alone: its DNS SRV records list all servers")
     return tuple(addresses)
 
 
 def _parse_server(text: str) -> tuple[str, int]:
     server_host, port = host_port(text)
     if port == 0:
-        raise ValueError("a port is from 1 to 65535")
+        raise ValueError("a port must be from 1 to 65535")
     if port is not None and is_srv(server_host.lower()):
-        raise ValueError(f"write {server_host} without a port: the SRV records in DNS have it")
+        raise ValueError(f"write {server_host} without a port: the DNS SRV records include it")
     return server_host.lower(), port or ZOOKEEPER_PORT
 
 
@@ -274,7 +274,7 @@ def host_names(text: str) -> tuple[str, ...]:
 
 def _parse_host_name(word: str) -> str:
     if "/" in word:
-        raise ValueError("write host names alone: no https://, port or path")
+        raise ValueError("write host names only: no https://, port or path")
     host_name, port = host_port(word)
     if port is not None:
         raise ValueError(f"write {word.rpartition(':')[0]} without its port")
@@ -284,13 +284,13 @@ def _parse_host_name(word: str) -> str:
 def host_port(text: str) -> tuple[str, int | None]:
     """Parse "host:port", "host", "[v6]:port" or "[v6]" to a host and port (None if missing)."""
     if "@" in text:
-        raise ValueError("write HOST:PORT, without a user and a password")
+        raise ValueError("write HOST:PORT, without a username or password")
     if text.startswith("["):
         return _parse_ipv6_and_port(text)
 
     address, colon, port_text = text.partition(":")
     if ":" in port_text:
-        raise ValueError("put an IPv6 address into brackets: [2001:db8::1]:2181")
+        raise ValueError("put IPv6 addresses in brackets: [2001:db8::1]:2181")
     return host(address), _parse_port(port_text) if colon else None
 
 
@@ -316,13 +316,13 @@ def host(text: str) -> str:
         except ValueError:
             raise ValueError("an IPv4 address has four numbers from 0 to 255, such as 10.0.0.1") from None
     if len(text) > 253 or not re.fullmatch(r"(?:[A-Za-z0-9_][A-Za-z0-9_-]{0,62}(?:\.|$))+", text):
-        raise ValueError("a host name has only letters (a to z), digits, - and .; an IPv6 address needs []")
+        raise ValueError("a host name can contain only letters (a to z), digits, - and .; an IPv6 address needs []")
     return text
 
 
 def _parse_port(text: str) -> int:
     if not re.fullmatch("[0-9]{1,5}", text) or int(text) > 65535:
-        raise ValueError("a port is a number from 1 to 65535")
+        raise ValueError("a port must be a number from 1 to 65535")
     return int(text)
 
 

@@ -1,4 +1,4 @@
-"""Match names and data by text, glob or regular expression, and parse sizes and durations.
+"""Match names and data by text, glob or regular expression.
 
 Regular expressions use RE2, which takes linear time, but doesn't support lookaround or backreferences.
 """
@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import contextlib
 import enum
-import re
 from collections.abc import Callable
 from typing import Any
 
@@ -17,11 +16,6 @@ from zkdash.common.globs import glob_to_regex
 
 MAX_PATTERN_CHARS = 1000
 MAX_MEMORY_BYTES = 4 * 1024 * 1024
-AMOUNT = re.compile(r"\s*(\d{1,12}(?:\.\d{1,3})?)\s*([a-zA-Z]*)\s*")
-UNITS_MS = {
-    "ms": 1, "s": 1000, "sec": 1000, "m": 60_000, "min": 60_000, "h": 3_600_000, "d": 86_400_000, "w": 604_800_000,
-}  # fmt: skip
-UNITS_BYTES = {"": 1, "b": 1, "k": 1024, "kb": 1024, "kib": 1024, "m": 1024**2, "mb": 1024**2, "mib": 1024**2}
 
 
 class MatchMode(enum.StrEnum):
@@ -68,7 +62,7 @@ def compile_data_finder(
     """
     _check_length(text)
     if mode is MatchMode.GLOB:
-        raise BadPattern("Patterns with * and ? only work for names. Search data by text or by regular expression.")
+        raise BadPattern("Globs only work for names. Search data by text or by regular expression.")
     if mode is MatchMode.TEXT and case_sensitive:
         needle = text.encode()
 
@@ -135,27 +129,7 @@ def _describe_error(error: Exception) -> str:
     if kind == "invalid escape sequence" and fragment[1:2].isdigit():
         return f"Backreferences ({fragment}) aren't supported."
     if kind == "invalid repetition size":
-        return (
-            f"A part can't be repeated that often ({fragment}): at most 1,000 times, counts within counts multiplied."
-        )
+        return f"Repetition count too high ({fragment}): the limit is 1,000, and nested counts multiply."
     if kind.startswith("pattern too large"):
         return "The regular expression is too large."
-    return f"Not a regular expression: {message}."
-
-
-def parse_duration_ms(text: str) -> int:
-    """Parse "90 s", "15min", "2h", "7 d" or "1.5h" to milliseconds. Raises ValueError with the allowed forms."""
-    return _parse_amount(text, UNITS_MS, "a number followed by ms, s, min, h, d or w, such as 2h")
-
-
-def parse_size_bytes(text: str) -> int:
-    """Parse "1000", "10k" or "1.5 MiB" to bytes. Raises ValueError with the allowed forms."""
-    return _parse_amount(text, UNITS_BYTES, "a number of bytes, optionally followed by k or M, such as 10k")
-
-
-def _parse_amount(text: str, factor_by_unit: dict[str, int], allowed_forms: str) -> int:
-    match = AMOUNT.fullmatch(text)
-    factor = factor_by_unit.get(match[2].lower()) if match else None
-    if match is None or factor is None:
-        raise ValueError(allowed_forms)
-    return round(float(match[1]) * factor)
+    return f"Invalid regular expression: {message}."

@@ -11,8 +11,8 @@ from typing import Any
 from kazoo.protocol.states import ZnodeStat
 
 from zkdash.common.clock import now_ms
+from zkdash.common.parsing import parse_duration_ms, parse_size_bytes
 from zkdash.common.worker import Failed, run_limited
-from zkdash.znodes import patterns
 from zkdash.znodes.formats.registry import may_be_packed, unpack_layers
 from zkdash.znodes.jobs import ClusterCrawl, CompressedCandidate, CrawlJob, ResultFile
 from zkdash.znodes.patterns import BadPattern, MatchMode, compile_data_finder, compile_name_matcher
@@ -117,11 +117,11 @@ def parse_search(typed: Mapping[str, str]) -> ParsedSearch:
         data_as=reader.parse("data_as", MatchMode, mode_names) or MatchMode.TEXT,
         case=typed.get("case", "") == "1",
         owner=reader.parse("owner", _parse_session_id, "a session ID such as 0x1000a2b3c4d0000"),
-        newer=reader.parse("newer", patterns.parse_duration_ms),
-        older=reader.parse("older", patterns.parse_duration_ms),
+        newer=reader.parse("newer", parse_duration_ms),
+        older=reader.parse("older", parse_duration_ms),
         age=reader.parse("age", Age, ", ".join(Age)) or Age.MODIFIED,
-        larger=reader.parse("larger", patterns.parse_size_bytes),
-        smaller=reader.parse("smaller", patterns.parse_size_bytes),
+        larger=reader.parse("larger", parse_size_bytes),
+        smaller=reader.parse("smaller", parse_size_bytes),
     )
     try:
         search = replace(search, root=paths.from_text(typed.get("root", "").strip() or "/"))

@@ -66,11 +66,11 @@ export class Plot {
     const button = document.createElement("button");
     Object.assign(button, { className: "button", type: "button", textContent: "Try again" });
     button.addEventListener("click", () => {
-      this.#note.textContent = "Loading …";
+      this.#note.textContent = "Loading…";
       retry();
     });
     this.element.dataset.state = "failed";
-    this.#note.replaceChildren(`This can't be read now: ${reason} `, button);
+    this.#note.replaceChildren(`Couldn't load this chart: ${reason} `, button);
   }
 
   followRange() {

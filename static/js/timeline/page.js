@@ -95,7 +95,7 @@ document.addEventListener("click", (event) => {
   selectOutage(link);
 });
 document.addEventListener("input", ({ target }) => {
-  if (target.id !== "timeline-words") return;
+  if (!target.closest("#timeline-words")) return;
   clearTimeout(typingTimer);
   typingTimer = setTimeout(applyFilter, TYPING_DEBOUNCE_MS);
 });

@@ -11,6 +11,8 @@ from zkdash.status.uptime import LONGEST_WINDOW_MS, WINDOW_WORDS, WINDOWS_MS, Up
 from zkdash.store.outages import OutageFilter
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import render
+from zkdash.web.core.time_range import CUSTOM_RANGE, RANGES_MS, TimelineQuery
+from zkdash.web.core.urls import url_for_timeline
 from zkdash.web.core.visibility import Visible, require_cluster, visible_to
 
 DEFAULT_WINDOW = "30d"
@@ -23,7 +25,7 @@ async def show_availability(request: web.Request) -> web.Response:
     cluster = require_cluster(request)
     window = Query(request, ("window",)).text("window", DEFAULT_WINDOW)
     if window not in WINDOWS_MS:
-        raise web.HTTPBadRequest(text=f"The window is one of {', '.join(WINDOWS_MS)}.")
+        raise web.HTTPBadRequest(text=f"Unknown window. Allowed: {', '.join(WINDOWS_MS)}.")
 
     visible = visible_to(request)
     now = now_ms()
@@ -38,6 +40,7 @@ async def show_availability(request: web.Request) -> web.Response:
         cluster=cluster,
         windows=drop_redundant_windows(uptime_by_window),
         window=window,
+        timeline_url=_url_of_timeline(cluster.name, window, uptime),
         uptime=uptime,
         window_words=WINDOW_WORDS,
         new_addresses_at=history.new_addresses_at if history.new_addresses_at > uptime.since else None,
@@ -45,6 +48,11 @@ async def show_availability(request: web.Request) -> web.Response:
         unlisted_count=max(uptime.outage_count - MAX_LISTED_OUTAGES, 0),
         is_incomplete=visible.outages.is_incomplete,
     )
+
+
+def _url_of_timeline(cluster: str, window: str, uptime: Uptime) -> str:
+    period = TimelineQuery(window) if window in RANGES_MS else TimelineQuery(CUSTOM_RANGE, start=uptime.since)
+    return url_for_timeline(cluster=cluster, **period.range_parameters())
 
 
 async def read_uptime_by_window(visible: Visible, cluster: str, now: int) -> dict[str, Uptime]:

@@ -40,13 +40,13 @@ class OutageJson(Fields, source=Interruption):
     start: When it started, or the start of the window if that is later.
     end: When it ended or was last observed.
     lost: Whether the session was LOST, not only SUSPENDED.
-    ended: Whether zkdash saw it end. Otherwise it's ongoing, or zkdash stopped watching.
+    ended: Whether zkdash saw it end. Otherwise it's ongoing, or zkdash stopped monitoring.
     event_id: The id of the event that started it.
     """
 
 
 class WindowJson(Fields, source=SessionAvailability):
-    """The availability in a window of time that ends now. All but `uptime` is about zkdash's own session.
+    """The availability in a time window that ends now. All fields but `uptime` describe zkdash's own session.
 
     `up`, `suspended`, `lost` and `unknown` add up to the length of the window.
 
@@ -75,7 +75,7 @@ class AvailabilityJson(Fields):
     """The availability of a cluster: its uptime, and how much of the time zkdash's session was connected.
 
     cluster: The cluster's name.
-    incomplete: Whether `uptime` may lack outages, because zkdash hasn't recorded them all yet.
+    incomplete: Whether `uptime` may be missing outages, because zkdash hasn't recorded them all yet.
     """
 
     incomplete: bool

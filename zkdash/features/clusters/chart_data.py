@@ -80,6 +80,11 @@ class ChartQuery:
             "as": self.display_as if self.display_as != "charts" else None,
         }
 
+    def moves(self, now: int) -> dict[str, str]:
+        """Return the URLs of the earlier and the later range. There is no later one if this reaches the present."""
+        later_url = "" if self.time.end is None else self.url_moved_back(now, -0.5)
+        return {"earlier": self.url_moved_back(now, 0.5), "later": later_url}
+
     def url_moved_back(self, now: int, fraction: float) -> str:
         """Return the URL of the range, moved back by `fraction` of its length (forward if negative).
 
@@ -125,11 +130,11 @@ def parse_chart_query(
         if metric in CHART_BY_METRIC:
             selected_metrics.append(metric)
         elif metric:
-            problem_by_field["metric"] = f"There is no chart of {metric!r}. Allowed: {', '.join(CHART_BY_METRIC)}."
+            problem_by_field["metric"] = f"Unknown metric {metric!r}. Allowed: {', '.join(CHART_BY_METRIC)}."
 
     display_as = query.get("as") or "charts"
     if display_as not in DISPLAY_TITLES:
-        problem_by_field["as"] = f"{display_as!r} isn't a format. Allowed: {' or '.join(DISPLAY_TITLES)}."
+        problem_by_field["as"] = f"Unknown format {display_as!r}. Allowed: {' or '.join(DISPLAY_TITLES)}."
         display_as = "charts"
 
     if period.end is not None and period.start is not None and period.end - period.start < MIN_SPAN_MS:

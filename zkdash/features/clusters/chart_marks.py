@@ -218,7 +218,9 @@ def _list_marks(
             marks.append(build_mark(event.at, kind, _describe_event(event), url_for_event(event.id)))
     for elected_at, leader in find_elections(dict(periods_by_server)):
         if since <= elected_at < until:
-            marks.append(build_mark(elected_at, "election", f"{leader} leads", url_for_server(cluster, leader)))
+            marks.append(
+                build_mark(elected_at, "election", f"{leader} elected leader", url_for_server(cluster, leader))
+            )
     return sorted(marks, key=lambda mark: mark.at)
 
 
@@ -245,7 +247,7 @@ def _render_role_lane(server: str, periods: Sequence[StatePeriod], since: int, u
     is_live = live_span_ms != 0
     extends_to_present = is_live and bool(periods) and periods[-1].end >= until
     distinct_states = dict.fromkeys(period.state for period in periods)
-    summary = ", ".join(distinct_states) or "nothing recorded"
+    summary = ", ".join(distinct_states) or "no data"
     return fragment(
         "clusters/_role_lane.html",
         id=f"lane-{to_element_id(server)}",

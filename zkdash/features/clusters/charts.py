@@ -20,7 +20,7 @@ from zkdash.web.core.failures import redact_store_error
 from zkdash.web.core.formatting import format_value
 from zkdash.web.core.permissions import is_for_share_link
 from zkdash.web.core.rendering import render
-from zkdash.web.core.time_range import RANGE_WORDS
+from zkdash.web.core.time_range import RANGE_WORDS, keep_range_in_tabs
 from zkdash.web.core.urls import url_for, with_query
 from zkdash.web.core.visibility import require_cluster, visible_to
 
@@ -97,7 +97,8 @@ async def show_charts(request: web.Request) -> web.Response:
         problems=problems,
         typed_range=typed_range | _format_custom_range(chart_query),
         ranges=RANGE_WORDS,
-        forms=DISPLAY_TITLES,
+        cluster_menu=keep_range_in_tabs(chart_query.time),
+        forms={"" if name == "charts" else name: title for name, title in DISPLAY_TITLES.items()},
         servers=all_servers,
         selected_servers=servers,
         is_probed=ensemble is None or ensemble.verdict.health is not Health.NOT_PROBED,

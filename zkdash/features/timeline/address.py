@@ -9,11 +9,11 @@ from urllib.parse import parse_qsl
 
 from multidict import MultiDict, MultiMapping
 
-from zkdash.common.spans import MINUTE_MS, format_spans
+from zkdash.common.spans import MINUTE_MS
 from zkdash.status.outages import Outage
 from zkdash.web.core.time_range import (
     DEFAULT_RANGE,
-    TIMELINE_RANGES_MS,
+    RANGES_MS,
     TimelineQuery,
     floor_to_second,
     parse_event_id,
@@ -21,7 +21,6 @@ from zkdash.web.core.time_range import (
 )
 from zkdash.web.core.urls import url_for, with_query
 
-RANGE_WORDS = format_spans(("1h", "6h", "24h", "7d", "30d"))
 DEFAULT_TIMELINE_RANGE = "24h"
 LEGACY_EVENT_RANGES = ("5m", "15m")
 """Bookmarks with these ranges were made to follow single events, and still list them."""
@@ -42,8 +41,8 @@ class View(enum.StrEnum):
 VIEW_WORDS = {
     View.OUTAGES: "Outages",
     View.ELECTIONS: "Elections",
-    View.SESSIONS: "Lost sessions",
-    View.CHANGES: "Changes",
+    View.SESSIONS: "Expired sessions",
+    View.CHANGES: "Znode changes",
     View.EVENTS: "All events",
 }
 
@@ -76,18 +75,6 @@ class TimelineAddress:
         """Return the URL with these `parameters`."""
         return with_query(url_for("/timeline"), self.parameters(**changes))
 
-    def hidden_fields(self, *visible_names: str) -> list[tuple[str, object]]:
-        """Return the names and values that a form must send besides its visible fields."""
-        fields: list[tuple[str, object]] = []
-        for name, value in self.parameters().items():
-            if not value or name in visible_names:
-                continue
-            if isinstance(value, list):
-                fields += [(name, item) for item in value]
-            else:
-                fields.append((name, value))
-        return fields
-
     def url_between(self, since: int, until: int, now: int, outage: Outage | None = None) -> str:
         """Return the URL for a period (UTC ms). One that reaches the present ends there, and stays live."""
         length_ms = until - since
@@ -95,7 +82,7 @@ class TimelineAddress:
         if not reaches_present:
             return self.url(range="own", start=floor_to_second(since), end=floor_to_second(until), outage=outage)
 
-        for name, preset_ms in TIMELINE_RANGES_MS.items():
+        for name, preset_ms in RANGES_MS.items():
             is_within_one_percent = abs(preset_ms - length_ms) <= preset_ms // 100
             if is_within_one_percent:
                 return self.url(range=name, start=None, end=None, outage=outage)
@@ -136,7 +123,7 @@ def parse_address(query: MultiMapping[str], *, is_shared: bool = False) -> tuple
     """
     is_legacy_link = is_shared and "view" not in query
     default_range = DEFAULT_RANGE if is_legacy_link else DEFAULT_TIMELINE_RANGE
-    filters, problems = parse_timeline_query(query, TIMELINE_RANGES_MS, default_range)
+    filters, problems = parse_timeline_query(query, default_range)
 
     is_about_events = bool(filters.states) or filters.before is not None or filters.range in LEGACY_EVENT_RANGES
     view = View.EVENTS if is_legacy_link or is_about_events else View.OUTAGES

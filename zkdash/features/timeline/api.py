@@ -83,7 +83,7 @@ class EventStreams(SitePart):
     ) -> web.WebSocketResponse:
         """Serve a websocket until it closes: events after the id `after`, if given, then new ones."""
         if self._stopping:
-            raise web.HTTPServiceUnavailable(text="zkdash is stopping.")
+            raise web.HTTPServiceUnavailable(text="zkdash is shutting down.")
 
         response = websocket()
         if after is None:  # before the client knows that it's connected, and expects every event
@@ -149,14 +149,14 @@ class EventStreams(SitePart):
 class EventJson(Fields, source=Event):
     """An event in the log of a cluster.
 
-    id: The event's id. Later events have higher ones.
+    id: The event's ID. IDs increase over time.
     cluster: The cluster's name.
     at: When zkdash observed it.
     kind: state: a transition to another state. notice: new information about the current state. rule: a monitoring rule
         fires or resolves. application: something has changed in an application that uses the cluster.
     from: For a transition: the previous state; null if unknown.
     cause: What caused it. For a rule: firing or resolved. For an application: always application.
-    reason: Details in words; may be empty.
+    reason: Human-readable details; may be empty.
     session_id: The id of zkdash's session, in hex; null for none.
     server: The server that zkdash was or had been connected to, host:port; null for none.
     lasted: For a transition: how long the previous state lasted, in seconds; null if unknown.
@@ -217,23 +217,23 @@ class StoryLineJson(Fields, source=StoryLine):
 
     at: When it happened.
     who: What it's about: session (zkdash's own), a server (host:port) or the cluster.
-    what: What happened, in words.
+    what: A description of what happened.
     event_id: The id of the event; null for a change that isn't in the event log.
     """
 
 
 class StoryJson(Fields, source=Story):
-    """The explanation of an outage, based on zkdash's own session and on the servers' answers to probes.
+    """The explanation of an outage, based on zkdash's own session and on the servers' responses to probes.
 
     from: When the outage started.
     to: When it ended; null while it's ongoing.
     event_id: The id of the requested event.
     cluster: The cluster's name.
     whose: Where the fault was. link: the connection between zkdash and the cluster. server: the server that zkdash was
-        connected to. ensemble: there was no quorum. election: there was no leader for a moment. unreachable: the
+        connected to. ensemble: there was no quorum. election: there was briefly no leader. unreachable: the
         network, or all servers at once. zkdash: its own network.
-    title: `whose` in words.
-    sentence: The conclusion in a sentence.
+    title: A human-readable form of `whose`.
+    sentence: The conclusion, in one sentence.
     why: The evidence for it, in sentences.
     servers: The states of each server.
     ephemerals_before: The number of ephemeral znodes before the outage; null if unknown.

@@ -68,7 +68,7 @@ async def _require_event_or_redirect(request: web.Request) -> Event:
 
 async def _render_event_page(request: web.Request, event: Event) -> web.Response:
     visible = visible_to(request)
-    headline = "clients lost their sessions" if event.subject == SESSIONS_SUBJECT else format_event_title(event)
+    headline = "client sessions expired" if event.subject == SESSIONS_SUBJECT else format_event_title(event)
     earlier_events = await visible.events.find(clusters=[event.cluster], before=event.id, limit=MAX_NEIGHBOURING_EVENTS)
     later_events = await visible.events.find(clusters=[event.cluster], after=event.id, limit=MAX_NEIGHBOURING_EVENTS)
     return render(

@@ -24,8 +24,8 @@ OPERATION_WORDS = {
     Operation.CREATE: "was created",
     Operation.SET: "was changed",
     Operation.DELETE: "was deleted",
-    Operation.ACL: "got a new ACL",
-    Operation.CHILDREN: "got many children",
+    Operation.ACL: "had its ACL changed",
+    Operation.CHILDREN: "gained many children",
 }
 
 
@@ -94,15 +94,15 @@ def _is_elected(change: ServerStateChange, previous: ServerStateChange | None) -
 
 
 def _describe_election(change: ServerStateChange, previous: ServerStateChange | None) -> str:
-    text = "had been elected when zkdash looked again" if change.was is None else "was elected"
+    text = "elected leader while not monitored" if change.was is None else "elected leader"
     if change.epoch:
         text += f" (epoch {change.epoch})"
 
     if previous is None:
         return f"{text}."
     if previous.server == change.server:
-        return f"{text}. It led before."
-    return f"{text}. {previous.server} led before."
+        return f"{text}. Same leader as before."
+    return f"{text}. Previous leader: {previous.server}."
 
 
 async def read_znode_changes(
@@ -111,9 +111,9 @@ async def read_znode_changes(
     """Return the recorded changes of a period that the visitor may see, and the gaps. Raises StoreUnavailable."""
     recorded_clusters = [cluster for cluster in clusters if any(map(cluster.may_list, cluster.config.record))]
     if current_team_view() is not None and not recorded_clusters:
-        return Happenings(caveat="This view has no znodes whose changes are recorded.")
+        return Happenings(caveat="No znode changes are recorded for this view.")
     if recorder is None or not recorded_clusters:
-        return Happenings(caveat="No changes are recorded here. To record them, set the option record of a cluster.")
+        return Happenings(caveat="Recording is off. Set a cluster's record option to record znode changes.")
 
     lines: list[Happening] = []
     is_truncated = False

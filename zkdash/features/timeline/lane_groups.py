@@ -11,7 +11,7 @@ from zkdash.common.spans import MINUTE_MS
 from zkdash.common.words import count
 from zkdash.features.timeline.outage_rows import NOUN_BY_KIND, OutageRow
 from zkdash.store.outages import OutageKind
-from zkdash.web.components.lanes import TROUBLE_STATES, LaneSpan
+from zkdash.web.components.lanes import TROUBLE_STATES, LaneSpan, name_lane_state
 from zkdash.zookeeper.states import Severity
 
 MIN_GAP_FRACTION = 0.01
@@ -53,15 +53,15 @@ class ClusterLane:
 
     @property
     def note(self) -> str:
-        """What stands at the end of the lane: "lost now", "2 outages", "1 disconnect"."""
+        """What stands at the end of the lane: "LOST now", "2 outages", "1 disconnect"."""
         if self.is_down_now:
-            return f"{self.failure or self.current_state} now"
+            return f"{self.failure or name_lane_state(self.current_state)} now"
         for kind in (OutageKind.DOWNTIME, OutageKind.DISCONNECT):
             if self.record_counts[kind]:
                 return count(self.record_counts[kind], NOUN_BY_KIND[kind])
         if self.record_counts[OutageKind.OWN_FAULT]:
             return "with gaps"
-        return count(len(self.incidents), "incident") if self.incidents else ""
+        return count(len(self.incidents), "alert") if self.incidents else ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,7 +96,7 @@ def group_lanes(lanes: Mapping[str, ClusterLane], rows: Sequence[OutageRow], *, 
     if len(uneventful) == 1:
         groups.append(to_own_group(uneventful[0]))
     elif uneventful:
-        groups.append(_fold_uneventful(uneventful, "clusters" if is_incomplete else "clusters without an outage"))
+        groups.append(_fold_uneventful(uneventful, "clusters" if is_incomplete else "clusters with no outages"))
     return groups
 
 
@@ -125,7 +125,7 @@ def _fold_uneventful(lanes: Sequence[ClusterLane], noun: str) -> LaneGroup:
     notes = []
     incident_count = sum(len(lane.incidents) for lane in lanes)
     if incident_count:
-        notes.append(count(incident_count, "incident"))
+        notes.append(count(incident_count, "alert"))
 
     longest_watched_ms = max(lane.watched_ms for lane in lanes)
     gap_ms = longest_watched_ms - min(lane.watched_ms for lane in lanes)

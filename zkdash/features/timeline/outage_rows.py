@@ -106,7 +106,7 @@ class OutageRow:
 
     @property
     def duration_text(self) -> str:
-        """How long it took: "3 min", "up to 5 min", "9 min in all", or "ongoing"."""
+        """How long it took: "3 min", "up to 5 min", "9 min total", or "ongoing"."""
         durations_ms = [outage.ended_at - outage.started_at for outage in self.outages if outage.ended_at is not None]
         if not durations_ms:
             return "ongoing"
@@ -114,7 +114,7 @@ class OutageRow:
         may_be_longer = any(outage.is_unwatched for outage in self.outages)
         if self.is_repeated:
             total = format_duration(sum(durations_ms))
-            return f"at least {total} in all" if may_be_longer or self.may_lack_older else f"{total} in all"
+            return f"at least {total} total" if may_be_longer or self.may_lack_older else f"{total} total"
 
         shortest = format_duration(min(durations_ms))
         longest = format_duration(max(durations_ms))

@@ -64,7 +64,7 @@ async def _read_alert_steps(visible: Visible, incident: Incident) -> list[EventL
             steps.append(EventLine(line.at, line.text, href))
 
     if incident.acknowledged_at is not None:
-        text = f"{incident.acknowledged_by} acknowledged"
+        text = f"Acknowledged by {incident.acknowledged_by}"
         if incident.acknowledged_note:
             text += f": “{incident.acknowledged_note}”"
         steps.append(EventLine(incident.acknowledged_at, text, href))

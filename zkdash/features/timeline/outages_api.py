@@ -14,19 +14,19 @@ from zkdash.web.core.visibility import visible_to
 
 
 class OutageRecord(Fields, source=Outage):
-    """An outage of a cluster, or what only looked like one. It may be corrected until a minute after its end.
+    """An outage of a cluster, or an event that only looked like one. It may be corrected until a minute after its end.
 
-    id: The record's id. Later records have higher ones.
+    id: The record's id. IDs increase over time.
     cluster: The cluster's name.
-    kind: downtime: an outage. disconnect: only zkdash's connection broke. own-fault: zkdash was offline, paused or
+    kind: downtime: an outage. disconnect: only zkdash's connection dropped. own-fault: zkdash was offline, paused or
         denied access, so the cluster wasn't monitored. Only downtime lowers the uptime.
     title: What happened, in a few words.
     impact: The worst impact on clients. For own-fault: how it looked to zkdash.
     rule: The most significant rule that fired in it.
     started_at: When it started.
     ended_at: When it ended; null while it's ongoing.
-    unwatched: Whether zkdash only stopped watching at `ended_at`, so that it may have lasted longer.
-    fault: Where the fault was, like `whose` in the story of an event.
+    unwatched: Whether zkdash stopped monitoring at `ended_at`, so that it may have lasted longer.
+    fault: Where the fault was, like `whose` in an event's outage report.
     cause: The cause in a sentence or two.
     reasons: The evidence for it, in sentences.
     event_id: The id of the event that started it, which may belong to another cluster on the same servers.

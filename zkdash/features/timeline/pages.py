@@ -6,10 +6,11 @@ from aiohttp import web
 from markupsafe import Markup
 
 from zkdash.common.priority import in_slices
-from zkdash.features.timeline.address import RANGE_WORDS, VIEW_WORDS, TimelineAddress, parse_address
+from zkdash.features.timeline.address import VIEW_WORDS, TimelineAddress, parse_address
 from zkdash.features.timeline.views import TIMELINE, RenderedLanes, TimelineView, find_matching_clusters
 from zkdash.web.core.permissions import is_for_share_link
 from zkdash.web.core.rendering import fragment, render
+from zkdash.web.core.time_range import RANGE_WORDS, keep_range_in_tabs
 from zkdash.web.core.urls import url_for_cluster
 from zkdash.web.core.visibility import Visible, visible_to
 from zkdash.zookeeper.states import State
@@ -44,7 +45,8 @@ async def show_timeline(request: web.Request) -> web.Response:
         view_words=VIEW_WORDS,
         names=[*watched_names, *unwatched_names],
         cluster=cluster,
-        states=list(State),
+        cluster_menu=keep_range_in_tabs(address.filters),
+        states={state: state for state in State},
         content=content,
         lacks_recent_events=visible.events.lacks_recent,
         lanes=lanes,

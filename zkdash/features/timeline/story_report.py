@@ -81,10 +81,10 @@ def _describe_session_event(event: Event) -> str:
     if event.to_state is None or event.cause in (Cause.STARTING, Cause.STOPPED):
         return cause
     if event.to_state is not State.CONNECTED:
-        return f"zkdash's session is {event.to_state.lower()}: {cause}"
+        return f"Session {event.to_state}: {cause}"
     if event.server:
-        return f"zkdash is connected to {event.server}: {cause}"
-    return f"zkdash is connected: {cause}"
+        return f"Session CONNECTED to {event.server}: {cause}"
+    return f"Session CONNECTED: {cause}"
 
 
 def _change_to_line(change: ServerStateChange, still_leads: bool | None) -> StoryLine:
@@ -93,9 +93,9 @@ def _change_to_line(change: ServerStateChange, still_leads: bool | None) -> Stor
     if change.restarted:
         phrases.append("restarted")
     if still_leads is not None:
-        phrases.append("still leads" if still_leads else "another server leads now")
+        phrases.append("still the leader" if still_leads else "another server is the leader now")
     elif change.now is ServerState.LEADER and change.was is not ServerState.LEADER:
-        phrases.append("elected" if change.epoch is None else f"elected, epoch {change.epoch}")
+        phrases.append("elected leader" if change.epoch is None else f"elected leader (epoch {change.epoch})")
     if change.why and change.now is not ServerState.NOT_SERVING:  # whose reason says the same again
         phrases.append(change.why)
 

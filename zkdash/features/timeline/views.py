@@ -53,7 +53,7 @@ MAX_CACHED_ROWS = 1000
 """How many rendered rows are cached, for all views together. Rendering rows takes longer than reading them."""
 EVENTS_PER_PAGE = 100
 """The number of events per page."""
-UNREADABLE_DATABASE = "The database can't be read, so past events are missing here. The current states are correct."
+UNREADABLE_DATABASE = "The database can't be read, so past events are missing here. Current states are still accurate."
 RECORD_TOPICS = EVENT_RECORDED, OUTAGES_CHANGED, INCIDENT_CHANGED, DELIVERY_CHANGED, CLUSTERS_CHANGED
 """The messages after which a view must be read again."""
 MAX_SHORT_PERIOD_MS = 36 * HOUR_MS

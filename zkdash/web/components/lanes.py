@@ -211,8 +211,13 @@ def merge_lanes(lanes: Iterable[Sequence[LaneSpan]]) -> tuple[LaneSpan, ...]:
     return tuple(spans)
 
 
+def name_lane_state(state: str) -> str:
+    """Return the name of a lane's state for people. Those of the session are in capitals, as in ZooKeeper."""
+    return state.upper() if state.upper() in State.__members__ else state
+
+
 def describe_lane(lane: Sequence[LaneSpan], since: int, until: int) -> str:
-    """Describe a lane for screen readers: "lost 2 min, connected 2 h 58 min"."""
+    """Describe a lane for screen readers: "LOST 2 min, CONNECTED 2 h 58 min"."""
     ms_by_state = Counter[str]()
     count_by_state = Counter[str]()
     for span in lane:
@@ -230,10 +235,12 @@ def describe_lane(lane: Sequence[LaneSpan], since: int, until: int) -> str:
     phrases = []
     for word in reversed(DRAWING_ORDER):
         if word in TROUBLE_STATES and count_by_state[word] > 1:
-            phrases.append(f"{word} {format_duration(ms_by_state[word])} ({count_by_state[word]:,} times)")
+            phrases.append(
+                f"{name_lane_state(word)} {format_duration(ms_by_state[word])} ({count_by_state[word]:,} times)"
+            )
         elif count_by_state[word]:
-            phrases.append(f"{word} {format_duration(ms_by_state[word])}")
-    return ", ".join(phrases) or "nothing recorded"
+            phrases.append(f"{name_lane_state(word)} {format_duration(ms_by_state[word])}")
+    return ", ".join(phrases) or "no data"
 
 
 def list_ticks(since: int, until: int, tick_count: int = 6, extends_to_present: bool = False) -> list[Tick]:
@@ -341,11 +348,12 @@ def render_swimlane(
     incident_count = sum(mark.incidents for mark in marks)
     return fragment(
         "components/_lane.html",
+        name_state=name_lane_state,
         name=name,
         title=title or name,
         bars=lay_out_bars(lane, since, until, extends_to_present=bool(live)),
         marks=marks,
-        words=describe_lane(lane, since, until) + (f"; {count(incident_count, 'incident')}" if marks else ""),
+        words=describe_lane(lane, since, until) + (f"; {count(incident_count, 'alert')}" if marks else ""),
         since=since,
         until=until,
         live=live,

@@ -112,14 +112,11 @@ class Progress:
     def sentence(self) -> str:
         if not self.needed:
             return ""
-        if self.answering >= self.needed:
-            return (
-                "Enough servers answer, but none of them leads." if self.needed > 1 else "It answers without serving."
-            )
         if self.needed == 1:
-            return "The server doesn't answer."
-        verb = "answers" if self.answering == 1 else "answer"
-        return f"{self.answering or 'None'} of the {self.needed} servers needed {verb}."
+            return "The server is up but not serving requests." if self.answering else "The server isn't responding."
+        if self.answering >= self.needed:
+            return "Enough servers are up, but there is no leader."
+        return f"{count(self.answering, 'server')} up; quorum needs {self.needed}."
 
 
 def assess_progress(ensemble: EnsembleStatus, changes: Iterable[ServerStateChange], began_at: int | None) -> Progress:

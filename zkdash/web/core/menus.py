@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
-from urllib.parse import quote
+from urllib.parse import parse_qsl, quote
 
 from zkdash.access.permissions import Person
 from zkdash.config.web import StatusConfig
-from zkdash.web.core.urls import may_open, url_for
+from zkdash.web.core.urls import may_open, url_for, with_query
 
 MAINTENANCE = "maintenance"
 """The `parent_key` of pages in a cluster's menu "Maintenance"."""
@@ -133,9 +133,13 @@ def list_cluster_pages(name: str, *, with_clients: bool = True) -> tuple[MenuIte
     return tuple(replace(item, href=url_for(item.href.replace("{name}", quoted_name))) for item in items)
 
 
-def build_cluster_menu(name: str, page: str, *, with_clients: bool = True) -> ClusterMenu:
-    """Return the menu of a cluster on the page with this key."""
+def build_cluster_menu(
+    name: str, page: str, *, with_clients: bool = True, query_by_page: Mapping[str, Mapping[str, object]] | None = None
+) -> ClusterMenu:
+    """Return the menu of a cluster on the page with this key. `query_by_page` adds parameters to links, by key."""
     pages = list_cluster_pages(name, with_clients=with_clients)
+    if query_by_page:
+        pages = tuple(_add_query(item, query_by_page.get(item.key, {})) for item in pages)
     current_tab = _find_parent_key(page, pages)
     return ClusterMenu(
         tabs=[item for item in pages if not item.parent_key],
@@ -144,6 +148,11 @@ def build_cluster_menu(name: str, page: str, *, with_clients: bool = True) -> Cl
         maintenance=[item for item in pages if item.parent_key == MAINTENANCE],
         others=[item for item in pages if item.parent_key],
     )
+
+
+def _add_query(item: MenuItem, query: Mapping[str, object]) -> MenuItem:
+    path, _, own_query = item.href.partition("?")
+    return replace(item, href=with_query(path, {**dict(parse_qsl(own_query)), **query})) if query else item
 
 
 def _find_parent_key(key: str, pages: Sequence[MenuItem]) -> str:

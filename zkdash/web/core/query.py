@@ -14,15 +14,15 @@ from urllib.parse import parse_qs
 
 from aiohttp import web
 
+from zkdash.common.parsing import NotATime, parse_datetime, to_ms
 from zkdash.web.core.urls import path_without_base
 
 E = TypeVar("E", bound=enum.StrEnum)
 T = TypeVar("T")
 MAX_ID = (1 << 63) - 1
 MAX_ID_DIGITS = len(str(MAX_ID))
-FIRST_TIME_MS = -62_135_596_800_000
-LAST_TIME_MS = 253_402_300_799_999
-"""The years 1 to 9999 in UTC. With another zone, a time in them can lie outside, where it can't be formatted."""
+LATEST_TIME_MS = 32_503_680_000_000
+"""3000-01-01. Near the year 9999, the end of an axis or a change of the zone would overflow."""
 MAX_PARAMETERS = 200
 MAX_QUOTED_CHARS = 60
 IGNORED_PARAMETERS = web.RequestKey("ignored", list[str])
@@ -130,7 +130,7 @@ def _parse_query_string(raw: str) -> dict[str, list[str]]:
     except UnicodeDecodeError:
         raise _bad_request("A parameter isn't valid UTF-8.") from None
     except ValueError:
-        raise _bad_request(f"There are more than {MAX_PARAMETERS} parameters.") from None
+        raise _bad_request(f"Too many parameters (limit: {MAX_PARAMETERS}).") from None
 
 
 def _report_unknown_parameters(request: web.Request, names: Collection[str], allowed: Collection[str]) -> None:
@@ -139,7 +139,7 @@ def _report_unknown_parameters(request: web.Request, names: Collection[str], all
     if not unknown:
         return
     if path_without_base(request).startswith("/api/"):
-        hint = f"Allowed: {', '.join(allowed)}." if allowed else "None is allowed here."
+        hint = f"Allowed: {', '.join(allowed)}." if allowed else "This endpoint takes no parameters."
         raise _bad_request(f"Unknown parameter {_quote(unknown[0])}. {hint}")
     request[IGNORED_PARAMETERS] = [_quote(name) for name in unknown]
 
@@ -163,17 +163,16 @@ def _bad_request(text: str) -> web.HTTPBadRequest:
 
 
 def parse_time(text: str, key: str, problems: dict[str, str]) -> int | None:
-    """Parse "2026-11-03T12:00" to UTC ms; without a zone it's UTC."""
+    """Parse a time to UTC ms; None if it's empty or invalid. A time before 1970 or after 3000 is clamped."""
     if not text:
         return None
     try:
-        when = datetime.fromisoformat(text)
-        if when.tzinfo is None:
-            when = when.replace(tzinfo=UTC)
-        return min(max(round(when.timestamp() * 1000), FIRST_TIME_MS), LAST_TIME_MS)
-    except (ValueError, OverflowError):
+        return min(max(to_ms(parse_datetime(text)), 0), LATEST_TIME_MS)
+    except NotATime:
         problems[key] = f"{text[:40]!r} is not a time like 2026-11-03T12:00 (UTC)."
-        return None
+    except ValueError as error:
+        problems[key] = f"Invalid time: {error}."
+    return None
 
 
 def format_datetime_local(at: int | None) -> str:

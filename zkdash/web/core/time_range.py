@@ -3,26 +3,25 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Any
 
 from multidict import MultiMapping
 
 from zkdash.common.spans import format_spans, parse_spans_ms
-from zkdash.web.core.query import format_datetime_local, parse_id, parse_time
+from zkdash.web.core.menus import ClusterMenu, build_cluster_menu
+from zkdash.web.core.query import LATEST_TIME_MS, format_datetime_local, parse_id, parse_time
 from zkdash.web.core.urls import url_for, with_query
 from zkdash.zookeeper.states import State
 
-RANGES_MS = parse_spans_ms("5m", "15m", "1h", "6h", "24h", "7d")
+RANGES_MS = parse_spans_ms("5m", "15m", "1h", "6h", "24h", "7d", "30d")
 RANGE_WORDS = format_spans(list(RANGES_MS)[1:])
 """The ranges to choose from. The shortest is only used for a cluster that has just failed."""
-TIMELINE_RANGES_MS = RANGES_MS | parse_spans_ms("30d")
-"""The timeline reaches further back than charts."""
+OPTIONAL_RANGE_WORDS = {"": "All time"} | format_spans(("1h", "24h", "7d"))
 DEFAULT_RANGE = "1h"
 CUSTOM_RANGE = "own"
-LATEST_TIME_MS = 32_503_680_000_000
-"""3000-01-01. Near the year 9999, the end of an axis would overflow."""
 CLUSTER_NAME = re.compile(r"[A-Za-z0-9._-]+")
 
 
@@ -41,7 +40,7 @@ class TimelineQuery:
         """Return the start of the range (UTC ms)."""
         if self.start is not None:
             return self.start
-        return now - TIMELINE_RANGES_MS.get(self.range, RANGES_MS[DEFAULT_RANGE])
+        return now - RANGES_MS.get(self.range, RANGES_MS[DEFAULT_RANGE])
 
     def until(self, now: int) -> int:
         """Return the end of the range (UTC ms)."""
@@ -52,7 +51,7 @@ class TimelineQuery:
         """The length (ms) of a range that ends now; 0 for a fixed range."""
         if self.start is not None or self.end is not None:
             return 0
-        return TIMELINE_RANGES_MS.get(self.range, RANGES_MS[DEFAULT_RANGE])
+        return RANGES_MS.get(self.range, RANGES_MS[DEFAULT_RANGE])
 
     def parameters(self, **changes: Any) -> Mapping[str, object]:
         """Return the query parameters that differ from their defaults, after applying `changes`."""
@@ -66,18 +65,56 @@ class TimelineQuery:
             "before": filters.before,
         }
 
+    def range_parameters(self) -> dict[str, object]:
+        """Return the query parameters that select this time range on any page, whatever its default."""
+        return {"range": self.range, "from": format_datetime_local(self.start), "to": format_datetime_local(self.end)}
+
     def url(self, **changes: Any) -> str:
         """Return the URL of the timeline page with these filters, after applying `changes`."""
         return with_query(url_for("/timeline"), self.parameters(**changes))
 
 
+@dataclass(frozen=True, slots=True)
+class OptionalRange:
+    """The time range of a list that shows everything by default. `name` is one of OPTIONAL_RANGE_WORDS, or "own"."""
+
+    name: str = ""
+    start: int | None = None
+    end: int | None = None
+
+    def since(self, now: int) -> int | None:
+        """Return the start of the range (UTC ms); None if it has none."""
+        return now - RANGES_MS[self.name] if self.name in RANGES_MS else self.start
+
+    def parameters(self) -> dict[str, object]:
+        """Return the query parameters. A custom range needs only its times."""
+        preset = self.name if self.name in RANGES_MS else ""
+        return {"range": preset, "from": format_datetime_local(self.start), "to": format_datetime_local(self.end)}
+
+
+def parse_optional_range(query: MultiMapping[str], problems: dict[str, str]) -> OptionalRange:
+    """Parse `range`, `from` and `to`, each of which may be missing. Invalid ones are described in `problems`."""
+    name = query.get("range", "")
+    if name in RANGES_MS:
+        return OptionalRange(name)
+    if name not in ("", CUSTOM_RANGE):
+        problems["range"] = _describe_unknown_range(name)
+
+    start, end = parse_start_and_end(query, problems)
+    return OptionalRange() if start is None and end is None else OptionalRange(CUSTOM_RANGE, start, end)
+
+
+def _describe_unknown_range(name: str) -> str:
+    return f"Unknown range {name!r}. Allowed: {', '.join(RANGES_MS)}, {CUSTOM_RANGE}."
+
+
 def parse_timeline_query(
-    query: MultiMapping[str], ranges: Collection[str] = RANGES_MS, default: str = DEFAULT_RANGE
+    query: MultiMapping[str], default: str = DEFAULT_RANGE
 ) -> tuple[TimelineQuery, dict[str, str]]:
     """Parse a query string. Invalid fields are left out and described in the second result."""
     problems: dict[str, str] = {}
     filters = replace(
-        _parse_period(query, ranges, default, problems),
+        _parse_period(query, default, problems),
         clusters=_parse_cluster_names(query, problems),
         states=_parse_states(query, problems),
         before=parse_event_id(query.get("before", ""), "before", problems),
@@ -86,37 +123,31 @@ def parse_timeline_query(
 
 
 def parse_start_and_end(query: MultiMapping[str], problems: dict[str, str]) -> tuple[int | None, int | None]:
-    """Parse `from` and `to` to UTC ms. A time beyond those that pages can draw means "always" or "forever"."""
+    """Parse `from` and `to` to UTC ms."""
     start = parse_time(query.get("from", ""), "from", problems)
     end = parse_time(query.get("to", ""), "to", problems)
     if start is not None and start >= LATEST_TIME_MS:
         problems["from"] = "The start is too far in the future."
         start = None
-    return _clamp_time(start), _clamp_time(end)
+    return start, end
 
 
-def _clamp_time(at: int | None) -> int | None:
-    return None if at is None else max(0, min(at, LATEST_TIME_MS))
-
-
-def _parse_period(
-    query: MultiMapping[str], ranges: Collection[str], default: str, problems: dict[str, str]
-) -> TimelineQuery:
+def _parse_period(query: MultiMapping[str], default: str, problems: dict[str, str]) -> TimelineQuery:
     start, end = parse_start_and_end(query, problems)
     has_times = start is not None or end is not None
     range_name = query.get("range", CUSTOM_RANGE if has_times else default)
 
-    if range_name in ranges:
+    if range_name in RANGES_MS:
         return TimelineQuery(range_name)
     if range_name != CUSTOM_RANGE:
-        problems["range"] = f"Unknown range {range_name!r}. Allowed: {', '.join(ranges)}, own."
+        problems["range"] = _describe_unknown_range(range_name)
         return TimelineQuery(default)
     if start is None:
         problems.setdefault("from", "A custom range needs a start.")
         return TimelineQuery(default)
 
     if end is not None and end <= start:
-        problems["to"] = "The end must be after the beginning."
+        problems["to"] = "The end must be after the start."
     return TimelineQuery(CUSTOM_RANGE, start, end)
 
 
@@ -147,8 +178,14 @@ def parse_event_id(text: str, key: str, problems: dict[str, str]) -> int | None:
     """Parse an event's id."""
     event_id = parse_id(text)
     if text and event_id is None:
-        problems[key] = f"{text!r} isn't the number of an event."
+        problems[key] = f"{text!r} isn't an event ID."
     return event_id
+
+
+def keep_range_in_tabs(period: TimelineQuery) -> Callable[..., ClusterMenu]:
+    """Return a page's `cluster_menu`, in which the timeline and the charts open with this time range."""
+    query = period.range_parameters()
+    return partial(build_cluster_menu, query_by_page={"charts": query, "timeline": {"view": "outages", **query}})
 
 
 def floor_to_second(ms: int) -> int:

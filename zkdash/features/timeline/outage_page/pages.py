@@ -219,5 +219,5 @@ async def read_note_form(request: web.Request, errors: dict[str, str]) -> tuple[
     by = forms.determine_actor(request, require_person(request), form, errors)
     text = forms.read_text_field(form, "text", forms.MAX_NOTE_LENGTH, errors)
     if not text:
-        errors.setdefault("text", "Enter a text.")
+        errors.setdefault("text", "Enter a note.")
     return by, text

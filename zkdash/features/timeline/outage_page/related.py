@@ -46,10 +46,14 @@ async def read_related(visible: Visible, outage: Outage, now: int) -> RelatedOut
 async def vouch_for_time(visible: Visible, cluster: str, since: int, until: int) -> str:
     """Say that nothing happened in a period, as far as it was monitored and is stored. Raises StoreUnavailable."""
     if visible.outages.is_incomplete:
-        return "Not known at the moment."
+        return "Currently unknown."
     history_by_cluster = await visible.outages.read_uptime([cluster], since)
     monitored_ms = history_by_cluster[cluster].compute_uptime(since, until).monitored_ms
-    return f"None in the {format_duration(monitored_ms)} monitored before." if monitored_ms else "Not monitored before."
+    return (
+        f"None in the previous {format_duration(monitored_ms)} of monitoring."
+        if monitored_ms
+        else "Not monitored before this outage."
+    )
 
 
 async def _find_simultaneous(visible: Visible, outage: Outage) -> list[Outage]:

@@ -72,7 +72,7 @@ function updateSortButton(list, changeCount) {
   const button = findSortButton(list);
   if (!button) return;
   button.hidden = !changeCount;
-  button.textContent = `${changeCount} ${changeCount === 1 ? "row has" : "rows have"} changed: sort again`;
+  button.textContent = `${changeCount} ${changeCount === 1 ? "row" : "rows"} changed: re-sort`;
 }
 
 function updateLists() {

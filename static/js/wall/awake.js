@@ -4,14 +4,14 @@ const note = document.getElementById("wall-awake");
 async function keepScreenAwake() {
   if (document.hidden) return;
   if (!navigator.wakeLock) {
-    note.textContent = "This browser can only keep the screen awake over https.";
+    note.textContent = "Display may sleep: keeping it awake requires HTTPS";
     return;
   }
   try {
     await navigator.wakeLock.request("screen");
     note.textContent = "";
   } catch {
-    note.textContent = "The screen may fall asleep.";
+    note.textContent = "Display may sleep";
   }
 }
 

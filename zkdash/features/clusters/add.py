@@ -108,6 +108,8 @@ def _require_trusted_user(request: web.Request) -> None:
     listen_addresses = request.app[ZKDASH].config.web.listen
     is_signed_in = person.via != "none"
     if not is_signed_in and not all(values.is_loopback(host) for host, _ in listen_addresses):
-        raise web.HTTPForbidden(text="Without sign-in, clusters can be tried only if zkdash listens on this machine.")
+        raise web.HTTPForbidden(
+            text="Without sign-in, connection tests are only allowed if zkdash listens on localhost."
+        )
     if is_signed_in and not person.is_admin:
         raise web.HTTPForbidden(text="Only admins of all clusters can add a cluster.")

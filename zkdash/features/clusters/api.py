@@ -43,7 +43,7 @@ class ClusterStatusJson(Fields, source=ClusterCondition):
     impact: What the problem means for clients. Any but none is an outage.
     problem: The most important problem. Later versions may add values.
     rule: The rule behind the problem; empty if it comes from the session or the probes.
-    summary: The status in words.
+    summary: The status as text.
     since: When the problem began, or else when the last one ended. During an outage, when that began.
     outage_id: The ongoing outage; null if none is recorded.
     """
@@ -52,13 +52,13 @@ class ClusterStatusJson(Fields, source=ClusterCondition):
 
 
 class ClusterJson(Fields, source=ClusterStatus):
-    """A watched cluster.
+    """A monitored cluster.
 
     name: The cluster's name in zkdash's configuration, which is also used in URLs.
     label: The cluster's display name, which is `name` unless the configuration sets another one.
     since: When `state` started.
     cause: What led to `state`. starting: zkdash is still opening its first connection.
-    reason: Details of the cause in words; may be empty.
+    reason: Details of the cause; may be empty.
     server: The server that zkdash is or was last connected to, host:port; null for none.
     session_id: The id of zkdash's current or last session, in hex; null for none.
     health: The cluster's status in one word. While zkdash is connected, it's the `health` of the ensemble, or ok if
@@ -72,7 +72,7 @@ class ClusterJson(Fields, source=ClusterStatus):
 
 
 class Clusters(Fields):
-    """The clusters that you may see, in the order of the configuration."""
+    """The clusters you have access to, in configuration order."""
 
     clusters: list[ClusterJson]
 
@@ -83,10 +83,10 @@ class WriteCheck(Fields, source=CheckStatus):
     `sync` sends a sync request, which the leader answers if it has a quorum and processes requests. `commits` opens and
     closes a session, which is answered once a quorum has written the transaction to disk.
 
-    answered: Whether the check is answered. false: several requests in a row weren't. null: unknown.
-    confirmed_at: When the last answer arrived.
-    latency_ms: How long the last answer took, in milliseconds.
-    unanswered_since: When the first unanswered request was sent; null if the check is answered.
+    answered: Whether the check succeeds. false: several consecutive requests timed out. null: unknown.
+    confirmed_at: When the last response arrived.
+    latency_ms: How long the last response took, in milliseconds.
+    unanswered_since: When the first unanswered request was sent; null if the check succeeds.
     reason: Why `answered` is null; may be empty.
     """
 
@@ -99,7 +99,7 @@ class WriteChecksJson(Fields):
 
 
 class ClusterDetails(ClusterJson):
-    """A watched cluster with its configuration and the checks of writes.
+    """A monitored cluster with its configuration and the checks of writes.
 
     path: The chroot path of zkdash's connection. All znode paths in the API are relative to it.
     servers: The servers in zkdash's configuration, host:port.
@@ -111,22 +111,22 @@ class ClusterDetails(ClusterJson):
 
 
 class ServerJson(Fields):
-    """A server of the ensemble and its last answer to a probe.
+    """A server of the ensemble and its last response to a probe.
 
     name: Its client address, host:port.
     id: Its id in the ensemble, N in server.N; null if unknown.
     peer: Whether it votes, according to the ensemble's configuration or else its last role; empty if unknown.
     configured: Whether zkdash's configuration lists it.
     told: Whether the ensemble lists it as a member.
-    state: Its state. behind: it serves, but with old data. not told: unknown, because it doesn't say enough.
+    state: Its state. behind: serving stale data. not told: unknown, because it reports too little.
     role: Its role, as it reports it.
-    at: When the last probe was answered or timed out; null before the first one.
-    way: The interface that answered; null for none.
+    at: When the last probe completed or timed out; null before the first one.
+    way: The interface that responded; null for none.
     took_ms: How long the last probe took, in milliseconds.
     version: Its ZooKeeper version, such as 3.9.3; empty if unknown.
     zxid: Its last zxid in hex; null if unknown.
     uptime_ms: How long it has been serving, in milliseconds; null if unknown.
-    reason: Why it didn't answer, or why it belongs to another ensemble; else empty.
+    reason: Why it didn't respond, or why it belongs to another ensemble; else empty.
     """
 
     id: int | None
@@ -145,9 +145,9 @@ class ServerJson(Fields):
 class ServerRefusal(Fields):
     """A command that a server doesn't allow.
 
-    command: The four-letter word or the AdminServer command.
+    command: The four-letter command or the AdminServer command.
     reason: Why it failed.
-    settings: Changes of ZooKeeper's settings that would allow it, for people to read. One of them is enough.
+    settings: ZooKeeper setting changes that would allow it, as text. One of them is enough.
     """
 
     settings: list[str]
@@ -167,12 +167,12 @@ class ServerDetails(ServerJson):
 
 
 class EnsembleJson(Fields, source=Verdict):
-    """The health of an ensemble, from the answers of all its servers and zkdash's own session.
+    """The health of an ensemble, from the responses of all its servers and zkdash's own session.
 
     cluster: The cluster's name.
-    health: at-risk: one more failure loses the quorum. no-writes: there is a quorum, but writes get no answer.
+    health: at-risk: one more failure loses the quorum. no-writes: there is a quorum, but writes are stalled.
         not-probed: probing is off.
-    sentence: The health in a sentence, such as: 3 of 3 serving, leader zk1, 1 more may fail.
+    sentence: The health as a short sentence.
     quorum: Whether there is a quorum; null if unknown.
     leader: The leader, host:port; null if unknown.
     voters: The number of voting servers; null if unknown.
@@ -303,7 +303,7 @@ async def get_server(request: web.Request) -> ServerDetails:
 
 
 def _to_server_json(ensemble: EnsembleStatus, server: Server) -> ServerJson:
-    """Return a server with its last answer."""
+    """Return a server with its last response."""
     sample = ensemble.samples.get(server.name)
     failure_reason = sample.refusal.reason if sample is not None and sample.refusal else ""
     return ServerJson.from_object(
@@ -366,7 +366,7 @@ async def get_series(request: web.Request) -> SeriesJson:
 def _require_chart(name: str) -> ChartKind:
     chart = CHART_BY_METRIC.get(name)
     if chart is None:
-        raise web.HTTPBadRequest(text=f"There is no history of {name!r}. Allowed: {', '.join(CHART_BY_METRIC)}.")
+        raise web.HTTPBadRequest(text=f"No history for metric {name!r}. Allowed: {', '.join(CHART_BY_METRIC)}.")
     return chart
 
 

@@ -30,6 +30,7 @@ from zkdash.web.core.words import OPERATIONS
 
 MAX_LISTED = 200
 """The maximum number of clients on a page, and of sessions of one client."""
+ASCENDING_SORTS = (ClientSort.ADDRESS, ClientSort.OLDEST)
 PARAMETERS = ("sort", "find", "address", "watches")
 
 
@@ -52,6 +53,11 @@ class ClientsQuery:
             "watches": 1 if self.counts_watches else "",
         }
         return with_query(f"{url_for_cluster(self.cluster)}/clients", parameters | overrides)
+
+    def column(self, title: str, sort: str) -> dict[str, str]:
+        """Return a table column whose heading sorts the clients by `sort`."""
+        direction = "ascending" if sort in ASCENDING_SORTS else "descending"
+        return {"title": title, "url": self.url(sort=sort), "order": direction if sort == self.sort else ""}
 
     def filter_and_sort(self, connected: ConnectedClients) -> list[Client]:
         """Return the clients that match the query, sorted."""

@@ -26,22 +26,22 @@ from zkdash.zookeeper.admin.answers import ClientConnection
 
 
 class MissingAnswerJson(Fields, source=MissingAnswer):
-    """A server's missing answer to a command.
+    """A command that a server didn't respond to.
 
     server: The server, host:port.
     command: The command; empty if zkdash doesn't know how to reach the server at all.
-    reason: Why there is no answer.
+    reason: Why there is no response.
     settings: ZooKeeper settings that would allow the command. Changing one of them is enough.
     """
 
 
 class Reported(Fields, source=HolderReport):
-    """The servers that were asked, and whether answers are missing.
+    """The servers that were asked, and whether responses are missing.
 
-    servers: The servers that answered, host:port.
-    not_told: The missing answers. If there are any, the result may be incomplete.
-    settings: ZooKeeper settings that would make the missing answers available.
-    at: When the oldest answer arrived; null without answers.
+    servers: The servers that responded, host:port.
+    not_told: The missing responses. If there are any, the result may be incomplete.
+    settings: ZooKeeper settings that would make the missing responses available.
+    at: When the oldest response arrived; null if there are none.
     """
 
     servers: list[str]
@@ -60,7 +60,7 @@ class ConnectionJson(Fields, source=ClientConnection):
     queued: The number of outstanding requests; null if unknown.
     received: The number of packets received from the client; null if unknown.
     sent: The number of packets sent to the client; null if unknown.
-    secure: Whether AdminServer says that it's a TLS connection. Four-letter words don't say so: it's false then.
+    secure: Whether AdminServer reports a TLS connection. Always false with four-letter commands.
     """
 
 
@@ -79,7 +79,7 @@ class Holder(Reported):
     others_total: The total number of these; null if unknown.
     others_outside: The number of its ephemeral znodes outside the chroot path; null if unknown.
     one_port: Whether some servers listed only the connections to one of their ports (TLS or plain), as four-letter
-        words do.
+        commands do.
     """
 
     session_id: SessionId | None
@@ -174,9 +174,9 @@ class Clients(Reported, source=ConnectedClients):
     clients: The clients that match the filters.
     connections: The number of connections from all addresses, whether or not they match.
     addresses: The number of all client addresses, whether or not they match.
-    sessions_away: Sessions without a listed connection: their clients are gone, or at a server that didn't answer.
+    sessions_away: Sessions without a listed connection: their clients are gone, or on an unresponsive server.
     one_port: Whether some servers listed only the connections to one of their ports (TLS or plain), as four-letter
-        words do.
+        commands do.
     """
 
     clients: list[ClientJson]
@@ -203,7 +203,7 @@ async def get_holder(request: web.Request) -> Holder:
     """Find the session and the client that own an ephemeral znode.
 
     zkdash asks every server for its connections (`cons`), and one server for all ephemeral znodes (`dump`). It uses
-    AdminServer, or else four-letter words, and caches the answers for 5 s.
+    AdminServer, or else four-letter commands, and caches responses for 5 s.
     """
     cluster, path = require_znode(request)
     report = await request.app[SERVER_QUERIES].find_owner(cluster, path)
@@ -217,7 +217,7 @@ async def get_holder(request: web.Request) -> Holder:
         connections=connections,
         others_outside=report.outside,
         servers=report.heard,  # those that answered
-        not_told=report.gaps,  # the missing answers
+        not_told=report.gaps,  # the missing responses
     )
 
 
@@ -236,7 +236,7 @@ async def get_watchers(request: web.Request) -> Watchers:
         exists=report.there,
         watchers=watchers,
         servers=report.heard,  # those that answered
-        not_told=report.gaps,  # the missing answers
+        not_told=report.gaps,  # the missing responses
     )
 
 
@@ -273,7 +273,7 @@ async def get_clients(request: web.Request) -> Clients:
         addresses=len(connected.clients),
         sessions_away=sessions_without_connection,
         servers=connected.heard,  # those that answered
-        not_told=connected.gaps,  # the missing answers
+        not_told=connected.gaps,  # the missing responses
     )
 
 

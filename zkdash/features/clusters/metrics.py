@@ -12,7 +12,7 @@ from zkdash.web.core.formatting import format_value
 
 STATISTICS = ("cnt", "avg", "min", "p50", "p95", "p99", "p999", "max", "sum")
 STATISTIC_LABELS = {"cnt": "count", "p999": "p99.9"}
-OTHER_GROUP = "Others"
+OTHER_GROUP = "Other"
 
 
 class LabelledValue(NamedTuple):
@@ -93,8 +93,8 @@ DESCRIPTIONS: dict[str, MetricDescription] = {
     for name, text in table.items()
 }
 _PER_SERVER_METRICS = (
-    (re.compile(r"(\d+)_learner_handler_qp_size"), "Packets that wait to be sent to server {}.", ""),
-    (re.compile(r"(\d+)_learner_handler_qp_time_ms"), "How long packets wait to be sent to server {}.", "ms"),
+    (re.compile(r"(\d+)_learner_handler_qp_size"), "Packets queued for server {}.", ""),
+    (re.compile(r"(\d+)_learner_handler_qp_time_ms"), "Time packets spend queued for server {}.", "ms"),
 )
 
 

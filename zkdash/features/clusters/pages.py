@@ -21,7 +21,7 @@ from zkdash.features.clusters.chart_marks import ClusterLanes
 from zkdash.features.clusters.metrics import build_metric_rows
 from zkdash.features.clusters.outage_context import OutageContext, read_outage_context
 from zkdash.features.clusters.sequence import MAX_LINES, RECENT_EVENTS_PERIOD_MS, render_recent_events
-from zkdash.features.clusters.servers import format_refusing_servers, merge_latest_metrics
+from zkdash.features.clusters.servers import merge_latest_metrics
 from zkdash.features.clusters.verdict import render_verdict
 from zkdash.features.clusters.views import CLUSTER_VIEWS
 from zkdash.features.clusters.vitals import list_vitals
@@ -63,7 +63,7 @@ class StoredParts:
 
 
 class WriteCheckLine(NamedTuple):
-    """A check of whether the cluster accepts writes, with its words: "commits confirmed", "sync answered"."""
+    """A check of whether the cluster accepts writes, with its words: "commits confirmed", "sync completed"."""
 
     title: str
     success_verb: str
@@ -81,7 +81,7 @@ async def show_cluster(request: web.Request) -> web.Response:
         stored = _build_placeholders(request, cluster)
 
     ensemble = views.latest_status(cluster.name)
-    numbers = compute_numbers(ensemble)
+    numbers = compute_numbers(ensemble, list(ensemble.first_full_samples.values()))
     return render(
         request,
         "clusters/page.html",
@@ -94,12 +94,11 @@ async def show_cluster(request: web.Request) -> web.Response:
         display_state=display_state(cluster.status.state, cluster.status.cause),
         checks=[
             _to_check_line("commits", "confirmed", cluster.writes.commits),
-            _to_check_line("sync", "answered", cluster.writes.sync),
+            _to_check_line("sync", "completed", cluster.writes.sync),
         ],
         is_probed=ensemble.verdict.health is not Health.NOT_PROBED,
         probed_at=max((sample.at for sample in ensemble.samples.values()), default=None),
         rows=[views.build_row(ensemble, server) for server in ensemble.servers],
-        refusing_servers=format_refusing_servers(ensemble),
         windows=stored.availability,
         window_words=WINDOW_WORDS,
         applications=render_applications_section(dashboard.apps.latest(cluster.name), cluster),

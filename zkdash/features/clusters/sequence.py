@@ -115,11 +115,12 @@ def _describe_session_event(event: Event, href: str) -> EventLine:
         return EventLine(event.at, text, href, display_state=choose_event_symbol(event))
 
     if event.to_state is State.CONNECTED:
-        text = f"zkdash is connected to {event.server}" if event.server else "zkdash is connected"
+        text = f"zkdash connected to {event.server}" if event.server else "zkdash connected"
         return EventLine(event.at, text, href, display_state="connected")
 
     state = event.to_state.lower()
-    return EventLine(event.at, f"zkdash's session is {state}: {CAUSE_WORDS[event.cause]}", href, display_state=state)
+    text = f"zkdash's session {event.to_state}: {CAUSE_WORDS[event.cause]}"
+    return EventLine(event.at, text, href, display_state=state)
 
 
 def describe_server_changes(cluster: str, changes: Sequence[ServerStateChange]) -> Iterator[EventLine]:
@@ -136,7 +137,7 @@ def describe_server_changes(cluster: str, changes: Sequence[ServerStateChange]) 
             description = SERVER_CHANGE_TEXTS["still leader" if stayed_leader_by_change[change] else "former leader"]
         yield EventLine(
             at=change.at,
-            text=f"was restarted and {description}" if change.restarted else description,
+            text=f"restarted and {description}" if change.restarted else description,
             href=url_for_server(cluster, change.server),
             server=change.server,
             display_state=_to_display_state(change.now),
@@ -165,7 +166,7 @@ def _describe_notifications(visible: Visible, cluster: str, alerts: ClusterAlert
         if message not in described_messages:
             described_messages.add(message)
             href = url_for_incident(notification.incident_id)
-            yield EventLine(progress.first_sent_at, f"{notification.route} was notified", href, icon="bell")
+            yield EventLine(progress.first_sent_at, f"Notified {notification.route}", href, icon="bell")
 
 
 def _describe_acknowledgements(alerts: ClusterAlerts) -> Iterator[EventLine]:
@@ -177,4 +178,4 @@ def _describe_acknowledgements(alerts: ClusterAlerts) -> Iterator[EventLine]:
                 incident_by_acknowledgement[incident.acknowledged_by, incident.acknowledged_at] = incident
 
     for (person, at), incident in incident_by_acknowledgement.items():
-        yield EventLine(at, f"{person} acknowledged it", url_for_incident(incident.id), icon="check")
+        yield EventLine(at, f"Acknowledged by {person}", url_for_incident(incident.id), icon="check")

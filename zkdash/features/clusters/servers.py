@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from zkdash.common.words import count, listed
+from zkdash.common.words import count
 from zkdash.ensemble.samples import Sample, Server, ServerRole
 from zkdash.ensemble.verdict import EnsembleStatus, Verdict
 from zkdash.web.components.sparkline import Sparkline
@@ -19,7 +19,13 @@ SERVER_DISPLAY_STATES = TEXTS["server_display_states"]
 """The display state (shape and colour) for each state of a server."""
 UNKNOWN_STATE = "not told"
 """The state of a server that doesn't say enough."""
-PAGE_TEXT_BY_STATE = {UNKNOWN_STATE: "unknown", "not reachable from zkdash": "not reachable"}
+PAGE_TEXT_BY_STATE = {
+    UNKNOWN_STATE: "unknown",
+    "not reachable from zkdash": "unreachable",
+    "silent": "not responding",
+    "closes connections": "closing connections",
+    "behind": "lagging",
+}
 """Words for states on pages, where they differ from the API."""
 STATE_BY_FAILURE = {
     FailureReason.NEVER_REACHED: "not reachable from zkdash",
@@ -157,11 +163,11 @@ def _explain_anomalies(server: Server, sample: Sample | None, verdict: Verdict) 
     """Explain what is unusual about a server, such as its lag or the reason why it isn't serving."""
     remarks = [server.other_ensemble] if server.other_ensemble else []
     if server.balanced:
-        remarks.append("several servers answer here in turn, as behind a load balancer")
+        remarks.append("several servers respond at this address, which suggests a load balancer")
 
     if sample is not None and not sample.ok:
         if server.name == verdict.leader:  # the others follow it, although it says that it isn't serving
-            remarks.append("takes no clients (leaderServes=no)")
+            remarks.append("accepts no clients (leaderServes=no)")
         elif sample.refusal is not None:
             remarks.append(sample.refusal.reason)
 
@@ -170,19 +176,12 @@ def _explain_anomalies(server: Server, sample: Sample | None, verdict: Verdict) 
         remarks.append(f"{count(lag, 'transaction')} behind the leader")
 
     if server.peer.value == "observer":
-        remarks.append("has no vote")
+        remarks.append("non-voting")
     if not server.configured:
         remarks.append("listed by the ensemble, not in zkdash's configuration")
     elif server.guessed:
-        remarks.append("its client port is a guess")
+        remarks.append("client port inferred")
     return "; ".join(remarks)
-
-
-def format_refusing_servers(ensemble: EnsembleStatus) -> str:
-    """List the serving servers that refuse commands; "" if there are none."""
-    serving_names = {name for name, sample in ensemble.samples.items() if sample.ok}
-    refusing_names = {name for name in serving_names if ensemble.refusals.get(name)}
-    return listed(server.name for server in ensemble.servers if server.name in refusing_names)
 
 
 def _format_metric(value: float | None, unit: str = "") -> str:

@@ -78,7 +78,7 @@ def render_verdict(visible: Visible, cluster: ClusterFacts, context: OutageConte
 
 def _describe_beside_applications(condition: ClusterCondition) -> str:
     text = " ".join(describe_zookeeper(condition))
-    return f"ZooKeeper itself is fine. {text}" if condition.is_serving else text
+    return f"ZooKeeper itself is healthy. {text}" if condition.is_serving else text
 
 
 def _describe_details(condition: ClusterCondition) -> str:
@@ -91,5 +91,5 @@ def _describe_details(condition: ClusterCondition) -> str:
 
 def _suggest_what_to_check(dashboard: Dashboard, alerts: AlertSummary) -> str:
     if alerts.group is None:
-        return "Whether the servers run, and the network to them."
+        return "Check that the servers are running and reachable."
     return find_advice(alerts.group.first, ClusterLookup(clusters_on_same_ensemble=dashboard.clusters.on_same_ensemble))

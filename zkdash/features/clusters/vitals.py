@@ -10,6 +10,7 @@ from zkdash.web.components.numbers import (
     CONNECTIONS,
     DATA,
     LATENCY,
+    OUTSTANDING,
     REQUESTS,
     SUMMED_METRICS,
     ZNODES,
@@ -24,7 +25,8 @@ VITAL_TITLE_BY_METRIC = {
     REQUESTS: "Requests",
     CONNECTIONS: "Connections",
     ZNODES: "Znodes",
-    DATA: "Data",
+    DATA: "Data size",
+    OUTSTANDING: "Outstanding requests",
 }
 UNITS = {LATENCY: "ms", DATA: "B"}
 RECENT_POINTS = 2
@@ -47,21 +49,24 @@ def list_vitals(numbers: Numbers, history: Series | None) -> list[Vital]:
         metric: combine_history(history, metric) if history else [] for metric in VITAL_TITLE_BY_METRIC
     }
     is_any_server_answering = numbers.connections is not None
+    recorded_rate = _find_current_rate(history_by_metric[REQUESTS]) if is_any_server_answering else None
     value_by_metric = {
         LATENCY: numbers.latency_ms,
-        # Servers report only a counter of requests, so their rate comes from the history.
-        REQUESTS: _find_current_rate(history_by_metric[REQUESTS]) if is_any_server_answering else None,
+        # Servers report only a counter of requests, so their rate comes from the history as soon as there is one.
+        REQUESTS: numbers.requests_per_s if recorded_rate is None else recorded_rate,
         CONNECTIONS: numbers.connections,
         ZNODES: numbers.znodes,
-        DATA: numbers.data_bytes,
     }
+    if numbers.data_bytes is None and numbers.outstanding_requests is not None:  # srvr doesn't report the size
+        value_by_metric[OUTSTANDING] = numbers.outstanding_requests
+    else:
+        value_by_metric[DATA] = numbers.data_bytes
 
     vitals = []
-    for metric, title in VITAL_TITLE_BY_METRIC.items():
-        value = value_by_metric[metric]
+    for metric, value in value_by_metric.items():
         vital = Vital(
             metric=metric,
-            title=title,
+            title=VITAL_TITLE_BY_METRIC[metric],
             formatted_value="" if value is None else _format_vital(metric, value, numbers),
             sparkline_path=to_trend_path(history_by_metric[metric] or [value]),
         )

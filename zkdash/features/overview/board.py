@@ -68,8 +68,8 @@ from zkdash.zookeeper.topics import CLUSTERS_CHANGED, STATE_TOPICS
 
 ANY_STATE = ""
 """The value of the filter by state that matches all clusters."""
-GENERIC_HOLD_REASON = "It is offline or overloaded."
-GENERIC_OFFLINE_REASON = "The states of the clusters aren't known."
+GENERIC_HOLD_REASON = "zkdash is offline or overloaded."
+GENERIC_OFFLINE_REASON = "Cluster states are unknown."
 MAX_UNGROUPED_CLUSTERS = 12
 """Up to this number of clusters, each has a tile on the wall. With more, only those that need attention have one."""
 MAX_NAMED_ON_WALL = 100
@@ -152,7 +152,7 @@ class Board(SitePart):
             self._installed_at = await self._dashboard.events.first_start() or now_ms()
             self._recent_events.extend(await self._dashboard.events.find(limit=MAX_CACHED_EVENTS))
         except Exception as error:
-            L.warning("The recent events can't be read.", struct_data={"error": str(error)})
+            L.warning("Failed to read recent events.", struct_data={"error": str(error)})
         await super().start()
         self._on_clusters_changed(CLUSTERS_CHANGED.name)
 
@@ -378,7 +378,7 @@ class Board(SitePart):
                 name=name,
                 label=card.label,
                 display_state=card.symbol,
-                word=card.counted_as,
+                word=card.level_label,
                 is_silenced=self.alert_cache.get(name).is_silenced,
                 is_current=name == current_cluster,
             )
@@ -515,7 +515,7 @@ class Board(SitePart):
                 records = await self._dashboard.outages.find(filters, MAX_READ_RECORDS)
                 await self._cards.read_outage_impacts(names)
             except Exception as error:
-                L.warning("The lanes can't be read.", struct_data={"error": str(error)})
+                L.warning("Failed to read state history.", struct_data={"error": str(error)})
                 self._clusters_with_outdated_lane.update(names)
                 self._lanes_outdated.set()
                 await asyncio.sleep(LANES_RETRY_DELAY_S)

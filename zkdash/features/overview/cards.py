@@ -28,7 +28,7 @@ from zkdash.features.overview.table import COLUMNS_HIDDEN_IN_SHARE_LINKS, SortOr
 from zkdash.rules.catalog import is_about_data
 from zkdash.status.model import ClusterCondition, Level, Problem
 from zkdash.status.outages import Outage
-from zkdash.status.wording import describe_condition, explain_zookeeper, name_level, name_problem
+from zkdash.status.wording import describe_condition, explain_zookeeper, list_search_words, name_level, name_problem
 from zkdash.timeline.events import LaneSegment
 from zkdash.web.components.applications import (
     summarize_problems,
@@ -50,7 +50,7 @@ from zkdash.web.core.formatting import format_value
 from zkdash.web.core.reader import Reader
 from zkdash.web.core.rendering import fragment
 from zkdash.web.core.urls import get_base_path
-from zkdash.web.core.words import LEVEL_SYMBOLS
+from zkdash.web.core.words import COUNT_LABELS, LEVEL_SYMBOLS
 from zkdash.zookeeper.admin import merge_settings
 from zkdash.zookeeper.facts import ClusterFacts
 from zkdash.zookeeper.states import Severity
@@ -75,9 +75,9 @@ class Section(enum.IntEnum):
 
 
 SECTION_TITLES = {
-    Section.NOBODY_ON_IT: "Nobody is on it",
-    Section.SOMEBODY_ON_IT: "Somebody is on it",
-    Section.CAN_WAIT: "Can wait",
+    Section.NOBODY_ON_IT: "Unacknowledged",
+    Section.SOMEBODY_ON_IT: "Acknowledged",
+    Section.CAN_WAIT: "Low priority",
     Section.CONNECTING: "Connecting",
     Section.HEALTHY: "Healthy",
 }
@@ -137,6 +137,10 @@ class Card:
         if self.counted_as == "critical":
             return "critical", "degraded"
         return (self.counted_as,)
+
+    @property
+    def level_label(self) -> str:
+        return COUNT_LABELS[self.counted_as]
 
     @cached_property
     def sort_key(self) -> str:
@@ -424,7 +428,8 @@ class Cards(dict[str, Card]):
         state_terms = " ".join(f":{state}" for state in card.filter_states)
         silenced_term = " :silenced" if self._alerts.get(card.cluster.name).is_silenced else ""
         applications = " ".join(self._list_application_titles(card, sees_all_paths))
-        return f"{card.label} {card.cluster.name} {applications} {card.word} {state_terms}{silenced_term}".lower()
+        state_words = f"{list_search_words(card.condition)} {card.level_label}"
+        return f"{card.label} {card.cluster.name} {applications} {state_words} {state_terms}{silenced_term}".lower()
 
     def _render_row(self, card: Card, viewer: Permissions, grouped_cards: Sequence[Card] = ()) -> Markup:
         """Render a cluster's row. With `grouped_cards`, of which it's one, the row stands for all of them."""
@@ -612,7 +617,7 @@ class Cards(dict[str, Card]):
             are_nearly_all_lost=self._count_ensembles(group) >= NEARLY_ALL_RATIO * watched_ensemble_count,
             common_label_parts=find_common_parts([card.label for card in group]),
             display_state=group[0].symbol,
-            state_label=state_labels.pop() if len(state_labels) == 1 else "lost",
+            state_label=state_labels.pop() if len(state_labels) == 1 else group[0].level_label,
             lost_at=min(card.condition.since for card in group),
             sort_key=min(card.sort_key for card in group),
             filter_text=" ".join(filter_texts),
@@ -645,11 +650,11 @@ def _list_distinct_titles(applications: Iterable[ApplicationStatus]) -> list[str
 
 
 def _describe_location(ensemble_status: EnsembleStatus | None) -> str:
-    """Say where the clusters of an ensemble are: "on zk1:2181", "in the ensemble of zk1"."""
+    """Say where the clusters of an ensemble are: "on zk1:2181", "on zk1's ensemble"."""
     server_names = list(shorten_server_names(ensemble_status.servers).values()) if ensemble_status else []
     if not server_names:
         return "on the same servers"
-    return f"on {server_names[0]}" if len(server_names) == 1 else f"in the ensemble of {server_names[0]}"
+    return f"on {server_names[0]}" if len(server_names) == 1 else f"on {server_names[0]}'s ensemble"
 
 
 def _choose_section(condition: ClusterCondition, alerts: AlertSummary) -> Section:

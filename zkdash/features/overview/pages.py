@@ -44,12 +44,12 @@ GETTING_STARTED_COOKIE = "zkdash-start"
 COOKIE_MAX_AGE_S = 365 * 86_400
 STATE_LABELS = {
     ANY_STATE: "All",
-    "lost": "Lost",
+    "lost": "Unavailable",
     "critical": "Critical",
     "degraded": "Degraded",
     "unknown": "Unknown",
     "silenced": "Silenced",
-    "fine": "Fine",
+    "fine": "Healthy",
 }
 """The states to filter by, as in URLs."""
 RARE_STATES = ("critical", "unknown")
@@ -150,7 +150,7 @@ def _read_order(request: web.Request) -> SortOrder:
     order = parse_order(request.query.get("sort", ""))
     if order is None:
         raise web.HTTPBadRequest(
-            text=f"sort is one of {', '.join(COLUMN_TITLES)}, with - in front for the highest first."
+            text=f"Invalid sort. Allowed: {', '.join(COLUMN_TITLES)}. Prefix with - for descending order."
         )
     return order
 
@@ -164,7 +164,7 @@ def _read_grouping_and_state(request: web.Request) -> tuple[Grouping | None, str
 
     if (group and grouping is None) or state not in STATE_LABELS:
         states = ", ".join(filter(None, STATE_LABELS))
-        raise web.HTTPBadRequest(text=f"group counts the parts of names, such as 1 or 1-2; state is one of {states}.")
+        raise web.HTTPBadRequest(text=f"Invalid group or state. Use a group such as 1 or 1-2. States: {states}.")
     return grouping, state
 
 
@@ -356,7 +356,7 @@ def _select_operated_clusters(request: web.Request, person: Person, comma_separa
     """Return those of the clusters that the person operates. Raises if there are none, or if one isn't visible."""
     names = [name for name in comma_separated.split(",") if name]
     if not names:
-        raise InvalidFields({"clusters": "Name a cluster."})
+        raise InvalidFields({"clusters": "Specify a cluster."})
 
     visible_clusters = visible_to(request).clusters
     for name in names:

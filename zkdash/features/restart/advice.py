@@ -58,7 +58,7 @@ def advise(status: EnsembleStatus, rolling_restart_began_at: int, blocker: str =
     steps = _list_steps(status, rolling_restart_began_at)
     remaining_steps = [step for step in steps if step.restarted_at is None]
     if steps and not remaining_steps and _are_all_serving(status):
-        return RestartAdvice("All servers have restarted and serve.", done=True, steps=steps)
+        return RestartAdvice("All servers have restarted and are back up.", done=True, steps=steps)
 
     reason_to_wait = (
         _advise_on_quorum(status.verdict, has_servers=bool(steps))
@@ -132,13 +132,13 @@ def _advise_on_quorum(verdict: Verdict, *, has_servers: bool) -> str:
     if verdict.health in (Health.UNKNOWN, Health.NOT_PROBED) or not has_servers:
         return f"zkdash can't tell whether a restart is safe: {verdict.sentence}."
     if verdict.health is Health.NO_WRITES:
-        return "Wait: nothing can be written. Check the leader and the servers' disks first."
+        return "Wait: writes are stalled. Check the leader and the servers' disks first."
 
     if verdict.health is Health.NO_QUORUM:
         if verdict.silent:
-            return f"Check {listed(verdict.silent)} first: no answer, and there is no quorum."
+            return f"Check {listed(verdict.silent)} first: no response, and no quorum."
         waiting_servers = listed((*verdict.looking, *verdict.out_of_quorum)) or "the servers"
-        return f"Wait until {waiting_servers} can serve: there is no quorum."
+        return f"No quorum. Wait for {waiting_servers} to start serving requests."
     return ""
 
 
@@ -147,7 +147,7 @@ def _advise_on_servers(verdict: Verdict) -> str:
     not_serving = (*verdict.down, *verdict.silent, *verdict.looking, *verdict.out_of_quorum)
     if not_serving:
         verb = "is" if len(not_serving) == 1 else "are"
-        sentence = f"Wait: {listed(not_serving)} {verb} not serving yet."
+        sentence = f"Wait: {listed(not_serving)} {verb} not serving requests yet."
         if len(verdict.down) == 1:
             sentence += f" Start {listed(verdict.down)} if it's stopped."
         elif verdict.down:
@@ -164,7 +164,7 @@ def _advise_on_servers(verdict: Verdict) -> str:
     if synced_count is not None and voter_count is not None and synced_count < voter_count:
         return f"Wait: {synced_count} of {voter_count} voting servers are in sync with the leader."
     if verdict.diverged:
-        return "Wait: the servers' data differs. Find out which is right first: a restart can spread the wrong data."
+        return "Wait: the servers' data has diverged. Find the correct copy first: a restart can spread bad data."
     return ""
 
 
@@ -180,7 +180,7 @@ def _advise_on_uptimes(status: EnsembleStatus, remaining_steps: list[RestartStep
     if unknown_servers:
         return (
             f"{listed(unknown_servers)} doesn't report its uptime, so zkdash can't see which servers have restarted. "
-            "Allow the command mntr, or AdminServer."
+            "Whitelist mntr or enable AdminServer."
         )
     return ""
 
@@ -189,11 +189,11 @@ def _recommend_restart(verdict: Verdict, server: str) -> str:
     if server in verdict.observers:
         return f"It's safe to restart {server} next."
     if verdict.may_fail is None and not verdict.standalone:
-        return f"Restart {server} next, if the others have a quorum without it: zkdash can't tell."
+        return f"Restart {server} next, but only if the others have a quorum without it. zkdash can't verify that."
     if not verdict.may_fail:
-        return f"Restart {server} next. No server can be missing here, so clients will wait for it."
+        return f"Restart {server} next. This cluster has no fault tolerance, so it will be down during the restart."
     if server == verdict.leader:
-        return f"Restart {server} last: it leads, and clients wait until another server has taken over."
+        return f"Restart {server} last: it's the leader, so requests will pause during the election."
     return f"It's safe to restart {server} next."
 
 

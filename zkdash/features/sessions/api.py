@@ -13,7 +13,7 @@ from zkdash.web.core.visibility import require_whole_cluster
 
 
 class LostSessionJson(Fields, source=LostSession):
-    """A lost session.
+    """An expired session.
 
     session_id: The session's id, in hex.
     client: The client's address; null if unknown.
@@ -21,7 +21,7 @@ class LostSessionJson(Fields, source=LostSession):
     server: The server that the client was connected to, host:port; null if unknown.
     timeout_ms: The session timeout in milliseconds; 0 if unknown.
     opened: When the session was opened; null if unknown.
-    silent: The last time when the servers can have heard from the client.
+    silent: The latest possible time of the client's last heartbeat.
     ended: When the session expired.
     back: When the client opened a new session, within a minute; null if it didn't, or if that isn't known.
     ephemerals: How many ephemeral znodes were removed with it; null if unknown.
@@ -35,16 +35,16 @@ class LostSessionJson(Fields, source=LostSession):
 
 
 class LossJson(Fields, source=Loss):
-    """Sessions that were lost together, and why.
+    """Sessions that expired together, and why.
 
-    id: The loss's id. Later losses have higher ones.
-    kind: Whose fault it was. connection limit: the address had too many connections. timeout: it's too short.
+    id: The record's ID, which increases over time.
+    kind: The cause. connection limit: the address had too many connections. timeout: the timeout is too short.
     subject: The address, the network or the server in question; may be empty.
     sentence: What happened, in a sentence.
     evidence: Sentences that support it.
     first: When the first of the sessions expired.
     last: When the last one expired.
-    number: How many sessions were lost.
+    number: How many sessions expired.
     sessions: Up to 1,000 of them, those with the most ephemeral znodes first. Empty if the servers have only counted
         them; they expired between `first` and `last`.
     """
@@ -55,12 +55,12 @@ class LossJson(Fields, source=Loss):
 
 
 class Losses(Fields):
-    """Lost sessions, newest first.
+    """Expired sessions, newest first.
 
     next: The value of `before` for the next page; null on the last page.
-    checked_since: Since when zkdash has looked for losses without a gap. If it's null, an empty list means nothing.
-    not_checked: Why zkdash can't see which sessions are lost now; null if it can.
-    not_closed: How many short sessions have expired lately without doing harm, such as those of health checks. They
+    checked_since: The start of continuous monitoring. If null, an empty list proves nothing.
+    not_checked: Why zkdash can't see which sessions expire; null if it can.
+    not_closed: How many short-lived sessions recently expired harmlessly, such as those of health checks. They
         aren't listed.
     """
 
@@ -72,13 +72,13 @@ class Losses(Fields):
 
 
 class LossesQuery(Fields):
-    """The filters of the list of losses.
+    """Filters for expired sessions.
 
-    client: Only losses of the client with this address.
+    client: Only sessions of the client with this address.
     since: Only from this time on, in ISO 8601. UTC unless it has a time zone.
     until: Only before this time.
-    before: Only losses with a lower id.
-    limit: The maximum number of losses.
+    before: Only records with a lower ID.
+    limit: The maximum number of records.
     """
 
     before: Id
@@ -87,7 +87,7 @@ class LossesQuery(Fields):
 
 @get("/api/v1/clusters/{name}/losses", tag="clusters", query=LossesQuery)
 async def list_losses(request: web.Request) -> Losses:
-    """List the sessions that clients have lost, and why."""
+    """List expired sessions and their causes."""
     query = Query(request)
     cluster = require_whole_cluster(request)
     limit = read_limit(query)

@@ -10,9 +10,9 @@ from zkdash.common.words import count, listed
 from zkdash.features.sessions.tracker import NO_LEADER
 from zkdash.zookeeper.admin import Command, CommandAnswer, CommandFailure, FailureReason
 
-LOSSES_CHECK = CheckResult(check="lost-sessions", title="Lost sessions", outcome=Outcome.FINE)
-ADDRESSES_CHECK = CheckResult(check="client-addresses", title="Addresses of lost clients", outcome=Outcome.FINE)
-NOT_ASKED_YET = "the servers haven't been asked yet"
+LOSSES_CHECK = CheckResult(check="lost-sessions", title="Expired sessions", outcome=Outcome.FINE)
+ADDRESSES_CHECK = CheckResult(check="client-addresses", title="Client addresses", outcome=Outcome.FINE)
+NOT_ASKED_YET = "the servers haven't been queried yet"
 TOLERATED_FAILURE_MS = 10_000
 """A command may fail for so long without a loss being missed, because the next answer shows it."""
 USE_COUNTER_AFTER_MS = 60_000
@@ -77,7 +77,7 @@ class Coverage:
     def note_servers(self, answering_servers: Collection[str], leader: str, now: int) -> None:
         """Note which servers answer probes, and which of them decides when sessions expire, or NO_LEADER."""
         self._is_clickhouse_keeper = False
-        self._reason_not_to_ask = None if answering_servers else "no server answers"
+        self._reason_not_to_ask = None if answering_servers else "no server is responding"
         if leader != NO_LEADER:
             if leader != self._leader:  # only the leader's dumps matter
                 self._failure_streaks.pop((self._leader, Command.DUMP), None)
@@ -95,7 +95,7 @@ class Coverage:
 
     def note_clickhouse_keeper(self) -> None:
         self._is_clickhouse_keeper = True
-        self._reason_not_to_ask = "ClickHouse Keeper reports neither when sessions expire nor how many did"
+        self._reason_not_to_ask = "ClickHouse Keeper doesn't report session expirations"
 
     def note_reply(self, reply: CommandAnswer | CommandFailure, now: int) -> None:
         key = reply.server, reply.command
@@ -159,7 +159,7 @@ class Coverage:
                 losses_check = replace(
                     losses_check,
                     outcome=Outcome.FINDING,
-                    reason=f"{count(recent_loss_count, 'session')} expired lately",
+                    reason=f"{count(recent_loss_count, 'session')} expired recently",
                 )
 
         is_dump_forbidden = bool(losses_check.missing_words)  # missing in the whitelist of four-letter words
@@ -182,7 +182,7 @@ class Coverage:
         if self._leaderless_since is not None and self._has_failed_for_too_long(
             Command.DUMP, self._leaderless_since, now
         ):
-            return LOSSES_CHECK.not_checked("zkdash reaches no leader, which alone knows when sessions expire")
+            return LOSSES_CHECK.not_checked("zkdash can't reach a leader, and only the leader tracks session expiry")
         return self._check_that_command_works(LOSSES_CHECK, Command.DUMP, [self._leader])
 
     def _check_that_addresses_are_seen(self) -> CheckResult:
@@ -206,7 +206,7 @@ class Coverage:
             return passed_check.needs_word(command.word, refusing_servers)
         if failures:
             failing_servers = listed([failure.server for failure in failures])
-            return passed_check.not_checked(f"zkdash gets no usable answer to {command.word} from {failing_servers}")
+            return passed_check.not_checked(f"no usable response to {command.word} from {failing_servers}")
         if command not in self._ever_answered_commands:
             return passed_check.not_checked(NOT_ASKED_YET)
         return passed_check

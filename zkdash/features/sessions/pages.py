@@ -24,6 +24,7 @@ from zkdash.znodes.reader import ClusterReader
 from zkdash.zookeeper.admin.whitelist import advise_on_whitelist
 
 PAGE_SIZE = 50
+MAX_LISTED_CONNECTIONS = 200
 
 
 async def show_losses(request: web.Request) -> web.Response:
@@ -68,6 +69,8 @@ async def show_client(request: web.Request) -> web.Response:
         connected=connected_client,
         all_clients=all_clients,
         operations=OPERATIONS,
+        max_listed=MAX_LISTED_CONNECTIONS,
+        find_roles=lambda session: ("zkdash",) if session.connection.is_own else (),
     )
 
 
@@ -109,7 +112,7 @@ async def _render_losses_page(
 
 def _is_standalone(request: web.Request, cluster: ClusterReader) -> bool:
     status = request.app[ZKDASH].ensemble.latest(cluster.name)
-    return status is not None and bool(status.verdict.standalone)
+    return status is not None and (bool(status.verdict.standalone) or status.verdict.voters == 1)
 
 
 async def _find_unwatched_periods_of_last_day(request: web.Request, cluster: ClusterReader) -> list[LaneSegment]:

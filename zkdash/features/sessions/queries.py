@@ -96,12 +96,14 @@ async def prune_to_size(database: store.Store) -> list[str]:
     try:
         first_kept_id_by_cluster = await _find_first_ids_to_keep(database)
     except StoreUnavailable as error:
-        L.warning("The size of lost sessions couldn't be measured.", struct_data={"why": str(error)})
+        L.warning("Failed to measure the size of expired session records.", struct_data={"why": str(error)})
         return []
 
     # The clusters with the most data lose their oldest, so that a noisy one doesn't cost the others their history.
     for cluster, first_kept_id in first_kept_id_by_cluster.items():
-        L.warning("Lost sessions need too much space, so the oldest are deleted.", struct_data={"cluster": cluster})
+        L.warning(
+            "Expired session records exceed their size limit; deleting the oldest.", struct_data={"cluster": cluster}
+        )
         await store.prune(database, first_kept_id, partial(_prune_cluster, cluster))
     return list(first_kept_id_by_cluster)  # the clusters that were pruned
 

@@ -315,14 +315,16 @@ def _describe_recent_losses(*, identified_count: int, total_count: int, stored_l
 
     expiry_summary = f"{count(total_count, 'session')} expired in 5 minutes"
     if not identified_count:
-        return f"{expiry_summary}, which zkdash could only count"
-    summary = f"{expiry_summary}, including {total_count - identified_count:,} that zkdash could only count"
-    return summary if newest_row is None else to_phrases(f"{summary}. Among the others: ", _describe_loss(newest_row))
+        return f"{expiry_summary} (clients unknown)"
+    summary = f"{expiry_summary}, including {total_count - identified_count:,} from unknown clients"
+    return summary if newest_row is None else to_phrases(f"{summary}. Latest known cause: ", _describe_loss(newest_row))
 
 
 def _describe_silent_clients(silence_ms_by_session_id: Mapping[int, int], tracker: SessionTracker) -> str:
     silent_count = len(silence_ms_by_session_id)
-    description = "1 client has been silent" if silent_count == 1 else f"{silent_count:,} clients have been silent"
+    description = (
+        "1 client has been unresponsive" if silent_count == 1 else f"{silent_count:,} clients have been unresponsive"
+    )
     if not silence_ms_by_session_id:
         return description
 
@@ -331,7 +333,8 @@ def _describe_silent_clients(silence_ms_by_session_id: Mapping[int, int], tracke
     if session is None:
         return description
     whole_seconds = silence_ms_by_session_id[longest_silent_id] // 1000
-    return f"{description} for up to {format_duration(whole_seconds * 1000)} of {format_duration(session.timeout_ms)}"
+    silence = format_duration(whole_seconds * 1000)
+    return f"{description} for up to {silence} (session timeout: {format_duration(session.timeout_ms)})"
 
 
 def _collect_session_ids(stored_losses: LossRowsById) -> set[int]:
@@ -470,7 +473,7 @@ class SessionService(Service):
         # They would fire forever, because nothing evaluates them any more.
         clusters_with_rules = self._rules.states_by_cluster.keys() & set(self._clusters.names())
         for cluster in clusters_with_rules - self._ensemble_by_cluster.keys():
-            self._rules.end_unwatched(cluster, lambda _key: "Its sessions aren't followed here now")
+            self._rules.end_unwatched(cluster, lambda _key: "Its sessions are no longer tracked here")
             del self._rules.states_by_cluster[cluster]
 
     # Facts
@@ -508,7 +511,7 @@ class SessionService(Service):
                 received_bytes = await self._poll_servers(ensemble, only_servers)
                 pause_s = max(pause_s, received_bytes / MAX_BYTES_PER_SECOND)  # limits the load on the servers
             except Exception:
-                L.exception("Sessions couldn't be followed.", struct_data={"cluster": ensemble.container.name})
+                L.exception("Session tracking failed.", struct_data={"cluster": ensemble.container.name})
             if is_full_poll:
                 next_full_poll_at = began_at + max(pause_s, _choose_poll_interval_s(ensemble.tracker))
 
@@ -729,7 +732,7 @@ class SessionService(Service):
         except StoreUnavailable:
             return  # pages say that the database can't be used, and the next tick tries again
         except Exception:
-            L.exception("Lost sessions couldn't be explained.", struct_data={"cluster": cluster})
+            L.exception("Failed to analyze expired sessions.", struct_data={"cluster": cluster})
         ensemble.last_explained_at = now
 
     async def _read_stored_losses(self, cluster: str) -> LossRowsById:
@@ -825,7 +828,9 @@ class SessionService(Service):
         for loss_id in obsolete_ids & reopened_count_by_loss_id.keys():
             row = revision.stored_losses[loss_id]
             if row["announced"]:
-                text = f"{count(reopened_count_by_loss_id[loss_id], 'session')} that seemed lost didn't expire"
+                text = (
+                    f"{count(reopened_count_by_loss_id[loss_id], 'session')} reported as expired turned out to be alive"
+                )
                 self._add_to_event_log(cluster, at=row["last"], text=text)
 
     async def _announce_losses(self, cluster: str, stored_losses: LossRowsById, now: int) -> None:

@@ -57,6 +57,14 @@ class LossKind(enum.StrEnum):
     NOT_CLOSED = "not closed"
     """They expired without doing harm, so they don't count as lost."""
 
+    @property
+    def label(self) -> str:
+        """The cause in a word or two, for pages."""
+        return _LABEL_BY_KIND.get(self, self.value.capitalize())
+
+
+_LABEL_BY_KIND = {LossKind.ENSEMBLE: "No quorum", LossKind.TIMEOUT: "Short timeout", LossKind.UNKNOWN: "Unknown"}
+
 
 class Finding(enum.StrEnum):
     """What is known beyond whose fault it was. It decides what to check."""
@@ -578,7 +586,7 @@ def _explain_crash_loop(address: str, lost_sessions: Sequence[Session], facts: L
         sentence = f"A client on {address} opens a new session every {interval_s:.1f} s and doesn't close it"
     else:  # the servers may have listed only some of them
         sentence = f"A client on {address} keeps opening new sessions and doesn't close them"
-    evidence = f"{len(lost_sessions):,} of its sessions expired. It crashes or gives up soon after each start."
+    evidence = f"{len(lost_sessions):,} of its sessions expired. It crashes or exits soon after each start."
     return LossVerdict(
         kind=LossKind.CLIENT, subject=address, sentence=sentence, evidence=(evidence,), sessions=tuple(lost_sessions)
     )
@@ -608,10 +616,10 @@ def _explain_client_pauses(address: str, lost_sessions: Sequence[Session], facts
     sessions = tuple(repeatedly_lost)
     timeout = _format_shortest_timeout(sessions)
     sentence = (
-        f"The session timeout of {address} is too short for its pauses: it's {timeout}, and the "
-        f"client was silent for up to {longest_silence_ms / 1000:.1f} s"
+        f"The session timeout of {address} is too short: it's {timeout}, but the "
+        f"client paused for up to {longest_silence_ms / 1000:.1f} s"
     )
-    evidence = f"It lost {count(len(sessions), 'session')}, and was back soon each time."
+    evidence = f"It lost {count(len(sessions), 'session')} and reconnected soon after each."
     verdict = LossVerdict(
         kind=LossKind.TIMEOUT, subject=address, sentence=sentence, evidence=(evidence,), sessions=sessions
     )
@@ -634,18 +642,18 @@ def _find_last_expiry_time(lost_sessions: Iterable[Session]) -> int:
 
 # 5. How is it said?
 
-PAUSED_LEADER_EVIDENCE = "It was the leader, which alone decides when sessions expire."
+PAUSED_LEADER_EVIDENCE = "It was the leader, and only the leader expires sessions."
 DEPOSED_LEADER_EVIDENCE = (
-    "It was the leader, and another one was elected meanwhile. Until a leader that was frozen notices this, it tells "
+    "It was the leader, and a new one was elected during the pause. Until the old leader notices, it tells "
     "clients that their sessions have expired."
 )
-MAX_TIMEOUT_EVIDENCE = "That timeout is the server's maxSessionTimeout: a client that asks for more gets no more."
-NOT_CLOSED_SENTENCE = "Short sessions expired that owned no ephemeral znodes"
+MAX_TIMEOUT_EVIDENCE = "That timeout is the server's maxSessionTimeout, so clients can't request a longer one."
+NOT_CLOSED_SENTENCE = "Short-lived sessions without ephemeral znodes expired"
 _PHRASE_BY_STATE = {
     ServerState.DOWN: "was down",
-    ServerState.SILENT: "didn't answer",
-    ServerState.CLOSING: "closed connections without an answer",
-    ServerState.NOT_SERVING: "wasn't serving",
+    ServerState.SILENT: "was unresponsive",
+    ServerState.CLOSING: "closed connections without responding",
+    ServerState.NOT_SERVING: "wasn't serving requests",
 }
 
 
@@ -668,16 +676,16 @@ def _build_verdict(cause: Cause, lost_sessions: Sequence[Session], facts: LossFa
                 draft_verdict, sentence=sentence, evidence=(f"{who_lost_text}. The limit is maxClientCnxns.",)
             )
         case LossKind.NETWORK:
-            sentence = f"The clients in {cause.subject} were cut off or froze together: {who_lost_text}"
+            sentence = f"Clients in {cause.subject} lost connectivity or paused at the same time: {who_lost_text}"
             return replace(
                 draft_verdict, sentence=sentence, evidence=_list_evidence_that_clears_servers(draft_verdict, facts)
             )
 
-    unknown_verdict = replace(draft_verdict, sentence=f"{who_lost_text}. It's not known why")
+    unknown_verdict = replace(draft_verdict, sentence=f"{who_lost_text}. Cause unknown")
     if any(session.address for session in lost_sessions):
         return unknown_verdict
     return replace(
-        unknown_verdict, evidence=("zkdash hasn't seen these connections, so the clients' addresses aren't known.",)
+        unknown_verdict, evidence=("zkdash never saw these connections, so the client addresses are unknown.",)
     )
 
 
@@ -708,7 +716,7 @@ def _explain_server_failure(draft_verdict: LossVerdict, facts: LossFacts) -> Los
     if failure.is_restart:
         verdict = replace(verdict, finding=Finding.RESTARTED_SERVER)
     if moved_count := facts.count_moved_sessions(server, failure.started_at, last_expired_at + facts.polling_delay_ms):
-        evidence = f"{count(moved_count, 'other')} moved to another server in time. Do the lost ones know all servers?"
+        evidence = f"{count(moved_count, 'other client')} failed over to another server in time."
         verdict = replace(verdict, evidence=(evidence,))
     return verdict
 
@@ -725,7 +733,7 @@ def _describe_failure(failure: ServerFailure, facts: LossFacts) -> str:
     duration = _format_whole_seconds(failure.lasted_ms)
     if failure.is_restart:
         is_duration_measurable = failure.lasted_ms > facts.polling_delay_ms
-        return f"restarted, which took {duration}" if is_duration_measurable else "restarted"
+        return f"took {duration} to restart" if is_duration_measurable else "restarted"
 
     what_happened = _PHRASE_BY_STATE.get(failure.state, "failed")
     is_over = failure.ended_at < facts.now
@@ -736,7 +744,7 @@ def _explain_election(draft_verdict: LossVerdict, facts: LossFacts) -> LossVerdi
     lost_sessions = draft_verdict.sessions
     if draft_verdict.kind is LossKind.ENSEMBLE:
         first_part = f"The ensemble had no quorum. {_describe_lost_clients(lost_sessions)}"
-        when = "after that"
+        when = "after quorum returned"
     else:
         first_part = _describe_lost_clients(lost_sessions)
         when = "after an election"
@@ -784,7 +792,7 @@ def _explain_client_silence(draft_verdict: LossVerdict, facts: LossFacts) -> Los
         returned_at = facts.find_client_return_time(lost_sessions[0])
         if len(lost_sessions) == 1 and returned_at is not None and returned_at > last_expired_at:
             delay = _format_whole_seconds(returned_at - silent_since)
-            evidence.append(f"A new session came from this address {delay} after it fell silent.")
+            evidence.append(f"This address opened a new session {delay} after its last heartbeat.")
         if _had_max_session_timeout(lost_sessions, facts):
             evidence.append(MAX_TIMEOUT_EVIDENCE)
     evidence += _list_evidence_that_clears_servers(draft_verdict, facts)
@@ -812,13 +820,15 @@ class _ClientBehaviour(NamedTuple):
 def _find_client_behaviour(lost_sessions: Sequence[Session], pronoun: str, facts: LossFacts) -> _ClientBehaviour:
     timeout = _format_shortest_timeout(lost_sessions)
     if all(session.had_open_connection for session in lost_sessions):
-        proof = f"{pronoun.capitalize()} was silent for at least {timeout}, with its connection open"
-        return _ClientBehaviour(f"froze or was cut off. {proof}", Finding.FROZEN_CLIENT)
+        proof = f"{pronoun.capitalize()} sent no heartbeat for at least {timeout}, with its connection still open"
+        return _ClientBehaviour(f"paused or lost connectivity. {proof}", Finding.FROZEN_CLIENT)
     if all(map(facts.was_replaced_by_new_session, lost_sessions)):
         return _ClientBehaviour("opened a new session without closing the old one", Finding.REPLACED_SESSION)
     if any(_may_have_been_connected(session, facts) for session in lost_sessions):
-        return _ClientBehaviour(f"froze, was cut off or ended, and was silent for at least {timeout}", Finding.NONE)
-    return _ClientBehaviour(f"ended without closing it, or didn't reconnect within {timeout}", Finding.ENDED_CLIENT)
+        return _ClientBehaviour(
+            f"paused, lost connectivity or exited, and sent no heartbeat for at least {timeout}", Finding.NONE
+        )
+    return _ClientBehaviour(f"exited without closing it, or didn't reconnect within {timeout}", Finding.ENDED_CLIENT)
 
 
 def _may_have_been_connected(session: Session, facts: LossFacts) -> bool:
@@ -849,7 +859,7 @@ def _list_evidence_that_clears_servers(draft_verdict: LossVerdict, facts: LossFa
     connected_at = min(since, _find_first_disconnect_time(draft_verdict.sessions))
     servers_and_leader = {*servers, facts.find_leader_at(since)}
     if not any(facts.find_failures(server, connected_at, until) for server in servers_and_leader):
-        evidence.append(f"{listed(servers)} answered all the time.")
+        evidence.append(f"{listed(servers)} {'was' if len(servers) == 1 else 'were'} responsive throughout.")
     return tuple(evidence)
 
 

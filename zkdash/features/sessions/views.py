@@ -24,16 +24,14 @@ SESSIONS: web.AppKey[SessionService] = web.AppKey("sessions")
 HARMFUL_KINDS = [kind.value for kind in LossKind if kind is not LossKind.NOT_CLOSED]
 MAX_HARMLESS_ROWS = 50
 ADVICE_BY_KIND = {
-    LossKind.CLIENT: "The client's log, and whether its process has ended, or was frozen or cut off.",
-    LossKind.NETWORK: "The switches, firewalls and hosts that these clients share.",
-    LossKind.SERVER: "The server's log, garbage collections and disk, and whether the clients know all servers.",
-    LossKind.ELECTION: "How long the clients wait before they reconnect, and whether they know all servers.",
-    LossKind.ENSEMBLE: "Why most servers were down, and how long the clients wait before they reconnect.",
-    LossKind.LIMIT: "maxClientCnxns, and why this address needs so many connections.",
-    LossKind.TIMEOUT: (
-        "Why the client pauses, and whether it can have a longer session timeout, up to maxSessionTimeout."
-    ),
-    LossKind.UNKNOWN: "The clients' logs at this time.",
+    LossKind.CLIENT: "Check the client's log, and whether its process exited, paused or lost connectivity.",
+    LossKind.NETWORK: "Check the switches, firewalls and hosts that these clients share.",
+    LossKind.SERVER: "Check the server's log, GC pauses and disk, and that connect strings list all servers.",
+    LossKind.ELECTION: "Check the clients' reconnect backoff, and that their connect strings list all servers.",
+    LossKind.ENSEMBLE: "Find out why quorum was lost, and check the clients' reconnect backoff.",
+    LossKind.LIMIT: "Check maxClientCnxns, and why this address needs so many connections.",
+    LossKind.TIMEOUT: "Find out why the client pauses, or raise its session timeout (up to maxSessionTimeout).",
+    LossKind.UNKNOWN: "Check the client logs from that time.",
 }
 
 
@@ -51,25 +49,25 @@ def advise_on_loss(loss: Loss, address: str = "") -> str:
     """Return where to look for the cause of a loss; with an `address`, for the people who run this client."""
     match loss.finding:
         case Finding.FROZEN_CLIENT:
-            return "Long garbage collections, a suspended virtual machine or lost packets on the client."
+            return "Check the client for long GC pauses, VM suspension or packet loss."
         case Finding.ENDED_CLIENT:
-            return "A crash, a killed process, or a long delay before the client reconnects."
+            return "Check the client for a crash, a killed process or a long reconnect backoff."
         case Finding.PAUSED_LEADER:
-            return f"Garbage collections, swapping and the load on {loss.subject}. The clients aren't the cause."
+            return f"Check GC pauses, swapping and load on {loss.subject}. The clients aren't the cause."
         case Finding.RESTARTED_SERVER:
-            return f"Why {loss.subject} restarted, whether the clients know all servers, and how soon they reconnect."
+            return f"Find out why {loss.subject} restarted. Check the clients' connect strings and reconnect backoff."
         case Finding.REPLACED_SESSION if loss.kind is LossKind.CLIENT:
-            return "Whether the client was started again, or lost its connection and doesn't resume sessions."
+            return "Check whether the client restarted, or doesn't resume its session after a disconnect."
         case Finding.REPLACED_SESSION:
-            question = f"What happened on {loss.subject}" if loss.subject else "Why the leader was lost"
-            return f"{question}. ClickHouse never resumes a session, and Curator gives its own up after the timeout."
+            step = f"Check what happened on {loss.subject}" if loss.subject else "Find out why the leader changed"
+            return f"{step}. ClickHouse never resumes a session, and Curator abandons one after the timeout."
         case Finding.LONGEST_TIMEOUT:
-            return "Why the client pauses. For a longer timeout, raise maxSessionTimeout on all servers first."
+            return "Find out why the client pauses. For a longer timeout, raise maxSessionTimeout on all servers first."
         case Finding.ONLY_COUNTED:
-            return "The clients' logs at this time. The server's log has the sessions' ids, after “Expiring session”."
+            return "Check the client logs from that time. For the session IDs, search the server log for “Expiring session”."
 
     if loss.kind is LossKind.SERVER and address:
-        return f"Whether this client knows only {loss.subject}. If so, give it the addresses of all servers."
+        return f"Check that this client's connect string lists all servers, not just {loss.subject}."
     return ADVICE_BY_KIND[loss.kind]
 
 
@@ -79,7 +77,7 @@ def get_visibility(request: web.Request, cluster: ClusterReader) -> SessionVisib
         return SessionVisibility.not_checked("probes are off", "Set probe = yes in zkdash's configuration.")
     visibility = request.app[SESSIONS].get_visibility(cluster.name)
     if visibility is None:
-        return SessionVisibility.not_checked("only the active replica of zkdash knows whether it can see sessions")
+        return SessionVisibility.not_checked("only the active replica tracks sessions")
     if visibility.checked_since is None:
         return visibility
 
@@ -98,7 +96,7 @@ def describe_losses_check(visibility: SessionVisibility) -> CheckResult:
     """Return whether lost sessions are checked, and say so if they are at least counted."""
     check = visibility.losses_check
     if check.outcome is Outcome.NOT_CHECKED and visibility.has_only_counts:
-        return replace(check, reason=f"{check.reason}, so zkdash only counts the sessions that expire")
+        return replace(check, reason=f"{check.reason}, so zkdash only counts expirations")
     return check
 
 

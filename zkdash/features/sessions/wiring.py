@@ -36,12 +36,12 @@ def setup(app: App) -> None:
     site.add_api(api)
     site.provide(views.SESSIONS, service)
     site.add_checks(views.read_checks)
-    search_words = "expired sessions disconnected clients why"
+    search_words = "lost sessions disconnected clients why"
     menus.add(
         Menu.CLUSTER,
         MenuItem(
             key="losses",
-            text="Lost sessions",
+            text="Expired sessions",
             href="/clusters/{name}/losses",
             shortcut="c l",
             search_terms=search_words,

@@ -14,7 +14,8 @@ REQUESTS = "packets_received"
 CONNECTIONS = "num_alive_connections"
 ZNODES = "znode_count"
 DATA = "approximate_data_size"
-SUMMED_METRICS = (REQUESTS, CONNECTIONS)
+OUTSTANDING = "outstanding_requests"
+SUMMED_METRICS = (REQUESTS, CONNECTIONS, OUTSTANDING)
 """The metrics of which each server has a share. Of the others, the highest value counts."""
 
 
@@ -27,6 +28,7 @@ class Numbers:
     connections: float | None = None
     znodes: float | None = None
     data_bytes: float | None = None
+    outstanding_requests: float | None = None
     versions: tuple[str, ...] = ()
     is_partial: bool = True
 
@@ -64,6 +66,7 @@ def compute_numbers(ensemble: EnsembleStatus | None, earlier_samples: Sequence[S
 
     verdict = ensemble.verdict
     connections = read_metric(CONNECTIONS)
+    outstanding = read_metric(OUTSTANDING)
     has_unseen_servers = bool(verdict.unreachable or verdict.nameless or verdict.unknown)
     return Numbers(
         latency_ms=max(read_metric(LATENCY), default=None),
@@ -71,6 +74,7 @@ def compute_numbers(ensemble: EnsembleStatus | None, earlier_samples: Sequence[S
         connections=sum(connections) if connections else None,
         znodes=max(read_metric(ZNODES), default=None),
         data_bytes=max(read_metric(DATA), default=None),
+        outstanding_requests=sum(outstanding) if outstanding else None,
         versions=tuple(sorted({sample.version for sample in samples if sample.version})),
         is_partial=has_unseen_servers or len(connections) < len(samples),
     )

@@ -34,11 +34,11 @@ def commands(servers: str, path: str, version: int) -> tuple[ShellCommand, ...]:
     Commands that change or delete the znode fail if its data has changed since.
     """
     return (
-        *build_zkcli_command("Read it", servers, "get", "-s", path),
-        *build_zkcli_command("List its children", servers, "ls", path),
-        build_kazoo_command("Read it with Python", servers, f"print(zk.get({path!r}))"),
-        *build_zkcli_command("Change it", servers, "set", "-v", f"{version}", path, "NEW DATA"),
-        *build_zkcli_command("Delete it", servers, "delete", "-v", f"{version}", path),
+        *build_zkcli_command("Get data", servers, "get", "-s", path),
+        *build_zkcli_command("List children", servers, "ls", path),
+        build_kazoo_command("Get data (Python)", servers, f"print(zk.get({path!r}))"),
+        *build_zkcli_command("Set data", servers, "set", "-v", f"{version}", path, "NEW DATA"),
+        *build_zkcli_command("Delete", servers, "delete", "-v", f"{version}", path),
     )
 
 
@@ -71,7 +71,7 @@ def build_search_commands(search: Search, connection_strings: Sequence[str]) -> 
     list_command = f'zkCli.sh -server "$servers" ls -R {shlex.quote(search.root)}'
     if pattern := _to_grep_expression(search):
         list_command += f" | grep -E{'' if search.case else 'i'} {shlex.quote(pattern)}"
-    description = "Find the names" if pattern else "List all names"
+    description = "Find names" if pattern else "List all names"
     return (
         *keep_if_safe_to_paste(
             ShellCommand(

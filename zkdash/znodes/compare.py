@@ -326,7 +326,7 @@ class CompareJob(Job):
         try:
             return await run_limited_async(compare_values, left, right, self._rules.fields)
         except Unavailable:
-            return Diff("large", note="zkdash couldn't compare the lines just now. Compare again.")
+            return Diff("large", note="The line diff failed. Try comparing again.")
         except Failed:
             return Diff("large", note="Too complex to compare line by line.")
 

@@ -44,8 +44,8 @@ MATCH_STYLE = "found"
 CURRENT_MATCH_STYLE = "found found--current"
 MAX_QUICK_BYTES = 16 * 1024
 """Plain ASCII of less than this size is prepared at once, and all other data in a process with limits."""
-TOO_COSTLY_NOTE = "Decoding it takes too much time or memory, so it's shown as stored."
-UNAVAILABLE_NOTE = "zkdash couldn't decode it just now, so it's shown as stored. Reload the page to try again."
+TOO_COSTLY_NOTE = "Decoding takes too much time or memory, so the raw data is shown."
+UNAVAILABLE_NOTE = "Decoding failed, so the raw data is shown. Reload the page to try again."
 MAX_COPIED_BYTES = 1024 * 1024
 View = enum.StrEnum("View", {view.upper(): view for view in (*(format.view for format in FORMATS), STORED)})  # type: ignore[misc] # made from the registry
 View.__doc__ = "How data is read, as the URL spells it."

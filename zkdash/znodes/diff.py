@@ -47,9 +47,9 @@ def compare_values(left: bytes | None, right: bytes | None, ignored_fields: Coll
     if left == right:
         return None
     if left is None:
-        return Diff("value", note="It had no data before.")
+        return Diff("value", note="The data was null before.")
     if right is None:
-        return Diff("value", note="It has no data any more.")
+        return Diff("value", note="The data is now null.")
     if max(len(left), len(right)) > MAX_BYTES:
         return Diff("large", note=f"Too large to compare line by line. {_describe_first_difference(left, right)}")
 
@@ -140,7 +140,7 @@ def _format_hex_rows(value: bytes, start: int, end: int) -> list[str]:
 
 
 def _describe_first_difference(left: bytes, right: bytes) -> str:
-    return f"They differ from byte {_find_first_difference(left, right):,}; {len(left):,} and {len(right):,} bytes."
+    return f"First difference at byte {_find_first_difference(left, right):,}; sizes: {len(left):,} and {len(right):,} bytes."
 
 
 def _find_first_difference(left: bytes, right: bytes) -> int:

@@ -267,7 +267,7 @@ def describe_failure(error: BaseException) -> str:
         case ClusterUnavailable() | InvalidPath() | InvalidReply():
             return f"{error}."
     L.exception("A crawl failed unexpectedly.")  # called while the exception is being handled
-    return "Something went wrong in zkdash; its log has the details."
+    return "Internal error. See zkdash's log."
 
 
 @dataclass(slots=True)

@@ -36,13 +36,13 @@ class AclEntry:
 
     @property
     def sentence(self) -> str:
-        """The entry as a sentence, such as "Anyone may read, write and administer"."""
+        """The entry as a sentence, such as "Anyone can read, write and administer"."""
         if not self.permissions:
             return f"{self.grantee} has no permissions."
         *others, last = self.permissions
         if others:
-            return f"{self.grantee} may {', '.join(others)} and {last}."
-        return f"{self.grantee} may {last}."
+            return f"{self.grantee} can {', '.join(others)} and {last}."
+        return f"{self.grantee} can {last}."
 
 
 def describe_acl(acls: Iterable[ACL]) -> tuple[AclEntry, ...]:
@@ -76,17 +76,17 @@ def _describe_identity(scheme: str, identity: str) -> str:
             return "Anyone"
         case "digest":
             user = identity.removesuffix(f":({HIDDEN})")
-            return f"Anybody with the password of “{user}”" if user != f"({HIDDEN})" else "Anybody with the password"
+            return f"Digest user “{user}”" if user != f"({HIDDEN})" else "A digest user"
         case "ip":
             return f"Clients from {identity}"
         case "sasl":
-            return f"The SASL user “{identity}”"
+            return f"SASL user “{identity}”"
         case "x509":
-            return f"Clients with the certificate of “{identity}”"
+            return f"Clients with the certificate “{identity}”"
         case "auth":
             return "The session that set the ACL"
         case _:
-            return f"“{identity}” by the scheme “{scheme}”"
+            return f"“{identity}” (scheme “{scheme}”)"
 
 
 def _describe_permissions(permissions: int) -> tuple[str, ...]:
@@ -155,7 +155,7 @@ class Zxid:
 
 def describe_kind(stat: ZnodeStat) -> str:
     """Return whether a znode is persistent or ephemeral, in words."""
-    return "ephemeral: lives as long as its session" if is_ephemeral(stat.ephemeralOwner) else "persistent"
+    return "ephemeral" if is_ephemeral(stat.ephemeralOwner) else "persistent"
 
 
 def compute_next_sequence_number(stat: ZnodeStat) -> int:

@@ -69,6 +69,7 @@ function describeMatches(count) {
   const matches = `${count || "No"} ${count === 1 ? "match" : "matches"}`;
   if (searchState === "running") return "Searching…";
   if (searchState === "failed") return `${matches} in the loaded rows. The others couldn't be searched.`;
+  if (searchState === "partial" && count === 0) return "No matches so far. Not all children were searched.";
   if (searchState === "partial") return `At least ${matches} in the open branches.`;
   return `${matches} in the open branches.`;
 }

@@ -69,7 +69,7 @@ function reportLimit() {
 
   const problem = count === 1 ? "1 open branch isn't live." : `${count} open branches aren't live.`;
   const limits = `zkdash watches up to ${MAX_BRANCHES} branches (fewer with long paths), `
-    + "each with up to 10,000 children, of which 1,000 are shown.";
+    + "each with up to 10,000 children and 1,000 visible rows.";
   setText(note, `${problem} ${limits}`);
 }
 

@@ -7,6 +7,7 @@ const SELECTED = '[aria-selected="true"]';
 const TYPING_TIMEOUT_MS = 600;
 const MAX_ROWS = 5000;
 const ROWS_PER_BRANCH = 200;
+const LOAD_FAILURE = "The children couldn't be loaded";
 
 const tree = document.getElementById("tree");
 let typedText = "";
@@ -79,9 +80,14 @@ async function fetchChildren(row) {
   if (group.childElementCount > 0) return true;
 
   group.remove();
-  if ("failed" in group.dataset) announce("The children couldn't be loaded");
+  if ("failed" in group.dataset) announce(LOAD_FAILURE);
   else row.removeAttribute("aria-expanded");
   return false;
+}
+
+/** A response or a push shows that the connection is back. Other announcements stay. */
+function withdrawLoadFailure() {
+  if (document.getElementById("announcer").textContent === LOAD_FAILURE) announce("");
 }
 
 function collapseRow(row) {
@@ -252,6 +258,8 @@ document.addEventListener("htmx:before:request", ({ target }) => {
 document.addEventListener("htmx:error", ({ target }) => {
   if (target.matches?.("#tree [role=group]")) target.dataset.failed = "";
 });
+
+document.addEventListener("htmx:after:swap", withdrawLoadFailure);
 
 // "Show more" is replaced by the loaded rows. The first of them gets the focus.
 document.addEventListener("htmx:before:swap", (event) => {

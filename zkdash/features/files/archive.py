@@ -73,10 +73,10 @@ class Moment:
 
     def describe_certainty(self) -> list[str]:
         if self.doubt is not None:
-            return [f"This is what a server would load from these files, not an exact moment: {self.doubt.reason}."]
-        sentences = ["The server's digest confirms it." if self.is_confirmed else "There is no digest to confirm it."]
+            return [f"This is what a server would load from these files, not an exact state: {self.doubt.reason}."]
+        sentences = ["Verified by the server's digest." if self.is_confirmed else "No digest to verify it."]
         if self.may_be_uncommitted:
-            sentences.append("Its last transactions may never have been committed: a log doesn't say which ones were.")
+            sentences.append("The last transactions may never have been committed: logs don't record commits.")
         return sentences
 
 
@@ -304,15 +304,15 @@ class Archive:
 
     def zxid_at_time(self, time_ms: int) -> int:
         """Return the last transaction up to a time. Raises MomentNotKnown unless the logs also have the next one."""
-        unknown = f"the tree at {format_time(time_ms)} isn't known"
+        unknown = f"the tree at {format_time(time_ms)} is unknown"
         if not self.zxids:
-            raise MomentNotKnown(f"{unknown}: there are no transactions, and snapshots have no time")
+            raise MomentNotKnown(f"{unknown}: there are no transactions, and snapshots have no timestamp")
 
         count = sum(1 for time in self.times if time <= time_ms)
         if count == 0:
             raise MomentNotKnown(f"{unknown}: the logs begin at {format_time(self.times[0])}")
         if max(self.times[:count]) > time_ms:
-            raise MomentNotKnown(f"{unknown}: the leader's clock went back around then. Name a zxid instead")
+            raise MomentNotKnown(f"{unknown}: the leader's clock went back around then. Use a zxid instead")
 
         zxid = self.zxids[count - 1]
         if count == len(self.zxids):
@@ -396,8 +396,8 @@ class Archive:
                 except MomentNotKnown as reason:
                     reasons.append(str(reason))
 
-        first_reason = reasons[0] if reasons else "there is no snapshot from before it"
-        raise MomentNotKnown(f"the tree at {zxid:#x} isn't known: {first_reason}")
+        first_reason = reasons[0] if reasons else "there is no earlier snapshot"
+        raise MomentNotKnown(f"the tree at {zxid:#x} is unknown: {first_reason}")
 
     def last_moment(self) -> Moment:
         """Return the last moment that a snapshot and the logs after it lead to. Raises MomentNotKnown."""
@@ -418,7 +418,7 @@ class Archive:
 
         if best is None:
             reasons.append("there is no snapshot, and the logs don't go back to the beginning")
-            raise MomentNotKnown(f"no moment is known: {reasons[0]}")
+            raise MomentNotKnown(f"no point in time can be rebuilt: {reasons[0]}")
         return best
 
     def _replay_while_confirmed(self, file: StoredFile | None, zxid: int) -> Moment:
@@ -432,8 +432,8 @@ class Archive:
 
     def describe_range(self) -> str:
         if not self.zxids:
-            return "There are no transactions in them"
-        return f"Their logs go from {self.zxids[0]:#x} to {self.zxids[-1]:#x}"
+            return "They contain no transactions"
+        return f"Their logs run from {self.zxids[0]:#x} to {self.zxids[-1]:#x}"
 
     def _list_starting_points(self) -> list[StoredFile | None]:
         """Return the snapshots, the newest first. None is the empty tree, if the logs go back to that."""

@@ -89,7 +89,7 @@ def _describe_loss(replaced: Candidate, kept: Candidate) -> str:
         )
     except FileError as error:
         return f"zkdash couldn't compare it with {other}: {error}."
-    return f"Compared with {other}, it lacks changes to {lost}." if lost else ""
+    return f"Compared with {other}, it's missing changes to {lost}." if lost else ""
 
 
 def describe_lost_znodes(files: ServerFiles, key: MomentKey, kept_files: ServerFiles, kept_key: MomentKey) -> str:

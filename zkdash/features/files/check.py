@@ -94,7 +94,9 @@ class CheckResult:
 
     def warn_of_losses(self) -> list[str]:
         losses = [found for found in self.problems if found.effect is Effect.LOSES or found in self.unread_logs]
-        return [f"This server's files may lack data: {loss.description}. See zkdash files check." for loss in losses]
+        return [
+            f"This server's files may be missing data: {loss.description}. See zkdash files check." for loss in losses
+        ]
 
     def describe_start(self) -> str:
         """Say what simply starting the server gives."""

@@ -49,7 +49,7 @@ class Contents:
         if self.is_empty and not self.ephemeral_count:
             znodes += " (only ZooKeeper's own)"
         text = f"{znodes}, last transaction {format_transaction(self.zxid, self.time)}"
-        return text if self.is_exact else f"{text} (not an exact moment)"
+        return text if self.is_exact else f"{text} (not an exact state)"
 
     def is_known_to_include(self, other: Contents) -> bool:
         """Return whether the figures alone prove that this tree has all changes of another one."""

@@ -23,15 +23,15 @@ def describe_recent_deletion(archive: Archive, moment: Moment, path: str) -> str
     try:
         before = archive.moment_at(archive.zxid_before(first.zxid))
     except MomentNotKnown:
-        return f"Znodes of {subtree} had just been deleted, and these files have no moment from before that."
+        return f"Znodes in {subtree} had just been deleted, and these files don't go back to before that."
 
     paths = list(before.tree.walk_persistent(path))
     deleted_count = sum(moment.tree.get(earlier) is None for earlier in paths)
     if not deleted_count:
         return ""
     return (
-        f"{deleted_count:,} of {count(len(paths), 'znode')} in {subtree} had already been deleted at this moment. "
-        f"For the moment before that deletion, use --at {before.zxid:#x}."
+        f"{deleted_count:,} of {count(len(paths), 'znode')} in {subtree} had already been deleted by then. "
+        f"For the state before that deletion, use --at {before.zxid:#x}."
     )
 
 

@@ -185,7 +185,7 @@ def are_misplaced(files: ServerFiles, top: Path) -> bool:
 def _choose_only(folders: list[Path]) -> Path | None:
     if len(folders) > 1:
         names = listed(map(show_path, folders), most=6)
-        raise FileError(f"there are files of several servers or copies: {names}. Name the folder of each server")
+        raise FileError(f"found files from several servers or copies: {names}. Specify each server's directory")
     return folders[0] if folders else None
 
 
@@ -201,15 +201,17 @@ def _to_version_2(folder: Path) -> Path:
 def _explain_missing_files(top: Path) -> FileError:
     for entry in sorted(top.iterdir()):
         if command := find_unpack_command(entry):
-            return FileError(f"{show_path(top)} has an archive. Unpack it, and name the new directory:\n  {command}")
+            return FileError(
+                f"{show_path(top)} contains an archive. Unpack it, and specify the new directory:\n  {command}"
+            )
     return NoFiles(
-        f"{show_path(top)} has no snapshot.* or log.* files. Name the dataDir from zoo.cfg, or a snapshot file"
+        f"{show_path(top)} has no snapshot.* or log.* files. Specify the dataDir from zoo.cfg, or a snapshot file"
     )
 
 
 def _refuse_archive(path: Path) -> None:
     if not path.is_dir() and (command := find_unpack_command(path)):
-        raise FileError(f"{show_path(path)} is an archive. Unpack it, and name the new directory:\n  {command}")
+        raise FileError(f"{show_path(path)} is an archive. Unpack it, and specify the new directory:\n  {command}")
 
 
 def _find_lone_snapshot(path: Path, log_folder: Path | None) -> ServerFiles:
@@ -219,9 +221,9 @@ def _find_lone_snapshot(path: Path, log_folder: Path | None) -> ServerFiles:
         beginning = opened.read(BEGINNING_BYTES)
     name = _SNAPSHOT_NAME.fullmatch(path.name)
     if not _begins_like_snapshot(beginning):
-        raise FileError(f"{show_path(path)} isn't a snapshot. Name the server's dataDir, or its version-2")
+        raise FileError(f"{show_path(path)} isn't a snapshot. Specify the server's dataDir, or its version-2")
     if log_folder is not None:
-        raise FileError(f"{show_path(path)} is read without logs. To apply them, name its directory instead")
+        raise FileError(f"{show_path(path)} is read without logs. To apply them, specify its directory instead")
 
     compression = next((key for key, magic in COMPRESSION_MAGICS.items() if beginning.startswith(magic)), "")
     file = StoredFile(int(name[1], 16) if name else 0, path, size=path.stat().st_size, compression=compression)
@@ -263,7 +265,7 @@ def _search(top: Path) -> list[_DataFolder]:
             empty.append(data_folder)
 
     if has_keeper_files and not used:
-        raise FileError(f"{show_path(top)} has files of ClickHouse Keeper. zkdash only reads those of ZooKeeper")
+        raise FileError(f"{show_path(top)} has ClickHouse Keeper files. zkdash only reads ZooKeeper's")
     return _without_copies(used, top) + empty
 
 

@@ -73,9 +73,11 @@ def run_in_worker(function: Callable[..., T], files: ServerFiles, *arguments: ob
         check=False,
     )
     if worker.returncode == -signal.SIGBUS:
-        raise FileError("a file became shorter while zkdash read it, or its disk has failed. Try a copy of the folder")
+        raise FileError(
+            "a file was truncated while zkdash read it, or its disk has failed. Try a copy of the directory"
+        )
     if worker.returncode != 0:
-        raise FileError(f"the process that reads the files ended with the status {worker.returncode}")
+        raise FileError(f"the file reader process exited with status {worker.returncode}")
 
     result = pickle.loads(worker.stdout)  # noqa: S301 - from zkdash's own worker
     if isinstance(result, FileError):

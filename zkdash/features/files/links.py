@@ -25,8 +25,12 @@ class Links:
 
     def time_line_url(self, **changes: Any) -> str:
         """Return the URL of the time line, with `changes` applied to its filters."""
+        return with_query(url_for("/files"), self.parameters(**changes))
+
+    def parameters(self, **changes: Any) -> dict[str, object]:
+        """Return the query parameters of the time line, with `changes` applied to its filters."""
         filters = replace(self.filters, **changes)
-        parameters = {
+        return {
             "folder": self.source.name,
             "path": filters.path if filters.path != "/" else None,
             "only": 1 if filters.only else None,
@@ -36,7 +40,6 @@ class Links:
             "before": None if filters.before is None else hex(filters.before),
             "compare": self.compare_text,
         }
-        return with_query(url_for("/files"), parameters)
 
     def unfiltered_time_line_url(self) -> str:
         return Links(self.source).time_line_url()

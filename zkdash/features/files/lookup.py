@@ -57,7 +57,7 @@ def _resolve_digits(archive: Archive, digits: str) -> int:
         raise MomentNotKnown(f"{digits} is neither a zxid nor a time in ms in these files. {archive.describe_range()}")
     if len(readings) > 1:
         choices = ", or ".join(f"{zxid:#x} if it's {reading}" for zxid, reading in readings.items())
-        raise FileError(f"{digits} can mean different moments: write {choices}")
+        raise FileError(f"{digits} is ambiguous: use {choices}")
     return next(iter(readings))
 
 
@@ -71,7 +71,7 @@ def find_moment_to_restore(loading: Loading, text: str | None) -> Moment:
     if furthest.doubt is None or exact is None or count_contents(exact).is_unused:
         return furthest
     raise FileError(
-        "a server would load later changes than the last exact moment has. Choose one:\n"
+        "a server would load later changes than the last exact state has. Choose one:\n"
         f"  --at {LOADED}: {count_contents(furthest).describe()}\n"
         f"  --at {exact.zxid:#x}: {count_contents(exact).describe()}"
     )

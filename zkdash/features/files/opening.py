@@ -35,7 +35,7 @@ PROGRAM_WAIT_S = 50.0
 LIVE_ROUTE = "/live"
 ROUTES_WITH_MOMENTS = {*MOMENT_ROUTES, LIVE_ROUTE, "/search", "/compare", "/api/v1/search", "/api/v1/compare"}
 PARAMETERS_WITH_MOMENTS = ("cluster", "left", "right", "left_in", "right_in")
-UNREADABLE = Failure("These files are missing or unreadable. The reason is in zkdash's log.")
+UNREADABLE = Failure("These files are missing or unreadable. See zkdash's log.")
 
 
 @web.middleware
@@ -80,7 +80,7 @@ def open_worker(request: web.Request, source: Source, key: MomentKey | None) -> 
     try:
         return request.app[WORKERS].open(source, key)
     except TooManyWorkersError:
-        text = f"People are looking at {MAX_WORKERS} moments, which is the limit. Close a tab with one, and try again."
+        text = f"{MAX_WORKERS} points in time are already open, which is the limit. Close one and try again."
         raise web.HTTPServiceUnavailable(text=text) from None
 
 

@@ -17,13 +17,15 @@ def check_output_folder(folder: Path, files: ServerFiles) -> None:
     """Raise FileError unless zkdash may write into a folder, which needn't exist yet."""
     for source in files.list_used_folders():
         if folder.resolve().is_relative_to(source.resolve()):
-            raise FileError(f"zkdash never writes among the files that it reads: {show_path(folder)}")
+            raise FileError(f"zkdash never writes to a directory that it reads: {show_path(folder)}")
 
     if folder.name.startswith("snapshot.") or folder.is_file():
-        raise FileError("--output names a folder. zkdash chooses the file's name, because servers take a zxid from it")
+        raise FileError(
+            "--output must be a directory. zkdash names the file, because servers read a zxid from its name"
+        )
     try:
         if folder.is_dir() and (has_snapshots(folder) or has_logs(folder)):
-            raise FileError(f"{show_path(folder)} already has snapshots or logs. Name a new folder")
+            raise FileError(f"{show_path(folder)} already has snapshots or logs. Specify a new directory")
     except OSError as error:
         raise FileError(f"can't read {show_path(folder)}: {error.strerror}") from None
 
@@ -33,7 +35,7 @@ def create_private_file(path: Path) -> Iterator[BinaryIO]:
     """Yield a file with the mode 0600, which only gets its name if the block succeeds. Raises FileError."""
     try:
         if os.path.lexists(path):
-            raise FileError(f"{show_path(path)} already exists. Name a new folder")
+            raise FileError(f"{show_path(path)} already exists. Specify a new directory")
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
 
         with tempfile.NamedTemporaryFile(dir=path.parent, prefix=".unfinished-", delete=False) as file:

@@ -30,13 +30,14 @@ from zkdash.web.core.visibility import get_permissions_key, visible_to
 from zkdash.znodes.reader import ClusterReader
 from zkdash.zookeeper import paths
 
-PARAMETERS = ("folder", "path", "only", "deletions", "from", "to", "before", "compare", "at", "reload")
+PARAMETERS = ("folder", "path", "only", "deletions", "range", "from", "to", "before", "compare", "at", "reload")
 
 
 async def show(request: web.Request) -> web.Response:
     """GET /files?folder=&path=&only=&deletions=&from=&to=&before=&compare=
 
     Without `folder`, it lists the folders. `at` leads to the moment at that time, and `reload=1` reads the files again.
+    `range` comes with the form for a custom range, and has no effect.
     """
     query = Query(request, PARAMETERS)
     if not query.text("folder"):

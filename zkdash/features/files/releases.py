@@ -44,7 +44,7 @@ def parse_release(text: str) -> Releases:
     """Parse "3.8.4", or "3.8" for all its releases. Raises ValueError."""
     match = re.fullmatch(r"3\.(\d{1,2})(?:\.(\d{1,2}))?", text, re.ASCII)
     if match is None or int(match[1]) < OLDEST[1]:
-        raise ValueError("write a release from 3.4 on, such as 3.8.4")
+        raise ValueError("expected version 3.4 or later, such as 3.8.4")
 
     minor = int(match[1])
     if match[2] is None:

@@ -48,12 +48,12 @@ def format_report(plan: Plan) -> str:
         lines += ["", *details]
 
     if steps := list_steps(plan):
-        lines += ["", "Before, if you simply start:"]
+        lines += ["", "If started as is:"]
         lines += [f"  {folder.name:{width}}  {_describe_start(folder)}" for folder in plan.folders]
         if len(plan.folders) > 1:
             lines.append("  The first servers to form a quorum decide, and their leader overwrites the others' data.")
         lines += _describe_result(plan)
-        lines += ["", "What to do:"]
+        lines += ["", "Next steps:"]
         lines += [f"{number}. {step}" for number, step in enumerate(steps, 1)]
     return "\n".join(lines)
 
@@ -114,7 +114,7 @@ def _recommend(plan: Plan) -> list[str]:
         return [f"The files of {plan.best.name} give the latest tree, but later transactions are missing from it."]
     if plan.best.name in plan.intact_names:
         return [f"Use the files of {plan.best.name}."]
-    return [f"The files of {plan.best.name} go furthest, but don't use them as they are: follow the steps below."]
+    return [f"The files of {plan.best.name} are the most recent, but don't use them as is: follow the steps below."]
 
 
 def _compare_with_best(folder: CheckedFolder, plan: Plan) -> list[str]:
@@ -124,12 +124,14 @@ def _compare_with_best(folder: CheckedFolder, plan: Plan) -> list[str]:
     if plan.best is None or folder.result is None or not folder.result.trees or folder.result.unread_logs:
         return []
     if folder.name in plan.stale_winner_names:
-        return [f"It lacks data of {plan.best.name}, but has a later epoch. As the leader, it would erase that data."]
+        return [
+            f"It's missing data that {plan.best.name} has, but has a later epoch. As the leader, it would erase that data."
+        ]
 
     own_zxid = max(tree.zxid for tree in folder.result.trees)
     if own_zxid >= plan.best.contents.zxid:
         return []
-    return [f"It lacks the last {_count_transactions(own_zxid, plan.best.contents.zxid)} of {plan.best.name}."]
+    return [f"It's missing the last {_count_transactions(own_zxid, plan.best.contents.zxid)} of {plan.best.name}."]
 
 
 def _describe_start(folder: CheckedFolder) -> str:
@@ -149,9 +151,9 @@ def _describe_result(plan: Plan) -> list[str]:
         exact = option.result.last_moment
         if not option.contents.is_exact and exact is not None and not exact.is_empty:
             znodes = count(exact.znode_count, "znode")
-            lines.append(f"    Its last exact moment has {znodes}. For that, use --at {exact.zxid:#x}.")
+            lines.append(f"    Its last exact state has {znodes}. For that, use --at {exact.zxid:#x}.")
     if plan.needs_restore:
-        lines.append("  Unlike simply starting, a restore ends all sessions, so that clients notice it.")
+        lines.append("  Unlike a plain start, a restore expires all sessions, so clients will notice it.")
     return lines
 
 
@@ -185,10 +187,10 @@ def _summarize(folder: CheckedFolder) -> str:
 
 def _summarize_start_with_all_data(moment: Contents | None) -> str:
     if moment is None:
-        return "starts, but zkdash can't tell which moment its tree is."
+        return "starts, but zkdash can't tell which point in time its tree reflects."
     if moment.is_confirmed:
-        return f"is complete up to {_describe_moment(moment)}; the server's digest confirms it."
-    return f"is complete up to {_describe_moment(moment)}; the checksums are right, but there is no digest."
+        return f"is complete up to {_describe_moment(moment)}; verified by the server's digest."
+    return f"is complete up to {_describe_moment(moment)}; the checksums are valid, but there is no digest."
 
 
 def _describe_moment(moment: Contents) -> str:
@@ -207,15 +209,15 @@ def _describe_loss(result: CheckResult, finding: Finding) -> str:
     if result.unread_logs:
         return "zkdash can't tell yet how far its files go."
     if moment is None:
-        return "No moment in these files is exact."
+        return "These files have no exact state."
     if moment.is_unused and not result.has_everything:
-        return "No moment with any of your znodes is exact."
+        return "No exact state contains any of your znodes."
     if result.has_everything and finding.kind in ("empty-log", "wrong-log-header") and finding.remedy:
         return "Nothing is lost without it."
     if result.has_everything:
-        return "Nothing is lost." if finding.effect is Effect.REFUSES else "Its files also have an exact last moment."
+        return "Nothing is lost." if finding.effect is Effect.REFUSES else "Its files also have an exact final state."
     if moment.zxid >= result.newest_zxid:
-        return f"The files are exact up to {_describe_moment(moment)}; what came later is lost."
+        return f"The files are exact up to {_describe_moment(moment)}; later changes are lost."
 
     lost = _count_transactions(moment.zxid, result.newest_zxid)
     return f"The files are exact up to {_describe_moment(moment)}, without the last {lost}."
@@ -235,11 +237,11 @@ def _list_details(result: CheckResult | None) -> list[str]:
             details.append(_describe_further_finding(finding))
 
     if any(finding.kind == "oversized" for finding in result.findings):
-        details.append("If its jute.maxbuffer is already raised, name the value with --jute-maxbuffer.")
+        details.append("If its jute.maxbuffer is already raised, specify the value with --jute-maxbuffer.")
     details += _describe_folders(result)
 
     if result.last_moment is not None and result.last_moment.may_be_uncommitted:
-        details.append("Its last transactions may never have been committed: a log doesn't say which ones were.")
+        details.append("The last transactions may never have been committed: logs don't record commits.")
     return details
 
 
@@ -253,11 +255,11 @@ def _describe_folders(result: CheckResult) -> list[str]:
     if not files.logs and files.possible_log_folder is not None:
         return [f"There are no logs in {show_path(files.possible_log_folder)}."]
     if not files.logs and result.main_finding is not None:
-        return ["If its zoo.cfg has a dataLogDir, name that folder with --logs."]
+        return ["If its zoo.cfg has a dataLogDir, specify it with --logs."]
     if files.possible_log_folder is not None:
-        return ["Name its dataLogDir with --logs. If zoo.cfg has none, name its dataDir there."]
+        return ["Specify its dataLogDir with --logs, or its dataDir if zoo.cfg has none."]
     if not files.snapshots:
-        return ["If this is its dataLogDir, name its dataDir instead, and this folder with --logs."]
+        return ["If this is its dataLogDir, specify its dataDir instead, and this directory with --logs."]
     return []
 
 

@@ -36,8 +36,8 @@ MAX_IDLE_S = 120.0
 IDLE_CHECK_INTERVAL_S = 5.0
 MAX_SILENCE_S = 120.0
 """How long a worker may neither answer nor report progress, for example because a network drive hangs."""
-WORKER_ENDED = Failure("The process that reads the files has ended. Check the machine's memory, and try again.")
-WORKER_HANGS = Failure("The process that reads the files doesn't answer. Check the disk that they are on.")
+WORKER_ENDED = Failure("The file reader process has exited. Check the machine's memory and try again.")
+WORKER_HANGS = Failure("The file reader process isn't responding. Check the disk that holds the files.")
 _serial_numbers = itertools.count(1)
 
 
@@ -114,7 +114,7 @@ class Worker:
             finally:
                 await self._process.end()
         except OSError as error:
-            L.warning("A process that reads files failed.", struct_data={"error": repr(error)})
+            L.warning("A file reader process failed.", struct_data={"error": repr(error)})
         finally:
             if not self.has_failed:
                 self._set_result(WORKER_ENDED)
@@ -129,7 +129,7 @@ class Worker:
         elif isinstance(message, Failure):
             if not message.is_moment_unknown:
                 details = {"files": self.source.name, "error": message.reason}
-                L.warning("A server's files can't be read.", struct_data=details)
+                L.warning("Failed to read a server's files.", struct_data=details)
             self._set_result(message)
 
     async def _offer_moment(self, process: WorkerProcess, facts: MomentFacts) -> None:

@@ -92,7 +92,7 @@ class Snapshot:
         self._sorted_buckets: set[int] = set()
 
         if content[: len(SNAPSHOT_MAGIC)] != SNAPSHOT_MAGIC:
-            raise DamagedFile("it doesn't begin like a snapshot" if content else "it's empty")
+            raise DamagedFile("it has no snapshot header" if content else "it's empty")
         reader = FieldReader(content, len(HEADER))
         self.sessions = _read_sessions(reader)
         self.acls = _read_acls(reader)
@@ -152,7 +152,7 @@ class Snapshot:
                 if not row % ROWS_PER_STEP:
                     progress(f"Reading the snapshot of {self.zxid:#x}", offset / len(content))
         except struct.error:
-            raise DamagedFile("it ends too early, or a length in it is wrong") from None
+            raise DamagedFile("it's truncated, or has an invalid length field") from None
 
         self.max_data_bytes = max_data_bytes
         return depths, Digest(utf8_sum=hash_sum, ascii_sum=hash_sum + ascii_correction)
@@ -317,7 +317,7 @@ def _read_ending(content: Content, offset: int) -> Ending:
     reader = FieldReader(content, offset)
     layouts_by_length = {sum(sizes) + len(sizes) * _CHECKSUM_AND_MARK_BYTES: sizes for sizes in _ENDING_LAYOUTS}
     if reader.remaining_bytes not in layouts_by_length:
-        raise DamagedFile("its end is cut off or wrong")
+        raise DamagedFile("its end is truncated or invalid")
 
     recorded_digest = None
     checksum = adler32(b"")

@@ -222,10 +222,10 @@ class _Replay:
             case DamageKind.NO_HEADER | DamageKind.WRONG_HEADER:
                 return self._judge_header(log, damage)
             case DamageKind.WRONG_CHECKSUM:
-                description = f"{name} has a wrong checksum at byte {damage.start:,}"
+                description = f"{name} has a checksum mismatch at byte {damage.start:,}"
                 return Finding("wrong-checksum", Effect.REFUSES, description, name, server_logs="CRC check failed")
             case DamageKind.WRONG_LENGTH:
-                description = f"{name} has an impossible length at byte {damage.start:,}"
+                description = f"{name} has an invalid length at byte {damage.start:,}"
                 return Finding("wrong-length", Effect.REFUSES, description, name, server_logs="Unreasonable length")
             case DamageKind.HOLE:
                 return self._judge_hole(log, damage)
@@ -241,9 +241,9 @@ class _Replay:
         is_last = not any(later.positions for later in self._logs[self._logs.index(log) + 1 :])
         may_be_shortened_by_server = damage.kind is DamageKind.NO_RESERVE and self._has_joined_later_epoch()
         if not is_last or may_be_shortened_by_server or self._is_needless_copy(log):
-            return Finding("short-log", Effect.HARMLESS, f"{name} ends without the space that a server reserves", name)
+            return Finding("short-log", Effect.HARMLESS, f"{name} ends without the usual preallocated space", name)
 
-        description = f"{name} is cut off at byte {log.file.size:,}, as in an interrupted copy"
+        description = f"{name} is truncated at byte {log.file.size:,}, as in an interrupted copy"
         return Finding("cut-off-log", Effect.LOSES, description, name)
 
     def _has_joined_later_epoch(self) -> bool:
@@ -263,7 +263,7 @@ class _Replay:
             return Finding(
                 kind="wrong-log-header",
                 effect=Effect.REFUSES,
-                description=f"{name} has only zeros" if has_only_zeros else f"{name} doesn't begin like a log",
+                description=f"{name} has only zeros" if has_only_zeros else f"{name} has no log header",
                 file=name,
                 server_logs="has invalid magic number",
                 remedy=remedy,
@@ -324,9 +324,9 @@ class _Replay:
         if self._releases.are_all_since((3, 9, 4)):
             condition = ""
         elif self._releases.are_all_before((3, 9, 4)) or self._fails_on_missing_acl(repairs_znodes=True):
-            condition = "with the fix of CVE-2024-23944 (since ZooKeeper 3.8.4 and 3.9.2)"
+            condition = "with the fix for CVE-2024-23944 (since ZooKeeper 3.8.4 and 3.9.2)"
         else:
-            condition = "with the fix of CVE-2024-23944 (since ZooKeeper 3.8.4 and 3.9.2), before 3.9.4"
+            condition = "with the fix for CVE-2024-23944 (since ZooKeeper 3.8.4 and 3.9.2), before 3.9.4"
         yield Finding(
             kind="missing-acl",
             effect=Effect.REFUSES,
@@ -375,7 +375,7 @@ class _Replay:
         elif not self._archive.logs and self._first_zxid == 0:
             yield Finding("no-logs", Effect.LOSES, "it has no logs, and only the empty tree of a new server")
         elif not self._archive.logs and not self._is_unused_restore():
-            description = f"it has no logs, so it lacks whatever came after {self._first_zxid:#x}"
+            description = f"it has no logs, so it's missing anything after {self._first_zxid:#x}"
             yield Finding("no-logs", Effect.LOSES, description)
 
     def _is_unused_restore(self) -> bool:
@@ -425,7 +425,7 @@ def _read_first_zxid(path: Path) -> int | None:
 
 
 def _advise_moving(log: ScannedLog) -> str:
-    return f"move {log.file.name} out of the folder"
+    return f"move {log.file.name} out of the directory"
 
 
 # Epochs
@@ -480,7 +480,7 @@ def _judge_old_epoch(folder: Path, current_epoch: int, data_epoch: int, releases
     yield Finding(
         kind="old-epoch",
         effect=Effect.REFUSES,
-        description=f"currentEpoch is {current_epoch}, but its data is from the epoch {data_epoch}",
+        description=f"currentEpoch is {current_epoch}, but its data is from epoch {data_epoch}",
         file="currentEpoch",
         condition="unless it reads currentEpoch.tmp (since 3.5.10, 3.6.4 and 3.7.1)" if was_being_written else "",
         server_logs="is older than the last zxid",

@@ -29,7 +29,7 @@ def list_steps(plan: Plan) -> list[str]:
 
     steps = [*_advise_copy(plan), *_ask_for_other_files(plan), *_warn_of_logs_without_tree(plan)]
     if not plan.leads_to_running_servers:
-        return [*steps, "Don't start a server from these files: zkdash can recover none of your znodes from them."]
+        return [*steps, "Don't start a server from these files: zkdash can't recover any of your znodes from them."]
 
     steps += _advise_for_running_quorum(plan)
     if plan.best is None:
@@ -76,7 +76,7 @@ def _ask_for_other_files(plan: Plan) -> list[str]:
             "If you have just restored the ensemble, connect one client, so that it writes logs, and check again."
         )
     if plan.has_later_traces or not any(candidate.result.has_everything for candidate in plan.candidates):
-        steps.append("Look for the missing transactions in other copies, or a backup: they may go further.")
+        steps.append("Look for the missing transactions in other copies, or a backup: they may be more recent.")
     return steps
 
 
@@ -110,15 +110,15 @@ def _advise_for_running_quorum(plan: Plan) -> list[str]:
         return [f"{condition}, keep {damaged} stopped, and check their current files: they may have caught up."]
     return [
         f"{condition} with these files, let their leader repair {damaged}. One server at a time: stop it, move its "
-        "version-2 away (also in dataLogDir), start it, and wait until it follows. Then you are done. "
-        "Otherwise, go on."
+        "version-2 aside (also in dataLogDir), start it, and wait until it's a follower. Then you're done. "
+        "Otherwise, continue."
     ]
 
 
 def _advise_choice(plan: Plan) -> list[str]:
     look = NEXT_LINE.join(["Look at the trees, and decide which to keep:", *_list_open_commands(plan.candidates)])
 
-    lines = ["Run one of these commands, and follow the steps that it prints. What only the others have is lost."]
+    lines = ["Run one of these commands, and follow the steps that it prints. Data that only the others have is lost."]
     for number, candidate in enumerate(plan.candidates, 1):
         lines.append(f"Option {number}, {candidate.name}: {candidate.contents.describe_restored()}.")
         lines += [f"  {loss}" for loss in candidate.losses]
@@ -137,7 +137,7 @@ def _advise_repair(plan: Plan, best: Candidate) -> list[str]:
     return [
         stop,
         *_list_remedies(plan, best.name),
-        f"With all servers stopped, move the version-2 of {listed(others)} away, and put a copy of that of "
+        f"With all servers stopped, move the version-2 of {listed(others)} aside, and put a copy of the one from "
         f"{best.name} in its place. Do the same in dataLogDir, if there is one. Each server keeps its myid, "
         "and the copies must belong to its user.",
         "Start the servers.",
@@ -171,7 +171,7 @@ def _format_logs_option(files: ServerFiles) -> str:
 
 
 def _advise_restore(best: Candidate) -> str:
-    tree = "the last exact moment of" if best.contents.is_exact else "what a server would load from"
+    tree = "the last exact state of" if best.contents.is_exact else "what a server would load from"
     command = format_restore_command(best)
     return f"Write a snapshot of {tree} {best.name}, and follow the steps it prints:{NEXT_LINE}{command}"
 

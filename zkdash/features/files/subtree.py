@@ -54,7 +54,7 @@ def write_restore_scripts(files: ServerFiles, when: str | None, folder: Path, pa
         f"To be restored:          {_describe_subtree(moment, path)}",
         "",
         *_describe_work(moment.tree, znodes),
-        f"Read one of them, and run it. It writes to {escape_invisible(servers)}. restore.py is much faster.",
+        f"Review one of them, then run it. It writes to {escape_invisible(servers)}. restore.py is much faster.",
     ]
     return "\n".join(lines)
 
@@ -93,7 +93,7 @@ def _describe_work(tree: Tree, znodes: list[WantedZnode]) -> list[str]:
     lines.append("Data that was written after the end of the files stays as it is; restore.py lists those znodes.")
 
     protected = [wanted.path for wanted in znodes if (znode := tree.get(wanted.path)) and znode.acl != OPEN_ACL]
-    acls = "All of these were open to everybody."
+    acls = "All of these had an open ACL."
     if protected:
         example = escape_invisible(protected[0])
         acls = f"{len(protected):,} of these had their own, such as {example}: zkdash files open shows it."

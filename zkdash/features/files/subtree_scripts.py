@@ -26,8 +26,8 @@ from kazoo.client import KazooClient
 from kazoo.exceptions import RolledBackError, RuntimeInconsistency
 from kazoo.security import CREATOR_ALL_ACL, OPEN_ACL_UNSAFE, make_digest_acl
 
-# The ACL of all znodes that this creates. The ones that they had aren't restored.
-# OPEN_ACL_UNSAFE lets everybody read and write them.
+# The ACL for all znodes that this script creates. Original ACLs aren't restored.
+# OPEN_ACL_UNSAFE lets anyone read and write them.
 ACL = None
 # Whether to replace data that was written after the end of the files.
 OVERWRITE = False
@@ -39,7 +39,7 @@ def create_if_missing(path, data):
     if zk.exists(path):
         return False
     if ACL is None:
-        sys.exit("{CHOOSE_ACL}: set ACL at the top of this script, such as to OPEN_ACL_UNSAFE.")
+        sys.exit("{CHOOSE_ACL}: set ACL at the top of this script, for example to OPEN_ACL_UNSAFE.")
     writes.append((path, data, None))
     return True
 
@@ -71,7 +71,7 @@ def write_all():
     if change.operations:
         commit(change)
     else:
-        print("No znode is missing.")
+        print("No znodes are missing.")
     for path in kept:
         print(repr(path), "has newer data, which was kept.", file=sys.stderr)
     if kept:
@@ -80,8 +80,8 @@ def write_all():
 
 SHELL_PROGRAM = f"""\
 #!/bin/sh
-# It needs zkCli.sh of ZooKeeper 3.5 or later. restore.py works with all versions and all data.
-# $ACL is the ACL of all znodes that this creates. The ones that they had aren't restored.
+# Requires zkCli.sh from ZooKeeper 3.5 or later. restore.py works with all versions and all data.
+# $ACL is the ACL for all znodes that this script creates. Original ACLs aren't restored.
 set -e
 status=0
 newline='
@@ -90,14 +90,14 @@ newline='
 # restore PATH DATA [MZXID]: creates a missing znode, or replaces the data that the transaction MZXID wrote.
 restore() {{
   if ! stat=$(zkCli.sh -server "$servers" stat "$1" 2>/dev/null </dev/null); then
-    : "${{ACL:?{CHOOSE_ACL}, such as ACL=world:anyone:cdrwa, which lets everybody read and write them}}"
+    : "${{ACL:?{CHOOSE_ACL}, such as ACL=world:anyone:cdrwa, which lets anyone read and write them}}"
     zkCli.sh -server "$servers" create "$1" "$2" "$ACL"
   elif printf '%s\\n' "$stat" | grep -qx "mZxid = $3"; then
     zkCli.sh -server "$servers" set -v "$(printf '%s\\n' "$stat" | sed -n 's/^dataVersion = //p')" "$1" "$2"
   elif [ -n "$3" ] && has_data "$1" "$2" "$stat"; then
     printf '%s is already restored.\\n' "$1"
   else
-    printf '%s exists, and keeps its data.\\n' "$1" >&2
+    printf '%s already exists; its data was kept.\\n' "$1" >&2
     [ -z "$3" ] || status=1
   fi
 }}

@@ -44,7 +44,9 @@ def map_snapshot(file: StoredFile, progress: Progress) -> Content:
                 plain.flush()
                 return map_file(plain)
         except OSError as error:
-            message = f"can't unpack {show_path(file.path)}: {error.strerror}. Set TMPDIR to a folder with free space"
+            message = (
+                f"can't unpack {show_path(file.path)}: {error.strerror}. Set TMPDIR to a directory with free space"
+            )
             raise FileError(message) from None
 
 
@@ -53,7 +55,7 @@ def _unpack_with_limit(file: StoredFile, source: BinaryIO) -> Iterator[bytes]:
     unpacked_bytes = 0
     for block in blocks:
         if unpacked_bytes == 0 and not block.startswith(SNAPSHOT_MAGIC):
-            raise DamagedFile("it doesn't begin like a snapshot")
+            raise DamagedFile("it has no snapshot header")
 
         unpacked_bytes += len(block)
         max_bytes = min(ALWAYS_UNPACKED_BYTES + MAX_COMPRESSION_RATIO * source.tell(), MAX_FILE_BYTES)
@@ -70,7 +72,7 @@ def unpack_gzip(source: BinaryIO) -> Iterator[bytes]:
             while block := stream.read(MAX_BLOCK_BYTES):
                 yield block
     except EOFError:
-        raise DamagedFile("it ends too early") from None
+        raise DamagedFile("it's truncated") from None
     except (zlib.error, gzip.BadGzipFile):
         raise DamagedFile("it isn't valid gzip") from None
 
@@ -87,4 +89,4 @@ def unpack_snappy(source: BinaryIO) -> Iterator[bytes]:
                 raise DamagedFile("it isn't valid snappy")
             yield bytes(cramjam.snappy.decompress_raw(packed))
         except cramjam.DecompressionError:
-            raise DamagedFile("it ends too early, or isn't valid snappy") from None
+            raise DamagedFile("it's truncated, or isn't valid snappy") from None

@@ -16,10 +16,10 @@ def setup(app: App) -> None:
     site.provide(WORKERS, app.services.add(WorkerService(app.bus, app.config, app.clusters)))
     site.app.middlewares.append(open_moments)
     site.add_page("/files", pages.show)
-    site.add_section(CLUSTER_PAGE, Section(id="files", title="Past moments", render=pages.render_section))
+    site.add_section(CLUSTER_PAGE, Section(id="files", title="Point in time", render=pages.render_section))
 
-    keywords = "files snapshots transaction logs version-2 backup deleted"
+    keywords = "files snapshots transaction logs version-2 backup deleted past"
     menus.add(
         Menu.OTHERS,
-        MenuItem(key="files", text="Past moments", href="/files", search_terms=keywords, order=1, parent_key="search"),
+        MenuItem(key="files", text="Point in time", href="/files", search_terms=keywords, order=1, parent_key="search"),
     )

@@ -70,7 +70,7 @@ def write_moment(files: ServerFiles, when: str | None, folder: Path, zoo_cfg: Pa
         before = check_loading(loading)
         after = count_contents(moment)
         if after.is_unused and when is None and before.outcome is not Outcome.COMPLETE:
-            raise FileError("these files only give an empty tree. zkdash files check says what is missing")
+            raise FileError("these files only contain an empty tree. Run zkdash files check to see what is missing")
         warnings = _list_warnings(archive, moment, before, after)
 
         moment.tree.end_all_sessions()
@@ -87,8 +87,8 @@ def write_moment(files: ServerFiles, when: str | None, folder: Path, zoo_cfg: Pa
         f"Wrote {show_path(path)}: {znodes} as of {moment.describe()}.",
         *moment.describe_certainty(),
         "",
-        f"Before, if you simply start this server: {before.describe_start()}",
-        f"After the steps below, on all servers:   {after.describe_restored()}",
+        f"If this server is started as is:       {before.describe_start()}",
+        f"After the steps below, on all servers: {after.describe_restored()}",
         *(f"Warning: {warning}" for warning in warnings),
         "",
         *_list_steps(path, epoch_of(zxid), has_members=bool(members)),
@@ -126,7 +126,7 @@ def _close_unknown_acls(tree: Tree) -> list[str]:
             closed.append(escape_invisible(path))
     if not closed:
         return []
-    return [f"The files lack the ACL of {listed(closed, most=10)}. Nobody has access until a superuser sets one."]
+    return [f"The files lack the ACL of {listed(closed, most=10)}. No client has access until a superuser sets one."]
 
 
 def read_members(zoo_cfg: Path) -> bytes:
@@ -146,8 +146,8 @@ def read_members(zoo_cfg: Path) -> bytes:
         lines.append(f"{name}={address}{client_address}")
     if not lines:
         raise FileError(
-            f"{show_path(zoo_cfg)} has no server.N lines. With a dynamicConfigFile, name that file. "
-            "For a standalone server, leave out --zoo-cfg"
+            f"{show_path(zoo_cfg)} has no server.N lines. With a dynamicConfigFile, specify that file. "
+            "For a standalone server, omit --zoo-cfg"
         )
     return "\n".join([*lines, "version=0"]).encode()
 
@@ -163,35 +163,35 @@ def _choose_zxid(archive: Archive) -> int:
 
     epoch = max(epochs) + RESTORE_EPOCH_MARGIN
     if epoch > MAX_EPOCH:
-        raise FileError(f"the files name the epoch {max(epochs)}, and servers can't count much further")
+        raise FileError(f"the files have epoch {max(epochs)}, which is too close to the maximum")
     return epoch << 32
 
 
 def _verify(file: StoredFile, tree: Tree, progress: Progress) -> None:
     written = read_snapshot(file, progress)
     if written.digest.utf8_sum != tree.digest.utf8_sum or written.znode_count != tree.count_descendants("/") + 1:
-        raise FileError("the written snapshot differs from the moment, so zkdash has removed it")
+        raise FileError("the written snapshot differs from the requested state, so zkdash has removed it")
 
 
 def _list_steps(path: Path, epoch: int, has_members: bool) -> list[str]:
     lines = []
     if not has_members:
         lines.append(
-            "The snapshot's /zookeeper/config names no servers. If your clients read that znode, use --zoo-cfg."
+            "The snapshot's /zookeeper/config lists no servers. If your clients read that znode, use --zoo-cfg."
         )
     return [
         *lines,
-        "The snapshot contains all data, whatever the ACLs say, so only you can read it.",
+        "The snapshot contains all data, regardless of ACLs, so only you can read it.",
         "",
         "To start an ensemble from it:",
         "1. Stop all servers. The restore undoes whatever they have accepted since that last transaction.",
-        "2. On each, move version-2 out of dataDir and dataLogDir, and keep it. Old logs must not stay. Leave myid.",
+        "2. On each, move version-2 out of dataDir and dataLogDir, and keep it. No old logs may remain. Leave myid.",
         f"3. On every server, put {path.name} into a new dataDir/version-2, under exactly this name.",
         "   Both must belong to the server's user. Servers without the file could form a quorum without the data.",
         "4. Start the servers, with the same ZooKeeper version as before, or a later one.",
         "",
-        'All sessions end, with their ephemeral znodes and locks. Running clients get "session expired".',
-        "Restart the applications that don't connect again by themselves.",
+        'All sessions expire, along with their ephemeral znodes and locks. Running clients get "session expired".',
+        "Restart the applications that don't reconnect automatically.",
         f"If a currentEpoch in step 2 is {epoch} or more, as after an earlier restore, restart all applications:",
         "servers refuse clients that have seen a later zxid.",
     ]

@@ -170,7 +170,7 @@ class FieldReader:
         start = self.offset
         self.offset += size
         if size < 0 or self.offset > len(self._content):
-            raise DamagedFile("it ends too early, or a length in it is wrong")
+            raise DamagedFile("it's truncated, or has an invalid length field")
         return self._content[start : self.offset]
 
     def read_int(self) -> int:

@@ -132,8 +132,8 @@ class ListeningRecorder(Recorder):
                     tasks.create_task(self._receive_forever(), name="zkdash: listen to an ensemble")
                     tasks.create_task(self._record_forever(), name="zkdash: record transactions")
             except Exception:
-                self._record_error = "Changes can't be recorded because of an error in zkdash: its log has the details."
-                L.exception("Transactions could not be recorded.", struct_data={"cluster": self._cluster_name})
+                self._record_error = "Changes can't be recorded because of an internal error. See zkdash's log."
+                L.exception("Failed to record transactions.", struct_data={"cluster": self._cluster_name})
             self.observed_server = ""
             self.publish_update()
             await asyncio.sleep(RETRY_DELAY_S)
@@ -186,7 +186,7 @@ class ListeningRecorder(Recorder):
             except TransactionsMissed:
                 self._last_received_zxid = None  # so that the next connection reads the subtrees again
             except CannotListen as error:
-                listen_error = f"zkdash can't listen to the ensemble, and tries again: {error}."
+                listen_error = f"zkdash can't observe the ensemble and is retrying: {error}."
 
             was_connected = bool(self.observed_server)
             if was_connected and self._last_received_at is not None:

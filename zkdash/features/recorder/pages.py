@@ -6,7 +6,7 @@ import asyncio
 import math
 import re
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
 from aiohttp import web
@@ -20,9 +20,9 @@ from zkdash.features.recorder.service import Gap, RecorderService
 from zkdash.features.recorder.writers import Writer
 from zkdash.web.components.applications import find_application_title, list_owner_roles
 from zkdash.web.core import ZKDASH
-from zkdash.web.core.query import check_for_unknown_parameters, format_datetime_local
+from zkdash.web.core.query import check_for_unknown_parameters
 from zkdash.web.core.rendering import fragment, render
-from zkdash.web.core.time_range import parse_event_id, parse_start_and_end
+from zkdash.web.core.time_range import OPTIONAL_RANGE_WORDS, OptionalRange, parse_event_id, parse_optional_range
 from zkdash.web.core.urls import url_for_cluster, with_query
 from zkdash.web.core.visibility import require_cluster
 from zkdash.znodes import data_view
@@ -33,9 +33,10 @@ from zkdash.znodes.masking.fields import MARK
 from zkdash.znodes.reader import ClusterReader
 from zkdash.zookeeper import InvalidPath, paths
 
-FIELDS = ("path", "only", "client", "operation", "from", "to", "before")
+FIELDS = ("path", "only", "client", "operation", "range", "from", "to", "before")
 FILTERABLE_OPERATIONS = (Operation.CREATE, Operation.SET, Operation.DELETE, Operation.ACL)
 """The operations that the list can be filtered by."""
+OPERATION_WORDS = dict(zip(FILTERABLE_OPERATIONS, ("Created", "Changed", "Deleted", "ACL"), strict=True))
 RECORDER: web.AppKey[RecorderService] = web.AppKey("recorder")
 PAGE_SIZE = 50
 READ_BATCH_SIZE = 200
@@ -56,7 +57,7 @@ SESSION_ID = re.compile(r"0x[0-9A-Fa-f]{1,16}")
 class ChangesQuery:
     """The filters of the list.
 
-    `client` is the beginning of an address, or a session id such as 0x1a. `start` and `end` are UTC ms.
+    `client` is the beginning of an address, or a session id such as 0x1a.
     """
 
     cluster: str
@@ -64,8 +65,7 @@ class ChangesQuery:
     excludes_descendants: bool = False
     client: str = ""
     operations: tuple[Operation, ...] = ()
-    start: int | None = None
-    end: int | None = None
+    period: OptionalRange = field(default_factory=OptionalRange)
     before_id: int | None = None
 
     @property
@@ -76,7 +76,7 @@ class ChangesQuery:
     @property
     def includes_now(self) -> bool:
         """Whether new changes can appear in the list."""
-        return self.end is None and self.before_id is None
+        return self.period.end is None and self.before_id is None
 
     def parameters(self, **overrides: Any) -> Mapping[str, object]:
         """Return the query parameters with `overrides` applied, without defaults."""
@@ -86,10 +86,13 @@ class ChangesQuery:
             "only": 1 if query.excludes_descendants else "",
             "client": query.client,
             "operation": [str(operation) for operation in query.operations],
-            "from": format_datetime_local(query.start),
-            "to": format_datetime_local(query.end),
+            **query.period.parameters(),
             "before": query.before_id,
         }
+
+    def api_parameters(self) -> Mapping[str, object]:
+        """Return the parameters for the API, which has no preset ranges."""
+        return self.parameters(period=OptionalRange(start=self.period.since(now_ms()), end=self.period.end))
 
     def url(self, **overrides: Any) -> str:
         """Return the URL of the page with `overrides` applied to its query."""
@@ -103,9 +106,9 @@ def parse_changes_query(cluster: str, query: MultiMapping[str]) -> tuple[Changes
     client = _parse_client(query.get("client", ""), problem_by_field)
     operations = _parse_operations(query.getall("operation", []), problem_by_field)
 
-    start, end = parse_start_and_end(query, problem_by_field)
-    if start is not None and end is not None and end <= start:
-        problem_by_field["to"] = "The end must be after the beginning."
+    period = parse_optional_range(query, problem_by_field)
+    if period.start is not None and period.end is not None and period.end <= period.start:
+        problem_by_field["to"] = "The end must be after the start."
 
     filters = ChangesQuery(
         cluster=cluster,
@@ -113,8 +116,7 @@ def parse_changes_query(cluster: str, query: MultiMapping[str]) -> tuple[Changes
         excludes_descendants=query.get("only", "") == "1",
         client=client,
         operations=operations,
-        start=start,
-        end=end,
+        period=period,
         before_id=parse_event_id(query.get("before", ""), "before", problem_by_field),
     )
     return filters, problem_by_field
@@ -136,8 +138,7 @@ def _parse_client(text: str, problem_by_field: dict[str, str]) -> str:
         return client
 
     problem_by_field["client"] = (
-        "Changes can be filtered by a client's address such as 10.0.0.7, by its beginning, or by a session id such "
-        "as 0x300028ef9d20000."
+        "Invalid client. Enter an IP address or prefix, such as 10.0.0.7, or a session ID, such as 0x300028ef9d20000."
     )
     return ""
 
@@ -146,7 +147,7 @@ def _parse_operations(texts: Iterable[str], problem_by_field: dict[str, str]) ->
     names = set(",".join(texts).split(",")) - {""}  # the parameter may be repeated, or a list with commas
     if unknown_names := names - set(FILTERABLE_OPERATIONS):
         problem_by_field["operation"] = (
-            f"There is no operation {min(unknown_names)!r}. Allowed: {', '.join(FILTERABLE_OPERATIONS)}."
+            f"Unknown operation {min(unknown_names)!r}. Allowed: {', '.join(FILTERABLE_OPERATIONS)}."
         )
     return tuple(operation for operation in FILTERABLE_OPERATIONS if operation in names)
 
@@ -259,8 +260,8 @@ def _to_filters_without_client(query: ChangesQuery) -> dict[str, Any]:
         "path": query.path,
         "excludes_descendants": query.excludes_descendants,
         "operations": query.operations or default_operations,
-        "since": query.start,
-        "until": query.end,
+        "since": query.period.since(now_ms()),
+        "until": query.period.end,
     }
 
 
@@ -271,8 +272,8 @@ class _Period(NamedTuple):
 
 def _find_listed_period(query: ChangesQuery, changes: Sequence[Change], has_more: bool) -> _Period:
     """Return the start and the end (UTC ms) of the period that a page of changes covers."""
-    if query.start is not None:
-        since = query.start
+    if (start := query.period.since(now_ms())) is not None:
+        since = start
     elif has_more:
         since = changes[-1].at  # the oldest on this page
     else:
@@ -281,8 +282,8 @@ def _find_listed_period(query: ChangesQuery, changes: Sequence[Change], has_more
     is_first_page = query.before_id is None
     if not is_first_page and changes:
         until = changes[0].at  # the newest on this page
-    elif query.end is not None:
-        until = query.end
+    elif query.period.end is not None:
+        until = query.period.end
     else:
         until = now_ms()
     return _Period(since, until)
@@ -362,22 +363,22 @@ def add_difference_or_note(row: ChangeRow) -> ChangeRow:
     if change.operation is Operation.CHILDREN:
         may_still_exist = change.since is None
         if may_still_exist:
-            return replace(row, note="They were created so quickly that they were only counted.")
-        return replace(row, note="They were created and deleted so quickly that they were only counted.")
+            return replace(row, note="Created too quickly to record individually.")
+        return replace(row, note="Created and deleted too quickly to record individually.")
 
     if change.operation is Operation.DELETE:
         if previous is None:
-            return replace(row, note="Its last value isn't known.")
+            return replace(row, note="Last value unknown.")
         return _add_difference(row, old_value=previous.value, new_value=b"", displayed_change=previous)
 
     if not change.was_value_recorded:
-        return replace(row, note="Its value isn't known: it had changed again before zkdash could read it.")
+        return replace(row, note="Value unknown: it changed again before zkdash could read it.")
     if previous is not None and change.operation in (Operation.SET, Operation.ACL):
         return _add_difference(row, old_value=previous.value, new_value=change.value, displayed_change=change)
 
     row = _add_difference(row, old_value=b"", new_value=change.value, displayed_change=change)
     if change.operation is Operation.SET:
-        return replace(row, note="The value before isn't known. This is the new one.")
+        return replace(row, note="Previous value unknown; showing the new one.")
     return row
 
 
@@ -390,7 +391,7 @@ def _add_difference(
     text_difference = compare_texts(old_text, new_text)
     has_changed_lines = any(line.sign != " " for line in text_difference.lines)
     if has_changed_lines:
-        note = "Only the beginning of the value was kept." if displayed_change.is_value_truncated else ""
+        note = "The recorded value is truncated." if displayed_change.is_value_truncated else ""
         return replace(row, difference=text_difference, note=note)
 
     if row.change.operation is not Operation.SET:
@@ -486,11 +487,12 @@ async def show_changes(request: web.Request) -> web.Response:
         cluster=cluster,
         query=query,
         problems=problems,
-        operations=FILTERABLE_OPERATIONS,
+        operations=OPERATION_WORDS,
+        ranges=OPTIONAL_RANGE_WORDS,
         typed_fields={key: request.query.get(key, "") for key in ("from", "to", "path", "client")},
         may_see_clients=cluster.may_see_clients(),
         changes="" if problems else await _read_and_render_list(request.app, cluster, query),
-        is_filtered=bool(query.client or query.operations or query.start or query.end or query.path != "/"),
+        is_filtered=bool(query.client or query.operations or query.period.name or query.path != "/"),
     )
 
 

@@ -73,7 +73,7 @@ class ZnodeDifference:
             return self._lost_data_reason
         is_current_version_known = self.current is not None and self.current.version is not None
         if self.kind is DifferenceKind.CHANGED and not is_current_version_known:
-            return "its current version isn't known"  # a script must fail if the znode has changed again
+            return "its current version is unknown"  # a script must fail if the znode has changed again
         return ""
 
     @property
@@ -95,9 +95,9 @@ class ZnodeDifference:
     @property
     def _lost_data_reason(self) -> str:
         if self.past is None or not self.past.was_value_recorded:
-            return "its data isn't known"
+            return "its data is unknown"
         if self.past.is_value_truncated:
-            return f"only the beginning of its data was kept ({self.past.size:,} bytes)"
+            return f"its recorded data is truncated (original size: {self.past.size:,} bytes)"
         if MASK_BYTES in (self.past.value or b""):
             return "parts of its data are masked"
         return ""
@@ -127,8 +127,8 @@ def describe_unrecorded_children(parents: Sequence[str]) -> str:
     if len(parents) > MAX_NAMED_ZNODES:
         names += f" and {len(parents) - MAX_NAMED_ZNODES:,} other znodes"
     return (
-        f"Some children of {names} may be missing: so many were created at once that zkdash only counted them, and "
-        "doesn't know their names and data."
+        f"Some children of {names} may be missing: so many were created at once that zkdash only counted them. "
+        "Their names and data are unknown."
     )
 
 
@@ -136,7 +136,7 @@ def _describe_missing_data(change: Change) -> str:
     """Return why a znode's data isn't known as a whole; "" if it is."""
     if change.is_value_complete:
         return ""
-    return "only its beginning was kept" if change.was_value_recorded else "its data isn't known"
+    return "its recorded data is truncated" if change.was_value_recorded else "its data is unknown"
 
 
 def find_differences(past_state: Iterable[Change], current_state: Iterable[Change]) -> list[ZnodeDifference]:
@@ -218,8 +218,8 @@ def build_change_commands(change: Change, previous: Change | None, servers: str,
     path = paths.server_path(chroot, change.path)
     if change.operation is Operation.ACL:
         return [
-            *build_zkcli_command("Read its ACL", servers, "getAcl", path),
-            build_kazoo_command("Read its ACL with Python", servers, f"print(zk.get_acls({path!r}))"),
+            *build_zkcli_command("Get ACL", servers, "getAcl", path),
+            build_kazoo_command("Get ACL (Python)", servers, f"print(zk.get_acls({path!r}))"),
         ]
     if change.operation is Operation.DELETE:
         return _build_commands_to_undo_deletion(
@@ -227,8 +227,8 @@ def build_change_commands(change: Change, previous: Change | None, servers: str,
         )
 
     commands = [
-        *build_zkcli_command("Read it", servers, "get", "-s", path),
-        build_kazoo_command("Read it with Python", servers, f"print(zk.get({path!r}))"),
+        *build_zkcli_command("Get data", servers, "get", "-s", path),
+        build_kazoo_command("Get data (Python)", servers, f"print(zk.get({path!r}))"),
     ]
     if change.operation is Operation.CREATE and change.version is not None:
         commands += _build_commands_to_undo_creation(change.version, servers, path)
@@ -241,8 +241,8 @@ def build_change_commands(change: Change, previous: Change | None, servers: str,
 
 def _build_commands_to_undo_creation(version: int, servers: str, path: str) -> list[ShellCommand]:
     return [
-        *build_zkcli_command("Delete it", servers, "delete", "-v", f"{version}", path),
-        build_kazoo_command("Delete it with Python", servers, f"zk.delete({path!r}, version={version})"),
+        *build_zkcli_command("Delete", servers, "delete", "-v", f"{version}", path),
+        build_kazoo_command("Delete (Python)", servers, f"zk.delete({path!r}, version={version})"),
     ]
 
 
@@ -253,9 +253,11 @@ def _build_commands_to_undo_write(znode: ZnodeDifference, servers: str, path: st
     version = znode.current.version
     return [
         *_append_data_argument(
-            build_zkcli_command("Restore the data before", servers, "set", "-v", f"{version}", path), value
+            build_zkcli_command("Restore previous data", servers, "set", "-v", f"{version}", path), value
         ),
-        build_kazoo_command("Restore it with Python", servers, f"zk.set({path!r}, {value!r}, version={version})"),
+        build_kazoo_command(
+            "Restore previous data (Python)", servers, f"zk.set({path!r}, {value!r}, version={version})"
+        ),
     ]
 
 
@@ -264,10 +266,8 @@ def _build_commands_to_undo_deletion(znode: ZnodeDifference, servers: str, path:
         return []
     value = znode.value_to_restore or b""
     return [
-        *_append_data_argument(
-            build_zkcli_command("Create it again, open to everybody", servers, "create", path), value
-        ),
-        build_kazoo_command("Create it with Python, open to everybody", servers, f"zk.create({path!r}, {value!r})"),
+        *_append_data_argument(build_zkcli_command("Recreate with an open ACL", servers, "create", path), value),
+        build_kazoo_command("Recreate with an open ACL (Python)", servers, f"zk.create({path!r}, {value!r})"),
     ]
 
 
@@ -290,13 +290,13 @@ def build_shell_script(znodes: Sequence[ZnodeDifference], servers: str, chroot: 
     lines = [
         "#!/bin/sh",
         "# Stops at the first command that fails, such as when a znode has changed since.",
-        "# It needs zkCli.sh of ZooKeeper 3.5 or later. The Python script works with all versions.",
+        "# Requires zkCli.sh from ZooKeeper 3.5 or later. The Python script works with all versions.",
         "set -e",
     ]
     if _will_create_any_znode(znodes):
         lines += [
-            "# The ACL of all znodes that this creates. The ones that they had aren't restored.",
-            f': "${{ACL:?{CHOOSE_ACL}, such as ACL=world:anyone:cdrwa, which lets everybody read and write them}}"',
+            "# The ACL for all znodes that this script creates. Original ACLs aren't restored.",
+            f': "${{ACL:?{CHOOSE_ACL}, such as ACL=world:anyone:cdrwa, which lets anyone read and write them}}"',
         ]
 
     commands = []
@@ -407,11 +407,11 @@ def build_python_script(znodes: Sequence[ZnodeDifference], servers: str, chroot:
         lines += [
             "from kazoo.security import CREATOR_ALL_ACL, OPEN_ACL_UNSAFE, make_digest_acl",
             "",
-            "# The ACL of all znodes that this creates. The ones that they had aren't restored.",
-            "# OPEN_ACL_UNSAFE lets everybody read and write them.",
+            "# The ACL for all znodes that this script creates. Original ACLs aren't restored.",
+            "# OPEN_ACL_UNSAFE lets anyone read and write them.",
             "ACL = None",
             "if ACL is None:",
-            f"    sys.exit({f'{CHOOSE_ACL}: set ACL at the top of this script, such as to OPEN_ACL_UNSAFE.'!r})",
+            f"    sys.exit({f'{CHOOSE_ACL}: set ACL at the top of this script, for example to OPEN_ACL_UNSAFE.'!r})",
         ]
     lines += ["", COMMIT_FUNCTION, f"zk = KazooClient({servers!r})", "zk.start()", "atexit.register(zk.stop)"]
     lines += _format_transactions(znodes, chroot)
@@ -467,7 +467,7 @@ def _describe_remaining_work(znode: ZnodeDifference, skip_reason: str, no_data_r
     """Return a reminder of what to do by hand after running a script; "" if nothing is left to do."""
     path = _escape_path(znode.path)
     if no_data_reason:
-        return f"{path} was created without data: set it yourself ({no_data_reason})."
+        return f"{path} was created without data: set it manually ({no_data_reason})."
     was_persistent = znode.past is not None and not znode.past.owner
     if skip_reason and was_persistent:
         return f"{path} was not restored: {skip_reason}."

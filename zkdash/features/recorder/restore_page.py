@@ -124,7 +124,7 @@ async def read_requested_time(recorder: RecorderService, cluster: ClusterReader,
     at = query.time("at")
     deletion_time = query.time("before")
     if at is not None and deletion_time is not None:
-        raise web.HTTPBadRequest(text="Give either at or before.")
+        raise web.HTTPBadRequest(text="Specify either at or before, not both.")
     if deletion_time is None:
         return at
 

@@ -75,11 +75,11 @@ class Gap:
 def _describe_gap(gap: Gap, path: str) -> str:
     if gap.is_before_recording:
         if gap.until:
-            return f"Nothing is recorded before {format_iso_time(gap.until)}."
-        return f"zkdash doesn't know all of {path}."
+            return f"Nothing was recorded before {format_iso_time(gap.until)}."
+        return f"{path} hasn't been fully read yet."
     if gap.until is None:
-        return f"zkdash hasn't watched {path} since {format_iso_time(gap.since)}."
-    return f"zkdash didn't watch {path} from {format_iso_time(gap.since)} to {format_iso_time(gap.until)}."
+        return f"{path} hasn't been recorded since {format_iso_time(gap.since)}."
+    return f"{path} wasn't recorded from {format_iso_time(gap.since)} to {format_iso_time(gap.until)}."
 
 
 @dataclass(frozen=True, slots=True)
@@ -195,7 +195,7 @@ class RecordedChanges:
         ]
         covering_gaps = [gap for gap in gaps if paths.is_within(path, gap.path) and may_list(gap.path)]
         if not covering_gaps:  # every recorded subtree has at least its initial gap
-            return f"{path} isn't recorded: name it in the option record."
+            return f"{path} isn't recorded. Add it to the record option."
 
         for gap in covering_gaps:
             if gap.includes(at):
@@ -319,9 +319,9 @@ class RecorderService(Service, RecordedChanges):
             if problem == earlier_problems.get(cluster, ""):
                 continue
             if problem:
-                L.warning("Not all changes of znodes are recorded.", struct_data={"cluster": cluster, "why": problem})
+                L.warning("Not all znode changes are being recorded.", struct_data={"cluster": cluster, "why": problem})
             else:
-                L.log(NOTICE, "Changes of znodes are recorded again.", struct_data={"cluster": cluster})
+                L.log(NOTICE, "Recording of znode changes resumed.", struct_data={"cluster": cluster})
             self._bus.publish(ZNODES_RECORDED, cluster)  # for open pages
 
     # Queries for pages
@@ -440,4 +440,4 @@ class RecorderService(Service, RecordedChanges):
             try:
                 await self.apply_retention()
             except StoreUnavailable as error:
-                L.warning("Old changes of znodes could not be deleted.", struct_data={"why": str(error)})
+                L.warning("Failed to delete old znode changes.", struct_data={"why": str(error)})

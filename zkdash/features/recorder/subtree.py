@@ -50,7 +50,7 @@ if TYPE_CHECKING:
     from zkdash.zookeeper.container import ClusterContainer
 
 L = get_logger("zkdash.recorder.subtree")  # its name in released versions
-_warn_of_store_error = RepeatedWarning(L, "Changes of znodes can't be stored.")
+_warn_of_store_error = RepeatedWarning(L, "Failed to store znode changes.")
 MAX_WAITING_MESSAGES = 20_000
 """The maximum number of waiting messages. If there are more, the subtree is read again."""
 MIN_BATCH_WINDOW_S = 0.1
@@ -71,12 +71,12 @@ MAX_BATCH_BYTES = 4 * 1024 * 1024
 """Changes with this much data are stored immediately."""
 MAX_PARENT_READS = 20
 """How many parents are read after a batch: their pzxid identifies the latest deletions, and so the clients."""
-SERVER_TOO_OLD = "Recording changes needs ZooKeeper 3.6 or newer."
+SERVER_TOO_OLD = "Recording changes requires ZooKeeper 3.6 or later."
 WATCHES_REFUSED = (
     "Changes aren't being recorded, because the server refuses persistent watches, as WatchManagerOptimized does. "
     "Remove zookeeper.watchManagerName on the servers, or record an ensemble as an observer."
 )
-VERSION_UNKNOWN = "Changes aren't being recorded, because the server hasn't reported its version. zkdash keeps asking."
+VERSION_UNKNOWN = "Changes aren't being recorded, because the server hasn't reported its version. Retrying."
 
 
 @dataclass(eq=False)
@@ -110,7 +110,7 @@ class Recorder(ABC):
     def _report_store_error(self, error: StoreUnavailable) -> str:
         """Log an error, and return the problem without the database's location, because share links show it."""
         _warn_of_store_error(cluster=self._cluster_name, why=str(error))
-        return "Changes can't be stored because the database is unavailable: zkdash's log has the details."
+        return "Changes can't be stored because the database is unavailable. See zkdash's log."
 
     @property
     def known_znodes(self) -> Mapping[str, KnownZnode]:
@@ -212,8 +212,8 @@ class SubtreeRecorder(Recorder):
             if isinstance(error, StoreUnavailable):
                 self.problem = self._report_store_error(error)
             else:
-                self.problem = "Changes can't be recorded because of an error in zkdash: its log has the details."
-                L.exception("Changes of znodes could not be recorded.", struct_data={"cluster": self._cluster_name})
+                self.problem = "Changes can't be recorded because of an internal error. See zkdash's log."
+                L.exception("Failed to record znode changes.", struct_data={"cluster": self._cluster_name})
             self._state = RecordingState.IN_GAP
             self._forget_known_znodes()  # the store may lack the latest changes
             self._schedule_reread()
@@ -630,7 +630,7 @@ async def record_differences(
     except NoNodeError:
         pass  # the whole subtree was deleted or doesn't exist yet
     except NoAuthError:
-        return RereadResult(problem=f"zkdash may not read {root}.")
+        return RereadResult(problem=f"zkdash has no permission to read {root}.")
 
     # Znodes in a subtree that couldn't be read may still exist.
     return RereadResult(missing_paths={path for path in missing_paths if not _is_within_any(path, unreadable_roots)})
@@ -656,6 +656,6 @@ def apply_missed_deletions(
 
 def _explain_size_limit(root: str, znode_count: int) -> str:
     return (
-        f"{root} has {znode_count:,} znodes. With more than {MAX_ZNODES:,}, zkdash records only changes, "
-        "and not what was there before. Name smaller subtrees in the option record."
+        f"{root} has {znode_count:,} znodes. Above {MAX_ZNODES:,}, zkdash records only changes, "
+        "not the initial state. List smaller subtrees in the record option."
     )

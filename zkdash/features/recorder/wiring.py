@@ -20,7 +20,7 @@ def setup(app: App) -> None:
 
     site = app.site
     site.provide(pages.RECORDER, service)
-    section = Section(id="recording", title="Recording of changes", render=pages.render_recording_problems)
+    section = Section(id="recording", title="Change recording", render=pages.render_recording_problems)
     site.add_section(CLUSTER_WARNINGS, section)
     site.add_page("/clusters/{name}/changes", pages.show_changes, live=LIVE, share_link=ShareMode.LIVE_PAGE)
     site.add_page("/clusters/{name}/restore", restore_page.show_restore, share_link=ShareMode.SNAPSHOT)

@@ -69,8 +69,8 @@ class Stat(Fields):
     """
 
     czxid: Annotated[int, f"The zxid of the transaction that created the znode. {ZXID_DESCRIPTION}"]
-    mzxid: Annotated[int, f"The zxid of the last change of its data. {ZXID_DESCRIPTION}"]
-    pzxid: Annotated[int, f"The zxid of the last change of its list of children. {ZXID_DESCRIPTION}"]
+    mzxid: Annotated[int, f"The zxid of the last change to its data. {ZXID_DESCRIPTION}"]
+    pzxid: Annotated[int, f"The zxid of the last change to its list of children. {ZXID_DESCRIPTION}"]
     ctime: Annotated[str, format_iso_time]
     mtime: Annotated[str, format_iso_time]
     ctime_ms: int
@@ -311,9 +311,7 @@ async def export_subtree(request: web.Request) -> web.StreamResponse:
     path = paths.from_text(query.text("path", "/"))
     is_for_past_time = bool(query.text("at") or query.text("before"))
     if should_unmask and is_for_past_time:
-        raise web.HTTPBadRequest(
-            text="Secrets in recorded changes were masked before they were stored: leave out unmask."
-        )
+        raise web.HTTPBadRequest(text="Secrets in recorded changes were masked before they were stored. Omit unmask.")
     if should_unmask:
         await authorize_unmasking(request, request.match_info["name"], path, "unmask-export")
 
@@ -331,7 +329,7 @@ async def export_subtree(request: web.Request) -> web.StreamResponse:
     export_slots = request.app[EXPORTS]
     if export_slots.locked():
         raise web.HTTPServiceUnavailable(
-            text=f"{MAX_EXPORTS} exports are running already. Try again when one has ended."
+            text=f"{MAX_EXPORTS} exports are already running. Try again when one finishes."
         )
     async with export_slots:
         if at is not None:
@@ -353,7 +351,7 @@ async def _stream_recorded_export(
     if not znodes and incomplete_parents:
         raise web.HTTPNotFound(text=describe_unrecorded_children(incomplete_parents))
     if not znodes:
-        raise web.HTTPNotFound(text=f"{options.path} didn't exist then.")
+        raise web.HTTPNotFound(text=f"{options.path} didn't exist at that time.")
 
     await write_audit_entry(request, "export", options.path, cluster=cluster.name, format=str(options.format))
     return await stream(
@@ -369,7 +367,7 @@ async def _stream_live_export(
         znode_count = await bulk_reader.count_subtree(options.path)
         if znode_count is not None and znode_count > MAX_ZIPPED_ZNODES:
             raise web.HTTPBadRequest(
-                text=f"A zip has at most {MAX_ZIPPED_ZNODES:,} znodes: take json or yaml, or a part of it."
+                text=f"A zip can hold at most {MAX_ZIPPED_ZNODES:,} znodes. Use json or yaml, or a smaller subtree."
             )
 
     await write_audit_entry(request, "export", options.path, cluster=cluster.name, format=str(options.format))

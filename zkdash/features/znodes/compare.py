@@ -92,20 +92,20 @@ class CompareQuery:
         if any(cluster.masks(path) for cluster, path in sides):
             not_compared.append("masked secrets")
         if not all(cluster.may_see_all(path) for cluster, path in sides):
-            not_compared.append("znodes that you may not see")
+            not_compared.append("znodes you don't have access to")
         if self.rules.paths:
-            not_compared.append("the ignored paths")
+            not_compared.append("ignored paths")
         if self.rules.fields:
-            not_compared.append("the ignored fields")
+            not_compared.append("ignored fields")
         if not self.rules.ephemerals:
             not_compared.append("ephemeral znodes")
         if not self.rules.acl:
             not_compared.append("ACLs")
         not_compared += [
-            "times",
+            "timestamps",
             "versions",
-            "owners of ephemeral znodes",
-            "whether a znode is a container or has a TTL",
+            "ephemeral owners",
+            "container and TTL flags",
         ]
 
         compared = ["names", "data", "types (ephemeral or persistent)"]
@@ -162,7 +162,7 @@ def _parse_side(
     cluster = clusters.get(cluster_name)
     if cluster is None:
         problem_by_field[field] = (
-            f"{field.capitalize()}: there is no cluster “{cluster_name[:MAX_QUOTED_NAME_CHARS]}”. Write CLUSTER:/path."
+            f"{field.capitalize()}: cluster “{cluster_name[:MAX_QUOTED_NAME_CHARS]}” not found. Use CLUSTER:/path."
         )
         return None
     try:

@@ -295,7 +295,7 @@ class CompareParameters(Fields):
     query=SearchParameters,
     response_type=Annotated[
         SearchHit | SearchEnd,
-        "JSON lines: each match as soon as it's found, then a last line that says how the search ended.",
+        "JSON lines: each match as soon as it's found, then a final status line.",
     ],
     content_type=JSON_LINES,
 )
@@ -312,7 +312,7 @@ async def search(request: web.Request) -> web.StreamResponse:
         raise web.HTTPBadRequest(text=" ".join(problems.values()))
     if query is None:
         raise web.HTTPBadRequest(
-            text="Give at least one criterion: name, data, owner, newer, older, larger or smaller."
+            text="Specify at least one criterion: name, data, owner, newer, older, larger or smaller."
         )
 
     with request.app[CRAWLS].jobs.viewing(query.key, query.create_job) as job:
@@ -325,7 +325,7 @@ async def search(request: web.Request) -> web.StreamResponse:
     query=CompareParameters,
     response_type=Annotated[
         DifferenceJson | CompareEnd,
-        "JSON lines: each difference as soon as it's found, then a last line that says how the comparison ended.",
+        "JSON lines: each difference as soon as it's found, then a final status line.",
     ],
     content_type=JSON_LINES,
 )
@@ -334,7 +334,7 @@ async def compare(request: web.Request) -> web.StreamResponse:
     fields = Query(request).fields()
     query, problems = compare_page.parse_fields(fields, visible_to(request).clusters)
     if query is None:
-        usage_hint = "Give the subtrees to compare: left=CLUSTER:/path and right=CLUSTER:/path."
+        usage_hint = "Specify the subtrees to compare: left=CLUSTER:/path and right=CLUSTER:/path."
         raise web.HTTPBadRequest(text=" ".join(problems.values()) or usage_hint)
 
     with request.app[CRAWLS].jobs.viewing(query.key, query.create_job) as job:

@@ -318,9 +318,9 @@ async def render_missing_znode(request: web.Request, cluster: ClusterReader, pat
     if is_outside_view:
         detail = f"{escape_invisible(path)} isn't part of this view."
     elif shows_past_moment:
-        detail = f"{escape_invisible(path)} didn't exist at this moment."
+        detail = f"{escape_invisible(path)} didn't exist at this point in time."
     elif path == "/":
-        detail = f"The path that is configured for this cluster, {cluster.config.path}, doesn't exist."
+        detail = f"The path configured for this cluster, {cluster.config.path}, doesn't exist."
 
     is_in_znode_pane = is_partial(request)
     live_url = build_live_url(cluster.name, path, {"seen": MISSING_IN_PANE if is_in_znode_pane else MISSING_AS_PAGE})
@@ -344,16 +344,16 @@ def _list_links_from_missing_znode(cluster: ClusterReader, path: str, nearest_an
 
     links = []
     if shows_past_moment:
-        links.append(("Its history", history_url))
+        links.append(("History", history_url))
     elif cluster.config.record and current_team_view() is None:
-        links.append(("Its recorded changes", history_url))
+        links.append(("Recorded changes", history_url))
     if path != "/":
         links.append(
             (f"Up to {escape_invisible(nearest_ancestor)}", urls.url_for_znode(cluster.name, nearest_ancestor))
         )
     if not shows_past_moment:
         links.append((f"Cluster {cluster.label}", cluster_url))
-    links.append(("Overview", urls.url_for("/")))
+    links.append(("Clusters", urls.url_for("/")))
     return links
 
 

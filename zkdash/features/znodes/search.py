@@ -90,7 +90,7 @@ def parse_fields(
     known_names = [cluster.name for cluster in clusters_and_past_moments]
     chosen_names = requested_names or known_names
     if unknown_names := [name for name in chosen_names if name not in known_names]:
-        problem_by_field["cluster"] = f"There is no cluster {', '.join(unknown_names)}."
+        problem_by_field["cluster"] = f"Cluster not found: {', '.join(unknown_names)}."
     if problem_by_field or not parsed.search.has_criteria or not chosen_names:
         return None, parsed, problem_by_field
 

@@ -84,7 +84,7 @@ def parse_branches(request: web.Request) -> list[OpenBranch]:
     """Return the branches in the URL. Raises 400 and InvalidPath."""
     texts = Query(request, ("branch",)).fields().get("branch", [])
     if len(texts) > MAX_BRANCHES:
-        raise web.HTTPBadRequest(text=f"Name at most {MAX_BRANCHES} branches.")
+        raise web.HTTPBadRequest(text=f"Specify at most {MAX_BRANCHES} branches.")
     return [parse_branch(text) for text in texts]
 
 
@@ -94,7 +94,9 @@ def parse_branch(text: str) -> OpenBranch:
     encoded_first, slash, encoded_path = encoded_names.partition("/")
     is_size_valid = is_short_number(size_text) and 0 < int(size_text) <= MAX_ROWS_PER_BRANCH
     if not slash or not is_size_valid:
-        raise web.HTTPBadRequest(text=f"Write a branch as SIZE,FIRST/PATH, with a size of up to {MAX_ROWS_PER_BRANCH}.")
+        raise web.HTTPBadRequest(
+            text=f"Specify a branch as SIZE,FIRST/PATH, with a size of up to {MAX_ROWS_PER_BRANCH}."
+        )
     return OpenBranch(
         text,
         path=paths.from_url(encoded_path),

@@ -131,8 +131,8 @@ def list_tabs(visible_stat: ZnodeStat | None) -> tuple[TabLink, ...]:
         TabLink(Tab.DATA, "Data"),
         TabLink(Tab.CHILDREN, "Children", child_count),
         TabLink(Tab.STAT, "Stat"),
-        TabLink(Tab.ACL, "Access"),
-        TabLink(Tab.HOLDER, "Held by" if is_ephemeral else "Watchers"),
+        TabLink(Tab.ACL, "ACL"),
+        TabLink(Tab.HOLDER, "Owner" if is_ephemeral else "Watchers"),
     )
 
 

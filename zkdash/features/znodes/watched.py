@@ -250,7 +250,7 @@ class WatchedZnode:
                 if has_changed:
                     self.version.increase()
             except Exception:  # whatever goes wrong with one reading, the page must follow later changes
-                L.exception("Reading a displayed znode failed.", struct_data={"path": self.path})
+                L.exception("Failed to read an open znode.", struct_data={"path": self.path})
             await pause_after_work(began, PAUSE_FACTOR, at_least_s=MIN_PAUSE_S, at_most_s=MAX_PAUSE_S)
 
 
@@ -287,8 +287,8 @@ def is_temporary_error(error: Exception) -> bool:
 def _describe_read_error(error: Exception) -> str:
     if isinstance(error, ClusterUnavailable):
         if is_temporary_error(error):
-            return f"{error.label} doesn't answer"
-        return f"{error.label} is {error.state.lower()}"
+            return f"{error.label} isn't responding"
+        return f"the session with {error.label} is {error.state}"
     if isinstance(error, NoAuthError):
-        return "zkdash may not read it"
+        return "zkdash has no permission to read it"
     return str(error) or type(error).__name__

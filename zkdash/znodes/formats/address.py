@@ -97,7 +97,7 @@ def _describe_ip(host: str) -> str:
     if ip is None:
         return ""
     applies_by_kind = {
-        "this machine itself": ip.is_loopback,
+        "loopback": ip.is_loopback,
         "any address": ip.is_unspecified,
         "link-local": ip.is_link_local,
         "multicast": ip.is_multicast,

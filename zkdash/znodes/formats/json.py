@@ -11,7 +11,7 @@ import re
 
 from zkdash.znodes.formats import Body, Confidence, Content, Format, Guess, Lines
 
-TOO_LONG_NOTE = "Too long to format, so it's shown as stored."
+TOO_LONG_NOTE = "Too long to format, so it's shown as is."
 MAX_INPUT_CHARS = 2 * 1024 * 1024
 MAX_OUTPUT_CHARS = 4 * 1024 * 1024
 MAX_INDENT = 40

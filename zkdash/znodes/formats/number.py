@@ -44,7 +44,7 @@ def show_number(content: Content) -> Body:
         return Facts(_describe_decimal(match) if match else ())
 
     data = content.data
-    big_endian = _describe_binary(data, "Big-endian", note="as Java writes it")
+    big_endian = _describe_binary(data, "Big-endian", note="Java's byte order")
     little_endian = _describe_binary(data[::-1], "Little-endian")
     return Facts((*big_endian, *little_endian, Fact("Hexadecimal", f"0x{data.hex()}")))
 
@@ -68,12 +68,12 @@ def _describe_decimal(match: re.Match[str]) -> tuple[Fact, ...]:
     fraction = match[2] or ""
     rows = [Fact("Number", match[0].strip())]
     if abs(integer) >= 1000:
-        rows.append(Fact("In groups", f"{integer:,}{fraction}"))
+        rows.append(Fact("Formatted", f"{integer:,}{fraction}"))
     if fraction:
         return tuple(rows)
     rows.append(Fact("Hexadecimal", f"{integer:#x}"))
     if integer in PLAUSIBLE_SIZES:
-        rows.append(Fact("If it is bytes", format_size(integer)))
+        rows.append(Fact("As a size", format_size(integer)))
     return tuple(rows)
 
 

@@ -49,7 +49,7 @@ def guess_protobuf(content: Content) -> Guess | None:
     if not fields:
         return None
     if hbase_writer:
-        return Guess(Confidence.LIKELY, "with HBase's header")
+        return Guess(Confidence.LIKELY, "with an HBase header")
 
     has_text = any(wire_type == BYTES and _decode_text(value) for _, wire_type, value in fields)
     has_plausible_numbers = max(number for number, _, _ in fields) <= MAX_LIKELY_FIELD_NUMBER
@@ -64,7 +64,7 @@ def show_protobuf(content: Content) -> Body:
     lines = list(_format_fields(memoryview(content.data)[start:], depth=0, budget=budget))
     notes = ["Decoded without a schema: field numbers instead of names, and nesting is a guess."]
     if hbase_writer:
-        notes.append(f"HBase's header: {hbase_writer}.")
+        notes.append(f"HBase header: {hbase_writer}.")
     if budget.fields_left < 0:
         notes.append(f"Showing the first {LIMITS.items:,} fields.")
     return Lines("\n".join(lines), " ".join(notes))

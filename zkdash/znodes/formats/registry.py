@@ -66,7 +66,7 @@ def unpack_layers(data: bytes) -> tuple[tuple[UnpackedLayer, ...], bytes, str]:
         if unpacked is None:
             return tuple(layers), data, " ".join(notes)
         if not unpacked.data and unpacked.end is not End.WHOLE:
-            notes.append(f"It starts like {name}, but can't be decompressed.")
+            notes.append(f"The data looks like {name}, but can't be decompressed.")
             return tuple(layers), data, " ".join(notes)
         data = unpacked.data
         layers.append(UnpackedLayer(name, len(data), unpacked.end))
@@ -76,7 +76,7 @@ def unpack_layers(data: bytes) -> tuple[tuple[UnpackedLayer, ...], bytes, str]:
     _, further_layer = _unpack_outer_layer(data)
     if further_layer is not None:
         notes.append(
-            f"The content is compressed again. zkdash decompresses at most {LIMITS.compression_layers} layers."
+            f"The content is still compressed. zkdash decompresses at most {LIMITS.compression_layers} layers."
         )
     return tuple(layers), data, " ".join(notes)
 

@@ -26,7 +26,7 @@ from zkdash.znodes.masking.xml import mask_xml
 MARK_BYTES = MARK.encode()
 UNCHECKABLE_ARCHIVE = "compressed data that can't be checked"
 TOO_MANY_CANDIDATES = "more possible secrets than zkdash can check"
-NOT_CHECKED = "a check for secrets that failed just now (try again)"
+NOT_CHECKED = "a failed check for secrets (try again)"
 MAX_CHECKS = 20_000
 """The maximum number of names, texts and hidden lines to check in one value. Checking this many takes up to 1 s."""
 BLANK_CHARACTERS = "\ufeff \t\r\n"

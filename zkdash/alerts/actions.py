@@ -56,7 +56,7 @@ async def set_acknowledgement(
     await take_event_lock(connection)  # an event may be changing the same incidents right now
     row = await find_row(connection, schema.incidents, id=incident_id)
     if row is None or row["resolved_at"] is not None:
-        raise LookupError(f"there is no open incident {incident_id}")
+        raise LookupError(f"alert {incident_id} is no longer active")
     incident = from_row(Incident, row)
 
     ids_to_change = {incident_id}
@@ -97,7 +97,7 @@ async def _find_incidents_to_acknowledge_with(
 async def queue_test_message(connection: Connection, route: str, *, by: str, now: int, public_url: str) -> Delivery:
     """Create a test delivery for a route. Raises ValueError."""
     delivery_number = await delivery_rows.find_next_number(connection)
-    author = clean_line(by, description="who sends it")
+    author = clean_line(by, description="your name")
     delivery = build_test_delivery(route, by=author, now=now, public_url=public_url, number=delivery_number)
     await delivery_rows.add(connection, [delivery.row])
     return delivery
@@ -124,7 +124,7 @@ async def resend_delivery(
     """Queue a delivery again. Returns the delivery before the change, and the queued one. Raises LookupError."""
     rows = await delivery_rows.find_by_ids(connection, [delivery_id])
     if not rows:
-        raise LookupError(f"there is no delivery {delivery_id}")
+        raise LookupError(f"delivery {delivery_id} not found")
     original = from_row(Delivery, rows[0])
     if original.route not in routes:
         raise LookupError(f"the route {original.route} no longer exists")

@@ -30,7 +30,7 @@ from zkdash.alerts.queries import AlertQueries, group_by_incident, summarize_pro
 from zkdash.alerts.redaction import Redactor
 from zkdash.alerts.refresher import Refresher
 from zkdash.alerts.sender import Sender
-from zkdash.alerts.silences import Silence, SilenceDraft, clean_line, create_silence
+from zkdash.alerts.silences import Silence, SilenceDraft, clean_line, create_silence, extend_silence
 from zkdash.alerts.topics import ALERTS_CHANGED, DELIVERY_CHANGED, HOLD_CHANGED, INCIDENT_CHANGED, SILENCE_CHANGED
 from zkdash.common import StartError
 from zkdash.common.bus import HOUSEKEEPING, Bus
@@ -170,7 +170,7 @@ class AlertService(AlertQueries, Service):
             later=later,
         )
         self._current_alerts_reloader = Worker(
-            "read the open incidents", self._reload_current_alerts, later, min_interval_s=_RELOAD_MIN_INTERVAL_S
+            "read the active alerts", self._reload_current_alerts, later, min_interval_s=_RELOAD_MIN_INTERVAL_S
         )
         self.reload(routes)
 
@@ -347,7 +347,7 @@ class AlertService(AlertQueries, Service):
         """
         acknowledgement = Acknowledgement(
             at=self._now(),
-            by=clean_line(by, description="who acknowledges it"),
+            by=clean_line(by, description="your name"),
             note=clean_line(note, description="a note") if note.strip() else "",
         )
         return await self._set_acknowledgement(incident_id, acknowledgement, can_operate)
@@ -379,13 +379,19 @@ class AlertService(AlertQueries, Service):
         self._on_silences_changed()
         return silence
 
+    async def extend_silence(self, silence_id: int, duration_ms: int) -> Silence:
+        """Postpone the end of a silence. Raises ValueError, and LookupError if this silence can't be extended."""
+        silence = await self._live_store.write(extend_silence, silence_id, duration_ms, self._now())
+        self._on_silences_changed()
+        return silence
+
     async def end_silence(self, silence_id: int, by: str) -> Silence:
         """End a silence. Raises LookupError if there is no active one."""
         row = await self._live_store.write(
-            silence_rows.end, silence_id, at=self._now(), by=clean_line(by, description="who ends it")
+            silence_rows.end, silence_id, at=self._now(), by=clean_line(by, description="your name")
         )
         if row is None:
-            raise LookupError(f"there is no active silence {silence_id}")
+            raise LookupError(f"silence {silence_id} has already ended")
 
         self._on_silences_changed()
         return Silence.from_row(row)
@@ -393,7 +399,7 @@ class AlertService(AlertQueries, Service):
     async def send_test(self, route: str, by: str) -> Delivery:
         """Queue a test message for a route. Raises LookupError."""
         if route not in self.settings.route_names:
-            raise LookupError(f"there is no alert {route}")
+            raise LookupError(f"route {route} not found")
 
         delivery = await self._live_store.write(
             actions.queue_test_message, route, by=by, now=self._now(), public_url=self.settings.public_url

@@ -145,7 +145,7 @@ async def create_silence(connection: Connection, draft: SilenceDraft, now: int, 
         draft = replace(
             draft,
             reason=clean_line(draft.reason, description="a reason"),
-            author=clean_line(draft.author, description="who silences it"),
+            author=clean_line(draft.author, description="your name"),
         )
 
     silence = Silence(
@@ -164,6 +164,28 @@ async def create_silence(connection: Connection, draft: SilenceDraft, now: int, 
     return replace(silence, id=await silence_rows.add(connection, row))
 
 
+async def extend_silence(connection: Connection, silence_id: int, duration_ms: int, now: int) -> Silence:
+    """Postpone the end of a silence. Raises ValueError, and LookupError if this silence can't be extended."""
+    if duration_ms <= 0:
+        raise ValueError("the duration must be positive")
+
+    rows = await silence_rows.find_by_id(connection, silence_id)
+    silence = Silence.from_row(rows[0]) if rows else None
+    if silence is None or silence.is_over(now):
+        raise LookupError(f"silence {silence_id} has already ended; create a new one")
+    if silence.source is SilenceSource.CONFIG:  # the next reload would end it, because it differs from its section
+        raise LookupError(f"silence {silence_id} is defined in the configuration; change its end there")
+    if silence.ends_at is None:
+        raise LookupError(f"silence {silence_id} has no end")
+
+    new_end = silence.ends_at + duration_ms
+    validate_times(silence.starts_at, new_end, now)
+    row = await silence_rows.move_end(connection, silence_id, old_end=silence.ends_at, new_end=new_end)
+    if row is None:
+        raise LookupError(f"silence {silence_id} was just changed by another user; check its end and try again")
+    return Silence.from_row(row)
+
+
 def clean_line(text: str, description: str) -> str:
     """Return a line of user input without surrounding white space.
 
@@ -171,7 +193,7 @@ def clean_line(text: str, description: str) -> str:
     """
     text = text.strip()
     if not text or len(text) > MAX_TEXT_LENGTH or not text.isprintable():
-        raise ValueError(f"write {description} on one line of {MAX_TEXT_LENGTH} characters at most")
+        raise ValueError(f"enter {description} as one line of at most {MAX_TEXT_LENGTH} characters")
     return text
 
 
@@ -182,7 +204,7 @@ def validate_draft(draft: SilenceDraft, starts_at: int, now: int) -> None:
     if draft.window:
         parse_windows(draft.window)  # raises ValueError
     elif draft.ends_at is None:
-        raise ValueError("set when it ends")
+        raise ValueError("set an end time")
 
     validate_times(starts_at, draft.ends_at, now)
 
@@ -191,13 +213,13 @@ def validate_times(starts_at: int, ends_at: int | None, now: int) -> None:
     """Validate the start and the end of a new silence. Raises ValueError with a readable message."""
     if ends_at is not None:
         if ends_at <= starts_at:
-            raise ValueError("it ends before it starts")
+            raise ValueError("the end must be after the start")
         if ends_at <= now:
-            raise ValueError("it would already have ended")
+            raise ValueError("the end is in the past")
         if ends_at - starts_at > _TEN_YEARS_MS:
-            raise ValueError("it would last for more than ten years")
+            raise ValueError("a silence can't last more than ten years")
     if starts_at < 0 or starts_at > now + _TEN_YEARS_MS:
-        raise ValueError("it would start in more than ten years")
+        raise ValueError("the start must be within the next ten years")
 
 
 def _validate_matchers(matchers: Matchers) -> None:
@@ -206,10 +228,10 @@ def _validate_matchers(matchers: Matchers) -> None:
 
     for filter_name, patterns in asdict(matchers).items():
         if len(patterns) > MAX_PATTERNS:
-            raise ValueError(f"write {MAX_PATTERNS} {filter_name} at most")
+            raise ValueError(f"enter at most {MAX_PATTERNS} {filter_name}")
         for pattern in patterns:
             if not pattern.strip() or len(pattern) > _MAX_PATTERN_LENGTH or not pattern.isprintable():
-                raise ValueError(f"write {filter_name} as names or patterns of up to {_MAX_PATTERN_LENGTH} characters")
+                raise ValueError(f"enter {filter_name} as names or patterns of up to {_MAX_PATTERN_LENGTH} characters")
 
 
 async def sync_configured_silences(connection: Connection, configs: Iterable[SilenceConfig], now: int) -> None:

@@ -35,6 +35,13 @@ async def end(connection: Connection, silence_id: int, *, at: int, by: str) -> R
     return rows[0] if rows else None
 
 
+async def move_end(connection: Connection, silence_id: int, *, old_end: int, new_end: int) -> Row | None:
+    """Change the end of a silence and return it, or None if it has been ended or changed in the meantime."""
+    is_unchanged = (silences.c.id == silence_id) & silences.c.ended_at.is_(None) & (silences.c.ends_at == old_end)
+    rows = await update_rows(connection, silences, is_unchanged, ends_at=new_end)
+    return rows[0] if rows else None
+
+
 async def find_all(connection: Connection) -> list[Row]:
     """Return all silences, newest first."""
     return await fetch(connection, _SELECT_NEWEST_FIRST)

@@ -22,7 +22,7 @@ from zkdash.features.alerts import deliveries, silences
 from zkdash.features.alerts import incidents as incident_pages
 from zkdash.features.alerts import routes as route_pages
 from zkdash.features.alerts.routes import PREVIEW_LOCK, PREVIEW_SPANS_MS, Preview
-from zkdash.features.alerts.silence_schedule import MAX_WINDOW_LENGTH, parse_schedule
+from zkdash.features.alerts.silence_schedule import MAX_WINDOW_LENGTH, parse_extension_ms, parse_schedule
 from zkdash.features.alerts.silences import MAX_PATTERN_LENGTH
 from zkdash.store.deliveries import DeliveryFilter
 from zkdash.store.incidents import IncidentFilter
@@ -59,7 +59,7 @@ Person = Annotated[
 
 
 class IncidentOfMessage(Fields, source=Incident):
-    """The main facts of an incident.
+    """A summary of an incident.
 
     cluster: The cluster's name.
     rule: The rule that found the problem: lost, no-answer, never-connected, suspended, session-replaced, or a
@@ -72,21 +72,21 @@ class IncidentOfMessage(Fields, source=Incident):
 
 
 class IncidentJson(IncidentOfMessage):
-    """A problem of a cluster or server, from the event that opened it to the one that resolved it.
+    """An alert about a cluster or server, from the event that opened it to the one that resolved it.
 
     id: The incident's id. Later incidents have higher ones.
     clusters: All affected clusters. Clusters that are paths of the same ensemble share the incidents of its servers.
     group: Open incidents with the same group have the same cause. Acknowledging one also acknowledges the others,
         except more severe ones.
     cause: The cause of the event that opened it.
-    reason: Details in words, such as the measured value; may be empty.
-    open: Whether it's open, that is, not resolved.
-    firing: Whether the problem exists at the moment. A flapping incident can be open without firing.
+    reason: Details, such as the measured value; may be empty.
+    open: Whether it's still unresolved.
+    firing: Whether the condition is currently true. A flapping incident can be open without firing.
     opened_event_id: The id of the event that opened it.
     last_seen_at: When the problem was last observed.
-    flapping_since: When it started to open and resolve repeatedly; null if it isn't flapping.
+    flapping_since: When it started flapping; null if it isn't flapping.
     acknowledged_at: When it was acknowledged; null if it wasn't.
-    acknowledged_by: Who acknowledged it; empty for nobody.
+    acknowledged_by: Who acknowledged it; empty if unacknowledged.
     acknowledged_note: The note of the person who acknowledged it; may be empty.
     resolved_event_id: The id of the event that resolved it; null for none.
     resolved_why: Why it resolved; may be empty.
@@ -109,13 +109,13 @@ class NotificationJson(Fields, source=Notification):
     state: waiting: not sent yet. told: sent, and the incident is open. done: the incident has resolved. skipped: it
         resolved before the notification was due. dropped: the route no longer matches, or the cluster isn't watched any
         more.
-    muted: Whether it's held back at the moment: by a silence, a lost cluster, the route's active hours, or a problem of
-        zkdash.
-    why: What it waits for, or why it wasn't sent; may be empty.
-    escalation: Whether this route is notified because nobody acknowledged the incident in time.
+    muted: Whether it's currently muted: by a silence, a LOST session, the route's active hours, or a problem in
+        zkdash itself.
+    why: What it's waiting for, or why it wasn't sent; may be empty.
+    escalation: Whether this route is notified because the incident wasn't acknowledged in time.
     told_at: When the first message was created; null for none.
     last_told_at: When the latest message was created; null for none.
-    resolved_told_at: When the resolved notice was created; null for none.
+    resolved_told_at: When the resolution notification was created; null for none.
     """
 
     muted: Annotated[bool, bool]
@@ -124,20 +124,20 @@ class NotificationJson(Fields, source=Notification):
 class IncidentDetails(IncidentJson):
     """An incident with its notifications.
 
-    notifications: The notifications, one for each route that it concerns.
+    notifications: The notifications, one per matching route.
     """
 
     notifications: list[NotificationJson]
 
 
 class Actor(Fields, optional=("by",)):
-    """The person who does this."""
+    """The user performing the action."""
 
     by: Person
 
 
 class Acknowledgement(Fields, optional=("note",)):
-    """The person who acknowledges an incident.
+    """The user acknowledging an incident.
 
     note: A note for your team, shown on the incident's page.
     """
@@ -162,7 +162,7 @@ class DeliveryJson(Fields, source=Delivery):
     next_try_at: When the next attempt is due; null if no more are planned.
     sent_at: When the receiver accepted it; null if it hasn't.
     last_status: The HTTP status or exit code of the last attempt; null for none.
-    last_error: Why the last attempt failed, or a remark on an accepted one.
+    last_error: Why the last attempt failed, or a warning about an accepted one.
     """
 
     next_try_at: Time | None
@@ -181,7 +181,7 @@ class AttemptJson(Fields, source=Attempt):
     at: When it was made.
     took_ms: How long it took, in milliseconds.
     status: The HTTP status or exit code; null for none.
-    error: Why it failed, or a remark if the receiver accepted the message.
+    error: Why it failed, or a warning if the receiver accepted the message.
     request: The beginning of the request, without secrets. Retries that fail the same way repeat the first one's.
     response: The beginning of the response.
     """
@@ -226,8 +226,8 @@ class SilenceJson(Fields, source=Silence):
     author: Who created it.
     source: Where it was created: on a page, through the API or in the configuration.
     created_at: When it was created.
-    ended_at: When somebody ended it early; null if nobody has.
-    ended_by: Who ended it early; empty for nobody.
+    ended_at: When it was ended early; null if it wasn't.
+    ended_by: Who ended it early; empty if it wasn't.
     """
 
     state: Literal["active", "upcoming", "over"]
@@ -244,7 +244,7 @@ class Silences(Fields):
 class SilenceDetails(SilenceJson):
     """A silence and the incidents that it matched.
 
-    muted: The incidents whose notifications it held back, newest first.
+    muted: The incidents whose notifications it muted, newest first.
     """
 
     muted: list[IncidentJson]
@@ -261,12 +261,22 @@ class SilenceDraftJson(Fields, optional=("starts_at", "lasts", "ends_at", "windo
     lasts: How long it lasts, such as 90m, 2h or 1d. Ignored if `ends_at` is given.
     ends_at: When it ends, in ISO 8601; UTC unless it has a time zone.
     window: A recurring window, such as Sat,Sun 02:00-04:00 Europe/Prague.
-    reason: Why you create it, for your team.
+    reason: The reason, shown to your team.
     """
 
     matchers: DraftMatchers
     window: Annotated[str, Keywords(maxLength=MAX_WINDOW_LENGTH)]
     reason: Annotated[str, Keywords(maxLength=MAX_TEXT_LENGTH)]
+    by: Person
+
+
+class SilenceExtension(Fields, optional=("by",)):
+    """How much longer a silence should last.
+
+    lasts: The time to add to its end, such as 90m, 2h or 1d.
+    """
+
+    lasts: str
     by: Person
 
 
@@ -281,9 +291,9 @@ class AlertRoute(Fields, source=AlertConfig):
     labels: Patterns of clusters' labels. Empty: all.
     severities: Severities. Empty: all.
     group_wait: How long to wait for related incidents, in seconds; null: 0 for critical incidents, 30 for others.
-    group_interval: How long to collect resolved notices while other incidents of the message are open, in seconds.
+    group_interval: How long to batch resolutions while other incidents of the message are open, in seconds.
     repeat_interval: How often to repeat the notification of an open incident, in seconds; null: never.
-    send_resolved: Whether resolved notices are sent.
+    send_resolved: Whether to notify when incidents resolve.
     escalate_after: How long to wait for an acknowledgement before escalating, in seconds; null: never escalate.
     escalate_to: The name of the route to escalate to; null for none.
     failing: Whether the last attempt to send a message failed.
@@ -375,9 +385,9 @@ class ReplayQuery(Fields):
     since: The length of the period up to now.
     for: How long an incident must last before the route is notified, such as 30s or 5m.
     group_wait: How long to wait for related incidents, or `by severity`: 0s for critical incidents, 30s for others.
-    group_interval: How long to collect resolved notices while other incidents of the message are open.
+    group_interval: How long to batch resolutions while other incidents of the message are open.
     repeat_interval: How often to repeat the notification of an open incident, or `never`.
-    send_resolved: Whether to send resolved notices: yes or no.
+    send_resolved: Whether to notify when incidents resolve: yes or no.
     """
 
     since: Annotated[str, Keywords(enum=list(PREVIEW_SPANS_MS), default="7d")]
@@ -438,7 +448,7 @@ async def acknowledge_incident(request: web.Request) -> IncidentDetails:
     """Acknowledge an incident.
 
     This stops repeat notifications and escalation, also for other open incidents with the same `group`, except more
-    severe ones. The resolved notice is still sent.
+    severe ones. The resolution is still sent.
     """
     person, incident = await incident_pages.find_incident_as_operator(request)
     body = await read_json(request, ("by", "note"))
@@ -539,7 +549,7 @@ async def list_silences(request: web.Request) -> Silences:
 
 @get("/api/v1/silences/{id}", tag="alerts", errors=[HTTPStatus.SERVICE_UNAVAILABLE])
 async def get_silence(request: web.Request) -> SilenceDetails:
-    """Get a silence and the incidents whose notifications it held back."""
+    """Get a silence and the incidents whose notifications it muted."""
     return await _read_silence_details(request, await silences.find_silence(request))
 
 
@@ -567,6 +577,24 @@ async def add_silence(request: web.Request) -> web.Response:
     return response
 
 
+@alert_action("POST", "/api/v1/silences/{id}/extend", errors=[HTTPStatus.CONFLICT], body=SilenceExtension)
+async def extend_silence(request: web.Request) -> SilenceDetails:
+    """Extend a silence.
+
+    Silences that have ended, have no end or are defined in the configuration can't be extended.
+    """
+    silence = await silences.find_silence(request)
+    silences.require_right_to_change(require_person(request), silence)
+    body = await read_json(request, ("lasts", "by"))
+    errors: dict[str, str] = {}
+    duration_ms = parse_extension_ms(body, errors)
+    if errors:
+        raise InvalidFields(errors)
+
+    await silences.extend_and_audit(request, silence, duration_ms, _read_optional_actor(request, body))
+    return await _read_silence_details(request, await silences.find_silence(request))
+
+
 @alert_action("DELETE", "/api/v1/silences/{id}", errors=[HTTPStatus.CONFLICT], query=EndParameters)
 async def end_silence(request: web.Request) -> SilenceDetails:
     """End a silence now.
@@ -574,7 +602,7 @@ async def end_silence(request: web.Request) -> SilenceDetails:
     It stays in the list of silences.
     """
     silence = await silences.find_silence(request)
-    silences.require_right_to_end(require_person(request), silence)
+    silences.require_right_to_change(require_person(request), silence)
     by = _read_optional_actor(request, {"by": Query(request).text("by")})
     ended = await _run_action(request.app[ZKDASH].alerts.end_silence(silence.id, by), error_field="id")
     await silences.audit_silence(request, "silence-end", ended, by)
@@ -593,7 +621,7 @@ async def list_alert_routes(request: web.Request) -> AlertRoutes:
 async def test_alert_route(request: web.Request) -> DeliveryJson:
     """Send a test message to a route's receiver.
 
-    To see whether the receiver has accepted it, get the returned delivery a moment later.
+    To see whether the receiver has accepted it, poll the returned delivery.
     """
     route = route_pages.require_route(request)
     require_operator_somewhere(require_person(request))
@@ -658,5 +686,5 @@ def _read_required_actor(person: permissions.Person, body: dict[str, Any], error
     """Return who acts: the signed-in user, else the field `by`, which is required."""
     by = person.name or read_text_field(body, "by", MAX_ACTOR_NAME_LENGTH, errors)
     if not by:
-        errors.setdefault("by", "by is missing: who does this?")
+        errors.setdefault("by", "by is required: enter your name.")
     return by

@@ -17,6 +17,7 @@ from zkdash.web.core.query import Query, check_for_unknown_parameters
 from zkdash.web.core.rendering import render
 from zkdash.web.core.urls import url_for, url_for_delivery, with_query
 from zkdash.web.core.visibility import visible_to
+from zkdash.web.core.words import name_delivery_state
 
 _MAX_ID_LENGTH = 80
 
@@ -45,7 +46,7 @@ async def list_deliveries(request: web.Request) -> web.Response:
         deliveries=deliveries,
         filters=parameters,
         routes=list(dict.fromkeys([*configured_routes, *routes])),
-        states=list(DeliveryState),
+        states={state.value: name_delivery_state(state).capitalize() for state in DeliveryState},
         older=older_url,
         newest=newest_url,
     )

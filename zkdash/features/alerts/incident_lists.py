@@ -4,36 +4,41 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 from aiohttp import web
-from markupsafe import Markup
 
 from zkdash.alerts.causes import IncidentGroup
-from zkdash.alerts.deliveries import Delivery, Notification
+from zkdash.alerts.deliveries import Notification
 from zkdash.alerts.incidents import CLUSTER_IS_GONE, Incident
 from zkdash.alerts.queries import DeliveryProgress, SilencedIncident
+from zkdash.alerts.silences import Silence, SilenceSource
 from zkdash.common.clock import now_ms
-from zkdash.features.alerts.outage_groups import group_by_outage, read_page_of_alerts
-from zkdash.store.deliveries import DeliveryFilter
+from zkdash.features.alerts.outage_groups import group_by_outage, read_page_of_alerts, read_problems
+from zkdash.features.alerts.receivers import Receiver, read_receivers
+from zkdash.features.alerts.tabs import Tabs, read_tabs
 from zkdash.store.incidents import IncidentFilter
 from zkdash.timeline.wording import is_momentary
 from zkdash.web.components.labels import find_common_parts
 from zkdash.web.components.lost_at_once import MIN_GROUP_SIZE
-from zkdash.web.components.notified import NotificationLine, describe_group_notifications, hide_routes_of_other_clusters
-from zkdash.web.components.open_alerts import count_alerts_to_acknowledge, group_open_alerts, list_open_alerts
+from zkdash.web.components.notified import (
+    NotificationLine,
+    describe_group_notifications,
+    find_next_escalation,
+    hide_routes_of_other_clusters,
+)
+from zkdash.web.components.open_alerts import group_open_alerts, is_silenced, list_open_alerts, needs_acknowledgement
 from zkdash.web.core import ZKDASH
 from zkdash.web.core.failures import read_or_none
 from zkdash.web.core.query import Query
-from zkdash.web.core.rendering import fragment, render
+from zkdash.web.core.rendering import render
 from zkdash.web.core.urls import url_for, with_query
 from zkdash.web.core.visibility import Visible, VisibleAlerts, visible_to
 from zkdash.zookeeper.states import Severity
 
 MAX_LISTED = 100
-"""The maximum number of open incidents on the overview, and of incidents or deliveries on a page of a list."""
-_MAX_RECENT = 20
-"""The maximum number of recent deliveries, and of resolved incidents, on the overview."""
+"""The maximum number of incidents or deliveries on a page of a list."""
+_NO_LEADER = "no-leader"
 
 
 class IncidentState(enum.StrEnum):
@@ -43,19 +48,38 @@ class IncidentState(enum.StrEnum):
     OVER = "over"
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class IncidentRow:
-    """Incidents with the same cause as a row of a list, with the clusters that they affect."""
+    """A problem: incidents with the same cause as a row of a list, with the clusters that they affect."""
 
     group: IncidentGroup
     clusters: Sequence[str]
-    notified: tuple[NotificationLine, ...]
-    mutes: tuple[SilencedIncident, ...]
+    notified: tuple[NotificationLine, ...] | None
+    """None while the database can't be read."""
+    escalation: NotificationLine | None
+    needs_acknowledgement: bool
+    is_silenced: bool
+    silence: Silence | None
+    """A visible silence that covers the first incident or, unless `is_silenced`, another one."""
     last_data_at: int | None
     """The time (UTC ms) of the last data about the first incident if its cluster isn't connected, else None."""
     has_common_reason: bool
     lost_at_once_text: str
     """Describes clusters that were lost at once."""
+
+    @property
+    def head(self) -> Incident:
+        """The most severe incident. A missing leader says more than the loss of zkdash's session that it causes."""
+        first = self.group.first
+        if first.rule not in CLUSTER_IS_GONE or self.lost_at_once_text:
+            return first
+        causes = (each for each in self.group.incidents if each.rule == _NO_LEADER and each.is_open == first.is_open)
+        return next(causes, first)
+
+    @property
+    def related(self) -> list[Incident]:
+        head = self.head
+        return [incident for incident in self.group.incidents if incident is not head]
 
     @property
     def acknowledged(self) -> bool:
@@ -69,83 +93,70 @@ class IncidentRow:
             return 0
         return sum(incident.is_open and not is_momentary(incident.rule) for incident in self.group.incidents)
 
+    @property
+    def can_unsilence(self) -> bool:
+        """Whether one click may end the silence: it covers no other clusters, and doesn't recur."""
+        silence = self.silence
+        if silence is None or not self.is_silenced or silence.window or silence.source is SilenceSource.CONFIG:
+            return False
+        return bool(silence.matchers.clusters) and set(silence.matchers.clusters) <= set(self.clusters)
+
 
 @dataclass(frozen=True, slots=True)
 class _NotificationData:
-    """What was sent about some incidents, and what was held back, by incident id."""
+    """What was sent about some incidents, and what was held back, by incident id. `silences` are the active ones."""
 
-    notifications: Mapping[int, list[Notification]] = field(default_factory=dict)
-    progress: Mapping[tuple[int, str], DeliveryProgress] = field(default_factory=dict)
-    mutes: Mapping[int, list[SilencedIncident]] = field(default_factory=dict)
+    notifications: Mapping[int, list[Notification]]
+    progress: Mapping[tuple[int, str], DeliveryProgress]
+    mutes: Mapping[int, list[SilencedIncident]]
+    silences: Sequence[Silence]
+
+
+@dataclass(frozen=True, slots=True)
+class _Overview:
+    """The content of the tab Active. `receivers` is None while the database can't be read."""
+
+    tabs: Tabs
+    active: Sequence[IncidentRow]
+    resolved: Sequence[IncidentRow] = ()
+    receivers: Sequence[Receiver] | None = None
 
 
 async def show_overview(request: web.Request) -> web.Response:
-    """GET /alerts"""
+    """GET /alerts?q="""
+    wanted = Query(request).text("q")
     visible = visible_to(request)
-    overview = await read_or_none(request.app[ZKDASH], _render_overview(visible))
-    if overview is None:
-        overview = _render_overview_from_memory(visible)
-    return render(request, "alerts/page.html", alerts=overview, has_clusters=bool(visible.clusters.names()))
+    overview = await read_or_none(request.app[ZKDASH], _read_overview(visible)) or _recall_overview(visible)
 
-
-async def _render_overview(visible: Visible) -> Markup:
-    """Render the open incidents. Raises the store's exceptions."""
-    alerts = visible.alerts
-    now = now_ms()
-    routes = alerts.routes()
-    open_incidents = await alerts.find_incidents(IncidentFilter(is_open=True), MAX_LISTED + 1)
-    silences = await alerts.find_silences_not_over(now)
-
-    open_groups, resolved_groups = await _group_open_and_resolved(visible, open_incidents[:MAX_LISTED])
-
-    return fragment(
-        "alerts/_now.html",
-        label=visible.clusters.label,
-        incidents=await _read_rows(alerts, open_groups),
-        to_acknowledge=count_alerts_to_acknowledge(visible),
-        has_more=len(open_incidents) > MAX_LISTED,
-        resolved_rows=[_build_row(alerts, group, _NotificationData()) for group in resolved_groups],
-        deliveries=await alerts.deliveries(DeliveryFilter(), _MAX_RECENT),
-        routes=routes,
-        has_file=bool(visible.unfiltered.config.files),
-        has_links=bool(visible.unfiltered.config.web.public_url),
-        failing=set(alerts.list_failing_routes()),
-        last_delivery_by_route={route.name: await _find_last_delivery(alerts, route.name) for route in routes},
-        silences=silences,
-        viewer=visible.permissions,
-        now=now,
+    clusters = set(visible.clusters.names())
+    return render(
+        request,
+        "alerts/page.html",
+        overview=overview,
+        wanted=wanted,
+        has_clusters=bool(clusters),
+        quiet_cluster_count=len(clusters.difference(*(row.clusters for row in overview.active))),
     )
 
 
-async def _group_open_and_resolved(
-    visible: Visible, open_incidents: Sequence[Incident]
-) -> tuple[list[IncidentGroup], list[IncidentGroup]]:
-    """Return the entries of both lists. The restart or election that ended an outage is listed with that outage."""
-    resolved, _has_more = await read_page_of_alerts(visible, IncidentFilter(is_open=False), _MAX_RECENT)
-    momentary = [incident for incident in open_incidents if is_momentary(incident.rule)]
-
-    resolved_groups = []
-    for group in await group_by_outage(visible, [*momentary, *resolved]):
-        listed = tuple(incident for incident in group.incidents if group.first.has_impact or not incident.is_open)
-        if listed:
-            resolved_groups.append(IncidentGroup(listed))
-
-    listed_ids = {incident.id for group in resolved_groups for incident in group.incidents}
-    remaining = [incident for incident in open_incidents if incident.id not in listed_ids]
-    return group_open_alerts(remaining, visible), resolved_groups
+async def _read_overview(visible: Visible) -> _Overview:
+    """Raises the store's exceptions."""
+    problems = await read_problems(visible)
+    rows = await _read_rows(visible, [*problems.active, *problems.resolved])
+    return _Overview(
+        tabs=await read_tabs(visible, problems),
+        active=rows[: len(problems.active)],
+        resolved=rows[len(problems.active) :],
+        receivers=await read_receivers(visible.alerts),
+    )
 
 
-def _render_overview_from_memory(visible: Visible) -> Markup:
-    """Render the open incidents when the database can't be read."""
+def _recall_overview(visible: Visible) -> _Overview:
+    """Return the open incidents when the database can't be read."""
     incidents = filter(None, map(visible.alerts.to_visible_incident, list_open_alerts(visible)))
     groups = group_open_alerts(incidents, visible)
-    rows = [_build_row(visible.alerts, group, _NotificationData()) for group in groups]
-    return fragment("alerts/_remembered.html", incidents=rows, label=visible.clusters.label)
-
-
-async def _find_last_delivery(alerts: VisibleAlerts, route: str) -> Delivery | None:
-    deliveries = await alerts.deliveries(DeliveryFilter(routes=[route]), limit=1)
-    return deliveries[0] if deliveries else None
+    tabs = Tabs(bool(visible.alerts.list_failing_routes()), problem_count=len(groups))
+    return _Overview(tabs, [_build_row(visible, group, None) for group in groups])
 
 
 async def show_history(request: web.Request) -> web.Response:
@@ -178,12 +189,13 @@ async def show_history(request: web.Request) -> web.Response:
     return render(
         request,
         "alerts/history.html",
+        tabs=await read_tabs(visible),
         incidents=await read_rows_by_cause(visible, incidents),
         filters=parameters,
         filtered=any(parameters.values()),
         clusters=sorted({*clusters, *filters.clusters}),
         rules=sorted({*rules, *filters.rules}),
-        severities=list(Severity),
+        severities={severity.value: severity.capitalize() for severity in Severity},
         older=older_url,
         newest=newest_url,
     )
@@ -191,46 +203,71 @@ async def show_history(request: web.Request) -> web.Response:
 
 async def read_rows_by_cause(visible: Visible, incidents: list[Incident]) -> list[IncidentRow]:
     """Return incidents grouped by cause, with their notifications and silences."""
-    return await _read_rows(visible.alerts, await group_by_outage(visible, incidents))
+    return await _read_rows(visible, await group_by_outage(visible, incidents))
 
 
-async def _read_rows(alerts: VisibleAlerts, groups: Sequence[IncidentGroup]) -> list[IncidentRow]:
+async def _read_rows(visible: Visible, groups: Sequence[IncidentGroup]) -> list[IncidentRow]:
     if not groups:
         return []
 
-    incident_ids = []
-    for group in groups:
-        incident_ids += [incident.id for incident in group.incidents]
-    notification_data = _NotificationData(
+    alerts = visible.alerts
+    now = now_ms()
+    incident_ids = [incident.id for group in groups for incident in group.incidents]
+    data = _NotificationData(
         notifications=await alerts.notifications(incident_ids),
         progress=await alerts.read_delivery_progress(incident_ids),
-        mutes=await alerts.mutes(incident_ids, now_ms()),
+        mutes=await alerts.mutes([each.id for group in groups for each in group.incidents if each.is_open], now),
+        silences=[silence for silence in await alerts.find_silences_not_over(now) if silence.is_active(now)],
     )
-    return [_build_row(alerts, group, notification_data) for group in groups]
+    return [_build_row(visible, group, data) for group in groups]
 
 
-def _build_row(alerts: VisibleAlerts, group: IncidentGroup, notification_data: _NotificationData) -> IncidentRow:
-    clusters: list[str] = []
-    active_mutes_by_silence = {}
-    for incident in group.incidents:
-        clusters += alerts.list_affected_clusters(incident)
-        for mute in notification_data.mutes.get(incident.id, ()):
-            if not mute.over:
-                active_mutes_by_silence[mute.silence_id] = mute
+def _build_row(visible: Visible, group: IncidentGroup, data: _NotificationData | None) -> IncidentRow:
+    alerts = visible.alerts
+    first = group.first
+    clusters = list(dict.fromkeys(name for each in group.incidents for name in alerts.list_affected_clusters(each)))
 
-    expected = alerts.list_expected_notifications(group) if group.first.is_open else ()
-    lines = describe_group_notifications(
-        group.incidents, notification_data.notifications, notification_data.progress, expected
-    )
+    full_silence = partial_silence = escalation = None
+    if data is not None and first.is_open:
+        matching = (each for each in data.silences if each.matchers.matches_incident(first, alerts.names_of_clusters))
+        full_silence = next(matching, None)
+        partial_silence = _find_muting_silence(group, data)
+        escalation = _find_visible_escalation(alerts, group, data, clusters)
+
     return IncidentRow(
         group=group,
-        clusters=list(dict.fromkeys(clusters)),
-        notified=hide_routes_of_other_clusters(lines, clusters, alerts.reader),
-        mutes=tuple(active_mutes_by_silence.values()),
-        last_data_at=alerts.find_time_of_last_data(group.first),
+        clusters=clusters,
+        notified=None if data is None else _describe_notifications(alerts, group, data, clusters),
+        escalation=escalation,
+        needs_acknowledgement=first.is_open and needs_acknowledgement(group, visible),
+        is_silenced=first.is_open and (full_silence is not None or is_silenced(first, visible)),
+        silence=full_silence or partial_silence,
+        last_data_at=alerts.find_time_of_last_data(first),
         has_common_reason=_has_common_reason(group),
         lost_at_once_text=_describe_simultaneous_losses(alerts, group),
     )
+
+
+def _find_muting_silence(group: IncidentGroup, data: _NotificationData) -> Silence | None:
+    silence_ids = {mute.silence_id for incident in group.incidents for mute in data.mutes.get(incident.id, ())}
+    return next((silence for silence in data.silences if silence.id in silence_ids), None)
+
+
+def _describe_notifications(
+    alerts: VisibleAlerts, group: IncidentGroup, data: _NotificationData, clusters: Sequence[str]
+) -> tuple[NotificationLine, ...]:
+    expected = alerts.list_expected_notifications(group) if group.first.is_open else ()
+    lines = describe_group_notifications(group.incidents, data.notifications, data.progress, expected)
+    return hide_routes_of_other_clusters(lines, clusters, alerts.reader)
+
+
+def _find_visible_escalation(
+    alerts: VisibleAlerts, group: IncidentGroup, data: _NotificationData, clusters: Sequence[str]
+) -> NotificationLine | None:
+    open_group = IncidentGroup(tuple(incident for incident in group.incidents if incident.is_open))
+    route_by_name = {route.name: route for route in alerts.routes()}
+    escalation = find_next_escalation(open_group, data.notifications, route_by_name, now_ms())
+    return escalation if escalation is not None and alerts.reader.sees_route(escalation.route, clusters) else None
 
 
 def _has_common_reason(group: IncidentGroup) -> bool:

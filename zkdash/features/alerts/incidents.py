@@ -181,7 +181,7 @@ async def acknowledge(request: web.Request) -> web.Response:
         incident = await find_incident(request)
         if incident.is_open:
             raise
-        errors = {"note": "The incident has resolved in the meantime."}
+        errors = {"note": "This alert has already resolved."}
         return await _render_page(request, incident, errors=errors, status=409)
     await audit_incident(request, "incident-acknowledge", incident, by)
 
@@ -224,7 +224,7 @@ async def audit_incident(request: web.Request, action: str, incident: Incident, 
 
 async def find_incident(request: web.Request) -> Incident:
     """Return the incident in the URL. Raises 404."""
-    not_found_text = visible_to(request).events.describe_missing("Incident")
+    not_found_text = visible_to(request).events.describe_missing("Alert")
     return await find_by_id(request, visible_to(request).alerts.incident, not_found_text)
 
 

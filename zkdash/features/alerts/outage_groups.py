@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
 
 from zkdash.alerts.causes import IncidentGroup, group_by_cause
 from zkdash.alerts.incidents import Incident
@@ -12,11 +13,42 @@ from zkdash.common.priority import in_slices
 from zkdash.status.outages import Outage
 from zkdash.store.incidents import IncidentFilter
 from zkdash.store.periods import ClusterPeriod
+from zkdash.timeline.wording import is_momentary
+from zkdash.web.components.open_alerts import group_open_alerts
 from zkdash.web.core.visibility import Visible
-from zkdash.zookeeper.states import Severity
 
 _MAX_EXTRA_ALERTS = 50
 """How much longer a page may get to include all alerts of its outages."""
+_MAX_ACTIVE_ALERTS = 100
+_MAX_RESOLVED_ALERTS = 20
+
+
+@dataclass(frozen=True, slots=True)
+class Problems:
+    """The active and the recently resolved problems. `has_more` is whether active alerts were left out."""
+
+    active: Sequence[IncidentGroup]
+    resolved: Sequence[IncidentGroup]
+    has_more: bool
+
+
+async def read_problems(visible: Visible) -> Problems:
+    """Return the problems. The restart or election that ended an outage belongs to it. Raises StoreUnavailable."""
+    open_alerts = await visible.alerts.find_incidents(IncidentFilter(is_open=True), _MAX_ACTIVE_ALERTS + 1)
+    has_more = len(open_alerts) > _MAX_ACTIVE_ALERTS
+    del open_alerts[_MAX_ACTIVE_ALERTS:]
+    resolved, _has_more = await read_page_of_alerts(visible, IncidentFilter(is_open=False), _MAX_RESOLVED_ALERTS)
+    momentary = [alert for alert in open_alerts if is_momentary(alert.rule)]
+
+    resolved_groups = []
+    for group in await group_by_outage(visible, [*momentary, *resolved]):
+        listed = tuple(alert for alert in group.incidents if group.first.has_impact or not alert.is_open)
+        if listed:
+            resolved_groups.append(IncidentGroup(listed))
+
+    listed_ids = {alert.id for group in resolved_groups for alert in group.incidents}
+    remaining = [alert for alert in open_alerts if alert.id not in listed_ids]
+    return Problems(group_open_alerts(remaining, visible), resolved_groups, has_more)
 
 
 async def read_page_of_alerts(visible: Visible, filters: IncidentFilter, size: int) -> tuple[list[Incident], bool]:
@@ -88,6 +120,6 @@ def _choose_outage(alert: Incident, outages: Sequence[Outage]) -> Outage:
 
 
 def _lead_with_worst(alerts: Iterable[Incident]) -> IncidentGroup:
-    """Put alerts with an impact first and informational ones last, even if only those are still open."""
-    ordered = sorted(alerts, key=lambda alert: (not alert.has_impact, alert.severity is Severity.INFO))
+    """Put alerts with an impact first, then the most severe, even if only others are still open."""
+    ordered = sorted(alerts, key=lambda alert: (not alert.has_impact, alert.severity.rank))
     return IncidentGroup(tuple(ordered))

@@ -14,6 +14,7 @@ from zkdash.common.clock import now_ms
 from zkdash.common.priority import in_thread_slices
 from zkdash.common.spans import format_spans, parse_spans_ms
 from zkdash.config.alerts import AlertConfig
+from zkdash.features.alerts.receivers import read_receiver
 from zkdash.store.deliveries import DeliveryFilter
 from zkdash.web.core import ZKDASH, forms
 from zkdash.web.core.audit import write_audit_entry
@@ -59,7 +60,7 @@ async def show_route(request: web.Request) -> web.Response:
         "alerts/route.html",
         status=400 if form.problems else 200,
         route=route,
-        failing=route.name in visible.alerts.list_failing_routes(),
+        receiver=await read_receiver(visible.alerts, route),
         where=visible.alerts.describe_receiver(route),
         deliveries=await visible.alerts.deliveries(DeliveryFilter(routes=[route.name]), _MAX_RECENT_DELIVERIES),
         form=form,
@@ -87,9 +88,7 @@ def require_route(request: web.Request) -> AlertConfig:
     """Return the route in the URL. Raises 404."""
     route = visible_to(request).alerts.route(request.match_info["route"])
     if route is None:
-        raise web.HTTPNotFound(
-            text="There is no such route. Each route is an [alert:NAME] section of the configuration."
-        )
+        raise web.HTTPNotFound(text="Route not found. Routes are [alert:NAME] sections of the configuration.")
     return route
 
 
@@ -106,7 +105,7 @@ class RoutePreviewForm:
                 self.typed[name] = query.text(name).strip()
 
         if self.typed["since"] not in PREVIEW_SPANS_MS:
-            self.problems["since"] = f"since: write one of {', '.join(PREVIEW_SPANS_MS)}."
+            self.problems["since"] = f"since: expected one of {', '.join(PREVIEW_SPANS_MS)}."
         self.route = self._apply_typed_settings(route)
 
     @property

@@ -19,6 +19,7 @@ from zkdash.web.core.query import parse_time
 SCHEDULE_FIELDS = ("starts_at", "lasts", "ends_at", "window")
 DEFAULT_DURATION = "2h"
 MAX_WINDOW_LENGTH = 200
+EXTENSION_CHOICES = format_spans(("30m", "1h", "2h", "4h", "8h", "1d", "7d"))
 _UNTIL_MORNING = "8:00"
 _DURATION_CHOICES = format_spans(("30m", "1h", "2h", "4h", "8h", "1d", "3d", "7d")) | {_UNTIL_MORNING: "until 8:00"}
 _MAX_DURATION_S = 366 * 86_400
@@ -99,11 +100,21 @@ def parse_schedule(fields: Mapping[str, Any], problems: dict[str, str], *, zone:
             except ValueError as error:
                 problems["lasts"] = f"{capitalise(str(error))}."
         elif not window:
-            message = "Enter an end, or how long it lasts: only a silence with a window may have no end."
+            message = "Enter an end or a duration. Only recurring silences can be open-ended."
             problems.setdefault("ends_at", message)
     if ends_at is not None and ends_at <= max(starts_at or now, now):
         problems.setdefault("ends_at", "The end must be after the start, and in the future.")
     return Schedule(starts_at, ends_at, window)
+
+
+def parse_extension_ms(fields: Mapping[str, Any], problems: dict[str, str]) -> int:
+    """Parse the field `lasts`, by which a silence is extended. Errors are added to `problems`."""
+    text = read_text_field(fields, "lasts", _MAX_TIME_LENGTH, problems)
+    try:
+        return parse_duration_ms(text)
+    except ValueError as error:
+        problems.setdefault("lasts", f"{capitalise(str(error))}.")
+        return 0
 
 
 def _parse_time(fields: Mapping[str, Any], name: str, problems: dict[str, str]) -> int | None:
@@ -114,10 +125,11 @@ def _parse_time(fields: Mapping[str, Any], name: str, problems: dict[str, str]) 
 def _compute_end(starts_at: int, duration_text: str, zone: str | None) -> int:
     if duration_text == _UNTIL_MORNING and zone is not None:
         return next_morning(starts_at, zone)
-    return starts_at + _parse_duration_ms(duration_text)
+    return starts_at + parse_duration_ms(duration_text)
 
 
-def _parse_duration_ms(text: str) -> int:
+def parse_duration_ms(text: str) -> int:
+    """Parse how long a silence lasts, or by how much it's extended. Raises ValueError."""
     return round(1000 * seconds(text, low=1, high=_MAX_DURATION_S))
 
 
@@ -126,7 +138,7 @@ def next_morning(after: int, zone_name: str) -> int:
     try:
         zone = time_zone(zone_name or "UTC")
     except ValueError:
-        raise ValueError(f"the time zone “{zone_name[:40]}” is unknown to zkdash: choose another duration") from None
+        raise ValueError(f"unknown time zone “{zone_name[:40]}”: choose another duration") from None
 
     try:
         local = datetime.fromtimestamp(after / 1000, zone)
@@ -143,7 +155,7 @@ def list_duration_choices(chosen: str) -> dict[str, str]:
     if chosen in _DURATION_CHOICES:
         return _DURATION_CHOICES
     try:
-        label = format_duration(_parse_duration_ms(chosen))
+        label = format_duration(parse_duration_ms(chosen))
     except ValueError:
         label = chosen[:_MAX_TIME_LENGTH]
     return _DURATION_CHOICES | {chosen: label}

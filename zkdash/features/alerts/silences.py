@@ -15,21 +15,25 @@ from zkdash.access.permissions import Person, find_reason_against_silencing
 from zkdash.alerts.silences import MAX_PATTERNS, MAX_TEXT_LENGTH, Matchers, Silence, SilenceDraft, SilenceSource
 from zkdash.common.clock import now_ms
 from zkdash.common.spans import parse_spans_ms
+from zkdash.common.words import capitalise
 from zkdash.config.windows import add_missing_zones
 from zkdash.features.alerts.incident_lists import read_rows_by_cause
 from zkdash.features.alerts.silence_schedule import (
     DEFAULT_DURATION,
+    EXTENSION_CHOICES,
     SCHEDULE_FIELDS,
     Schedule,
     list_duration_choices,
+    parse_extension_ms,
     parse_form_schedule,
 )
+from zkdash.features.alerts.tabs import read_tabs
 from zkdash.store.errors import StoreUnavailable
 from zkdash.web.components.notified import preview_silence
 from zkdash.web.core import ZKDASH, forms, words
 from zkdash.web.core.audit import write_audit_entry
 from zkdash.web.core.failures import describe_store_error
-from zkdash.web.core.forms import read_form, read_text_field, submit_action
+from zkdash.web.core.forms import InvalidFields, as_conflict, read_form, read_text_field, submit_action
 from zkdash.web.core.permissions import get_permissions, require_person, safe_return_url
 from zkdash.web.core.query import Query, check_for_unknown_parameters, find_by_id
 from zkdash.web.core.rendering import fragment, is_partial, render
@@ -48,7 +52,7 @@ _MAX_LIST_LENGTH = 2000
 JSON_FIELDS = ("matchers", "starts_at", "lasts", "ends_at", "window", "reason", "by")
 MAX_PATTERN_LENGTH = 200
 _UNWRITABLE_DATABASE = (
-    "The database can't be written. Try again when it's back. Until then, mute notifications at the receiver."
+    "Can't write to the database. Try again when it's back. Until then, mute notifications at the receiver."
 )
 
 
@@ -61,7 +65,8 @@ async def list_silences(request: web.Request) -> web.Response:
     for silence in await alerts.find_silences_not_over(now):
         silences_by_state[words.silence_state(silence, now)].append(silence)
     silences_by_state["over"] = await alerts.find_last_ended_silences(now, _MAX_ENDED_LISTED)
-    return render(request, "alerts/silences.html", groups=silences_by_state, now=now)
+    tabs = await read_tabs(visible_to(request))
+    return render(request, "alerts/silences.html", groups=silences_by_state, tabs=tabs, now=now)
 
 
 async def show_silence(request: web.Request) -> web.Response:
@@ -75,7 +80,8 @@ async def show_silence(request: web.Request) -> web.Response:
         silence=silence,
         muted=await read_rows_by_cause(visible_to(request), await alerts.muted_by(silence.id)),
         is_over=silence.is_over(now_ms()),
-        may_end=not find_reason_against_silencing(get_permissions(request), silence.matchers.clusters),
+        extensions=EXTENSION_CHOICES,
+        may_change=not find_reason_against_silencing(get_permissions(request), silence.matchers.clusters),
         name=forms.read_remembered_name(request),
     )
 
@@ -142,7 +148,7 @@ async def create_silence(request: web.Request) -> web.Response:
     try:
         silence = await request.app[ZKDASH].alerts.add_silence(draft)
     except ValueError as error:
-        form.problems["form"] = str(error)
+        form.problems["form"] = f"{capitalise(str(error))}."
         return await _render_form(request, form)
     except StoreUnavailable as error:
         form.problems["form"] = f"{_UNWRITABLE_DATABASE} {describe_store_error(request, error)}"
@@ -174,11 +180,39 @@ async def _render_preview(request: web.Request, form: SilenceForm) -> Markup:
     )
 
 
+async def extend_silence(request: web.Request) -> web.Response:
+    """POST /alerts/silences/{id}/extend (lasts, by): `lasts` is added to its end"""
+    person = require_person(request)
+    silence = await find_silence(request)
+    require_right_to_change(person, silence)
+
+    form = await read_form(request, ("lasts", "by"))
+    errors: dict[str, str] = {}
+    by = forms.determine_actor(request, person, form, errors)
+    duration_ms = parse_extension_ms(form, errors)
+    if errors:
+        raise InvalidFields(errors)
+
+    await extend_and_audit(request, silence, duration_ms, by)
+    return forms.remember_name(forms.redirect(url_for_silence(silence.id), "silence-extended"), by)
+
+
+async def extend_and_audit(request: web.Request, silence: Silence, duration_ms: int, by: str) -> None:
+    """Postpone the end of a silence. Raises 400, and 409 if this silence can't be extended."""
+    try:
+        extended = await request.app[ZKDASH].alerts.extend_silence(silence.id, duration_ms)
+    except ValueError as error:
+        raise InvalidFields({"lasts": f"{capitalise(str(error))}."}) from None
+    except LookupError as error:
+        raise as_conflict(error) from None
+    await audit_silence(request, "silence-extend", extended, by)
+
+
 async def end_silence(request: web.Request) -> web.Response:
     """POST /alerts/silences/{id}/end (by)"""
     person = require_person(request)
     silence = await find_silence(request)
-    require_right_to_end(person, silence)
+    require_right_to_change(person, silence)
 
     async def end_now(by: str) -> str:
         ended = await request.app[ZKDASH].alerts.end_silence(silence.id, by)
@@ -193,7 +227,7 @@ async def audit_silence(request: web.Request, action: str, silence: Silence, by:
     await write_audit_entry(request, action, f"silence {silence.id}: {silence.reason or silence.name}", by=by)
 
 
-def require_right_to_end(person: Person, silence: Silence) -> None:
+def require_right_to_change(person: Person, silence: Silence) -> None:
     """Raise 403 unless the user is an operator of every cluster that the silence covers."""
     if problem := find_reason_against_silencing(person.permissions, silence.matchers.clusters):
         raise web.HTTPForbidden(text=problem)
@@ -220,7 +254,7 @@ class SilenceForm:
 
         self.is_everything = all(set(getattr(matchers, name)) <= {"*"} for name in MATCHER_FIELDS)
         if self.is_everything and not matchers.is_empty and self.typed["everything"] != "yes":
-            self.problems["everything"] = "This silences all alerts. Tick the box if that's what you want."
+            self.problems["everything"] = "This silences all alerts. Select the checkbox to confirm."
 
         schedule = parse_form_schedule(self.typed, self.problems)
         return parse_draft(self.typed, matchers, schedule, by=by, source=SilenceSource.PAGE, problems=self.problems)
@@ -239,7 +273,7 @@ class SilenceForm:
         text = read_text_field(self.typed, name, _MAX_LIST_LENGTH, self.problems)
         patterns = tuple(dict.fromkeys(part.strip() for part in text.split(",") if part.strip()))
         if len(patterns) > MAX_PATTERNS:
-            self.problems[name] = f"There are {len(patterns)} patterns, but at most {MAX_PATTERNS} are allowed."
+            self.problems[name] = f"Too many patterns ({len(patterns)}); at most {MAX_PATTERNS} are allowed."
         return patterns
 
 
@@ -284,7 +318,7 @@ def parse_json_matchers(fields: Any, errors: dict[str, str]) -> Matchers:
             errors["matchers"] = f"Unknown field {name[:40]} in matchers. Allowed: {', '.join(MATCHER_FIELDS)}."
         elif not _is_pattern_list(patterns):
             errors[f"matchers.{name}"] = (
-                f"matchers.{name} must be a list of at most {MAX_PATTERNS} texts "
+                f"matchers.{name} must be a list of at most {MAX_PATTERNS} strings "
                 f"of 1 to {MAX_PATTERN_LENGTH} characters."
             )
         else:

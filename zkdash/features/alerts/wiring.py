@@ -7,7 +7,7 @@ import asyncio
 from zkdash.alerts.topics import ALERTS_CHANGED, DELIVERY_CHANGED, INCIDENT_CHANGED, SILENCE_CHANGED
 from zkdash.context import App
 from zkdash.ensemble.topics import VERDICT_CHANGED
-from zkdash.features.alerts import api, deliveries, incident_lists, incidents, routes, silences
+from zkdash.features.alerts import api, deliveries, incident_lists, incidents, receivers, routes, rule_list, silences
 from zkdash.features.alerts.routes import PREVIEW_LOCK
 from zkdash.features.timeline.outage_page.pages import OUTAGE_UPDATES
 from zkdash.timeline.topics import EVENT_RECORDED
@@ -34,6 +34,9 @@ def setup(app: App) -> None:
     site.add_action("/alerts/incidents/{id}/unacknowledge", incidents.unacknowledge)
     site.add_action("/alerts/incidents/{id}/note", incidents.publish_note)
 
+    site.add_page("/alerts/rules", rule_list.list_rules, live=_LIVE_UPDATES)
+
+    site.add_page("/alerts/receivers", receivers.list_receivers, live=_LIVE_UPDATES)
     site.add_page("/alerts/deliveries", deliveries.list_deliveries)
     site.add_page("/alerts/deliveries/{id}", deliveries.show_delivery, live=_LIVE_UPDATES)
     site.add_action("/alerts/deliveries/{id}/resend", deliveries.resend)
@@ -43,6 +46,7 @@ def setup(app: App) -> None:
     site.add_page("/alerts/silences/new", silences.show_form)
     site.add_resource("/alerts/silences/preview", silences.show_preview)
     site.add_page("/alerts/silences/{id}", silences.show_silence, live=_LIVE_UPDATES)
+    site.add_action("/alerts/silences/{id}/extend", silences.extend_silence)
     site.add_action("/alerts/silences/{id}/end", silences.end_silence)
 
     site.add_page("/alerts/routes/{route}", routes.show_route, live=_LIVE_UPDATES)
@@ -56,7 +60,7 @@ def setup(app: App) -> None:
             text="Alerts",
             href="/alerts",
             shortcut="g a",
-            search_terms="incidents now",
+            search_terms="active problems incidents",
             order=2,
             icon="bell",
         ),
@@ -65,7 +69,7 @@ def setup(app: App) -> None:
         Menu.OTHERS,
         MenuItem(
             key="history",
-            text="History of alerts",
+            text="Alert history",
             href="/alerts/history",
             shortcut="g h",
             search_terms="resolved incidents",
@@ -90,9 +94,15 @@ def setup(app: App) -> None:
         Menu.OTHERS,
         MenuItem(
             key="deliveries",
-            text="Deliveries",
+            text="Delivery log",
             href="/alerts/deliveries",
             shortcut="g d",
-            search_terms="notifications messages",
+            search_terms="deliveries notifications messages",
         ),
+    )
+    menus.add(
+        Menu.OTHERS, MenuItem(key="alert-rules", text="Alert rules", href="/alerts/rules", search_terms="thresholds")
+    )
+    menus.add(
+        Menu.OTHERS, MenuItem(key="receivers", text="Receivers", href="/alerts/receivers", search_terms="routes test")
     )

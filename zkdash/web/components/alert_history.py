@@ -12,6 +12,7 @@ from zkdash.alerts.incidents import Incident
 from zkdash.common.clock import format_iso_time, now_ms
 from zkdash.store.deliveries import DeliveryFilter
 from zkdash.web.components.notified import (
+    NO_MATCHING_ROUTE,
     ONLY_HIDDEN_ROUTES,
     NotificationLine,
     describe_delivery,
@@ -81,7 +82,7 @@ async def read_notification_history(
 
     first_sent_at = min((delivery.sent_at for delivery in deliveries if delivery.sent_at), default=None)
     if not entries:
-        text = ONLY_HIDDEN_ROUTES.text if lines else "Nobody is notified: no route matches"
+        text = ONLY_HIDDEN_ROUTES.text if lines else NO_MATCHING_ROUTE
         entries.append(Entry(at=None, kind=EntryKind.NOTIFICATIONS, icon="bell-off", text=text))
     elif len(deliveries) == MAX_DELIVERIES:
         text = f"Only the last {MAX_DELIVERIES} notifications are listed"
@@ -120,7 +121,7 @@ async def _read_silence_entries(alerts: VisibleAlerts, incident_ids: Sequence[in
 
     entry_by_silence: dict[int, Entry] = {}
     for mute in sorted(mutes, key=lambda mute: mute.at):
-        text = f"silenced: {mute.reason}" if mute.reason else f"held back by silence {mute.silence_id}"
+        text = f"Silenced: {mute.reason}" if mute.reason else f"Muted by silence {mute.silence_id}"
         href = url_for_silence(mute.silence_id)
         entry = Entry(at=mute.at, kind=EntryKind.NOTIFICATIONS, icon="bell-off", text=text, href=href)
         entry_by_silence.setdefault(mute.silence_id, entry)

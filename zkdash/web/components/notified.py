@@ -16,12 +16,21 @@ from zkdash.common.words import count, listed
 from zkdash.config.alerts import AlertConfig
 from zkdash.web.core import Dashboard
 from zkdash.web.core.reader import Reader
-from zkdash.web.core.words import TEXTS, format_rule_name
+from zkdash.web.core.words import format_rule_name
 from zkdash.zookeeper.facts import ClusterFacts
 from zkdash.zookeeper.states import Severity
 
-_UNWATCHED_WORDS = "was notified that it's no longer watched"
-_SENT_WORDS = TEXTS["sent"]
+_UNWATCHED_TEXT = "Notified {} that monitoring stopped"
+_SENT_TEXTS = {
+    DeliveryKind.FIRING: "Notified {}",
+    DeliveryKind.FLAPPING: "Notified {} of flapping",
+    DeliveryKind.REPEAT: "Reminder sent to {}",
+    DeliveryKind.ESCALATION: "Escalated to {}",
+    DeliveryKind.ACKNOWLEDGED: "Acknowledgement sent to {}",
+    DeliveryKind.RESOLVED: "Resolution sent to {}",
+    DeliveryKind.TEST: "Test sent to {}",
+}
+NO_MATCHING_ROUTE = "Not notified: no matching route"
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +47,7 @@ class NotificationLine:
     ahead: bool = False
 
 
-ONLY_HIDDEN_ROUTES = NotificationLine("", "No route that you can see matches")
+ONLY_HIDDEN_ROUTES = NotificationLine("", "No matching route that you can see")
 
 
 def describe_notification(
@@ -47,15 +56,15 @@ def describe_notification(
     """Describe a route's notification of an incident. `progress` is the delivery state of its newest message."""
     route = notification.route
     if notification.state is NotificationState.SKIPPED:
-        return NotificationLine(route, f"{route} wasn't notified: {notification.why or 'it resolved before'}")
+        return NotificationLine(route, f"{route} wasn't notified: {notification.why or 'it resolved first'}")
     if progress is not None and progress.state is not DeliveryState.SENT:
         return _describe_undelivered(route, progress.state, was_tried=progress.tried, is_open=is_open)
 
     sent_at = progress.sent_at if progress is not None else None
     if notification.resolved_told_at is not None:
         is_closed = is_unwatched or notification.state is NotificationState.DROPPED
-        text = f"{route} {_UNWATCHED_WORDS if is_closed else _SENT_WORDS[DeliveryKind.RESOLVED]}"
-        return NotificationLine(route, text, sent_at or notification.resolved_told_at)
+        text = _UNWATCHED_TEXT if is_closed else _SENT_TEXTS[DeliveryKind.RESOLVED]
+        return NotificationLine(route, text.format(route), sent_at or notification.resolved_told_at)
     if notification.last_told_at is not None:
         return _describe_sent(notification, notification.last_told_at, sent_at)
 
@@ -71,12 +80,12 @@ def _describe_sent(notification: Notification, notified_at: int, sent_at: int | 
         return NotificationLine(route, f"{route} will be notified when it resolves")
 
     if notification.flapping_told_at == notified_at:
-        text = f"{route} was notified that it's flapping"
+        kind = DeliveryKind.FLAPPING
     elif notification.told_at is not None and notified_at > notification.told_at:
-        text = f"{route} was notified again"
+        kind = DeliveryKind.REPEAT
     else:
-        text = f"{route} was notified"
-    return NotificationLine(route, text, sent_at or notified_at)
+        kind = DeliveryKind.FIRING
+    return NotificationLine(route, _SENT_TEXTS[kind].format(route), sent_at or notified_at)
 
 
 def _describe_undelivered(
@@ -85,19 +94,19 @@ def _describe_undelivered(
     reason = f": {error}" if error else ""
     match state:
         case DeliveryState.PENDING if not was_tried:
-            return NotificationLine(route, f"notifying {route}")
+            return NotificationLine(route, f"Notifying {route}…")
         case DeliveryState.PENDING:
-            return NotificationLine(route, f"{route} hasn't accepted the message yet{reason}", bad=True)
+            return NotificationLine(route, f"Not yet delivered to {route}{reason}", bad=True)
         case DeliveryState.FAILED:
-            return NotificationLine(route, f"{route} couldn't be notified{reason}", bad=True)
-    return NotificationLine(route, f"{route} wasn't notified: the message was dropped", bad=is_open)
+            return NotificationLine(route, f"Delivery to {route} failed{reason}", bad=True)
+    return NotificationLine(route, f"{route} wasn't notified: the delivery was dropped", bad=is_open)
 
 
 def describe_delivery(delivery: Delivery) -> NotificationLine:
     """Describe a single message, and what the receiver answered if it refused it."""
     if delivery.state is DeliveryState.SENT:
-        words = _UNWATCHED_WORDS if delivery.is_unwatched else _SENT_WORDS[delivery.kind]
-        return NotificationLine(delivery.route, f"{delivery.route} {words}", delivery.sent_at)
+        text = _UNWATCHED_TEXT if delivery.is_unwatched else _SENT_TEXTS[delivery.kind]
+        return NotificationLine(delivery.route, text.format(delivery.route), delivery.sent_at)
     line = _describe_undelivered(
         delivery.route, delivery.state, was_tried=delivery.tries > 0, error=delivery.last_error
     )
@@ -150,9 +159,9 @@ def hide_routes_of_other_clusters(
 
 def _describe_expected(expected: ExpectedNotification, incidents: Iterable[Incident]) -> NotificationLine:
     if any(incident.rule == expected.rule for incident in incidents):
-        text = f"If this lasts, {expected.route} will be notified at about"
+        text = f"If this continues, {expected.route} will be notified at about"
     else:
-        text = f"If this lasts, {expected.route} will be notified of “{format_rule_name(expected.rule)}” at about"
+        text = f"If this continues, {expected.route} will be notified of “{format_rule_name(expected.rule)}” at about"
     return NotificationLine(expected.route, text, expected.at, ahead=True)
 
 
@@ -178,8 +187,8 @@ class AlertSummary:
         first, *others = self.notified
         delivered = next((line for line in self.notified if line.at and not line.bad and not line.ahead), None)
         if first.bad and delivered is not None:
-            return replace(delivered, bad=True), f", but {first.route} wasn't"
-        return first, f" and {len(others)} more" if others else ""
+            return replace(delivered, bad=True), f", but not {first.route}"
+        return first, f" (+{len(others)} more)" if others else ""
 
     @property
     def incidents(self) -> Iterator[Incident]:
@@ -249,7 +258,7 @@ def summarize_alerts(dashboard: Dashboard, cluster: str, now: int) -> AlertSumma
             alerts.progress,
             alerts.get_expected_notifications(worst_group),
         ),
-        next=_find_next_escalation(worst_group, notifications_by_incident, route_by_name, now),
+        next=find_next_escalation(worst_group, notifications_by_incident, route_by_name, now),
     )
 
 
@@ -277,7 +286,7 @@ def _without_hidden_reason(silence: Silence | None, reader: Reader) -> Silence |
     return replace(silence, reason="")
 
 
-def _find_next_escalation(
+def find_next_escalation(
     group: IncidentGroup,
     notifications_by_incident: Mapping[int, Iterable[Notification]],
     route_by_name: Mapping[str, AlertConfig],
@@ -304,7 +313,7 @@ def _find_next_escalation(
     if not escalations:
         return None
     due_at, next_route = min(escalations)
-    return NotificationLine(next_route, f"{next_route} follows unless somebody acknowledges by", due_at)
+    return NotificationLine(next_route, f"Escalates to {next_route}", due_at)
 
 
 def _find_escalation_time(notification: Notification, route: AlertConfig) -> int | None:
@@ -335,15 +344,15 @@ class AlertSummaryCache:
 
 
 def preview_silence(matchers: Matchers, clusters: Iterable[ClusterFacts], dashboard: Dashboard) -> str:
-    """Describe the clusters and open incidents that a silence would cover now: "Silences 1 cluster, 2 open incidents.".
+    """Describe the clusters and open incidents that a silence would cover now: "Silences 1 cluster, 2 active alerts.".
 
-    Limits to rules, severities or servers are appended: "…, 1 open incident: only its rule never-connected.". So is
+    Limits to rules, severities or servers are appended: "…, 1 active alert (only rule never-connected).". So is
     the limit if other clusters on the same servers aren't covered.
     """
     label_by_cluster = {cluster.name: cluster.label for cluster in clusters}
     covered_clusters = [name for name, label in label_by_cluster.items() if matchers.matches_cluster(name, label)]
     if not covered_clusters:
-        return "No cluster matches."
+        return "No matching clusters."
 
     lookup = ClusterLookup(lambda name: label_by_cluster.get(name, name), dashboard.clusters.on_same_ensemble)
     incident_ids: set[int] = set()
@@ -353,14 +362,14 @@ def preview_silence(matchers: Matchers, clusters: Iterable[ClusterFacts], dashbo
                 incident.id for incident in group.incidents if matchers.matches_incident(incident, lookup)
             )
 
-    preview = f"Silences {count(len(covered_clusters), 'cluster')}, {count(len(incident_ids), 'open incident')}"
+    preview = f"Silences {count(len(covered_clusters), 'cluster')}, {count(len(incident_ids), 'active alert')}"
     if other_filters := _describe_filters_besides_clusters(matchers):
-        preview += f": only its {other_filters}" if len(covered_clusters) == 1 else f": only their {other_filters}"
+        preview += f" (only {other_filters})"
 
     covered_names = set(covered_clusters)
     if all(covered_names.issuperset(lookup.clusters_on_same_ensemble(name)) for name in covered_clusters):
         return f"{preview}."
-    return f"{preview}. Incidents that also affect other clusters on the same servers aren't silenced."
+    return f"{preview}. Alerts that also affect other clusters on the same servers aren't silenced."
 
 
 def _describe_filters_besides_clusters(matchers: Matchers) -> str:

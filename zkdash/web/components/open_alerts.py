@@ -38,16 +38,24 @@ def group_open_alerts(alerts: Iterable[Incident], visible: Visible) -> list[Inci
 def count_alerts_to_acknowledge(visible: Visible) -> int:
     """Count the entries that are neither acknowledged, silenced nor only informational."""
     entries = group_open_alerts(list_open_alerts(visible), visible)
-    return sum(_needs_acknowledgement(entry, visible) for entry in entries)
+    return sum(needs_acknowledgement(entry, visible) for entry in entries)
 
 
-def _needs_acknowledgement(entry: IncidentGroup, visible: Visible) -> bool:
+def needs_acknowledgement(entry: IncidentGroup, visible: Visible) -> bool:
+    """Return whether an entry has an alert that is neither acknowledged, silenced nor only informational."""
     alerts = tuple(
-        alert
-        for alert in entry.incidents
-        if alert.severity is not Severity.INFO and visible.unfiltered.alerts.current(alert.cluster).silence is None
+        alert for alert in entry.incidents if alert.severity is not Severity.INFO and not is_silenced(alert, visible)
     )
     return IncidentGroup(alerts).unacknowledged is not None
+
+
+def is_silenced(alert: Incident, visible: Visible) -> bool:
+    """Return whether a silence of its cluster covers an open alert."""
+    current = visible.unfiltered.alerts.current(alert.cluster)
+    lookup = visible.alerts.names_of_clusters
+    return current.silence is not None or any(
+        silence.matchers.matches_incident(alert, lookup) for silence in current.partial_silences
+    )
 
 
 def _merge_groups(groups: Sequence[IncidentGroup]) -> IncidentGroup:

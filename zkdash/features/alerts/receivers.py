@@ -1,0 +1,87 @@
+"""The health of each route's receiver, and the recent deliveries: GET /alerts/receivers."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from aiohttp import web
+
+from zkdash.alerts.deliveries import Delivery, DeliveryState
+from zkdash.config.alerts import AlertConfig
+from zkdash.features.alerts.tabs import read_tabs
+from zkdash.store.deliveries import DeliveryFilter
+from zkdash.web.core.query import check_for_unknown_parameters
+from zkdash.web.core.rendering import render
+from zkdash.web.core.visibility import VisibleAlerts, visible_to
+
+_MAX_RECENT_DELIVERIES = 20
+_MAX_COUNTED_IN_QUEUE = 50
+
+
+@dataclass(frozen=True, slots=True)
+class Receiver:
+    """A route, and those of its deliveries that the user can see. `queue` are the pending ones, newest first."""
+
+    route: AlertConfig
+    is_failing: bool
+    last_attempted: Delivery | None
+    last_delivered: Delivery | None
+    queue: Sequence[Delivery]
+    is_queue_longer: bool
+
+    @property
+    def is_healthy(self) -> bool:
+        """Whether the receiver is known to have accepted the last attempt."""
+        return not self.is_failing and self.last_attempted is not None and self.last_attempted.sent_at is not None
+
+    @property
+    def next_retry(self) -> Delivery | None:
+        """The failed delivery that is retried next."""
+        failed = [delivery for delivery in self.queue if delivery.tries]
+        return min(failed, key=lambda delivery: delivery.next_try_at, default=None)
+
+
+async def list_receivers(request: web.Request) -> web.Response:
+    """GET /alerts/receivers"""
+    check_for_unknown_parameters(request)
+    visible = visible_to(request)
+    return render(
+        request,
+        "alerts/receivers.html",
+        tabs=await read_tabs(visible),
+        receivers=await read_receivers(visible.alerts),
+        deliveries=await visible.alerts.deliveries(DeliveryFilter(), _MAX_RECENT_DELIVERIES),
+        has_links=bool(visible.unfiltered.config.web.public_url),
+    )
+
+
+async def read_receivers(alerts: VisibleAlerts) -> list[Receiver]:
+    """Return the visible receivers, failing ones first. Raises StoreUnavailable."""
+    receivers = [await read_receiver(alerts, route) for route in alerts.routes()]
+    return sorted(receivers, key=lambda receiver: not receiver.is_failing)
+
+
+async def read_receiver(alerts: VisibleAlerts, route: AlertConfig) -> Receiver:
+    """Return the receiver of a visible route. Raises StoreUnavailable."""
+
+    async def read_newest(limit: int, *states: DeliveryState) -> list[Delivery]:
+        return await alerts.deliveries(DeliveryFilter(routes=[route.name], states=states), limit)
+
+    queue = await read_newest(_MAX_COUNTED_IN_QUEUE + 1, DeliveryState.PENDING)
+    delivered = await read_newest(1, DeliveryState.SENT)
+    is_failing = route.name in alerts.list_failing_routes()
+
+    attempted = delivered
+    if is_failing or not delivered:
+        failed = [delivery for delivery in queue if delivery.tries]
+        attempted = failed or await read_newest(1, DeliveryState.FAILED)
+
+    return Receiver(
+        route=route,
+        is_failing=is_failing,
+        last_attempted=next(iter(attempted), None),
+        last_delivered=next(iter(delivered), None),
+        queue=queue[:_MAX_COUNTED_IN_QUEUE],
+        is_queue_longer=len(queue) > _MAX_COUNTED_IN_QUEUE,
+    )

@@ -1,0 +1,272 @@
+"""Each rule with its threshold, its state and who would be notified: GET /alerts/rules."""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from fnmatch import fnmatchcase
+
+from aiohttp import web
+
+from zkdash.alerts.incidents import NO_ANSWER, SUSPENDED, ClusterLookup, Incident
+from zkdash.alerts.planner import route_matches_cluster, route_matches_incident
+from zkdash.common.clock import format_duration
+from zkdash.common.words import count
+from zkdash.config import Config
+from zkdash.config.alerts import AlertConfig
+from zkdash.config.rules import ZNODE_RULE, RuleConfig, Unit, ZnodeCondition, ZnodeRuleConfig
+from zkdash.features.alerts.tabs import read_tabs
+from zkdash.rules.catalog import incident_types
+from zkdash.rules.metric import format_amount
+from zkdash.rules.rule import Impact, IncidentType, Rule
+from zkdash.web.components.open_alerts import list_open_alerts
+from zkdash.web.core.query import Query
+from zkdash.web.core.rendering import render
+from zkdash.web.core.visibility import Visible, visible_to
+from zkdash.zookeeper.container import NO_ANSWER_S
+from zkdash.zookeeper.states import Cause, Severity
+
+_MARKDOWN_LINK = re.compile(r"\[([^]]*)\]\([^)]*\)")
+_OFF = "Off"
+_NO_THRESHOLD = "–"
+_ZNODE_CONDITIONS = {
+    "missing": "Missing",
+    "exists": "Exists",
+    "changed": "Changed",
+    "fewer": "Children < {limit:,.0f}",
+    "more": "Children > {limit:,.0f}",
+    "scarce": "Znodes < {limit:,.0f}",
+    "older": "Age > {age}",
+    "matches": "Data matches {expression}",
+}
+
+ClustersBySeverity = Mapping[Severity, set[str]]
+"""The clusters in which a rule can fire with each severity."""
+
+
+@dataclass(frozen=True, slots=True)
+class Recipient:
+    """A route that a rule would notify, and its restrictions, such as "critical only"."""
+
+    route: str
+    restrictions: Sequence[str]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RuleRow:
+    """A rule as it applies to the visible clusters. `section` is the NAME of a `[rule:NAME]`."""
+
+    rule: str
+    section: str = ""
+    description: str
+    threshold: str
+    overrides: Mapping[str, Sequence[str]]
+    """The clusters that have other thresholds, by threshold."""
+    severities: Sequence[Severity]
+    """Empty if it's off everywhere."""
+    firing: Sequence[Incident]
+    """Most severe first."""
+    recipients: Sequence[Recipient]
+
+
+async def list_rules(request: web.Request) -> web.Response:
+    """GET /alerts/rules?q="""
+    query = Query(request, ("q",))
+    visible = visible_to(request)
+    return render(
+        request,
+        "alerts/rules.html",
+        tabs=await read_tabs(visible),
+        rules=RuleList(visible).build_rows() if visible.clusters.names() else [],
+        wanted=query.text("q"),
+    )
+
+
+class RuleList:
+    """Builds the rows from the configuration and the open alerts, of visible clusters and routes only."""
+
+    def __init__(self, visible: Visible) -> None:
+        self._visible = visible
+        self._config = visible.unfiltered.config
+        self._clusters = visible.clusters.names()
+        # Without the other paths of an ensemble, which may be hidden and have their own routes.
+        self._lookup = ClusterLookup(label=visible.clusters.label)
+        self._routes = visible.alerts.routes()
+        self._clusters_by_route = {
+            route.name: {name for name in self._clusters if route_matches_cluster(route, self._lookup, name)}
+            for route in self._routes
+        }
+        alerts = filter(None, map(visible.alerts.to_visible_incident, list_open_alerts(visible)))
+        self._alerts = sorted(alerts, key=lambda alert: alert.severity.rank)
+
+    def build_rows(self) -> list[RuleRow]:
+        """Return firing rules first, and those that are off last."""
+        rows = [row for rule in self._config.znode_rules if (row := self._build_znode_row(rule))]
+        rows += [self._build_row(rule) for rule in incident_types().values() if rule.name != ZNODE_RULE]
+        return sorted(
+            rows, key=lambda row: (row.firing[0].severity.rank if row.firing else len(Severity), not row.severities)
+        )
+
+    def _build_row(self, rule: IncidentType) -> RuleRow:
+        clusters_by_settings: dict[RuleConfig | None, list[str]] = defaultdict(list)
+        for cluster in self._clusters:
+            clusters_by_settings[_get_settings(rule, cluster, self._config)].append(cluster)
+
+        clusters_by_severity: dict[Severity, set[str]] = defaultdict(set)
+        for settings, clusters in clusters_by_settings.items():
+            for severity in _list_severities(rule, settings):
+                clusters_by_severity[severity].update(clusters)
+
+        usual = max(clusters_by_settings, key=lambda settings: len(clusters_by_settings[settings]))
+        return RuleRow(
+            rule=rule.name,
+            description=_MARKDOWN_LINK.sub(r"\1", rule.description).replace("`", ""),
+            threshold=_describe_threshold(rule, usual) or _NO_THRESHOLD,
+            overrides={
+                _describe_threshold(rule, settings) or "On": clusters
+                for settings, clusters in clusters_by_settings.items()
+                if settings != usual
+            },
+            severities=sorted(clusters_by_severity, key=lambda severity: severity.rank),
+            firing=[alert for alert in self._alerts if alert.rule == rule.name],
+            recipients=self._find_recipients(rule.name, clusters_by_severity),
+        )
+
+    def _build_znode_row(self, rule: ZnodeRuleConfig) -> RuleRow | None:
+        """Return None unless the user sees all znodes of one of its clusters: its path may be hidden otherwise."""
+        clusters = {
+            name
+            for name in self._clusters
+            if any(fnmatchcase(name, pattern) for pattern in rule.clusters)
+            and self._visible.permissions.sees_whole(name)
+        }
+        if not clusters:
+            return None
+
+        severity = Severity(rule.severity)
+        return RuleRow(
+            rule=ZNODE_RULE,
+            section=rule.name,
+            description=f"{rule.path} in {count(len(clusters), 'cluster')}",
+            threshold=f"{_describe_znode_condition(rule.condition)} {_describe_delay(rule.for_s)}".rstrip(),
+            overrides={},
+            severities=[severity],
+            firing=[
+                alert
+                for alert in self._alerts
+                if alert.rule == ZNODE_RULE and alert.subject.partition(" ")[0] == rule.name
+            ],
+            recipients=self._find_recipients(ZNODE_RULE, {severity: clusters}),
+        )
+
+    def _find_recipients(self, rule: str, clusters_by_severity: ClustersBySeverity) -> list[Recipient]:
+        recipients = []
+        for route in self._routes:
+            routed = {}
+            for severity, clusters in clusters_by_severity.items():
+                shared = clusters & self._clusters_by_route[route.name]
+                if shared and route_matches_incident(route, _imagine_alert(rule, severity, min(shared)), self._lookup):
+                    routed[severity] = shared
+            if routed:
+                recipients.append(Recipient(route.name, _list_restrictions(route, routed, clusters_by_severity)))
+        return recipients
+
+
+def _get_settings(rule: IncidentType, cluster: str, config: Config) -> RuleConfig | None:
+    """Return None if the rule is off. Those about zkdash's session are configured in `[alerts]`, if at all."""
+    if isinstance(rule, Rule):
+        return config.rules.for_cluster(cluster).get(rule.name)
+    if rule.name == SUSPENDED:
+        return RuleConfig(for_s=config.alerting.suspended_for_s)
+    if rule.name == NO_ANSWER:
+        return RuleConfig(for_s=NO_ANSWER_S) if config.alerting.no_answer else None
+    return RuleConfig()
+
+
+def _list_severities(rule: IncidentType, settings: RuleConfig | None) -> set[Severity]:
+    """Return the severities with which a rule can fire."""
+    if settings is None:
+        return set()
+
+    declared = {severity for severity in Severity if severity in rule.severity}
+    if rule.impact is Impact.APP_UNAVAILABLE:
+        declared.add(Severity.WARNING)  # such as one consumer without a provider
+    if settings.warning is None and settings.critical is None:
+        return declared
+
+    severities = set() if settings.critical is None else {Severity.CRITICAL}
+    if settings.warning is not None:
+        severities.add(Severity.INFO if Severity.INFO in declared else Severity.WARNING)
+    return severities
+
+
+def _describe_threshold(rule: IncidentType, settings: RuleConfig | None) -> str:
+    """Describe settings: "> 100 ms, critical > 1,000 ms for 1 min"; empty without limits and a delay."""
+    if settings is None:
+        return _OFF
+
+    limits = []
+    if isinstance(rule, Rule) and rule.unit is not None:
+        sign = "<" if rule.is_lower_limit else ">"
+        limits = [
+            f"{sign} {_format_limit(limit, rule.unit)}"
+            for limit in (settings.warning, settings.critical)
+            if limit is not None
+        ]
+    return f"{', critical '.join(limits)} {_describe_delay(settings.for_s)}".strip()
+
+
+def _format_limit(limit: float, unit: Unit) -> str:
+    if unit is Unit.DURATION:
+        return format_duration(round(limit * 1000))
+    return format_amount(limit, "day" if unit is Unit.DAYS else unit)
+
+
+def _describe_delay(seconds: float) -> str:
+    return f"for {format_duration(round(seconds * 1000))}" if seconds else ""
+
+
+def _describe_znode_condition(condition: ZnodeCondition) -> str:
+    age = format_duration(round(condition.limit * 1000))
+    return _ZNODE_CONDITIONS[condition.kind].format(limit=condition.limit, age=age, expression=condition.expression)
+
+
+def _imagine_alert(rule: str, severity: Severity, cluster: str) -> Incident:
+    return Incident(
+        id=0,
+        cluster=cluster,
+        rule=rule,
+        subject="",
+        severity=severity,
+        cause=Cause.FIRING,
+        reason="",
+        opened_at=0,
+        opened_event_id=0,
+        last_seen_at=0,
+    )
+
+
+def _list_restrictions(route: AlertConfig, routed: ClustersBySeverity, possible: ClustersBySeverity) -> list[str]:
+    restrictions = []
+    if len(routed) < len(possible):
+        restrictions.append(f"{' and '.join(sorted(routed))} only")
+
+    routed_count, possible_count = _count_clusters(routed.values()), _count_clusters(possible.values())
+    if routed_count < possible_count:
+        restrictions.append(f"{routed_count:,} of {count(possible_count, 'cluster')}")
+
+    if not route.notifies_firing:
+        restrictions.append("when resolved")
+    if route.for_s:
+        restrictions.append(f"after {format_duration(round(route.for_s * 1000))}")
+    if route.hours is not None:
+        restrictions.append("in active hours")
+    if route.escalate_to:
+        restrictions.append(f"escalates to {route.escalate_to}")
+    return restrictions
+
+
+def _count_clusters(groups: Iterable[set[str]]) -> int:
+    return len({cluster for group in groups for cluster in group})

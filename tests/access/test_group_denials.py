@@ -24,7 +24,7 @@ from zkdash.store import schema
 WITH_DENIAL = (*GRANTS, GrantConfig("no-guests", role="none", groups=("guests",), clusters=("prod",)))
 BY_PROXY = AccessConfig("proxy", WITH_DENIAL, proxies=LOOPBACK)
 PROD = "/api/v1/clusters/prod"
-NOTICE = "Denials for groups don't apply"
+NOTICE = "Group deny rules aren't enforced"
 
 
 @pytest.fixture
@@ -121,7 +121,7 @@ async def test_empty_claim_ends_the_notice(site: Site, provider: StrictProvider)
 async def test_missing_header_is_shown_to_admins_while_there_are_denials(tmp_path: Path) -> None:
     root = {"X-Forwarded-User": "root"}
     async with running_site(tmp_path, "prod", access=BY_PROXY) as site:
-        assert "send the header X-Forwarded-Groups" in await site.text("/", headers=root)
+        assert "groups in the X-Forwarded-Groups header" in await site.text("/", headers=root)
         site.platform.access.reload(replace(BY_PROXY, grants=GRANTS))
         await site.platform.access.reload_and_clean_up()
         assert NOTICE not in await site.text("/", headers=root)

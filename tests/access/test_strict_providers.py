@@ -159,7 +159,7 @@ async def test_failing_userinfo_ends_a_sign_in_that_needs_it(
     status, _ = await sign_in(site)
     (line,) = logged(caplog, "sign-in was refused")
     assert status == 503
-    assert f"no claim {claim}, and userinfo failed" in line["reason"]
+    assert f"no {claim} claim, and userinfo failed" in line["reason"]
     assert "answers 401" in line["reason"]
 
 

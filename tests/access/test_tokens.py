@@ -214,7 +214,7 @@ async def test_token_is_not_accepted_for_account_pages_and_share_links(site: Sit
     form = {"of": "/clusters/other", "lasts": "7d", "kind": "live"}
     headers = {"Authorization": f"Bearer {narrow}"} | OURS
     async with site.client.post("/shares", data=form, headers=headers) as answer:
-        assert (answer.status, "sign in for that" in await answer.text()) == (403, True)
+        assert (answer.status, "Sign in to create one" in await answer.text()) == (403, True)
     assert await status_of(site, "/account", secret) == 403
     headers = {"Authorization": f"Bearer {secret}"} | OURS
     async with site.client.post("/account/tokens", data={"name": "x"}, headers=headers) as answer:
@@ -223,12 +223,12 @@ async def test_token_is_not_accepted_for_account_pages_and_share_links(site: Sit
 
 async def test_invalid_token_form_is_rejected(site: Site) -> None:
     for changes, message in [
-        ({"name": ""}, "Enter the token's purpose."),
+        ({"name": ""}, "Enter a token name."),
         ({"name": "x" * 81}, "name has 81 characters, but at most 80 are allowed."),
         ({"role": "admin"}, "You don't have this role."),
         ({"role": "god"}, "You don't have this role."),
         ({"clusters": "nowhere"}, "Enter names of existing clusters, separated by commas."),
-        ({"lasts": "9999"}, "Choose when it expires."),
+        ({"lasts": "9999"}, "Choose an expiration."),
     ]:
         form = {"name": "a script", "role": "viewer", "clusters": "", "lasts": "30"} | changes
         async with site.client.post("/account/tokens", data=form, headers=OURS) as answer:
@@ -272,7 +272,7 @@ async def test_only_tokens_that_were_made_for_it_see_secrets(tmp_path: Path) -> 
     access = replace(access, grants=tuple(replace(grant, unmask=True) for grant in access.grants))
     async with running_site(tmp_path, "prod", access=access) as site:
         await sign_in(site, "ada")
-        assert "May see masked secrets" in await site.text("/account")
+        assert "Allow unmasking secrets" in await site.text("/account")
         for secret, unmasks in ((await made(site), False), (await made(site, unmask="1"), True)):
             token = site.platform.access.tokens.find(secret)
             person = site.platform.access._get_token_owner(token)

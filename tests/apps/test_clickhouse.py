@@ -75,7 +75,7 @@ async def test_a_dead_server_is_one_problem_and_statements_say_at_once_that_they
     (problem,) = (await clickhouse(down)).problems
     assert (problem.rule, problem.text) == (
         Rule.MEMBER_MISSING,
-        "127.0.0.1:18512 is down: it has replicas of 2 tables, 3 tasks behind.",
+        "127.0.0.1:18512 is down: it hosts replicas of 2 tables, 3 tasks behind.",
     )
     waiting = tuple(one for one in down if not one.path.endswith("finished/127%2E0%2E0%2E1:18512"))
     texts = [one.text for one in (await clickhouse(waiting)).problems if one.rule is Rule.BEHIND]

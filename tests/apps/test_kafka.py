@@ -133,7 +133,7 @@ async def test_a_dead_leader_with_a_replica_in_sync_is_about_to_be_replaced() ->
     model = await changed("kafka", gone="brokers/ids/2$")
     problems = {problem.subject: problem for problem in model.problems}
     assert problems["election"].brief
-    assert "until the controller elects another leader" in problems["election"].text
+    assert "until the controller elects a new leader" in problems["election"].text
     assert "orders" not in problems
     assert topic(model, "orders").offline_partitions
 
@@ -160,7 +160,7 @@ async def test_fewer_replicas_than_min_insync_replicas_are_a_doubt_if_kafkas_ver
     model = await changed("kafka", TWO_IN_SYNC)
     single = topic(model, "single")
     assert (single.below_min_isr_count, single.at_min_isr_count, model.problems) == (None, len(single.partitions), ())
-    assert model.summary == "3 brokers, 1 topic may refuse acks=all"
+    assert model.summary == "3 brokers, 1 topic may reject acks=all"
     assert topic(model, "orders").below_min_isr_count == 0
 
 
@@ -175,7 +175,7 @@ async def test_fewer_replicas_than_min_insync_replicas_refuse_writes_in_old_vers
 async def test_what_a_restart_of_a_broker_and_a_failure_of_a_rack_would_take_offline() -> None:
     model = await kafka("kafka")
     assert {broker.id: "single" in broker.only_copies for broker in model.brokers} == {1: True, 2: True, 3: False}
-    first = "While broker 1 restarts, topic single can't be used: no other replica is in sync."
+    first = "Restarting broker 1 makes topic single unavailable: no other replica is in sync."
     assert next(iter(model.cautions())) == first
     replicas = {"partitions": {"0": [1, 3], "1": [2, 1]}}
     assert (await changed("kafka", {"/kafka/brokers/topics/payments": replicas})).one_rack == ("payments",)
@@ -184,7 +184,7 @@ async def test_what_a_restart_of_a_broker_and_a_failure_of_a_rack_would_take_off
 async def test_a_reassignment_that_stands_still_says_why() -> None:
     model = await changed("kafka-reassigning", gone="brokers/ids/3$")
     problems = [problem.text for problem in model.problems]
-    assert "The reassignment of 2 partitions stands still: waits for broker 3." in problems
+    assert "Reassignment of 2 partitions is stalled: waiting for broker 3." in problems
 
 
 async def test_a_forgotten_throttle_is_reported_after_the_reassignment() -> None:
@@ -209,7 +209,7 @@ async def test_permissions_and_quotas_are_described_in_words() -> None:
     permissions = {one.text for one in model.permissions}
     assert "alice may read topic orders" in permissions
     assert "mallory may not do anything with topic orders from 10.0.0.9" in permissions
-    assert "bob may write topics that begin with pay" in permissions
+    assert "bob may write topics prefixed with pay" in permissions
     quotas = {one.text for one in model.quotas}
     assert "user alice may consume 1,048,576 bytes/s" in quotas
     assert "user alice as client batch job may produce 2,048 bytes/s" in quotas

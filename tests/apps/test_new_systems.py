@@ -37,7 +37,7 @@ async def without(name: str, gone: str, more: dict[str, Any] | None = None, kind
     ("name", "gone", "problem"),
     [
         ("druid", "internal-discovery/BROKER/", "No broker is registered: queries fail."),
-        ("druid", "internal-discovery/OVERLORD", "No overlord is registered: no task starts."),
+        ("druid", "internal-discovery/OVERLORD", "No overlord is registered: tasks can't start."),
         ("druid", "_COORDINATOR/", "No coordinator leads: segments aren't balanced or deleted."),
         ("hiveserver2", "^/hiveserver2/", "No instance is registered in /hiveserver2, so clients can't connect."),
         (
@@ -45,8 +45,8 @@ async def without(name: str, gone: str, more: dict[str, Any] | None = None, kind
             "Cluster Coordinator",
             "There is no cluster coordinator: nodes can't join, and flows can't be changed.",
         ),
-        ("pulsar", "loadbalance/(brokers/|leader)", "No broker is registered, so no topic can be used."),
-        ("pulsar", "^/pulsar/(loadbalance|namespace)", "No broker is registered, so no topic can be used."),
+        ("pulsar", "loadbalance/(brokers/|leader)", "No brokers are registered: all topics are unavailable."),
+        ("pulsar", "^/pulsar/(loadbalance|namespace)", "No brokers are registered: all topics are unavailable."),
     ],
 )
 async def test_a_role_that_nobody_has_is_critical(name: str, gone: str, problem: str) -> None:
@@ -76,7 +76,7 @@ async def test_the_last_worker_of_druid_is_missed() -> None:
         snapshot = await ApplicationReader(druid.application).read(server)
         status = await build_status(druid.application, snapshot, druid)
         assert status is not None
-        assert [one.text for one in status.problems] == ["No middle manager is registered: no task runs."]
+        assert [one.text for one in status.problems] == ["No middle manager is registered: no tasks can run."]
         druid = status
 
 
@@ -122,7 +122,7 @@ async def test_brokers_that_have_moved_from_zookeeper_to_oxia_are_not_missing() 
 async def test_nothing_can_be_written_without_a_bookie() -> None:
     status = await without("bookkeeper-pulsar", "available/[0-9]", kind="bookkeeper")
     critical = [one.text for one in status.problems if one.severity is Severity.CRITICAL]
-    assert critical == ["No bookie accepts data, so nothing can be written."]
+    assert critical == ["No writable bookies: writes will fail."]
 
 
 async def test_ledgers_with_too_few_copies_are_counted() -> None:
@@ -131,7 +131,7 @@ async def test_ledgers_with_too_few_copies_are_counted() -> None:
     paths = (below, f"{below}/ledgers", *(ledger.rsplit("/", depth)[0] for depth in (3, 2, 1)), ledger)
     more = dict.fromkeys((*paths, f"{ledger}/urL0000000042", f"{below}/disable"), "")
     (problem,) = (await without("bookkeeper", "", more)).problems
-    assert problem.text == "1 ledger has too few copies. Automatic recovery is disabled."
+    assert problem.text == "1 ledger is under-replicated. AutoRecovery is disabled."
 
 
 async def test_an_interface_of_dubbo_is_provided_by_the_instances_of_an_application() -> None:

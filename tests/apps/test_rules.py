@@ -71,8 +71,7 @@ async def test_departures_and_new_leaders_are_logged_immediately() -> None:
         judge.rules.record_changes("prod", applications)
     assert {(one.kind, one.subject) for one in judge.log} == {(EventKind.APPLICATION, "kafka /kafka")}
     assert [one.reason for one in judge.log] == [
-        "Kafka: broker 2 left; broker 3 is now the controller; "
-        "Topic single: partition 1 can't be used, because none of the replicas leads",
+        "Kafka: broker 2 left; broker 3 is now the controller; Topic single: partition 1 offline (no leader)",
         "Kafka: broker 2 joined; broker 2 is now the controller",
     ]
     denied = replace(down.statuses[0], unclear=(Unclear("/kafka/brokers/ids", DENIED),))
@@ -90,7 +89,7 @@ async def test_changes_during_an_outage_are_logged_without_an_exact_time() -> No
         judge.rules.record_changes("prod", applications)
     during, after = (one.reason for one in judge.log)
     assert during.startswith("Kafka: broker 2 left; ")
-    assert during.endswith(", at some time after 2026-01-01T00:00:00.000Z")
+    assert during.endswith(", sometime after 2026-01-01T00:00:00.000Z")
     assert after == "Kafka: broker 2 joined; broker 2 is now the controller"
 
 
@@ -160,7 +159,7 @@ async def test_a_member_that_was_away_between_two_readings_is_logged() -> None:
     again = replace(first, member_czxids={"/kafka/brokers/ids/2": 200, "/kafka/brokers/ids/3": 5})
     for status in (replace(first, member_czxids={"/kafka/brokers/ids/2": 7, "/kafka/brokers/ids/3": 5}), again, again):
         judge.rules.record_changes("prod", replace(up, statuses=(status,)))
-    assert [one.reason for one in judge.log] == ["Kafka: broker 2 left and joined again"]
+    assert [one.reason for one in judge.log] == ["Kafka: broker 2 left and rejoined"]
 
 
 async def test_a_replica_that_is_missing_on_a_live_server_is_logged() -> None:
@@ -201,7 +200,7 @@ async def test_an_application_that_vanishes_during_its_outage_stays_in_trouble_u
     judge.watch(ClusterApplications(at=1), 600)
     (event,) = judge.log
     assert (event.kind, event.subject) == (EventKind.APPLICATION, "kafka /kafka")
-    assert "vanished during its outage" in event.reason
+    assert "disappeared during its outage" in event.reason
 
     judge.watch(await known("kafka", "kafka"), 0)
     assert ("app-unavailable", "kafka /kafka", Cause.RESOLVED) in judge.said()
@@ -228,7 +227,7 @@ async def test_an_application_that_does_not_return_for_a_day_counts_as_removed()
     judge.now += VANISHED_GRACE_PERIOD_MS
     judge.watch(ClusterApplications(at=1), 0)
     assert judge.said()[-1] == ("app-unavailable", "kafka /kafka", Cause.RESOLVED)
-    assert "assumes that it was removed" in judge.log[-1].reason
+    assert "assumes it was removed" in judge.log[-1].reason
 
 
 async def test_events_contain_no_names_if_a_grant_is_limited_to_paths() -> None:

@@ -50,7 +50,7 @@ async def test_the_parent_of_a_split_shard_needs_no_replicas() -> None:
 async def test_a_shard_with_only_pull_replicas_left_cannot_be_written() -> None:
     model = await solr(collection="logs", without=NODES[1])
     (problem,) = [one for one in model.problems if one.subject == "logs/shard1" and one.rule is Rule.UNAVAILABLE]
-    assert problem.text == "logs: shard1 can't be written, because no leader can be elected."
+    assert problem.text == "logs: shard1 can't accept writes (no leader can be elected)."
     assert (problem.severity, problem.brief) == (Severity.CRITICAL, False)
     assert "1 shard without a leader" in model.summary
 
@@ -80,7 +80,7 @@ async def test_a_shard_without_replicas_is_in_the_table_of_its_collection() -> N
         shards["shard1"]["replicas"] = {}
 
     model = await solr(emptied)
-    assert "products: shard1 is unavailable, because it has no replicas." in [one.text for one in model.problems]
+    assert "products: shard1 is unavailable (no replicas)." in [one.text for one in model.problems]
     (status,) = await statuses_of(tree("solr"), "solr")
     rows = re.findall("(?s)<tr>.*?</tr>", rendered(replace(status, model=model)))
     assert any("shard1" in row and ">none<" in row and "unavailable" in row for row in rows)

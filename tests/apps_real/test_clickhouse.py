@@ -86,7 +86,7 @@ def test_zkdash_knows_which_replicas_of_clickhouse_are_active(
     wait_summary(dash, "clickhouse", "2 replicated tables, 2 replicas down")
     assert active() == int(query(ports["one"], count)) == 1
     (problem,) = details(dash, "clickhouse")["problems"]
-    assert "is down: it has replicas of 2 tables, 1 task behind." in problem
+    assert "is down: it hosts replicas of 2 tables, 1 task behind." in problem
     query(ports["one"], "DROP TABLE old")
     wait_summary(dash, "clickhouse", "1 replicated table, 1 replica down")
     assert any("may have been dropped" in problem for problem in details(dash, "clickhouse")["problems"])

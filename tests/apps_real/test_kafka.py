@@ -75,7 +75,7 @@ def test_zkdash_and_kafka_agree_on_what_a_dead_broker_breaks(
     (message,) = sink.hits
     title = message.json()["data"]["title"]
     assert title.startswith("Critical: kafka")
-    assert " in prod doesn't fully serve" in title
+    assert " in prod is partly or fully unavailable" in title
 
     run("TopicCommand", "--delete", "--topic", "second")
     waits = "1 topic can't be deleted until broker 2 returns."

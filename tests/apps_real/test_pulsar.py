@@ -97,7 +97,7 @@ def test_zkdash_and_pulsar_agree_on_brokers_bundles_and_bookies(
     first, *_ = brokers.values()
     leader = ask(first, "/admin/v2/brokers/leaderBroker")["brokerId"]
     dash = zkdash(f"prod={zookeeper.address}/pulsar").start()
-    wait_summary(dash, "pulsar", f"2 brokers, led by {leader}")
+    wait_summary(dash, "pulsar", f"2 brokers, leader {leader}")
     wait_summary(dash, "bookkeeper", "2 bookies")
     assert details(dash, "pulsar")["brokers"] == dict.fromkeys(ask(first, "/admin/v2/brokers/shop"), VERSION)
 
@@ -115,6 +115,6 @@ def test_zkdash_and_pulsar_agree_on_brokers_bundles_and_bookies(
 
     programs.kill(leader)
     ((other, port),) = ((broker, port) for broker, port in brokers.items() if broker != leader)
-    wait_summary(dash, "pulsar", f"1 broker, led by {other}")
+    wait_summary(dash, "pulsar", f"1 broker, leader {other}")
     assert ask(port, "/admin/v2/brokers/leaderBroker")["brokerId"] == other
     programs.wait(lambda: re.fullmatch(LOST, summary(dash, "bookkeeper")), "the ledgers with too few copies")

@@ -81,7 +81,7 @@ def test_result_of_a_test_message_appears_live(site: ZkDashProcess, page: Page) 
     page.goto(site.url("/alerts/routes/nobody"))
     page.get_by_label("Your name").fill("Ada")
     page.get_by_role("button", name="Send a test").click()
-    expect(page.locator("#done")).to_contain_text("Test message sent")
+    expect(page.locator("#done")).to_contain_text("Test notification sent")
     row = page.locator("#alerts tbody tr").first
     expect(row).to_contain_text("test")
     row.get_by_role("link", name="test").click()

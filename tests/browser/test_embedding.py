@@ -92,7 +92,7 @@ def test_password_unlocks_a_link_in_a_frame(wiki: Wiki, page: Page) -> None:
 def test_password_form_mentions_frames_only_in_one(wiki: Wiki, page: Page) -> None:
     page.goto(f"https://127.0.0.1:{wiki.port}{share(wiki.zkdash.port, '/', password='correct horse')}")
     expect(page.get_by_label("Password")).to_be_visible()
-    expect(page.get_by_text("blocks cookies")).to_be_hidden()
+    expect(page.get_by_text("is blocking cookies")).to_be_hidden()
 
 
 def test_frame_says_that_a_link_has_expired(wiki: Wiki, page: Page) -> None:

@@ -69,7 +69,7 @@ def test_sign_in_a_wrong_password_and_sign_out(guarded: ZkDashProcess, open_page
     page = open_page(viewport={"width": 360, "height": 800})
     page.goto(guarded.url("/timeline?range=24h"))
     sign_in(page, "wrong horse")
-    expect(page.get_by_role("alert")).to_have_text("Wrong name or password.")
+    expect(page.get_by_role("alert")).to_have_text("Incorrect username or password.")
     sign_in(page, PASSWORD)
     expect(page).to_have_url(guarded.url("/timeline?range=24h"))
     for name in ("Menu", "ada", "Sign out"):
@@ -124,13 +124,13 @@ def test_a_view_is_shared_opened_and_revoked(guarded: ZkDashProcess, ada: Page) 
     expect(ada.locator("#done")).to_contain_text("Link revoked")
     expect(ada.locator("tbody tr")).to_contain_text("revoked by ada")
     ada.goto(address)
-    expect(ada.get_by_role("heading", name="Nothing here")).to_be_visible()
+    expect(ada.get_by_role("heading", name="Link unavailable")).to_be_visible()
 
 
 def test_choosing_a_locale_returns_to_the_previous_page(guarded: ZkDashProcess, ada: Page) -> None:
     tab_to(ada, "ada")
     ada.keyboard.press("Enter")
-    tab_to(ada, "Numbers and dates")
+    tab_to(ada, "Locale")
     ada.keyboard.press("Enter")
     expect(ada).to_have_url(re.compile("/locale"))
     tab_to(ada, "Format")

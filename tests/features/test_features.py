@@ -79,7 +79,7 @@ async def test_zkdash_serves_everything_else_without_a_feature(
         assert {(route.method, route.path) for route in site.platform.site.routes} == expected
         for owner, page in PAGES.items():
             text = await site.text(page, 404 if owner in removed else 200)
-            assert "internal error" not in text or owner == "api_docs"
+            assert "internal error" not in text.lower() or owner == "api_docs"
 
 
 async def test_feature_that_needs_a_removed_one_names_it(tmp_path: Path) -> None:

@@ -102,9 +102,9 @@ def test_page_and_api_agree_on_each_system(site: ZkDashProcess, name: str, kind:
 def test_a_dead_broker_and_what_it_took_offline_are_on_the_page(site: ZkDashProcess) -> None:
     text = page(site, "/clusters/kafka-broker-down/apps/kafka")
     assert "2 of 3 brokers, 1 partition offline" in text
-    assert "Topic single: partition 1 can't be used, because none of the replicas leads." in text
+    assert "Topic single: partition 1 offline (no leader)." in text
     assert "Broker 2 is missing" in text
-    assert "Not understood" not in text
+    assert "Skipped znodes" not in text
 
 
 @pytest.mark.parametrize(
@@ -127,8 +127,8 @@ def test_znode_of_a_topic_links_to_its_settings_and_back(site: ZkDashProcess) ->
     links = Page(site.get(f"/go?q={topic}+kafka").text).links
     partitions = next(link for link in links if link.startswith("/clusters/kafka/") and "/brokers/topics/" in link)
     settings = partitions.replace("/brokers/", "/config/")
-    assert f'href="{settings}" hx-boost="false">Its settings' in site.get(partitions).text
-    assert f'href="{partitions}" hx-boost="false">Its partitions' in site.get(settings).text
+    assert f'href="{settings}" hx-boost="false">View settings' in site.get(partitions).text
+    assert f'href="{partitions}" hx-boost="false">View partitions' in site.get(settings).text
 
 
 def test_passwords_in_statements_are_masked(site: ZkDashProcess) -> None:
@@ -141,12 +141,12 @@ def test_passwords_in_statements_are_masked(site: ZkDashProcess) -> None:
 
 def test_page_of_a_znode_says_what_it_means_to_its_application(site: ZkDashProcess) -> None:
     site.api("/clusters/kafka/apps")
-    assert "Kafka: broker 2, as long as it runs" in page(site, "/clusters/kafka/znodes/kafka/brokers/ids/2")
+    assert "Kafka: live broker 2" in page(site, "/clusters/kafka/znodes/kafka/brokers/ids/2")
     assert "Kafka" not in page(site, "/clusters/kafka/znodes/")
     topics = site.get("/clusters/kafka/apps/kafka").text
-    settings = re.search(r'href="([^"]*)"\s+title="Settings of ([^"]*)"', topics)
+    settings = re.search(r'href="([^"]*)"\s+title="Config overrides for ([^"]*)"', topics)
     assert settings
-    assert f"Kafka: settings of topic {settings[2]}" in page(site, settings[1])
+    assert f"Kafka: config overrides for topic {settings[2]}" in page(site, settings[1])
 
 
 @pytest.mark.main_way
@@ -208,7 +208,7 @@ def test_members_that_leave_are_in_the_timeline_within_seconds_though_nobody_loo
     restart.delete(path)
     restart.create(path, data, ephemeral=True)
     assert restart.commit() == [True, path]
-    site.wait_for(lambda: "broker 1 left and joined again" in reasons(), 5, "the restart to be in the timeline")
+    site.wait_for(lambda: "broker 1 left and rejoined" in reasons(), 5, "the restart to be in the timeline")
 
 
 def test_an_application_whose_members_have_all_failed_stays(site: ZkDashProcess, clients: Sessions) -> None:
@@ -226,8 +226,8 @@ def test_an_application_whose_members_have_all_failed_stays(site: ZkDashProcess,
             "0 servers, no coordinator, no overlord, no broker, no historical, no middle manager",
             "queries fail",
         ),
-        ("nifi", "0 nodes, no cluster coordinator, no primary node", "There is no cluster coordinator"),
-        ("flink", "shop: 2 jobs, no leader", "No job manager leads"),
+        ("nifi", "0 nodes, no cluster coordinator, no primary node", "No cluster coordinator"),
+        ("flink", "shop: 2 jobs, no leader", "No JobManager leader"),
         ("spark", "no master, 1 worker, 0 applications", "No master is running"),
         ("hiveserver2", "0 servers", "No instance is registered in /shop"),
     ):
@@ -287,10 +287,10 @@ def test_data_of_applications_shows_its_age_during_an_outage(
 
 def test_znode_rule_can_be_tested_before_it_is_configured(site: ZkDashProcess) -> None:
     text = page(site, "/clusters/kafka/rule?path=/kafka/brokers/ids/*&when=children+<+1")
-    assert "Would alert now about 3 of 3 znodes" in text
+    assert "Would fire now for 3 of 3 znodes" in text
     assert "/kafka/brokers/ids/2 has 0 children (limit 1)" in text
     assert "[rule:ids] path = /kafka/brokers/ids/* when = children < 1 clusters = kafka" in text
-    assert "Wouldn’t alert now" in page(site, "/clusters/kafka/rule?path=/kafka/controller&when=missing")
+    assert "Wouldn’t fire now" in page(site, "/clusters/kafka/rule?path=/kafka/controller&when=missing")
 
 
 def test_rules_about_znodes_open_and_resolve_incidents(site: ZkDashProcess, clients: Sessions) -> None:

@@ -31,5 +31,5 @@ def test_dead_broker_is_one_message(zookeeper: ZooKeeperServer, zkdash: Callable
         (hit,) = sink.hits
         title = hit.json()["data"]["title"]
         assert title.startswith("Critical: kafka")
-        assert " in prod doesn't fully serve" in title
+        assert " in prod is partly or fully unavailable" in title
         delete_tree(clients.clients[0], ROOT)

@@ -83,7 +83,7 @@ def test_template_that_fails_leaves_the_summary(zkdash, packages, environment, t
     page = read_page(dash, "/clusters/prod/apps/shop")
 
     assert "1 till" in page
-    assert "The template of the plugin shop failed." in page
+    assert "The shop plugin's template failed to render." in page
     block_until(lambda: "no_such" in dash.log, "the error in the log")
 
 
@@ -103,7 +103,7 @@ def test_broken_plugins_fail_alone_and_their_notifications_wait(zkdash, packages
 
         applications = read_page(dash, "/clusters/prod/apps")
         assert "BookKeeper" in applications
-        assert "Not checked: the plugin shop can't be loaded" in applications
+        assert "Not checked: the shop plugin failed to load" in applications
         assert f"shop Application zkdash-shop 1.0 Failed to load {GONE}" in read_page(dash, "/about")
         block_until(lambda: dash.log.count("A plugin can't be loaded.") == 2, "both plugins in the log")
 

@@ -80,7 +80,9 @@ def test_messages_after_a_new_grant_do_not_quote_earlier_names(tree, zkdash):
         tree.make("/open/two")
         site.wait_for(lambda: was_sent("open", "firing"), 10, "the third message")
 
-        assert "a znode no longer triggers the rule secrets" in messages()[-1]["incidents"][0]["changed_before"]
+        assert (
+            "a znode no longer matches the alert condition secrets" in messages()[-1]["incidents"][0]["changed_before"]
+        )
         assert "zqhidden" not in json.dumps(messages()[-1])
         (incident,) = site.get("/api/v1/incidents?open=1", X_Forwarded_User="bob").json()["incidents"]
         assert "/open/two" in incident["reason"]

@@ -25,7 +25,7 @@ SUMMARIES = {
     "hiveserver2": ("hiveserver2", "3 servers, 1 engine"),
     "nifi": ("nifi", "2 nodes"),
     "patroni": ("patroni", "shopdb: primary pg3, 2 of 3 members"),
-    "pulsar": ("pulsar", "2 brokers, led by 127.0.0.1:30341"),
+    "pulsar": ("pulsar", "2 brokers, leader 127.0.0.1:30341"),
     "solr": ("solr", "2 nodes, 2 collections"),
     "solr-down": ("solr", "0 of 2 nodes, 3 shards unavailable"),
     "spark": ("spark", "2 masters, 1 worker, 0 applications"),

@@ -54,6 +54,15 @@ async def test_only_admins_can_read_the_audit_log(site: Site) -> None:
         assert "This requires the role admin on all clusters; yours is operator." in await site.text(path, 403)
 
 
+async def test_time_range_applies_to_the_page_and_its_exports(site: Site) -> None:
+    await site.platform.audit.record("export", someone(Role.ADMIN), "/recent", cluster="prod")
+    page = await site.text("/audit?range=1h")
+    assert "/recent" in page
+    assert re.search(r'href="/api/v1/audit\?from=[^"]+format=csv"', page)
+    assert "/recent" not in await site.text("/audit?to=2020-01-01T00:00")
+    assert "Unknown range" in await site.text("/audit?range=never", 400)
+
+
 async def test_page_and_api_apply_the_filters(site: Site) -> None:
     for n in range(120):
         await site.platform.audit.record(

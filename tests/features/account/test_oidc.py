@@ -94,7 +94,7 @@ async def test_another_browsers_answer_and_a_second_use_are_refused(site: Site) 
     back = await and_back(await to_the_provider(site))
     async with aiohttp.ClientSession() as stranger, stranger.get(site.client.make_url(back)) as answer:
         assert (answer.status, "zkdash-session" in answer.cookies) == (403, False)
-        assert "Signing in at the provider failed" in await answer.text()
+        assert "Single sign-on failed" in await answer.text()
     await to_the_provider(site)  # start another sign-in, with another state
     async with site.client.get(back, allow_redirects=False) as answer:
         assert answer.status == 403

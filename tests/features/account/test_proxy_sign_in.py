@@ -54,7 +54,7 @@ async def test_request_without_a_user_header_is_anonymous(site: Site) -> None:
             assert answer.status == 401
         async with site.client.get("/", headers=headers) as answer:
             assert answer.status == 401
-            assert "You sign in at a proxy in front of zkdash" in await answer.text()
+            assert "Sign-in is handled by a proxy in front of zkdash" in await answer.text()
 
 
 async def test_headers_from_untrusted_addresses_are_ignored(tmp_path: Path) -> None:

@@ -91,7 +91,7 @@ async def test_wrong_name_and_wrong_password_get_the_same_answer(site: Site) -> 
         assert (answer.status, COOKIE in answer.cookies) == (403, False)
         texts.add((await answer.text()).replace(name, "NAME"))
     assert len(texts) == 1
-    assert "Wrong name or password." in texts.pop()
+    assert "Incorrect username or password." in texts.pop()
     assert [(what, who) for what, who, _ in await actions(site)] == [("sign-in-failed", "")] * 2
     assert await status_of(site, "/") == 303
 
@@ -300,7 +300,7 @@ async def test_users_can_list_and_end_their_sessions(site: Site) -> None:
     page = await site.text("/account")
     assert "curl &lt;b&gt;of the office&lt;/b&gt;" in page
     assert page.count('id="session-') == 2
-    assert 'End<span\n class="visually-hidden"> the session in curl' in page  # each button has its own name
+    assert 'End session<span class="visually-hidden"> in curl' in page  # each button has its own name
     other = next(one for one in site.platform.access.sessions.list_entries("ada") if "curl" in one.agent)
     answer = await site.client.post(f"/account/sessions/{other.id}/end", headers=OURS, allow_redirects=False)
     assert answer.headers["Location"] == "/account"

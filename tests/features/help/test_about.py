@@ -38,7 +38,7 @@ async def test_replica_id_is_not_taken_for_pinned_clusters(site: Site) -> None:
 
 
 async def test_warnings_about_the_configuration_are_listed(site: Site) -> None:
-    assert "Warnings about the configuration" not in await site.text("/about")
+    assert "Configuration warnings" not in await site.text("/about")
     site.platform.config = replace(
         site.platform.config, warnings=("[grant:ops] clusters = prdo: it matches no cluster",)
     )
@@ -53,7 +53,7 @@ async def test_several_zkdash_are_listed_with_what_they_do_and_how_they_differ(s
     assert "east:2180" in recording
     assert "(this one)" in recording
     assert "records events and sends alerts" in recording
-    assert "ready to take over" in ready
+    assert "standby" in ready
     assert "behind" in ready
     site.bus.PubSub.publish("Replicas.changed!")
     assert "banner-replicas" not in await site.text("/")

@@ -49,7 +49,7 @@ async def test_a_view_is_saved_listed_changed_and_removed(site: Site) -> None:
     status, text = await post(site, "/views/1", name="A <day>", pinned="yes")
     assert (status, "A &lt;day&gt;" in text, "pinned" in text) == (200, True, True)
     status, text = await post(site, "/views/1/remove")
-    assert (status, "No saved views yet." in text) == (200, True)
+    assert (status, "No saved views yet" in text) == (200, True)
     actions = [each.action for each in await site.platform.audit.entries(AuditFilter(), 9)]
     assert actions == ["view-remove", "view-save", "view-save"]
 

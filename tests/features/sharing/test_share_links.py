@@ -215,7 +215,7 @@ async def test_only_operators_can_share_a_cluster(site: Site) -> None:
     site.platform.access.permissions_of["ada"] = maker.permissions
     form = {"of": "/clusters/hidden", "lasts": "7d", "kind": "live"}
     refused = await site.client.post("/shares", data=form, headers={"Sec-Fetch-Site": "same-origin"})
-    assert "requires the role operator on every cluster of the page" in await refused.text()
+    assert "requires the operator role on every cluster on this page" in await refused.text()
     text = await site.text(await share(site, "/"))
     assert ("cluster-prod" in text, "cluster-hidden" in text) == (True, False)
 

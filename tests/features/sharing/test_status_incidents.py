@@ -73,14 +73,14 @@ async def test_outage_is_current_with_its_notes_and_then_past(site: Site) -> Non
     await report_rule(site, "orders", "sync-timeout", Cause.RESOLVED)
     await until(lambda: site.platform.status.get("orders").impact is Impact.NONE)
 
-    assert await read_section(site, "now") == "All services are operational"
+    assert await read_section(site, "now") == "All systems operational"
     assert re.search("orders was down for .* We are restoring service. .* Resolved", await read_section(site, "past"))
 
 
 async def test_warning_is_minor_until_somebody_publishes_a_note(site: Site) -> None:
     await report_rule(site, "orders", "fsync")
 
-    assert await read_section(site, "now") == "All services are operational"
+    assert await read_section(site, "now") == "All systems operational"
     assert "1 minor incident without downtime" in await read_section(site, "past")
     assert await read_feed_ids(site) == ["1"]
 

@@ -67,7 +67,7 @@ async def test_public_status_page_shows_only_the_status(site: Site) -> None:
     await lose(site)
     text = await site.text("/status/shop")
     assert "Outage</h2>" in text
-    assert "The service cannot be reached" in text
+    assert "The service is unreachable" in text
     assert [
         secret for secret in (SERVER, "zk1", "10.1.2.3", "service-hidden", "LOST", "session", NASTY) if secret in text
     ] == []
@@ -90,7 +90,7 @@ async def test_private_status_page_requires_sign_in(site: Site) -> None:
 
 async def test_status_is_unknown_until_all_clusters_have_been_reached(site: Site) -> None:
     site.platform.access.person = someone(Role.VIEWER)
-    assert "All services are operational" in await site.text("/status/house")
+    assert "All systems operational" in await site.text("/status/house")
     site.add(config_of("new"))
     text = await site.text("/status/house")
     assert "Status unknown" in text
@@ -122,7 +122,7 @@ async def test_the_feed_is_valid_atom(site: Site) -> None:
         assert each.findtext(f"{ATOM}updated", "").endswith("Z")
     assert feed.find(f"{ATOM}author/{ATOM}name") is not None
     assert {each.attrib["rel"] for each in feed.findall(f"{ATOM}link")} == {"self", "alternate"}
-    assert entries[0].findtext(f"{ATOM}title") == f"{NASTY}: The service cannot be reached"
+    assert entries[0].findtext(f"{ATOM}title") == f"{NASTY}: The service is unreachable"
     assert "10.1.2.3" not in text
     links = {each.attrib["href"] for each in feed.iter(f"{ATOM}link")}
     assert all(each.startswith("/status/shop") for each in links)  # regardless of the Host header
@@ -180,7 +180,7 @@ async def test_service_is_down_while_an_application_in_it_cannot_be_used(site: S
     assert kafka.severity is Severity.CRITICAL
     site.platform.apps._get_state(site["prod"]).applications = ClusterApplications((kafka,), at=1)
     text = await site.text("/status/shop")
-    assert ("All services are operational" in text, ">Down<" in text) == (False, True)
+    assert ("All systems operational" in text, ">Major outage<" in text) == (False, True)
 
 
 async def test_service_is_down_before_its_application_has_been_read_after_a_restart(site: Site) -> None:
@@ -195,7 +195,7 @@ async def test_service_is_down_before_its_application_has_been_read_after_a_rest
     )
     site.platform.events.record(unusable)
     await until(lambda: site.platform.alerts.current("prod").groups)
-    assert ">Down<" in await site.text("/status/shop")
+    assert ">Major outage<" in await site.text("/status/shop")
 
 
 @pytest.mark.parametrize("rule", ["app-unavailable", "sync-timeout"])
@@ -203,7 +203,7 @@ async def test_rule_with_an_impact_takes_the_service_down_and_lowers_its_availab
     await report_rule(site, "prod", rule)
     await until(lambda: site.platform.alerts.current("prod").groups)
     page = await site.text("/status/shop")
-    assert ">Down<" in page
+    assert ">Major outage<" in page
     assert re.search(r"\b\d\d?(\.\d+)?% uptime since", re.sub("</?data[^>]*>", "", page))
 
 
@@ -213,7 +213,7 @@ async def test_outage_keeps_the_feed_id_of_its_oldest_alert(site: Site) -> None:
     await block_writes_briefly(site, "prod")
     feed = await site.text("/status/shop/feed.atom")
     assert re.findall("<id>urn:zkdash:status:shop:(.+)</id>", feed) == ["incident:2"]
-    assert "accepted no changes" in feed
+    assert "was not accepting writes" in feed
     assert "Ongoing" not in feed
 
 
@@ -233,7 +233,7 @@ async def test_zkdashs_own_trouble_is_not_public_but_its_notes_are(site: Site) -
 async def test_incidents_of_one_outage_are_one_entry_without_contradictions(site: Site) -> None:
     site["prod"].drop("refused")
     await site.recorded(5)
-    assert "for a moment" not in await site.text("/status/shop")
+    assert "briefly" not in await site.text("/status/shop")
     site["prod"].time_out()
     await site.recorded(6)
     for rule in ("no-leader", "server-down"):
@@ -244,7 +244,7 @@ async def test_incidents_of_one_outage_are_one_entry_without_contradictions(site
     await site.recorded(8)
     text = await site.text("/status/shop")
     assert text.count("<article") == 1
-    assert "The service cannot be reached" in text
+    assert "The service is unreachable" in text
 
 
 async def test_service_that_comes_and_goes_was_only_down_in_between(
@@ -289,7 +289,7 @@ def test_server_that_was_down_before_zkdash_went_offline_stays_listed() -> None:
     down = replace(incident(1, 0, Severity.WARNING, 600_000), rule="server-down", cause=Cause.FIRING)
     offline = replace(loss(300_000), is_own_fault=True)
     trouble = describe_trouble([down], [offline], T0 + 900_000, hostnames=False)
-    assert trouble.description == "A part of the service failed"
+    assert trouble.description == "A component of the service failed"
 
 
 async def test_warnings_that_an_outage_leaves_neither_prolong_nor_hide_it(site: Site) -> None:
@@ -304,7 +304,7 @@ async def test_warnings_that_an_outage_leaves_neither_prolong_nor_hide_it(site: 
     site["prod"].connect()
     await site.recorded(8)
     text = await site.text("/status/shop")
-    assert "The service could not be reached" in text
+    assert "The service was unreachable" in text
     assert "Ongoing" not in text
 
 

@@ -316,7 +316,7 @@ async def test_signed_in_viewers_are_not_offered_what_they_cannot_use(site, ada)
         (team_form("kafka-eu", name=""), "Enter a name"),
         (team_form(pattern="kafka"), "“kafka” matches no cluster that you can share."),
         (team_form("kafka-eu", paths=""), "Enter a path"),
-        (team_form("kafka-eu", paths="/a, /b"), "Enter one path on each line"),
+        (team_form("kafka-eu", paths="/a, /b"), "Enter one path per line"),
         (team_form("kafka-eu", paths="/a/*"), "Enter paths without *."),
         (team_form("kafka-eu", paths="/a/../b"), "paths here are never relative"),
     ],

@@ -81,7 +81,7 @@ async def open_page(bodies: Bodies) -> Figures:
             began = time.process_time()
             page = await site.text("/clusters/prod/clients")
             took_s = time.process_time() - began
-    assert "clients__table" in page
+    assert "Clients by address" in page
     return {"CPU": took_s}
 
 

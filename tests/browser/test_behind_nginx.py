@@ -71,7 +71,7 @@ def test_sign_in_a_live_page_and_sign_out_below_a_path_behind_tls(address: str, 
     other.goto(f"{address}/")
     expect(other.locator("#live")).to_have_attribute("data-state", "live")
     page.locator("#who").click()
-    page.get_by_role("link", name="Your account").click()
+    page.get_by_role("link", name="Account", exact=True).click()
     expect(page.get_by_role("heading", name="Your sessions")).to_be_visible()
     expect(page.locator("[id^=session-] .mono").first).to_have_text("127.0.0.1")
     page.locator("#who").click()

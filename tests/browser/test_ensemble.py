@@ -64,11 +64,11 @@ def test_metrics_of_a_server_are_filtered_while_typing(
     same_page.goto(watched.url(ENSEMBLE_PAGES["server"].format(server=servers.servers[0].address)))
     for width in WIDTHS:
         assert spills(same_page, width) == [], width
-    same_page.get_by_label("Find").focus()
+    same_page.get_by_role("searchbox", name="Filter metrics").focus()
     same_page.keyboard.type("latency")
     expect(same_page.locator("#metrics .metric").filter(visible=True).first).to_contain_text("latency")
     expect(same_page.locator("#metrics").get_by_text("znode_count", exact=True)).to_be_hidden()
-    same_page.get_by_label("Find").fill("")
+    same_page.get_by_role("searchbox", name="Filter metrics").fill("")
     expect(same_page.locator("#metrics").get_by_text("znode_count", exact=True)).to_be_visible()
     assert violations(same_page, last_look=True) == {}
 

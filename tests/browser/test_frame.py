@@ -51,7 +51,7 @@ def test_six_tabs_and_a_menu_lead_to_the_pages_of_a_cluster(site: ZkDashProcess,
     tabs = page.get_by_role("navigation", name="Pages of prod")
     expect(tabs.get_by_role("link")).to_have_text(TABS)
     tabs.get_by_role("link", name="Clients").click()
-    page.get_by_role("navigation", name="Parts of this tab").get_by_role("link", name="Lost sessions").click()
+    page.get_by_role("navigation", name="Parts of this tab").get_by_role("link", name="Expired sessions").click()
     expect(page).to_have_url(site.url("/clusters/prod/losses"))
     expect(tabs.locator("[aria-current]")).to_have_text("Clients")
 
@@ -80,7 +80,7 @@ def test_one_click_in_the_menu_silences_a_cluster_for_maintenance(zkdash: MakePr
 def test_typed_filter_applies_when_the_focus_leaves_its_form(site: ZkDashProcess, page: Page) -> None:
     page.goto(site.url("/clusters/prod/changes"))
     expect(page.locator("#live")).to_have_attribute("data-state", "live")
-    expect(page.get_by_role("button", name="Show", exact=True)).to_have_count(0)
+    expect(page.get_by_role("button", name="Apply", exact=True)).to_have_count(0)
     page.locator("#filters [name=path]").fill("/apps")
     page.get_by_role("main").focus()
     expect(page).to_have_url(site.url("/clusters/prod/changes?path=%2Fapps"))

@@ -142,7 +142,7 @@ def test_copying_a_shortened_name_copies_all_of_it(
 def test_shortened_link_is_named_in_full_and_shows_all_of_it_when_hovered(site: ZkDashProcess, page: Page) -> None:
     page.set_viewport_size({"width": 360, "height": 900})
     page.goto(site.url("/clusters/far"))
-    expect(page.locator("#servers a")).to_have_accessible_name(HOST)
+    expect(page.locator("#servers tbody a")).to_have_accessible_name(HOST)
     page.locator("#servers .short").first.hover()
     expect(page.locator("#tip")).to_have_text(HOST)
     page.keyboard.press("Escape")

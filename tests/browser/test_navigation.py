@@ -123,7 +123,7 @@ def test_time_fields_are_in_the_readers_zone_and_urls_in_utc(site: ZkDashProcess
     page.locator("#zone").get_by_text("UTC", exact=True).click()
     expect(start).to_have_value("2026-11-03T13:00")
     expect(page.locator("#own")).to_contain_text("UTC")
-    page.locator("#zone").get_by_text("My zone", exact=True).click()
+    page.locator("#zone").get_by_text("Local", exact=True).click()
     expect(start).to_have_value("2026-11-03T22:00")
     expect(page.locator("#own").get_by_text("UTC", exact=True)).to_be_hidden()
 

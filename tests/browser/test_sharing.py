@@ -90,7 +90,7 @@ def test_wall_screen_can_be_read_from_a_distance_and_left_by_keyboard(site: ZkDa
 def test_an_outage_is_shared_with_one_click(site: ZkDashProcess, open_page: OpenPage) -> None:
     page = open_page(permissions=["clipboard-read", "clipboard-write"], viewport={"width": 1280, "height": 900})
     page.goto(site.url("/clusters/gone"))
-    page.get_by_role("button", name="Share this outage").click()
+    page.get_by_role("button", name="Share outage").click()
     popup = page.locator("#share")
     expect(popup.get_by_text("Link copied")).to_be_visible()
     expect(popup).to_contain_text("This link works on this machine only.")

@@ -22,6 +22,10 @@ from zkdash.zookeeper.states import Cause, EventKind, Observation, Severity
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 ROWS = "rows => rows.map(row => row.id)"
+IS_UNCOVERED = """element => {
+    const box = element.getBoundingClientRect();
+    return document.elementFromPoint(box.x + 2, box.y + 2) === element;
+}"""
 BROKEN = """names => names.filter(name => {
     return name.getBoundingClientRect().height > 2 * parseFloat(getComputedStyle(name).fontSize);
 }).map(name => name.innerText)"""
@@ -157,7 +161,7 @@ async def test_a_lost_cluster_moves_no_row_under_the_pointer(async_browser: Brow
         await open_live(page, site, "/")
         await page.locator("#cluster-a").hover()
         site["c"].time_out()
-        again = page.get_by_text("changed: sort again")
+        again = page.get_by_text("changed: re-sort")
         await expect(again).to_be_visible()
         await expect(page.locator("#cluster-c")).to_have_attribute("data-display-state", "lost")
         rows = page.locator("#clusters > article")
@@ -175,3 +179,14 @@ async def test_names_of_groups_stay_in_one_line_on_a_4k_screen(async_browser: Br
         groups = page.locator("[data-density=marks] .group__name")
         await expect(groups).to_have_text(["clickhouse", "kafka"])
         assert await groups.evaluate_all(BROKEN) == []
+
+
+@pytest.mark.parametrize("width", [1200, 1280, 1440])
+async def test_column_headings_stay_visible_while_scrolling(async_browser: Browser, tmp_path: Path, width: int) -> None:
+    async with site_with_page(async_browser, tmp_path, *(f"c{number}" for number in range(40))) as (site, page):
+        await page.set_viewport_size({"width": width, "height": 500})
+        await open_live(page, site, "/")
+        await page.locator(".fleet__row").last.scroll_into_view_if_needed()
+        heading = page.locator("#healthy thead").get_by_text("Latency")
+        await expect(heading).to_be_in_viewport()
+        assert await heading.evaluate(IS_UNCOVERED)

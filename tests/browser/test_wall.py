@@ -82,7 +82,7 @@ def test_wall_titles_are_not_shortened_if_they_fit(zkdash: MakeProcess, open_pag
 def test_wall_warns_if_the_screen_may_turn_off(site: ZkDashProcess, open_page: OpenPage) -> None:
     page = open_page(own=True)
     refused = "{request: () => Promise.reject(new Error('no'))}"
-    for lock, words in ((refused, "may fall asleep"), ("undefined", "only keep the screen awake over https")):
+    for lock, words in ((refused, "Display may sleep"), ("undefined", "keeping it awake requires HTTPS")):
         page.add_init_script(WITHOUT_LOCK % lock)
         page.goto(site.url("/?view=wall"))
         expect(page.locator("#wall-awake")).to_contain_text(words)

@@ -95,12 +95,12 @@ def test_the_page_names_the_invalid_field(shared_dash: ZkDashProcess) -> None:
     status, text = form(shared_dash, "name=new&servers=zk1:99999999")
     assert status == 400
     assert "port" in text
-    assert "Lines for the configuration" not in text
+    assert "Configuration to add" not in text
 
 
 async def test_strangers_on_the_network_cannot_make_zkdash_connect_to_addresses(tmp_path: Path, link: Proxy) -> None:
     async with running_site(tmp_path, web=WebConfig(listen=(("0.0.0.0", 2180),))) as site:  # noqa: S104 - not opened
-        assert "only if zkdash listens on this machine" in await site.text("/add-cluster", 403)
+        assert "only allowed if zkdash listens on localhost" in await site.text("/add-cluster", 403)
         form = {"name": "new", "servers": link.address}
         async with site.client.post("/add-cluster", data=form, headers=OUR_FORM) as answer:
             assert answer.status == 403

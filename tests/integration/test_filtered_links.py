@@ -166,7 +166,7 @@ async def read_as_creator_and_reader(site: Site, url: str) -> tuple[str, str]:
 
 async def test_filtered_lists_say_so_and_have_no_totals(site: Site) -> None:
     _, shared = await read_as_creator_and_reader(site, "/clusters/acme/clients?find=10.0.0.")
-    assert "Showing only addresses that contain “10.0.0.”" in shared
+    assert "matching “10.0.0.”" in shared
 
     own, shared = await read_as_creator_and_reader(site, "/clusters/acme/znodes?filter=open")
     assert "2 in all" in own

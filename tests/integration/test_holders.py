@@ -181,7 +181,7 @@ def test_clients_page_lists_connections_with_their_ephemerals(scene: Scene) -> N
     )
     page_with(scene.zkdash, "/clusters/up/clients?address=127.0.0.1", session_of(scene.first))
     page_with(scene.zkdash, "/clusters/up/clients?find=127&sort=oldest", "127.0.0.1")
-    page_with(scene.zkdash, "/clusters/up/clients?find=nobody", "No address contains")
+    page_with(scene.zkdash, "/clusters/up/clients?find=nobody", "No addresses match")
     assert scene.zkdash.get("/clusters/up/clients?sort=size").status == 400
 
 

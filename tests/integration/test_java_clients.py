@@ -53,7 +53,7 @@ def watch(zkdash: Callable[..., ZkDashProcess], server: ZooKeeperServer) -> ZkDa
     """Start zkdash, and wait until it sees or counts the sessions that expire."""
     settings = f"servers = {server.address}\nadmin = {admin_url(server)}\nprobe_every = 1s\nprobe_full_every = 2s\n"
     dash = zkdash(config=f"[zookeeper:prod]\nsession_timeout = {SESSION_TIMEOUT_S}s\n{settings}").start()
-    expected = "No lost sessions since" if server.admin else "zkdash only knows how many sessions expire"
+    expected = "No expired sessions since" if server.admin else "zkdash only knows how many sessions expire"
     dash.wait_for(lambda: expected in dash.get(LOSSES).text or None, patience_s(), "zkdash to check the sessions")
     return dash
 
@@ -92,7 +92,7 @@ def test_with_a_charts_settings_a_frozen_client_is_counted(
     server = server_with(ServerSettings.CHART)
     dash = watch(zkdash, server)
     loss = lose_session(dash, server)
-    assert loss["sentence"].endswith(f"expired on {server.address}; dump wasn't allowed, so it's not known whose")
+    assert loss["sentence"].endswith(f"expired on {server.address}; clients unknown (dump wasn't whitelisted)")
     assert "4lw.commands.whitelist" in dash.get(LOSSES).text
 
 

@@ -42,7 +42,7 @@ def test_rolling_restart_that_follows_the_advice_sends_no_notification(
 
     def advised() -> str | None:
         text = page()
-        if "All servers have restarted and serve." in text:
+        if "All servers have restarted and are back up." in text:
             return "done"
         found = re.search(r"(?:restart|Restart) (\S+?:\d+) (?:next|last)", text)
         assert found is None or found[1] not in restarted, f"{found[1]} has just restarted"
@@ -52,7 +52,7 @@ def test_rolling_restart_that_follows_the_advice_sends_no_notification(
         restarted.append(server)
         restarting = next(one for one in own_ensemble.servers if one.address == server)
         restarting.stop()
-        away = re.compile(rf"Wait: [^<]*{re.escape(server)}[^<]* not serving yet")
+        away = re.compile(rf"Wait: [^<]*{re.escape(server)}[^<]* not serving requests yet")
         dash.wait_for(lambda away=away: away.search(page()), patience_s(), f"{server} to be missed")  # type: ignore[misc]  # bound now
         restarting.start(2 * patience_s())
         if len(restarted) == 1:

@@ -47,8 +47,8 @@ async def test_address_near_connection_limit_is_highlighted(site: Site, monkeypa
     page = await site.text("/clusters/a/clients")
     alarm = page.partition('class="clients__alarm"')[2].partition("</p>")[0]
     assert "10.0.0.1" in alarm
-    assert "uses 17 of the 20 connections that" in alarm
-    assert "near the limit" in page
+    assert "is using 17 of 20 allowed connections" in " ".join(alarm.split())
+    assert "near limit" in page
     assert '"near_limit":true' in await site.text("/api/v1/clusters/a/clients")
 
 
@@ -58,7 +58,7 @@ async def test_connections_of_zkdash_are_marked(site: Site, monkeypatch: pytest.
         return taken(cons("zk1:2181", *lines))
 
     monkeypatch.setattr("zkdash.features.clusters.clients.fetch_clients", fetch_clients)
-    names = re.findall(r'class="clients__names">([^<]*)<', await site.text("/clusters/a/clients"))
+    names = re.findall(r'clients__names">([^<]*)<', await site.text("/clusters/a/clients"))
     assert names == ["zkdash"]
 
 
@@ -97,8 +97,8 @@ async def test_idle_clients_are_marked(site: Site, monkeypatch: pytest.MonkeyPat
     monkeypatch.setattr("zkdash.features.clusters.clients.fetch_clients", fetch_clients)
     page = await site.text("/clusters/a/clients")
     rows = {address: page.partition(f">{address}<")[2].partition("</tr>")[0] for address in ("10.0.0.1", "10.0.0.2")}
-    assert ("only pings" in rows["10.0.0.1"], "get data" in rows["10.0.0.2"]) == (True, True)
-    assert "of 2 clients only keeps its sessions open" in page
+    assert ("ping only" in rows["10.0.0.1"], "get data" in rows["10.0.0.2"]) == (True, True)
+    assert "1 idle (last request was a ping)" in page
 
 
 async def test_clients_are_named_by_their_role_in_applications(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -114,7 +114,18 @@ async def test_clients_are_named_by_their_role_in_applications(site: Site, monke
         return clients_known
 
     monkeypatch.setattr("zkdash.features.clusters.clients.fetch_clients", fetch_clients)
-    names = re.compile(r'class="clients__names">([^<]*)<')
+    names = re.compile(r'clients__names">([^<]*)<')
     assert names.findall(await site.text("/clusters/a/clients")) == ["Kafka broker 3, Kafka controller"]
     sessions = await site.text("/clusters/a/clients?address=10.0.0.1")
     assert names.findall(sessions) == ["Kafka broker 3", "Kafka controller"]
+
+
+@pytest.mark.parametrize(
+    ("sort", "order", "title"), [("address", "ascending", "Address"), ("waiting", "descending", "Outstanding")]
+)
+async def test_sorted_column_is_marked(
+    site: Site, monkeypatch: pytest.MonkeyPatch, sort: str, order: str, title: str
+) -> None:
+    there_are(2, monkeypatch)
+    page = await site.text(f"/clusters/a/clients?sort={sort}")
+    assert re.findall(r'aria-sort="(\w+)"><a [^>]*>(\w+)<', page) == [(order, title)]

@@ -61,7 +61,7 @@ async def there() -> AsyncIterator[Receiver]:
 
 @pytest.fixture
 async def site(tmp_path: Path, there: Receiver) -> AsyncIterator[Site]:
-    """A cluster that has lost its quorum, with three incidents that ops was notified of."""
+    """A cluster that has lost its quorum, with three incidents that Notified ops of."""
     ops = route(there, "ops", on=frozenset({"*"}), escalate_after_s=900.0, escalate_to="boss")
     async with running_site(tmp_path, "a", routes=(ops, route(there, "boss", clusters=("none",)))) as running:
         running.platform.ensemble.told(
@@ -78,7 +78,7 @@ async def site(tmp_path: Path, there: Receiver) -> AsyncIterator[Site]:
             running.platform.events.record(
                 Observation("a", now_ms(), EventKind.RULE, Cause.FIRING, rule=rule, subject=subject, severity=severity)
             )
-        await becomes(running, lambda text: "Acknowledge" in text and "ops was notified" in text)
+        await becomes(running, lambda text: "Acknowledge" in text and "Notified ops" in text)
         await until(lambda: open_rules(running) == {"lost", "no-leader", "server-down"})
         await until(lambda: running.platform.status.get("a").outage_id)
         yield running
@@ -115,13 +115,13 @@ async def test_page_explains_the_problem_its_effect_and_who_is_notified_next(sit
         "No quorum: 2 of 3 servers are down.",
         "Clients can't read or write.".replace("'", "&#39;"),
         "there were 36 connections",
-        "Whether the server runs on zk1 or zk2.",
-        "One of them is enough for a quorum.",
+        "Check that ZooKeeper is running on zk1 or zk2.",
+        "Any one of them restores quorum.",
         "systemctl status",
-        "<strong>Not yet.</strong> 1 of the 2 servers needed answers.",
-        "Has it happened before?",
+        "<strong>Not recovering yet.</strong> 1 of the 2 servers needed answers.",
+        "Previous outages",
         "boss follows unless somebody acknowledges by",
-        "What happened",
+        "Outage report",
         "refuses connections",
     ):
         assert words in text, words
@@ -371,14 +371,14 @@ async def test_a_rolling_restart_shows_its_order_and_silences_all_clusters_of_th
         site.platform.ensemble.judged(
             "a", Verdict(Health.HEALTHY, "", quorum=True, leader=SERVERS[0], voters=3, may_fail=1)
         )
-        order = (await site.text("/clusters/a/restart")).partition('aria-label="Order of the servers"')[2]
+        order = (await site.text("/clusters/a/restart")).partition('aria-label="Restart order"')[2]
         places = [order.index(text) for text in (*SERVERS[1:], SERVERS[0], "leader", "Start</button>")]
         assert places == sorted(places)
         await site.client.post("/clusters/a/restart", data={"by": "Ada"}, headers=FORM)
         assert (await site.platform.alerts.silences())[0].matchers == Matchers(("a", "b"), RULES)
         for name in ("a", "b"):
-            assert "End the silence now" in await site.text(f"/clusters/{name}/restart")
-        assert "End the silence now" not in await site.text("/clusters/other/restart")
+            assert "End silence" in await site.text(f"/clusters/{name}/restart")
+        assert "End silence" not in await site.text("/clusters/other/restart")
 
 
 async def test_a_rolling_restart_is_discouraged_during_an_outage(site: Site) -> None:
@@ -430,12 +430,12 @@ async def test_a_critical_problem_of_an_application_says_who_is_on_it(site: Site
         subject="kafka /",
     )
     site.platform.events.record(firing)
-    text = await becomes(site, lambda text: "Nobody is on it yet" in text, "/clusters/b")
+    text = await becomes(site, lambda text: "Unacknowledged" in text, "/clusters/b")
     assert "Owner: #payments" in text
     assert 'href="https://wiki.example.com/b"' in text
     assert (await post(site, "/acknowledge", "clusters=b&by=Ada"))[0] == 303
     text = await becomes(site, lambda text: "Ada is on it" in text, "/clusters/b")
-    assert "Nobody is on it yet" not in text
+    assert "Unacknowledged" not in text
 
 
 async def test_a_warning_of_an_application_does_not_take_the_headline_from_a_dead_server(site: Site) -> None:
@@ -460,8 +460,8 @@ async def test_the_impact_stays_with_the_outage_and_after_the_recovery(site: Sit
     await until(lambda: site.platform.history.waiting == 0)
     site.platform.ensemble.judged("a", NO_QUORUM, full_samples={})
     assert "there were 36 connections" in await site.text("/clusters/a")
-    row = await becomes(site, lambda text: " It had <" in text, "/")
-    assert row.index("cluster__cause") < row.index("cluster__affected") < row.index(" It had <")
+    row = await becomes(site, lambda text: "</a> before the outage." in text, "/")
+    assert row.index("cluster__cause") < row.index("cluster__affected") < row.index("</a> before the outage.")
     recover(site)
     text = await becomes(site, lambda text: "Recovered after" in text)
     assert "there were 36 connections" in text

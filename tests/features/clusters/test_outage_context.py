@@ -30,8 +30,8 @@ def test_only_a_recovery_that_was_seen_is_one() -> None:
 @pytest.mark.parametrize(
     ("previous", "answer"),
     [
-        (PreviousOutages(0, None, 30 * DAY_MS), "Not in the last 30 days."),
-        (PreviousOutages(0, None, 2 * DAY_MS), " of monitoring."),
+        (PreviousOutages(0, None, 30 * DAY_MS), "None in the last 30 days"),
+        (PreviousOutages(0, None, 2 * DAY_MS), " of monitoring"),
         (PreviousOutages(0, None, 0), "monitored before"),
         (None, "Not known"),
     ],

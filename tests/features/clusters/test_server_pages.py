@@ -65,7 +65,7 @@ async def api(site: Site, path: str, status: int = 200) -> Any:
 
 @READS
 async def test_uptime_says_that_an_election_resets_it(site: Site) -> None:
-    assert "since its start or the last election" in await site.text(f"/clusters/a/servers/{LEADER}")
+    assert "since startup or the last election" in await site.text(f"/clusters/a/servers/{LEADER}")
     assert "/glossary#uptime" in await site.text("/clusters/a")
 
 
@@ -123,15 +123,15 @@ async def test_warnings_name_unusual_servers(site: Site) -> None:
     [
         ("follower", "serving", "connected", "follower", ""),
         ("down", "down", "lost", "unknown", "connection refused"),
-        ("silent", "silent", "lost", "unknown", "no complete answer in time"),
+        ("silent", "not responding", "lost", "unknown", "no complete answer in time"),
         (
             "closes connections",
-            "closes connections",
+            "closing connections",
             "suspended",
             "unknown",
             "it closes connections without an answer",
         ),
-        ("not reachable", "not reachable", "unknown", "unknown", "no complete answer in time"),
+        ("not reachable", "unreachable", "unknown", "unknown", "no complete answer in time"),
         ("unclear", "unknown", "unknown", "unknown", "its answer to srvr is invalid"),
         ("other ensemble", "other ensemble", "suspended", "follower", "its data is another's"),
         (
@@ -139,7 +139,7 @@ async def test_warnings_name_unusual_servers(site: Site) -> None:
             "serving",
             "connected",
             "load-balancer",
-            "several servers answer here in turn, as behind a load balancer",
+            "several servers respond at this address, which suggests a load balancer",
         ),
     ],
 )
@@ -152,15 +152,16 @@ def test_a_servers_state_is_a_word_and_a_shape(stands: str, word: str, display_s
 def test_leader_that_accepts_no_clients_is_shown_as_leader() -> None:
     view = view_of("follower, follower, not serving")
     row = servers.build_row(view, view.servers[2], Sparkline("", ""), None)
-    assert (row.state_text, row.role, row.remarks) == ("serving", "leader", "takes no clients (leaderServes=no)")
+    assert (row.state_text, row.role, row.remarks) == ("serving", "leader", "accepts no clients (leaderServes=no)")
 
 
 @READS
 async def test_pages_with_refused_commands_link_to_what_zkdash_can_see(site: Site) -> None:
     refusal = CommandFailure(LEADER, Command.MNTR, FailureReason.NOT_ALLOWED, "not in its list", ("add words",))
     site.platform.ensemble.judged("a", HEALTHY, refusals={LEADER: (refusal,)})
-    for path in ("/", "/clusters/a", f"/clusters/a/servers/{LEADER}"):
-        assert '#checks"' in await site.text(path)
+    for path in ("/", f"/clusters/a/servers/{LEADER}"):
+        assert '/clusters/a#checks"' in await site.text(path)
+    assert 'id="checks"' in await site.text("/clusters/a")
     assert "not in its list" in await site.text(f"/clusters/a/servers/{LEADER}")
 
 
@@ -204,7 +205,7 @@ async def test_samples_without_a_new_verdict_do_not_render_the_card(site: Site) 
 
 @READS
 async def test_unprobed_and_never_connected_clusters_are_labelled(site: Site) -> None:
-    assert "no server has answered yet" in await _page_of(site, Verdict(Health.UNKNOWN, "no server has been asked yet"))
+    assert "no response yet" in await _page_of(site, Verdict(Health.UNKNOWN, "no server has been asked yet"))
     assert "probe = no" in await _page_of(site, Verdict(Health.NOT_PROBED, "its servers are not probed (probe = no)"))
 
 
@@ -218,15 +219,15 @@ async def test_server_page_describes_all_metrics_and_filters_them(site: Site) ->
     site.platform.ensemble.told(serving(LEADER, ServerRole.LEADER, from_the_future=7.0))
     here = f"/clusters/a/servers/{LEADER}"
     page = Page(await site.text(here))
-    assert "Requests that wait for an answer." in page.text
+    assert "Queued requests." in page.text
     assert "from_the_future" in page.text
     (form,) = (attributes for tag, attributes in page.tags if tag == "form" and "data-filters" in attributes)
     assert (form["method"], "action" in form, "q" in page.attribute("name")) == ("get", False, True)
     assert ("button", {"class": "button no-js", "type": "submit"}) in page.tags
     found = Page(await site.text(f"{here}?q=fsync"))
-    assert "Time for the disk to confirm the transaction log." in found.text
+    assert "Time to fsync the transaction log." in found.text
     assert "from_the_future" not in found.text
-    assert "No metric matches “nonsense”" in await site.text(f"{here}?q=nonsense")
+    assert "No metrics match “nonsense”" in await site.text(f"{here}?q=nonsense")
     await site.text("/clusters/a/servers/nobody:1", 404)
 
 
@@ -277,7 +278,7 @@ async def test_server_states_are_also_a_list(site: Site) -> None:
 async def test_last_data_of_silent_server_stays_with_its_age(site: Site) -> None:
     site.platform.ensemble.told(dead(LEADER))
     text = await site.text(f"/clusters/a/servers/{LEADER}")
-    assert "Requests that wait for an answer." in text
+    assert "Queued requests." in text
     assert 'id="metrics-at"><span class="js-only"><time' in text
 
 
@@ -381,7 +382,7 @@ async def test_own_problems_are_shown_on_every_page(own_site: Site) -> None:
 async def test_summary_has_five_numbers_and_no_box_until_there_is_trouble(own_site: Site) -> None:
     text = await own_site.text("/clusters/a")
     vitals = " ".join(Page(text.partition('id="vitals"')[2].partition("</ul>")[0]).text.split())
-    for words in ("Latency 1.2 ms", "Requests – unknown", "Connections 36", "Znodes 1,204", "Data 2"):
+    for words in ("Latency 1.2 ms", "Requests – No data", "Connections 36", "Znodes 1,204", "Data size 2"):
         assert words in vitals
     assert "verdict--calm" in text
     assert 'id="lane-server-zk1_3a_2181"' in text.partition('id="servers"')[2].partition("</tbody>")[0]

@@ -45,7 +45,7 @@ def healthy(text: str) -> list[str]:
 async def test_only_what_needs_attention_has_a_row_production_first(site: Site) -> None:
     page = await site.text("/")
     assert rows(page) == []
-    assert "No cluster needs attention." in await site.text("/?view=wall")
+    assert "No clusters need attention." in await site.text("/?view=wall")
     assert healthy(page) == sorted(STAGES)
     assert re.findall(r'rowgroup">([^<]+)', page) == ["ads", "maps", "search", "video"]
     site["ads-dev"].drop()
@@ -109,7 +109,7 @@ async def test_clusters_on_the_same_servers_have_one_row_that_names_them(site: S
         page = await site.text("/")
         assert rows(page) == ["ads-prod"]
         assert re.search(rf'__word">{state}<.*?4 clusters on zk1', page, re.DOTALL)
-        assert "share a network" not in page
+        assert "Possible common cause" not in page
         for name in names:
             site[name].time_out()
 
@@ -240,7 +240,7 @@ async def test_flapping_incident_without_its_condition_is_not_an_alert(site: Sit
         site.platform.events.record(Observation("ads-dev", at + number, EventKind.RULE, cause, **slow))  # type: ignore[arg-type]  # as named
 
     async def is_shown() -> bool:
-        return "again and again, but not at the moment" in await site.text("/")
+        return "is flapping, but not firing right now" in await site.text("/")
 
     await until(is_shown)
     assert "warning alert" not in await site.text("/")

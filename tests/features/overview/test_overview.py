@@ -113,7 +113,7 @@ async def test_parts_are_ordered_by_who_has_to_act(tmp_path: Path) -> None:
 
         await until(ordered, what="the acknowledged one after the others")
         titles = re.findall(r'class="part"[^>]*>([^<]+) <', await site.text("/"))
-        assert titles == ["Nobody is on it", "Somebody is on it", "Can wait"]
+        assert titles == ["Unacknowledged", "Acknowledged", "Low priority"]
 
 
 async def test_cluster_that_was_never_connected_cannot_wait_and_is_lost_if_it_served_before(site: Site) -> None:
@@ -121,7 +121,7 @@ async def test_cluster_that_was_never_connected_cannot_wait_and_is_lost_if_it_se
     site["new"].time_out()
     await until(lambda: site.platform.alerts.current("new").groups)
     page = await site.text("/")
-    assert ">Nobody is on it <" in page
+    assert ">Unacknowledged <" in page
     assert 'state__word">never connected<' in card(page, "new")
     site["new"].has_worked = True
     site.bus.PubSub.publish("Cluster.reason!", site["new"])
@@ -139,12 +139,12 @@ async def test_cluster_cannot_wait_if_it_will_have_a_critical_incident(site: Sit
         return f">{title} <" in await site.text("/")
 
     site.platform.ensemble.judged("a", at_risk)
-    await until(lambda: part_is("Can wait"), what="a cluster without an expected incident")
+    await until(lambda: part_is("Low priority"), what="a cluster without an expected incident")
     coming = PendingRule("server-down", "zk3:2181", Severity.CRITICAL, now_ms() + 3_600_000)
     alerts.set_pending_rules("a", "RuleService", (coming,))
-    await until(lambda: part_is("Nobody is on it"), what="a cluster about which somebody will be notified")
+    await until(lambda: part_is("Unacknowledged"), what="a cluster about which somebody will be notified")
     alerts.set_pending_rules("a", "RuleService", (replace(coming, severity=Severity.WARNING),))
-    await until(lambda: part_is("Can wait"), what="a cluster that only gets a warning")
+    await until(lambda: part_is("Low priority"), what="a cluster that only gets a warning")
 
 
 async def test_somebody_is_on_an_acknowledged_cluster_until_another_critical_incident_opens(site: Site) -> None:
@@ -161,7 +161,7 @@ async def test_somebody_is_on_an_acknowledged_cluster_until_another_critical_inc
     await until(lambda: alerts.current("a").is_about_to_worsen)
     page = await site.text("/")
     assert "Ada is on it" in page
-    assert ">Somebody is on it <" in page
+    assert ">Acknowledged <" in page
 
 
 async def test_summary_is_on_the_page_in_the_title_and_in_the_icon(site: Site) -> None:
@@ -209,7 +209,7 @@ async def test_a_calm_overview_counts_the_outages_since_yesterday_evening(site: 
     async def shown() -> bool:
         night = re.search(r'id="night">(.*?)</p>', await site.text("/"), re.DOTALL)
         text = re.sub(r"<[^>]+>", "", night[1]) if night else ""
-        return text.startswith("2 outages, the longest 10 min, since 20")
+        return text.startswith("2 outages, longest 10 min, since 20")
 
     await until(shown, what="the outages of the night")
     (link,) = re.findall(r'href="([^"]+)">2 outages', await site.text("/"))
@@ -238,12 +238,12 @@ async def test_a_cluster_is_not_called_fine_beside_an_application_with_a_problem
     verdict = re.search(r'verdict--lost".*?"verdict__sentence">(.*?)</p>', await site.text("/clusters/a"), re.DOTALL)
     assert verdict
     assert f">Kafka</a>: {summarize_problems(kafka)[:20]}" in verdict[1]
-    assert "ZooKeeper itself is fine." in card(await site.text("/"), "a")
+    assert "ZooKeeper itself is healthy." in card(await site.text("/"), "a")
     degraded = Verdict(Health.DEGRADED, "4 of 5 serving", quorum=True, serving=4, servers=5, may_fail=1, down=("e",))
     site.platform.ensemble.judged("a", degraded)
     text = (await site.text("/clusters/a")).partition("verdict__sentence")[2]
     assert text.index(summarize_problems(kafka)[:20]) < text.index("4 of 5 servers are serving.")
-    assert "ZooKeeper itself is fine." not in text
+    assert "ZooKeeper itself is healthy." not in text
 
 
 async def test_open_overview_shows_a_new_verdict(site: Site) -> None:
@@ -336,7 +336,7 @@ async def test_labels_and_reasons_are_shown_as_text(site: Site) -> None:
 async def test_a_page_without_clusters_says_how_to_add_one(tmp_path: Path) -> None:
     async with running_site(tmp_path) as site:
         page = await site.text("/")
-    assert "No cluster is configured" in page
+    assert "No clusters configured" in page
     assert "zkdash prod=zk1:2181" in page
     assert "<title>no clusters · zkdash</title>" in page
 
@@ -448,7 +448,7 @@ async def test_rendering_many_cards_does_not_block_other_requests(tmp_path: Path
 async def test_first_day_shows_findings_and_next_steps(site: Site) -> None:
     page = await site.text("/")
     assert "Getting started" in page
-    assert "Nobody is notified yet." in page
+    assert "No receivers configured." in page
     site.platform.ensemble.told(serving("zk1:2181"), serving("zk2:2181"))
     text = re.sub(r"<[^>]+>", "", await site.text("/?q=+a"))
     assert "a ZooKeeper 3.9.3, 2 servers, 24 connections, 1,204 znodes." in text
@@ -494,7 +494,7 @@ def test_clusters_whose_servers_refuse_commands_link_to_what_zkdash_can_see() ->
         summaries.append(ClusterSummary(cluster, ensemble="", applications="", missing_settings=needed))
     text = fragment("overview/_found.html", summaries=summaries)
     assert [name for name in "abc" if f"/clusters/{name}#checks" in text] == ["a", "b"]
-    assert text.count("refuse some commands") == 1
+    assert text.count("four-letter commands are disabled") == 1
 
 
 async def test_overview_of_a_single_cluster_shows_its_page(tmp_path: Path) -> None:

@@ -83,7 +83,7 @@ def test_no_restart_is_advised_while_the_data_of_the_servers_differs() -> None:
     diverged = replace(status.verdict, diverged={"1": ("zk1", "zk2"), "2": ("zk3",)})
     waiting = advise(replace(status, verdict=diverged), BEGAN)
     assert waiting.next == ""
-    assert waiting.sentence.startswith("Wait: the servers' data differs.")
+    assert waiting.sentence.startswith("Wait: the servers' data has diverged.")
 
 
 def test_followers_come_first_and_the_leader_last() -> None:
@@ -111,7 +111,7 @@ def test_restart_before_the_rolling_restart_does_not_count() -> None:
 
 def test_rolling_restart_waits_for_a_server_that_is_down() -> None:
     waiting = advice(L, DOWN, F)
-    assert (waiting.next, waiting.sentence) == ("", "Wait: zk2 is not serving yet. Start zk2 if it's stopped.")
+    assert (waiting.next, waiting.sentence) == ("", "Wait: zk2 is not serving requests yet. Start zk2 if it's stopped.")
 
 
 def test_rolling_restart_waits_for_a_server_that_is_not_in_sync() -> None:
@@ -175,11 +175,11 @@ def test_servers_without_counters_may_have_restarted_or_had_an_election() -> Non
 def test_servers_that_are_down_must_be_started_first() -> None:
     assert advice(DOWN, DOWN, OUT).sentence == "Start zk1 and zk2 first: they're down."
     assert advice(DOWN).sentence == "Start zk1 first: it's down."
-    assert advice(OUT, OUT, OUT).sentence == "Wait until zk1, zk2 and zk3 can serve: there is no quorum."
+    assert advice(OUT, OUT, OUT).sentence == "No quorum. Wait for zk1, zk2 and zk3 to start serving requests."
 
 
 def test_restart_of_a_single_server_is_announced_as_an_outage() -> None:
-    assert "No server can be missing here" in advice(ServerRole.STANDALONE).sentence
+    assert "has no fault tolerance" in advice(ServerRole.STANDALONE).sentence
 
 
 def test_restart_advice_does_not_guess_which_servers_restarted() -> None:
@@ -190,7 +190,7 @@ def test_restart_advice_does_not_guess_which_servers_restarted() -> None:
 def test_rolling_restart_is_done_when_all_servers_have_restarted(size: int) -> None:
     roles = (L, *[F] * (size - 1)) if size > 1 else (ServerRole.STANDALONE,)
     done = advice(*roles, restarted=dict.fromkeys(range(1, size + 1), NOW - 9))
-    assert (done.done, done.next, done.sentence) == (True, "", "All servers have restarted and serve.")
+    assert (done.done, done.next, done.sentence) == (True, "", "All servers have restarted and are back up.")
 
 
 def test_a_restart_has_settled_some_minutes_after_the_last_server_has_restarted() -> None:

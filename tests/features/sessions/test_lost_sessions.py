@@ -63,14 +63,14 @@ async def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator
 
 @pytest.mark.parametrize("page", ["/clusters/prod/losses", f"/clusters/prod/clients/{CLIENT}"])
 async def test_loss_is_explained_with_its_evidence(site: Site, page: str) -> None:
-    assert "No lost sessions" in await site.text(page)
+    assert "No expired sessions" in await site.text(page)
     await lose(site)
     text = await site.text(page)
     assert f"{SENTENCE}." in text
     assert "61 other sessions on zk2:2181 weren&#39;t affected." in text
     assert 'href="/clusters/prod/znodes/brokers/ids/4"' in text
-    assert "A new session came from this address at" in text
-    assert "What to check: Long garbage collections" in text
+    assert "New session from this address at" in text
+    assert "Check the client for long GC pauses" in text
 
 
 @pytest.mark.parametrize(
@@ -78,36 +78,36 @@ async def test_loss_is_explained_with_its_evidence(site: Site, page: str) -> Non
     [
         (
             {"sentence": f"{CLIENT} lost its session: ended without closing it, or didn't reconnect"},
-            "A crash, a killed process",
+            "Check the client for a crash",
         ),
         (
             {"kind": "server", "sentence": "zk2 was down"},
-            f"Whether this client knows only {CLIENT}. If so",
+            f"Check that this client's connect string lists all servers, not just {CLIENT}.",
         ),
         (
             {"kind": "server", "sentence": "zk2 hung", "evidence": json.dumps([PAUSED_LEADER_EVIDENCE])},
-            "Garbage collections, swapping",
+            "Check GC pauses, swapping",
         ),
-        ({"sentence": "Reworded", "finding": "ended client"}, "A crash, a killed process"),
-        ({"sentence": "Reworded", "finding": "frozen client"}, "Long garbage collections"),
-        ({"sentence": "Reworded", "finding": "paused leader", "kind": "server"}, "Garbage collections, swapping"),
-        ({"kind": "timeout", "sentence": "Its timeout is too short"}, "Why the client pauses"),
-        ({"kind": "timeout", "finding": "longest timeout"}, "Why the client pauses. For a longer timeout, raise maxS"),
-        ({"kind": "server", "finding": "replaced session"}, f"What happened on {CLIENT}. ClickHouse never resumes"),
-        ({"kind": "server", "finding": "restarted server"}, f"Why {CLIENT} restarted"),
+        ({"sentence": "Reworded", "finding": "ended client"}, "Check the client for a crash"),
+        ({"sentence": "Reworded", "finding": "frozen client"}, "Check the client for long GC pauses"),
+        ({"sentence": "Reworded", "finding": "paused leader", "kind": "server"}, "Check GC pauses, swapping"),
+        ({"kind": "timeout", "sentence": "Its timeout is too short"}, "Find out why the client pauses, or raise"),
+        ({"kind": "timeout", "finding": "longest timeout"}, "Find out why the client pauses. For a longer"),
+        ({"kind": "server", "finding": "replaced session"}, f"Check what happened on {CLIENT}. ClickHouse never"),
+        ({"kind": "server", "finding": "restarted server"}, f"Find out why {CLIENT} restarted"),
     ],
 )
 async def test_people_who_run_a_client_read_what_fits_its_loss(site: Site, loss: dict[str, str], expected: str) -> None:
     await lose(site, **loss)
-    assert f"What to check: {expected}" in await site.text(f"/clusters/prod/clients/{CLIENT}")
+    assert expected in Page(await site.text(f"/clusters/prod/clients/{CLIENT}")).text
 
 
 async def test_client_that_was_back_before_its_session_expired_was_not_silent_until_then(site: Site) -> None:
     session = LostSession("0x2000a", CLIENT, "zk2:2181", 18_000, None, NOW - 18_000, NOW, NOW - 17_000, 0, ())
     await lose(site, sessions=orjson.dumps([session]).decode())
     text = await site.text(f"/clusters/prod/clients/{CLIENT}")
-    assert "silent since" not in text
-    assert "A new session came from this address at" in text
+    assert "No heartbeat after" not in text
+    assert "New session from this address at" in text
 
 
 @pytest.mark.parametrize("page", ["/clusters/prod/losses", f"/clusters/prod/clients/{CLIENT}"])
@@ -125,7 +125,7 @@ async def test_page_of_a_client_shows_its_connections_and_only_its_losses(site: 
     assert "Another client" not in text
     assert "0x2000b" in text
     assert re.search(r"4711\s*zk2:2181.*4712\s*zkdash\s*zk2:2181", Page(text).text, re.DOTALL), "its own is marked"
-    assert "Not connected now." in await site.text("/clusters/prod/clients/10.0.3.140")
+    assert ">Not connected<" in await site.text("/clusters/prod/clients/10.0.3.140")
 
 
 async def test_short_form_of_an_ipv6_address_finds_the_client(site: Site) -> None:
@@ -139,7 +139,7 @@ async def test_page_of_a_client_folds_many_sessions_and_says_nothing_unknown(sit
     await lose(site, sessions=orjson.dumps([session] * 5).decode())
     text = await site.text(f"/clusters/prod/clients/{CLIENT}")
     assert "<details open>" in text
-    assert "silent since" not in text  # its timeout isn't known
+    assert "No heartbeat after" not in text  # its timeout isn't known
     await lose(site, sessions=orjson.dumps([session] * 6).decode())
     assert "<details><summary>6 sessions" in await site.text(f"/clusters/prod/clients/{CLIENT}")
 
@@ -153,27 +153,27 @@ async def test_standalone_server_is_not_advised_to_have_an_observer(
 
 
 async def test_pages_say_how_losses_are_noticed(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
-    assert 'set <span class="mono">observer = yes</span>' in await site.text("/clusters/prod/losses")
+    assert "set <code>observer = yes</code>" in await site.text("/clusters/prod/losses")
     site.add(config_of("heard", observer=()), config_of("quiet", probe=False))
-    assert "listens to the ensemble as an observer" not in await site.text("/clusters/heard/losses")
+    assert "is connected as an observer" not in await site.text("/clusters/heard/losses")
     let_see(monkeypatch, replace(CHECKED, receives_transactions=True))
-    assert "listens to the ensemble as an observer" in await site.text("/clusters/heard/losses")
+    assert "is connected as an observer" in await site.text("/clusters/heard/losses")
     assert "Set probe = yes" in await site.text("/clusters/quiet/losses")
-    assert "another port than zkdash" not in await site.text("/clusters/prod/losses")
+    assert "different port from zkdash" not in await site.text("/clusters/prod/losses")
     await lose(site, kind="not known")
-    assert "another port than zkdash" in await site.text("/clusters/prod/losses")
+    assert "different port from zkdash" in await site.text("/clusters/prod/losses")
 
 
 @pytest.mark.parametrize("page", ["/clusters/prod/losses", f"/clusters/prod/clients/{CLIENT}"])
 async def test_pages_say_when_zkdash_was_not_watching(site: Site, page: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    assert "wasn’t watching" not in await site.text(page)
+    assert "Not monitored" not in await site.text(page)
     seen, unseen = (LaneSegment(state, NOW - 9000 + start, NOW) for state, start in ((State.CONNECTED, 0), (None, 1)))
 
     async def lanes(*_: object) -> dict[str, tuple[LaneSegment, ...]]:
         return {"prod": (seen, unseen, seen)}
 
     monkeypatch.setattr(site.platform.events, "lanes", lanes)
-    assert "wasn’t watching this cluster from" in await site.text(page)
+    assert "Not monitored from" in await site.text(page)
 
 
 @pytest.mark.parametrize("page", ["losses", f"clients/{CLIENT}"])
@@ -306,16 +306,16 @@ async def test_pages_give_no_all_clear_for_what_is_not_checked(
     let_see(monkeypatch, sight)
     text = await site.text(f"/clusters/prod/{page}")
     assert expected in text
-    assert "No lost sessions" not in text
-    assert "asks the servers every few seconds" not in text
+    assert "No expired sessions" not in text
+    assert "polled every few seconds" not in text
     answer = json.loads(await site.text("/api/v1/clusters/prod/losses"))
     assert (answer["checked_since"], bool(answer["not_checked"])) == (None, True)
 
 
 async def test_client_gets_no_all_clear_without_the_addresses(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     let_see(monkeypatch, replace(CHECKED, addresses_check=ADDRESSES_CHECK.needs_word("cons", ["zk2:2181"])))
-    assert "No lost sessions since" in await site.text("/clusters/prod/losses")
-    assert "No lost sessions" not in await site.text(f"/clusters/prod/clients/{CLIENT}")
+    assert "No expired sessions since" in await site.text("/clusters/prod/losses")
+    assert "No expired sessions" not in await site.text(f"/clusters/prod/clients/{CLIENT}")
 
 
 async def test_all_clear_does_not_cover_deleted_losses(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -331,8 +331,8 @@ async def test_harmless_sessions_are_one_line(site: Site) -> None:
     await lose(site, kind="not closed", number=400)
     await lose(site, kind="not closed", number=12)
     page = Page(await site.text("/clusters/prod/losses")).text
-    assert page.count("412 short sessions expired that owned no ephemeral znodes") == 1
-    assert "No lost sessions since" in page
+    assert page.count("412 short-lived sessions without ephemeral znodes expired") == 1
+    assert "No expired sessions since" in page
     answer = json.loads(await site.text("/api/v1/clusters/prod/losses"))
     assert (answer["losses"], answer["not_closed"]) == ([], 412)
 
@@ -346,3 +346,11 @@ async def test_page_of_an_outage_claims_nothing_where_losses_cannot_be_seen(
     await site.recorded(4)
     story = f"events/{site.bus.heard['Event.recorded!'][-1].id}/story"
     assert json.loads(await site.text(f"/api/v1/{story}"))["sessions_gone"] is None
+
+
+async def test_list_begins_with_the_total_and_labels_each_cause(site: Site) -> None:
+    await lose(site, kind="ensemble", number=22)
+    await lose(site, kind="not known")
+    text = await site.text("/clusters/prod/losses")
+    assert "23 sessions expired" in Page(text).text
+    assert re.findall(r'<th scope="row">([^<]*)<', text) == ["Unknown", "No quorum"]

@@ -232,7 +232,7 @@ async def test_loss_that_turns_out_wrong_is_withdrawn(store: Store, is_announced
             assert len(followed.loss_noticed_at_by_session) == sum(numbers)
         told = [one.reason.partition(".")[0] for one in ensemble.recorded]
         expected = ["3 clients lost their sessions", "2 clients lost their sessions"]
-        assert told == ([*expected, "2 sessions that seemed lost didn't expire"] if is_announced else [])
+        assert told == ([*expected, "2 sessions reported as expired turned out to be alive"] if is_announced else [])
 
 
 @pytest.mark.parametrize(("metrics", "expired"), [({"stale_sessions_expired": 7.0}, True), ({}, None)])
@@ -369,7 +369,7 @@ async def test_rule_fires_with_the_newest_reason_and_resolves(store: Store) -> N
             await ensemble.tick(1)
         (fired,) = [one for one in ensemble.recorded if one.rule]
         assert (fired.rule, fired.cause) == ("sessions-lost", Cause.FIRING)
-        assert fired.reason.startswith("11 clients lost their sessions. It's not known why (limit 10)")
+        assert fired.reason.startswith("11 clients lost their sessions. Cause unknown (limit 10)")
         for _ in range(5):
             await ensemble.tick(100)
         assert [one.cause for one in ensemble.recorded if one.rule] == [Cause.FIRING, Cause.RESOLVED]
@@ -387,7 +387,7 @@ async def test_rule_counts_all_losses_if_there_are_several(store: Store) -> None
             await ensemble.tick(1)
         (fired,) = [one for one in ensemble.recorded if one.rule]
         assert fired.reason.startswith(
-            "11 clients lost their sessions. It's not known why. 13 clients lost their sessions in 5 minutes (limit 10)"
+            "11 clients lost their sessions. Cause unknown. 13 clients lost their sessions in 5 minutes (limit 10)"
         )
 
 
@@ -400,7 +400,7 @@ async def test_silent_clients_are_reported_before_they_lose_their_sessions(store
             await ensemble.tick(1)
         (fired,) = ensemble.recorded
         assert fired.rule == "sessions-silent"
-        assert "41 clients have been silent for up to 3 s of 6 s" in fired.reason
+        assert "41 clients have been unresponsive for up to 3 s (session timeout: 6 s)" in fired.reason
 
 
 async def test_clients_that_have_yet_to_return_after_an_outage_are_not_reported(store: Store) -> None:
@@ -588,16 +588,16 @@ async def test_counter_shows_losses_where_sessions_are_not_listed(
         for expired in (500, 507, 512, 512, 512, 512):
             await leader.run(expired=expired, ephemerals=12)
 
-        sentence = "12 sessions expired on zk1:2181; dump wasn't allowed, so it's not known whose"
+        sentence = "12 sessions expired on zk1:2181; clients unknown (dump wasn't whitelisted)"
         assert [(loss["number"], loss["sentence"]) for loss in await ensemble.losses()] == [(12, sentence)]
         assert {(one.rule, one.reason.partition(" (")[0]) for one in ensemble.recorded} == {
-            ("sessions-lost", "12 sessions expired in 5 minutes, which zkdash could only count"),
+            ("sessions-lost", "12 sessions expired in 5 minutes (clients unknown)"),
             ("", sentence),
         }
         sight = leader.followed.coverage.visibility
         assert (sight.has_only_counts, sight.checked_since) == (True, None)
         assert (sight.losses_check.missing_words, sight.addresses_check.missing_words) == (("dump",), ("cons",))
-        assert describe_losses_check(sight).reason.endswith(", so zkdash only counts the sessions that expire")
+        assert describe_losses_check(sight).reason.endswith(", so zkdash only counts expirations")
 
 
 async def test_counted_sessions_are_not_called_clients_beside_a_listed_one(store: Store) -> None:
@@ -612,7 +612,7 @@ async def test_counted_sessions_are_not_called_clients_beside_a_listed_one(store
             await ensemble.tick(1)
 
         (fired,) = (one for one in ensemble.recorded if one.rule)
-        start = "11 sessions expired in 5 minutes, including 10 that zkdash could only count. Among the others: "
+        start = "11 sessions expired in 5 minutes, including 10 from unknown clients. Latest known cause: "
         assert fired.reason.startswith(start)
         assert "clients" not in fired.reason
 
@@ -664,7 +664,7 @@ async def test_nothing_is_checked_or_resolved_while_no_server_answers(
         for _ in range(10):
             await leader.run(100, ok=False)
         sight = leader.followed.coverage.visibility
-        assert (sight.losses_check.reason, sight.losses_check.since) == ("no server answers", T0 + 100_000)
+        assert (sight.losses_check.reason, sight.losses_check.since) == ("no server is responding", T0 + 100_000)
         assert ensemble.recorded == []
 
         leader.reply = list_one_client

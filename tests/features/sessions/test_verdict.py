@@ -91,29 +91,30 @@ def test_frozen_client_is_told_from_a_killed_one_by_its_connection() -> None:
     frozen = only(facts([session(1, 50, 49), *others(61)]))
     assert (frozen.kind, frozen.subject) == (LossKind.CLIENT, "10.0.3.14")
     assert frozen.sentence == (
-        "10.0.3.14 lost its session: it froze or was cut off. It was silent for at least 18 s, with its connection open"
+        "10.0.3.14 lost its session: it paused or lost connectivity. "
+        "It sent no heartbeat for at least 18 s, with its connection still open"
     )
     assert "61 other sessions on zk2 weren't affected." in frozen.evidence
     assert not any("new session" in evidence for evidence in frozen.evidence)
     killed = only(facts([session(1, 50, 31)]))
     assert killed.kind is LossKind.CLIENT
-    assert "ended without closing it, or didn't reconnect within 18 s" in killed.sentence
+    assert "exited without closing it, or didn't reconnect within 18 s" in killed.sentence
 
 
 def test_frozen_client_was_silent_for_longer_than_its_timeout() -> None:
     """Otherwise, people raise the timeout by a second, and lose the session again."""
     frozen = only(facts([session(1, 50, 49, timeout=4), session(2, None, 95, opened=58, timeout=4)], tick=0.5))
-    assert "silent for at least 4 s" in frozen.sentence
-    assert frozen.evidence[0] == "A new session came from this address 12 s after it fell silent."
+    assert "no heartbeat for at least 4 s" in frozen.sentence
+    assert frozen.evidence[0] == "This address opened a new session 12 s after its last heartbeat."
 
 
 def test_clients_with_different_timeouts_were_silent_for_the_shortest_one() -> None:
     lost = [session(1, 50, 49, timeout=18), session(2, 42, 41, timeout=10)]
-    assert "silent for at least 10 s" in only(facts(lost)).sentence
+    assert "no heartbeat for at least 10 s" in only(facts(lost)).sentence
 
 
 def test_frozen_and_killed_clients_of_one_address_share_a_true_sentence() -> None:
-    assert "it froze, was cut off or ended" in only(facts([session(1, 50, 49), session(2, 50.2, 31)])).sentence
+    assert "it paused, lost connectivity or exited" in only(facts([session(1, 50, 49), session(2, 50.2, 31)])).sentence
 
 
 def test_evidence_is_about_the_time_of_the_loss() -> None:
@@ -144,14 +145,16 @@ def test_sessions_that_leave_a_server_later_did_not_move_because_it_failed() -> 
     tied, moved = session(1, 50, 31), session(2, None, 95, server="zk3", left=("zk2", 36), address="10.8.0.1")
     later = session(3, None, 95, server="zk1", left=("zk2", 90), address="10.8.0.2")
     evidence = only(facts([tied, moved, later], ("zk2", 32, SILENT), ("zk2", 56, FOLLOWER))).evidence
-    assert evidence == ("1 other moved to another server in time. Do the lost ones know all servers?",)
+    assert evidence == ("1 other client failed over to another server in time.",)
 
 
 def test_clients_with_a_common_address_are_told_apart() -> None:
     neighbour, frozen = session(9, None, 80), [session(1, 50, 49), session(2, 50, 49)]
     single, both = only(facts([frozen[0], neighbour])), only(facts([*frozen, neighbour]))
-    assert single.sentence.startswith("A client on 10.0.3.14 lost its session: it froze or was cut off. It was silent")
-    assert both.sentence.startswith("2 clients on 10.0.3.14 lost their sessions: each froze or was cut off. Each was")
+    assert single.sentence.startswith("A client on 10.0.3.14 lost its session: it paused or lost connectivity. It sent")
+    assert both.sentence.startswith(
+        "2 clients on 10.0.3.14 lost their sessions: each paused or lost connectivity. Each"
+    )
     assert "1 other session from 10.0.3.14 wasn't affected." in single.evidence
 
 
@@ -168,14 +171,14 @@ def test_server_that_fails_is_to_blame(states: list[tuple[str, float, ServerStat
     moved = [session(10 + one, None, 80, server="zk3", left=("zk2", 36)) for one in range(38)]
     verdict = only(facts([*tied, *moved], *states))
     assert (verdict.kind, verdict.subject, verdict.sentence) == (LossKind.SERVER, "zk2", sentence)
-    assert verdict.evidence[0].startswith("38 others moved to another server in time.")
+    assert verdict.evidence[0].startswith("38 other clients failed over to another server in time.")
 
 
 def test_paused_leader_costs_the_sessions_of_other_servers() -> None:
     lost = [session(one, 50, 49, server=f"zk{2 + one % 2}", heard=47, address=f"10.0.{one}.1") for one in range(12)]
     verdict = only(facts(lost, ("zk1", 32, SILENT), ("zk1", 51, LEADER)))
     assert (verdict.kind, verdict.subject, len(verdict.sessions)) == (LossKind.SERVER, "zk1", 12)
-    assert "It was the leader, which alone decides when sessions expire." in verdict.evidence
+    assert "It was the leader, and only the leader expires sessions." in verdict.evidence
 
 
 def test_paused_leader_is_one_reason_for_sessions_with_different_timeouts() -> None:
@@ -212,7 +215,7 @@ def test_clients_that_return_too_late_after_an_election() -> None:
     )
     gone = only(facts(slow, *election, now=130))  # they never came back
     assert gone.kind is LossKind.CLIENT
-    assert "froze, was cut off or ended" in gone.sentence, "the election closed their connections, not they"
+    assert "paused, lost connectivity or exited" in gone.sentence, "the election closed their connections, not they"
     assert only(facts(slow, *election, now=45)).kind is LossKind.ELECTION  # they may still come back
     tied = only(facts([session(1, 41, 19, server="zk1")], *election))
     assert (tied.kind, tied.subject) == (LossKind.SERVER, "zk1")
@@ -229,7 +232,7 @@ def test_frozen_leader_that_continues_after_an_election_costs_the_sessions_of_cl
     verdict = only(facts([*lost, *back], *frozen))
     assert (verdict.kind, verdict.subject) == (LossKind.SERVER, "zk1")
     assert verdict.sentence == "zk1 didn't answer for 12 s: 3 clients lost their sessions"
-    assert "another one was elected meanwhile" in verdict.evidence[0]
+    assert "a new one was elected during the pause" in verdict.evidence[0]
 
 
 def test_client_that_had_reconnected_after_an_election_lost_its_session_by_itself() -> None:
@@ -248,7 +251,7 @@ def test_network_is_named_if_all_of_its_clients_fell_silent_together() -> None:
     cut = [session(one, 50 + one / 4, 49, address=f"10.0.2.{one}") for one in range(1, 5)]
     verdict = only(facts([*cut, *others(3)]))
     assert (verdict.kind, verdict.subject) == (LossKind.NETWORK, "10.0.2.0/24")
-    assert verdict.sentence.startswith("The clients in 10.0.2.0/24 were cut off or froze together: 4 clients lost")
+    assert verdict.sentence.startswith("Clients in 10.0.2.0/24 lost connectivity or paused at the same time: 4 clients")
     spared, closed = session(9, None, 80, address="10.0.2.9"), session(10, 70, 69, address="10.0.2.9")
     closed.has_expired = False
     for other in (spared, closed):
@@ -279,7 +282,7 @@ def test_losses_of_unknown_clients_that_follow_each_other_are_one_entry() -> Non
     unlisted = [
         Session(one, ended_at=at(50 + 3 * one), has_expired=True, ephemeral_paths=("/lock",)) for one in range(9)
     ]
-    assert only(facts(unlisted, tick=0.5)).sentence == "9 clients lost their sessions. It's not known why"
+    assert only(facts(unlisted, tick=0.5)).sentence == "9 clients lost their sessions. Cause unknown"
 
 
 def test_clients_that_were_open_together_do_not_crash_after_each_start() -> None:
@@ -293,7 +296,7 @@ def test_timeout_is_too_short_if_the_client_is_back_each_time() -> None:
     pauses = [session(one, 10 * one, 10 * one - 1, opened=10 * one - 8.5, timeout=2) for one in range(1, 4)]
     verdict = only(facts([*pauses, session(9, None, 80, opened=31.5, timeout=2)], tick=0.5))
     assert (verdict.kind, len(verdict.sessions)) == (LossKind.TIMEOUT, 3)
-    assert "it's 2 s, and the client was silent for up to 3.5 s" in verdict.sentence
+    assert "it's 2 s, but the client paused for up to 3.5 s" in verdict.sentence
 
 
 def test_client_that_is_started_again_before_its_session_expires_has_not_paused() -> None:
@@ -305,7 +308,7 @@ def test_job_that_is_killed_and_started_again_has_not_paused() -> None:
     """Its supervisor waits until the session has expired, so it's back about as late as after a pause."""
     killed = [session(one, 30 * one + 10, 30 * one - 8, opened=30 * one - 17) for one in range(3)]
     verdicts = explain_losses(facts([*killed, *others(3)], now=200))
-    assert {(one.kind, "ended without closing it" in one.sentence) for one in verdicts} == {(LossKind.CLIENT, True)}
+    assert {(one.kind, "exited without closing it" in one.sentence) for one in verdicts} == {(LossKind.CLIENT, True)}
 
 
 def test_two_sessions_lost_at_once_are_not_repeated_losses() -> None:
@@ -333,7 +336,7 @@ def test_nothing_is_blamed_without_facts() -> None:
     """Each of these facts is needed: without it, the same loss would look like the client's fault."""
     unlisted = Session(1, at(-600), 18_000, at(50), has_expired=True)
     assert only(facts([unlisted, *others(5)])).kind is LossKind.UNKNOWN
-    assert "addresses aren't known" in only(facts([unlisted])).evidence[0]
+    assert "addresses are unknown" in only(facts([unlisted])).evidence[0]
     assert only(facts([session(1, 50, 49)], before=())).kind is LossKind.UNKNOWN  # zkdash doesn't probe the servers
     never_reached = [(name, -800.0, ServerState.NOT_REACHABLE) for name, *_ in CALM]
     assert only(facts([session(1, 50, 49)], *never_reached)).kind is LossKind.UNKNOWN
@@ -439,7 +442,7 @@ def standalone_restart(*sessions: Session, state: ServerState = DOWN) -> LossFac
 def test_client_that_opens_a_new_session_after_a_restart_has_not_crashed(state: ServerState) -> None:
     verdict = only(standalone_restart(session(1, 45, 19, closed=28), session(2, None, 95, opened=27), state=state))
     assert (verdict.kind, verdict.finding) == (LossKind.SERVER, Finding.REPLACED_SESSION)
-    assert verdict.sentence == "zk2 restarted, which took 6 s: 1 client lost its session"
+    assert verdict.sentence == "zk2 took 6 s to restart: 1 client lost its session"
     assert verdict.evidence == ("It opened a new session instead of resuming the old one.",)
 
 

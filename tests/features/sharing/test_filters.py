@@ -38,7 +38,7 @@ async def test_counts_events_and_notes_follow_the_filter(site: Site, kind: str) 
     await acknowledge(site, "acme", "restarting it")
     await acknowledge(site, "rival", "they haven't paid")
     html = await site.text(await share(site, "/?q=acme", kind))
-    assert "Somebody is on it 1" in Page(html).text
+    assert "Acknowledged 1" in Page(html).text
     assert "<strong>acme</strong>" in html
     assert "restarting it" in html
     assert "rival" not in html
@@ -47,14 +47,14 @@ async def test_counts_events_and_notes_follow_the_filter(site: Site, kind: str) 
 
 async def test_link_has_no_events_if_its_creator_saw_none(site: Site) -> None:
     add_connected(site, *(f"other{number}" for number in range(12)))
-    assert "Recent events" not in await site.text("/?q=acme")
-    assert "Recent events" not in await site.text(await share(site, "/?q=acme"))
+    assert "Recent activity" not in await site.text("/?q=acme")
+    assert "Recent activity" not in await site.text(await share(site, "/?q=acme"))
 
 
 async def test_timeline_without_matches_does_not_say_that_no_cluster_is_configured(site: Site) -> None:
     html = await site.text(await share(site, "/timeline?q=none&view=outages"))
     assert "No cluster matches" in html
-    assert "No cluster is configured" not in html
+    assert "No clusters configured" not in html
 
 
 async def test_form_counts_the_matching_clusters(site: Site) -> None:
@@ -62,7 +62,7 @@ async def test_form_counts_the_matching_clusters(site: Site) -> None:
 
 
 async def test_invalid_filter_cannot_be_shared(site: Site) -> None:
-    assert "state is one of" in await site.text("/shares/new", 400, params={"of": "/?state=odd"})
+    assert "Invalid group or state" in await site.text("/shares/new", 400, params={"of": "/?state=odd"})
 
 
 async def test_losses_of_all_matching_clusters_are_not_blamed_on_zkdash(site: Site) -> None:

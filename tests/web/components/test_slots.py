@@ -46,7 +46,7 @@ def weather(monkeypatch: pytest.MonkeyPatch) -> Weather:
 async def test_section_is_in_its_slot_and_follows_its_topics(tmp_path: Path, weather: Weather) -> None:
     async with running_site(tmp_path, "a") as site:
         text = await site.text("/clusters/a")
-        assert 0 < text.index("Rain over a") < text.index("Lately")
+        assert 0 < text.index("Rain over a") < text.index("Recent activity")
 
         viewer = await site.listen("/clusters/a")
         await message(viewer)
@@ -76,5 +76,5 @@ async def test_section_that_cannot_be_shown_costs_only_itself(
     async with running_site(tmp_path, "a") as site:
         text = await site.text("/clusters/a")
     assert shown in text.partition("The weather</h2>")[2].partition("</section>")[0]
-    assert "Lately" in text
+    assert "Recent activity" in text
     assert "hunter2" not in text

@@ -64,7 +64,7 @@ def advise_on_loss(loss: Loss, address: str = "") -> str:
         case Finding.LONGEST_TIMEOUT:
             return "Find out why the client pauses. For a longer timeout, raise maxSessionTimeout on all servers first."
         case Finding.ONLY_COUNTED:
-            return "Check the client logs from that time. For the session IDs, search the server log for “Expiring session”."
+            return "Check the client logs. For the session IDs, search the server log for “Expiring session”."
 
     if loss.kind is LossKind.SERVER and address:
         return f"Check that this client's connect string lists all servers, not just {loss.subject}."

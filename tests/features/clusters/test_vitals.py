@@ -1,0 +1,25 @@
+"""The numbers at the top of a cluster's summary."""
+
+from __future__ import annotations
+
+from zkdash.features.clusters.vitals import list_vitals
+from zkdash.web.components.numbers import Numbers
+
+
+def show(numbers: Numbers) -> dict[str, str]:
+    return {vital.title: vital.formatted_value for vital in list_vitals(numbers, history=None)}
+
+
+def test_server_that_allows_only_srvr_fills_all_five_numbers() -> None:
+    srvr = Numbers(latency_ms=1, requests_per_s=45, connections=3, znodes=12, outstanding_requests=0, is_partial=False)
+    assert show(srvr) == {
+        "Latency": "1 ms",
+        "Requests": "45",
+        "Connections": "3",
+        "Znodes": "12",
+        "Outstanding requests": "0",
+    }
+
+
+def test_data_size_is_shown_where_it_is_reported() -> None:
+    assert list(show(Numbers(data_bytes=2048, outstanding_requests=0)))[-1] == "Data size"

@@ -137,7 +137,7 @@ def test_a_message_describes_a_cause_once() -> None:
     message = json.loads(build_message(DeliveryKind.FIRING, texts, "ops", T0, MessageContext()))["data"]
     assert message["title"] == "Critical: prod isn't serving, and 1 more problem in other"
     assert message["text"].startswith("Critical: prod isn't serving\n")
-    assert "Also, zk1:2181 is down." in message["text"]
+    assert "Related: zk1:2181 is down." in message["text"]
     assert [one["group"] for one in message["incidents"]] == ["prod/outage", "prod/outage", "other/znodes"]
     message = json.loads(build_message(DeliveryKind.FIRING, texts[:2], "ops", T0, MessageContext()))["data"]
     assert message["title"] == "Critical: prod isn't serving"
@@ -146,10 +146,10 @@ def test_a_message_describes_a_cause_once() -> None:
 def test_advice_for_a_single_server_does_not_mention_a_quorum() -> None:
     serves_not = incident(9, "no-leader")
     assert format_headline(serves_not, ClusterLookup(has_single_server=lambda _: True)) == "prod isn't serving"
-    for alone, words in ((True, "whether the server runs"), (False, "whether the servers run, whether")):
+    for alone, words in ((True, "is running, has free disk space"), (False, "is running, has quorum")):
         context = MessageContext(cluster_lookup=ClusterLookup(has_single_server=lambda _, alone=alone: alone))
         text = json.loads(build_message(DeliveryKind.FIRING, [incident(1, "lost")], "ops", T0, context))["data"]["text"]
-        assert f"Check {words}" in text
+        assert f"that ZooKeeper {words}" in text
 
 
 def test_what_follows_from_a_dead_broker_is_not_sent_again_unless_it_remains() -> None:

@@ -238,7 +238,7 @@ async def test_all_clear_that_comes_after_the_next_loss_says_so(store: Store, cl
         await here.record(lost("b", clock.at))
         await until(lambda: len(there.hits) == 3 or clock.advance(1))
         titles = [hit.json()["data"]["title"] for hit in there.hits[1:]]
-        assert titles == ["Problem is back: b is lost again, after a recovery", "Critical: b is lost"]
+        assert titles == ["Recurred: b is unreachable again after recovering", "Critical: b is unreachable"]
 
 
 async def test_request_is_stored_again_only_if_the_outcome_changes(store: Store, clock: Clock, there: Receiver) -> None:

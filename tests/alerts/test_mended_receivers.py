@@ -36,10 +36,10 @@ async def test_new_loss_overtakes_refused_messages_and_their_recovery_is_no_all_
         await here.observe(connected("a"))
         inbox.status = 200
         await here.observe(lost("a"))
-        assert inbox.titles == ["Critical: a is lost"]
+        assert inbox.titles == ["Critical: a is unreachable"]
 
         await here.wait(60)
-    assert inbox.titles[1:] == ["Already resolved: a is lost", "Problem is back: the newer alert about a still applies"]
+    assert inbox.titles[1:] == ["Already resolved: a is unreachable", "Recurred: the newer alert for a still applies"]
     assert "cluster.recovered" not in [message["type"] for message in inbox.messages]
 
 

@@ -29,11 +29,20 @@ def lines(kind: DeliveryKind, incidents: list[Incident], context: MessageContext
 def test_clusters_that_are_lost_together_share_all_but_their_reasons() -> None:
     lost = [replace(one, reason=f"refused by {one.cluster}1") for one in outage("a", "b", "c")]
     title, opening, cause, *own, harm, advice = lines(DeliveryKind.FIRING, lost)
-    assert title == "Critical: 3 clusters are lost (a, b and c)"
+    assert title == "Critical: 3 clusters are unreachable (a, b and c)"
     assert opening == "zkdash has had no connection to a, b and c since 14:13:20 UTC."
     assert cause == "zkdash couldn't reconnect within the session timeout."
     assert own == ["a: Refused by a1.", "b: Refused by b1.", "c: Refused by c1."]
-    assert (harm.split()[0], advice.split()[0]) == ("Clients", "Check")
+    assert harm.startswith("Impact: Any client")
+    assert advice.startswith("Next step: Check that ZooKeeper is running")
+
+
+def test_cluster_that_denies_access_is_not_called_unreachable() -> None:
+    a, b, c = outage("a", "b", "c")
+    denied = [replace(incident, cause=Cause.AUTH_FAILED) for incident in (b, c)]
+
+    assert lines(DeliveryKind.FIRING, denied)[0] == "Critical: b is denying access to zkdash (also in c)"
+    assert lines(DeliveryKind.FIRING, [a, *denied])[0] == "Critical: a is unreachable, and 2 more problems in b and c"
 
 
 def test_clusters_that_were_lost_at_different_times_each_have_their_time() -> None:
@@ -64,19 +73,19 @@ def test_resolved_notice_says_only_how_long_it_lasted() -> None:
 
 
 @pytest.mark.parametrize(
-    ("kind", "mark", "ending"),
-    [(DeliveryKind.REPEAT, "Reminder", "."), (DeliveryKind.ESCALATION, "Escalated", ", so it's escalated to you.")],
+    ("kind", "mark", "why"),
+    [(DeliveryKind.REPEAT, "Reminder", "Still"), (DeliveryKind.ESCALATION, "Escalated", "Escalated to you: still")],
 )
-def test_reminder_and_escalation_say_why_they_are_sent(kind: DeliveryKind, mark: str, ending: str) -> None:
+def test_reminder_and_escalation_say_why_they_are_sent(kind: DeliveryKind, mark: str, why: str) -> None:
     title, _, remark, *_ = lines(kind, outage("orders"))
-    assert (title, remark) == (f"{mark}: orders is lost", f"It's still unacknowledged after 15 min{ending}")
+    assert (title, remark) == (f"{mark}: orders is unreachable", f"{why} unacknowledged after 15 min.")
 
 
 def test_only_recent_changes_that_may_explain_a_problem_are_mentioned() -> None:
     restart = Event("orders", LOST_AT - 30_000, EventKind.RULE, Cause.FIRING, id=2, rule="restarted", subject="zk1")
     broke = Event("orders", LOST_AT, EventKind.STATE, Cause.CONNECTION_LOST, id=3)
     context = MessageContext(histories={1: [broke, restart, replace(restart, at=0, subject="zk2")]})
-    assert "Shortly before: zk1 restarted (14:12:50 UTC)." in lines(DeliveryKind.FIRING, outage("orders"), context)
+    assert "Preceded by: zk1 restarted (14:12:50 UTC)." in lines(DeliveryKind.FIRING, outage("orders"), context)
 
 
 def test_rule_that_fired_after_the_start_is_not_shortly_before() -> None:
@@ -85,7 +94,7 @@ def test_rule_that_fired_after_the_start_is_not_shortly_before() -> None:
     context = MessageContext(histories={1: [consequence]})
     data = json.loads(build_message(DeliveryKind.FIRING, outage("orders"), "ops", LOST_AT, context))["data"]
 
-    assert "Shortly before" not in data["text"]
+    assert "Preceded by" not in data["text"]
     assert data["incidents"][0]["changed_before"] == ""
 
 
@@ -110,8 +119,8 @@ def test_new_rule_with_an_impact_is_described_as_an_outage(monkeypatch: pytest.M
 
     _title, opening, _reason, effect = lines(DeliveryKind.FIRING, [firing])
 
-    assert opening == "orders has had an outage since 14:13:20 UTC."
-    assert effect == "Clients can't write."
+    assert opening == "Outage in orders since 14:13:20 UTC."
+    assert effect == "Impact: Clients can't write."
     assert lines(DeliveryKind.RESOLVED, [resolved])[1].startswith("The outage of orders lasted 1 min")
 
 
@@ -121,7 +130,7 @@ def test_refusal_is_a_sentence_without_secrets() -> None:
         """Response Details:\r\nb'{"id": "web.incoming", "message": "No webhook sesame."}'""",
     ]
     assert explain_log(logged, lambda text: text.replace("sesame", "(hidden)")) == (
-        "the service answered 401 Unauthorized: No webhook (hidden). Check the key or token in its URL"
+        "the service returned 401 Unauthorized: No webhook (hidden). Check the key or token in its URL"
     )
 
 
@@ -141,12 +150,12 @@ def test_long_paragraph_loses_its_middle_and_keeps_its_link() -> None:
     ("clusters", "size", "text"),
     [
         ("a", 5, "a is…"),
-        ("abc", 35, "a is lost\nb is lost\nc is lost"),
-        ("abcde", 35, "a is lost\nb is lost\n… and 3 more."),
+        ("abc", 56, "a is unreachable\nb is unreachable\nc is unreachable"),
+        ("abcde", 49, "a is unreachable\nb is unreachable\n… and 3 more."),
     ],
 )
 def test_tiny_message_keeps_headlines_and_counts_the_rest(clusters: str, size: int, text: str) -> None:
-    paragraphs = [f"{cluster} is lost\nzkdash couldn't reconnect in time." for cluster in clusters]
+    paragraphs = [f"{cluster} is unreachable\nzkdash couldn't reconnect in time." for cluster in clusters]
     assert fit_paragraphs(paragraphs, size) == text
 
 
@@ -166,5 +175,5 @@ def test_closing_with_a_hidden_message_is_not_called_resolved() -> None:
     closing = told(DeliveryKind.RESOLVED, outage("orders"))
     recovery = told(DeliveryKind.RESOLVED, outage("orders", resolved_event_id=9))
 
-    assert name_delivery_kind(hide_payload(closing, "hidden")) == "no longer watched"
+    assert name_delivery_kind(hide_payload(closing, "hidden")) == "no longer monitored"
     assert name_delivery_kind(hide_payload(recovery, "hidden")) == "resolved"

@@ -204,7 +204,7 @@ def test_two_hours_of_flapping_cause_few_messages_and_a_final_state() -> None:
     kinds = [kind for _, kind in story.kinds]
     assert kinds == ["firing", "resolved", "firing", "resolved", "firing", "flapping", "resolved"]
     assert story.kinds[-1][0] == 7170 + 600
-    assert story.past.incidents[-3].resolved_why == "it was flapping and has been stable since"
+    assert story.past.incidents[-3].resolved_why == "it has stopped flapping"
 
 
 def test_incident_still_firing_after_flapping_is_notified_again() -> None:

@@ -42,7 +42,7 @@ async def test_removed_cluster_is_closed_at_once_as_no_longer_watched(store):
     message = inbox.messages[-1]
     assert inbox.open_clusters == {"kept"}
     assert (message["type"], message["data"]["incidents"][0]["unwatched"]) == ("incidents.resolved", True)
-    assert message["data"]["title"] == "No longer watched: gone (alert lost)"
+    assert message["data"]["title"] == "No longer monitored: gone (alert lost)"
     assert "The problem may still exist." in message["data"]["text"]
 
 
@@ -53,7 +53,7 @@ async def test_removed_route_is_closed_and_notified_again_when_it_returns(store)
         here.alerts.reload(())
         await here.wait(10)
         assert not inbox.open_alerts
-        assert inbox.titles[-1].startswith("No longer watched")
+        assert inbox.titles[-1].startswith("No longer monitored")
 
         here.alerts.reload((inbox.route(),))
         await here.rests()
@@ -124,7 +124,7 @@ async def test_shared_incident_is_closed_for_the_team_whose_cluster_is_removed(s
         await lose_two_paths(here)
         await separate_paths(here, watched="a")
     assert (team_a.open_clusters, team_b.open_clusters) == ({"a"}, set())
-    assert team_b.titles[-1] == "No longer watched: b (alert lost)"
+    assert team_b.titles[-1] == "No longer monitored: b (alert lost)"
 
 
 @ONE_ENGINE

@@ -50,7 +50,7 @@ async def test_delivery_is_retried_with_the_same_id_and_body(store: Store, clock
         for tries, code, wait_ms in [(1, 500, 1000), (2, 503, 2000), (3, 429, 4000), (4, 502, 8000)]:
             delivery = await here.tried(tries)
             assert (delivery.state, delivery.tries, delivery.last_status) == (DeliveryState.PENDING, tries, code)
-            assert delivery.last_error.startswith(f"answered {code} ")
+            assert delivery.last_error.startswith(f"HTTP {code} ")
             assert delivery.next_try_at - clock.now() == wait_ms
             assert here.alerts.list_failing_routes() == ["ops"]
             assert here.alerts.count_deliveries() == {"owed": 1, "sent": 0, "failed": 0, "dropped": 0}
@@ -216,7 +216,11 @@ async def test_late_message_says_that_its_incident_is_over(store: Store, clock: 
         clock.advance(20)
         await here.tried(3)
     titles = [hit.json()["title"] for hit in there.hits]
-    assert titles == ["Critical: a is lost", "Already resolved: a is lost", "Resolved: a is connected again"]
+    assert titles == [
+        "Critical: a is unreachable",
+        "Already resolved: a is unreachable",
+        "Resolved: a is connected again",
+    ]
 
 
 @pytest.mark.slow

@@ -160,9 +160,9 @@ def test_loss_message_has_all_details() -> None:
         "incident_id": 3,
         "url": "https://z.example/timeline/events/7",
     }
-    assert data["title"] == "Critical: Label of orders (orders) is lost"
+    assert data["title"] == "Critical: Label of orders (orders) is unreachable"
     assert "zkdash couldn't reconnect within the session timeout: refused." in data["text"]
-    assert "Check whether the servers run" in data["text"]
+    assert "Check that ZooKeeper is running" in data["text"]
     (one,) = data["incidents"]
     assert (one["severity"], one["status"], one["rule"]) == ("critical", "firing", "lost")
     assert one["url"] == "https://z.example/alerts/incidents/3"
@@ -197,9 +197,9 @@ def test_clock_set_back_causes_no_negative_duration() -> None:
 @pytest.mark.parametrize(("subject", "where"), [("config /config/a", "/config/a"), ("config", "a znode")])
 def test_incident_of_a_znode_rule_names_the_rule_that_fires(subject: str, where: str) -> None:
     firing = incident(cluster="orders", rule="znode", subject=subject)
-    assert format_headline(firing, ClusterLookup()) == f"{where} in orders triggers the rule config"
+    assert format_headline(firing, ClusterLookup()) == f"{where} in orders matches the alert condition config"
     over = incident(cluster="orders", rule="znode", subject=subject, resolved_at=T0)
-    assert format_headline(over, ClusterLookup()) == f"{where} in orders no longer triggers the rule config"
+    assert format_headline(over, ClusterLookup()) == f"{where} in orders is no longer triggering rule config"
 
 
 def test_late_resolved_notice_says_that_the_problem_is_back() -> None:
@@ -207,11 +207,11 @@ def test_late_resolved_notice_says_that_the_problem_is_back() -> None:
     data = json.loads(build_message(DeliveryKind.RESOLVED, [over], "ops", T0, MessageContext(recurred_ids={over.id})))[
         "data"
     ]
-    assert data["title"] == "Problem is back: orders is lost again, after a recovery"
-    assert data["incidents"][0]["headline"] == "orders is lost again, after a recovery"
+    assert data["title"] == "Recurred: orders is unreachable again after recovering"
+    assert data["incidents"][0]["headline"] == "orders is unreachable again after recovering"
     assert data["text"].splitlines() == [
         "The outage of orders lasted 19 s, from 15:06:40 to 15:06:59 UTC.",
-        "The problem has come back since.",
+        "The problem has since recurred.",
     ]
 
 
@@ -219,7 +219,7 @@ def test_grouped_message_lists_all_incidents_and_says_once_what_they_share() -> 
     message = said(DeliveryKind.FIRING, *(incident(number, cluster=f"c{number:03}") for number in range(200)))
     assert message["type"] == "incidents.firing"
     assert len(message["data"]["incidents"]) == 200
-    assert message["data"]["title"] == "Critical: 200 clusters are lost (c000, c001, c002 and 197 more)"
+    assert message["data"]["title"] == "Critical: 200 clusters are unreachable (c000, c001, c002 and 197 more)"
     assert all(f"(c{number:03})" in message["data"]["text"] for number in range(200))
     assert len(message["data"]["text"].splitlines()) == 6
     assert "cluster" not in message["data"]
@@ -243,11 +243,11 @@ def test_server_rule_message_has_value_and_advice_once() -> None:
     message = said(
         DeliveryKind.FIRING, replace(incident(rule="fsync", subject="zk1:2181"), cause=Cause.FIRING, reason=reason)
     )
-    assert message["data"]["incidents"][0]["look_at"] == "The disk of dataLogDir."
+    assert message["data"]["incidents"][0]["look_at"] == "Check the disk of dataLogDir."
     assert message["data"]["text"].splitlines()[1:] == [
         "zk1:2181: fsync takes 300 ms (limit 100).",
-        "Clients wait for this disk only if no majority of the servers is faster.",
-        "Check the disk of dataLogDir.",
+        "Impact: Clients only wait for this disk if there is no quorum of faster servers.",
+        "Next step: Check the disk of dataLogDir.",
     ]
 
 
@@ -258,11 +258,11 @@ def test_message_about_a_lost_quorum_says_what_probes_know() -> None:
     data = json.loads(message)["data"]
     assert data["text"].splitlines() == [
         "zkdash has had no connection to orders since 15:06:40 UTC.",
-        "1 of 3 servers answers, 2 are needed: zk1 and zk2 refuse connections; zk3 has no leader.",
-        "Clients can't read or write.",
-        "Check whether the server runs on zk1 or zk2. One of them is enough for a quorum.",
+        "1 of 3 up; quorum needs 2. zk1 and zk2 are refusing connections; zk3 has no leader.",
+        "Impact: Clients can't read or write.",
+        "Check check that ZooKeeper is running on zk1 or zk2. Any one of them restores quorum.",
     ]
-    assert data["incidents"][0]["look_at"].startswith("Whether the server runs on zk1 or zk2.")
+    assert data["incidents"][0]["look_at"].startswith("Check that ZooKeeper is running on zk1 or zk2.")
     over = json.loads(
         build_message(
             DeliveryKind.RESOLVED, [incident(resolved_at=T0)], "ops", T0, MessageContext(cluster_lookup=names)
@@ -288,7 +288,7 @@ def test_rule_message_contains_its_start_only_once() -> None:
         reason=f"zk1:2181 doesn't answer, since {began}. Look at its log.",
     )
     assert said(DeliveryKind.FIRING, down)["data"]["text"].splitlines()[:2] == [
-        "Label of orders (orders) has had a problem since 15:05:40 UTC.",
+        "Firing in Label of orders (orders) since 15:05:40 UTC.",
         "zk1:2181 doesn't answer.",
     ]
     over = replace(down, resolved_at=T0 + 15_000, resolved_event_id=2, resolved_why=after)
@@ -309,7 +309,7 @@ def test_headline_of_every_rule_is_filled_in() -> None:
 def test_test_message_says_that_nothing_is_wrong() -> None:
     told = json.loads(build_test_message("ops", "ada", T0, "https://z.example"))
     assert (told["type"], told["data"]["incidents"]) == ("test", [])
-    assert "Nothing is wrong." in told["data"]["text"]
+    assert "No action is needed." in told["data"]["text"]
 
 
 @pytest.mark.slow
@@ -332,7 +332,7 @@ def test_server_incident_names_all_paths_of_the_ensemble() -> None:
         assert not Matchers(clusters=clusters).matches_incident(lost, PATHS)  # the other one isn't silenced
     assert Matchers(clusters=("kafka", "solr")).matches_incident(lost, PATHS)
     # Each path has its own session, so only this one is named.
-    assert format_headline(incident(cluster="kafka"), PATHS) == "Kafka (kafka) is lost"
+    assert format_headline(incident(cluster="kafka"), PATHS) == "Kafka (kafka) is unreachable"
 
 
 def test_flapping_incident_that_is_not_firing_is_described_correctly() -> None:

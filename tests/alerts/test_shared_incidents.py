@@ -48,7 +48,7 @@ def test_title_names_a_few_of_many_paths_and_the_text_names_all() -> None:
     context = MessageContext(cluster_lookup=ClusterLookup(clusters_on_same_ensemble=lambda _: paths))
     message = build_message(DeliveryKind.FIRING, outage(paths[0], all_paths=True), "ops", LOST_AT, context)
     data = json.loads(message)["data"]
-    assert data["title"] == "Critical: the ensemble of team-01, team-02, team-03 and 9 more is lost"
+    assert data["title"] == "Critical: the ensemble of team-01, team-02, team-03 and 9 more is unreachable"
     assert f"{', '.join(paths[:-1])} and {paths[-1]}" in data["text"]
 
 

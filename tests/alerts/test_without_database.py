@@ -30,7 +30,11 @@ async def test_each_message_is_sent_once_and_recorded_with_its_ids(store, fault)
             here.clock.at += 2000
             await here.observe(lost("b"))
             await here.observe(connected("a"))
-            assert inbox.titles == ["Critical: a is lost", "Critical: b is lost", "Resolved: a is connected again"]
+            assert inbox.titles == [
+                "Critical: a is unreachable",
+                "Critical: b is unreachable",
+                "Resolved: a is connected again",
+            ]
             assert here.events.trouble.endswith("Waiting in memory: 2.")
             assert here.alerts.is_sending
             await until(lambda: here.alerts.current("b").groups and not here.alerts.current("a").groups)
@@ -39,7 +43,7 @@ async def test_each_message_is_sent_once_and_recorded_with_its_ids(store, fault)
         assert not here.events.trouble
         await here.observe(connected("b"))
         await here.observe(lost("c"))
-        assert inbox.titles[3:] == ["Resolved: b is connected again", "Critical: c is lost"]
+        assert inbox.titles[3:] == ["Resolved: b is connected again", "Critical: c is unreachable"]
         assert inbox.open_clusters == {"c"}
         assert [(one.id, one.state) for one in await here.alerts.deliveries()] == [
             (key, "sent") for key in inbox.ids[::-1]
@@ -76,7 +80,7 @@ async def test_incident_in_memory_is_listed_and_can_be_acknowledged(store):
             (incident,) = await here.alerts.incidents(IncidentFilter(is_open=True))
             await here.alerts.acknowledge(incident.id, "ada")
             await here.rests()
-            assert inbox.titles[-1] == "Acknowledged by ada: b is lost"
+            assert inbox.titles[-1] == "Acknowledged by ada: b is unreachable"
             assert len(await here.alerts.attempts(inbox.ids[-1])) == 1
         await here.wait(10)
         assert not here.events.trouble
@@ -136,7 +140,7 @@ async def test_replica_that_was_cut_off_uses_the_same_key_and_closes_what_only_i
 
             await cut_off.events.live_store.save_or_abandon()
             await until(lambda: inbox.open_clusters == {"both"} or clock.advance(5))
-            assert inbox.titles[-1].startswith("No longer watched: one")
+            assert inbox.titles[-1].startswith("No longer monitored: one")
             await successor.observe(connected("both"))
             assert not inbox.open_alerts
     await other_store.close()

@@ -99,7 +99,7 @@ def test_servers_on_one_host_are_distinguished_by_id() -> None:
     assert [server.number for server in numbered.servers] == [3, 2, 1]
     fewer = found(*ports[:2], listed=listed)
     assert (len(fewer.servers), fewer.voter_count) == (2, 3)
-    assert fewer.unprobed_members == (("1 more of the ensemble, on 127.0.0.1", "their client ports aren't known"),)
+    assert fewer.unprobed_members == (("1 more on 127.0.0.1", "client port unknown"),)
 
 
 # One name, several addresses
@@ -210,9 +210,7 @@ def test_members_with_internal_addresses_are_counted_once() -> None:
     listed = tuple((Member(f"zoo{n}", 2181, n), "") for n in (1, 2, 3))
     servers = found(("localhost", 12181), names={"localhost": ("127.0.0.1",)}, listed=listed)
     assert (names(servers), servers.voter_count) == (["localhost:12181"], 3)
-    assert servers.unprobed_members == (
-        ("2 more of the ensemble (among zoo1, zoo2, zoo3)", "not reachable from zkdash"),
-    )
+    assert servers.unprobed_members == (("2 more (among zoo1, zoo2, zoo3)", "no address is reachable"),)
     # Its AdminServer says which one it is.
     numbered = found(
         ("localhost", 12181),

@@ -14,4 +14,4 @@ def test_only_server_is_not_named_even_if_its_name_has_a_space(name: str) -> Non
     verdict = Verdict(Health.NO_QUORUM, "", servers=1, down=(name,))
     status = EnsembleStatus("c", (Server(name, "10.0.0.1", 2181),), verdict=verdict)
 
-    assert "".join(explain_lost_quorum(status)) == "Its only server refuses connections."
+    assert "".join(explain_lost_quorum(status)) == "The server is refusing connections."

@@ -33,7 +33,7 @@ def still(*now: Said) -> dict[str, str]:
 
 
 def test_a_standalone_server_is_in_no_ensemble() -> None:
-    assert found((LEADER, 5), (FOLLOWER, 5), (STANDALONE, 5)) == {"c": "it runs standalone"}
+    assert found((LEADER, 5), (FOLLOWER, 5), (STANDALONE, 5)) == {"c": "it's running standalone"}
     assert found((STANDALONE, 5), (STANDALONE, 7)) == {}
 
 
@@ -47,7 +47,7 @@ def test_configured_servers_decide_which_ensemble_is_meant() -> None:
 
 def test_transactions_that_others_never_see_prove_another_ensemble() -> None:
     ahead = still((LEADER, 0x300000009), (FOLLOWER, 0x300000009), (FOLLOWER, 0x700000001))
-    assert ahead == {"c": "its transactions (0x700000001) aren't those of a (0x300000009)"}
+    assert ahead == {"c": "its zxid (0x700000001) doesn't match that of a (0x300000009)"}
     assert list(still((FOLLOWER, 0x300000009), (FOLLOWER, 0x300000009), (FOLLOWER, 0x200000008))) == ["c"]
     # Within an epoch, a leader can't be behind.
     assert list(still((LEADER, 0x100000005), (FOLLOWER, 0x100000005), (FOLLOWER, 0x100000009))) == ["c"]
@@ -68,7 +68,7 @@ def test_a_removed_member_is_not_of_another_ensemble() -> None:
         {name: Sample("c", name, 0, ok=True, role=role, zxid=5) for name, role in zip("abc", roles, strict=True)}
         for roles in ((LEADER, FOLLOWER, FOLLOWER), (LEADER, FOLLOWER, STANDALONE))
     )
-    for known, why in ((ForeignServers(), {}), (ForeignServers(), {"c": "it runs standalone"})):
+    for known, why in ((ForeignServers(), {}), (ForeignServers(), {"c": "it's running standalone"})):
         if not why:
             known.update_evidence(members, together, {})
         known.update_evidence([*members[:2], Server("c", "c", 2181)], apart, {})

@@ -43,7 +43,7 @@ def said(found: list[Reachability], late_s: float = 0.0, late_ago_s: float = 0.0
 
 
 def test_zkdash_is_offline_if_all_clusters_fall_silent_together() -> None:
-    assert said(pulses(3, 4, 5)).startswith("zkdash is offline: all 3 clusters are silent")
+    assert said(pulses(3, 4, 5)).startswith("zkdash is offline: all 3 clusters are unresponsive")
     assert said(pulses(300, 301, 302)).startswith("zkdash is offline")
 
 
@@ -56,7 +56,7 @@ def test_clusters_that_fail_one_after_another_do_not_mean_offline() -> None:
 
 
 def test_clusters_that_were_silent_before_do_not_count() -> None:
-    assert said(pulses(3, 4, 5, 3600, None)).startswith("zkdash is offline: all 5 clusters are silent, 3 of them")
+    assert said(pulses(3, 4, 5, 3600, None)).startswith("zkdash is offline: all 5 clusters are unresponsive, 3 of them")
 
 
 def test_few_clusters_and_one_host_are_no_evidence() -> None:
@@ -66,13 +66,13 @@ def test_few_clusters_and_one_host_are_no_evidence() -> None:
 
 
 def test_zkdash_is_offline_if_nothing_has_answered_since_the_start() -> None:
-    assert "since it was started" in said(pulses(None, None, None))
+    assert "since startup" in said(pulses(None, None, None))
     assert said(pulses(None, None, 5)) == ""
 
 
 def test_delayed_event_loop_means_temporary_overload() -> None:
     fine = pulses(1, 1, 1, silent=False)
-    assert said(fine, 7.2, 1) == "zkdash is overloaded, or was stopped: it was late by 7 s"
+    assert said(fine, 7.2, 1) == "zkdash is overloaded or was paused: it stalled for 7 s"
     assert said(fine, 2.0, 1) == ""
     assert said(fine, 7.2, 60) == ""
 

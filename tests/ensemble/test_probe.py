@@ -369,7 +369,7 @@ async def test_session_that_reads_proves_a_quorum_if_the_server_refuses_all_comm
         container.session = f"127.0.0.1:{limited.port}"
         async with watched(container) as probing:
             verdict = await probing.verdict(lambda v: v.quorum)
-            assert verdict.sentence == f"serving, but 127.0.0.1:{limited.port} doesn't say how it is"
+            assert verdict.sentence == f"serving, but 127.0.0.1:{limited.port} doesn't report its status"
             container.session = None
             await probing.verdict(lambda v: v.quorum is None)
 
@@ -420,7 +420,7 @@ async def test_alerts_are_held_back_while_all_clusters_are_silent(monkeypatch: p
             probe.target = replace(probe.target, ip=host)
         probing.service.check_for_own_problem(0.0)
         assert probing.held == [probing.service.offline]
-        assert probing.service.offline.startswith("zkdash is offline: all 3 clusters are silent")
+        assert probing.service.offline.startswith("zkdash is offline: all 3 clusters are unresponsive")
         talks.append(word(SRVR))
         await until(lambda: any(s.ok for s in probing.view("c").samples.values()))
         probing.service.check_for_own_problem(0.0)
@@ -484,7 +484,7 @@ async def test_changes_of_a_healthy_ensemble_are_noticed_between_full_probes(mon
 async def test_late_event_loop_holds_back_alerts() -> None:
     async with watched() as one:
         one.service.check_for_own_problem(7.0)
-        assert one.held == ["zkdash is overloaded, or was stopped: it was late by 7 s"]
+        assert one.held == ["zkdash is overloaded or was paused: it stalled for 7 s"]
 
 
 async def test_lack_of_open_files_is_named_though_zkdash_was_late_before(monkeypatch: pytest.MonkeyPatch) -> None:

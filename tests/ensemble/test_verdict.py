@@ -40,7 +40,7 @@ def sample(name: str, what: What, *, epoch: int = 1, count: int = 9, **more: obj
         return replace(Sample("c", name, NOW, True, None, what, "3.8.4", (epoch << 32) + count), **more)
     trouble, reason = {
         DOWN: (FailureReason.UNREACHABLE, "connection refused"),
-        SILENT: (FailureReason.SILENT, "no complete answer in time"),
+        SILENT: (FailureReason.SILENT, "timed out"),
         CLOSING: (FailureReason.HUNG_UP, "it closes connections without an answer"),
         ODD: (FailureReason.NONSENSE, "nonsense"),
         LOOKING: (FailureReason.NOT_SERVING, "it is not serving now"),
@@ -77,7 +77,7 @@ def test_standalone_server_counts_alone_even_if_it_is_down() -> None:
 
 def test_verdict_without_servers_is_unknown() -> None:
     verdict = assess_ensemble([], {}, NOW)
-    assert (verdict.health, verdict.sentence) == (Health.UNKNOWN, "no server is known")
+    assert (verdict.health, verdict.sentence) == (Health.UNKNOWN, "no known servers")
 
 
 def test_leader_without_a_possible_majority_is_out_of_the_quorum() -> None:
@@ -108,7 +108,7 @@ def test_leader_with_the_newer_epoch_counts() -> None:
     samples["zk3:2181"] = sample("zk3:2181", L, epoch=2)
     verdict = assess_ensemble(servers, samples, NOW, listed_voter_count=5)
     assert (verdict.leader, verdict.out_of_quorum) == ("zk3:2181", ("zk1:2181",))
-    assert verdict.sentence == "4 of 5 serving, leader zk3, 1 more may fail; out of the quorum: zk1"
+    assert verdict.sentence == "4 of 5 serving, leader zk3, tolerates 1 failure; out of quorum: zk1"
 
 
 def test_leader_with_more_followers_wins_within_one_epoch() -> None:
@@ -119,7 +119,7 @@ def test_leader_with_more_followers_wins_within_one_epoch() -> None:
     assert verdict_on(L, F, L, F, F, full_samples=full).leader == "zk3:2181"
     tied = verdict_on(L, F, L, F, F)
     assert (tied.leader, tied.health, tied.out_of_quorum) == (None, Health.UNKNOWN, ("zk1:2181", "zk3:2181"))
-    assert "can't tell who leads" in tied.sentence
+    assert "leader unknown" in tied.sentence
 
 
 def test_leader_denied_by_its_adminserver_does_not_count() -> None:
@@ -196,16 +196,16 @@ def test_server_at_a_guessed_port_is_not_reported_as_down() -> None:
 def test_a_server_of_another_ensemble_is_named_and_does_not_count() -> None:
     own, other = (
         [server(1), server(2), server(3)],
-        replace(server(4, listed=False), other_ensemble="it runs standalone"),
+        replace(server(4, listed=False), other_ensemble="it's running standalone"),
     )
     samples = {one.name: sample(one.name, role) for one, role in zip((*own, other), (L, F, F, A), strict=True)}
     samples[other.name] = sample(other.name, A, version="3.9.2")
     verdict = assess_ensemble([*own, other], samples, NOW, listed_voter_count=3)
     assert (verdict.servers, verdict.serving, verdict.foreign, verdict.skew) == (3, 3, ("zk4:2181",), {})
-    assert verdict.sentence == "3 of 3 serving, leader zk1, 1 more may fail; of another ensemble: zk4"
+    assert verdict.sentence == "3 of 3 serving, leader zk1, tolerates 1 failure; in another ensemble: zk4"
 
     alone = assess_ensemble([replace(server(1), other_ensemble="it has a leader"), server(4)], samples, NOW)
-    assert (alone.servers, alone.sentence) == (1, "standalone server, serving; of another ensemble: zk1")
+    assert (alone.servers, alone.sentence) == (1, "standalone server, serving; in another ensemble: zk1")
 
 
 def test_differences_between_servers_are_reported() -> None:

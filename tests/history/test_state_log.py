@@ -164,7 +164,7 @@ async def test_late_result_of_a_full_probe_does_not_end_a_failure(store: Store) 
     bus.ensemble = SimpleNamespace(latest=EnsembleStatus)
     log = ServerStateLog(bus, store, bus.late("clusters"), bus.late("ensemble"), now=lambda: T0)
     await log.start()
-    silent = refused(FailureReason.SILENT, "no complete answer in time", T0 + 5_000)
+    silent = refused(FailureReason.SILENT, "timed out", T0 + 5_000)
     for one in (sample(at=T0), silent, sample(at=T0 + 2_000, full=True), sample(at=T0 + 9_000)):
         bus.PubSub.publish("Ensemble.sampled!", ["prod"], [one])
     await log.stop()
@@ -207,7 +207,7 @@ async def test_an_address_that_worked_before_a_restart_of_zkdash_is_not_question
     bus.PubSub.publish("ZooKeeperContainer.notice!", container)
     await until(lambda: bus.heard["Cluster.reason!"])
     assert container.has_worked is known
-    assert ("Is the address right?" in render_connection_advice(container)) is not known
+    assert ("Check the address:" in render_connection_advice(container)) is not known
 
 
 async def test_a_clock_that_is_set_forward_is_no_restart(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -53,7 +53,7 @@ def test_leader_that_is_killed_again_and_again_warns_once() -> None:
     killed = [led_by(epoch % 2, epoch) for epoch in range(1, 14)]
     fired, resolved = transitions("unstable", killed + killed[-1:] * 200)
     assert (fired.firing, fired.severity, resolved.firing) == (True, Severity.WARNING, False)
-    assert "zk2:2181 has stopped leading at least 3 times within 15 minutes" in str(fired.reason)
+    assert "zk2:2181 has lost leadership at least 3 times within 15 minutes" in str(fired.reason)
 
 
 def test_leader_that_is_elected_again_and_again_warns() -> None:
@@ -105,9 +105,9 @@ def test_configured_server_with_other_data_warns(states: str) -> None:
 def test_outsider_warns_only_if_it_serves_another_ensemble() -> None:
     status = view_of("leader, follower, follower", "zk4 is configured, but not listed")
     assert transitions("foreign-server", [status] * 10) == []
-    status = replace(status, verdict=replace(status.verdict, foreign_outsiders={"zk4": "it runs standalone"}))
+    status = replace(status, verdict=replace(status.verdict, foreign_outsiders={"zk4": "it's running standalone"}))
     (fired,) = transitions("foreign-server", [status] * 10)
-    assert "zk4 serves another ensemble: it runs standalone" in str(fired.reason)
+    assert "zk4 belongs to another ensemble: it's running standalone" in str(fired.reason)
 
 
 @pytest.mark.parametrize(("difference", "is_foreign"), [(0, False), (-3, False), (-400, True), (1 << 32, True)])

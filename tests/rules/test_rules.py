@@ -125,7 +125,7 @@ async def test_a_high_value_fires_after_its_delay_and_resolves() -> None:
     assert desk.said() == [("outstanding-requests", name, Cause.FIRING) for name in NAMES]
     reason = desk.recorded[0].reason
     assert "zk1:2181 has 30 outstanding requests (limit 20, for 1 min), since 1970-01-12T" in reason
-    assert "Look at fsync time, CPU" in reason
+    assert "Check fsync time, CPU" in reason
     assert desk.service.tracker.states_by_cluster["prod"][KEY].since == began
     desk.see(outstanding_requests=3)
     assert desk.said()[3:] == [("outstanding-requests", name, Cause.RESOLVED) for name in NAMES]
@@ -184,11 +184,11 @@ async def test_rule_about_slowness_names_the_cause() -> None:
         desk.see(recent_latency=500, znode_count=2e6, sum_fsynctime=9000 * number)
     reasons = {(change.rule, change.subject): change.reason for change in desk.recorded}
     assert reasons["average-latency", NAMES[0]].endswith(
-        "The cause: the disk of zk2 needs 46 ms. Look at what else writes to it."
+        "Cause: the disk of zk2 needs 46 ms. Check what else writes to it."
     )
-    assert "The cause" not in reasons["average-latency", NAMES[1]], "it isn't slowed down by that"
+    assert "Cause" not in reasons["average-latency", NAMES[1]], "it isn't slowed down by that"
     assert "disk" not in reasons["znodes", NAMES[0]]
-    assert "The cause" not in reasons["fsync", NAMES[0]], "reads may be the clearest cause, but don't write the log"
+    assert "Cause" not in reasons["fsync", NAMES[0]], "reads may be the clearest cause, but don't write the log"
 
 
 async def test_cause_of_slowness_is_recorded() -> None:
@@ -203,7 +203,7 @@ async def test_cause_of_slowness_is_recorded() -> None:
         assert [change.cause for change in desk.recorded] == [Cause.FIRING, Cause.RESOLVED][: 1 + (why == {})]
     firing = desk.recorded[0]
     assert (firing.rule, firing.subject, firing.severity) == ("slow", "", Severity.INFO)
-    assert f"The cause: {load}. Look at what it does." in firing.reason
+    assert f"Cause: {load}. Check what it does." in firing.reason
 
 
 async def test_what_breaks_within_a_week_notifies_only_on_request(tmp_path: Path) -> None:
@@ -267,8 +267,8 @@ async def test_a_certificate_about_to_expire_is_critical() -> None:
 @pytest.mark.parametrize(
     ("metrics", "text"),
     [
-        ({"unrecoverable_error_count": 1}, "has had 1 error that ended a thread in the last 5 minutes"),
-        ({"unrecoverable_error_count": 2}, "has had 2 errors that ended a thread in the last 5 minutes"),
+        ({"unrecoverable_error_count": 1}, "has had 1 unrecoverable error in the last 5 minutes"),
+        ({"unrecoverable_error_count": 2}, "has had 2 unrecoverable errors in the last 5 minutes"),
         ({"certificate_days": -1}, "has a TLS certificate that expired 1 day ago (limit 3 days)"),
         ({"disk_bytes": 51 << 30}, "has 51 GiB of snapshots and transaction logs (limit 50 GiB)"),
         (
@@ -400,15 +400,15 @@ async def test_advice_for_one_server_does_not_mention_the_network_between_server
         desk.see(verdict=Verdict(Health.NO_QUORUM, "zk1 is down", quorum=False, down=NAMES[:1], servers=1, voters=1))
     reason = next(one.reason for one in desk.recorded if one.rule == "no-leader")
     assert "network" not in reason
-    assert reason.endswith("Look at its process, and the server's log.")
+    assert reason.endswith("Check the ZooKeeper process and the server log.")
 
 
 @pytest.mark.parametrize(
     ("well", "text"),
     [
-        (WELL, f"{WELL.leader} leads again (resolved after 30 s)."),
-        (Verdict(Health.HEALTHY, "fine", quorum=True, servers=1), "the server serves again (resolved after 30 s)."),
-        (Verdict(Health.HEALTHY, "fine", quorum=True, servers=3), "there is a quorum again (resolved after 30 s)."),
+        (WELL, f"{WELL.leader} is the leader (resolved after 30 s)."),
+        (Verdict(Health.HEALTHY, "fine", quorum=True, servers=1), "the server is back up (resolved after 30 s)."),
+        (Verdict(Health.HEALTHY, "fine", quorum=True, servers=3), "quorum is restored (resolved after 30 s)."),
     ],
 )
 async def test_recovery_is_worded_as_a_recovery(well: Verdict, text: str) -> None:
@@ -439,7 +439,7 @@ async def test_disabled_rules_and_removed_servers_resolve() -> None:
     )
     desk.see(outstanding_requests=30)
     assert {one.reason for one in desk.recorded} == {
-        "The rule is off.", "The server is not part of the ensemble any more.",
+        "The rule is disabled.", "The server is no longer part of the ensemble.",
     }  # fmt: skip
 
 
@@ -511,7 +511,7 @@ async def test_paths_of_one_ensemble_are_judged_once_as_the_first_of_them() -> N
     # The incident for the previous path is closed, because the rule now reports the first path.
     desk.service._on_clusters_changed("")
     assert [(one.cluster, one.rule, one.cause) for one in desk.recorded] == [("solr", "server-down", Cause.RESOLVED)]
-    assert "now reported for kafka" in desk.recorded[0].reason
+    assert "Now reported for kafka" in desk.recorded[0].reason
 
 
 async def test_pending_rule_has_the_time_at_which_it_will_fire() -> None:

@@ -129,7 +129,7 @@ CASES = {
     ),
     "no writes": (
         one_run({30: fires("commit-timeout", since=10), 63: resolves("commit-timeout")}),
-        ["No writes 10-63", "down 53 of 100"],
+        ["Writes stalled 10-63", "down 53 of 100"],
     ),
     "overlap": (
         one_run(LOSS | {5: fires("app-unavailable"), 40: NEW_SESSION, 50: resolves("app-unavailable")}),

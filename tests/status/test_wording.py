@@ -9,8 +9,8 @@ from tests.support.verdicts import view_of
 from zkdash.ensemble.samples import MemberType, Sample, Server, ServerRole
 from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict, assess_ensemble
 from zkdash.status.model import ClusterCondition, Level
-from zkdash.status.server_wording import format_verdict_sentence
-from zkdash.status.wording import explain_zookeeper, name_problem
+from zkdash.status.server_wording import explain_servers, format_verdict_sentence
+from zkdash.status.wording import explain_zookeeper, list_search_words, name_problem
 from zkdash.web.components.cluster_status import list_server_marks
 from zkdash.zookeeper.admin import Command, CommandFailure, FailureReason
 from zkdash.zookeeper.states import Cause, ClusterStatus, State
@@ -51,22 +51,22 @@ def said(state: ClusterCondition) -> tuple[Level, str, str]:
 def test_a_healthy_ensemble_says_how_many_may_fail() -> None:
     view = ensemble(ServerRole.FOLLOWER, ServerRole.LEADER, ServerRole.FOLLOWER)
     assert said(condition_of(CONNECTED, view)) == (
-        Level.OK, "fine", "3 of 3 servers serve, and it can lose one.",
+        Level.OK, "healthy", "3 of 3 serving, tolerates 1 failure.",
     )  # fmt: skip
 
 
 def test_an_ensemble_at_risk_is_worse_than_a_session_that_is_connected() -> None:
     view = ensemble(ServerRole.FOLLOWER, ServerRole.LEADER, None)
     state = condition_of(CONNECTED, view)
-    why = "2 of 3 servers serve, it can't lose another one: zk3 refuses connections."
+    why = "2 of 3 serving, no fault tolerance left: zk3 is refusing connections."
     assert said(state) == (Level.WARNING, "at risk", why)
-    assert explain_zookeeper(state).point == "it can't lose another one"
+    assert explain_zookeeper(state).point == "no fault tolerance left"
     assert [mark.look for mark in list_server_marks(view)] == ["connected", "leader", "lost"]
 
 
 def test_a_lost_quorum_explains_a_lost_session() -> None:
     view = ensemble(None, ServerRole.LOOKING, None)
-    why = "1 of 3 servers answers, 2 are needed: zk1 and zk3 refuse connections; zk2 has no leader."
+    why = "1 of 3 up; quorum needs 2. zk1 and zk3 are refusing connections; zk2 has no leader."
     assert said(condition_of(LOST, view)) == (Level.CRITICAL, "no quorum", why)
 
 
@@ -79,10 +79,22 @@ def test_newer_session_proves_that_there_is_a_quorum() -> None:
 def test_a_lost_session_is_worse_than_servers_that_serve() -> None:
     view = ensemble(ServerRole.FOLLOWER, ServerRole.LEADER, ServerRole.FOLLOWER)
     assert said(condition_of(LOST, view)) == (
-        Level.CRITICAL, "lost", "zkdash couldn't reconnect within the session timeout: no answer from zk1.",
+        Level.CRITICAL, "unreachable", "zkdash couldn't reconnect within the session timeout: no answer from zk1.",
     )  # fmt: skip
     assert name_problem(condition_of(replace(LOST, cause=Cause.NEVER_CONNECTED), None)) == "never connected"
     assert condition_of(replace(LOST, cause=Cause.STARTING), None).level is Level.CONNECTING
+
+
+def test_filters_still_find_a_cluster_by_its_released_word() -> None:
+    view = ensemble(ServerRole.FOLLOWER, ServerRole.LEADER, ServerRole.FOLLOWER)
+    assert list_search_words(condition_of(CONNECTED, view)) == "healthy fine"
+    assert list_search_words(condition_of(LOST, view)) == "unreachable lost no answer"
+
+
+def test_unresponsive_servers_are_not_counted_as_down() -> None:
+    view = view_of("silent, 2 × down", "3 servers vote")
+    assert "".join(explain_servers(view)).startswith("0 of 3 responding; quorum needs 2.")
+    assert list_server_marks(view)[0].description == "zk1 isn't responding"
 
 
 def test_cluster_is_down_if_its_only_server_refuses_connections() -> None:

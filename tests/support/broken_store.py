@@ -44,7 +44,7 @@ def failing_commits(store, *, succeed_after_all=False):
                     return
                 if not succeed_after_all:
                     raise StoreUnavailable("the disk is full")
-            raise StoreUnavailable("the connection broke")
+            raise StoreUnavailable("disconnected")
 
         return begin_and_fail
 

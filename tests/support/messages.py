@@ -29,7 +29,7 @@ def message(*incidents: Mapping[str, Any], kind: str = "firing") -> dict[str, An
         "type": f"incidents.{kind}",
         "timestamp": "2025-06-15T15:06:40.123Z",
         "data": {
-            "title": f"{described[0]['label']} ({described[0]['cluster']}) is lost",
+            "title": f"{described[0]['label']} ({described[0]['cluster']}) is unreachable",
             "text": text,
             "incidents": described,
         },

@@ -23,8 +23,8 @@ FAILURES = {
     "not serving": (FailureReason.NOT_SERVING, "it is not serving now"),
     "down": (FailureReason.UNREACHABLE, "connection refused"),
     "refuses": (FailureReason.UNREACHABLE, "connection refused"),
-    "silent": (FailureReason.SILENT, "no complete answer in time"),
-    "not reachable": (FailureReason.NEVER_REACHED, "no complete answer in time"),
+    "silent": (FailureReason.SILENT, "timed out"),
+    "not reachable": (FailureReason.NEVER_REACHED, "timed out"),
     "closes connections": (FailureReason.HUNG_UP, "it closes connections without an answer"),
     "unclear": (FailureReason.NONSENSE, "its answer to srvr is invalid"),
 }

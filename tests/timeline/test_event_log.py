@@ -232,7 +232,7 @@ async def test_failing_consequence_does_not_block_events_or_other_consequences(
     await record(service, lost("a"), lost("bad"), lost("c"))
     assert [event.cluster for event in await service.find(after=0)] == ["a", "bad", "c"]
     assert set(seen) == {"a", "c"}
-    assert "couldn't be saved with its incidents" in caplog.text
+    assert "Failed to save an event with its alerts" in caplog.text
 
 
 async def test_any_reason_text_can_be_stored(service: EventService) -> None:

@@ -33,24 +33,26 @@ def event_of(rule: str, reading: Evaluation, config: RuleConfig | None) -> Event
 @pytest.mark.parametrize(
     ("rule", "reading", "expected"),
     [
-        ("no-leader", Evaluation(True, summary="no server leads", advice="the logs"), "No server leads."),
+        ("no-leader", Evaluation(True, summary="no leader", advice="the logs"), "No leader."),
         ("fsync", Evaluation(True, summary="zk2 takes 3 s", limit="1 s"), "zk2 takes 3 s (limit 1 s)."),
-        ("slow", Evaluation(True, summary="zk2 is slow", cause="its disk"), "zk2 is slow. The cause: its disk."),
-        ("restarted", Evaluation(True, summary="zk2 has restarted in the last 5 minutes"), "zk2 restarted."),
+        ("slow", Evaluation(True, summary="zk2 is slow", cause="its disk"), "zk2 is slow. Cause: its disk."),
+        ("restarted", Evaluation(True, summary="zk2 restarted in the last 5 minutes"), "zk2 restarted."),
         ("no-leader", Evaluation(False, summary="zk1 leads again"), "zk1 leads again."),
-        ("fsync", Evaluation(False, summary="zk2 takes 2 ms"), "The alert fsync for zk2 ended. zk2 takes 2 ms."),
+        ("fsync", Evaluation(False, summary="zk2 takes 2 ms"), "Alert fsync for zk2 ended. zk2 takes 2 ms."),
     ],
 )
 def test_event_has_neither_times_nor_advice(
     rule: str, reading: Evaluation, expected: str, is_of_released_version: bool
 ) -> None:
     event = event_of(rule, reading, RuleConfig())
-    assert describe_event(replace(event, reason_phrases="") if is_of_released_version else event) == expected
+    if is_of_released_version:
+        event = replace(event, reason=event.reason.replace(" Check ", " Look at "), reason_phrases="")
+    assert describe_event(event) == expected
 
 
 def test_rule_that_is_turned_off_is_no_recovery() -> None:
     event = event_of("server-down", Evaluation(False), None)
-    assert describe_event(event) == "The alert server-down for zk2 ended. The rule is off."
+    assert describe_event(event) == "Alert server-down for zk2 ended. The rule is disabled."
 
 
 def test_end_of_the_minutes_after_a_restart_is_no_news() -> None:

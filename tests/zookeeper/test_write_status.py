@@ -43,7 +43,7 @@ def test_cluster_with_stuck_writes_is_not_healthy() -> None:
     well = assess_ensemble(servers, samples, NOW)
     stuck = account_for_stuck_writes(well, WriteStatus(sync=NEW.unanswered(NOW)))
     assert (well.health, stuck.health) == (Health.HEALTHY, Health.NO_WRITES)
-    assert stuck.sentence == f"nothing can be written; {well.sentence}"
+    assert stuck.sentence == f"writes stalled; {well.sentence}"
     assert (
         account_for_stuck_writes(well, WriteStatus(NEW.confirmed(NOW, 5.0), NEW.as_unknown("connection refused")))
         == well

@@ -356,7 +356,9 @@ RULES: tuple[Rule[Probes], ...] = (
     ),
     Rule(
         name="sync-timeout",
-        description="No server responds to a `sync`: the leader [isn't processing requests](probes.md#whether-writes-work).",
+        description=(
+            "No server responds to a `sync`: the leader [isn't processing requests](probes.md#whether-writes-work)."
+        ),
         severity="critical",
         default="on",
         condition=for_whole_cluster(_check_sync_timeout),

@@ -78,7 +78,7 @@ async def test_an_alert_that_is_sent_again_ends_later(alertmanager: RealAlertman
 async def test_test_message_is_labelled_as_a_test(alertmanager: RealAlertmanager) -> None:
     told = message(kind="test")
     assert (await settings(alertmanager.url).send(delivery(told, DeliveryKind.TEST), told, now())).error == ""
-    assert alertmanager.alerts()["ZkdashTest"]["annotations"]["summary"] == "Test from zkdash: alerts arrive here."
+    assert alertmanager.alerts()["ZkdashTest"]["annotations"]["summary"] == "Test notification from zkdash"
 
 
 async def test_message_rejected_by_a_real_alertmanager_is_a_permanent_error(alertmanager: RealAlertmanager) -> None:
@@ -103,8 +103,8 @@ async def test_if_no_alertmanager_accepts_it_each_reason_is_reported() -> None:
         other.script.append(status(404))
         answer = await settings(base(first), base(other)).send(delivery(message()), message(), now())
     assert (answer.status, answer.retry_after_s, answer.permanent) == (503, 9, False)
-    assert "answered 503 Service Unavailable; " in answer.error
-    assert answer.error.endswith("answered 404 Not Found")
+    assert "HTTP 503 Service Unavailable; " in answer.error
+    assert answer.error.endswith("HTTP 404 Not Found")
 
 
 def base(one: Receiver) -> str:

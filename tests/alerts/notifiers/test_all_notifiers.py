@@ -75,50 +75,50 @@ def test_error_messages_contain_no_secrets(configured: Configured, kind: str) ->
 @pytest.mark.parametrize(
     ("section", "said"),
     [
-        ("type = webhook\nurl = http://h\nheadrs = X: y", "headrs: there is no such option; did you mean headers?"),
+        ("type = webhook\nurl = http://h\nheadrs = X: y", "headrs: unknown option; did you mean headers?"),
         ("type = webhook\nurl = http://h\ncommand = x", "it belongs to type = command"),
-        ("url = https://events.pagerduty.com/v2/enqueue", "write url = pagerduty://KEY@zkdash"),
-        ("url = https://events.eu.pagerduty.com/v2/enqueue", "write url = pagerduty://KEY@zkdash?region=eu"),
-        ("url = https://slack.com/api/chat.postMessage", "write url = https://hooks.slack.com/services/"),
-        ("url = https://discord.com/api/webhooks/4174296324183", "only a part of the webhook's URL: copy all of it"),
+        ("url = https://events.pagerduty.com/v2/enqueue", "use url = pagerduty://KEY@zkdash"),
+        ("url = https://events.eu.pagerduty.com/v2/enqueue", "use url = pagerduty://KEY@zkdash?region=eu"),
+        ("url = https://slack.com/api/chat.postMessage", "use url = https://hooks.slack.com/services/"),
+        ("url = https://discord.com/api/webhooks/4174296324183", "the webhook URL is incomplete: copy the whole URL"),
         ("type = webhook\nurl = http://h\nmethod = GET", "method = GET: write POST, PUT or PATCH"),
-        ("type = webhook\nurl = http://h\nheaders = X", "write Name: value, one header per line"),
+        ("type = webhook\nurl = http://h\nheaders = X", "expected Name: value, one header per line"),
         ("type = webhook\nurl = http://h\nheaders = Host: x", "host is set by zkdash itself"),
         ("type = webhook\nurl = http://h\nheaders = X: y\n  x: z", "the header x is listed twice"),
-        ("type = webhook\nurl = http://a:b@h\nheaders = Authorization: x", "write either a user in url or the header"),
-        ("type = webhook\nurl = http://h\ntemplate = {% if", "this is not a Jinja template: line 1"),
-        ("type = webhook\nurl = http://h\ntemplate = {{ x | nope }}", "line 1: there is no such filter"),
+        ("type = webhook\nurl = http://a:b@h\nheaders = Authorization: x", "use either credentials in url or an Authorization header"),
+        ("type = webhook\nurl = http://h\ntemplate = {% if", "invalid Jinja template: line 1"),
+        ("type = webhook\nurl = http://h\ntemplate = {{ x | nope }}", "line 1: unknown filter"),
         ("type = webhook\nurl = http://h\ntemplate = {% include 'x' %}", "include, import and extend aren't supported"),
-        ("type = webhook\nurl = http://h\ntemplate = x\ncloudevents = structured", "both make the body"),
+        ("type = webhook\nurl = http://h\ntemplate = x\ncloudevents = structured", "both define the body"),
         ("type = webhook\nurl = http://h\ncloudevents = yes", "write off, structured or binary"),
         ("type = webhook\nurl = http://h\nca = none.pem", "ca = none.pem: cannot be read"),
         ("type = webhook\nurl = http://h\ntimeout = 2h", "write a duration from 0.1s to 60s"),
         ("type = alertmanager", "url: set the URL: url = http://alertmanager:9093"),
         ("type = alertmanager\nurl = am:9093", "url = (hidden): write a URL such as"),
-        ("type = alertmanager\nurl = http://h\nlabels = team", "write NAME=value, each on a line of its own"),
+        ("type = alertmanager\nurl = http://h\nlabels = team", "write NAME=value, one per line"),
         ("type = alertmanager\nurl = http://h\nlabels = cluster=x", "the label cluster is set by zkdash itself"),
         ("type = alertmanager\nurl = http://h\nhold = 1s", "write a duration from 10s to 24h"),
         ("type = apprise", "url: set the URL: url = mailtos://"),
-        ("type = apprise\nurl = sesame", "url = (hidden): write one URL of Apprise"),
-        ("type = apprise\nurl = slak://a/b/c", "Apprise knows no service of this scheme"),
-        ("type = apprise\nurl = slack://a", "the format of this URL is wrong: write slack://TOKEN_A/TOKEN_B/TOKEN_C"),
-        ("url = pagerduty://KEY", "the format of this URL is wrong: write pagerduty://INTEGRATION_KEY@zkdash"),
+        ("type = apprise\nurl = sesame", "url = (hidden): expected one Apprise URL"),
+        ("type = apprise\nurl = slak://a/b/c", "Apprise doesn't support this URL scheme"),
+        ("type = apprise\nurl = slack://a", "invalid URL format: expected slack://TOKEN_A/TOKEN_B/TOKEN_C"),
+        ("url = pagerduty://KEY", "invalid URL format: expected pagerduty://INTEGRATION_KEY@zkdash"),
         ("type = pagerduty", "url: set the URL: url = pagerduty://INTEGRATION_KEY@zkdash"),
-        ("url = https://hooks.slack.com/services/T0/B0", "only a part of the webhook's URL: copy all of it"),
-        ("url = https://hooks.slack-gov.com/services/T0/B0", "only a part of the webhook's URL: copy all of it"),
-        ("url = https://x.webhook.office.com/webhookb2/a", "Microsoft has retired connectors: create a workflow"),
-        ("url = https://outlook.office.com/webhook/a", "Microsoft has retired connectors: create a workflow"),
-        ("url = msteams://a/b/c", "Microsoft has retired connectors: create a workflow"),
-        *((f"url = mailto://ada:pa{sign}ss@h.example.com?to=a@b.cz", "write %40 for @, %3A for :") for sign in "@:/#?"),
-        ("url = ntfys://ada:pa:ss@h.example.com/topic", "write %40 for @, %3A for :"),
+        ("url = https://hooks.slack.com/services/T0/B0", "the webhook URL is incomplete: copy the whole URL"),
+        ("url = https://hooks.slack-gov.com/services/T0/B0", "the webhook URL is incomplete: copy the whole URL"),
+        ("url = https://x.webhook.office.com/webhookb2/a", "Microsoft has retired connectors: create a webhook workflow"),
+        ("url = https://outlook.office.com/webhook/a", "Microsoft has retired connectors: create a webhook workflow"),
+        ("url = msteams://a/b/c", "Microsoft has retired connectors: create a webhook workflow"),
+        *((f"url = mailto://ada:pa{sign}ss@h.example.com?to=a@b.cz", "use %40 for @, %3A for :") for sign in "@:/#?"),
+        ("url = ntfys://ada:pa:ss@h.example.com/topic", "use %40 for @, %3A for :"),
         ("type = asab", "type = asab: there is no [asab:alert:opsgenie] or [asab:alert:pagerduty]"),
         ("type = asab\nproviders = pagerduty\n[asab:alert:opsgenie]\napi_key = x", "no [asab:alert:pagerduty]"),
-        ("type = asab\n[asab:alert:opsgenie]\nurl = http://h", "[asab:alert:opsgenie] api_key: it is needed"),
+        ("type = asab\n[asab:alert:opsgenie]\nurl = http://h", "[asab:alert:opsgenie] api_key: required"),
         ("type = command", "command: set the program: command = /usr/local/bin/page"),
-        ("type = command\ncommand = no-such-program-here", "command = (hidden): there is no such program"),
-        ("type = command\ncommand = ./page", "write the program's absolute path"),
-        ("type = command\ncommand = sh 'x", "a quote is not closed here"),
-        ("type = command\ncommand = sh\nenvironment = X", "write NAME=value, each on a line of its own"),
+        ("type = command\ncommand = no-such-program-here", "command = (hidden): program not found"),
+        ("type = command\ncommand = ./page", "use the program's absolute path"),
+        ("type = command\ncommand = sh 'x", "unclosed quote"),
+        ("type = command\ncommand = sh\nenvironment = X", "write NAME=value, one per line"),
     ],
 )  # fmt: skip
 def test_invalid_notifier_options_are_reported(configured: Configured, section: str, said: str) -> None:
@@ -158,12 +158,12 @@ def test_api_of_a_pager_is_accepted_with_a_template_file_or_an_explicit_type(con
     assert configured(f"{route}template_file = event.json\n").warnings == ()
 
     (warning,) = configured(f"{route}type = webhook\n").warnings
-    assert "write url = pagerduty://KEY@zkdash" in str(warning)
+    assert "use url = pagerduty://KEY@zkdash" in str(warning)
 
 
 async def test_unknown_notifier_type_is_a_permanent_error() -> None:
     answer = await send(delivery(message()), AlertConfig("ops", "pigeon"), NOW)
-    assert (answer.error, answer.permanent) == ("there is no notifier of type pigeon", True)
+    assert (answer.error, answer.permanent) == ("unknown notifier type pigeon", True)
 
 
 def test_route_of_a_broken_plugin_is_kept_whatever_its_options_are(configured: Configured, tmp_path: Path) -> None:

@@ -55,10 +55,10 @@ async def test_mail_names_incident_and_cluster_with_a_link(mailbox: tuple[Mailbo
     answer = await send(f"mailto://127.0.0.1:{port}/?from=zkdash@example.com&to=ops@example.com&format=text")
     assert (answer.error, answer.request.split("\n")[0]) == (
         "",
-        "mailto://(hidden): Bestellungen ü (prod) is lost",
+        "mailto://(hidden): Bestellungen ü (prod) is unreachable",
     )
     (mail,) = box.mails
-    assert mail["Subject"] == "Bestellungen ü (prod) is lost"
+    assert mail["Subject"] == "Bestellungen ü (prod) is unreachable"
     assert "ops@example.com" in mail["To"]
     text = mail.get_body(("plain",))
     assert text is not None
@@ -119,7 +119,7 @@ async def test_silent_service_times_out() -> None:
         there.script.append(slow(never))
         answer = await send(there.url.replace("http://", "json://"), timeout_s=0.3)
         never.set()
-    assert answer.error == "no answer within 0.3 s"
+    assert answer.error == "no response within 0.3 s"
 
 
 def test_repr_contains_no_url() -> None:

@@ -37,7 +37,7 @@ async def test_opsgenie_gets_an_alert_that_is_closed(there: Receiver) -> None:
     await send(url, "opsgenie", kind=DeliveryKind.RESOLVED)
     opened, closed = there.hits
     assert (opened.path, opened.headers["authorization"]) == ("/v2/alerts", "GenieKey sesame-key")
-    assert (opened.json()["message"], opened.json()["tags"]) == ("orders is lost", ["zk", "prod"])
+    assert (opened.json()["message"], opened.json()["tags"]) == ("orders is unreachable", ["zk", "prod"])
     assert closed.path == f"/v2/alerts/{opened.json()['alias']}/close"
 
 

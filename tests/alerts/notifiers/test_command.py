@@ -32,12 +32,12 @@ async def test_program_gets_the_message_and_accepts_it_with_exit_code_0(tmp_path
 @pytest.mark.parametrize(("code", "permanent"), [(1, False), (75, False), (64, True), (78, True)])
 async def test_nonzero_exit_code_means_not_delivered(code: int, permanent: bool) -> None:
     answer = await run(f"echo broken >&2; exit {code}")
-    assert answer.error == f"it exited with code {code}"
+    assert answer.error == f"exited with code {code}"
     assert (answer.status, answer.permanent, answer.response) == (code, permanent, "broken\n")
 
 
 async def test_signal_that_killed_the_program_is_reported() -> None:
-    assert (await run("kill -KILL $$")).error == "it was killed by signal SIGKILL"
+    assert (await run("kill -KILL $$")).error == "killed by signal SIGKILL"
 
 
 async def test_program_does_not_inherit_the_environment(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -53,7 +53,7 @@ async def test_program_that_exceeds_the_timeout_is_killed_with_its_children(tmp_
     file.touch()
     while not (child := file.read_text().strip()):  # on a busy machine, it may be killed before it has a child
         answer = await run(f"sleep 1000 & echo $! > {file}; trap '' TERM; sleep 1000", timeout_s=deadline_s)
-        assert answer.error == f"it didn't finish within {deadline_s:g} s and was killed"
+        assert answer.error == f"timed out after {deadline_s:g} s and was killed"
         deadline_s *= 2
     await until(lambda: is_gone(child), what="the program's child to end")
 

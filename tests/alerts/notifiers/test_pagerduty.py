@@ -48,5 +48,5 @@ async def test_next_attempt_continues_where_pagerduty_was_busy(services: Service
     finally:
         double.limit = most
     assert [(one["title"], one["events"]) for one in double.incidents] == [
-        ("orders is lost", 1), ("search is lost", 1), ("users is lost", 1),
+        ("orders is unreachable", 1), ("search is unreachable", 1), ("users is unreachable", 1),
     ]  # fmt: skip

@@ -48,7 +48,7 @@ async def test_large_outage_is_one_incident_until_the_last_cluster_is_back(store
         clock.advance(6)
         await here.rests()
         assert states(services) == ["acknowledged"]
-        assert "still open" in here.bus.heard["Delivery.changed!"][-1].last_error
+        assert "still firing" in here.bus.heard["Delivery.changed!"][-1].last_error
         await here.record(connected(MANY[0], clock.now()))
         await until(lambda: states(services) == ["resolved"], what="its end")
     assert services["pagerduty"].refused == []

@@ -69,5 +69,5 @@ async def test_pager_that_will_never_close_the_incident_still_gets_the_new_one(
 ) -> None:
     refuse_one_request(monkeypatch, services[name], number=CLOSE, status=400)
     answer = await send(PAGERS[name], DeliveryKind.FIRING, reopened=True)
-    assert answer.error.startswith("the acknowledged incident couldn't be replaced with a new one: answered 400")
+    assert answer.error.startswith("the acknowledged incident couldn't be replaced with a new one: HTTP 400")
     assert [incident["state"] for incident in services[name].incidents] == ["open"]

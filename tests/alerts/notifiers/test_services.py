@@ -76,7 +76,7 @@ async def test_message_is_readable_with_a_link(services: Services, name: str, se
     (seen,) = await shown(services, name)
     lines = seen["text"].strip().splitlines()
     assert len(lines) >= 5
-    assert any("Check whether the servers run" in line for line in lines)
+    assert any("Check that ZooKeeper is running" in line for line in lines)
     assert f"{PUBLIC_URL}/alerts/incidents/1" in seen["links"]
     assert services[name].refused == []
 
@@ -100,7 +100,7 @@ async def test_large_outage_arrives_as_one_readable_message(
     (seen,) = await shown(services, name)
     assert services[name].refused == []
     missing = [cluster for cluster in clusters if cluster not in seen["text"]]
-    assert seen["text"].count("Check whether the servers run") == 1
+    assert seen["text"].count("Check that ZooKeeper is running") == 1
     assert missing == clusters[number - len(missing) :]
     assert not missing or (number == 200 and "…" in seen["text"] and "200 clusters" in str(seen))
 
@@ -115,7 +115,7 @@ async def test_any_reason_arrives_in_one_message(services: Services, name: str, 
     assert (await sending(DeliveryKind.FIRING, outage("orders", reason=reason))).error == ""
     (seen,) = await shown(services, name)
     assert "no connection to orders since" in seen["text"]
-    assert "Check whether the servers run" in seen["text"]
+    assert "Check that ZooKeeper is running" in seen["text"]
     assert f"{PUBLIC_URL}/alerts/incidents/1" in seen["links"]
     assert services[name].refused == []
 
@@ -143,7 +143,7 @@ async def test_first_of_several_long_incidents_keeps_its_link(services: Services
 async def test_test_message_is_shown(services: Services, name: str, sending: Sending) -> None:
     assert (await sending(DeliveryKind.TEST, [])).error == ""
     (seen,) = await shown(services, name)
-    assert "Nothing is wrong." in seen["text"]
+    assert "No action is needed." in seen["text"]
 
 
 async def test_wrong_key_is_an_error_with_the_reason(services: Services, name: str, sending: Sending) -> None:
@@ -171,8 +171,8 @@ async def test_pager_has_an_incident_for_each_cause(services: Services, name: st
     await sending(DeliveryKind.FIRING, outage("orders", "search"))
     await sending(DeliveryKind.RESOLVED, outage("orders"))
     assert [(one["title"], one["state"]) for one in services[name].incidents] == [
-        ("orders is lost", "resolved"),
-        ("search is lost", "open"),
+        ("orders is unreachable", "resolved"),
+        ("search is unreachable", "open"),
     ]
 
 
@@ -183,6 +183,6 @@ async def test_incident_at_a_pager_stays_while_others_of_it_are_open(
     together = {1: "msg_1", 2: "msg_1"}
     await sending(DeliveryKind.FIRING, outage("orders", "search"), together)
     answer = await sending(DeliveryKind.RESOLVED, outage("orders"), together, special=("msg_1",))
-    assert "still open" in answer.note
+    assert "still firing" in answer.note
     (incident,) = services[name].incidents
-    assert (incident["title"], incident["state"]) == ("orders is lost, and 1 more", "open")
+    assert (incident["title"], incident["state"]) == ("orders is unreachable, and 1 more", "open")

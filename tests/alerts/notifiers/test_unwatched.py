@@ -51,4 +51,4 @@ def test_alertmanager_gets_the_same_labels_with_another_summary() -> None:
         for flag in (False, True)
     )
     assert unwatched["labels"] == recovered["labels"]
-    assert unwatched["annotations"]["summary"].startswith("No longer watched: ")
+    assert unwatched["annotations"]["summary"].startswith("No longer monitored: ")

@@ -90,12 +90,12 @@ async def test_any_2xx_response_means_accepted(there: Receiver, code: int) -> No
 @pytest.mark.parametrize(
     ("code", "words"),
     [
-        (500, "answered 500 Internal Server Error"),
-        (404, "answered 404 Not Found"),
-        (429, "answered 429 Too Many Requests"),
-        (410, "answered 410 Gone: the receiver no longer exists; remove the alert from the configuration"),
-        (302, "answered 302 Found: a redirect, which zkdash doesn't follow; set url to the new address"),
-        (599, "answered 599"),
+        (500, "HTTP 500 Internal Server Error"),
+        (404, "HTTP 404 Not Found"),
+        (429, "HTTP 429 Too Many Requests"),
+        (410, "HTTP 410 Gone: the receiver no longer exists; remove the route from the configuration"),
+        (302, "HTTP 302 Found: a redirect, which zkdash doesn't follow; set url to the new address"),
+        (599, "HTTP 599"),
     ],
 )
 async def test_other_responses_mean_that_the_message_was_rejected(there: Receiver, code: int, words: str) -> None:
@@ -108,7 +108,7 @@ async def test_other_responses_mean_that_the_message_was_rejected(there: Receive
 async def test_slow_receiver_times_out(there: Receiver) -> None:
     never = asyncio.Event()
     there.script.append(slow(never))
-    assert await post(there.url, timeout_s=0.05) == SendResult(None, "no answer within 0.05 s")
+    assert await post(there.url, timeout_s=0.05) == SendResult(None, "no response within 0.05 s")
     never.set()
 
 
@@ -129,7 +129,7 @@ async def test_incomplete_response_body_does_not_undo_a_success(there: Receiver)
 
 async def test_delivery_without_a_response_is_not_accepted(there: Receiver) -> None:
     there.script.append(hang_up)
-    assert await post(there.url) == SendResult(None, "the connection was closed before an answer came")
+    assert await post(there.url) == SendResult(None, "connection closed without a response")
 
 
 async def test_connection_error_does_not_reveal_secrets_of_the_url() -> None:
@@ -152,7 +152,7 @@ async def test_response_that_is_not_http_is_reported() -> None:
         plain = await post(f"http://127.0.0.1:{port}/")
         tls = await post(f"https://127.0.0.1:{port}/")
     assert plain == SendResult(None, "the response wasn't HTTP")
-    assert tls.error.startswith(f"127.0.0.1:{port} doesn't speak TLS as expected: ")
+    assert tls.error.startswith(f"TLS error from 127.0.0.1:{port}: ")
 
 
 async def test_credentials_in_the_url_are_used(there: Receiver) -> None:
@@ -274,7 +274,7 @@ async def test_body_rendered_by_a_template_is_signed(there: Receiver) -> None:
     template = '{"text": {{ (title ~ " " ~ data.incidents[0].url) | tojson }}}'
     answer = await send(WebhookSettings(there.url, b"key", template=template), json.dumps(message()))
     assert (answer.note, answer.error) == ("", "")
-    assert there.hits[0].json() == {"text": f"Bestellungen ü (prod) is lost {URL}"}
+    assert there.hits[0].json() == {"text": f"Bestellungen ü (prod) is unreachable {URL}"}
     assert there.hits[0].is_signed_with(b"key")
 
 
@@ -294,7 +294,7 @@ async def test_broken_template_falls_back_to_the_default_message(there: Receiver
     answer = await send(WebhookSettings(there.url, template=template))
     assert there.hits[0].body.decode() == PAYLOAD
     assert answer.error == ""
-    assert answer.note.startswith("the template wasn't used, and the default message was sent: ")
+    assert answer.note.startswith("the template failed, so the default message was sent: ")
     assert reason in answer.note
 
 
@@ -308,14 +308,14 @@ async def test_receiver_certificate_is_checked_with_the_configured_authority_or_
             tls: HttpOptions(tls=tls) for tls in (TlsConfig(), TlsConfig(ca=certificate), TlsConfig(verify=False))
         }
         answers = [bare(await send(WebhookSettings(there.url, connection=one))) for one in connection.values()]
-    assert answers[0].error.startswith("its certificate is refused: ")
+    assert answers[0].error.startswith("certificate verification failed: ")
     assert answers[1:] == [SendResult(200), SendResult(200)]
 
 
 async def test_missing_tls_file_is_reported_without_its_name(tmp_path: Path) -> None:
     connection = HttpOptions(tls=TlsConfig(ca=tmp_path / "gone.pem"))
     answer = await send(WebhookSettings("https://127.0.0.1:1/", connection=connection))
-    assert answer.error == "the files of ca, cert or key can't be used any more"
+    assert answer.error == "the ca, cert or key file can no longer be loaded"
 
 
 # ---------------------------------------------------------------- proxies
@@ -348,13 +348,13 @@ async def test_https_uses_a_proxy_tunnel_and_checks_the_certificate(
         through(monkeypatch, proxy)
         connection = HttpOptions(tls=TlsConfig(ca=certificate))
         settings = WebhookSettings("https://localhost.example:8443/hook", connection=connection)
-        assert (await send(settings)).error.startswith("its certificate is refused: ")
+        assert (await send(settings)).error.startswith("certificate verification failed: ")
         checked = replace(connection, tls=TlsConfig(verify=False))
         assert bare(await send(replace(settings, connection=checked))) == SendResult(200)
         assert proxy.asked == ["CONNECT localhost.example:8443"] * 2
         wrong = replace(checked, proxy=proxy.url.replace("s3same", "s3cret"))
         answer = await send(replace(settings, connection=wrong))
-        assert answer.error == "the proxy answered 407 Proxy Authentication Required"
+        assert answer.error == "the proxy returned 407 Proxy Authentication Required"
         assert "s3cret" not in repr(answer) + repr(wrong)
 
 

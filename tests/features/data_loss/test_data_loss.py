@@ -84,7 +84,7 @@ def test_only_an_acknowledgement_resolves_the_rule() -> None:
 
     firing = DATA_LOST.condition(LossStatus(loss), settings)[""]
     assert firing.is_true
-    assert "went back from 0x1f4 to 0x0, and its number of znodes from 511 to 5, so the later" in str(firing.summary)
+    assert "went back from 0x1f4 to 0x0, and its znode count from 511 to 5, so later" in str(firing.summary)
     assert "restart the clients" in firing.advice
     assert DATA_LOST.condition(LossStatus(), settings)[""].is_true is None
     assert DATA_LOST.condition(LossStatus(is_acknowledged=True), settings)[""].is_true is False

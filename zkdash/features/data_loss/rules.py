@@ -57,8 +57,7 @@ DATA_LOST = Rule(
     resolved="has lost data (acknowledged)",
     impact=Impact.DATA_LOST,
     affected=(
-        "The servers refuse clients that have seen a later transaction. Java clients may keep trying until they are "
-        "restarted."
+        "The servers reject clients that have seen a later zxid. Java clients may keep retrying until restarted."
     ),
 )
 RULES = (DATA_LOST,)

@@ -130,7 +130,7 @@ def count_clusters(words: Iterable[str]) -> dict[str, int]:
 
 
 def summarize_counts(words: Iterable[str]) -> str:
-    """Summarise the words under which clusters are counted: "1 degraded, 3 healthy"; "no clusters" if there are none."""
+    """Summarise values of `name_level`: "1 degraded, 3 healthy"; "no clusters" if there are none."""
     return ", ".join(f"{number} {word}" for word, number in count_clusters(words).items()) or "no clusters"
 
 

@@ -99,7 +99,7 @@ def test_custom_range_works_in_a_german_browser(site: ZkDashProcess, open_page: 
         page.goto(site.url(path))
         page.get_by_text("Custom", exact=True).click()
         page.get_by_label("From", exact=True).fill("2026-11-03T12:00")
-        page.get_by_label("to", exact=True).fill("2026-11-03T13:30")
+        page.get_by_label("To", exact=True).fill("2026-11-03T13:30")
         page.keyboard.press("Enter")
         expect(page).to_have_url(re.compile(r"from=2026-11-03T11%3A00&to=2026-11-03T12%3A30"))  # UTC
         expect(page.locator("#problems")).to_have_count(0)
@@ -118,7 +118,7 @@ def test_german_browser_accepts_dates_with_the_day_first(site: ZkDashProcess, br
         page.set_default_timeout(1000 * patience_s())
         page.goto(site.url("/timeline"))  # charts have the same fields
         page.get_by_text("Custom", exact=True).click()
-        for label, keys in (("From", ["0311", "2026", "120000"]), ("to", ["0311", "2026", "133000"])):
+        for label, keys in (("From", ["0311", "2026", "120000"]), ("To", ["0311", "2026", "133000"])):
             page.get_by_label(label, exact=True).focus()
             for part in keys:
                 page.keyboard.type(part)

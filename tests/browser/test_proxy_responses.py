@@ -187,4 +187,4 @@ def test_go_to_says_that_the_session_has_expired(front: Front, page: Page) -> No
 def test_charts_say_that_a_proxy_responded(front: Front, page: Page) -> None:
     page.route("**/series.json?*", lambda route: route.fulfill(body="<h1>Sign in</h1>", content_type="text/html"))
     page.goto(f"{front.address}/clusters/prod/charts")
-    expect(page.get_by_text("This can't be read now: A proxy responded instead of zkdash.").first).to_be_visible()
+    expect(page.get_by_text("Couldn't load this chart: A proxy responded instead of zkdash.").first).to_be_visible()

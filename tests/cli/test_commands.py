@@ -101,7 +101,7 @@ def test_invalid_configuration_is_reported_in_plain_lines(
     assert out == ""
     assert err.replace(f"{conf}", "FILE") == (
         "FILE:2: [web] listen = x: x has no port: write x:2180\n"
-        "FILE:4: [zookeeper:a] servers = h:0: a port is from 1 to 65535\n"
+        "FILE:4: [zookeeper:a] servers = h:0: a port must be from 1 to 65535\n"
         "zkdash: 2 errors in the configuration\n"
     )
 

@@ -41,7 +41,10 @@ def test_clusters_inherit_the_admin_option(configured: Configured) -> None:
     [
         ("8080", "write a URL such as https://example.com/path: http:// or https://, and a host"),
         ("http://{host}:8080/commands http://b/commands", ALLOWED),
-        ("http://{port}/commands", "a host name has only letters (a to z), digits, - and .; an IPv6 address needs []"),
+        (
+            "http://{port}/commands",
+            "a host name can contain only letters (a to z), digits, - and .; an IPv6 address needs []",
+        ),
         ("http://{host}/{name}", NO_EXTRAS),
         ("http://{host}/commands?x=1", NO_EXTRAS),
         ("http://ann:secret@{host}/commands", NO_EXTRAS),

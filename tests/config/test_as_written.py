@@ -381,9 +381,9 @@ def test_time_without_a_zone_is_mentioned(configured: Configured) -> None:
         (480, 1080),
         (540, 720),
     ]
-    assert "this time is in UTC" in config.warnings[0]
+    assert "UTC is assumed" in config.warnings[0]
     silence = "[silence:x]\nreason = x\nauthor = x\nends = {}\n"
-    assert "this time is in UTC" in configured(silence.format("2126-01-31 21:00")).warnings[0]
+    assert "UTC is assumed" in configured(silence.format("2126-01-31 21:00")).warnings[0]
     for written in ("2126-01-31 22:00 Europe/Prague", "2126-01-31T22:00+01:00", "2126-01-31 21:00 UTC"):
         config = configured(silence.format(written))
         assert (config.silences[0].ends_at, config.warnings) == (4_925_566_800_000, ())
@@ -398,7 +398,7 @@ def test_options_behind_a_path_are_mentioned(configured: Configured) -> None:
 
 def test_silence_that_is_over_is_mentioned(configured: Configured) -> None:
     (warning,) = configured("[silence:x]\nreason = x\nauthor = x\nends = 2020-01-31T22:00Z\n").warnings
-    assert "this silence is over: remove its section, or write a later time" in warning
+    assert "this silence has expired: remove its section, or set a later end time" in warning
 
 
 def test_two_dollar_signs_in_a_secret_are_mentioned(configured: Configured) -> None:
@@ -413,8 +413,8 @@ def test_two_dollar_signs_in_a_secret_are_mentioned(configured: Configured) -> N
     ("text", "said"),
     [
         ("[zookeeper]\n  servers = h\n    path = /a\n", "path is indented, so it continues the value of servers"),
-        ("[web]\nhosts = https://x\n", "write host names alone: no https://, port or path"),
-        ("[zookeeper]\nservers = zk1:2181:participant\n", "write HOST:PORT with the client port alone"),
+        ("[web]\nhosts = https://x\n", "write host names only: no https://, port or path"),
+        ("[zookeeper]\nservers = zk1:2181:participant\n", "write HOST:PORT with only the client port"),
         ("[zookeeper]\nservers = h\nlabel = a\tb\n", "it has the character U+0009"),
         ("[zookeeper]\nservers = zk1 2181, zk2 2181\n", "write a colon between a host and its port"),
         ("[zookeeper]\nservers = zk1:2181?x=1\n", "remove the ? and everything after it"),

@@ -76,7 +76,7 @@ def test_configuration_without_servers_watches_nothing(configured: Configured) -
 def test_invalid_environment_variable_is_an_error_only_if_used(configured: Configured) -> None:
     environ = {"ASAB_ZOOKEEPER_SERVERS": "h:0"}
     assert configured("[zookeeper]\nservers = h\n", environ).clusters[0].servers == (("h", 2181),)
-    said = "the environment: $ASAB_ZOOKEEPER_SERVERS = h:0: a port is from 1 to 65535"
+    said = "the environment: $ASAB_ZOOKEEPER_SERVERS = h:0: a port must be from 1 to 65535"
     assert configured.error("", environ) == said
     assert configured.error("[zookeeper:a]\n[zookeeper:b]\n", environ) == said
 
@@ -98,28 +98,28 @@ def test_servers_are_hosts_and_ports(configured: Configured, servers: str, means
 @pytest.mark.parametrize(
     ("servers", "said"),
     [
-        ("h:0", "a port is from 1 to 65535"),
-        ("h:65536", "a port is a number from 1 to 65535"),
-        ("h:x", "a port is a number from 1 to 65535"),
-        ("h:", "a port is a number from 1 to 65535"),
-        ("h:²", "a port is a number from 1 to 65535"),
+        ("h:0", "a port must be from 1 to 65535"),
+        ("h:65536", "a port must be a number from 1 to 65535"),
+        ("h:x", "a port must be a number from 1 to 65535"),
+        ("h:", "a port must be a number from 1 to 65535"),
+        ("h:²", "a port must be a number from 1 to 65535"),
         ("h,H:2181", "H:2181 is listed twice"),
-        ("::1", "put an IPv6 address into brackets: [2001:db8::1]:2181"),
+        ("::1", "put IPv6 addresses in brackets: [2001:db8::1]:2181"),
         ("[::1]x", "write an IPv6 address as [2001:db8::1]:2181"),
         ("[zk1]:2181", "write an IPv6 address as [2001:db8::1]:2181"),
         ("10.0.0.300", "an IPv4 address has four numbers from 0 to 255, such as 10.0.0.1"),
-        ("a..b", "a host name has only letters (a to z), digits, - and .; an IPv6 address needs []"),
+        ("a..b", "a host name can contain only letters (a to z), digits, - and .; an IPv6 address needs []"),
         ("https://h", "write HOST:PORT,HOST:PORT without a scheme"),
         ("zookeepers://h", "write HOST:PORT,HOST:PORT, and tls = yes for TLS"),
-        ("h:2181:participant", "write HOST:PORT with the client port alone"),
+        ("h:2181:participant", "write HOST:PORT with only the client port"),
         ("server.1=h:1:2;3", "write HOST:PORT,HOST:PORT with the client ports, not the server.N lines of zoo.cfg"),
-        ("h:2181:2888:3888", "write HOST:PORT with the client port alone"),
-        ("h[1-3]:1", "write every server by itself: HOST:PORT,HOST:PORT"),
-        ("h|i:1", "write every server by itself: HOST:PORT,HOST:PORT"),
-        ("h:1|i:1", "write every server by itself: HOST:PORT,HOST:PORT"),
-        ("h{1,2}:1", "write every server by itself: HOST:PORT,HOST:PORT"),
-        ("h:1-3", "write every server by itself: HOST:PORT,HOST:PORT"),
-        ("fe80::1:2181", "put an IPv6 address into brackets: [2001:db8::1]:2181"),
+        ("h:2181:2888:3888", "write HOST:PORT with only the client port"),
+        ("h[1-3]:1", "list each server separately: HOST:PORT,HOST:PORT"),
+        ("h|i:1", "list each server separately: HOST:PORT,HOST:PORT"),
+        ("h:1|i:1", "list each server separately: HOST:PORT,HOST:PORT"),
+        ("h{1,2}:1", "list each server separately: HOST:PORT,HOST:PORT"),
+        ("h:1-3", "list each server separately: HOST:PORT,HOST:PORT"),
+        ("fe80::1:2181", "put IPv6 addresses in brackets: [2001:db8::1]:2181"),
         (",", "write at least one server, HOST:PORT"),
     ],
 )
@@ -207,7 +207,7 @@ def test_the_command_line_adds_clusters(configured: Configured) -> None:
         ("[zookeeper]\nservers = h\n", ("zookeeper=h",), "zookeeper: the file's [zookeeper] is a cluster of this name"),
         ("", ("=h",), "= h: a name has 1 to 100 letters"),
         ("", ("a=",), "a = : write at least one server"),
-        ("", ("a=h/..",), "a = h/..: write a path such as /a/b: a path has no component . or .."),
+        ("", ("a=h/..",), "a = h/..: write a path such as /a/b: a path can't contain . or .. as a component"),
         ("", ("a=zookeepers://h/x",), "a = zookeepers://h/x: write HOST:PORT,HOST:PORT, and tls = yes for TLS"),
     ],
 )

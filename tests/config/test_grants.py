@@ -50,7 +50,7 @@ def test_grant_defaults_to_the_least_permissions(configured: Configured) -> None
         ("role = viewer", "set users, groups, or both; * means everybody who is signed in"),
         ("users = *\nrole = root", "write viewer, operator, admin, or none to deny"),
         ("users = *\nrole = none\nunmask = yes", "a grant that denies can't show secrets"),
-        ("users = *\npaths = a/../b", "no component . or .."),
+        ("users = *\npaths = a/../b", "can't contain . or .."),
         ("users = *\npaths =", "write at least one path, such as /"),
         ("users = *\npaths = /secrets/*", "write a path without * and ?: it includes everything below it"),
         ("users = *\nunmask = perhaps", "write yes or no"),

@@ -43,9 +43,9 @@ def test_it_listens_on_loopback_addresses(configured: Configured, listen: str, m
         (":8080", "write 0.0.0.0:8080 for all addresses, or 127.0.0.1:8080 for this machine"),
         ("*:8080", "write 0.0.0.0:8080 for all addresses, or 127.0.0.1:8080 for this machine"),
         ("127.0.0.1", "127.0.0.1 has no port: write 127.0.0.1:2180"),
-        ("::1:80", "put an IPv6 address into brackets: [2001:db8::1]:2181"),
-        ("127.0.0.1:70000", "a port is a number from 1 to 65535"),
-        ("127.0.0.1 70000", "a port is a number from 1 to 65535"),
+        ("::1:80", "put IPv6 addresses in brackets: [2001:db8::1]:2181"),
+        ("127.0.0.1:70000", "a port must be a number from 1 to 65535"),
+        ("127.0.0.1 70000", "a port must be a number from 1 to 65535"),
         ("localhost, 80", "localhost has no port: write localhost:2180"),
         ("8080 127.0.0.1:8080", "127.0.0.1:8080 is listed twice"),
     ],
@@ -234,7 +234,7 @@ def test_cluster_error_is_not_repeated_for_alerts_that_name_it(configured: Confi
     line = configured.error("[zookeper:prod]\nservers = h\n[alert:ops]\nurl = http://h\nclusters = prod\n")
     assert "did you mean [zookeeper:prod]?" in line
     line = configured.error("[zookeeper:prod]\nservers = h:0\n[alert:ops]\nurl = http://h\nclusters = prod\n")
-    assert "a port is from 1 to 65535" in line
+    assert "a port must be from 1 to 65535" in line
 
 
 OPS_ALERT = f"{CLUSTER}[alert:ops]\nurl = https://hooks.example/ops\n"
@@ -244,7 +244,7 @@ OPS_ALERT = f"{CLUSTER}[alert:ops]\nurl = https://hooks.example/ops\n"
     ("options", "said"),
     [
         ("severity = fatal", "or some of them"),
-        ("escalate_after = 15m", "escalate_after and escalate_to go together"),
+        ("escalate_after = 15m", "escalate_after and escalate_to must be set together"),
         ("escalate_after = 15m\nescalate_to = boss", "write another alert's name: there are none"),
         ("escalate_after = 15m\nescalate_to = ops", "write another alert's name: there are none"),
         ("proxy = http://proxy.example:3128/proxy.pac", "write http://HOST:PORT, or off"),
@@ -269,9 +269,9 @@ def test_reminders_and_resolved_notices_can_be_turned_off(configured: Configured
 @pytest.mark.parametrize(
     ("options", "said"),
     [
-        ("author = ada\nreason =\nends = 2099-01-01T00:00Z", "say why"),
-        ("author =\nreason = move\nends = 2099-01-01T00:00Z", "set who created it"),
-        ("author = ada\nreason = move", "set when it ends, or a window"),
+        ("author = ada\nreason =\nends = 2099-01-01T00:00Z", "enter a reason"),
+        ("author =\nreason = move\nends = 2099-01-01T00:00Z", "enter the author"),
+        ("author = ada\nreason = move", "set an end time or a window"),
         ("author = ada\nreason = move\nstarts = 2099-01-02T00:00Z\nends = 2099-01-01T00:00Z", "ends before it starts"),
     ],
 )

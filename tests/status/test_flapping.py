@@ -91,7 +91,7 @@ async def test_timeline_lists_the_other_clusters_and_says_what_it_left_out(site)
     text = Page(page).text
     assert re.search(r"c001\s+At least \d+ outages", text)
     assert f"{counts[FLAPPING_CLUSTER]:,} outages" in text
-    assert "Only the newest are shown" in text
+    assert "Showing the most recent" in text
     assert "worst state: lost" in page
 
 

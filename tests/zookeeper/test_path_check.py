@@ -31,7 +31,7 @@ def test_a_real_server_accepts_the_same_characters(tree: Tree, root_client: Kazo
 
 @pytest.mark.parametrize("code", [0x00, 0x1F, 0xD800, 0xFFFF, 0x1F600])
 def test_a_character_that_zookeeper_refuses_is_named(code: int) -> None:
-    with pytest.raises(InvalidPath, match=rf"no character U\+{code:04X} in a path"):
+    with pytest.raises(InvalidPath, match=rf"allow the character U\+{code:04X} in a path"):
         check(f"/a{chr(code)}b")
 
 
@@ -40,11 +40,11 @@ def test_a_character_that_zookeeper_refuses_is_named(code: int) -> None:
     [
         ("a", "starts with /"),
         ("", "starts with /"),
-        ("//a", "no empty component"),
-        ("/a/", "no empty component"),
-        ("/a//b", "no empty component"),
-        ("/a/./b", r"no component \. or \.\."),
-        ("/..", r"no component \. or \.\."),
+        ("//a", "can't contain // or end with /"),
+        ("/a/", "can't contain // or end with /"),
+        ("/a//b", "can't contain // or end with /"),
+        ("/a/./b", r"can't contain \. or \.\."),
+        ("/..", r"can't contain \. or \.\."),
     ],
 )
 def test_invalid_path_is_rejected_with_the_reason(path: str, why: str) -> None:

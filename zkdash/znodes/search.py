@@ -89,7 +89,7 @@ class _FieldReader:
             return parse_text(text)
         except ValueError as error:
             self.problems[field_name] = (
-                f"{LABELS[field_name]}: “{text[:60]}” isn't allowed. Write {allowed_forms or error}."
+                f"{LABELS[field_name]}: “{text[:60]}” is invalid. Enter {allowed_forms or error}."
             )
             return None
 
@@ -101,8 +101,8 @@ class _FieldReader:
 
 
 LABELS = {
-    "name": "Name", "name_as": "Name", "data": "Data", "data_as": "Data", "owner": "Owner session", "newer": "Newer",
-    "older": "Older", "age": "Age", "larger": "Larger", "smaller": "Smaller", "root": "Below",
+    "name": "Name", "name_as": "Name", "data": "Data", "data_as": "Data", "owner": "Owner session", "newer": "Newer than",
+    "older": "Older than", "age": "Age", "larger": "Larger than", "smaller": "Smaller than", "root": "Path",
 }  # fmt: skip
 
 

@@ -33,13 +33,14 @@ async def test_page_has_a_row_per_window_and_the_outages_of_the_selected_one(sit
     page = Page(await site.text("/clusters/a/availability?window=24h"))
     assert "Outages, last 24 h" in page.text
     assert "24 h since " in page.text
-    assert "90 d" not in page.text
-    assert '<li class="outage">' in await site.text("/clusters/a/availability?window=24h")
+    assert "uptime since " in page.text
+    assert "90 d" not in page.text.partition("Downtime")[2]
+    assert '<th scope="row"><a href="/timeline/outages/' in await site.text("/clusters/a/availability?window=24h")
     assert any("/timeline/outages/" in link for link in page.links)
 
 
 async def test_a_cluster_without_outages_says_so(site: Site) -> None:
-    assert "No outages while zkdash was watching." in await site.text("/clusters/a/availability")
+    assert "No outages while monitored" in await site.text("/clusters/a/availability")
 
 
 async def test_seconds_of_the_session_add_up(site: Site) -> None:
@@ -97,7 +98,7 @@ async def test_disconnect_lowers_the_released_ratio_but_not_the_uptime(site: Sit
     await disconnect_briefly(site, "a")
     day = await read_last_day(site)
     assert day["ratio"] < day["uptime"]["ratio"] == 1
-    assert "No outages while zkdash was watching." in await site.text("/clusters/a/availability")
+    assert "No outages while monitored" in await site.text("/clusters/a/availability")
 
 
 def test_windows_that_reach_back_before_watching_began_are_left_out() -> None:

@@ -62,7 +62,7 @@ async def test_live_message_does_not_name_the_database(site: Site) -> None:
 @pytest.mark.parametrize("url", ["/clusters/acme/charts", "/clusters/acme/servers/zk1:2181"])
 async def test_banner_of_a_shared_page_does_not_name_the_database(site: Site, url: str) -> None:
     html = await site.text(await share(site, url))
-    assert "Samples aren't being recorded" in html
+    assert "Metrics aren't being recorded" in html
     assert HOST not in html
 
 

@@ -81,7 +81,7 @@ def test_outages_at_once_and_repeated_ones_are_one_row_each() -> None:
     repeated = [outage("d-eu", minute) for minute in (100, 110, 120, 130)]
     assert [row.headline for row in to_rows(*at_once, *repeated, outage("d-eu", 500, 17))] == [
         "d-eu: unreachable, 17 min",
-        "d-eu: 4 outages, 4 min in all",
+        "d-eu: 4 outages, 4 min total",
         "3 clusters in us: unreachable, 3 min",
     ]
 
@@ -119,10 +119,10 @@ async def test_heading_lanes_and_rows_count_the_same_outages(site: Site) -> None
     assert ">2 outages, 1 disconnect, 1 monitoring gap<" in page
     assert 'class="lanes__note">2 outages<' in page
     titles = re.findall(r'episode__what"><strong>.*?</strong> ([\w ]+)', page)
-    assert titles == ["Not monitored", "Disconnect", "No writes", "No writes"]
+    assert titles == ["Not monitored", "Disconnect", "Writes stalled", "Writes stalled"]
     assert {"outage", "suspended"} < list_bars(page, "a-us")
     assert "lost" not in list_bars(page, "b-us")
-    assert "4 clusters without an outage" in page
+    assert "4 clusters with no outages" in page
 
 
 async def test_outages_beyond_the_limit_are_still_counted(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -130,8 +130,8 @@ async def test_outages_beyond_the_limit_are_still_counted(site: Site, monkeypatc
     await block_writes_briefly(site, "a-us")
     await block_writes_briefly(site, "b-us")
     page = await site.text("/timeline")
-    assert "2 outages. Only the newest are shown" in page
-    assert "4 clusters without an outage" in page
+    assert "2 outages. Showing the most recent" in page
+    assert "4 clusters with no outages" in page
 
 
 async def test_incomplete_records_give_no_all_clear(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -139,14 +139,14 @@ async def test_incomplete_records_give_no_all_clear(site: Site, monkeypatch: pyt
     for path in ("/timeline", "/clusters/a-us/availability"):
         page = await site.text(path)
         assert "Some outages may be missing" in page
-        assert not re.search("No outages|clusters without an outage", page)
+        assert not re.search("No outages|clusters with no outages", page)
 
 
 async def test_released_link_selects_the_outage_of_its_transition(site: Site) -> None:
     await report_rule(site, "a-us", "sync-timeout")
     await disconnect_briefly(site, "a-us")
     await report_rule(site, "d-eu", "sync-timeout")
-    assert "a-us: no writes, ongoing" in await site.text(f"/timeline?outage={STARTED + 2}")
+    assert "a-us: writes stalled, ongoing" in await site.text(f"/timeline?outage={STARTED + 2}")
 
 
 async def test_paths_whose_outages_began_with_one_event_can_each_be_selected(
@@ -157,7 +157,7 @@ async def test_paths_whose_outages_began_with_one_event_can_each_be_selected(
     await block_writes_briefly(site, "a-us")
     links = re.findall('episode__link" href="([^"]+)', await site.text("/timeline"))
     for link, name in zip(links, ("b-us", "a-us"), strict=True):
-        assert f"{name}: no writes" in await site.text(unescape(link))
+        assert f"{name}: writes stalled" in await site.text(unescape(link))
 
 
 def test_folded_lane_has_the_worst_state_and_is_unknown_only_where_all_are() -> None:
@@ -177,19 +177,19 @@ def test_moving_later_ends_in_the_live_range() -> None:
 
 async def test_outage_arrives_with_its_explanation_and_calm_clusters_are_folded(site: Site) -> None:
     async with await site.listen("/timeline") as viewer:
-        assert "6 clusters without an outage" in await message(viewer)
+        assert "6 clusters with no outages" in await message(viewer)
         await lose(site, *NAMES[:3])
         await message_with(viewer, "3 clusters in us: unreachable, ongoing")
     await site.platform.outage_recorder.update()
     page = await site.text("/timeline?range=30d")
     assert re.findall(r'<summary class="lanes__row"><span class="lanes__name">([^<]+)', page) == [
         "3 clusters in us",
-        "3 clusters without an outage",
+        "3 clusters with no outages",
     ]
     assert page.count('class="episode__link"') == 1
     assert "The session saw: the cable." in page.partition('id="explanation"')[0]
     assert page.index('id="axis"') < page.index('id="lane-a-us"')
-    assert "No outages in this period" in await site.text("/timeline?q=EU")
+    assert "No outages in this time range" in await site.text("/timeline?q=EU")
 
 
 async def test_released_url_with_a_state_lists_those_events(site: Site) -> None:
@@ -210,17 +210,17 @@ async def test_elections_and_lost_sessions_have_lists_of_their_own(site: Site) -
     await site.recorded(STARTED + 1)
 
     elections = re.sub("<[^>]*>", "", await site.text("/timeline?view=elections"))
-    assert re.findall(r"zk\d was elected.*", elections) == ["zk2 was elected (epoch 2). zk1 led before."]
+    assert re.findall(r"zk\d elected leader.*", elections) == ["zk2 elected leader (epoch 2). Previous leader: zk1."]
     sessions = await site.text("/timeline?view=sessions")
     assert (sessions.count('<li class="event '), "A client froze" in sessions) == (1, True)
-    assert "No changes are recorded here" in await site.text("/timeline?view=changes")
+    assert "Recording is off" in await site.text("/timeline?view=changes")
 
 
 async def test_elections_and_lost_sessions_arrive_live(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("zkdash.features.timeline.views.POLL_INTERVAL_MS", 0)
     pages = "/timeline?view=elections", "/timeline?view=sessions"
     async with await site.listen(pages[0]) as elections, await site.listen(pages[1]) as sessions:
-        assert "was elected" not in await message(elections)
+        assert "elected leader" not in await message(elections)
         assert "A client froze" not in await message(sessions)
 
         elected = ServerStateChange("a-us", "zk2", now_ms() - 5000, ServerState.FOLLOWER, ServerState.LEADER, epoch=2)
@@ -228,7 +228,7 @@ async def test_elections_and_lost_sessions_arrive_live(site: Site, monkeypatch: 
         what = EventKind.APPLICATION, Cause.APPLICATION
         site.platform.events.record(Observation("a-us", now_ms(), *what, subject="sessions", reason="A client froze"))
 
-        await message_with(elections, "was elected (epoch 2)")
+        await message_with(elections, "elected leader (epoch 2)")
         await message_with(sessions, "A client froze")
 
 

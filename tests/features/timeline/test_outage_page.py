@@ -93,8 +93,8 @@ def list_urls(alert: Incident) -> list[str]:
 async def test_every_url_shows_the_same_page_with_one_chronology(site: Site) -> None:
     alert = await lose(site)
     for url in list_urls(alert):
-        page = await wait_for_text(site, url, "oncall was notified")
-        for once in ('class="chronology"', "Session SUSPENDED", "Session LOST", "oncall was notified", '/acknowledge"'):
+        page = await wait_for_text(site, url, "Notified oncall")
+        for once in ('class="chronology"', "Session SUSPENDED", "Session LOST", "Notified oncall", '/acknowledge"'):
             assert page.count(once) == 1, (url, once)
         assert f'href="{OUTAGE}/story.md"' in page
 
@@ -105,7 +105,7 @@ async def test_page_and_postmortem_have_servers_session_and_load(site: Site) -> 
         assert "for 3 min 20 s" in text
         assert outage.cause in text
         assert "max 810" in text
-        assert "None in the 5 min monitored before." in text
+        assert "None in the previous 5 min of monitoring." in text
         steps = ("zk2:2181 is down", "Session LOST", "zk3:2181 elected leader", "zk2:2181 is back up")
         assert re.search(".*".join(steps), text.partition("What happened")[2], re.DOTALL)
     assert 'aria-label="Leader, Down, Follower"' in await site.text(OUTAGE)
@@ -119,7 +119,7 @@ async def test_week_of_crashes_shows_its_beginning_and_its_end(site: Site) -> No
     await record_past_outage(site, "orders", 7 * DAY_MS, flaps=2000)
     page = await site.text(OUTAGE)
     assert page.count('<li class="entry ') == 2 * ENTRIES_AT_EACH_END
-    for text in ("Session LOST", "zk3:2181 elected leader", "Only the beginning and the end", "Too many changes"):
+    for text in ("Session LOST", "zk3:2181 elected leader", "showing only the first and last", "Too many changes"):
         assert text in page
 
 
@@ -133,7 +133,7 @@ async def test_only_the_team_reads_internal_notes(site: Site) -> None:
     await post(site, f"{OUTAGE}/notes", by="Grace", text="/secret filled the disk")
 
     for url in (OUTAGE, f"/timeline/events/{alert.opened_event_id}/story.md"):
-        text = await wait_for_text(site, url, "oncall was notified")
+        text = await wait_for_text(site, url, "Notified oncall")
         for words in ("Acknowledged by Ada", "looking", "We are on it", "Note by Grace", "filled the disk"):
             assert words in text
     assert "filled the disk" not in await wait_for_text(site, "/status/shop", "We are on it")
@@ -151,7 +151,7 @@ async def test_only_the_team_reads_internal_notes(site: Site) -> None:
 async def test_old_share_links_show_only_their_part_and_no_other_cluster(site: Site) -> None:
     alert = await lose(site)
     await lose(site, "zqother")
-    assert "zqother" in (await wait_for_text(site, OUTAGE, "oncall was notified")).partition("Other clusters")[2]
+    assert "zqother" in (await wait_for_text(site, OUTAGE, "Notified oncall")).partition("Other clusters")[2]
 
     parts = ('id="figure"', "Previous outages", "Alert fired", 'id="event"', 'id="incident"')
     expected = (parts[:3], ('id="event"',), ('id="figure"',), ("Alert fired", 'id="incident"'))
@@ -167,7 +167,7 @@ async def test_new_share_links_explain_the_outage_without_other_clusters(site: S
     site.platform.clusters.paths = ["a", "zqother"]
     alert = await lose(site)
     await lose(site, "zqother")
-    await wait_for_text(site, OUTAGE, "oncall was notified")
+    await wait_for_text(site, OUTAGE, "Notified oncall")
 
     for url in list_urls(alert):
         page = await read_link(site, url, kind=kind)
@@ -180,7 +180,7 @@ async def test_alert_that_outlasts_its_outage_can_be_acknowledged(site: Site) ->
     down = await fire(site, "server-down", "zk2:2181")
     await lose(site)
     site["a"].connect(2)
-    page = await wait_for_text(site, f"/alerts/incidents/{down.id}", "Still open")
+    page = await wait_for_text(site, f"/alerts/incidents/{down.id}", "Still firing")
     assert f'action="/alerts/incidents/{down.id}/acknowledge"' in page
     assert "rules=server-down" in page
 

@@ -50,11 +50,11 @@ def test_events_are_described_in_words() -> None:
     resolved = replace(rule, cause=Cause.RESOLVED, reason="zk1 leads again.")
     described = [line.what for line in list_story_lines(replace(evidence(), rule_events=(rule, resolved)))]
     assert described == [
-        "zkdash's session is suspended: the connection broke",
+        "Session SUSPENDED: disconnected",
         "2 of 3 are down",
         "zk1 leads again",
-        "zkdash's session is lost: zkdash couldn't reconnect within the session timeout",
-        "zkdash is connected to zk1: a server opened a new session",
+        "Session LOST: zkdash couldn't reconnect within the session timeout",
+        "Session CONNECTED to zk1: connected (new session)",
     ]
 
 
@@ -67,8 +67,8 @@ def test_frozen_leader_that_answers_again_was_not_elected() -> None:
     described = [line.what for line in list_story_lines(seen) if line.who != "session"]
     assert described == [
         "leader → silent",
-        "follower → leader; elected, epoch 5",
-        "silent → leader; another server leads now",
+        "follower → leader; elected leader (epoch 5)",
+        "silent → leader; another server is the leader now",
     ]
 
 

@@ -64,7 +64,7 @@ async def test_clusters_and_states_are_selected_by_the_url(site: Site) -> None:
     assert 'id="lane-a"' in page
     assert 'id="lane-b"' not in page
     assert 'name="cluster" value="a">' in page
-    assert "No events in this period" in await site.text("/timeline?cluster=gone&view=events")
+    assert "No events in this time range" in await site.text("/timeline?cluster=gone&view=events")
 
 
 async def test_next_page_continues_after_the_last_event(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -88,7 +88,7 @@ async def test_invalid_filters_are_named_and_valid_ones_kept(site: Site) -> None
     for text in (
         "&#39;yesterday&#39; is not a time",
         "Unknown state &#39;GONE&#39;",
-        "&#39;x&#39; isn&#39;t the number of an event",
+        "&#39;x&#39; isn&#39;t an event ID",
     ):
         assert text in page
     assert 'name="from" type="text" value="yesterday" aria-invalid="true"' in page
@@ -108,7 +108,7 @@ async def test_an_event_outside_outages_has_a_page_of_its_own(site: Site) -> Non
 async def test_an_event_of_an_outage_is_highlighted_in_its_chronology(site: Site) -> None:
     await outage(site, "a", 8)
     events = {event.cause: event for event in site.bus.heard["Event.recorded!"]}
-    for cause, words in (("session-timeout", "Session LOST"), ("session-expired", "had expired")):
+    for cause, words in (("session-timeout", "Session LOST"), ("session-expired", "expired")):
         page = await site.text(f"/timeline/events/{events[cause].id}")
         assert words in page.partition("entry--selected")[2].partition("</li>")[0]
 
@@ -116,9 +116,9 @@ async def test_an_event_of_an_outage_is_highlighted_in_its_chronology(site: Site
 async def test_first_connection_is_a_loss_only_if_it_took_too_long(site: Site) -> None:
     started, connected = (event for event in site.bus.heard["Event.recorded!"] if event.cluster == "a")
     page = await site.text(f"/timeline/events/{connected.id}")
-    assert re.search(r"<dt>Before</dt><dd>connecting for ", page)
-    assert "lost" not in re.sub(r"<[^>]*>", " ", page.partition('id="event"')[2].partition("</section>")[0])
-    assert re.search(rf'id="event-{connected.id}".*?no session for</span>', await site.text(EVENTS), re.DOTALL)
+    assert re.search(r"<dt>Previous state</dt><dd>connecting for ", page)
+    assert "lost" not in re.sub(r"<[^>]*>", " ", page.partition('id="event"')[2].partition("</section>")[0]).lower()
+    assert re.search(rf'id="event-{connected.id}".*?without a session</span>', await site.text(EVENTS), re.DOTALL)
     never = replace(started, id=started.id + 1, kind=EventKind.NOTICE, cause=Cause.NEVER_CONNECTED)
     assert name_previous_state(connected, [started]) == "connecting"
     assert name_previous_state(connected, [never, started]) == name_previous_state(connected, []) == "lost"
@@ -130,7 +130,7 @@ async def test_missing_event_is_404(site: Site) -> None:
 
 
 async def test_incidents_are_open_until_the_cluster_is_back(site: Site) -> None:
-    assert "No alert route is configured" in await site.text("/alerts")
+    assert "No receivers configured" in await site.text("/alerts")
     site["a"].drop()
     site["a"].time_out()
     await site.recorded(6)
@@ -138,7 +138,7 @@ async def test_incidents_are_open_until_the_cluster_is_back(site: Site) -> None:
     site["a"].connect()
     await site.recorded(7)
     page = await site.text("/alerts")
-    assert "No open incidents" in page
+    assert "No active alerts" in page
     assert 'id="incidents-over"' in page
 
 

@@ -106,8 +106,8 @@ def test_lane_description_sums_each_state() -> None:
         LaneSpan("connected", 2 * HOUR + 60_000, 3 * HOUR),
         LaneSpan("lost", 3 * HOUR, 3 * HOUR + 60_000),
     )
-    assert describe_lane(lane, 0, 4 * HOUR) == "lost 2 min (2 times), unknown 1 h, connected 1 h 59 min"
-    assert describe_lane((), 0, HOUR) == "nothing recorded"
+    assert describe_lane(lane, 0, 4 * HOUR) == "LOST 2 min (2 times), unknown 1 h, CONNECTED 1 h 59 min"
+    assert describe_lane((), 0, HOUR) == "no data"
 
 
 @pytest.mark.slow

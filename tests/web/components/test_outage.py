@@ -55,7 +55,7 @@ def test_progress_counts_answers_and_names_a_server_that_is_back() -> None:
     back = change(20, ServerState.DOWN, ServerState.NOT_SERVING)
     view = view_of("2 × down, not serving")
     still = assess_progress(view, [failed], 10)
-    assert (still.sentence, still.changed_at, still.returned_server) == ("1 of the 2 servers needed answers.", 10, "")
+    assert (still.sentence, still.changed_at, still.returned_server) == ("1 server up; quorum needs 2.", 10, "")
     better = assess_progress(view, [back, failed], 10)
     assert (better.changed_at, better.returned_server) == (20, "zk1")
 

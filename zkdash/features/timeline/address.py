@@ -42,7 +42,7 @@ VIEW_WORDS = {
     View.OUTAGES: "Outages",
     View.ELECTIONS: "Elections",
     View.SESSIONS: "Expired sessions",
-    View.CHANGES: "Znode changes",
+    View.CHANGES: "Changes",
     View.EVENTS: "All events",
 }
 

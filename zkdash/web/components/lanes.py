@@ -421,5 +421,5 @@ def _describe_incident(incident: Incident) -> str:
     subject = f" {incident.subject}" if incident.subject else ""
     summary = f"{format_rule_name(incident.rule)}{subject}, {incident.severity}"
     if incident.resolved_at is None:
-        return f"{summary}, open"
+        return f"{summary}, firing"
     return f"{summary}, for {format_duration(incident.resolved_at - incident.opened_at)}"

@@ -135,4 +135,4 @@ def test_threads_of_one_session_are_not_a_deadlock() -> None:
 def test_a_deadlock_is_a_critical_problem_with_its_locks() -> None:
     (problem,) = locks._build_model([queue("/a", "1", "2"), queue("/b", "2", "1")]).problems
     assert (problem.severity, problem.subject) == ("critical", "/a /b")
-    assert "session 2 waits for /a" in problem.text
+    assert "session 2 is waiting for /a" in problem.text

@@ -38,12 +38,12 @@ async def without(name: str, gone: str, more: dict[str, Any] | None = None, kind
     [
         ("druid", "internal-discovery/BROKER/", "No broker is registered: queries fail."),
         ("druid", "internal-discovery/OVERLORD", "No overlord is registered: tasks can't start."),
-        ("druid", "_COORDINATOR/", "No coordinator leads: segments aren't balanced or deleted."),
+        ("druid", "_COORDINATOR/", "No coordinator leader: segments aren't balanced or deleted."),
         ("hiveserver2", "^/hiveserver2/", "No instance is registered in /hiveserver2, so clients can't connect."),
         (
             "nifi",
             "Cluster Coordinator",
-            "There is no cluster coordinator: nodes can't join, and flows can't be changed.",
+            "No cluster coordinator: nodes can't join, and flows can't be changed.",
         ),
         ("pulsar", "loadbalance/(brokers/|leader)", "No brokers are registered: all topics are unavailable."),
         ("pulsar", "^/pulsar/(loadbalance|namespace)", "No brokers are registered: all topics are unavailable."),
@@ -114,7 +114,7 @@ async def test_brokers_that_have_moved_from_zookeeper_to_oxia_are_not_missing() 
         return {MIGRATION: {"phase": phase, "targetUrl": "oxia://oxia:6648/shop"}}
 
     moved = await without("pulsar", "loadbalance/(brokers/|leader)", state("COMPLETED"))
-    assert (moved.problems, moved.summary) == ((), "moved to oxia://oxia:6648/shop")
+    assert (moved.problems, moved.summary) == ((), "migrated to oxia://oxia:6648/shop")
     (failed,) = (await without("pulsar", "", state("FAILED"))).problems
     assert failed.text == "The migration to oxia://oxia:6648/shop has failed. The brokers still use ZooKeeper."
 

@@ -110,7 +110,7 @@ async def test_a_partition_that_stays_offline_is_one_critical_incident() -> None
     judge.watch(down, 20)
     assert judge.said() == [("app-unavailable", "kafka /kafka", Cause.FIRING)]
     assert judge.log[0].severity is Severity.CRITICAL
-    assert "Topic single: partition 1 can't be used" in judge.log[0].reason
+    assert "Topic single: partition 1 offline" in judge.log[0].reason
     judge.watch(up, 0)
     assert judge.said()[1:] == [("app-unavailable", "kafka /kafka", Cause.RESOLVED)]
 

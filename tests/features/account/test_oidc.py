@@ -132,7 +132,7 @@ async def test_provider_outage_is_reported_and_sessions_continue(site: Site) -> 
     site.platform.access.reload(site.platform.config.access)
     async with site.client.get("/sign-in/start") as answer:
         assert answer.status == 503
-        assert "The sign-in provider doesn&#39;t answer." in await answer.text()
+        assert "The sign-in provider isn&#39;t responding." in await answer.text()
     await site.text("/clusters/prod")
 
 

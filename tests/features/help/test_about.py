@@ -23,12 +23,12 @@ async def site(tmp_path: Path) -> AsyncIterator[Site]:
 
 def rows(page: str) -> list[str]:
     """Return the text of each row of the page's table."""
-    return [re.sub(r"<[^>]+>", " ", row) for row in re.findall(r"<tr><th scope=\"row\".*?</tr>", page, re.DOTALL)]
+    return [re.sub(r"<[^>]+>", " ", row) for row in re.findall(r"<tr>\s*<th scope=\"row\".*?</tr>", page, re.DOTALL)]
 
 
 async def test_about_page_shows_version_and_database(site: Site) -> None:
     page = await site.text("/about")
-    assert f"zkdash {zkdash.__version__} on Python" in page
+    assert f"zkdash {zkdash.__version__}</h2>" in page
     assert site.platform.store.where in page
     assert rows(page) == []
 

@@ -156,7 +156,7 @@ async def test_typed_path_is_offered_even_if_its_cluster_does_not_answer(
     monkeypatch.setattr(site["prod"], "children", AsyncMock(side_effect=TimeoutError), raising=False)
     text = await site.text("/go?q=/brokers/ids&at=prod")
     assert 'href="/clusters/prod/znodes/brokers/ids"' in text
-    assert "prod didn&#39;t answer in time" in text
+    assert "prod timed out" in text
 
 
 @READS

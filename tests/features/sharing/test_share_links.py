@@ -271,7 +271,7 @@ async def test_snapshot_link_does_not_change(own_site: Site) -> None:
     own_site["prod"].drop()
     own_site["prod"].time_out()
     assert await own_site.text(link) == before
-    assert "snapshot of" in before
+    assert "snapshot taken" in before
     await own_site.text(f"{link}/live", 410)
 
 

@@ -66,7 +66,7 @@ async def lose(site: Site) -> None:
 async def test_public_status_page_shows_only_the_status(site: Site) -> None:
     await lose(site)
     text = await site.text("/status/shop")
-    assert "Outage</h2>" in text
+    assert "Major outage</h2>" in text
     assert "The service is unreachable" in text
     assert [
         secret for secret in (SERVER, "zk1", "10.1.2.3", "service-hidden", "LOST", "session", NASTY) if secret in text
@@ -262,7 +262,7 @@ async def test_service_that_comes_and_goes_was_only_down_in_between(
     text = await site.text("/status/shop")
     assert re.search(r"4 times, for .+ in total", text)
     assert "Ongoing" not in text
-    assert "It happened 4 times" in await site.text("/status/shop/feed.atom")
+    assert "Occurred 4 times" in await site.text("/status/shop/feed.atom")
 
 
 def loss(start_ms: int) -> Outage:

@@ -312,7 +312,7 @@ async def test_signed_in_viewers_are_not_offered_what_they_cannot_use(site, ada)
     ("form", "error"),
     [
         (team_form(), "Choose at least one cluster."),
-        (team_form("solr"), "Cluster “solr” not found, or you don't have the role operator on it."),
+        (team_form("solr"), "Cluster “solr” not found, or you don't have the operator role on it."),
         (team_form("kafka-eu", name=""), "Enter a name"),
         (team_form(pattern="kafka"), "“kafka” matches no cluster that you can share."),
         (team_form("kafka-eu", paths=""), "Enter a path"),
@@ -352,7 +352,7 @@ async def test_hundreds_of_clusters_can_be_chosen(site, ada):
         (team_form("kafka-eu", "kafka-us"), "outages of kafka-eu and kafka-us, but no znodes, connected clients"),
         (
             team_form(pattern="kafka-*"),
-            "all clusters that match kafka-* (now kafka-eu and kafka-us, and any added later)",
+            "all clusters that match kafka-* (currently kafka-eu and kafka-us, and any added later)",
         ),
         (
             team_form("kafka-eu", paths="/brokers/\r\n/config"),

@@ -192,7 +192,7 @@ def _read_replicas(
 
         why_not_serving = ""
         if node not in live_nodes:
-            why_not_serving = "node down"
+            why_not_serving = "node not live"
         elif state != "active":
             why_not_serving = state.replace("_", " ") or "state unknown"
         elif term is not None and term < highest_term:

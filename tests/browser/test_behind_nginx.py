@@ -104,7 +104,7 @@ def test_sign_in_behind_nginx_works_without_javascript(address: str, open_page: 
     page.get_by_label("Name").fill("ada")
     page.get_by_label("Password").fill("wrong horse")
     page.get_by_role("button", name="Sign in").click()
-    expect(page.get_by_role("alert")).to_have_text("Wrong name or password.")
+    expect(page.get_by_role("alert")).to_have_text("Incorrect username or password.")
     page.get_by_label("Password").fill(PASSWORD)
     page.get_by_role("button", name="Sign in").click()
     expect(page).to_have_url(f"{address}/")

@@ -68,7 +68,7 @@ def test_fixed_view_works_without_javascript(site: ZkDashProcess, open_page: Ope
     page.goto(site.url(share(site, "/timeline", kind="fixed", password="sesame")))
     page.get_by_label("Password").fill("sesame")
     page.get_by_role("button", name="Open").click()
-    expect(page.get_by_text("snapshot of")).to_be_visible()
+    expect(page.get_by_text("snapshot taken")).to_be_visible()
 
 
 def test_wall_screen_can_be_read_from_a_distance_and_left_by_keyboard(site: ZkDashProcess, page: Page) -> None:
@@ -93,7 +93,7 @@ def test_an_outage_is_shared_with_one_click(site: ZkDashProcess, open_page: Open
     page.get_by_role("button", name="Share outage").click()
     popup = page.locator("#share")
     expect(popup.get_by_text("Link copied")).to_be_visible()
-    expect(popup).to_contain_text("This link works on this machine only.")
+    expect(popup).to_contain_text("This link only works on this machine.")
     assert violations(page, "#share") == {}
     link = popup.locator("#link").input_value()
     assert page.evaluate("navigator.clipboard.readText()") == link

@@ -76,11 +76,11 @@ async def test_keys_silence_acknowledge_and_copy_the_selected_row(async_browser:
         await expect(dialog).to_be_hidden()
         await page.locator("#cluster-b .cluster__name a").focus()
         await page.keyboard.press("a")
-        await expect(page.locator("#done")).to_contain_text("Incident acknowledged: b.")
+        await expect(page.locator("#done")).to_contain_text("Alert acknowledged: b.")
         await expect(page.locator("#done")).to_be_focused()
         await page.keyboard.press("Tab")
         await expect(page.locator("#done").get_by_role("button", name="Undo")).to_be_focused()
-        await expect(page.locator("#cluster-b")).to_contain_text("is on it since")
+        await expect(page.locator("#cluster-b")).to_contain_text("Acknowledged at")
         await page.locator("#cluster-b .cluster__name a").focus()
         await page.keyboard.press("Enter")
         await page.wait_for_url("**/clusters/b")  # until it has loaded, the link opens a page instead of the dialog
@@ -106,7 +106,7 @@ async def test_keys_act_on_the_incident_of_an_application(async_browser: Browser
         await page.keyboard.press("Escape")
         await page.locator("h1").click()
         await page.keyboard.press("a")
-        await expect(page.locator("#done")).to_contain_text("Incident acknowledged: a.")
+        await expect(page.locator("#done")).to_contain_text("Alert acknowledged: a.")
 
 
 @pytest.mark.parametrize(

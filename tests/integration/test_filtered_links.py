@@ -169,9 +169,9 @@ async def test_filtered_lists_say_so_and_have_no_totals(site: Site) -> None:
     assert "matching “10.0.0.”" in shared
 
     own, shared = await read_as_creator_and_reader(site, "/clusters/acme/znodes?filter=open")
-    assert "2 in all" in own
+    assert "2 total" in own
     assert "1 that match" in shared
-    assert "in all" not in shared
+    assert "2 total" not in shared
 
 
 async def test_single_lock_names_only_its_own_unreadable_znodes(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:

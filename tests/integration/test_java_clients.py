@@ -92,7 +92,7 @@ def test_with_a_charts_settings_a_frozen_client_is_counted(
     server = server_with(ServerSettings.CHART)
     dash = watch(zkdash, server)
     loss = lose_session(dash, server)
-    assert loss["sentence"].endswith(f"expired on {server.address}; clients unknown (dump wasn't whitelisted)")
+    assert loss["sentence"].endswith(f"expired on {server.address}; clients unknown because dump wasn't whitelisted")
     assert "4lw.commands.whitelist" in dash.get(LOSSES).text
 
 

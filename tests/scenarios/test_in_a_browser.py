@@ -130,7 +130,7 @@ def test_metrics_are_filtered_and_holders_found_without_javascript(
     expect(ada).to_have_url(re.compile("q=latency"))
     expect(other).to_have_count(0)
     ada.goto(site.url(f"/clusters/prod/znodes{held}?tab=holder"))
-    ada.get_by_role("link", name="Ask the servers which client holds it").click()
+    ada.get_by_role("link", name="Look up the owner").click()
     expect(ada.locator("#holder")).to_contain_text(hex_id(root_client.client_id[0]))
     ada.get_by_role("link", name="List watchers").click()
     expect(ada.locator("#watchers")).to_contain_text("Watchers")

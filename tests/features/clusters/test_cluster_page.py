@@ -118,11 +118,11 @@ async def test_page_explains_the_problem_its_effect_and_who_is_notified_next(sit
         "Check that ZooKeeper is running on zk1 or zk2.",
         "Any one of them restores quorum.",
         "systemctl status",
-        "<strong>Not recovering yet.</strong> 1 of the 2 servers needed answers.",
+        "<strong>Not recovering yet.</strong> 1 server up; quorum needs 2.",
         "Previous outages",
-        "boss follows unless somebody acknowledges by",
+        "Escalates to boss at",
         "Outage report",
-        "refuses connections",
+        "is refusing connections",
     ):
         assert words in text, words
 
@@ -149,7 +149,7 @@ async def test_one_acknowledgement_covers_the_cause_and_leads_back(site: Site) -
     text = await site.text("/clusters/a")
     (action,) = re.findall(r'action="(/alerts/incidents/\d+/acknowledge)"', text)
     assert await post(site, action, "by=Ada&back=/clusters/a") == (303, "/clusters/a")
-    await becomes(site, lambda text: "Ada is on it since" in text)
+    await becomes(site, lambda text: "Acknowledged by Ada at" in text)
     assert all(
         one.acknowledged_by == "Ada" for one in await site.platform.alerts.incidents(IncidentFilter(is_open=True))
     )
@@ -159,7 +159,7 @@ async def test_one_acknowledgement_covers_the_cause_and_leads_back(site: Site) -
 async def test_incidents_with_the_same_cause_are_one_entry(site: Site) -> None:
     text = await site.text("/alerts")
     assert text.count('class="incident incident--open"') == 1
-    assert "2 more incidents with the same cause" in text
+    assert "2 related alerts" in text
     assert text.count(">Acknowledge<") == 1
     groups = {one["group"] for one in await incidents_of(site)}
     assert groups == {"a/outage"}
@@ -174,13 +174,13 @@ async def incidents_of(site: Site) -> list[dict[str, str]]:
 async def test_cluster_can_be_silenced_from_its_page(site: Site) -> None:
     dialog = {"HX-Request": "true", "HX-Current-URL": "http://zkdash/clusters/a?x=1"}
     text = await site.text("/alerts/silences/new?clusters=a", headers=dialog)
-    assert "Silences 1 cluster, 3 open incidents." in text
+    assert "Silences 1 cluster, 3 active alerts." in text
     assert 'name="back" value="/clusters/a?x=1"' in text
-    assert "Silences 1 cluster, 3 open incidents." in await site.text("/alerts/silences/preview?clusters=a*&reason=x")
+    assert "Silences 1 cluster, 3 active alerts." in await site.text("/alerts/silences/preview?clusters=a*&reason=x")
     limited = await site.text("/alerts/silences/preview?clusters=a&rules=never-connected")
-    assert limited == "Silences 1 cluster, 0 open incidents: only its rule never-connected."
-    assert "only its rule &lt;b&gt;." in await site.text("/alerts/silences/preview?clusters=a&rules=<b>")
-    assert await site.text("/alerts/silences/preview?clusters=b") == "No cluster matches."
+    assert limited == "Silences 1 cluster, 0 active alerts (only rule never-connected)."
+    assert "(only rule &lt;b&gt;)." in await site.text("/alerts/silences/preview?clusters=a&rules=<b>")
+    assert await site.text("/alerts/silences/preview?clusters=b") == "No matching clusters."
     form = "clusters=a&reason=new+disks&by=Ada&lasts=8:00&zone=Europe/Prague&back=/clusters/a"
     assert await post(site, "/alerts/silences", form) == (303, "/clusters/a")
     text = await becomes(site, lambda text: "new disks" in text)
@@ -246,22 +246,22 @@ def test_until_8_is_in_the_readers_time_zone(now: str, zone: str, end: str) -> N
     ("state", "cause", "verdict", "display_state", "sentence"),
     [
         (State.CONNECTED, Cause.CONNECTED, Verdict(Health.HEALTHY, "", serving=3, servers=3, may_fail=1), "connected",
-         "All 3 servers are serving. The cluster can lose one."),
+         "All 3 servers are serving. Tolerates 1 failure."),
         (State.CONNECTED, Cause.CONNECTED, Verdict(Health.AT_RISK, "", serving=2, servers=3, may_fail=0), "suspended",
-         "2 of 3 servers are serving. It can't lose another one."),
+         "2 of 3 servers are serving. No fault tolerance left."),
         (State.CONNECTED, Cause.CONNECTED, Verdict(Health.HEALTHY, "", serving=1, servers=1), "connected",
-         "Its only server is serving."),
+         "The server is serving requests."),
         (State.CONNECTED, Cause.CONNECTED, Verdict(Health.NOT_PROBED, ""), "connected", "Connected."),
         (State.LOST, Cause.SESSION_TIMEOUT, Verdict(Health.NO_QUORUM, "", servers=1, down=("a",)), "lost",
-         "Its only server is down."),
+         "The server is down."),
         (State.LOST, Cause.SESSION_TIMEOUT, Verdict(Health.HEALTHY, "", serving=3, servers=3), "lost",
-         "zkdash has no session, although the servers serve."),
+         "zkdash has no session, although the servers are serving."),
         (State.LOST, Cause.NEVER_CONNECTED, Verdict(Health.UNKNOWN, "", servers=3), "lost",
-         "No server answers."),
-        (State.LOST, Cause.AUTH_FAILED, Verdict(Health.UNKNOWN, ""), "lost", "The servers deny access to zkdash."),
-        (State.SUSPENDED, Cause.CONNECTION_LOST, Verdict(Health.UNKNOWN, ""), "suspended", "The connection broke."),
+         "No server is responding."),
+        (State.LOST, Cause.AUTH_FAILED, Verdict(Health.UNKNOWN, ""), "lost", "The servers are denying access to zkdash."),
+        (State.SUSPENDED, Cause.CONNECTION_LOST, Verdict(Health.UNKNOWN, ""), "suspended", "Disconnected."),
         (State.CONNECTED, Cause.CONNECTED, Verdict(Health.NO_WRITES, "", serving=3, servers=3), "lost",
-         "Nothing can be written."),
+         "Writes are stalled."),
     ],
 )  # fmt: skip
 def test_displayed_state_is_the_worse_of_session_and_ensemble(
@@ -274,11 +274,11 @@ def test_displayed_state_is_the_worse_of_session_and_ensemble(
 def test_silence_of_the_only_configured_server_says_nothing_about_the_ensemble() -> None:
     status = ClusterStatus(State.LOST, Cause.SESSION_TIMEOUT, 0, None, None, "", 10.0)
     assert describe_condition(condition_of(status, view_of("silent", "members not listed"))).sentence == (
-        "The only configured server doesn't answer."
+        "The only configured server isn't responding."
     )
     assert (
         describe_condition(condition_of(status, view_of("silent", "1 server votes"))).sentence
-        == "Its only server doesn't answer."
+        == "The server isn't responding."
     )
 
 
@@ -286,7 +286,7 @@ def test_an_address_of_another_ensemble_is_named_and_not_counted() -> None:
     status = ClusterStatus(State.CONNECTED, Cause.CONNECTED, 0, None, None, "", 10.0)
     view = view_of("leader, 2 × follower, other ensemble", "")
     found = describe_condition(condition_of(status, view))
-    assert found.sentence == "All 3 servers are serving. The cluster can lose one."
+    assert found.sentence == "All 3 servers are serving. Tolerates 1 failure."
     assert "zk4:2181 belongs to another ensemble." in found.effect_on_clients
     assert len(list_server_marks(view)) == 3
 
@@ -294,10 +294,10 @@ def test_an_address_of_another_ensemble_is_named_and_not_counted() -> None:
 @pytest.mark.parametrize(
     ("servers", "known", "sentence"),
     [
-        ("not serving", "members not listed", "The only configured server answers, but isn't serving."),
-        ("not serving, 2 × silent", "", "1 server answers, but isn't serving."),
-        ("2 × not serving", "member types unknown; 3 servers vote", "2 servers answer, but none is serving."),
-        ("3 × silent", "", "No server answers."),
+        ("not serving", "members not listed", "The only configured server is up but not serving requests."),
+        ("not serving, 2 × silent", "", "1 server is up but not serving requests."),
+        ("2 × not serving", "member types unknown; 3 servers vote", "2 servers are up but not serving requests."),
+        ("3 × silent", "", "No server is responding."),
     ],
 )
 def test_server_that_answers_without_serving_is_not_called_silent(servers: str, known: str, sentence: str) -> None:
@@ -308,12 +308,12 @@ def test_server_that_answers_without_serving_is_not_called_silent(servers: str, 
 @pytest.mark.parametrize(
     ("servers", "known", "sentence"),
     [
-        ("follower, 2 × not reachable", "", "1 server answers and serves; 2 can't be asked from here."),
-        ("2 × observer", "5 servers vote", "2 servers answer and serve; 5 can't be asked from here."),
+        ("follower, 2 × not reachable", "", "1 server is serving; 2 unreachable from zkdash."),
+        ("2 × observer", "5 servers vote", "2 servers are serving; 5 unreachable from zkdash."),
         ("leader, follower, down, 2 × not reachable", "",
-         "2 servers answer and serve; 1 doesn't serve; 2 can't be asked from here."),
-        ("leader, follower, unclear", "", "2 servers answer and serve; the status of 1 is unknown."),
-        ("leader, 3 × follower, down", "", "4 of 5 servers are serving. The cluster can lose one more."),
+         "2 servers are serving; 1 not serving; 2 unreachable from zkdash."),
+        ("leader, follower, unclear", "", "2 servers are serving; 1 with unknown status."),
+        ("leader, 3 × follower, down", "", "4 of 5 servers are serving. Tolerates 1 failure."),
     ],
 )  # fmt: skip
 def test_unreachable_servers_are_not_called_out_of_service(servers: str, known: str, sentence: str) -> None:
@@ -434,7 +434,7 @@ async def test_a_critical_problem_of_an_application_says_who_is_on_it(site: Site
     assert "Owner: #payments" in text
     assert 'href="https://wiki.example.com/b"' in text
     assert (await post(site, "/acknowledge", "clusters=b&by=Ada"))[0] == 303
-    text = await becomes(site, lambda text: "Ada is on it" in text, "/clusters/b")
+    text = await becomes(site, lambda text: "Acknowledged by Ada" in text, "/clusters/b")
     assert "Unacknowledged" not in text
 
 

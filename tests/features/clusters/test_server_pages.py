@@ -247,7 +247,7 @@ async def test_full_disk_is_reported_above_the_charts(site: Site, monkeypatch: p
     monkeypatch.setattr(HistoryService, "trouble", property(lambda _: "3 MiB are free on the disk"))
     for page in ("charts?range=15m", f"servers/{LEADER}"):
         text = await site.text(f"/clusters/a/{page}")
-        assert "Samples aren't being recorded." in text
+        assert "Metrics aren't being recorded." in text
         assert "3 MiB are free on the disk" in text
         assert 'id="causes"' in text
 
@@ -256,20 +256,16 @@ async def test_full_disk_is_reported_above_the_charts(site: Site, monkeypatch: p
 async def test_size_of_the_history_is_shown(site: Site) -> None:
     await site.platform.history.run_upkeep()
     found = Page(await site.text("/clusters/a/charts?range=15m"))
-    assert "of at most 1 GiB ([store] samples_size)" in found.text
+    assert "of 1 GiB ([store] samples_size)" in found.text
 
 
 @READS
 async def test_server_states_are_also_a_list(site: Site) -> None:
     async def page() -> str:
         text = await site.text("/clusters/a/charts?range=15m")
-        return text if "Server states as a list" in text else ""
+        return text if "Server states as a table" in text else ""
 
-    listed = (
-        (await until(page, what="the states to be written"))
-        .partition('class="periods__table"')[2]
-        .partition("</table>")[0]
-    )
+    listed = (await until(page, what="the states to be written")).partition('id="periods"')[2].partition("</table>")[0]
     led = rf'<span class="mono">{LEADER}</span></th><td class="periods__leader">.*leader</span></td>'
     assert re.search(led, listed)
 
@@ -337,9 +333,9 @@ async def test_sparkline_shows_the_recorded_latency(own_site: Site) -> None:
 @READS
 async def test_invalid_chart_queries_are_rejected(site: Site) -> None:
     for query, words in [
-        ("metric=nonsense", "There is no chart of"),
+        ("metric=nonsense", "Unknown metric"),
         ("server=nobody:1", "has no server"),
-        ("as=pictures", "a format. Allowed: "),
+        ("as=pictures", "Unknown format"),
         ("range=own&from=2026-01-01T00:00:00&to=2026-01-01T00:00:01", "at least 5 s long"),
         ("range=1y", "Unknown range"),
     ]:
@@ -386,7 +382,7 @@ async def test_summary_has_five_numbers_and_no_box_until_there_is_trouble(own_si
         assert words in vitals
     assert "verdict--calm" in text
     assert 'id="lane-server-zk1_3a_2181"' in text.partition('id="servers"')[2].partition("</tbody>")[0]
-    assert 'href="/clusters/a/next">What breaks next' in text
+    assert 'href="/clusters/a/next">View all' in text
     own_site.platform.ensemble.judged("a", Verdict(Health.AT_RISK, "2 of 3 serving", serving=2, unreachable=("zk4",)))
     text = await own_site.text("/clusters/a")
     assert "verdict--suspended" in text

@@ -12,6 +12,7 @@ import pytest
 
 from tests.support.deadlines import patience_s
 from tests.support.ensembles import serving
+from tests.support.html import Page
 from tests.support.models import statuses_of
 from tests.support.replay import tree
 from tests.support.site import Site, message, running_site
@@ -185,10 +186,10 @@ async def test_alerts_of_several_clusters_can_be_acknowledged_together(site: Sit
     assert 'href="/alerts/silences/new?clusters=ads-prod">Silence<' in await site.text("/")
     form = {"clusters": "ads-prod,maps-prod", "by": "ada"}
     answer: Any = await site.client.post("/acknowledge", data=form, headers=OURS)
-    assert "Incident acknowledged: ads-prod and maps-prod." in await answer.text()
+    assert "Alert acknowledged: ads-prod and maps-prod." in await answer.text()
     await until(lambda: not alerts.get("ads-prod").waits and not alerts.get("maps-prod").waits)
     page = await site.text("/")
-    assert "ada is on it since" in page
+    assert "Acknowledged by ada at" in page
     assert "/alerts/silences/new?clusters=ads-prod" not in page
     await site.client.post("/acknowledge", data={"clusters": "ads-prod", "by": "ben", "undo": "1"}, headers=OURS)
     assert not alerts.get("ads-prod").waits  # somebody else acknowledged it
@@ -305,3 +306,11 @@ async def test_a_minute_of_60_busy_clusters_needs_less_than_300_kb(tmp_path: Pat
             while sent.count(">5,060<") < len(names):
                 sent += await message(viewer)
         assert len(sent.encode()) < 250_000  # leaves room for heartbeats
+
+
+@pytest.mark.parametrize("query", ["state=lost", "q=lost", "q=no+answer", "q=unreachable", "q=unavailable"])
+async def test_filter_finds_a_state_by_its_released_and_its_current_name(site: Site, query: str) -> None:
+    site["maps-prod"].drop()
+    site["maps-prod"].time_out()
+    tags = Page(await site.text(f"/?{query}")).tags
+    assert [tag["id"] for _, tag in tags if "data-find" in tag and "hidden" not in tag] == ["cluster-maps-prod"]

@@ -37,7 +37,7 @@ from zkdash.rules.firing import PendingRule
 from zkdash.web.components.applications import summarize_problems
 from zkdash.web.core.rendering import fragment
 from zkdash.web.core.words import (
-    COUNT_SYMBOLS,
+    COUNT_LABELS,
     DisplayState,
     display_state,
     explain,
@@ -127,7 +127,7 @@ async def test_cluster_that_was_never_connected_cannot_wait_and_is_lost_if_it_se
     site.bus.PubSub.publish("Cluster.reason!", site["new"])
 
     async def is_lost() -> bool:
-        return 'state__word">lost<' in card(await site.text("/"), "new")
+        return 'state__word">unreachable<' in card(await site.text("/"), "new")
 
     await until(is_lost, what="a cluster that served before")
 
@@ -160,7 +160,7 @@ async def test_somebody_is_on_an_acknowledged_cluster_until_another_critical_inc
     )
     await until(lambda: alerts.current("a").is_about_to_worsen)
     page = await site.text("/")
-    assert "Ada is on it" in page
+    assert "Acknowledged by Ada" in page
     assert ">Acknowledged <" in page
 
 
@@ -169,8 +169,8 @@ async def test_summary_is_on_the_page_in_the_title_and_in_the_icon(site: Site) -
     site["b"].time_out()
     site["c"].drop()
     page = await site.text("/")
-    assert "<title>1 lost, 1 degraded, 1 fine · zkdash</title>" in page
-    assert 'data-summary="1 lost, 1 degraded, 1 fine"' in page
+    assert "<title>1 unavailable, 1 degraded, 1 healthy · zkdash</title>" in page
+    assert 'data-summary="1 unavailable, 1 degraded, 1 healthy"' in page
     assert 'href="/favicon.svg?state=lost"' in page
     assert "<svg" in await site.text("/favicon.svg?state=lost")
     assert await site.text("/favicon.svg?state=../secret") == await site.text("/favicon.svg")
@@ -180,7 +180,7 @@ async def test_a_row_says_the_state_and_why(site: Site) -> None:
     site["a"].drop("connection reset by zk1.example:2181")
     row = card(await site.text("/"), "a")
     assert 'data-state="SUSPENDED"' in row
-    assert '<span class="state__word">suspended</span>' in row
+    assert '<span class="state__word">disconnected</span>' in row
     assert "The connection broke: connection reset by zk1.example:2181." in row
     assert '<time datetime="' in row
 
@@ -195,7 +195,7 @@ async def test_clusters_on_the_same_servers_count_once(site: Site) -> None:
     await until(lambda: site.platform.alerts.current("b").groups)
 
     async def shown() -> bool:
-        return "1 to acknowledge" in re.sub(r"<[^>]+>", "", (await site.text("/")).partition('id="badge"')[2][:120])
+        return "1 unacknowledged" in re.sub(r"<[^>]+>", "", (await site.text("/")).partition('id="badge"')[2][:120])
 
     await until(shown, what="a single incident to acknowledge")
 
@@ -309,12 +309,12 @@ async def test_first_connection_attempt_is_not_a_loss_until_the_session_timeout(
     site.add(config_of("new"))
     page = await site.text("/")
     assert 'data-state="LOST" data-display-state="connecting"' in page
-    assert 'data-summary="1 connecting, 3 fine"' in page
+    assert 'data-summary="1 connecting, 3 healthy"' in page
     assert re.findall(r'class="part"[^>]*>([^<]+) <', page) == ["Connecting"]
     site["new"].time_out()
     page = await site.text("/")
     assert 'data-state="LOST" data-display-state="lost"' in page
-    assert 'data-summary="1 lost, 3 fine"' in page
+    assert 'data-summary="1 unavailable, 3 healthy"' in page
     assert "zkdash couldn&#39;t connect" in card(page, "new")
 
 
@@ -410,8 +410,11 @@ async def test_a_clusters_page_has_the_facts_of_its_session(site: Site) -> None:
 
 def test_the_summary_counts_worst_first() -> None:
     assert summarize_counts([]) == "no clusters"
-    assert summarize_counts(["fine", "lost", "fine"]) == "1 lost, 2 fine"
-    assert summarize_counts(sorted(COUNT_SYMBOLS)) == "1 lost, 1 critical, 1 degraded, 1 connecting, 1 unknown, 1 fine"
+    assert summarize_counts(["fine", "lost", "fine"]) == "1 unavailable, 2 healthy"
+    assert (
+        summarize_counts(sorted(COUNT_LABELS))
+        == "1 unavailable, 1 critical, 1 degraded, 1 connecting, 1 unknown, 1 healthy"
+    )
 
 
 @pytest.mark.parametrize("cause", list(Cause))

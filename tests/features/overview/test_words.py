@@ -48,7 +48,7 @@ async def test_cluster_is_only_called_healthy_if_probes_show_it(site: Site) -> N
     assert await title_of_table(site) == "Connected 2, health unknown for 1"
     page = await site.text("/?state=unknown")
     assert re.findall(r'<tr (?!hidden)[^>]*id="cluster-(\w)"', page) == ["b"]
-    assert 'data-summary="1 unknown, 1 fine"' in page
+    assert 'data-summary="1 unknown, 1 healthy"' in page
     assert "glyph--unknown" in part(page, "cluster-b", "</th>")
     assert "glyph--unknown" in part(page, "side-b", "</li>")
     assert "glyph--unknown" in part(await site.text("/clusters/b"), "verdict", "</p>")
@@ -88,7 +88,7 @@ async def test_open_wall_counts_a_critical_cluster_in_red(site: Site) -> None:
         await message(viewer)
         critical = {"rule": "fsync", "severity": Severity.CRITICAL}
         site.platform.events.record(Observation("a", now_ms(), EventKind.RULE, Cause.FIRING, **critical))
-        await message_with(viewer, ">1 critical, 1 fine<")
+        await message_with(viewer, ">1 critical, 1 healthy<")
     assert "wall__sum--lost" in await site.text("/?view=wall")
 
 

@@ -246,7 +246,7 @@ async def test_event_leads_to_the_lost_sessions(site: Site) -> None:
     await site.recorded(3)
     event = site.bus.heard["Event.recorded!"][-1]
     text = await site.text(f"/timeline/events/{event.id}")
-    assert 'href="/clusters/prod/losses">Which clients lost their sessions, and why' in text
+    assert 'href="/clusters/prod/losses">View expired sessions' in text
 
 
 async def test_page_of_an_outage_explains_the_lost_sessions(site: Site) -> None:

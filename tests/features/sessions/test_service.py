@@ -400,7 +400,7 @@ async def test_silent_clients_are_reported_before_they_lose_their_sessions(store
             await ensemble.tick(1)
         (fired,) = ensemble.recorded
         assert fired.rule == "sessions-silent"
-        assert "41 clients have been unresponsive for up to 3 s (session timeout: 6 s)" in fired.reason
+        assert "41 clients have been unresponsive for up to 3 s of a 6 s session timeout" in fired.reason
 
 
 async def test_clients_that_have_yet_to_return_after_an_outage_are_not_reported(store: Store) -> None:
@@ -588,10 +588,10 @@ async def test_counter_shows_losses_where_sessions_are_not_listed(
         for expired in (500, 507, 512, 512, 512, 512):
             await leader.run(expired=expired, ephemerals=12)
 
-        sentence = "12 sessions expired on zk1:2181; clients unknown (dump wasn't whitelisted)"
+        sentence = "12 sessions expired on zk1:2181; clients unknown because dump wasn't whitelisted"
         assert [(loss["number"], loss["sentence"]) for loss in await ensemble.losses()] == [(12, sentence)]
         assert {(one.rule, one.reason.partition(" (")[0]) for one in ensemble.recorded} == {
-            ("sessions-lost", "12 sessions expired in 5 minutes (clients unknown)"),
+            ("sessions-lost", "12 sessions expired in 5 minutes, all unidentified"),
             ("", sentence),
         }
         sight = leader.followed.coverage.visibility
@@ -612,7 +612,7 @@ async def test_counted_sessions_are_not_called_clients_beside_a_listed_one(store
             await ensemble.tick(1)
 
         (fired,) = (one for one in ensemble.recorded if one.rule)
-        start = "11 sessions expired in 5 minutes, including 10 from unknown clients. Latest known cause: "
+        start = "11 sessions expired in 5 minutes, including 10 unidentified. Latest known cause: "
         assert fired.reason.startswith(start)
         assert "clients" not in fired.reason
 

@@ -161,9 +161,9 @@ def test_clients_with_a_common_address_are_told_apart() -> None:
 @pytest.mark.parametrize(
     ("states", "sentence"),
     [
-        ([("zk2", 32, SILENT), ("zk2", 56, FOLLOWER)], "zk2 didn't answer for 24 s: 3 clients lost their sessions"),
+        ([("zk2", 32, SILENT), ("zk2", 56, FOLLOWER)], "zk2 was unresponsive for 24 s: 3 clients lost their sessions"),
         ([("zk2", 32, DOWN), ("zk2", 60, FOLLOWER)], "zk2 was down for 28 s: 3 clients lost their sessions"),
-        ([("zk2", 32, SILENT)], "zk2 didn't answer: 3 clients lost their sessions"),
+        ([("zk2", 32, SILENT)], "zk2 was unresponsive: 3 clients lost their sessions"),
     ],
 )
 def test_server_that_fails_is_to_blame(states: list[tuple[str, float, ServerState]], sentence: str) -> None:
@@ -231,7 +231,7 @@ def test_frozen_leader_that_continues_after_an_election_costs_the_sessions_of_cl
     back = [session(10 + one, None, 95, opened=32.3, address=f"10.0.{one}.1") for one in range(3)]
     verdict = only(facts([*lost, *back], *frozen))
     assert (verdict.kind, verdict.subject) == (LossKind.SERVER, "zk1")
-    assert verdict.sentence == "zk1 didn't answer for 12 s: 3 clients lost their sessions"
+    assert verdict.sentence == "zk1 was unresponsive for 12 s: 3 clients lost their sessions"
     assert "a new one was elected during the pause" in verdict.evidence[0]
 
 
@@ -381,7 +381,7 @@ def test_only_server_that_freezes_costs_all_of_its_clients_their_sessions() -> N
     frozen = only(facts(lost, *alone, before=before))
     assert (frozen.kind, frozen.sentence) == (
         LossKind.SERVER,
-        "zk2 didn't answer for 28 s: 2 clients lost their sessions",
+        "zk2 was unresponsive for 28 s: 2 clients lost their sessions",
     )
     assert only(facts([*lost, *others(1)], *alone, before=before)).kind is LossKind.UNKNOWN
 

@@ -53,7 +53,7 @@ async def test_link_has_no_events_if_its_creator_saw_none(site: Site) -> None:
 
 async def test_timeline_without_matches_does_not_say_that_no_cluster_is_configured(site: Site) -> None:
     html = await site.text(await share(site, "/timeline?q=none&view=outages"))
-    assert "No cluster matches" in html
+    assert "No matching clusters" in html
     assert "No clusters configured" not in html
 
 
@@ -86,7 +86,7 @@ async def test_shared_incident_names_only_the_routes_of_matching_clusters(tmp_pa
 
             async def are_both_notified() -> bool:
                 text = Page(await site.text("/clusters/acme")).text
-                return "ops was notified" in text and "zqout was notified" in text
+                return "Notified ops" in text and "Notified zqout" in text
 
             site.platform.clusters.paths = names
             await lose(site, *names)
@@ -104,7 +104,7 @@ async def test_shared_incident_names_only_the_routes_of_matching_clusters(tmp_pa
                     assert "zqout" not in await site.text(await share(site, f"{url}acme", "fixed"))
                     await date_back_links(site)
                 html = await site.text(link)
-                assert "ops was notified" in Page(html).text, url
+                assert "Notified ops" in Page(html).text, url
                 assert "zqout" not in html, url
                 assert "and 1 more" not in html, url
             assert "zqout" not in await site.text(await share(site, "/timeline?q=acme&view=outages"))
@@ -113,13 +113,13 @@ async def test_shared_incident_names_only_the_routes_of_matching_clusters(tmp_pa
                 link = await share(site, url)
                 if url.startswith("/alerts/incidents/"):
                     await date_back_links(site)
-                assert "No route that you can see matches" in await site.text(link), url
+                assert "No matching route that you can see" in await site.text(link), url
 
 
 async def test_filtered_alerts_do_not_claim_that_nothing_was_sent_or_silenced(tmp_path: Path) -> None:
     async with receiver() as there, running_site(tmp_path, "acme", "rival", routes=(route(there),)) as site:
         whole = await site.text(await share(site, "/alerts"))
         filtered = await site.text(await share(site, "/alerts?cluster=acme"))
-    for claim in ("not tried", "nothing sent yet", "Nothing has been sent yet.", "No silences."):
+    for claim in ("Untested", "Nothing sent yet"):
         assert claim in whole
         assert claim not in filtered

@@ -61,9 +61,9 @@ async def test_section_is_in_its_slot_and_follows_its_topics(tmp_path: Path, wea
 @pytest.mark.parametrize(
     ("now", "shown"),
     [
-        (KeyError("hunter2"), "because of an internal error"),
+        (KeyError("hunter2"), "Internal error"),
         (StoreUnavailable("connection refused"), "while the database can"),
-        (None, "took too long"),
+        (None, "Timed out"),
     ],
     ids=["fails", "database is away", "hangs"],
 )

@@ -115,7 +115,7 @@ def _describe_session_event(event: Event, href: str) -> EventLine:
         return EventLine(event.at, text, href, display_state=choose_event_symbol(event))
 
     if event.to_state is State.CONNECTED:
-        text = f"zkdash connected to {event.server}" if event.server else "zkdash connected"
+        text = f"zkdash's session CONNECTED to {event.server}" if event.server else "zkdash's session CONNECTED"
         return EventLine(event.at, text, href, display_state="connected")
 
     state = event.to_state.lower()

@@ -129,7 +129,11 @@ def merge_into_loss_row(
         announced_kind = stored_row["announced"]
 
     # The sentence gives no advice: it's stored, and the servers' settings may have changed when it's read.
-    reason = "clients unknown (dump wasn't whitelisted)" if is_dump_refused else "clients unknown (no session list)"
+    reason = (
+        "clients unknown because dump wasn't whitelisted"
+        if is_dump_refused
+        else "clients unknown because no session list was available"
+    )
     sentence = f"{count(session_count, 'session')} expired on {expiries.server}; {reason}"
     row = {
         **identifying_columns,

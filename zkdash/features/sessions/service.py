@@ -315,8 +315,8 @@ def _describe_recent_losses(*, identified_count: int, total_count: int, stored_l
 
     expiry_summary = f"{count(total_count, 'session')} expired in 5 minutes"
     if not identified_count:
-        return f"{expiry_summary} (clients unknown)"
-    summary = f"{expiry_summary}, including {total_count - identified_count:,} from unknown clients"
+        return f"{expiry_summary}, all unidentified"
+    summary = f"{expiry_summary}, including {total_count - identified_count:,} unidentified"
     return summary if newest_row is None else to_phrases(f"{summary}. Latest known cause: ", _describe_loss(newest_row))
 
 
@@ -334,7 +334,7 @@ def _describe_silent_clients(silence_ms_by_session_id: Mapping[int, int], tracke
         return description
     whole_seconds = silence_ms_by_session_id[longest_silent_id] // 1000
     silence = format_duration(whole_seconds * 1000)
-    return f"{description} for up to {silence} (session timeout: {format_duration(session.timeout_ms)})"
+    return f"{description} for up to {silence} of a {format_duration(session.timeout_ms)} session timeout"
 
 
 def _collect_session_ids(stored_losses: LossRowsById) -> set[int]:

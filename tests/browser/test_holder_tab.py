@@ -1,4 +1,4 @@
-"""The tab *Held by*: it loads when it is opened, and live updates keep its content."""
+"""The tab *Owner*: it loads when it is opened, and live updates keep its content."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def test_holder_tab_queries_servers_and_watchers_need_a_click(
     shared_dash: ZkDashProcess, page: Page, held: str, root_client: KazooClient
 ) -> None:
     page.goto(shared_dash.url(f"/clusters/prod/znodes{held}"))
-    page.get_by_role("link", name="Held by").click()
+    page.get_by_role("link", name="Owner").click()
     holder = page.locator("#holder")
     expect(holder).to_contain_text(hex_id(root_client.client_id[0]))
     expect(holder).to_contain_text("127.0.0.1:")

@@ -46,14 +46,14 @@ def test_deleted_subtree_is_found_and_compared_with_the_live_cluster(dash: ZkDas
     page.goto(dash.url("/files"))
     page.get_by_role("link", name="backup").click()
     page.locator("#transactions").get_by_role("link", name="/shop/coupons", exact=True).first.click()
-    page.get_by_role("link", name="Open the moment before the deletion").click()
-    expect(page.locator("#moments")).to_contain_text("The server's digest confirms it")
+    page.get_by_role("link", name="Open the state before the deletion").click()
+    expect(page.locator("#moments")).to_contain_text("Verified by the server's digest")
     zxid = re.search(r"~(0x\w+)/", page.url)[1]
     expect(page.get_by_role("link", name=f"Restore with --at {zxid}")).to_be_visible()
 
     page.locator("#tree").get_by_role("link", name="winter", exact=True).click()
     expect(page.locator("#value")).to_contain_text("20 % off")
-    expect(page.locator("#live")).to_have_text("past moment")
+    expect(page.locator("#live")).to_have_text("point in time")
 
     page.get_by_role("link", name="Applications").click()
     expect(page.locator("#applications")).to_contain_text("longest wait 1 min")
@@ -61,7 +61,7 @@ def test_deleted_subtree_is_found_and_compared_with_the_live_cluster(dash: ZkDas
     page.get_by_role("link", name="Compare with now").click()
     expect(page.locator("#found")).to_contain_text("/shop/coupons")
     expect(page.locator("#run")).to_contain_text("backup at 0x", ignore_case=True)
-    expect(page.locator("#moments")).to_contain_text("The server's digest confirms it")
+    expect(page.locator("#moments")).to_contain_text("Verified by the server's digest")
 
 
 def test_pages_of_files_and_moments_are_accessible_at_every_width(dash: ZkDashProcess, page: Page) -> None:

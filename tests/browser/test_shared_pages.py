@@ -86,8 +86,8 @@ def test_only_new_links_to_a_directory_have_whole_values(unprobed_site: ZkDashPr
 def test_shared_holder_tab_does_not_wait(unprobed_site: ZkDashProcess, tree: Tree, page: Page) -> None:
     tree.make("/lock", ephemeral=True)
     page.goto(unprobed_site.url(share(unprobed_site.port, "/clusters/prod/znodes/lock?tab=holder")))
-    expect(page.get_by_text("This link doesn't show which clients")).to_be_visible()
-    expect(page.get_by_text("Asking the servers")).to_have_count(0)
+    expect(page.get_by_text("Shared links don't show a znode's owner")).to_be_visible()
+    expect(page.get_by_text("Querying the servers")).to_have_count(0)
 
 
 @pytest.mark.parametrize("url", ["/", "/clusters/gone", "/alerts"])

@@ -189,7 +189,7 @@ def test_reader_is_not_told_that_a_znode_above_the_view_has_no_children(dash, op
 
     page.goto(f"{url}/clusters/shop/znodes")
 
-    expect(page.locator("#node-part")).to_contain_text("No children that you may see.")
+    expect(page.locator("#node-part")).to_contain_text("No children you have access to")
 
 
 def test_stat_of_an_ephemeral_znode_stays_live(dash, tree, open_page):

@@ -112,7 +112,7 @@ def test_script_in_names_and_data_stays_text(site: ZkDashProcess, page: Page) ->
 
 def test_every_column_of_the_children_is_visible(site: ZkDashProcess, page: Page) -> None:
     page.goto(site.url("/clusters/prod/znodes/apps/shop?tab=children&sort=-created"))
-    table = page.get_by_role("region", name="Table of children")
+    table = page.get_by_role("region", name="Child znodes")
     table.get_by_role("link", name="features").evaluate("one => { one.textContent = 'a-long-name-'.repeat(9); }")
     data = table.get_by_text("database.url=")
     for width in (1280, 1024, 360):
@@ -172,7 +172,7 @@ def test_slash_filters_the_tree_and_arrow_keys_show_each_znode(site: ZkDashProce
 def test_filter_comes_from_the_url_and_panes_scroll_by_themselves(site: ZkDashProcess, page: Page) -> None:
     page.set_viewport_size({"width": 1440, "height": 300})
     page.goto(site.url("/clusters/prod/znodes/apps/shop/config#filter=conf"))
-    field, motd = page.get_by_label("Filter, or path of a znode"), page.get_by_role("treeitem", name="motd")
+    field, motd = page.get_by_label("Filter or znode path"), page.get_by_role("treeitem", name="motd")
     expect(field).to_have_value("conf")
     expect(motd).to_be_hidden()
     field.press("Escape")
@@ -187,7 +187,7 @@ def test_filter_comes_from_the_url_and_panes_scroll_by_themselves(site: ZkDashPr
         assert moved == [scrolled]
 
     page.set_viewport_size({"width": 1440, "height": 900})
-    page.get_by_role("button", name="More about this znode").click()
+    page.get_by_role("button", name="More actions").click()
     assert violations(page, "#node-menu") == {}
 
 

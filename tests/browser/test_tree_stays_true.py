@@ -33,7 +33,7 @@ def get_row(page, name):
 
 
 def get_field(page):
-    return page.get_by_label("Filter, or path of a znode")
+    return page.get_by_label("Filter or znode path")
 
 
 def expect_shown(page, name):
@@ -50,7 +50,7 @@ def test_filter_finds_and_opens_a_child_that_is_not_loaded(topics, page):
 
     get_field(page).press("Escape")
     expect(get_row(page, "topic-251")).to_have_count(0)
-    page.get_by_text("Show 200 more").click()
+    page.get_by_text("Show next 200").click()
     expect(get_row(page, "topic-251")).to_have_count(1)
     expect_shown(page, "topic-250")
 
@@ -63,6 +63,32 @@ def test_filter_says_when_there_are_more_matches_and_follows_changes(topics, pag
     expect(get_row(page, "topic-449")).to_be_visible()
     client.delete("/topics/topic-449")
     expect(page.locator("#tree-found")).to_contain_text("No matches")
+
+
+def test_filter_does_not_count_at_least_no_matches(topics, page):
+    only_a_further_page = '<li role="treeitem" class="tree__more"></li>'
+    page.route(re.compile("filter=zzz"), lambda route: route.fulfill(body=only_a_further_page))
+
+    get_field(page).fill("zzz")
+
+    expect(page.locator("#tree-found > span")).to_have_text("No matches so far. Not all children were searched.")
+
+
+def test_failure_to_load_children_is_withdrawn_when_the_connection_is_back(topics, page):
+    page.evaluate(
+        """() => new MutationObserver(([{ addedNodes }]) => window.announced ??= addedNodes[0]?.textContent)
+            .observe(document.getElementById("announcer"), { childList: true })"""
+    )
+    page.route(re.compile("tree=more"), lambda route: route.abort(), times=1)
+    with page.expect_event("requestfailed"):
+        get_row(page, "a").locator(".tree__toggle").click()
+    expect(get_row(page, "a")).not_to_have_attribute("aria-busy", "true")
+    assert page.evaluate("window.announced") == "The children couldn't be loaded"
+
+    get_row(page, "a").locator(".tree__toggle").click()
+
+    expect(get_row(page, "inner")).to_be_visible()
+    expect(page.locator("#announcer")).to_be_empty()
 
 
 def test_keys_keep_the_tab_and_move_by_pages(topics, page):

@@ -42,7 +42,7 @@ def test_tree_and_table_show_created_and_deleted_children(
     page.goto(shared_dash.url(f"/clusters/prod/znodes{app}?tab=children"))
     tree, table = page.get_by_role("tree"), page.locator(".children")
     expect(table.locator("tr")).to_have_count(2)
-    page.get_by_label("Text, glob or expression").press_sequentially("half typ")
+    page.get_by_label("Text, glob or regex").press_sequentially("half typ")
     client.create("/app/in-between-", b"", ephemeral=True, sequence=True)
     rows = tree.locator('[aria-selected="true"] + [role="group"]').get_by_role("treeitem")
     expect(rows).to_have_count(3)
@@ -53,8 +53,8 @@ def test_tree_and_table_show_created_and_deleted_children(
     expect(rows).to_have_count(2)
     expect(rows.last).to_have_attribute("aria-posinset", "2")
     expect(table.locator("tr")).to_have_count(2)
-    expect(page.get_by_label("Text, glob or expression")).to_have_value("half typ")
-    expect(page.get_by_label("Text, glob or expression")).to_be_focused()
+    expect(page.get_by_label("Text, glob or regex")).to_have_value("half typ")
+    expect(page.get_by_label("Text, glob or regex")).to_be_focused()
 
 
 def test_live_updates_follow_the_selected_znode(
@@ -131,7 +131,7 @@ def test_later_page_of_a_branch_is_live(shared_dash: ZkDashProcess, client: Kazo
     client.create("/app/one/child-240, too")
     expect(rows.first).to_have_text("child-201")
     expect(rows.nth(40)).to_have_text("child-240, too")
-    page.get_by_text("Show 200 before").click()
+    page.get_by_text("Show previous 200").click()
     expect(rows).to_have_count(250)
     client.delete("/app/one/child-000")
     expect(rows.first).to_have_text("child-001")

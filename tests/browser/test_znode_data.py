@@ -18,7 +18,7 @@ def test_url_contains_what_is_selected_in_the_data(site: ZkDashProcess, page: Pa
     page.locator("#L2 .line__no").click()
     expect(page.locator(".line:target")).to_have_id("L2")
     expect(page).to_have_url(re.compile(f"{JSON}#L2$"))
-    menu = page.get_by_role("button", name="More about this znode")
+    menu = page.get_by_role("button", name="More actions")
     menu.click()
     page.get_by_role("link", name="Don't wrap lines").click()
     expect(page.locator("#value")).not_to_have_class(re.compile("lines--wrap"))
@@ -27,7 +27,7 @@ def test_url_contains_what_is_selected_in_the_data(site: ZkDashProcess, page: Pa
     expect(page).to_have_url(re.compile("wrap=no$"))
     expect(page.locator("form[data-htmx-powered] #find")).to_be_visible()  # until then, the form loads a new page
     page.evaluate("window.neverReloaded = true")
-    page.get_by_role("searchbox", name="Find in the data").fill("URLscheme")
+    page.get_by_role("searchbox", name="Find in data").fill("URLscheme")
     page.keyboard.press("Enter")
     expect(page.locator(".found--current")).to_have_text("urlScheme")
     expect(page.locator(".found--current")).to_be_in_viewport()

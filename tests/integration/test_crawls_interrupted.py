@@ -177,7 +177,7 @@ def test_usage_counts_what_is_deleted_meanwhile(scene: Scene, wood: Tree) -> Non
     usage = scene.dash.api("/clusters/far/usage", path=wood.root)
     assert (usage["end"]["phase"], usage["znodes"] + usage["end"]["gone"]) == ("done", ALL)
     assert usage["end"]["gone"] > 0
-    assert f"{usage['end']['gone']:,} deleted in the meantime" in usage_page(scene, wood).text
+    assert f"{usage['end']['gone']:,} deleted during the scan" in usage_page(scene, wood).text
 
 
 def test_search_counts_znodes_deleted_meanwhile(scene: Scene, wood: Tree) -> None:
@@ -245,8 +245,8 @@ def test_interrupted_usage_reports_progress_and_resumes_or_restarts(scene: Scene
     scene.wait_under_way(lambda: usage_page(scene, wood))
     scene.lose()
     page = scene.dash.wait_for(failed, 10, "it to fail")
-    assert f"The last znode was {wood.root}/doc-" in page.text
-    assert "Continue" in page.text
+    assert f"Last znode: {wood.root}/doc-" in page.text
+    assert "Resume" in page.text
     assert "Count again" in page.text
     scene.back()
     for run in ("on", "again"):
@@ -268,7 +268,7 @@ def test_interrupted_comparison_reports_progress_and_resumes_or_restarts(scene: 
     scene.gate.close()
     scene.dash.wait_for(lambda: "10 removed" in Page(scene.dash.get(page).text).text, 10, "the first differences")
     scene.lose()
-    assert "The last znode was" in scene.dash.wait_for(failed, 10, "it to fail").text
+    assert "Last znode:" in scene.dash.wait_for(failed, 10, "it to fail").text
     scene.back()
     for run in ("on", "again"):
         assert scene.dash.get(f"{page}&run={run}").status == 303
@@ -284,7 +284,7 @@ def test_interrupted_search_reports_progress_and_resumes(scene: Scene, wood: Tre
     scene.lose()
     failed = scene.dash.wait_for(lambda: ended_search(scene, query), 10, "the search to fail")
     assert failed.attribute("data-phase")[0] == "failed"
-    assert f"The last znode was {wood.root}/doc-" in failed.text
+    assert f"Last znode: {wood.root}/doc-" in failed.text
     scene.back()
     assert scene.dash.get(f"/search?{query}&run=on").status == 303
     done = scene.dash.wait_for(lambda: ended_search(scene, query), 20, "the search to be done")
@@ -356,7 +356,7 @@ def test_searches_of_one_cluster_run_one_at_a_time(scene: Scene, wood: Tree) -> 
     scene.gate.close()
     with stream(scene, "/search", cluster="far", root=wood.root, data="x") as first:
         first.readline()
-        assert "waiting for another crawl of Far away" in search_page(scene, second).text
+        assert "queued behind another scan of Far away" in search_page(scene, second).text
     scene.gate.open()
     scene.dash.wait_for(lambda: ended_search(scene, second), 30, "the second search")
 

@@ -288,4 +288,4 @@ def test_client_on_another_port_is_not_reported_as_disconnected(
         found = tls_dash.api("/clusters/prod/holder?path=/plain")
         page = tls_dash.get("/clusters/prod/holder?path=/plain").text
     assert (found["not_told"], found["connections"], found["one_port"]) == ([], [], True)
-    assert "No connection found for this session." in page
+    assert "No connection found for this session" in page

@@ -148,7 +148,7 @@ def find_moment_before_deletion(port: int) -> str:
 
     def find_link() -> re.Match[str] | None:
         history = request(port, "GET", "/files?folder=search-backup&path=/synonyms&only=1").text
-        return re.search(r'href="/clusters/([^/]+)/znodes/synonyms">\s*Open the moment before the deletion', history)
+        return re.search(r'href="/clusters/([^/]+)/znodes/synonyms">\s*Open the state before the deletion', history)
 
     return wait_until(find_link, patience_s(), "the history of the deleted znode")[1]
 

@@ -94,10 +94,10 @@ def test_what_a_server_would_load_is_labelled_and_can_be_compared(tmp_path: Path
         time_line = get_when_open(port, "/files?folder=zk1&compare=loaded").text
         comparison = request(port, "GET", "/api/v1/compare?left=zk1~zk1~loaded:/&right=zk2~zk2~0x3:/").text
 
-    assert "Not an exact moment: the transactions between 0x1 and 0x3 are missing" in page
+    assert "Not an exact state: the transactions between 0x1 and 0x3 are missing" in page
     assert "--at loaded" in page
     assert "Compare with zk2" in page
-    assert "Compare with the last exact moment" in time_line
+    assert "Compare with the latest exact state" in time_line
     assert "/lost" in comparison
     assert "/last" not in comparison
 
@@ -110,7 +110,7 @@ def test_page_says_that_the_logs_are_missing(tmp_path):
     with opened(tmp_path / "output", str(folder)) as port:
         page = get_when_open(port, "/files?folder=zk1").text
 
-    assert "These files have no transaction logs." in page
+    assert "These files have no transaction logs" in page
     assert "<code>--logs</code>" in page
 
 

@@ -219,7 +219,7 @@ def test_every_change_has_session_client_and_both_values(observe: Callable[..., 
     assert recorded[0]["before"]["data"].endswith("colour=red")
     assert recorded[0]["value"]["data"].endswith("colour=blue")
     assert b"sesame" not in (here.dash.folder / "zkdash.sqlite").read_bytes()
-    assert "for every transaction" in here.dash.get("/clusters/prod/changes").text
+    assert "Receiving every transaction" in here.dash.get("/clusters/prod/changes").text
     recording = here.dash.api("/clusters/prod/changes")["recording"]
     assert (recording["by"], recording["paths"], recording["problems"]) == ("transactions", ["/config", "/locks"], [])
     assert recording["server"] == f"127.0.0.1:{here.quorum.leader().quorum_port}"
@@ -290,7 +290,7 @@ def test_recorded_changes_match_the_servers_transaction_log(observe: Callable[..
     expired = next(one for one in recorded if one["path"] == "/locks/expired" and one["operation"] == "delete")
     assert expired["session_id"] == expired["ephemeral_owner"]
     assert expired["writes"] == 0
-    assert ", which ended" in here.dash.get(f"/clusters/prod/changes?path={expired['path']}").text
+    assert "(session ended)" in here.dash.get(f"/clusters/prod/changes?path={expired['path']}").text
 
 
 def test_nothing_is_missed_or_recorded_twice_after_a_crash_a_hang_and_a_new_leader(

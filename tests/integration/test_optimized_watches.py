@@ -101,7 +101,7 @@ async def test_open_znode_notices_that_its_acl_was_closed_and_opened(container, 
     await until(lambda: znode.version.number)
 
     owner.set_acls("/config", CLOSED)
-    await until(lambda: znode.notice.read_error == "zkdash may not read it")
+    await until(lambda: znode.notice.read_error == "zkdash has no permission to read it")
 
     owner.set_acls("/config", OPEN_ACL_UNSAFE)
     await until(lambda: not znode.notice.read_error)

@@ -122,8 +122,8 @@ def test_each_change_has_its_writer_and_the_values_before_and_after(dash: ZkDash
     page = dash.get("/clusters/prod/changes?path=/config/old&only=1").text
     assert "<del>- colour=red</del>" in page
     assert "<ins>+ colour=blue</ins>" in page
-    assert "as recording began" in page
-    assert "Its recorded changes" in dash.get("/clusters/prod/znodes/config/new").text
+    assert "Initial state" in page
+    assert "Recorded changes" in dash.get("/clusters/prod/znodes/config/new").text
 
     writes = itertools.count(2)
 
@@ -140,7 +140,7 @@ def test_page_says_that_servers_are_too_old(zookeeper: ZooKeeperServer, records:
     if records:
         pytest.skip("only servers before 3.6 are too old")
     dash = zkdash(config=CONFIG.format(address=zookeeper.address)).start()
-    text = "Recording changes needs ZooKeeper 3.6 or newer."
+    text = "Recording changes requires ZooKeeper 3.6 or later."
     block_until(lambda: text in dash.get("/clusters/prod/changes").text, text)
 
 
@@ -163,7 +163,7 @@ def test_changes_during_downtime_are_found_and_the_gap_is_shown(dash: ZkDashProc
     gaps = [gap for gap in changes(dash)["gaps"] if gap["path"] == "/config" and gap["from"]]
     assert len(gaps) == 1
     assert gaps[0]["from"] <= deleted["at"] <= gaps[0]["to"]
-    assert "changes in between are missing" in dash.get("/clusters/prod/changes").text
+    assert "intermediate ones are missing" in dash.get("/clusters/prod/changes").text
 
 
 @pytest.mark.main_way
@@ -267,7 +267,7 @@ WAYS = ("zkCli.sh", "Python with kazoo")
 def restoring_script(dash: ZkDashProcess, way: str) -> str:
     """Return the script that restores /config/tree as it was before it was deleted."""
     listed = dash.get("/clusters/prod/changes?path=/config/tree&only=1").text
-    link = re.search(r'href="([^"]*)"[^>]*>Restore the data before this', listed)
+    link = re.search(r'href="([^"]*)"[^>]*>Restore previous data', listed)
     assert link is not None
     page = dash.get(unescape(link[1]))
     assert page.status == 200
@@ -313,7 +313,7 @@ def check_restoring(script: str, way: str, client: KazooClient, folder: Path) ->
     assert client.exists("/config/tree") is None
     done = run_script(script, way, folder)
     assert done.returncode == 0, done.stderr
-    assert "/config/tree was created without data: set it yourself" in done.stderr
+    assert "/config/tree was created without data: set it manually" in done.stderr
     assert client.get("/config/tree")[0] == b""
     assert client.get("/config/tree/a")[0] == b'{"it\'s": 1}\n'
     assert client.get("/config/tree/b")[0] == "größe".encode()
@@ -342,7 +342,7 @@ def test_a_subtree_is_exported_as_it_was(dash: ZkDashProcess, client: KazooClien
     znodes = {one["path"]: one["data"] for one in json.loads(past.stdout)["znodes"]}
     assert (znodes["/config/gone"], znodes["/config"]) == ("1", "")
     assert "sesame" not in past.stdout
-    assert (before.returncode, "Nothing is recorded before" in before.stderr) == (1, True)
+    assert (before.returncode, "Nothing was recorded before" in before.stderr) == (1, True)
     earlier = re.search(r"for what was deleted shortly before, use --at (\S+)", export(deleted).stderr)
     assert earlier is not None
     assert export(earlier[1]).stdout == past.stdout

@@ -292,7 +292,7 @@ async def test_ancestors_of_permitted_paths_show_only_their_names(site: Site) ->
     answer = await (await site.client.get("/api/v1/clusters/prod/znodes?path=/apps")).json()
     assert (answer["data"], answer["stat"], answer["children"]) == (None, None, [{"name": "shop"}])
     page = await site.text("/clusters/prod/znodes/apps")
-    assert "You can see only its name" in page
+    assert "Only the name is visible" in page
     assert not re.search(r"Children\s*<span", page)  # their number is only known from the list
     assert await hits(site, name="", larger="0B") == [
         f"/apps/shop{end}" for end in ("", "/java", "/packed", "/props", "/xml", "/yaml")

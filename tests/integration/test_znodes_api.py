@@ -79,7 +79,7 @@ async def test_a_znode_that_is_not_there_is_watched_until_it_is_created(shared_d
     async with looking(shared_dash, f"{tree.root}/soon", seen="missing") as viewer:
         await viewer.see("node-missing", "as soon as it's created")
         tree.make("/soon", b"now")
-        assert f"/clusters/prod/znodes{tree.root}/soon" in await viewer.see("node-missing", "It has been created.")
+        assert f"/clusters/prod/znodes{tree.root}/soon" in await viewer.see("node-missing", "This znode now exists.")
 
 
 def test_a_container_looks_like_a_persistent_znode(

@@ -61,7 +61,7 @@ async def test_changed_data_is_shown_with_a_diff(dash: ZkDashProcess, client: Ka
         news = await viewer.see("node-news", "Changed", "from version 0 to 1")
         assert re.search(r'<del>-\s+"replicas": 1,</del>', news)
         assert re.search(r'<ins>\+\s+"replicas": 3,</ins>', news)
-        await viewer.see("node-facts", "changed once")
+        await viewer.see("node-facts", "Version</dt><dd>1<")
 
 
 async def test_created_and_deleted_children_update_the_page(dash: ZkDashProcess, client: KazooClient) -> None:
@@ -125,7 +125,7 @@ async def test_viewers_share_a_watch_that_ends_with_the_last_one(
         await until_watches(own_server, 1)
         await asyncio.to_thread(client.set, "/a", b"for all")
         for viewer in viewers:
-            await viewer.see("node-facts", "changed once")
+            await viewer.see("node-facts", "Version</dt><dd>1<")
     await until_watches(own_server, 0)
 
 
@@ -163,7 +163,7 @@ async def test_changes_during_an_outage_are_shown_after_it(dash: ZkDashProcess, 
     async with looking(dash, "/a", tab="children") as viewer:
         await viewer.see("node-part", "No children")
         own_server.kill()
-        await viewer.see("node-news", "Not live", "suspended")
+        await viewer.see("node-news", "Not live", "SUSPENDED")
         await viewer.grow_old()
         # The viewer reads meanwhile, because zkdash closes a websocket that doesn't answer its pings.
         await asyncio.gather(asyncio.to_thread(start_and_write), viewer.see("node-part", "late"))

@@ -13,15 +13,15 @@ def entry(permissions: int, scheme: str, identity: str) -> str:
 @pytest.mark.parametrize(
     ("permissions", "scheme", "identity", "sentence"),
     [
-        (31, "world", "anyone", "Anyone may read, write, create children, delete children and administer."),
-        (1, "world", "anyone", "Anyone may read."),
+        (31, "world", "anyone", "Anyone can read, write, create children, delete children and administer."),
+        (1, "world", "anyone", "Anyone can read."),
         (0, "world", "anyone", "Anyone has no permissions."),
-        (17, "ip", "10.0.0.0/8", "Clients from 10.0.0.0/8 may read and administer."),
-        (1, "sasl", "kafka", "The SASL user “kafka” may read."),
-        (2, "x509", "CN=a", "Clients with the certificate of “CN=a” may write."),
-        (1, "auth", "", "The session that set the ACL may read."),
-        (1, "mine", "x", "“x” by the scheme “mine” may read."),
-        (33, "world", "anyone", "Anyone may read and use the unknown permission 0x20."),
+        (17, "ip", "10.0.0.0/8", "Clients from 10.0.0.0/8 can read and administer."),
+        (1, "sasl", "kafka", "SASL user “kafka” can read."),
+        (2, "x509", "CN=a", "Clients with the certificate “CN=a” can write."),
+        (1, "auth", "", "The session that set the ACL can read."),
+        (1, "mine", "x", "“x” (scheme “mine”) can read."),
+        (33, "world", "anyone", "Anyone can read and use the unknown permission 0x20."),
     ],
 )
 def test_acl_entry_is_described_in_a_sentence(permissions: int, scheme: str, identity: str, sentence: str) -> None:
@@ -36,5 +36,5 @@ def test_the_hash_of_a_password_is_never_shown(identity: str) -> None:
 
 def test_the_user_of_a_digest_is_shown() -> None:
     shown = describe_acl([ACL(1, Id("digest", "ann:hash"))])[0]
-    assert shown.sentence == "Anybody with the password of “ann” may read."
+    assert shown.sentence == "Digest user “ann” can read."
     assert shown.id == "ann:(hidden)"

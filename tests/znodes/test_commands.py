@@ -28,12 +28,12 @@ def test_no_shell_command_contains_keystrokes() -> None:
         path = f"/a{keystroke}touch x"
         found = [*commands("zk1:2181", path, 7), *build_search_commands(Search(name=path), ["zk1"])]
         found += build_search_commands(Search(name="a", root=path), ["zk1"])
-        assert [one.does for one in found] == ["Read it with Python", *["Search with Python"] * 2]
+        assert [one.does for one in found] == ["Get data (Python)", *["Search with Python"] * 2]
         assert not any(CONTROL_CHARACTERS.search(one.text.replace("\n", "")) for one in found)
 
 
 def test_commands_that_change_data_check_its_version() -> None:
-    changing = [command.text for command in commands("zk1:2181", "/a", 7) if command.does in ("Change it", "Delete it")]
+    changing = [command.text for command in commands("zk1:2181", "/a", 7) if command.does in ("Set data", "Delete")]
     assert changing == [
         "zkCli.sh -server zk1:2181 set -v 7 /a 'NEW DATA'",
         "zkCli.sh -server zk1:2181 delete -v 7 /a",

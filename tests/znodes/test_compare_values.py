@@ -51,7 +51,7 @@ def test_compressed_values_are_compared_unpacked() -> None:
 def test_bytes_are_compared_as_hex_from_where_they_differ() -> None:
     compared = compare_values(b"\xff" * 100, b"\xff" * 50 + b"\xfe" + b"\xff" * 49)
     assert compared is not None
-    assert compared.note == "They differ from byte 50; 100 and 100 bytes."
+    assert compared.note == "First difference at byte 50; sizes: 100 and 100 bytes."
     assert any(line.startswith("-00000030") for line in compared.lines)
 
 
@@ -59,7 +59,7 @@ def test_bytes_are_compared_as_hex_from_where_they_differ() -> None:
 def test_missing_value_differs_from_an_empty_one(left: bytes | None, right: bytes | None) -> None:
     found = compare_values(left, right)
     assert found is not None
-    assert "no data" in found.note
+    assert "null" in found.note
     assert compare_values(left, left) is None
 
 

@@ -206,4 +206,4 @@ async def test_number_of_simultaneous_exports_is_limited(tmp_path: Path) -> None
             await running.acquire()
         async with site.client.get("/api/v1/clusters/prod/export") as answer:
             assert (answer.status, answer.headers["Retry-After"]) == (503, "5")
-            assert "10 exports are running already. Try again when one has ended." in await answer.text()
+            assert "10 exports are already running. Try again when one finishes." in await answer.text()

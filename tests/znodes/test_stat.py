@@ -2,7 +2,6 @@
 
 from kazoo.protocol.states import ZnodeStat
 
-from zkdash.web.core.rendering import environment
 from zkdash.znodes.stat import Zxid, describe_kind, split_zxid
 
 PLAIN = ZnodeStat(
@@ -25,13 +24,7 @@ def test_only_znodes_with_an_owner_are_ephemeral() -> None:
         describe_kind(PLAIN._replace(ephemeralOwner=owner))
         for owner in (0, 0x1000_0A5B_C3D0_0001, -0x7FFF_FFFF_FFFF_FF00)
     ]
-    assert [kind.partition(":")[0] for kind in kinds] == ["persistent", "ephemeral", "ephemeral"]
-
-
-def test_numbers_of_changes_and_children_are_described_in_words() -> None:
-    words = environment().get_template("znodes/words.html").module
-    assert [words.changed(version) for version in range(3)] == ["never changed", "changed once", "changed 2 times"]
-    assert [words.children(number) for number in range(3)] == ["no children", "1 child", "2 children"]
+    assert kinds == ["persistent", "ephemeral", "ephemeral"]
 
 
 def test_negative_zxid_is_converted_to_unsigned() -> None:

@@ -140,7 +140,8 @@ def _format_hex_rows(value: bytes, start: int, end: int) -> list[str]:
 
 
 def _describe_first_difference(left: bytes, right: bytes) -> str:
-    return f"First difference at byte {_find_first_difference(left, right):,}; sizes: {len(left):,} and {len(right):,} bytes."
+    offset = _find_first_difference(left, right)
+    return f"First difference at byte {offset:,}; sizes: {len(left):,} and {len(right):,} bytes."
 
 
 def _find_first_difference(left: bytes, right: bytes) -> int:

@@ -24,8 +24,8 @@ pytestmark = pytest.mark.zookeeper
 SUMMARIES = {
     "intact": "is complete up to",
     "torn-end": "is complete up to",
-    "cut-log": "is cut off at byte",
-    "log-cut-between-records": "is cut off at byte",
+    "cut-log": "is truncated at byte",
+    "log-cut-between-records": "is truncated at byte",
     "renamed-empty-log": ".broken is empty. Nothing is lost without it.",
     "renamed-log": "is complete up to",
     "cut-snapshot": "is complete up to",
@@ -153,9 +153,9 @@ def test_damaged_files_that_go_furthest_are_not_recommended_as_they_are(recordin
 
     text = format_report(make_plan([CheckedFolder(folder, check(folder)) for folder in folders]))
 
-    assert f"The files of {folders[1]} go furthest, but don't use them as they are" in text
-    assert f"It lacks the last 80 transactions of {folders[1]}." in text
-    assert "or a backup: they may go further" in text
+    assert f"The files of {folders[1]} are the most recent, but don't use them as is" in text
+    assert f"It's missing the last 80 transactions of {folders[1]}." in text
+    assert "or a backup: they may be more recent" in text
 
 
 def test_intact_files_are_copied_before_others_replace_them(recording: Recording, tmp_path: Path) -> None:
@@ -163,7 +163,7 @@ def test_intact_files_are_copied_before_others_replace_them(recording: Recording
 
     text = format_report(make_plan([CheckedFolder(folder, check(folder)) for folder in folders]))
 
-    assert f"move the version-2 of {folders[1]} away" in text
+    assert f"move the version-2 of {folders[1]} aside" in text
     assert f"cp -a {folders[1]}/version-2 " in text
 
 
@@ -176,7 +176,7 @@ def test_backup_of_only_the_first_snapshot_is_not_called_complete(recording: Rec
 
     assert check(tmp_path).outcome is Outcome.LOSES
     assert "it has no logs, and only the empty tree" in report(tmp_path)
-    assert "name that folder with --logs" in report(tmp_path)
+    assert "specify it with --logs" in report(tmp_path)
 
 
 def test_separate_log_folder_is_found(recording: Recording, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -196,7 +196,7 @@ def test_separate_log_folder_is_found(recording: Recording, tmp_path: Path, caps
     assert (answer["best"], answer["steps"]) == (str(data), [])
 
     logs.parent.rename(tmp_path / "elsewhere")
-    assert "name that folder with --logs" in report(data)
+    assert "specify it with --logs" in report(data)
 
 
 @pytest.mark.main_way
@@ -204,9 +204,9 @@ def test_separate_log_folder_is_found(recording: Recording, tmp_path: Path, caps
     ("contents", "message"),
     [
         ({}, "has no snapshot.* or log.* files"),
-        ({"snapshot_10.bin.zstd": b"x", "changelog_1_100000.bin": b"x"}, "has files of ClickHouse Keeper"),
+        ({"snapshot_10.bin.zstd": b"x", "changelog_1_100000.bin": b"x"}, "has ClickHouse Keeper files"),
         ({"log.1": b"a line of another program"}, "weren't written by ZooKeeper"),
-        ({"a/version-2/snapshot.1": b"", "b/version-2/snapshot.1": b""}, "Name the folder of each server"),
+        ({"a/version-2/snapshot.1": b"", "b/version-2/snapshot.1": b""}, "Specify each server's directory"),
     ],
 )
 def test_other_files_are_refused(

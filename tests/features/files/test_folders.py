@@ -25,7 +25,7 @@ def test_zeroed_files_count_as_damaged_and_not_as_foreign(tmp_path: Path) -> Non
 
 
 def test_file_instead_of_a_folder_is_refused(tmp_path: Path) -> None:
-    with pytest.raises(FileError, match="Name the server's dataDir"):
+    with pytest.raises(FileError, match="Specify the server's dataDir"):
         find_server_files(write_zeros(tmp_path / "log.1"))
 
 

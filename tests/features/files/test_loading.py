@@ -55,7 +55,7 @@ def with_gap(tmp_path):
 def test_snapshots_without_logs_are_restored_with_their_data(without_logs, tmp_path):
     said = restore(without_logs, tmp_path / "new")
 
-    assert "what a server would load from these files, not an exact moment" in said
+    assert "what a server would load from these files, not an exact state" in said
     assert list_paths(open_at(tmp_path / "new")) == ["/", "/a", "/a/b", "/a/b/c"]
     assert not open_at(tmp_path / "new").is_confirmed
 
@@ -63,15 +63,15 @@ def test_snapshots_without_logs_are_restored_with_their_data(without_logs, tmp_p
 def test_restore_is_compared_with_simply_starting(without_logs, tmp_path):
     said = restore(without_logs, tmp_path / "new", "0x0")
 
-    assert "Before, if you simply start this server: 6 znodes, last transaction 0x1" in said
-    assert "Warning: This server's files may lack data" in said
+    assert "If this server is started as is:       6 znodes, last transaction 0x1" in said
+    assert "Warning: This server's files may be missing data" in said
     assert "Warning: A server would load 3 more persistent znodes" in said
 
 
 def test_empty_tree_is_not_restored_unasked(without_logs, tmp_path):
     (without_logs / "snapshot.1").unlink()
 
-    with pytest.raises(FileError, match="only give an empty tree"):
+    with pytest.raises(FileError, match="only contain an empty tree"):
         restore(without_logs, tmp_path / "new")
 
 

@@ -114,9 +114,9 @@ def list_worker_processes() -> list[psutil.Process]:
 
 async def test_history_names_the_session_and_leads_to_the_moment_before_the_whole_deletion(site: Site) -> None:
     history = await fetch(site, f"/clusters/{BEFORE}/changes?path=/shop/coupons&only=1")
-    assert f"Deleted at 2025-12-24 03:00:{LAST} UTC by the session {CULPRIT:#x}." in history.text
+    assert f"Deleted at 2025-12-24 03:00:{LAST} UTC by session {CULPRIT:#x}." in history.text
 
-    url = history.find_link("Open the moment before the deletion")
+    url = history.find_link("Open the state before the deletion")
     assert url == f"/clusters/{BEFORE}/znodes/shop/coupons"
     coupons = await fetch(site, url)
     assert "summer" in coupons.text
@@ -137,7 +137,7 @@ async def test_history_names_the_session_and_leads_to_the_moment_before_the_whol
     ],
 )
 async def test_every_page_says_which_moment_it_shows(site: Site, url: str) -> None:
-    expected = f"2025-12-24 03:00:{BEFORE_DELETION:02} UTC after {BEFORE_DELETION:#x} The server's digest confirms it"
+    expected = f"2025-12-24 03:00:{BEFORE_DELETION:02} UTC after {BEFORE_DELETION:#x} Verified by the server's digest"
     assert expected in (await fetch(site, url)).text
 
 
@@ -154,7 +154,7 @@ async def test_live_updates_are_for_elements_that_the_page_has(site: Site, live_
 
 async def test_moment_without_proof_says_so(site: Site) -> None:
     page = await fetch(site, "/clusters/prod~young~0x100000001/znodes")
-    assert "No digest confirms it Its last transactions may never have been committed" in page.text
+    assert "No digest to verify it The last transactions may never have been committed" in page.text
 
 
 async def test_time_leads_to_its_moment_or_is_not_known(site: Site) -> None:
@@ -163,7 +163,7 @@ async def test_time_leads_to_its_moment_or_is_not_known(site: Site) -> None:
 
     for url in ("/files?folder=backup&at=2025-12-24T04:00", "/clusters/prod~backup~0xfff/znodes"):
         unknown = await fetch(site, url)
-        assert (unknown.status, "This moment isn't known" in unknown.text) == (404, True)
+        assert (unknown.status, "Point in time not available" in unknown.text) == (404, True)
 
 
 async def test_time_line_filters_and_zooms(site: Site) -> None:
@@ -176,11 +176,17 @@ async def test_time_line_filters_and_zooms(site: Site) -> None:
         assert (await fetch(site, f"/files?folder=backup&{invalid}")).status == 400, invalid
 
 
+async def test_custom_range_keeps_the_filters_of_the_time_line(site: Site) -> None:
+    page = await fetch(site, "/files?folder=backup&deletions=1&range=own&from=2025-12-24T04:00")
+    assert (page.status, "No matches" in page.text) == (200, True)
+    assert page.find_link("All time") == "/files?folder=backup&deletions=1"
+
+
 async def test_time_line_picks_the_moment_to_compare_with(site: Site) -> None:
     moment = await fetch(site, f"/clusters/{BEFORE}/znodes")
     assert moment.find_link("Compare with now").endswith("&right=prod%3A%2F")
 
-    time_line = await fetch(site, moment.find_link("Compare with another"))
+    time_line = await fetch(site, moment.find_link("Compare with another time"))
     comparison = await fetch(site, f"/api/v1{time_line.find_link('After')}")
     assert "/shop/coupons" in comparison.html
     assert "/shop/config" not in comparison.html
@@ -310,7 +316,7 @@ async def test_moments_cannot_be_shared(site: Site) -> None:
 
         form = {"of": page, "title": "past", "lasts": "7d", "kind": "fixed"}
         async with site.client.post("/shares", data=form, headers=OURS) as response:
-            assert "A past moment can't be shared" in unescape(await response.text()), page
+            assert "A point in time can't be shared" in unescape(await response.text()), page
 
 
 # Workers

@@ -139,7 +139,7 @@ def test_leader_does_not_repair_a_server_that_is_ahead(check):
     said = check("zk1", "zk2", "zk3")
 
     assert LEADER_REPAIRS not in said
-    assert "put a copy of that of zk3" in said
+    assert "put a copy of the one from zk3" in said
 
 
 @pytest.mark.parametrize("has_later_snapshot", [False, True])
@@ -153,7 +153,7 @@ def test_later_deletions_are_not_another_history(check, has_later_snapshot):
     said = check("zk1", "zk2", "zk3")
 
     assert "No server needs repair. Use the files of zk2 if you need a copy." in said
-    assert "What to do" not in said
+    assert "Next steps" not in said
     assert said.endswith("exit 0")
 
 
@@ -170,8 +170,8 @@ def test_servers_that_went_on_from_an_old_backup_have_another_history(check, cha
 
     said = check("zk1", "zk2", "zk3")
 
-    assert f"Compared with zk3 at 0x100000007, it lacks changes to {change[1]}." in said
-    assert "Compared with zk1 at 0x200000001, it lacks changes to /app/after-restore." in said
+    assert f"Compared with zk3 at 0x100000007, it's missing changes to {change[1]}." in said
+    assert "Compared with zk1 at 0x200000001, it's missing changes to /app/after-restore." in said
     assert said.endswith("exit 1")
 
 
@@ -193,7 +193,7 @@ def test_lagging_majority_gets_the_newest_files(check):
     log.create("/app/last")
     write(log, "zk3")
 
-    assert "move the version-2 of zk1 and zk2 away" in check("zk1", "zk2", "zk3")
+    assert "move the version-2 of zk1 and zk2 aside" in check("zk1", "zk2", "zk3")
 
 
 def test_unreadable_directory_is_not_replaced(check):
@@ -203,7 +203,7 @@ def test_unreadable_directory_is_not_replaced(check):
     said = check("zk1", "zk2", "typo")
 
     assert "Fix the error with typo and check again" in said
-    assert "move the version-2 of zk2 away" in said
+    assert "move the version-2 of zk2 aside" in said
 
 
 def test_backup_of_a_follower_without_its_logs_fails(check):
@@ -392,7 +392,7 @@ def test_restore_without_logs_warns(check, capsys, options):
 
     main(["files", "snapshot", "zk1", "--output", "restored", *options])
 
-    assert "Warning: This server's files may lack data: it has no logs" in capsys.readouterr().out
+    assert "Warning: This server's files may be missing data: it has no logs" in capsys.readouterr().out
 
 
 @pytest.mark.parametrize("stale_names", [["zk1"], ["zk1", "zk2"]], ids=str)
@@ -407,7 +407,7 @@ def test_stale_servers_with_a_later_epoch_do_not_get_to_lead(check, stale_names)
 
     said = check("zk1", "zk2", "zk3")
 
-    assert said.count("As the leader, it would erase that data.") == len(stale_names)
+    assert said.count("As leader, it would erase that data.") == len(stale_names)
     assert "move the version-2 of zk1 and" in said
     assert "do nothing" not in said
     assert said.endswith("exit 1")

@@ -174,7 +174,7 @@ def follow(step, ensemble):
     elif "set snapshot.trust.empty=true" in step:
         for server in ensemble.servers:
             server.config["snapshot.trust.empty"] = "true"
-    elif found := re.search(r"move the version-2 of (.*) away, and put a copy of that of (\w+)", step):
+    elif found := re.search(r"move the version-2 of (.*) aside, and put a copy of the one from (\w+)", step):
         replace_files(re.findall(r"zk\d", found[1]), Path(found[2], "version-2"))
     else:
         assert re.match("Look |Stop all|Start the|Don't start|If .* are serving", step), step

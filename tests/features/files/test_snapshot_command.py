@@ -136,7 +136,7 @@ def test_nothing_is_written_among_a_servers_files_or_for_an_unknown_moment(
     names = sorted(tmp_path.rglob("*"))
 
     for options, message in (
-        (["--output", str(source / "version-2" / "new")], "never writes among the files that it reads"),
+        (["--output", str(source / "version-2" / "new")], "never writes to a directory that it reads"),
         (["--output", str(other / "version-2")], "already has snapshots or logs"),
         (["--output", str(tmp_path / "new"), "--at", f"{recording.last_zxid + 1:#x}"], "have no transaction"),
     ):

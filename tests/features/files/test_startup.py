@@ -55,7 +55,7 @@ def test_command_for_the_recovery_names_the_log_folder(tmp_path: Path) -> None:
     said = report(data, logs=logs)
 
     assert "The files are exact up to 0x3," in said
-    assert "what came later is lost." in said
+    assert "later changes are lost." in said
     assert f"zkdash files snapshot {data} --output restored --logs {logs}" in said
 
 
@@ -70,14 +70,14 @@ def test_command_for_the_recovery_names_the_log_folder(tmp_path: Path) -> None:
 )
 def test_only_snapshot_is_damaged(tmp_path: Path, name: str, content: bytes, summary: str) -> None:
     (tmp_path / name).write_bytes(content)
-    assert f"{summary}. No moment in these files is exact." in report(tmp_path)
+    assert f"{summary}. These files have no exact state." in report(tmp_path)
 
 
 def test_3_4_starts_from_logs_alone(tmp_path: Path) -> None:
     said = report(make_log(has_digests=False).write_to(tmp_path), "3.4")
 
     assert "is complete up to 0x4" in said
-    assert "the checksums are right, but there is no digest." in said
+    assert "the checksums are valid, but there is no digest." in said
 
 
 def test_trusting_an_empty_snapshot_is_not_advised_if_the_logs_lack_their_beginning(tmp_path: Path) -> None:
@@ -153,7 +153,7 @@ def test_lost_transactions_are_not_counted_across_epochs(tmp_path: Path) -> None
 
 def test_snapshot_without_logs_may_be_incomplete(tmp_path: Path) -> None:
     (write_with_snapshots(make_log(), tmp_path, 2) / "log.1").unlink()
-    assert "may be incomplete: it has no logs, so it lacks whatever came after 0x2." in report(tmp_path)
+    assert "may be incomplete: it has no logs, so it's missing anything after 0x2." in report(tmp_path)
 
 
 def test_newer_releases_finish_writing_the_epoch(tmp_path: Path) -> None:
@@ -189,8 +189,8 @@ def test_damaged_copy_beside_a_repaired_log_has_to_be_moved_away(tmp_path: Path)
     folder = write_with_snapshots(make_log(), tmp_path, 1)
     damage_record(shutil.copy(folder / "log.1", folder / "log.1.bak"), -1)
 
-    assert "won't start: log.1.bak has a wrong checksum" in report(folder)
-    assert "move log.1.bak out of the folder" in report(folder)
+    assert "won't start: log.1.bak has a checksum mismatch" in report(folder)
+    assert "move log.1.bak out of the directory" in report(folder)
     assert "is complete up to 0x4" in report(folder, "3.5")
 
 

@@ -56,7 +56,7 @@ def test_snapshot_without_logs_is_one_moment_without_a_time(tmp_path: Path) -> N
     archive = open_archive(tmp_path)
 
     assert (archive.last_moment().zxid, archive.last_moment().time) == (2, None)
-    with pytest.raises(MomentNotKnown, match="snapshots have no time"):
+    with pytest.raises(MomentNotKnown, match="snapshots have no timestamp"):
         archive.zxid_at_time(BEGINS_AT + 2000)
 
 
@@ -125,4 +125,4 @@ def test_proposal_is_in_doubt_until_its_leader_has_gone_on_for_long(tmp_path: Pa
     archive = open_archive(log.write_to(tmp_path))
 
     assert "may never have been committed" in archive.moment_at(last).describe_certainty()[-1]
-    assert archive.moment_at(last - 1).describe_certainty() == ["The server's digest confirms it."]
+    assert archive.moment_at(last - 1).describe_certainty() == ["Verified by the server's digest."]

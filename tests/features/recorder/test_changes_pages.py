@@ -41,13 +41,27 @@ async def test_a_change_is_shown_with_its_client_and_difference(site: Site) -> N
     await record(site, change("/a", Operation.SEEN, b'{"n": 1}', NOW - 60_000))
     await record(site, change("/a", Operation.SET, b'{"n": 2}', version=3))
     text = await site.text("/clusters/prod/changes")
-    assert all(part in text for part in ("10.0.0.7:4711", "0x7", "version 3", "Nothing is recorded of"))
+    assert all(part in text for part in ("10.0.0.7:4711", "0x7", "version 3", "Nothing recorded for"))
     assert "<del>-   &#34;n&#34;: 1</del>" in text
     assert "set -v 3 /a &#39;{&#34;n&#34;: 1}&#39;" in text
-    assert "as recording began" not in text
-    assert "as recording began" in await site.text("/clusters/prod/changes?path=/a&only=1")
+    assert "Initial state" not in text
+    assert "Initial state" in await site.text("/clusters/prod/changes?path=/a&only=1")
     assert "No changes match" in await site.text("/clusters/prod/changes?client=10.9")
     assert "is not a time like" in await site.text("/clusters/prod/changes?from=yesterday", 400)
+
+
+async def test_preset_range_limits_the_changes_and_is_kept_by_links(site: Site) -> None:
+    await record(site, change("/yesterday", Operation.CREATE, b"", now_ms() - 7_200_000))
+    await record(site, change("/recent", Operation.CREATE, b"", now_ms()))
+
+    page = await site.text("/clusters/prod/changes?range=1h&operation=create")
+    assert ("/recent" in page, "/yesterday" in page) == (True, False)
+    assert '<input type="hidden" name="range" value="1h">' in page
+    assert "/yesterday" in await site.text("/clusters/prod/changes?range=24h")
+
+    link = re.search(r'href="([^"]*)">View as JSON', page)
+    assert link is not None
+    assert [one["path"] for one in json.loads(await site.text(unescape(link[1])))["changes"]] == ["/recent"]
 
 
 async def test_the_clients_that_write_most_are_named(site: Site) -> None:
@@ -78,14 +92,14 @@ async def test_clients_are_named_by_their_role_in_applications(site: Site) -> No
     }
     await record(site, change("/a", Operation.SET, b"1"), change("/b", Operation.SET, b"1", session=8))
     await record(site, change("/kafka/controller", Operation.DELETE, session=9, owner=9))
-    by = re.findall(r'class="change__who">by ([^<]*)<a', await site.text("/clusters/prod/changes"))
-    assert by == ["Kafka controller, ", "", "Kafka broker 3, "]
+    by = re.findall(r'class="change__who">\s*([^<]*?)\s*<a', await site.text("/clusters/prod/changes"))
+    assert by == ["Kafka controller", "", "Kafka broker 3"]
 
 
 async def test_unknown_clients_of_changes_are_marked(site: Site) -> None:
     await record(site, change("/a", Operation.SET, b"new", client="", session=None), change("/b", Operation.DELETE))
     text = await site.text("/clusters/prod/changes")
-    assert all(part in text for part in ("client not known", "The value before isn", "Its last value isn"))
+    assert all(part in text for part in ("Unknown client", "Previous value unknown", "Last value unknown"))
 
 
 async def test_the_option_that_names_every_client_is_suggested_once_where_one_is_missing(site: Site) -> None:
@@ -100,17 +114,17 @@ async def test_the_option_that_names_every_client_is_suggested_once_where_one_is
     await record(site, *unknown, *(replace(one, cluster="listens") for one in unknown))
     for name in ("listens", "prod"):  # prod is a single server, which an observer can't join
         text = await site.text(f"/clusters/{name}/changes")
-        assert ("client not known" in text, "observer = yes" in text) == (True, False)
+        assert ("Unknown client" in text, "observer = yes" in text) == (True, False)
     site.add(config_of("only-listens", servers=three, observer=()))
     for name, warns in (("listens", True), ("only-listens", False)):
-        assert ("even if the ACL of their znode" in await site.text(f"/clusters/{name}/changes")) is warns
+        assert ("even if the ACL of its znode" in await site.text(f"/clusters/{name}/changes")) is warns
 
 
 async def test_changes_of_access_lists_can_be_chosen(site: Site) -> None:
     await record(site, change("/a", Operation.SET, b"1"), change("/b", Operation.ACL, b"world:anyone:r", version=1))
     page = await site.text("/clusters/prod/changes?operation=acl")
     assert ('id="difference-2"' in page, 'id="change-1"' in page) == (True, False)
-    assert re.search(r'value="acl" checked><span class="choice__text">ACL<', page)
+    assert re.search(r'value="acl" checked><span>ACL<', page)
     found = json.loads(await site.text("/api/v1/clusters/prod/changes?operation=acl"))["changes"]
     assert [(one["path"], one["operation"]) for one in found] == [("/b", "acl")]
 
@@ -157,24 +171,24 @@ async def test_a_recorder_that_fails_is_named_wherever_its_changes_are_expected(
     caplog.set_level("INFO")
     site.add(config_of("fails", record=("/config",)))
     recorder = site.find(RECORDER)._recording_by_cluster["fails"].recorders[0]
-    recorder.problem = "zkdash may not read /config."
+    recorder.problem = "zkdash has no permission to read /config."
     for _ in range(3):
         site.bus.PubSub.publish("Application.tick!")
     listed = await site.text("/clusters/fails/changes")
-    assert ("may not read /config" in listed, "New ones appear here" in listed) == (True, False)
+    assert ("no permission to read /config" in listed, "New ones appear here" in listed) == (True, False)
     found = json.loads(await site.text("/api/v1/clusters/fails/changes"))
     assert found["gaps"] == [{"path": "/config", "from": None, "to": None}]
     restored = await site.text("/clusters/fails/restore?path=/config/a&at=" + format_iso_time(NOW))
-    assert ("may not read /config" in restored, "name it in the option record" in restored) == (True, False)
-    assert "may not read /config" in await site.text("/clusters/fails")
+    assert ("no permission to read /config" in restored, "Add it to the record option" in restored) == (True, False)
+    assert "no permission to read /config" in await site.text("/clusters/fails")
     assert 'zkdash_recorder_trouble{cluster="fails"} 1.0' in await site.text("/metrics")
     recorder.problem = ""
     site.bus.PubSub.publish("Application.tick!")
     assert [one.message for one in caplog.records if one.name == "zkdash.recorder.service"] == [
-        "Not all changes of znodes are recorded.",
-        "Changes of znodes are recorded again.",
+        "Not all znode changes are being recorded.",
+        "Recording of znode changes resumed.",
     ]
-    assert "may not read /config" not in await site.text("/clusters/fails")
+    assert "no permission to read /config" not in await site.text("/clusters/fails")
     assert 'zkdash_recorder_trouble{cluster="fails"} 0.0' in await site.text("/metrics")
 
 
@@ -193,7 +207,7 @@ async def test_a_client_is_found_by_its_address_or_session(site: Site) -> None:
     assert await found("[fd00::1]:") == ["/c"]
     for unknown in ("Kafka", "300028ef9d20000", "0x"):
         page = await site.text("/clusters/prod/changes", 400, params={"client": unknown})
-        assert "or by a session id such" in page
+        assert "or a session ID, such" in page
 
 
 async def test_a_path_that_is_not_recorded_is_named(site: Site) -> None:
@@ -220,7 +234,7 @@ async def test_pruned_changes_move_the_start_of_the_list(site: Site) -> None:
     site.platform.config = replace(site.platform.config, store=replace(site.platform.config.store, record_bytes=300))
     await site.find(RECORDER).apply_retention()
     assert [one.value for one in await site.find(RECORDER).find_changes("prod", path="/a")] == [b"3"]
-    assert "Nothing is recorded before" in await site.find(RECORDER).explain_unknown_state("prod", "/", NOW - 6000)
+    assert "Nothing was recorded before" in await site.find(RECORDER).explain_unknown_state("prod", "/", NOW - 6000)
     assert await site.find(RECORDER).explain_unknown_state("prod", "/", NOW) == ""
     await site.find(RECORDER).apply_retention()
 
@@ -286,13 +300,13 @@ async def test_masked_data_that_was_written_since_may_be_different(site: Site) -
     assert "1 znode with masked data was written since then, so the data may have changed" in page
     history = await site.text("/clusters/prod/changes?path=/a&only=1&operation=set")
     assert "Masked values may have" in history
-    assert "Changes in the data" not in history
+    assert "Data diff" not in history
 
 
 async def test_masked_data_can_be_compared_but_not_restored(site: Site) -> None:
     for path, value, verb in (("/a", b"x", "Restore"), ("/b", f"password={MARK}".encode(), "Compare with")):
         await record(site, change(path, Operation.CREATE, value, NOW - 2000), change(path, Operation.SET, b"y"))
-        assert f">{verb} the data before this<" in await site.text(f"/clusters/prod/changes?path={path}")
+        assert f">{verb} previous data<" in await site.text(f"/clusters/prod/changes?path={path}")
 
 
 async def test_recursive_deletion_links_to_the_subtree_before_it(site: Site) -> None:
@@ -303,7 +317,7 @@ async def test_recursive_deletion_links_to_the_subtree_before_it(site: Site) -> 
     deleted = [change(name, Operation.DELETE, at=NOW - 1000 * before) for before, name in enumerate(names)]
     await record(site, *reversed(deleted))
     listed = await site.text("/clusters/prod/changes?path=/t/a&only=1")
-    link = re.search(r'href="([^"]*)"[^>]*>Restore the data before this', listed)
+    link = re.search(r'href="([^"]*)"[^>]*>Restore previous data', listed)
     assert link is not None
     page = await site.text(unescape(link[1]))
     assert "Restore 4 znodes" in page

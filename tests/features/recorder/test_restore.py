@@ -70,7 +70,7 @@ def test_a_parent_whose_data_is_lost_is_created_for_its_children() -> None:
     assert "create /a '' \"$ACL\"" in shell
     assert "change.create('/a', b'', ACL)" in python
     for text in (shell, python):
-        assert "/a was created without data: set it yourself (parts of its data are masked)." in text
+        assert "/a was created without data: set it manually (parts of its data are masked)." in text
         assert "/kept was not restored" in text
 
 
@@ -79,8 +79,8 @@ def test_a_parent_that_was_only_counted_is_created_for_its_children() -> None:
     differences = find_differences(then, [gone(4, "/top/a"), gone(5, "/top/a/counted/b/c")])
     assert [(one.path, one.skip_reason, one.no_data_reason) for one in differences] == [
         ("/top/a", "", ""),
-        ("/top/a/counted", "", "its data isn't known"),
-        ("/top/a/counted/b", "", "its data isn't known"),
+        ("/top/a/counted", "", "its data is unknown"),
+        ("/top/a/counted/b", "", "its data is unknown"),
         ("/top/a/counted/b/c", "", ""),
     ]
     assert [one.path for one in to_exported_znodes(then)] == [one.path for one in differences]
@@ -116,7 +116,7 @@ def test_past_subtree_marks_incomplete_data() -> None:
     found = to_exported_znodes([*THEN, change(6, "/cut", hash="x"), change(7, "/unknown", None, size=None)])
     assert [one.path for one in found][:3] == ["/a", "/a/b", "/a-b"]
     assert {one.path: one.read_error for one in found if one.read_error} == {
-        "/cut": "only its beginning was kept", "/unknown": "its data isn't known",
+        "/cut": "its recorded data is truncated", "/unknown": "its data is unknown",
     }  # fmt: skip
 
 
@@ -156,4 +156,4 @@ def test_scripts_never_write_a_value_of_which_only_the_beginning_was_kept() -> N
     for build_script in (build_shell_script, build_python_script):
         script = build_script(differences, "zk1:2181", "/")
         assert "first bytes" not in script
-        assert "/large was not restored: only the beginning of its data was kept (500,000 bytes)." in script
+        assert "/large was not restored: its recorded data is truncated (full size: 500,000 bytes)." in script

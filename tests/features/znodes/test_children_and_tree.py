@@ -31,7 +31,7 @@ def test_children_are_paged_through_by_name(zkdash: ZkDashProcess) -> None:
 
 def test_children_are_filtered_by_prefix(zkdash: ZkDashProcess) -> None:
     text = page(zkdash, "/many", query="?tab=children&prefix=n12").text
-    assert "1–10 of 10 that start with this<span data-not-shared>, 450 in all" in text
+    assert "1–10 of 10 matching<span data-not-shared>, 450 total" in text
     assert "n129</a>" in text
 
 
@@ -47,8 +47,8 @@ def test_tree_is_expanded_to_the_shown_znode(zkdash: ZkDashProcess) -> None:
     assert ("2", "6", "5", "false", "", "hostile") not in rows
     assert [row for row in rows if row[3] == "true"] == [("3", "450", "251", "true", "", "n250")]
     assert [row[5] for row in rows if row[0] == "3"] == [f"n{number:03}" for number in range(200, 400)]
-    assert "Show 200 before of 450" in text
-    assert "Show 50 more of 450" in text
+    assert "Show previous 200 of 450" in text
+    assert "Show next 50 of 450" in text
 
 
 def test_tree_level_ends_with_a_row_for_more_children(zkdash: ZkDashProcess) -> None:
@@ -58,7 +58,7 @@ def test_tree_level_ends_with_a_row_for_more_children(zkdash: ZkDashProcess) -> 
     (more,) = re.findall(r'hx-get="([^"]*tree=more[^"]*)"', answer.text)
     following = zkdash.get(html.unescape(more), HX_Request="true").text
     assert 'aria-posinset="201"' in following
-    assert "Show 50 more of 450" in following
+    assert "Show next 50 of 450" in following
     assert "before" not in following
 
 
@@ -72,7 +72,7 @@ def test_tree_errors_are_shown_as_rows(zkdash: ZkDashProcess) -> None:
 def test_znode_below_a_forbidden_one_is_shown(zkdash: ZkDashProcess) -> None:
     answer = page(zkdash, "/acl/hidden/child")
     assert value(answer) == "inner"
-    assert "No read permission for the others" in answer.text
+    assert "No permission to list other children" in answer.text
 
 
 def test_tree_of_a_deep_znode_shows_the_nearest_levels_above_it(zkdash: ZkDashProcess) -> None:

@@ -16,8 +16,8 @@ from tests.support.znode_pages import HOSTILE, SCRIPT, links, page, value
 
 
 def test_empty_value_differs_from_no_value(zkdash: ZkDashProcess) -> None:
-    assert "No value." in page(zkdash, "/data/null").text
-    assert "Empty value." in page(zkdash, "/data/empty").text
+    assert "No value" in page(zkdash, "/data/null").text
+    assert "Empty value" in page(zkdash, "/data/empty").text
     assert "<pre" not in page(zkdash, "/data/empty").text
 
 
@@ -81,9 +81,16 @@ def test_znode_without_a_value_has_no_download(zkdash: ZkDashProcess) -> None:
 
 def test_stat_is_shown_in_words(zkdash: ZkDashProcess) -> None:
     text = page(zkdash, "/data/json", query="?tab=stat").text
-    for words in ("persistent", "53 bytes, never changed", "no children", ">epoch</a>", '<time datetime="20'):
+    for words in (
+        "persistent",
+        "53 bytes",
+        "Data version</dt><dd>0<",
+        "(cversion)</dt><dd>0<",
+        ">epoch</a>",
+        '<time datetime="20',
+    ):
         assert words in text
-    assert "not since it was created" in text
+    assert ">Never<" in text
     assert "<dt>Modified" not in text
     assert "<dt>Created" in text
 
@@ -95,6 +102,6 @@ def test_the_session_of_an_ephemeral_znode_is_named(zkdash: ZkDashProcess, clien
 
 def test_acl_is_described_without_password_hashes(zkdash: ZkDashProcess) -> None:
     text = html.unescape(page(zkdash, "/acl/open", query="?tab=acl").text)
-    assert "Anybody with the password of “ann” may read, write," in text
-    assert "Anyone may read." in text
+    assert "Digest user “ann” can read, write," in text
+    assert "Anyone can read." in text
     assert make_digest_acl("ann", "secret", all=True).id.id.partition(":")[2] not in text

@@ -71,7 +71,7 @@ def test_matches_are_highlighted_and_linked(zkdash: ZkDashProcess) -> None:
     second = zkdash.get(following)
     assert "2 of 111" in second.text
     assert '<span class="found found--current">line 45</span>0' in second.text
-    assert "Not found" in page(zkdash, "/readings/lines", query="?find=%3Cscript%3E").text
+    assert "No matches" in page(zkdash, "/readings/lines", query="?find=%3Cscript%3E").text
 
 
 def test_whole_format_view_is_available_as_plain_text(zkdash: ZkDashProcess) -> None:

@@ -25,5 +25,5 @@ async def test_znode_can_be_opened_in_the_configured_editor(
     async with running_site(tmp_path, "prod", web=WebConfig(editor=editor)) as site:
         monkeypatch.setattr(site["prod"], "data", AsyncMock(return_value=(b"x", STAT)), raising=False)
         text = await site.text("/clusters/prod/znodes/a%20b/%C3%BC", headers=WITHOUT_TREE)
-        assert ("Open in the editor" in text) == (link is not None)
+        assert ("Open in editor" in text) == (link is not None)
         assert link is None or f'href="{link}"' in text

@@ -122,7 +122,7 @@ def test_typed_path_is_completed(zkdash: ZkDashProcess) -> None:
 
 
 def test_invisible_quota_is_shown_as_unknown(zkdash: ZkDashProcess) -> None:
-    assert "not known: zkdash sees only" in page(zkdash, "/many", query="?tab=stat").text
+    assert "Unknown: zkdash is limited to" in page(zkdash, "/many", query="?tab=stat").text
 
 
 def test_quota_shows_its_usage(shared_dash: ZkDashProcess, root_client: KazooClient) -> None:

@@ -44,7 +44,7 @@ async def test_znode_is_read_again_if_the_server_was_too_slow() -> None:
         trouble = znode.notice.read_error
         await znode.version.wait_for_change(1)
     znode.stop()
-    assert (trouble, znode.notice.read_error) == ("prod doesn't answer", "")
+    assert (trouble, znode.notice.read_error) == ("prod isn't responding", "")
     assert znode.snapshot is not None
     assert znode.snapshot.value == b"new"
 

@@ -17,7 +17,7 @@ async def test_unreadable_level_is_a_single_row(tmp_path: Path) -> None:
         children = site["prod"].children = AsyncMock()  # type: ignore[attr-defined]  # what a container has
         for error, status, message in (
             (NoNodeError(), 404, "Znode not found"),
-            (NoAuthError(), 403, "Not allowed to read"),
+            (NoAuthError(), 403, "No read permission"),
             (ClusterUnavailable("prod", State.LOST, 0, "gone"), 503, "Try again"),
             (InvalidPath("a path that ZooKeeper refuses"), 400, "Invalid path"),
             (ReplyTooLarge("/a", 1 << 28, 1 << 26), 502, "Too large to read"),

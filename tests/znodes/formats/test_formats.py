@@ -67,7 +67,7 @@ def rows_of(data: bytes, view: str = "") -> dict[str, str]:
         (bytes.fromhex("82a7636f6d70616374c3a6736368656d6100"), "looks like MessagePack"),
         (bytes.fromhex("bf6346756ef563416d7421ff"), "looks like CBOR"),
         (b"\x08\x96\x01\x12\x07testing\x1a\x04\x08\x01\x10\x02", "looks like protobuf"),
-        (HBASE, "looks like protobuf, with HBase's header"),
+        (HBASE, "looks like protobuf, with an HBase header"),
         (GERMAN.encode("utf-8-sig"), "looks like text, UTF-8 with a byte order mark"),
         (GERMAN.encode("utf-16"), "looks like text, UTF-16, little-endian"),
         (b"\xfe\xff" + GERMAN.encode("utf-16-be"), "looks like text, UTF-16, big-endian"),
@@ -168,9 +168,9 @@ def test_properties_with_escapes_are_read_as_java_reads_them() -> None:
 def test_number_is_shown_in_several_notations() -> None:
     assert rows_of(b"1048576") == {
         "Number": "1048576",
-        "In groups": "1,048,576",
+        "Formatted": "1,048,576",
         "Hexadecimal": "0x100000",
-        "If it is bytes": "1 MiB",
+        "As a size": "1 MiB",
     }
     shown = rows_of(b"\xff\xff\xff\xfe")
     assert (shown["Big-endian"], shown["Big-endian, unsigned"]) == ("-2", "4,294,967,294")
@@ -242,7 +242,7 @@ def test_protobuf_is_shown_by_field_numbers_with_nesting() -> None:
     assert text_of(data) == (
         '1: 150\n2: "testing"\n3: {\n  1: 1\n  2: 2\n}\n4: 2 bytes ff fe\n5: 1065353216 or 1, 4 bytes fixed'
     )
-    assert render_body(detect(HBASE), "protobuf").note.endswith("HBase's header: master:16000.")
+    assert render_body(detect(HBASE), "protobuf").note.endswith("HBase header: master:16000.")
 
 
 @pytest.mark.parametrize(

@@ -81,7 +81,7 @@ def test_nested_compression_is_unpacked() -> None:
     assert detect(gzip.compress(inner)).description == "gzip → zlib → zstd → JSON"
     four = detect(lz4.frame.compress(gzip.compress(inner)))
     assert four.description == "lz4 → gzip → zlib → bytes"
-    assert four.note == "The content is compressed again. zkdash decompresses at most 3 layers."
+    assert four.note == "The content is still compressed. zkdash decompresses at most 3 layers."
 
 
 BOMBS = {

@@ -124,9 +124,7 @@ def _compare_with_best(folder: CheckedFolder, plan: Plan) -> list[str]:
     if plan.best is None or folder.result is None or not folder.result.trees or folder.result.unread_logs:
         return []
     if folder.name in plan.stale_winner_names:
-        return [
-            f"It's missing data that {plan.best.name} has, but has a later epoch. As the leader, it would erase that data."
-        ]
+        return [f"It's missing data from {plan.best.name}, but has a later epoch. As leader, it would erase that data."]
 
     own_zxid = max(tree.zxid for tree in folder.result.trees)
     if own_zxid >= plan.best.contents.zxid:

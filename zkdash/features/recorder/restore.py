@@ -97,7 +97,7 @@ class ZnodeDifference:
         if self.past is None or not self.past.was_value_recorded:
             return "its data is unknown"
         if self.past.is_value_truncated:
-            return f"its recorded data is truncated (original size: {self.past.size:,} bytes)"
+            return f"its recorded data is truncated (full size: {self.past.size:,} bytes)"
         if MASK_BYTES in (self.past.value or b""):
             return "parts of its data are masked"
         return ""

@@ -288,7 +288,7 @@ def _describe_read_error(error: Exception) -> str:
     if isinstance(error, ClusterUnavailable):
         if is_temporary_error(error):
             return f"{error.label} isn't responding"
-        return f"the session with {error.label} is {error.state}"
+        return f"zkdash's session with {error.label} is {error.state}"
     if isinstance(error, NoAuthError):
         return "zkdash has no permission to read it"
     return str(error) or type(error).__name__

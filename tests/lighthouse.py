@@ -61,6 +61,8 @@ PAGES = (
     "/alerts",
     "/alerts/history",
     "/alerts/incidents/1",
+    "/alerts/rules",
+    "/alerts/receivers",
     "/alerts/deliveries",
     "/alerts/deliveries/DELIVERY",
     "/alerts/silences",

@@ -66,8 +66,7 @@ def sign_in_wrongly(page: Page) -> None:
 
 def send_a_test(page: Page) -> None:
     """Send a test message, to show the confirmation."""
-    page.get_by_label("Your name").fill("Ada")
-    page.get_by_role("button", name="Send a test").click()
+    page.get_by_role("button", name="Send test").click()
     expect(page.locator("#done")).to_be_visible()
 
 
@@ -143,6 +142,8 @@ SHOTS = {
     "incident-open": Shot("/alerts/incidents/3"),
     "incident-printed": Shot("/alerts/incidents/3", printed=True),
     "history": Shot("/alerts/history"),
+    "alert-rules": Shot("/alerts/rules"),
+    "receivers": Shot("/alerts/receivers"),
     "deliveries": Shot("/alerts/deliveries"),
     "delivery": Shot("/alerts/deliveries/DELIVERY"),
     "silences": Shot("/alerts/silences"),

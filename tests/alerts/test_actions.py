@@ -99,15 +99,15 @@ async def test_silence_lists_the_notifications_it_held_back(store: Store, clock:
 @ONE_ENGINE
 async def test_invalid_silence_is_rejected_with_the_reason(store: Store, clock: Clock) -> None:
     invalid: list[tuple[dict[str, object], str]] = [
-        ({"reason": " "}, "write a reason"),
-        ({"author": ""}, "write who silences it"),
-        ({"reason": "a\nb"}, "on one line"),
+        ({"reason": " "}, "enter a reason"),
+        ({"author": ""}, "enter your name"),
+        ({"reason": "a\nb"}, "as one line"),
         ({"matchers": Matchers()}, "choose what to silence"),
         ({"matchers": Matchers(clusters=("a",) * 101)}, "100 clusters at most"),
         ({"matchers": Matchers(rules=("",))}, "write rules as names"),
-        ({"ends_at": None}, "set when it ends"),
-        ({"ends_at": T0 - 1}, "it ends before it starts"),
-        ({"starts_at": T0 - 10, "ends_at": T0 - 1}, "already have ended"),
+        ({"ends_at": None}, "set an end time"),
+        ({"ends_at": T0 - 1}, "the end must be after the start"),
+        ({"starts_at": T0 - 10, "ends_at": T0 - 1}, "the end is in the past"),
         ({"window": "sometimes"}, "write days"),
         ({"ends_at": T0 + 10**12}, "ten years"),
     ]

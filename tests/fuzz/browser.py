@@ -36,6 +36,8 @@ PAGES = (
     "/search",
     "/alerts",
     "/alerts/history",
+    "/alerts/rules",
+    "/alerts/receivers",
     "/alerts/deliveries",
     "/alerts/silences/new",
     "/glossary",

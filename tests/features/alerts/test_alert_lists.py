@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.html import Page
 from tests.support.site import Site, running_site
 from tests.support.trouble import wait_for_record
 from tests.support.until import until
@@ -44,7 +45,8 @@ async def wait_for_alert(site: Site, rule: str, *, is_open: bool) -> None:
 
 
 async def read_titles(site: Site, path: str) -> list[str]:
-    return re.findall(r'class="incident__title">\s*<a [^>]+>([^<]+)</a>', await site.text(path))
+    titles = re.findall(r'<strong>([^<]+)</strong> <span class="incident__where">([^<]+)<', await site.text(path))
+    return [f"{clusters}: {rule.lower()}" for rule, clusters in titles]
 
 
 async def test_outage_is_led_by_its_critical_alert_while_the_restart_is_open(site: Site) -> None:
@@ -71,7 +73,7 @@ async def test_loss_in_a_pause_of_zkdash_is_not_filed_under_an_earlier_outage(si
     site["a"].time_out()
     await wait_for_record(site, site["a"].observation)
 
-    assert await read_titles(site, "/alerts/history") == ["a: lost", "a: not serving"]
+    assert await read_titles(site, "/alerts/history") == ["a: unreachable", "a: not serving"]
 
 
 async def test_page_does_not_end_within_an_outage(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -86,7 +88,7 @@ async def test_problem_that_outlasts_an_outage_is_not_hidden(site: Site) -> None
     record(site, "server-down", start, Severity.WARNING)
     await record_outage_with_restart(site, start)
 
-    assert "1 still open" in await site.text("/alerts/history")
+    assert "1 still active" in await site.text("/alerts/history")
     assert await read_titles(site, "/alerts") == ["a: server down", "a: not serving"]
 
 
@@ -100,4 +102,26 @@ async def test_badge_and_heading_count_clusters_lost_at_once_as_one(site: Site) 
     page = await site.text("/alerts")
 
     assert 'id="badge">1<' in page
-    assert 'id="open-count">1 (1 to acknowledge)<' in page
+    assert "1 critical problem is unacknowledged" in Page(page).text
+    assert "3 alerts grouped into 1 problem" in Page(page).text
+
+
+async def test_problem_is_headed_by_the_missing_leader_that_caused_the_loss(site: Site) -> None:
+    record(site, "server-down", now_ms(), Severity.WARNING)
+    record(site, "no-leader", now_ms(), Severity.CRITICAL)
+    site["a"].drop()
+    site["a"].time_out()
+    await wait_for_alert(site, "lost", is_open=True)
+
+    assert await read_titles(site, "/alerts") == ["a: not serving"]
+    assert "2 related alerts" in Page(await site.text("/alerts")).text
+
+
+async def test_problems_are_filtered_without_javascript(site: Site) -> None:
+    record(site, "server-down", now_ms(), Severity.WARNING)
+    record(site, "no-leader", now_ms(), Severity.CRITICAL)
+    await wait_for_alert(site, "no-leader", is_open=True)
+
+    for words, is_hidden in (("critical+a", False), ("server-down", False), ("kafka", True)):
+        (row,) = re.findall(r'<tr class="incident [^>]*>', await site.text(f"/alerts?q={words}"))
+        assert row.endswith(" hidden>") == is_hidden

@@ -13,6 +13,7 @@ import pytest
 
 from tests.support.alerting import route
 from tests.support.ensembles import dead
+from tests.support.html import Page
 from tests.support.models import statuses_of
 from tests.support.people import Door, grant, may
 from tests.support.receiver import Receiver, receiver, status
@@ -105,9 +106,9 @@ async def test_open_incident_shows_cause_cluster_and_notifications(site: Site, t
     await until(lambda: bool(there.hits))
     for page in ("/alerts", "/alerts/history", f"/alerts/incidents/{fired_incident.id}"):
         text = await site.text(page)
-        assert "a: server down" in text
+        assert ("a: server down" if "/incidents/" in page else "Server down a") in Page(text).text
         assert "zk2:2181 does not answer." in text
-        assert "ops was notified" in text
+        assert "Notified ops" in text
     assert "critical" in text
 
 
@@ -123,10 +124,10 @@ async def test_an_incidents_page_shows_each_notification_once(site: Site, there:
 
     async def shown() -> str:
         text = await site.text(f"/alerts/incidents/{fired_incident.id}")
-        return text if "ops was notified" in text else ""
+        return text if "Notified ops" in text else ""
 
     text = await until(shown, what="the notification")
-    assert (text.count("ops was notified"), text.count("/alerts/deliveries/")) == (1, 1)
+    assert (text.count("Notified ops"), text.count("/alerts/deliveries/")) == (1, 1)
 
 
 async def test_an_incidents_page_says_what_the_receiver_answered(site: Site, there: Receiver) -> None:
@@ -136,7 +137,7 @@ async def test_an_incidents_page_says_what_the_receiver_answered(site: Site, the
 
     async def shown() -> bool:
         text = await site.text(f"/alerts/incidents/{fired_incident.id}")
-        return re.search("ops (hasn&#39;t accepted the message yet|couldn&#39;t be notified): .*400", text) is not None
+        return re.search("(Not yet delivered to ops|Delivery to ops failed): .*400", text) is not None
 
     await until(shown, what="the answer")
 
@@ -150,7 +151,7 @@ async def test_clusters_that_were_lost_together_are_one_entry(tmp_path: Path) ->
         await until(lambda: all(site.platform.alerts.current(name).groups for name in names[4:]))
         text = await site.text("/alerts")
         assert text.count('class="incident incident--open"') == 1
-        assert "4 clusters at once, all in ap: lost" in text
+        assert "Unreachable 4 clusters at once, all in ap" in Page(text).text
         assert text.count("Acknowledge all") == 1
         _, where, _ = await post(site, "/acknowledge", f"clusters={','.join(names[4:])}&by=Ada&back=/alerts")
         assert where.startswith("/alerts")
@@ -200,7 +201,7 @@ async def test_silence_of_one_cluster_does_not_cover_an_incident_that_it_shares(
     await incident(site)
     await until(lambda: site.platform.alerts.current("a").groups)
     preview = await site.text("/alerts/silences/preview?clusters=a&reason=x")
-    assert preview.startswith("Silences 1 cluster, 0 open incidents. Incidents that also affect other clusters")
+    assert preview.startswith("Silences 1 cluster, 0 active alerts. Alerts that also affect other clusters")
     assert "on the same servers" not in await site.text("/alerts/silences/preview?clusters=a,b&reason=x")
     whole = {("a",): False, ("a", "b"): True}
     for clusters, is_silenced in whole.items():
@@ -221,8 +222,8 @@ async def test_notification_counts_as_sent_only_after_acceptance(site: Site, the
     await incident(site)
     await delivered(site)
     text = await site.text("/alerts")
-    assert "accepted the message yet" in text
-    assert "ops was notified" not in text
+    assert "Not yet delivered to ops" in text
+    assert "Notified ops" not in text
     assert 'id="banner-failing"' in await site.text("/")
 
 
@@ -273,7 +274,7 @@ async def test_resolved_incident_cannot_be_acknowledged(site: Site) -> None:
     await until(is_over)
     code, _, text = await post(site, f"/alerts/incidents/{fired_incident.id}/acknowledge", "by=Ada")
     assert code == 409
-    assert "The incident has resolved in the meantime." in text
+    assert "This alert has already resolved." in text
     assert 'class="chronology"' in text
     assert 'method="post"' not in await site.text(f"/alerts/incidents/{fired_incident.id}")
 
@@ -284,6 +285,7 @@ ACTS = [
     "/alerts/deliveries/x/resend",
     "/alerts/silences",
     "/alerts/silences/1/end",
+    "/alerts/silences/1/extend",
     "/alerts/routes/ops/test",
 ]
 
@@ -333,19 +335,19 @@ async def test_silence_can_be_created_and_ended(site: Site) -> None:
     one = await incident(site)
     await until(lambda: muted(site, one.id))
     assert f"/alerts/incidents/{one.id}" in await site.text(where)
-    assert "silenced by" in await site.text("/alerts")
+    assert "Silenced by Ada" in await site.text("/alerts")
     code, again, _ = await post(site, f"{where}/end", "by=Grace")
     assert (code, again) == (303, where)
     page = await site.text(where)
     assert "by Grace" in page
-    assert "ended</span>" in page
+    assert 'data-state="over"' in page
     await until(lambda: nothing_silenced(site))
     code, _, _ = await post(site, f"{where}/end", "by=Grace")
     assert code == 409
 
 
 async def nothing_silenced(site: Site) -> bool:
-    return "silenced by" not in await site.text("/alerts")
+    return "silenced by" not in (await site.text("/alerts")).lower()
 
 
 async def muted(site: Site, incident_id: int) -> bool:
@@ -382,7 +384,7 @@ async def test_test_message_is_sent_and_its_result_shown(site: Site, there: Rece
     there.script.append(status(503, "go away"))
     code, where, _ = await post(site, "/alerts/routes/ops/test", "by=Ada")
     assert (code, where) == (303, "/alerts/routes/ops")
-    assert "Test message sent" in await site.text(where)
+    assert "Test notification sent" in await site.text(where)
     one = await delivered(site)
     assert there.hits[0].json()["type"] == "test"
     page = await site.text(f"/alerts/deliveries/{one.id}")
@@ -397,7 +399,7 @@ async def test_retry_that_failed_as_before_says_why_it_has_no_request(site: Site
     url = f"/alerts/deliveries/{(await delivered(site)).id}"
 
     async def has_retry() -> bool:
-        return "Not stored again: this retry failed like the attempt before it." in await site.text(url)
+        return "Not stored: this retry failed the same way as the previous attempt." in await site.text(url)
 
     await until(has_retry, what="a retry")
     assert "Request of attempt 1" in await site.text(url)
@@ -418,7 +420,7 @@ async def test_delivery_can_be_sent_again(site: Site, there: Receiver) -> None:
     code, where, _ = await post(site, f"/alerts/deliveries/{one.id}/resend", "by=Ada")
     assert code == 303
     await until(lambda: len(there.hits) == 2)
-    assert "Message resent." in await site.text(where)
+    assert "Notification resent." in await site.text(where)
 
 
 async def test_preview_lists_the_messages_that_would_have_been_sent(site: Site, there: Receiver) -> None:
@@ -426,10 +428,10 @@ async def test_preview_lists_the_messages_that_would_have_been_sent(site: Site, 
     await delivered(site)
     first_visit = await site.text("/alerts/routes/ops")
     assert "Select <strong>Preview</strong>" in first_visit
-    assert "<strong>1 message</strong>" not in first_visit
-    assert "<strong>1 message</strong>" in await site.text("/alerts/routes/ops?since=7d")
+    assert "<strong>1 notification</strong>" not in first_visit
+    assert "<strong>1 notification</strong>" in await site.text("/alerts/routes/ops?since=7d")
     tuned = await site.text("/alerts/routes/ops?for=1h")
-    assert "<strong>0 messages</strong>" in tuned
+    assert "<strong>0 notifications</strong>" in tuned
     assert "with the current configuration, <strong>1</strong>" in tuned
     assert 'value="1h"' in tuned
 
@@ -439,7 +441,7 @@ async def test_preview_says_if_it_is_incomplete(site: Site, monkeypatch: pytest.
     await incident(site, "a")
     await incident(site, "b", "zk3:2181")
     text = await site.text("/alerts/routes/ops?since=30d")
-    assert "This covers only part of the period" in text
+    assert "Partial result" in text
     assert "zkdash alerts replay --since 30d" in text
 
 
@@ -460,7 +462,7 @@ async def test_history_is_filtered_and_paged_by_the_url(site: Site, monkeypatch:
 
     first = await site.text("/alerts/history?cluster=a&rule=server-down&severity=critical&state=open")
     assert shown(first) == ["zk1:1", "zk2:1"]
-    assert "1 more incident with the same cause" in first
+    assert "1 related alert" in first
     older = re.search(r'rel="next" href="([^"]+)"', first)
     assert older is not None
     assert shown(await site.text(older[1].replace("&amp;", "&"))) == ["zk0:1"]
@@ -501,7 +503,7 @@ async def test_incidents_are_marked_in_the_timeline(site: Site) -> None:
 async def test_an_incident_names_all_clusters_that_are_paths_of_the_ensemble(site: Site) -> None:
     site.platform.clusters.paths = ["a", "b"]
     one = await incident(site, "a")
-    assert "a, b: " in await site.text("/alerts/history?cluster=b")
+    assert 'class="incident__where">a, b<' in await site.text("/alerts/history?cluster=b")
     assert "<h1>a, b: " in await site.text(f"/alerts/incidents/{one.id}")
 
 
@@ -513,7 +515,7 @@ async def test_an_incident_of_an_application_says_what_fails_and_links_to_its_pa
     text = await site.text(f"/alerts/incidents/{(await opened(site, subject)).id}")
     assert summarize_problems(kafka) in html.unescape(text)
     assert f'href="{build_application_url("a", kafka.application)}">Kafka</a>' in text
-    assert "ZooKeeper was lost before" not in text
+    assert "Preceding ZooKeeper outage" not in text
 
 
 async def test_an_incident_of_an_application_names_the_outage_before_it(site: Site) -> None:
@@ -526,7 +528,7 @@ async def test_an_incident_of_an_application_names_the_outage_before_it(site: Si
     site["a"].connect(2)
     site.platform.events.record(replace(fired(site, "a", subject), rule="app-member-missing"))
     text = await site.text(f"/alerts/incidents/{(await opened(site, subject)).id}")
-    assert 'href="/timeline/outages/1">What happened</a>' in text.partition("ZooKeeper was lost before")[2]
+    assert 'href="/timeline/outages/1">Outage report</a>' in text.partition("Preceding ZooKeeper outage")[2]
     assert text.index('id="incident"') < text.index('id="act"')  # first what is wrong, then the form
 
 
@@ -534,18 +536,18 @@ async def test_applications_in_the_log_are_named_if_zkdash_was_restarted_during_
     site["a"].drop()
     site["a"].time_out()
     await opened(site, "")
-    assert "Events of the last 30 days" not in await site.text("/clusters/a")
+    assert "seen in the last 30 days" not in await site.text("/clusters/a")
     for kind, subject in ((EventKind.APPLICATION, "kafka /prod"), (EventKind.APPLICATION, "of-tomorrow /")):
         site.platform.events.record(
             Observation("a", now_ms(), kind, Cause.APPLICATION, subject=subject, reason="It's gone")
         )
     site.platform.events.record(replace(fired(site, "a", "solr /solr"), rule="app-unavailable"))
     await opened(site, "solr /solr")
-    affected = (await site.text("/clusters/a")).partition("Who is affected")[2]
-    assert "Events of the last 30 days name Kafka, SolrCloud." in affected
+    affected = (await site.text("/clusters/a")).partition("<dt>Impact")[2]
+    assert "Applications seen in the last 30 days: Kafka, SolrCloud." in affected
     (kafka,) = await statuses_of(tree("kafka-broker-down"), "kafka")
     site.platform.apps._get_state(site["a"]).applications = ClusterApplications((kafka,), at=1)
-    assert "Events of the last 30 days" not in await site.text("/clusters/a")
+    assert "seen in the last 30 days" not in await site.text("/clusters/a")
 
 
 async def test_an_outage_of_several_clusters_names_the_applications_of_all(site: Site) -> None:
@@ -565,7 +567,7 @@ async def test_an_outage_of_several_clusters_names_the_applications_of_all(site:
     assert 'href="/alerts/silences/new?clusters=a%2C+b"' in affected
     assert (await post(site, f"{page}/acknowledge"))[0] == 303
     assert "a and b" in await site.text(page)
-    assert "Kafka: " not in (await site.text("/clusters/a")).partition("Who is affected")[2]
+    assert "Kafka: " not in (await site.text("/clusters/a")).partition("<dt>Impact")[2]
     for name in ("a", "b"):
         site[name].connect(2)
     await until(lambda: not site.platform.alerts.current("a").groups)
@@ -592,20 +594,20 @@ async def test_pages_say_who_will_be_notified_when_only_a_later_incident_matches
         site.platform.events.record(at_risk(site))
         lost = await opened(site, "")
         await until(lambda: site.platform.alerts.current("a").groups)
-        assert "Nobody was notified" in await site.text("/")
+        assert "No notification sent" in await site.text("/")
         down = PendingRule("server-down", "zk3:2181", Severity.CRITICAL, now_ms() + 3_600_000)
         site.platform.alerts.set_pending_rules("a", "RuleService", (down,))
         await until(lambda: site.platform.alerts.current("a").expected)
         for path in ("/", "/clusters/a", "/alerts", f"/alerts/incidents/{lost.id}"):
             page = await site.text(path)
-            assert "If this lasts, oncall will be notified of “server down” at about" in page, path
-            assert "Nobody was notified" not in page
-            assert "Nobody is notified yet" not in page
+            assert "If this continues, oncall will be notified of “server down” at about" in page, path
+            assert "No notification sent" not in page
+            assert "No receivers configured" not in page
         site.platform.alerts.set_pending_rules("a", "RuleService", ())
         await until(lambda: not site.platform.alerts.current("a").expected)
         site["a"].drop()
         await until(lambda: site.platform.alerts.current("a").expected, what="the notification of the loss")
-        assert "If this lasts, oncall will be notified" in await site.text("/clusters/a")
+        assert "If this continues, oncall will be notified" in await site.text("/clusters/a")
 
 
 async def test_message_about_a_lost_quorum_names_the_servers(site: Site, there: Receiver) -> None:
@@ -616,7 +618,7 @@ async def test_message_about_a_lost_quorum_names_the_servers(site: Site, there: 
     site["a"].drop()
     site["a"].time_out()
     await until(lambda: bool(there.hits), what="the message")
-    assert "Whether the server runs on zk1 or zk2." in (await delivered(site)).payload
+    assert "Check that ZooKeeper is running on zk1 or zk2." in (await delivered(site)).payload
 
 
 async def test_accepted_message_with_a_note_is_not_marked_as_failed(tmp_path: Path, there: Receiver) -> None:
@@ -631,10 +633,10 @@ async def test_accepted_message_with_a_note_is_not_marked_as_failed(tmp_path: Pa
 
 
 async def test_only_operators_are_offered_a_test_message(site: Site) -> None:
-    assert "Send a test" in await site.text("/alerts/routes/ops")
+    assert "Send test" in await site.text("/alerts/routes/ops")
     site.platform.access = door = Door(site.platform.access)
     door.person = may(grant())
-    assert "Send a test" not in await site.text("/alerts/routes/ops")
+    assert "Send test" not in await site.text("/alerts/routes/ops")
 
 
 async def test_operator_of_one_cluster_cannot_acknowledge_incidents_of_another(site: Site) -> None:

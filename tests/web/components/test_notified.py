@@ -37,9 +37,9 @@ def test_acknowledge_button_covers_the_remaining_incidents() -> None:
     template = environment().from_string(text)
     done = IncidentGroup((replace(CRITICAL, acknowledged_at=1, acknowledged_by="Ada"),))
     left = template.render(attention=AlertSummary((done, IncidentGroup((replace(WARNING, rule="fsync"),)))))
-    assert ("is on it" in left, "Not acknowledged yet: " in left, "<button" in left) == (False, True, True)
+    assert ("Acknowledged by" in left, "Unacknowledged: " in left, "<button" in left) == (False, True, True)
     none_left = template.render(attention=AlertSummary((done,)))
-    assert ("Ada is on it since" in none_left, "<button" in none_left) == (True, False)
+    assert ("Acknowledged by Ada at" in none_left, "<button" in none_left) == (True, False)
 
 
 def test_a_route_counts_as_notified_only_after_its_receiver_has_accepted_the_message() -> None:
@@ -47,9 +47,9 @@ def test_a_route_counts_as_notified_only_after_its_receiver_has_accepted_the_mes
         1, "boss", 1, NotificationState.NOTIFIED, 0, 0, group_id="msg_1", told_at=5, last_told_at=5
     )
     waits, accepted = DeliveryProgress(DeliveryState.PENDING, True), DeliveryProgress(DeliveryState.SENT, True, 80, 90)
-    assert describe_notification(notification, waits).text == "boss hasn't accepted the message yet"
+    assert describe_notification(notification, waits).text == "Not yet delivered to boss"
     assert (describe_notification(notification, accepted).text, describe_notification(notification, accepted).at) == (
-        "boss was notified",
+        "Notified boss",
         90,
     )
     assert (
@@ -61,11 +61,11 @@ def test_a_route_counts_as_notified_only_after_its_receiver_has_accepted_the_mes
 
 
 def test_summary_names_who_was_notified_and_who_was_not() -> None:
-    failed = NotificationLine("boss", "boss hasn't accepted the message yet", bad=True)
-    reached = NotificationLine("ops", "ops was notified", 5)
-    assert AlertSummary(notified=(failed, reached)).summary == (replace(reached, bad=True), ", but boss wasn't")
+    failed = NotificationLine("boss", "Not yet delivered to boss", bad=True)
+    reached = NotificationLine("ops", "Notified ops", 5)
+    assert AlertSummary(notified=(failed, reached)).summary == (replace(reached, bad=True), ", but not boss")
     assert AlertSummary(notified=(failed,)).summary == (failed, "")
-    assert AlertSummary(notified=(reached, reached)).summary == (reached, " and 1 more")
+    assert AlertSummary(notified=(reached, reached)).summary == (reached, " (+1 more)")
 
 
 async def test_only_escalations_that_will_be_sent_are_announced(tmp_path: Path) -> None:
@@ -80,7 +80,7 @@ async def test_only_escalations_that_will_be_sent_are_announced(tmp_path: Path) 
             line = summarize_alerts(site.platform, "a", at).next
             return line.text if line else ""
 
-        assert announced(known) == "boss follows unless somebody acknowledges by"
+        assert announced(known) == "Escalates to boss"
         assert announced(known, now + 301_000) == ""
         flapping = replace(CRITICAL, flapping_since=now)
         assert announced(replace(known, groups=(IncidentGroup((flapping,)),))) == ""

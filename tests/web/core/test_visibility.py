@@ -468,6 +468,8 @@ async def test_operator_of_some_paths_cannot_act_on_alerts(site: Site) -> None:
         ("POST", f"/alerts/incidents/{incident}/acknowledge", by, 403),
         ("POST", f"/alerts/incidents/{incident}/note", by, 403),
         ("POST", f"/alerts/silences/{silence}/end", by, 403),
+        ("POST", f"/alerts/silences/{silence}/extend", {"lasts": "1h"}, 403),
+        ("POST", f"/api/v1/silences/{silence}/extend", {"lasts": "1h"}, 403),
         ("POST", "/alerts/routes/shops/test", by, 403),
         ("POST", f"/clusters/{SEEN}/restart", by, 403),
         ("POST", "/acknowledge", {"clusters": SEEN}, 403),

@@ -124,7 +124,7 @@ async def test_filtered_timeline_receives_only_matching_events(site: Site) -> No
 
 async def test_the_alerts_are_live(site: Site) -> None:
     async with await site.listen("/alerts") as viewer:
-        assert "No open incidents" in await message(viewer)
+        assert "No active alerts" in await message(viewer)
         site["a"].drop()
         site["a"].time_out()
         assert 'class="incident incident--open"' in await message_with(viewer, "incident--open")

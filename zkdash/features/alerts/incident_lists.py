@@ -145,7 +145,7 @@ async def _read_overview(visible: Visible) -> _Overview:
     rows = await _read_rows(visible, [*problems.active, *problems.resolved])
     return _Overview(
         tabs=await read_tabs(visible, problems),
-        active=rows[: len(problems.active)],
+        active=sorted(rows[: len(problems.active)], key=lambda row: row.is_silenced),
         resolved=rows[len(problems.active) :],
         receivers=await read_receivers(visible.alerts),
     )

@@ -68,9 +68,9 @@ async def read_receiver(alerts: VisibleAlerts, route: AlertConfig) -> Receiver:
     async def read_newest(limit: int, *states: DeliveryState) -> list[Delivery]:
         return await alerts.deliveries(DeliveryFilter(routes=[route.name], states=states), limit)
 
+    is_failing = route.name in alerts.list_failing_routes()  # first: by then, the failed attempt is stored
     queue = await read_newest(_MAX_COUNTED_IN_QUEUE + 1, DeliveryState.PENDING)
     delivered = await read_newest(1, DeliveryState.SENT)
-    is_failing = route.name in alerts.list_failing_routes()
 
     attempted = delivered
     if is_failing or not delivered:

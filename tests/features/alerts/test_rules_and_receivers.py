@@ -1,0 +1,125 @@
+"""The tabs Rules and Receivers: what they say, and what they hide from users with limited grants."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import AsyncIterator
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from tests.support.alerting import route
+from tests.support.html import Page
+from tests.support.people import Door, person
+from tests.support.receiver import Receiver, receiver, status
+from tests.support.site import Site, running_site
+from tests.support.until import until
+from zkdash.access.permissions import Role
+from zkdash.common.clock import now_ms
+from zkdash.config.rules import RuleConfig, RulesConfig, ZnodeCondition, ZnodeRuleConfig, default_rule_settings
+from zkdash.zookeeper.states import Cause, EventKind, Observation, Severity
+
+
+@pytest.fixture
+async def there() -> AsyncIterator[Receiver]:
+    async with receiver() as one:
+        yield one
+
+
+@pytest.fixture
+async def site(tmp_path: Path, there: Receiver) -> AsyncIterator[Site]:
+    routes = (route(there, "pager"), route(there, "zqchat", on=frozenset({"*"}), clusters=("zqrival",)))
+    async with running_site(tmp_path, "acme", "shop", "zqrival", routes=routes) as running:
+        usual = default_rule_settings()
+        running.platform.config = replace(
+            running.platform.config,
+            rules=RulesConfig(usual, {"zqrival": usual | {"average-latency": RuleConfig(777), "heap": None}}),
+            znode_rules=(
+                ZnodeRuleConfig("zqjobs", "/zqjobs", ZnodeCondition("more", 1000), ("zqrival",)),
+                ZnodeRuleConfig("lease", "/private/lease", ZnodeCondition("missing"), ("acme",), "critical", 30),
+            ),
+        )
+        yield running
+
+
+async def read_row(site: Site, path: str, row_id: str) -> str:
+    (row,) = re.findall(f'<tr id="{row_id}".*?</tr>', await site.text(path), re.DOTALL)
+    return " ".join(re.sub("<[^>]+>", " ", row).replace("&gt;", ">").replace("&lt;", "<").split())
+
+
+async def fire(site: Site, cluster: str, rule: str, severity: Severity) -> None:
+    site.platform.events.record(
+        Observation(cluster, now_ms(), EventKind.RULE, Cause.FIRING, rule=rule, severity=severity, reason="Trouble")
+    )
+    await until(lambda: site.platform.alerts.current(cluster).groups)
+
+
+def limit_to(site: Site, cluster: str, path: str = "/") -> None:
+    site.platform.access = door = Door(site.platform.access)
+    door.person = person(Role.VIEWER, (cluster,), (path,))
+
+
+async def test_rule_has_its_thresholds_and_the_routes_that_it_would_notify(site: Site) -> None:
+    row = await read_row(site, "/alerts/rules", "rule-average-latency")
+
+    assert row.startswith("Not firing")
+    assert "> 100 ms, critical > 1,000 ms for 1 min" in row
+    assert "zqrival: > 777 ms" in row
+    assert "pager critical only, 2 of 3 clusters" in row
+    assert "zqchat warning only, 1 of 3 clusters" in row
+    assert "< 21 days" in await read_row(site, "/alerts/rules", "rule-certificate")
+    assert "Missing for 30 s Critical pager" in await read_row(site, "/alerts/rules", "rule-znode-lease")
+
+
+async def test_rule_notifies_no_route_of_clusters_in_which_it_is_off(site: Site) -> None:
+    assert (await read_row(site, "/alerts/rules", "rule-heap")).endswith("zqrival: Off Warning No route")
+    assert (await read_row(site, "/alerts/rules", "rule-pending-syncs")).startswith("Off")
+
+
+async def test_firing_rules_come_first(site: Site) -> None:
+    await fire(site, "shop", "watches", Severity.WARNING)
+
+    page = await site.text("/alerts/rules")
+
+    assert "1 rule is firing" in Page(page).text
+    assert re.findall('<tr id="rule-([^"]+)"', page)[0] == "watches"
+    assert (await read_row(site, "/alerts/rules", "rule-watches")).startswith("Firing shop")
+
+
+async def test_limited_viewer_learns_nothing_about_other_clusters_or_their_receivers(site: Site) -> None:
+    await fire(site, "zqrival", "no-leader", Severity.CRITICAL)
+    limit_to(site, "acme")
+
+    for path in ("/alerts", "/alerts/rules", "/alerts/receivers"):
+        page = await site.text(path)
+        assert "pager" in page
+        assert not re.search("zq(rival|chat|jobs)|777 ms|of 3 clusters|tabs__count", page), path
+    assert "No rules are firing" in await site.text("/alerts/rules")
+    assert "/private/lease" in await site.text("/alerts/rules")
+
+
+async def test_viewer_of_a_path_does_not_see_rules_about_other_znodes(site: Site) -> None:
+    limit_to(site, "acme", "/public")
+    assert "/private" not in await site.text("/alerts/rules")
+
+
+async def test_receiver_is_untested_then_failing_then_healthy(site: Site, there: Receiver) -> None:
+    async def wait_for_health(health: str) -> str:
+        async def read_if_shown() -> str:
+            row = await read_row(site, "/alerts/receivers", "route-pager")
+            return row if row.startswith(health) else ""
+
+        return await until(read_if_shown, what=health)
+
+    await wait_for_health("Untested")
+
+    there.otherwise = status(503)
+    delivery = await site.platform.alerts.send_test("pager", "Ada")
+    assert re.search("503.* 1 waiting .*Retry now", await wait_for_health("Failing"))
+    assert "1 of 2 receivers is failing" in Page(await site.text("/alerts/receivers")).text
+    assert "(failing)" in await site.text("/alerts/history")
+
+    there.otherwise = status(200)
+    await site.platform.alerts.resend(delivery.id, "Ada")
+    assert "waiting" not in await wait_for_health("OK")

@@ -56,7 +56,7 @@ def test_checks_follow_the_settings_of_the_server(
 def test_disk_is_checked_without_admin_server(zookeeper: ZooKeeperServer, zkdash: Callable[..., ZkDashProcess]) -> None:
     dash = watch(zkdash, zookeeper, "off")
     wait_for_outcomes(dash, {"disk": "finding", "settings": "fine", "digests": "not checked"})
-    assert "snapshots and logs are above their limit" in Page(dash.get("/next").text).text
+    assert "exceed the disk-use threshold" in Page(dash.get("/next").text).text
 
 
 async def test_election_port_without_tls_is_told_from_a_failure(own_ensemble: Ensemble) -> None:

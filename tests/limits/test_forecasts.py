@@ -275,7 +275,7 @@ def test_clients_of_a_failed_server_are_refused_as_foretold(
             links.enter_context(open_session(server, source))
         dash = zkdash(f"prod={ensemble.hosts}").start()
         failing = ensemble.followers()[0]
-        row = re.compile(rf"{failing.address}\s+survives\s+{each} connections must move; (\d+) of {source} find no")
+        row = re.compile(rf"{failing.address}\s+Holds\s+{each} connections must move; (\d+) from {source} would be")
         match = dash.wait_for(lambda: row.search(Page(dash.get("/clusters/prod/next").text).text), 0, "what happens")
         failing.kill()
         moved = 0
@@ -411,7 +411,9 @@ def test_restarted_server_is_refused_after_the_foretold_expiry(
     with Ensemble(3, tmp_path / "zookeeper", admin=True, config=between_servers(tmp_path, expiry)) as ensemble:
         admin = ", ".join(server.admin_url for server in ensemble.servers)
         dash = zkdash(config=f"[zookeeper:prod]\nservers = {ensemble.hosts}\nadmin = {admin}\n").start()
-        dash.wait_for(lambda: "may not get back in" in dash.get("/clusters/prod/restart").text, 0, "the advice to wait")
+        dash.wait_for(
+            lambda: "may be unable to rejoin" in dash.get("/clusters/prod/restart").text, 0, "the advice to wait"
+        )
         assert datetime.fromisoformat(foretold(dash, "certificate between servers")["at"]) == expiry
         time.sleep(max(0.0, expiry.timestamp() + 1 - time.time()))
         assert all(server.mode() for server in ensemble.servers), "they go on until one restarts"

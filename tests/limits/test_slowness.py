@@ -102,10 +102,10 @@ def test_one_slow_disk_delays_nobody_but_two_do(shop: Shop) -> None:
     first, second = shop.ensemble.followers()
     shop.disks[first].delay(sync_ms=300)
     try:
-        assert not shop.wait_cause("disk", first, "no client waits for it")["felt"]
+        assert not shop.wait_cause("disk", first, "clients aren't affected")["felt"]
         shop.disks[second].delay(sync_ms=300)
-        assert shop.wait_cause("disk", second, "every write waits for it")["felt"]
-        assert "every write waits for it" in Page(shop.dash.get("/clusters/prod").text).text
+        assert shop.wait_cause("disk", second, "every write is waiting")["felt"]
+        assert "every write is waiting" in Page(shop.dash.get("/clusters/prod").text).text
     finally:
         for disk in shop.disks.values():
             disk.delay()
@@ -121,10 +121,10 @@ def test_server_that_stops_again_and_again_is_named(shop: Shop) -> None:
         ends.wait(0.43)  # out of step with the probes
 
     with repeated(pause):
-        shop.wait_cause("pauses", server, "again and again")
+        shop.wait_cause("pauses", server, "keeps (pausing|responding late)")
 
 
 def test_client_that_reads_a_lot_is_named_with_its_path(shop: Shop) -> None:
     server = shop.ensemble.followers()[0]
     with reading(server, "/solr", per_s=2000, source="127.1.5.1"):
-        shop.wait_cause("reads", server, r"^127\.1\.5\.1 sends [\d,]+ reads per second, most of them below /solr")
+        shop.wait_cause("reads", server, r"^127\.1\.5\.1 is sending [\d,]+ reads/s to .*, mostly under /solr")

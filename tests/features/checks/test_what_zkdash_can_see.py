@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from dataclasses import replace
 from pathlib import Path
 
@@ -12,7 +13,9 @@ from tests.support.ensembles import HEALTHY, serving
 from tests.support.html import Page
 from tests.support.site import running_site
 from zkdash.common.checks import CheckResult, Outcome, carry_over_since
+from zkdash.common.clock import now_ms
 from zkdash.ensemble.facts import ServerConfig, add_conf_answer
+from zkdash.ensemble.samples import ServerRole
 from zkdash.ensemble.verdict import NOT_PROBED, EnsembleStatus
 from zkdash.features.checks.pages import suggest_whitelist
 from zkdash.features.checks.servers import check_servers
@@ -23,6 +26,7 @@ from zkdash.zookeeper.admin import (
     CommandTarget,
     FailureReason,
     LateAnswer,
+    Members,
     to_command_failure,
 )
 
@@ -45,7 +49,7 @@ def test_time_of_a_result_stays_until_its_outcome_changes() -> None:
 
 def test_advice_names_all_missing_words_at_once_and_is_no_line_to_paste() -> None:
     results = [DISK.needs_word(word, [SERVER]) for word in ("dump", "conf", "dump")]
-    assert suggest_whitelist(results) == "add conf,dump to the words in 4lw.commands.whitelist"
+    assert suggest_whitelist(results) == "append conf,dump to 4lw.commands.whitelist"
     assert suggest_whitelist([DISK, DISK.not_checked("no answer in time")]) == ""
 
 
@@ -88,10 +92,10 @@ async def test_summary_and_api_say_why_and_give_one_advice(tmp_path: Path) -> No
         text = Page(await site.text("/clusters/a")).text
         answer = json.loads(await site.text("/api/v1/clusters/a/checks"))
 
-    assert answer["advice"].startswith("add mntr,conf")
-    assert text.count(answer["advice"]) == text.count("4lw.commands.whitelist") == 1
+    assert answer["advice"].startswith("append mntr,conf")
+    assert text.count("4lw.commands.whitelist") == 1
     assert f"The command mntr isn't allowed on {SERVER}." in text
-    assert "connection refused. If AdminServer is already on, set the option admin" in text
+    assert "connection refused. If AdminServer is already enabled, set zkdash's admin option" in text
     disk = next(result for result in answer["checks"] if result["check"] == "disk")
     assert (disk["outcome"], disk["missing_words"]) == ("not checked", ["conf"])
     assert disk["since"] is not None
@@ -106,8 +110,51 @@ async def test_advice_warns_that_restarting_the_only_server_is_an_outage(tmp_pat
         site.platform.ensemble.judged("a", replace(HEALTHY, standalone=(SERVER,)), server_configs=facts)
         text = Page(await site.text("/clusters/a")).text
 
-    assert "its clients have an outage" in text
-    assert "one at a time" not in text
+    assert "clients have an outage" in text
+    assert "rolling restart" not in text
+
+
+@pytest.mark.parametrize("path", ["/clusters/a", "/clusters/a/next", "/next"])
+async def test_skipped_checks_take_one_line_with_the_fix_to_copy(tmp_path: Path, path: str) -> None:
+    async with running_site(tmp_path, "a") as site:
+        site["a"].members = Members(())  # type: ignore[attr-defined]  # nobody can be asked for connections
+        site.platform.ensemble.told(ONLY_SRVR)
+        facts = {SERVER: ServerConfig(refuses_conf=True)}
+        refusals = {SERVER: (refusal(FailureReason.NOT_ALLOWED),)}
+        site.platform.ensemble.judged("a", HEALTHY, refusals=refusals, server_configs=facts)
+        page = await site.text(path)
+
+    line, _, folded = page.partition('<div class="coverage">')[2].partition("<details>")
+    words = " ".join(Page(line).text.split())
+    assert re.fullmatch(
+        r"\d+ of \d+ checks ran\. For more, append to 4lw.commands.whitelist ?: mntr,conf ?Copy.*", words
+    )
+    assert Page(line).attribute("data-copy") == ["mntr,conf"]
+    assert "Not checked:" in folded
+    assert "Not checked:" not in page.partition('<div class="coverage">')[0]
+
+
+@pytest.mark.parametrize(
+    ("role", "counts", "outcome"),
+    [
+        (ServerRole.STANDALONE, (10, 500, 900), "fine"),
+        (ServerRole.STANDALONE, (500, 3, 900), "finding"),
+        (ServerRole.FOLLOWER, (500, 3, 900), "not checked"),  # an election resets its count too
+    ],
+)
+async def test_packet_counts_of_srvr_show_restarts(
+    tmp_path: Path, role: ServerRole, counts: tuple[int, ...], outcome: str
+) -> None:
+    async with running_site(tmp_path, "a") as site:
+        for packets in counts:
+            sample = replace(ONLY_SRVR, role=role, at=now_ms(), uptime_ms=None, metrics={"packets_received": packets})
+            site.platform.ensemble.told(sample)
+        checks = json.loads(await site.text("/api/v1/clusters/a/checks"))["checks"]
+        summary = await site.text("/clusters/a")
+
+    outcomes = {result["check"]: result["outcome"] for result in checks}
+    assert (outcomes["restarts"], outcomes["basic-metrics"], outcomes["metrics"]) == (outcome, "fine", "not checked")
+    assert ("Possible restart" in summary) is (outcome == "finding")
 
 
 def test_late_admin_server_is_no_setting_though_the_word_is_refused() -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from dataclasses import replace
 from datetime import date
 from pathlib import Path
@@ -59,7 +60,7 @@ EVIDENCE = Evidence(status=status_of(serving(SERVER)), history=History(), now=NO
 @pytest.mark.parametrize(
     ("whole_count", "reason"),
     [
-        (None, "nobody has counted"),
+        (None, "haven't been scanned"),
         (ZnodeCount(NOW - 8 * DAY_MS, unread=0), "more than a week old"),
         (ZnodeCount(NOW, unread=1), "couldn't read 1 znode"),
     ],
@@ -84,7 +85,7 @@ def test_limited_visitor_learns_nothing_about_hidden_znodes() -> None:
 
 def test_server_without_data_is_named() -> None:
     results = results_of(replace(EVIDENCE, status=status_of(serving(SERVER), dead("zk2:2181"))))
-    assert results["absent-servers"].reason == "there is no data from zk2:2181"
+    assert results["absent-servers"].reason == "no data from zk2:2181"
 
 
 def test_disk_above_its_limit_is_a_finding_without_any_history() -> None:
@@ -103,7 +104,7 @@ def test_znode_that_java_clients_refuse_is_named_with_an_option_of_the_jvm() -> 
 def test_used_up_numbers_let_everybody_hold_the_lock() -> None:
     lock = CrowdedParent("/lock", MAX_SEQUENCE_NUMBER, NOW - 300 * DAY_MS, numbered=True, newest_at=NOW)
     (sequence,) = compute_forecasts(EVIDENCE.status, History(), NO_RELEASES, None, NOW, crowded_parents=[lock])
-    assert "are used up: all clients of a lock here can hold it at once" in sequence.text
+    assert "has overflowed: all clients of a lock here can hold it at once" in sequence.text
 
 
 NOT_COUNTED = results_of(EVIDENCE)["sequence"]
@@ -134,20 +135,20 @@ def test_rule_resolves_only_if_the_check_that_made_it_fire_was_made(
 async def test_all_clear_says_what_was_and_was_not_checked(tmp_path: Path) -> None:
     async with running_site(tmp_path, "a") as site:
         site["a"].members = Members(())  # type: ignore[attr-defined]  # nobody can be asked for connections
-        assert "Not checked: no server reports its data." in await site.text("/clusters/a")
+        assert "Not checked: no data from any server" in await site.text("/clusters/a")
 
         site.platform.ensemble.told(replace(serving(SERVER, disk_bytes=1.0), version="3.99.0"))
-        assert "None was found. zkdash could make" in await site.text("/clusters/a")
+        assert "None found by the checks that ran" in await site.text("/clusters/a")
 
         site.platform.ensemble.told(serving(SERVER, disk_bytes=1.0))
         summary = await site.text("/clusters/a")
-        assert ("Published vulnerabilities of" in summary, "None was found" in summary) == (True, False)
-        assert "zkdash could make 1 of" in summary
+        assert ("known CVEs" in summary, "None found by" in summary) == (True, False)
+        assert re.search(r"\d+ of \d+ checks ran\.", summary)
         for path in ("/next", "/clusters/a/next"):
             checked, _, skipped = " ".join(Page(await site.text(path)).text.split()).partition("Not checked")
-            assert "That only holds for what was checked." in checked
-            assert "Size of snapshots and logs" in checked
-            assert "Long lists" in skipped
+            assert re.search(r"\d+ of \d+ checks ran\.", checked)
+            assert "Disk usage" in checked
+            assert "High child counts" in skipped
         checks = json.loads(await site.text("/api/v1/forecasts"))["checks"]
         assert {one["check"]: one["outcome"] for one in checks}["list"] == "not checked"
 
@@ -167,7 +168,7 @@ async def test_election_port_that_did_not_answer_is_asked_again_soon(
         forecaster = site.service(ForecastService)
 
         assert [await forecaster.read_certificate_expiries("a") for _ in range(2)] == [{}, {}]
-        assert "An election port didn't answer zkdash." in Page(await site.text("/clusters/a")).text
+        assert "An election port didn't respond." in Page(await site.text("/clusters/a")).text
         now += 2 * service.PORT_RETRY_DELAY_MS
         assert await forecaster.read_certificate_expiries("a") == {SERVER: expiry}
         now += 2 * service.CERTIFICATE_TTL_MS

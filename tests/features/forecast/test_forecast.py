@@ -145,7 +145,7 @@ def test_expiring_certificate_has_its_exact_date() -> None:
 def test_expired_certificate_between_the_servers_forbids_restarts() -> None:
     expiry = {NAMES[0]: NOW - DAY_MS}
     (certificate,) = compute_forecasts(view(), History(), NO_RELEASES, None, NOW, expiry)
-    assert "for the other servers has expired. If a server restarts, it may not get back in." in certificate.text
+    assert "has expired. A restarted server may be unable to rejoin." in certificate.text
     reason = find_restart_blocker(view(), History(), expiry, NOW)
     assert "zk1:2181" in reason
     status = replace(view(uptime_ms=9_000_000), verdict=replace(WELL, servers=3, serving=3))
@@ -171,13 +171,11 @@ def test_server_that_writes_snapshots_slowly_cannot_rejoin() -> None:
     too_slow = history(sum_snapshottime=21.0, cnt_snapshottime=0.001)
     (text,) = {one.text.replace(one.text.split()[1], "zk1") for one in found(status, too_slow)}
     assert text == (
-        "If zk1 is elected, the others give up on it, so there may be no leader. "
-        "zk1 needs several attempts to join again if it has lost its data."
+        "If zk1 is elected, its followers time out, which can leave no leader. "
+        "zk1 needs several attempts to rejoin if it loses its data."
     )
     observing = replace(status, verdict=replace(WELL, observers=NAMES))
-    assert (
-        found(observing, too_slow)[0].text == "zk1:2181 needs several attempts to join again if it has lost its data."
-    )
+    assert found(observing, too_slow)[0].text == "zk1:2181 needs several attempts to rejoin if it loses its data."
     assert "Set initLimit=32 on all servers first." in find_restart_blocker(status, too_slow, {}, NOW)
     assert find_restart_blocker(status, slow, {}, NOW) == ""
     assert found(status, history(sum_snapshottime=2.0, cnt_snapshottime=0.001)) == ()
@@ -235,7 +233,7 @@ def test_clients_that_do_not_fit_on_the_others() -> None:
 def test_host_with_most_voters_is_named_unless_its_address_says_nothing() -> None:
     lines = {1: "server.1=host-a:2888;2181", 2: "server.2=host-a:2889;2182", 3: "server.3=host-b:2888;2181"}
     (quorum,) = found(view(ServerConfig(voters=lines)))
-    assert quorum.text == "If the host host-a fails, nothing can be written."
+    assert quorum.text == "If host host-a fails, the cluster loses its quorum."
     local = {number: line.replace("host-a", "127.0.0.1") for number, line in lines.items()}
     assert found(view(ServerConfig(voters=local))) == ()
     assert group_servers_by_host(view(ServerConfig(voters={1: "server.1=[fe80::1]:2888;2181"}))) == {

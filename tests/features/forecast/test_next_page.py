@@ -26,7 +26,9 @@ from zkdash.ensemble.facts import ServerConfig
 from zkdash.ensemble.samples import ServerRole
 from zkdash.ensemble.verdict import Health, Verdict
 from zkdash.features.forecast import pages, service
+from zkdash.features.forecast.checks import FIX_BY_CHECK, Forecast, Usage
 from zkdash.features.forecast.pages import FORECASTS
+from zkdash.features.forecast.risks import TITLE_AND_CATEGORY_BY_CHECK, Trend, describe_forecast, rank_risks
 from zkdash.features.forecast.weekly import WeeklyMessages
 from zkdash.zookeeper.admin import CommandTarget, Members
 from zkdash.zookeeper.admin.answers import ClientConnection
@@ -36,12 +38,12 @@ SERVERS = ("zk1:2181", "zk2:2181", "zk3:2181")
 WELL = Verdict(Health.HEALTHY, "well", True, SERVERS[0], followers=SERVERS[1:], voters=3, quorum_size=2, may_fail=1)
 
 
-def watch(site: Site, cluster: str, days: float) -> None:
+def watch(site: Site, cluster: str, days: float, version: str = "3.9.7") -> None:
     """Let the servers of a cluster say that their certificates expire in some days."""
     site[cluster].members = Members(())  # type: ignore[attr-defined]  # nobody can be asked for connections
     site.platform.ensemble.told(
         *(
-            replace(serving(name, ServerRole.FOLLOWER, now_ms(), cluster, certificate_days=days), version="3.9.7")
+            replace(serving(name, ServerRole.FOLLOWER, now_ms(), cluster, certificate_days=days), version=version)
             for name in SERVERS
         )
     )
@@ -55,10 +57,10 @@ async def test_nearest_forecast_of_all_clusters_comes_first(tmp_path: Path) -> N
         page = Page(await site.text("/next"))
         assert page.attribute("data-forecast") == ["certificate", "certificate"]
         assert re.findall("/clusters/./next", " ".join(page.links)) == ["/clusters/b/next", "/clusters/a/next"]
-        assert "Renew it, and restart the server." in page.text
-        assert "about" not in page.text.split(), "the date is in the certificate"
+        assert re.search(r"Renew the certificate\s+Then restart the server\.", page.text)
+        assert "Around" not in page.text.split(), "the date is in the certificate"
         own = Page(await site.text("/clusters/b"))
-        assert "What breaks next" in own.text
+        assert "TLS certificate expiry" in own.text
         assert own.attribute("data-forecast") == ["certificate"]
         assert Page(await site.text("/clusters/c")).attribute("data-forecast") == []
 
@@ -68,10 +70,58 @@ async def test_risks_group_old_versions_and_can_be_filtered(tmp_path: Path) -> N
         for cluster, version in (("a", "3.8.0"), ("b", "3.4.14"), ("c", "3.8.0")):
             sample = serving("zk1:2181", ServerRole.STANDALONE, now_ms(), cluster)
             site.platform.ensemble.told(replace(sample, version=version))
-        _, _, versions = (await site.text("/next?q=3.8+C")).partition('id="versions-title"')
-        rows = re.findall(r'<tr data-find="([^"]*)"( hidden)?>', versions)
-        assert rows == [("3.4.14 b b", " hidden"), ("3.8.0 a c a c", "")]
-        assert "Not checked for all servers of d:" in Page(versions).text
+        page = await site.text("/next?q=3.8+C")
+        assert list_rows(page) == ["3.8.0 has known vulnerabilities"]
+        assert list_rows(await site.text("/next")) == ["3.4.14 is end of life", "3.8.0 has known vulnerabilities"]
+        assert "2 risks affect 3 of 4 clusters." in page
+        assert re.search(r"Not checked on 1 cluster: [^<]*CVEs and end of life", page)
+
+
+def list_rows(page: str) -> list[str]:
+    """Return the titles of the risks that are shown."""
+    rows = re.findall(r'<tr class="risks__row([^>]*)>.*?<th scope="row"[^>]*>([^<]*)', page, re.DOTALL)
+    return [title for attributes, title in rows if not attributes.endswith(" hidden")]
+
+
+async def test_forecasts_and_versions_are_ranked_in_one_table(tmp_path: Path) -> None:
+    async with running_site(tmp_path, "old", "lossy", "alone", "expiring") as site:
+        watch(site, "expiring", 3.0)
+        watch(site, "lossy", 300.0, version="3.8.0")
+        for cluster, version in (("old", "3.7.2"), ("alone", "3.8.0")):
+            site.platform.ensemble.told(
+                replace(serving("zk1:2181", ServerRole.STANDALONE, now_ms(), cluster), version=version)
+            )
+
+        page = await site.text("/next")
+        assert page.count("<table") == 1
+        assert "1 risk is due within 30 days" in page
+        assert list_rows(page) == [
+            "TLS certificate expiry",
+            "3.8.0 can lose data",
+            "3.7.2 is end of life",
+            "3.8.0 has known vulnerabilities",  # a standalone server never syncs with a leader
+        ]
+        assert list_rows(await site.text("/next?category=configuration")) == ["TLS certificate expiry"]
+        assert "None found in this category" in await site.text("/next?category=capacity")
+        await site.text("/next?category=nonsense", 400)
+        assert list_rows(await site.text("/clusters/lossy/next")) == ["3.8.0 can lose data"]
+
+
+def test_exceeded_limit_comes_before_dated_risks_and_trend_ends_at_the_limit() -> None:
+    growing = Usage("", fractions=(0.0, 0.25, 0.5))
+    forecasts = [
+        Forecast("sequence", "", "", at=200 * DAY_MS),
+        Forecast("quorum", "", ""),
+        Forecast("heap", "", "", at=2 * HOUR_MS, usage=growing),
+        Forecast("list", "", "", usage=Usage("", fractions=(1.2,))),
+    ]
+    risks = rank_risks(describe_forecast(forecast, ["a"], now=0) for forecast in forecasts)
+    assert [risk.when for risk in risks] == ["Now", "In 2 hours", "Any time", "In 200 days"]
+    assert [risk.trend for risk in risks] == [None, Trend("0.0,30.0 25.0,22.5 50.0,15.0", 50, 15), None, None]
+
+
+def test_every_forecast_has_a_title() -> None:
+    assert TITLE_AND_CATEGORY_BY_CHECK.keys() == FIX_BY_CHECK.keys() - {"version"}
 
 
 async def test_clusters_on_the_same_servers_have_one_row(tmp_path: Path) -> None:
@@ -81,7 +131,7 @@ async def test_clusters_on_the_same_servers_have_one_row(tmp_path: Path) -> None
             watch(site, cluster, 20.0)
         page = Page(await site.text("/next"))
         assert page.attribute("data-forecast") == ["certificate", "certificate"]
-        assert "Nothing is known about d: no server reports its data." in page.text
+        assert "No server data from d." in page.text
 
 
 async def test_page_goes_on_until_all_clusters_are_checked(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -101,7 +151,7 @@ async def test_skipped_checks_link_to_every_cluster_that_they_were_skipped_in(tm
 
         page = await site.text("/next")
 
-        assert "Not checked in 5 clusters:" in page
+        assert "Not checked on 5 clusters:" in page
         assert "<summary>and 2 more</summary>" in page
         assert all(f'href="/clusters/{name}#checks"' in page for name in names)
 
@@ -112,8 +162,8 @@ async def test_a_single_server_is_said_to_be_the_only_one(tmp_path: Path) -> Non
         site.platform.ensemble.told(serving("zk1:2181", ServerRole.STANDALONE, now_ms(), "a"))
         alone = Verdict(Health.HEALTHY, "well", True, standalone=("zk1:2181",), voters=1, servers=1, serving=1)
         site.platform.ensemble.judged("a", alone)
-        assert "It has only one server." in await site.text("/clusters/a/next")
-        assert "It has only one server" in await site.text("/clusters/a/restart")
+        assert "Standalone: no fault tolerance" in await site.text("/clusters/a/next")
+        assert "Standalone server: clients" in await site.text("/clusters/a/restart")
 
 
 async def test_api_lists_the_forecasts_of_all_clusters(tmp_path: Path) -> None:
@@ -125,7 +175,7 @@ async def test_api_lists_the_forecasts_of_all_clusters(tmp_path: Path) -> None:
         assert answer["unknown"] == ["c"]
         (only,) = json.loads(await site.text("/api/v1/forecasts?cluster=a"))["forecasts"]
         assert (only["check"], only["dated"], only["path"], only["setting"]) == ("certificate", True, None, None)
-        assert only["fix"] == "Renew it, and restart the server."
+        assert only["fix"] == "Renew the certificate. Then restart the server."
         assert datetime.fromisoformat(only["at"]) - datetime.now(UTC) > timedelta(days=19)
 
 
@@ -133,16 +183,14 @@ async def test_page_says_what_happens_if_servers_fail(tmp_path: Path) -> None:
     async with running_site(tmp_path, "a") as site:
         watch(site, "a", 300.0)
         text = " ".join(Page(await site.text("/clusters/a/next")).text.split())
-        assert "Nothing is known to break within 30 days." in text
-        assert re.search(r"zk1:2181\s*survives\s*all clients of all servers lose their connection", text), "it leads"
-        assert re.search(
-            r"zk2:2181\s*survives\s*up to 12 connections must move; whether the other servers have room", text
-        )
+        assert "No risks found Forecasts look 30 days ahead. Not all checks ran." in text
+        assert re.search(r"zk1:2181\s*Holds\s*All clients are disconnected", text), "it leads"
+        assert re.search(r"zk2:2181\s*Holds\s*Up to 12 connections must move; spare capacity is unknown", text)
         several = " ".join(Page(await site.text("/clusters/a/next?lost=zk1:2181&lost=zk3:2181")).text.split())
-        assert re.search(r"zk1:2181 and zk3:2181\s*lost: nothing can be written\s*none can connect", several)
+        assert re.search(r"zk1:2181 and zk3:2181\s*No quorum\s*No clients can connect", several)
         single = Page(await site.text("/clusters/a/next?lost=zk2:2181")).text
-        assert single.count("survives") == len(SERVERS), "each server has a row anyway"
-        assert "has no server zk9:2181" in await site.text("/clusters/a/next?lost=zk9:2181", 404)
+        assert single.count("Holds") == len(SERVERS), "each server has a row anyway"
+        assert "Server zk9:2181 not found" in await site.text("/clusters/a/next?lost=zk9:2181", 404)
 
 
 async def test_page_says_what_has_failed_already(tmp_path: Path) -> None:
@@ -151,7 +199,7 @@ async def test_page_says_what_has_failed_already(tmp_path: Path) -> None:
         site.platform.ensemble.judged("a", replace(WELL, followers=SERVERS[1:2], down=SERVERS[2:], may_fail=0))
         assert re.findall(r"(\S+) \(already down\)", Page(await site.text("/clusters/a/next")).text) == [SERVERS[2]]
         site.platform.ensemble.judged("a", Verdict(Health.NO_QUORUM, "lost", False, down=SERVERS[1:]))
-        assert "The quorum is already lost" in await site.text("/clusters/a/next")
+        assert "already has no quorum" in await site.text("/clusters/a/next")
 
 
 async def test_nobody_knows_which_servers_a_client_knows(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -168,8 +216,8 @@ async def test_nobody_knows_which_servers_a_client_knows(tmp_path: Path, monkeyp
         files = {"open_file_descriptor_count": 10.0, "max_file_descriptor_count": 100.0}
         site.platform.ensemble.told(*(serving(name, ServerRole.FOLLOWER, now_ms(), "a", **files) for name in SERVERS))
         text = " ".join(Page(await site.text("/clusters/a/next")).text.split())
-        expected = "1 connection must move. The other servers have room, if its client knows them"
-        assert re.search(rf"zk2:2181\s*survives\s*{expected}", text), text
+        expected = "1 connection must move. The other servers have room, provided they are in the connection string"
+        assert re.search(rf"zk2:2181\s*Holds\s*{expected}", text), text
 
 
 async def test_rolling_restart_says_wait_before_it_begins(tmp_path: Path) -> None:
@@ -180,7 +228,7 @@ async def test_rolling_restart_says_wait_before_it_begins(tmp_path: Path) -> Non
         forecasts = site.client.server.app[FORECASTS]  # type: ignore[attr-defined]  # aiohttp's TestServer has it
         forecasts.read_certificate_expiries = AsyncMock(return_value={SERVERS[0]: now_ms() - 1})
         text = Page(await site.text("/clusters/a/restart")).text
-        assert "Wait: the TLS certificate of zk1:2181 for the other servers has expired" in text
+        assert "Wait: the quorum TLS certificate of zk1:2181 has expired" in text
 
 
 async def test_renewed_certificate_between_the_servers_is_noticed(
@@ -211,9 +259,9 @@ async def test_renewed_certificate_between_the_servers_is_noticed(
 
 async def test_nothing_is_foretold_without_data(tmp_path: Path) -> None:
     async with running_site(tmp_path, "a") as site:
-        assert "Nothing is known about a: no server" in await site.text("/next")
+        assert "No server data from a." in await site.text("/next")
         site["a"].members = Members(())  # type: ignore[attr-defined]  # nobody can be asked for connections
-        assert "can’t say what breaks next" in await site.text("/clusters/a/next")
+        assert "Forecasts need data from at least one server." in await site.text("/clusters/a/next")
 
 
 async def test_one_message_a_week_lists_what_breaks_in_all_clusters(tmp_path: Path, monkeypatch) -> None:

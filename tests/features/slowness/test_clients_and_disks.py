@@ -41,7 +41,7 @@ def test_opening_sessions_is_neither_writing_nor_reading(counted_as: str) -> Non
     rates = {"packets_received": 562.0, "connection_request_count": 276.0, counted_as: 562.0}
     assert only_cause({"/app": PathLoad(writes=10)}, **rates) == (
         "sessions",
-        "clients open 276 sessions per second on zk1, which usually gets 30 requests per second",
+        "clients are opening 276 sessions/s on zk1 (server baseline: 30 requests/s)",
     )
 
 
@@ -49,12 +49,15 @@ def test_opening_sessions_is_neither_writing_nor_reading(counted_as: str) -> Non
 def test_path_is_not_blamed_for_requests_that_no_path_counts(kind: str, counter: str) -> None:
     """Such as reads of missing znodes, and writes that fail."""
     rates = {"packets_received": 2030.0, counter: 2030.0}
-    assert only_cause({"/app": PathLoad(30, 30)}, **rates)[1] == f"zk1 gets 2,030 {kind} per second instead of 30"
+    assert (
+        only_cause({"/app": PathLoad(30, 30)}, **rates)[1]
+        == f"zk1 is receiving 2,030 {kind}/s (server baseline: 30 requests/s)"
+    )
 
 
 def test_usual_number_stands_beside_the_present_one() -> None:
     _, text = only_cause({"/job": PathLoad(writes=2000)}, packets_received=2030.0, cnt_updatelatency=2030.0)
-    assert text == "zk1 gets 2,030 writes per second instead of 30, most of them below /job"
+    assert text == "zk1 is receiving 2,030 writes/s (server baseline: 30 requests/s), mostly under /job"
 
 
 def test_path_is_not_blamed_for_writes_through_other_servers() -> None:
@@ -67,9 +70,26 @@ def test_path_is_not_blamed_for_writes_through_other_servers() -> None:
     assert cause.path != "/app"
 
 
+def two_slow_disks_and_a_reader(read_ms: float) -> dict[str, Activity]:
+    slow_disk = {"sum_fsynctime": 900.0, "cnt_fsynctime": 20.0}
+    acks = {"sum_quorum_ack_latency": 960.0, "cnt_quorum_ack_latency": 20.0}
+    reads = {"packets_received": 8000.0, "cnt_readlatency": 8000.0, "sum_readlatency": 8000 * read_ms}
+    return {
+        "zk1": Activity(reads, ServerRole.FOLLOWER),
+        "zk2": Activity(slow_disk, ServerRole.FOLLOWER),
+        "zk3": Activity(slow_disk | acks, ServerRole.LEADER),
+    }
+
+
+@pytest.mark.parametrize(("read_ms", "kinds"), [(0.3, ["disk", "reads"]), (400, ["reads", "disk"])])
+def test_cause_that_clients_wait_longest_for_comes_first(read_ms: float, kinds: list[str]) -> None:
+    """The reads are 32 times their limit, and the disks only twice theirs."""
+    assert [cause.kind for cause in find_causes(two_slow_disks_and_a_reader(read_ms), USUAL)] == kinds
+
+
 def test_mixed_load_is_called_requests() -> None:
     _, text = only_cause({}, packets_received=1900, cnt_readlatency=1000, cnt_updatelatency=900)
-    assert "1,900 requests per second" in text
+    assert "1,900 requests/s" in text
 
 
 def test_new_path_counts_unless_the_earlier_list_was_cut() -> None:
@@ -86,7 +106,7 @@ def test_new_path_counts_unless_the_earlier_list_was_cut() -> None:
 
 def test_large_writes_are_named_and_only_felt_if_writes_take_longer() -> None:
     paths = {"/app": PathLoad(writes=100, written_bytes=5000), "/big": PathLoad(writes=10, written_bytes=9e6)}
-    text = "clients write 9.0 MB per second below /big, 900 kB in each write on average"
+    text = "clients are writing 9.0 MB/s under /big, 900 kB per write on average"
     assert only_cause(paths, packets_received=110) == ("large-writes", text)
     for took_ms, felt in ((2, False), (40, True)):
         now = Activity({"cnt_updatelatency": 110.0, "sum_updatelatency": 110.0 * took_ms}, load_by_path=paths)
@@ -101,7 +121,7 @@ def test_client_that_reconnects_to_one_server_after_another_is_noticed() -> None
     cause = find_reconnects({"zk1": resumed(0, 9, 9, 12), "zk2": resumed(0, 0, 9, 15), "zk3": resumed(4, 4, 4, 4)})
     assert cause is not None
     assert cause.servers == ("zk1", "zk2")
-    assert "sessions are resumed 36 times per minute" in cause.text
+    assert "36 reconnects/min" in cause.text
     assert "-Djute.maxbuffer" in cause.advice
 
 
@@ -144,7 +164,7 @@ def test_znodes_of_a_session_are_only_for_those_who_may_see_them() -> None:
     cause = Slowness(
         "reads", ("zk1",), "{client} reads", 2.0, client="session 0xa", client_ephemerals=("/brokers/ids/3",)
     )
-    assert to_full_text(cause.to_phrases()) == "session 0xa (the owner of /brokers/ids/3) reads"
+    assert to_full_text(cause.to_phrases()) == "session 0xa (owner of /brokers/ids/3) reads"
     assert to_full_text(cause.to_phrases(with_path=False)) == "session 0xa reads"
     assert Sentence(cause.to_phrases(), "prod").to_text(lambda _clusters, _path: False) == "a client reads"
 
@@ -161,9 +181,7 @@ def test_longest_write_so_far_is_a_stall() -> None:
     assert stall_after(*samples) == Stall("zk1:2181", 25_000, 5003, makes_clients_wait=False)
     felt = stall_after(*samples, any_stuck_at=20_000)
     assert felt is not None
-    assert felt.describe() == (
-        "the disk of zk1:2181 has stalled: a single write took up to 5 s, and clients had to wait"
-    )
+    assert felt.describe() == ("the disk on zk1:2181 stalled: a single fsync took up to 5 s, and clients had to wait")
 
 
 @pytest.mark.parametrize(("zxids", "is_stall"), [((7, 7), True), ((7, 25), False)])
@@ -180,7 +198,7 @@ def test_later_stall_is_told_from_a_slow_disk_by_requests_that_hang(zxids: tuple
 def test_average_of_a_disk_that_has_stalled_is_called_an_average() -> None:
     now = Activity({"sum_fsynctime": 1050.0, "cnt_fsynctime": 10.0}, longest_sync_ms=5000)
     (cause,) = find_causes({"zk1": now}, USUAL)
-    assert "needs 105 ms on average, and the longest write since the start took 5 s" in cause.text
+    assert "is taking 105 ms on average, and the slowest since startup took 5 s" in cause.text
 
 
 def test_stall_is_an_incident_for_five_minutes() -> None:

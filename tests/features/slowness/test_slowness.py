@@ -72,7 +72,7 @@ def test_one_slow_disk_delays_nobody() -> None:
     case = next(case for case in CASES if case[0] == "slow disk, follower")
     (disk,) = find_causes(activities(*case[4:]), usual(*case[3]))
     assert not disk.makes_clients_wait
-    assert "no client waits for it, because a majority is faster" in to_full_text(disk.to_phrases())
+    assert "clients aren't affected, because a majority has faster disks" in to_full_text(disk.to_phrases())
 
 
 def test_writes_under_load_do_not_wait_for_one_slow_disk() -> None:
@@ -81,7 +81,7 @@ def test_writes_under_load_do_not_wait_for_one_slow_disk() -> None:
     acks = now["zk3"].get_rate("cnt_quorum_ack_latency")
     (disk,) = find_causes(now | {"zk3": changed(now["zk3"], sum_quorum_ack_latency=38 * acks)}, usual(*case[3]))
     assert not disk.makes_clients_wait
-    assert "it isn't known whether clients wait for it" in to_full_text(disk.to_phrases())
+    assert "client impact is unknown" in to_full_text(disk.to_phrases())
 
 
 def test_names_can_be_left_out() -> None:
@@ -90,12 +90,12 @@ def test_names_can_be_left_out() -> None:
     hidden = Sentence(cause.to_phrases(), "prod").to_text(lambda _clusters, _path: False)
     assert cause.client not in hidden
     assert cause.path not in hidden
-    assert hidden.startswith("a client sends ")
+    assert hidden.startswith("a client is sending ")
     assert re.search(
-        rf"reads per second, most of them below {cause.path}, to \w+, which usually gets \d+ requests per second$",
+        rf"reads/s to \w+ \(server baseline: \d+ requests/s\), mostly under {cause.path}$",
         to_full_text(cause.to_phrases()),
     )
-    assert re.search(r"reads per second to \w+, which usually gets", hidden)
+    assert re.search(r"reads/s to \w+ \(server baseline", hidden)
     now = activities(*case[4:])
     busy = next(server for server in now if now[server].requests_per_s_by_client.get(cause.client, 0) > 1000)
     counted = replace(now[busy], requests_per_s_by_client={cause.client: 1e6})
@@ -195,7 +195,7 @@ def test_few_writes_do_not_disprove_pauses() -> None:
     few["zk2"] = changed(late, cnt_updatelatency=40.0)
     (cause,) = find_causes(few, before)
     assert (cause.kind, cause.servers) == ("pauses", ("zk2",))
-    assert "zk2 answers late again and again, by up to 155 ms" in to_full_text(cause.to_phrases())
+    assert "zk2 keeps responding late, by up to 155 ms" in to_full_text(cause.to_phrases())
     assert "or the network between it and zkdash" in to_full_text(cause.to_phrases()), "no other server has waited"
     assert (
         find_causes(few | {"zk2": replace(few["zk2"], probe_durations_ms=[7.0] * 10 + [80.0, 90.0])}, before) == ()
@@ -279,7 +279,7 @@ def test_reads_after_notifications_are_caused_by_watches() -> None:
     load = changed(now["zk2"], packets_received=2045, cnt_readlatency=2020, **fired)
     (cause,) = find_causes(now | {"zk2": load}, before)
     assert cause.kind == "watches"
-    assert "zk2 notifies watchers 1,900 times per second, 190 for each change" in to_full_text(cause.to_phrases())
+    assert "zk2 is sending 1,900 watch notifications/s, 190 per change" in to_full_text(cause.to_phrases())
     few = changed(load, sum_node_children_watch_count=200)
     assert [cause.kind for cause in find_causes(now | {"zk2": few}, before)] == ["reads"]
 
@@ -316,7 +316,7 @@ def test_servers_that_do_not_count_reads_get_requests() -> None:
     """Such as those before 3.6, and ClickHouse Keeper."""
     busy, before = Activity({"packets_received": 2000.0}), Activity({"packets_received": 30.0})
     (load,) = find_causes({"zk1": busy}, {"zk1": before})
-    assert to_full_text(load.to_phrases()) == "zk1 gets 2,000 requests per second instead of 30"
+    assert to_full_text(load.to_phrases()) == "zk1 is receiving 2,000 requests/s (server baseline: 30 requests/s)"
 
 
 def test_job_that_runs_every_night_is_usual() -> None:

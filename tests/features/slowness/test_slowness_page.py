@@ -54,17 +54,17 @@ async def test_slow_disk_is_explained(tmp_path: Path) -> None:
         disk = {"sum_fsynctime": 900.0, "cnt_fsynctime": 20.0, "sum_quorum_ack_latency": 960.0}
         text = await page_after(
             site,
-            "for each write",
+            "fsync is taking",
             *rounds(4, now_ms() - 60_000, **disk, cnt_quorum_ack_latency=20.0, packets_received=30.0),
         )
-        assert "The disks of zk1:2181, zk2:2181 and zk3:2181 need 45 ms for each write" in text
-        assert "every write waits for it (48 ms)" in text
-        assert "Check what else writes to the disk of dataLogDir." in text
-        assert "Clients by requests" not in text, "they don't make the disk slow"
+        assert "Slow disks on zk1:2181, zk2:2181 and zk3:2181: fsync is taking 45 ms" in text
+        assert "every write is waiting 48 ms" in text
+        assert "Next step: check what else is writing to the dataLogDir disk." in text
+        assert "Busiest clients" not in text, "they don't make the disk slow"
         site.platform.ensemble.told(*(Sample("a", server, now_ms(), ok=False) for server in SERVERS))
 
         async def gone() -> Any:
-            return "for each write" not in await site.text("/clusters/a")
+            return "fsync is taking" not in await site.text("/clusters/a")
 
         await until(gone, what="no old cause while no server answers")
 
@@ -73,9 +73,20 @@ async def test_unusual_load_is_compared_with_the_history(tmp_path: Path) -> None
     async with running_site(tmp_path, "a") as site:
         await write_history(site)
         load = {"packets_received": 2081.0, "cnt_readlatency": 2080.0, "cnt_updatelatency": 1.0}
-        text = await page_after(site, "reads per second", *rounds(4, now_ms() - 60_000, **load))
-        assert "gets 2,081 reads per second instead of 33" in text
-        assert "who owns it. Clients by requests" in " ".join(text.split())
+        text = await page_after(site, "reads/s", *rounds(4, now_ms() - 60_000, **load))
+        assert "is receiving 2,081 reads/s (server baseline: 33 requests/s)" in text
+        assert "who owns it. Busiest clients" in " ".join(text.split())
+
+
+async def test_slow_disks_come_before_a_load_and_neither_is_folded(tmp_path: Path) -> None:
+    async with running_site(tmp_path, "a") as site:
+        await write_history(site)
+        disk = {"sum_fsynctime": 900.0, "cnt_fsynctime": 20.0}
+        acks = {"sum_quorum_ack_latency": 960.0, "cnt_quorum_ack_latency": 20.0}
+        load = {"packets_received": 8000.0, "cnt_readlatency": 8000.0}
+        text = await page_after(site, "reads/s", *rounds(4, now_ms() - 60_000, **disk, **acks, **load))
+        assert text.index("Slow disks on") < text.index("reads/s")
+        assert "other finding" not in text
 
 
 async def test_load_that_has_ended_is_no_cause_any_more(tmp_path: Path) -> None:
@@ -133,8 +144,8 @@ async def test_client_behind_a_load_is_named(tmp_path: Path, monkeypatch) -> Non
         site["a"].members = Members((target,))
         monkeypatch.setattr("zkdash.features.slowness.service.CLIENT_COUNT_DURATION_S", 0.05)
         load = {"packets_received": 2081.0, "cnt_readlatency": 2080.0, "cnt_updatelatency": 1.0}
-        text = await page_after(site, "10.0.0.7 sends", *rounds(4, now_ms() - 60_000, **load))
-        assert "reads per second to zk1:2181, which usually gets 33 requests per second" in text
+        text = await page_after(site, "10.0.0.7 is sending", *rounds(4, now_ms() - 60_000, **load))
+        assert "reads/s to zk1:2181 (server baseline: 33 requests/s)" in text
 
 
 async def test_nothing_is_reported_when_nothing_is_wrong(tmp_path: Path) -> None:
@@ -223,7 +234,7 @@ async def test_usage_shows_reads_of_all_servers_and_the_writes_that_each_counts(
         job = UsageJob(cluster, "/")
         job.usage.add_znode("/kafka", 5, 0, ephemeral=False)
         table = Page(UsageQuery(cluster, load_by_path=loads).render_elements(job)["found"]).text
-        assert re.search(r"Reads/s\s*Writes/s", table)
+        assert re.search(r"Reads/s \(1 min\)\s*Writes/s \(1 min\)", table)
         assert re.search(r"/?kafka\s*5\s*1\s*0\s*6.0\s*3.0", table), table
         assert "Reads/s" not in UsageQuery(cluster).render_elements(job)["found"]
 
@@ -232,7 +243,7 @@ async def test_cluster_that_is_not_slow_has_no_causes_in_the_api(tmp_path: Path)
     async with running_site(tmp_path, "a") as site:
         answer = await fits_document(site, "/api/v1/clusters/a/slowness")
         assert answer["causes"] == []
-        assert "Causes of slowness: there aren't enough probes yet." in answer["not_checked"]
+        assert "Slowness causes: not enough probes yet." in answer["not_checked"]
         await fits_document(site, "/api/v1/clusters/nope/slowness", 404)
 
 
@@ -241,8 +252,8 @@ async def test_flood_that_began_before_zkdash_started_is_still_unusual(tmp_path:
         for samples in rounds(40, now_ms() - 1_200_000, packets_received=2081.0):
             site.platform.history.record(samples)
         await write_history(site)
-        text = await page_after(site, "per second", *rounds(4, now_ms() - 60_000, packets_received=2081.0))
-        assert "gets 2,081 requests per second instead of 33" in text
+        text = await page_after(site, "is receiving", *rounds(4, now_ms() - 60_000, packets_received=2081.0))
+        assert "is receiving 2,081 requests/s (server baseline: 33 requests/s)" in text
 
 
 async def test_load_without_a_history_is_not_ruled_out(tmp_path: Path) -> None:
@@ -254,7 +265,7 @@ async def test_load_without_a_history_is_not_ruled_out(tmp_path: Path) -> None:
             site.platform.ensemble.told(*samples)
             await until(lambda number=number: len(heard.causes) == number, what="an explanation")
         assert heard.causes == [None] * 4
-        assert "the history doesn't say what is usual" in await site.text("/api/v1/clusters/a/slowness")
+        assert "no baseline yet" in await site.text("/api/v1/clusters/a/slowness")
 
 
 async def test_rule_about_fsync_says_what_the_page_says(tmp_path: Path) -> None:
@@ -263,12 +274,12 @@ async def test_rule_about_fsync_says_what_the_page_says(tmp_path: Path) -> None:
         quick = rounds(6, now_ms() - 75_000, packets_received=30.0, cnt_fsynctime=20.0, sum_fsynctime=20.0)
         slow = rounds(6, now_ms() - 75_000, packets_received=30.0, cnt_fsynctime=20.0, sum_fsynctime=900.0)
         samples = [[*of_quick[:2], of_slow[2]] for of_quick, of_slow in zip(quick, slow, strict=True)]
-        await page_after(site, "no client waits for it", *samples[:4])
-        await page_after(site, "no client waits for it", *samples[4:])
+        await page_after(site, "clients aren't affected", *samples[:4])
+        await page_after(site, "clients aren't affected", *samples[4:])
 
         (incident,) = await until(site.platform.alerts.incidents, what="an incident")
-        assert "no client waits for it" in incident.reason
-        assert "only if no majority" in build_wording_from_rule(incident).affected
+        assert "clients aren't affected" in incident.reason
+        assert "if there is no quorum of faster servers" in build_wording_from_rule(incident).affected
 
 
 async def test_stall_is_shown_instead_of_an_average_and_recorded_at_once(tmp_path: Path) -> None:
@@ -276,7 +287,7 @@ async def test_stall_is_shown_instead_of_an_average_and_recorded_at_once(tmp_pat
         site.platform.config = replace(site.platform.config, rules=RulesConfig({"disk-stall": RuleConfig()}, {}))
         *calm, (leader, *followers) = rounds(2, now_ms() - 15_000, packets_received=30.0, cnt_fsynctime=3.0)
         stalled = replace(leader, metrics={**leader.metrics, "sum_fsynctime": 5100.0, "max_fsynctime": 5000.0})
-        text = await page_after(site, "a single write took up to 5 s", *calm, [stalled, *followers])
+        text = await page_after(site, "a single fsync took up to 5 s", *calm, [stalled, *followers])
         assert "on average" not in text
 
         site.platform.ensemble.told(replace(leader, full=False))
@@ -287,5 +298,5 @@ async def test_stall_is_shown_instead_of_an_average_and_recorded_at_once(tmp_pat
 async def test_client_that_keeps_losing_its_connection_is_shown(tmp_path: Path) -> None:
     async with running_site(tmp_path, "a") as site:
         samples = rounds(4, now_ms() - 60_000, packets_received=30.0, connection_revalidate_count=0.2)
-        text = await page_after(site, "A client loses its connection again and again", *samples)
+        text = await page_after(site, "A client keeps losing its connection", *samples)
         assert "-Djute.maxbuffer" in text

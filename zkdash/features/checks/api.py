@@ -5,8 +5,9 @@ from __future__ import annotations
 from aiohttp import web
 
 from zkdash.common.checks import CheckResult
-from zkdash.features.checks.pages import read_all_checks, suggest_whitelist
+from zkdash.features.checks.pages import suggest_whitelist
 from zkdash.web.api import Fields, Time, get
+from zkdash.web.components.checks import read_all_checks
 from zkdash.web.core.visibility import require_cluster
 
 
@@ -15,12 +16,12 @@ class CheckResultJson(Fields, source=CheckResult):
 
     check: The check's name, such as metrics or disk.
     title: What is checked.
-    outcome: What it has shown. For metrics, restarts, settings and digests, fine means that zkdash can read them:
-        rules judge the values.
+    outcome: Its result. For metrics, restarts, settings and digests, fine means that zkdash can read them;
+        rules evaluate the values.
     reason: Why it wasn't checked, or what was found; may be null.
-    since: Since when zkdash has seen this outcome; null if that isn't known.
-    missing_words: The four-letter words that the servers must allow for it.
-    remedy: What else would make the check possible; null for nothing.
+    since: When zkdash first saw this outcome; null if unknown.
+    missing_words: The four-letter commands that the servers must allow for this check.
+    remedy: Another way to enable the check; null if there is none.
     """
 
     reason: str | None
@@ -30,10 +31,10 @@ class CheckResultJson(Fields, source=CheckResult):
 
 
 class Checks(Fields):
-    """What zkdash can and can't see in a cluster.
+    """The checks of a cluster.
 
     checks: The result of each check.
-    advice: Which words to add to the servers' list of four-letter words; null if none is missing.
+    advice: What to append to 4lw.commands.whitelist; null if nothing is missing.
     """
 
     checks: list[CheckResultJson]
@@ -42,7 +43,7 @@ class Checks(Fields):
 
 @get("/api/v1/clusters/{name}/checks", tag="clusters")
 async def list_checks(request: web.Request) -> Checks:
-    """List what zkdash can and can't check in a cluster, and what would add the rest."""
+    """List the checks that ran or were skipped in a cluster, and how to enable the skipped ones."""
     results = await read_all_checks(request, require_cluster(request))
     return Checks(
         checks=[CheckResultJson.from_object(result) for result in results], advice=suggest_whitelist(results) or None

@@ -1,4 +1,4 @@
-"""The section "What zkdash can see" on a cluster's page."""
+"""The line about skipped checks on a cluster's page."""
 
 from __future__ import annotations
 
@@ -8,8 +8,9 @@ from aiohttp import web
 from markupsafe import Markup
 
 from zkdash.common.checks import CheckResult
+from zkdash.features.checks.servers import RESTARTS_CHECK
 from zkdash.features.checks.service import ServerChecks
-from zkdash.web.components.checks import CHECKS, find_oldest_count_time, group_by_reason, list_checked
+from zkdash.web.components.checks import read_all_checks, summarize_coverage
 from zkdash.web.core import ZKDASH
 from zkdash.web.core.rendering import fragment
 from zkdash.znodes.reader import ClusterReader
@@ -20,14 +21,6 @@ SERVER_CHECKS: web.AppKey[ServerChecks] = web.AppKey("server checks")
 
 async def read_server_checks(request: web.Request, cluster: ClusterReader) -> Sequence[CheckResult]:
     return request.app[SERVER_CHECKS].update_results(cluster.name)
-
-
-async def read_all_checks(request: web.Request, cluster: ClusterReader) -> list[CheckResult]:
-    """Return the results of all features."""
-    results: list[CheckResult] = []
-    for read_checks_of_feature in request.app[CHECKS]:
-        results += await read_checks_of_feature(request, cluster)
-    return results
 
 
 def suggest_whitelist(results: Iterable[CheckResult]) -> str:
@@ -45,9 +38,7 @@ async def render_section(request: web.Request, cluster: ClusterReader) -> Markup
     status = request.app[ZKDASH].ensemble.latest(cluster.name)
     return fragment(
         "checks/_section.html",
-        checked=list_checked(results),
-        znodes_counted_at=find_oldest_count_time(results),
-        skipped_checks=group_by_reason(results),
-        whitelist_advice=suggest_whitelist(results),
+        coverage=summarize_coverage({cluster.name: results}),
+        restarts=[result for result in results if result.check == RESTARTS_CHECK.check and result.has_finding],
         is_standalone=status is not None and bool(status.verdict.standalone),
     )

@@ -7,26 +7,31 @@ from dataclasses import replace
 
 from zkdash.common.checks import CheckResult, Outcome
 from zkdash.common.words import listed
-from zkdash.ensemble.samples import can_show_restarts
+from zkdash.ensemble.samples import Sample, ServerRole, can_show_restarts
 from zkdash.ensemble.verdict import EnsembleStatus, Health
 from zkdash.zookeeper.admin import ADMIN_SERVER, Command, FailureReason, find_refusing
 
-STATES_CHECK = CheckResult(check="server-states", title="States of the servers", outcome=Outcome.NOT_CHECKED)
-METRICS_CHECK = CheckResult(check="metrics", title="Metrics and their rules", outcome=Outcome.NOT_CHECKED)
-RESTARTS_CHECK = CheckResult(check="restarts", title="Restarts between two probes", outcome=Outcome.NOT_CHECKED)
-SETTINGS_CHECK = CheckResult(check="settings", title="Settings of the servers", outcome=Outcome.NOT_CHECKED)
-DIGESTS_CHECK = CheckResult(check="digests", title="Digests and the last snapshot", outcome=Outcome.NOT_CHECKED)
-CHECKS_NEEDING_SERVING_SERVERS = (METRICS_CHECK, RESTARTS_CHECK, SETTINGS_CHECK, DIGESTS_CHECK)
+STATES_CHECK = CheckResult(check="server-states", title="Server states", outcome=Outcome.NOT_CHECKED)
+BASIC_METRICS_CHECK = CheckResult(check="basic-metrics", title="Requests and connections", outcome=Outcome.NOT_CHECKED)
+METRICS_CHECK = CheckResult(check="metrics", title="Detailed metrics and their rules", outcome=Outcome.NOT_CHECKED)
+RESTARTS_CHECK = CheckResult(check="restarts", title="Restarts between probes", outcome=Outcome.NOT_CHECKED)
+SETTINGS_CHECK = CheckResult(check="settings", title="Server settings", outcome=Outcome.NOT_CHECKED)
+DIGESTS_CHECK = CheckResult(check="digests", title="Digests and last snapshot", outcome=Outcome.NOT_CHECKED)
+CHECKS_NEEDING_SERVING_SERVERS = (BASIC_METRICS_CHECK, METRICS_CHECK, RESTARTS_CHECK, SETTINGS_CHECK, DIGESTS_CHECK)
+PACKETS_METRIC = "packets_received"
 MNTR_MARKER_METRIC = "watch_count"
 """A metric that all versions report, but not in their answer to `srvr`."""
 ADMIN_SERVER_REMEDY = (
-    "If AdminServer is already on, set the option admin in zkdash's configuration to its address. "
-    f"Otherwise, set {ADMIN_SERVER}, and let only trusted machines reach its port."
+    "If AdminServer is already enabled, set zkdash's admin option to its address. "
+    f"Otherwise, set {ADMIN_SERVER} and restrict its port to trusted hosts."
 )
 
 
-def check_servers(status: EnsembleStatus) -> list[CheckResult]:
-    """Return whether zkdash can read each kind of information. Rules judge the values."""
+def check_servers(status: EnsembleStatus, reset_servers: Collection[str] = ()) -> list[CheckResult]:
+    """Return whether zkdash can read each kind of information. Rules judge the values.
+
+    The packet counts of the `reset_servers` have dropped recently.
+    """
     if status.verdict.health is Health.NOT_PROBED:
         remedy = "Set probe = yes in zkdash's configuration."
         return [
@@ -43,8 +48,9 @@ def check_servers(status: EnsembleStatus) -> list[CheckResult]:
 
     return [
         _check_states(status),
+        _check_basic_metrics(status, serving_servers),
         _check_metrics(status, serving_servers),
-        _check_restarts(status, serving_servers),
+        _check_restarts(status, serving_servers, reset_servers),
         _check_settings(status, serving_servers),
         _check_digests(status, serving_servers),
     ]
@@ -56,10 +62,10 @@ def _mark_as_fine(check: CheckResult) -> CheckResult:
 
 def _skip_checks_of_serving_servers(load_balanced_addresses: Collection[str]) -> list[CheckResult]:
     if load_balanced_addresses:
-        reason = "several servers answer at one address, as behind a load balancer"
+        reason = "several servers share one address, such as a load balancer"
         remedy = "List each server's own address in zkdash's configuration."
     else:
-        reason = "no server reports its data"
+        reason = "no data from any server"
         remedy = ""
     return [check.not_checked(reason, remedy=remedy) for check in CHECKS_NEEDING_SERVING_SERVERS]
 
@@ -72,12 +78,19 @@ def _check_states(status: EnsembleStatus) -> CheckResult:
     unprobed_members = [name for name, _reason in status.unprobed_members]
     without_state = [*verdict.unreachable, *verdict.unknown, *unprobed_members]
     if without_state:
-        return STATES_CHECK.not_checked(f"zkdash gets no state from {listed(without_state)}")
+        return STATES_CHECK.not_checked(f"no state from {listed(without_state)}")
     if verdict.nameless:
         return STATES_CHECK.not_checked("the ensemble has servers whose addresses zkdash doesn't know")
     if verdict.down or verdict.out_of_quorum:
         return replace(STATES_CHECK, outcome=Outcome.FINDING, reason="not all servers are serving")
     return _mark_as_fine(STATES_CHECK)
+
+
+def _check_basic_metrics(status: EnsembleStatus, serving_servers: Collection[str]) -> CheckResult:
+    """These are in the response to `srvr`, which servers allow by default."""
+    if without_counts := [name for name in serving_servers if PACKETS_METRIC not in status.full_samples[name].metrics]:
+        return BASIC_METRICS_CHECK.not_checked(f"no packet counts from {listed(without_counts)}")
+    return _mark_as_fine(BASIC_METRICS_CHECK)
 
 
 def _check_metrics(status: EnsembleStatus, serving_servers: Collection[str]) -> CheckResult:
@@ -88,21 +101,32 @@ def _check_metrics(status: EnsembleStatus, serving_servers: Collection[str]) -> 
     refusing = find_refusing(status.refusals, Command.MNTR, without_metrics)
     if refusing:
         return METRICS_CHECK.needs_word("mntr", refusing)
-    return METRICS_CHECK.not_checked(f"zkdash got no answer to mntr from {listed(without_metrics)}")
+    return METRICS_CHECK.not_checked(f"no response to mntr from {listed(without_metrics)}")
 
 
-def _check_restarts(status: EnsembleStatus, serving_servers: Collection[str]) -> CheckResult:
+def shows_restarts_by_packet_count(sample: Sample) -> bool:
+    """Return whether a lower packet count than this one suggests a restart. In an ensemble, elections reset it too."""
+    return sample.ok and sample.role is ServerRole.STANDALONE and PACKETS_METRIC in sample.metrics
+
+
+def _check_restarts(
+    status: EnsembleStatus, serving_servers: Collection[str], reset_servers: Collection[str]
+) -> CheckResult:
     without_uptime = [name for name in serving_servers if not can_show_restarts(status.full_samples[name])]
     if not without_uptime:
         return _mark_as_fine(RESTARTS_CHECK)
 
+    if all(shows_restarts_by_packet_count(status.full_samples[name]) for name in without_uptime):
+        if restarted := [name for name in without_uptime if name in reset_servers]:
+            reason = f"the packet count of {listed(restarted)} dropped: it restarted, or its statistics were reset"
+            return replace(RESTARTS_CHECK, outcome=Outcome.FINDING, reason=reason)
+        return _mark_as_fine(RESTARTS_CHECK)
+
     if too_old := [name for name in without_uptime if status.full_samples[name].version.startswith(("3.4.", "3.5."))]:
-        return RESTARTS_CHECK.not_checked(
-            f"zkdash gets no uptime from {listed(too_old)}: only version 3.6 and later report it"
-        )
+        return RESTARTS_CHECK.not_checked(f"no uptime from {listed(too_old)}: this needs ZooKeeper 3.6 or later")
     if refusing := find_refusing(status.refusals, Command.MNTR, without_uptime):
         return RESTARTS_CHECK.needs_word("mntr", refusing)
-    return RESTARTS_CHECK.not_checked(f"zkdash can't see since when the process runs on {listed(without_uptime)}")
+    return RESTARTS_CHECK.not_checked(f"no process start time from {listed(without_uptime)}")
 
 
 def _check_settings(status: EnsembleStatus, serving_servers: Collection[str]) -> CheckResult:
@@ -119,7 +143,7 @@ def _check_settings(status: EnsembleStatus, serving_servers: Collection[str]) ->
     ]
     if refusing:
         return SETTINGS_CHECK.needs_word("conf", refusing)
-    return SETTINGS_CHECK.not_checked(f"zkdash has no settings from {listed(without_settings)}")
+    return SETTINGS_CHECK.not_checked(f"no settings from {listed(without_settings)}")
 
 
 def _check_digests(status: EnsembleStatus, serving_servers: Collection[str]) -> CheckResult:
@@ -132,15 +156,15 @@ def _check_digests(status: EnsembleStatus, serving_servers: Collection[str]) -> 
 
     version = status.full_samples[without_digests[0]].version
     if version and not _has_admin_server(version):
-        return DIGESTS_CHECK.not_checked(f"only AdminServer has them, and version {version} has none")
+        return DIGESTS_CHECK.not_checked(f"this needs AdminServer, which version {version} doesn't have")
 
-    reason = f"only AdminServer has them, and zkdash can't use that of {listed(without_digests)}"
+    reason = f"AdminServer isn't available on {listed(without_digests)}"
     if failures := _describe_admin_failures(status, without_digests[0]):
         return DIGESTS_CHECK.not_checked(f"{reason}: {failures}", remedy=ADMIN_SERVER_REMEDY)
 
     has_admin_address = any(server.admin for server in status.servers if server.name in without_digests)
     if has_admin_address:
-        return DIGESTS_CHECK.not_checked(f"the AdminServer of {listed(without_digests)} hasn't sent them yet")
+        return DIGESTS_CHECK.not_checked(f"AdminServer on {listed(without_digests)} hasn't reported them yet")
     return DIGESTS_CHECK.not_checked(reason, remedy=ADMIN_SERVER_REMEDY)
 
 

@@ -12,5 +12,5 @@ def setup(app: App) -> None:
     site = app.site
     site.provide(pages.SERVER_CHECKS, app.services.add(ServerChecks(app.bus, app.ensemble)))
     site.add_checks(pages.read_server_checks)
-    site.add_section(CLUSTER_PAGE, Section(id="checks", title="What zkdash can see", render=pages.render_section))
+    site.add_section(CLUSTER_PAGE, Section(id="checks", title="Checks", render=pages.render_section))
     site.add_api(api)

@@ -15,17 +15,17 @@ from zkdash.web.core.visibility import visible_to
 
 
 class ForecastJson(Fields, source=Forecast):
-    """Something that will break, or that breaks if a server fails.
+    """A risk: a limit that will be reached, or a problem that a server failure would cause.
 
     cluster: The cluster's name.
     check: What was checked, such as election, certificate or disk.
-    at: When it breaks; null if it isn't a matter of time.
-    dated: Whether there is a week of history. If not, `at` only holds at today's rate.
-    path: The znode that breaks; null for none.
-    text: What breaks, in a sentence or two.
+    at: When it's due; null if it has no date.
+    dated: Whether there is a week of history. If not, `at` assumes the current rate.
+    path: The affected znode; null for none.
+    text: The risk, in a sentence or two.
     evidence: The numbers behind it.
-    fix: What prevents it.
-    setting: The setting or version that belongs to `fix`; null for none.
+    fix: The mitigation.
+    setting: The setting or version that `fix` refers to; null for none.
     """
 
     path: str | None
@@ -33,13 +33,13 @@ class ForecastJson(Fields, source=Forecast):
 
 
 class ForecastCheck(Fields, source=CheckResult):
-    """The result of one check of the forecast.
+    """The result of one forecast check.
 
     cluster: The cluster's name.
     check: The check's name, such as election, certificate or disk.
-    outcome: What it has shown.
+    outcome: Its result.
     reason: Why it wasn't checked; null if it was.
-    since: Since when zkdash has seen this outcome; null if that isn't known.
+    since: When zkdash first saw this outcome; null if unknown.
     """
 
     reason: str | None
@@ -47,9 +47,9 @@ class ForecastCheck(Fields, source=CheckResult):
 
 
 class Forecasts(Fields):
-    """What breaks next, the nearest first.
+    """The forecast risks, soonest first.
 
-    forecasts: What breaks within 30 days, or if a server fails.
+    forecasts: The risks that are due within 30 days or have no date.
     unknown: The clusters without data, or not checked yet: each request checks some of them.
     checks: What was and wasn't checked in the other clusters.
     """
@@ -70,7 +70,7 @@ class ForecastsParameters(Fields):
 
 @get("/api/v1/forecasts", tag="clusters", errors=[HTTPStatus.SERVICE_UNAVAILABLE], query=ForecastsParameters)
 async def list_forecasts(request: web.Request) -> Forecasts:
-    """List what breaks next in all clusters, when, and what prevents it."""
+    """List the forecast risks of all clusters, with their dates and mitigations."""
     cluster_names = visible_to(request).clusters.names()
     if requested_names := Query(request).texts("cluster"):
         cluster_names = [name for name in cluster_names if name in requested_names]

@@ -7,9 +7,9 @@ nothing is dated from less than a week of history.
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from itertools import chain, pairwise
+from itertools import accumulate, chain, pairwise
 from statistics import fmean, median
 from types import MappingProxyType
 
@@ -57,31 +57,38 @@ MAX_BUFFER_HEADROOM_FACTOR = 4
 """Suggested settings allow this many times as much as is needed today."""
 
 FIX_BY_CHECK = {
-    "election": "Restart the leader at a quiet time before: each new leader's counter begins at 0.",
+    "election": "Restart the leader off-peak. A new epoch resets the counter.",
     "sequence": (
-        "Stop its clients, and let them use another path. Or, once it has no children that are needed, delete it and "
-        "create it again with the same data and ACL: then it begins at 0."
+        "Move its clients to a new path. Or stop them and, once its children are no longer needed, recreate the znode "
+        "with the same data and ACL to reset the counter."
     ),
-    "certificate": "Renew it, and restart the server.",
+    "certificate": "Renew the certificate. Then restart the server.",
     "certificate between servers": (
-        "Renew it on all servers, and restart them one after the other before it expires. If it has expired, restart "
-        "most of them at once."
+        "Renew the certificate on all servers. Do a rolling restart before it expires; after that, restart a majority "
+        "at once."
     ),
-    "rejoin": "Use a faster disk, or allow more time on all servers, one after the other and the leader last:",
-    "list": (
-        "Delete the children that are no longer needed. Until then, start its Java clients with this option of the JVM:"
-    ),
-    "znode": "Store less data in it. Until then, start its Java clients with this option of the JVM:",
+    "rejoin": "Raise initLimit or use a faster disk. Do a rolling restart, leader last, with:",
+    "list": "Delete stale children. Until then, start Java clients with:",
+    "znode": "Store less data in the znode. Until then, start Java clients with:",
     "disk": (
-        "If the disk is larger, say so in the rule disk-use. Otherwise, if autopurge is off, let the server delete all "
-        "but its 3 newest snapshots and their logs, with this line in zoo.cfg:"
+        "Purge old snapshots and logs. If the disk has room, raise the disk-use threshold instead. If autopurge is "
+        "off, this line in zoo.cfg keeps the 3 newest snapshots:"
     ),
-    "heap": "Allow a larger heap on all servers, one after the other, and their containers more memory:",
-    "files": "Allow more open files on all servers, one after the other. With systemd:",
+    "heap": "Increase the heap. Raise container memory limits too, and do a rolling restart with:",
+    "files": "Raise the open file limit. Do a rolling restart; with systemd, set:",
     "quorum": "Move a server to another host.",
-    "version": "Upgrade the servers, one after the other, to",
+    "version": "Do a rolling upgrade to",
 }
-"""What prevents what each check finds. A setting or version may follow."""
+"""The mitigation for what each check finds. Its first sentence stands alone. A setting or version may follow."""
+
+
+@dataclass(frozen=True, slots=True)
+class Usage:
+    """How much of a limit is used. `fractions` are hourly, and end with the present one."""
+
+    amount: str
+    fractions: tuple[float, ...]
+    growth: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,7 +96,8 @@ class Forecast:
     """Something that will break, or that breaks if a server fails.
 
     `at` (UTC ms) is when, None if it isn't a matter of time. If it isn't `dated`, there is less than a week of history,
-    so it only holds at today's rate. `setting` belongs to what prevents it. `path` is the znode that breaks, if any.
+    so it only holds at today's rate. `setting` belongs to what prevents it. `path` is the znode that breaks, if any,
+    and `version` the release that is at fault.
     """
 
     check: str
@@ -99,6 +107,8 @@ class Forecast:
     dated: bool = True
     setting: str = ""
     path: str = ""
+    version: str = ""
+    usage: Usage | None = None
 
     @property
     def fix(self) -> str:
@@ -157,9 +167,9 @@ def find_restart_blocker(
     expiring_servers = [server for server, expires_at in certificate_expiries.items() if expires_at <= now + HOUR_MS]
     if expiring_servers:
         return (
-            f"the TLS certificate of {listed(expiring_servers)} for the other servers has expired, "
-            "or will within an hour, so a restarted server may not get back in. "
-            "Renew it on all servers, then restart most of them at once: together, they can form a quorum."
+            f"the quorum TLS certificate of {listed(expiring_servers)} has expired or expires within an hour, "
+            "so a restarted server may be unable to rejoin. "
+            "Renew it on all servers, then restart a majority at once so that they can form a quorum."
         )
 
     for forecast in _check_time_to_rejoin(status, history, now):
@@ -201,10 +211,30 @@ def _check_transaction_counter(status: EnsembleStatus, history: History) -> Iter
     transactions_per_day = transactions_per_s * DAY_MS / 1000
     yield Forecast(
         check="election",
-        text="The leader steps down, because its transaction counter is used up. Clients wait for some seconds.",
-        evidence=f"{transactions_left:,} transactions are left, and there are {transactions_per_day:,.0f} a day",
+        text="A zxid rollover forces a leader election. Clients are disconnected for a few seconds.",
+        evidence=f"{transactions_left:,} transactions left at {transactions_per_day:,.0f}/day",
         at=latest_sample.at + round(left_ms),
         dated=has_week_of_data,
+        usage=_measure_zxid_usage(MAX_ZXID_COUNTER - transactions_left, hourly_rates, transactions_per_day),
+    )
+
+
+def _measure_zxid_usage(counter: int, hourly_rates: Sequence[float], transactions_per_day: float) -> Usage:
+    # The history has only rates, so earlier counters are calculated backwards, as far as this epoch goes.
+    counters = accumulate((-rate * HOUR_MS / 1000 for rate in reversed(hourly_rates)), initial=float(counter))
+    fractions = [earlier / MAX_ZXID_COUNTER for earlier in counters if earlier >= 0]
+    return Usage(
+        amount=f"{counter * 100 // MAX_ZXID_COUNTER}% of 2³²",
+        fractions=tuple(reversed(fractions)),
+        growth=f"+{transactions_per_day:,.0f}/day",
+    )
+
+
+def _measure_size_usage(hourly_bytes: Sequence[float], limit_bytes: float, growth_bytes_per_ms: float = 0) -> Usage:
+    return Usage(
+        amount=f"{format_size(hourly_bytes[-1])} of {format_size(limit_bytes)}",
+        fractions=tuple(size / limit_bytes for size in hourly_bytes),
+        growth=f"+{format_size(growth_bytes_per_ms * DAY_MS)}/day" if growth_bytes_per_ms else "",
     )
 
 
@@ -220,10 +250,10 @@ def _check_client_certificates(status: EnsembleStatus, now: int) -> Iterator[For
         yield Forecast(
             check="certificate",
             text=(
-                f"The TLS certificate of {listed(servers)} for clients {expiry_phrase}. "
-                "Those that check its date can't connect any more."
+                f"The TLS certificate of {listed(servers)} {expiry_phrase}. "
+                "Clients that verify it can't connect after that."
             ),
-            evidence="That's the date in it",
+            evidence="Expiry date in the certificate",
             at=expires_at,
         )
 
@@ -234,10 +264,10 @@ def _check_peer_certificates(expires_at_by_server: Mapping[str, int], now: int) 
         yield Forecast(
             check="certificate between servers",
             text=(
-                f"The TLS certificate of {listed(servers)} for the other servers {expiry_phrase}. "
-                "If a server restarts, it may not get back in."
+                f"The quorum TLS certificate of {listed(servers)} {expiry_phrase}. "
+                "A restarted server may be unable to rejoin."
             ),
-            evidence="That's the date in it",
+            evidence="Expiry date in the certificate",
             at=expires_at,
         )
 
@@ -281,15 +311,14 @@ def _check_time_to_rejoin(status: EnsembleStatus, history: History, now: int) ->
             if bytes_left > 0:
                 too_slow_at = round(now + bytes_left / growth_bytes_per_ms)
 
-        text = f"{server} needs several attempts to join again if it has lost its data."
+        text = f"{server} needs several attempts to rejoin if it loses its data."
         if server not in status.verdict.observers:
-            text = f"If {server} is elected, the others give up on it, so there may be no leader. {text}"
+            text = f"If {server} is elected, its followers time out, which can leave no leader. {text}"
         yield Forecast(
             check="rejoin",
             text=text,
             evidence=(
-                f"It writes a snapshot in {format_duration(snapshot_ms)}; "
-                f"the others wait for {format_duration(init_limit_ms)}"
+                f"A snapshot takes {format_duration(snapshot_ms)}; initLimit allows {format_duration(init_limit_ms)}"
             ),
             at=too_slow_at,
             setting=f"initLimit={math.ceil(INIT_LIMIT_HEADROOM_FACTOR * snapshot_ms / tick_ms)}",
@@ -302,10 +331,9 @@ def _check_disk_size(status: EnsembleStatus, limit_bytes: float | None) -> Itera
         if limit_bytes and disk_bytes > limit_bytes:
             yield Forecast(
                 check="disk",
-                text=f"{server}'s snapshots and logs are above their limit. If its disk is full, the server stops.",
-                evidence=(
-                    f"They have {format_size(disk_bytes)}, and the rule disk-use allows {format_size(limit_bytes)}"
-                ),
+                text=f"Snapshots and logs on {server} exceed the disk-use threshold. A full disk stops the server.",
+                evidence=f"{format_size(disk_bytes)} used; the threshold is {format_size(limit_bytes)}",
+                usage=_measure_size_usage([disk_bytes], limit_bytes),
                 setting=AUTOPURGE_SETTING,
             )
 
@@ -331,11 +359,11 @@ def _check_disk_growth(
 
         yield Forecast(
             check="disk",
-            text=f"{server}'s snapshots and logs reach {format_size(limit_bytes)}, unless old ones are deleted.",
+            text=f"Snapshots and logs on {server} will reach {format_size(limit_bytes)} unless old ones are purged.",
             evidence=(
-                f"They have {format_size(last_hour_bytes)}, "
-                f"and grow by {format_size(growth_bytes_per_ms * DAY_MS)} a day"
+                f"{format_size(last_hour_bytes)} used, growing by {format_size(growth_bytes_per_ms * DAY_MS)}/day"
             ),
+            usage=_measure_size_usage(hourly_bytes, limit_bytes, growth_bytes_per_ms),
             at=round(now + (limit_bytes - last_hour_bytes) / growth_bytes_per_ms),
             setting=AUTOPURGE_SETTING,
         )
@@ -347,7 +375,7 @@ def _check_heaps(status: EnsembleStatus, history: History, now: int) -> Iterator
         max_heap_bytes = sample.metrics.get("heap_max", 0.0)
         data_bytes = sample.metrics.get(DATA_SIZE_METRIC, 0.0)
         znode_count = sample.metrics.get("znode_count", 0.0)
-        needed_bytes = EMPTY_SERVER_HEAP_BYTES + data_bytes + HEAP_BYTES_PER_ZNODE * znode_count
+        needed_bytes = _estimate_heap_bytes(data_bytes, znode_count)
 
         znodes_per_ms = history.estimate_growth_per_ms(server, "znode_count")
         growth_bytes_per_ms = (
@@ -356,16 +384,23 @@ def _check_heaps(status: EnsembleStatus, history: History, now: int) -> Iterator
 
         is_nearly_full = NEARLY_FULL_HEAP_FRACTION * max_heap_bytes < needed_bytes < max_heap_bytes
         if growth_bytes_per_ms and is_nearly_full:
+            hourly_sizes = history.get_hourly_averages(server, DATA_SIZE_METRIC)
+            hourly_bytes = map(_estimate_heap_bytes, hourly_sizes, history.get_hourly_averages(server, "znode_count"))
             yield Forecast(
                 check="heap",
-                text=f"{server}'s data fills its heap.",
+                text=f"The data on {server} will fill its heap.",
                 evidence=(
-                    f"It needs about {format_size(needed_bytes)} of {format_size(max_heap_bytes)}, "
-                    f"and {format_size(growth_bytes_per_ms * DAY_MS)} more each day"
+                    f"About {format_size(needed_bytes)} of {format_size(max_heap_bytes)} needed, "
+                    f"growing by {format_size(growth_bytes_per_ms * DAY_MS)}/day"
                 ),
+                usage=_measure_size_usage([*hourly_bytes, needed_bytes], max_heap_bytes, growth_bytes_per_ms),
                 at=round(now + (max_heap_bytes - needed_bytes) / growth_bytes_per_ms),
                 setting=f"-Xmx{math.ceil(2 * needed_bytes / GIB)}g",
             )
+
+
+def _estimate_heap_bytes(data_bytes: float, znode_count: float) -> float:
+    return EMPTY_SERVER_HEAP_BYTES + data_bytes + HEAP_BYTES_PER_ZNODE * znode_count
 
 
 def _check_shared_hosts(status: EnsembleStatus) -> Iterator[Forecast]:
@@ -378,7 +413,7 @@ def _check_shared_hosts(status: EnsembleStatus) -> Iterator[Forecast]:
         if len(servers) > 1 and is_host_needed_for_quorum:
             yield Forecast(
                 check="quorum",
-                text=f"If the host {host} fails, nothing can be written.",
+                text=f"If host {host} fails, the cluster loses its quorum.",
                 evidence=f"{len(servers)} of {voter_count} voting servers run there",
             )
 
@@ -394,8 +429,8 @@ def _check_open_files(status: EnsembleStatus) -> Iterator[Forecast]:
         highest_limit = max(sample.metrics.get("max_file_descriptor_count", 0) for sample in samples.values())
         yield Forecast(
             check="files",
-            text=f"If {server} fails, {count(connections - impact.free_slots, 'client')} can't connect to the others.",
-            evidence=f"It has {connections:,} connections, and the others can open only {impact.free_slots:,} more",
+            text=f"If {server} fails, {count(connections - impact.free_slots, 'client')} can't connect to the other servers.",
+            evidence=f"It has {connections:,} connections; the others have room for {impact.free_slots:,}",
             setting=f"LimitNOFILE={2 * highest_limit:.0f}",
         )
 
@@ -414,6 +449,7 @@ def _check_versions(status: EnsembleStatus, releases: Releases) -> Iterator[Fore
                 text=f"ZooKeeper {version}: {flaw.summary}",
                 evidence=flaw.id,
                 setting=release.upgrade,
+                version=version,
             )
 
 
@@ -439,16 +475,19 @@ def _check_sequence_numbers(parent: CrowdedParent, now: int) -> Iterator[Forecas
         return
 
     has_week_of_data = age_ms > 7 * DAY_MS
+    numbers_per_day = used_numbers * DAY_MS / max(age_ms, 1)
     if used_numbers >= MAX_SEQUENCE_NUMBER:
-        text = "The numbers for sequential znodes are used up: all clients of a lock here can hold it at once."
+        text = "The sequence counter has overflowed: all clients of a lock here can hold it at once."
     else:
-        text = "The numbers for sequential znodes run out: then all clients of a lock here can hold it at once."
+        text = "The sequence counter will overflow: then all clients of a lock here can hold it at once."
     yield Forecast(
         check="sequence",
-        text=f"{text} A queue refuses new entries, or loses their order.",
-        evidence=(
-            f"{used_numbers:,} of {MAX_SEQUENCE_NUMBER:,} numbers are used, "
-            f"{used_numbers * DAY_MS / max(age_ms, 1):,.0f} a day"
+        text=f"{text} A queue rejects new entries or loses their order.",
+        evidence=f"{used_numbers:,} of {MAX_SEQUENCE_NUMBER:,} sequence numbers used at {numbers_per_day:,.0f}/day",
+        usage=Usage(
+            amount=f"{used_numbers * 100 // MAX_SEQUENCE_NUMBER}% of 2³¹",
+            fractions=(used_numbers / MAX_SEQUENCE_NUMBER,),
+            growth=f"+{numbers_per_day:,.0f}/day",
         ),
         at=round(parent.newest_at + left_ms),
         dated=left_ms > 0 and has_week_of_data,  # nobody knows since when there are none left
@@ -461,13 +500,14 @@ def _check_list_size(parent: CrowdedParent) -> Iterator[Forecast]:
         return
 
     if parent.list_bytes > MAX_BUFFER:
-        text = "Java clients since 3.6 can't list its children by default."
+        text = "Java clients (3.6+) can't list its children with default settings."
     else:
-        text = "If there are more, Java clients since 3.6 can't list its children by default."
+        text = "If it grows further, Java clients (3.6+) can't list its children with default settings."
     yield Forecast(
         check="list",
         text=text,
-        evidence=f"The list has {parent.list_bytes:,} bytes, and they refuse more than {MAX_BUFFER:,}",
+        evidence=f"The child list is {parent.list_bytes:,} bytes; jute.maxbuffer defaults to {MAX_BUFFER:,}",
+        usage=_measure_size_usage([parent.list_bytes], MAX_BUFFER + 1),
         setting=_suggest_max_buffer(parent.list_bytes),
         path=parent.path,
     )
@@ -479,8 +519,9 @@ def _check_large_znodes(bytes_by_path: Mapping[str, int]) -> Iterator[Forecast]:
             answer_bytes = data_bytes + REPLY_OVERHEAD_BYTES
             yield Forecast(
                 check="znode",
-                text="Java clients since 3.6 can't read its data by default.",
-                evidence=f"The answer has {answer_bytes:,} bytes, and they refuse more than {MAX_BUFFER:,}",
+                text="Java clients (3.6+) can't read its data with default settings.",
+                evidence=f"The response is {answer_bytes:,} bytes; jute.maxbuffer defaults to {MAX_BUFFER:,}",
+                usage=_measure_size_usage([answer_bytes], MAX_BUFFER + 1),
                 setting=_suggest_max_buffer(answer_bytes),
                 path=path,
             )

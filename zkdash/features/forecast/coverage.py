@@ -17,25 +17,25 @@ from zkdash.features.forecast.history import DATA_SIZE_METRIC, HOURS_PER_DAY, Hi
 from zkdash.features.forecast.rules import ABSENT_SERVERS_CHECK_NAME, ALL_FORECASTS_CHECK_NAME
 from zkdash.zookeeper.admin import Command, find_refusing
 
-ALL_FORECASTS_CHECK = CheckResult(check=ALL_FORECASTS_CHECK_NAME, title="What breaks next", outcome=Outcome.FINE)
+ALL_FORECASTS_CHECK = CheckResult(check=ALL_FORECASTS_CHECK_NAME, title="Forecasts", outcome=Outcome.FINE)
 ABSENT_SERVERS_CHECK = CheckResult(
     check=ABSENT_SERVERS_CHECK_NAME, title="Servers that aren't serving", outcome=Outcome.FINE
 )
-UNREACHABLE_SERVERS_CHECK = CheckResult(check="unreachable-servers", title="Servers out of reach", outcome=Outcome.FINE)
-ELECTION_CHECK = CheckResult(check="election", title="Transaction counter", outcome=Outcome.FINE)
-CLIENT_CERTIFICATES_CHECK = CheckResult(check="certificate", title="Certificates for clients", outcome=Outcome.FINE)
+UNREACHABLE_SERVERS_CHECK = CheckResult(check="unreachable-servers", title="Unreachable servers", outcome=Outcome.FINE)
+ELECTION_CHECK = CheckResult(check="election", title="zxid rollover", outcome=Outcome.FINE)
+CLIENT_CERTIFICATES_CHECK = CheckResult(check="certificate", title="Client port TLS certificates", outcome=Outcome.FINE)
 PEER_CERTIFICATES_CHECK = CheckResult(
-    check="certificate between servers", title="Certificates between servers", outcome=Outcome.FINE
+    check="certificate between servers", title="Quorum TLS certificates", outcome=Outcome.FINE
 )
-REJOIN_CHECK = CheckResult(check="rejoin", title="Time to rejoin", outcome=Outcome.FINE)
-DISK_CHECK = CheckResult(check="disk", title="Size of snapshots and logs", outcome=Outcome.FINE)
-DISK_GROWTH_CHECK = CheckResult(check="disk-growth", title="Growth of snapshots and logs", outcome=Outcome.FINE)
-HEAP_CHECK = CheckResult(check="heap", title="Heap", outcome=Outcome.FINE)
-OPEN_FILES_CHECK = CheckResult(check="files", title="Open files", outcome=Outcome.FINE)
-SHARED_HOSTS_CHECK = CheckResult(check="quorum", title="Servers on one host", outcome=Outcome.FINE)
-VERSION_CHECK = CheckResult(check="version", title="Versions that lose data", outcome=Outcome.FINE)
-SEQUENCE_CHECK = CheckResult(check="sequence", title="Sequence numbers", outcome=Outcome.FINE)
-LONG_LISTS_CHECK = CheckResult(check="list", title="Long lists", outcome=Outcome.FINE)
+REJOIN_CHECK = CheckResult(check="rejoin", title="Snapshot time vs. initLimit", outcome=Outcome.FINE)
+DISK_CHECK = CheckResult(check="disk", title="Disk usage", outcome=Outcome.FINE)
+DISK_GROWTH_CHECK = CheckResult(check="disk-growth", title="Disk growth", outcome=Outcome.FINE)
+HEAP_CHECK = CheckResult(check="heap", title="Heap usage", outcome=Outcome.FINE)
+OPEN_FILES_CHECK = CheckResult(check="files", title="File descriptors", outcome=Outcome.FINE)
+SHARED_HOSTS_CHECK = CheckResult(check="quorum", title="Shared hosts", outcome=Outcome.FINE)
+VERSION_CHECK = CheckResult(check="version", title="Data loss bugs", outcome=Outcome.FINE)
+SEQUENCE_CHECK = CheckResult(check="sequence", title="Sequence counters", outcome=Outcome.FINE)
+LONG_LISTS_CHECK = CheckResult(check="list", title="High child counts", outcome=Outcome.FINE)
 LARGE_ZNODES_CHECK = CheckResult(check="znode", title="Large znodes", outcome=Outcome.FINE)
 ZNODE_CHECKS = (SEQUENCE_CHECK, LONG_LISTS_CHECK, LARGE_ZNODES_CHECK)
 
@@ -43,7 +43,7 @@ NEEDED_METRICS = (DATA_SIZE_METRIC, "certificate_days", "disk_bytes", "heap_max"
 MAX_ZNODE_COUNT_AGE_MS = 7 * DAY_MS
 """An older count of the znodes says too little about today."""
 NEEDS_A_WEEK_REASON = "zkdash needs a week of history"
-COUNT_ZNODES_REMEDY = "Open Sizes, on the tab Znodes, for the root."
+COUNT_ZNODES_REMEDY = "To scan them, open Znodes › Sizes at the root."
 
 
 class PeerCertificateStatus(enum.Enum):
@@ -123,7 +123,7 @@ def mark_findings(results: Iterable[CheckResult], forecasts: Iterable[Forecast])
 def hide_znode_checks(results: Iterable[CheckResult]) -> list[CheckResult]:
     """Return the results for somebody who may not see all znodes, and so must not learn anything about the others."""
     replacement_by_check = {
-        check.check: check.not_checked("you may see only some of the znodes") for check in ZNODE_CHECKS
+        check.check: check.not_checked("you have access to only some znodes") for check in ZNODE_CHECKS
     }
     return [replacement_by_check.get(result.check, result) for result in results]
 
@@ -143,9 +143,9 @@ def _report_absent_servers(status: EnsembleStatus) -> Iterator[CheckResult]:
     ]
     absent_servers = [server.name for server in servers_without_data if server.name not in unreachable_servers]
     if absent_servers:
-        yield ABSENT_SERVERS_CHECK.not_checked(f"there is no data from {listed(absent_servers)}")
+        yield ABSENT_SERVERS_CHECK.not_checked(f"no data from {listed(absent_servers)}")
     if unreachable_servers:
-        yield UNREACHABLE_SERVERS_CHECK.not_checked(f"there is no data from {listed(unreachable_servers)}")
+        yield UNREACHABLE_SERVERS_CHECK.not_checked(f"no data from {listed(unreachable_servers)}")
 
 
 def _assess_metric_coverage(check: CheckResult, status: EnsembleStatus, metric: str) -> CheckResult:
@@ -155,7 +155,7 @@ def _assess_metric_coverage(check: CheckResult, status: EnsembleStatus, metric: 
         return check
     if refusing_servers := find_refusing(status.refusals, Command.MNTR, lacking_servers):
         return check.needs_word("mntr", refusing_servers)
-    return check.not_checked(f"zkdash has no {metric} from {listed(lacking_servers)}")
+    return check.not_checked(f"no {metric} from {listed(lacking_servers)}")
 
 
 def _explain_missing_conf(
@@ -164,7 +164,7 @@ def _explain_missing_conf(
     """Return why zkdash lacks something that is in the answer to `conf`."""
     if refusing_servers := [server for server in servers if _get_config(status, server).refuses_conf]:
         return check.needs_word("conf", refusing_servers)
-    return check.not_checked(f"zkdash has no {what_is_missing} from {listed(servers)}")
+    return check.not_checked(f"no {what_is_missing} from {listed(servers)}")
 
 
 def _has_week_of_history(evidence: Evidence, metric: str) -> bool:
@@ -174,12 +174,12 @@ def _has_week_of_history(evidence: Evidence, metric: str) -> bool:
 def _assess_disk_coverage(evidence: Evidence) -> list[CheckResult]:
     checks = (DISK_CHECK, DISK_GROWTH_CHECK)
     if not evidence.disk_limit_bytes:
-        remedy = "Set its limit to what fits on the disk."
-        return [check.not_checked("the rule disk-use is off", remedy=remedy) for check in checks]
+        remedy = "Set its threshold to match the disk size."
+        return [check.not_checked("the disk-use rule is off", remedy=remedy) for check in checks]
 
     samples = get_serving_samples(evidence.status)
     if lacking_servers := [server for server, sample in samples.items() if "disk_bytes" not in sample.metrics]:
-        return [_explain_missing_conf(check, evidence.status, lacking_servers, "sizes") for check in checks]
+        return [_explain_missing_conf(check, evidence.status, lacking_servers, "directory sizes") for check in checks]
     if not _has_week_of_history(evidence, "disk_bytes"):
         return [DISK_CHECK, DISK_GROWTH_CHECK.not_checked(NEEDS_A_WEEK_REASON)]
     return [DISK_CHECK, DISK_GROWTH_CHECK]
@@ -187,7 +187,7 @@ def _assess_disk_coverage(evidence: Evidence) -> list[CheckResult]:
 
 def _assess_heap_coverage(evidence: Evidence) -> CheckResult:
     if any("heap_max" not in sample.metrics for sample in get_serving_samples(evidence.status).values()):
-        return HEAP_CHECK.not_checked("only servers with Prometheus as their metricsProvider report its size")
+        return HEAP_CHECK.not_checked("servers only report their heap size with the Prometheus metricsProvider")
     if not _has_week_of_history(evidence, DATA_SIZE_METRIC):
         return HEAP_CHECK.not_checked(NEEDS_A_WEEK_REASON)
     return HEAP_CHECK  # zkdash has all that this check needs
@@ -196,7 +196,7 @@ def _assess_heap_coverage(evidence: Evidence) -> CheckResult:
 def _assess_client_certificate_coverage(status: EnsembleStatus) -> CheckResult:
     samples = get_serving_samples(status)
     if lacking_servers := [server for server, sample in samples.items() if "certificate_days" not in sample.metrics]:
-        return CLIENT_CERTIFICATES_CHECK.not_checked(f"zkdash has no verified certificate of {listed(lacking_servers)}")
+        return CLIENT_CERTIFICATES_CHECK.not_checked(f"no verified certificate from {listed(lacking_servers)}")
     return CLIENT_CERTIFICATES_CHECK  # zkdash has all that this check needs
 
 
@@ -216,11 +216,11 @@ def _assess_peer_certificate_coverage(evidence: Evidence) -> CheckResult:
     if lacking_servers := [server for server in servers if _get_config(status, server).election_port is None]:
         return _explain_missing_conf(PEER_CERTIFICATES_CHECK, status, lacking_servers, "election port")
 
-    remedy = "Open What breaks next."
+    remedy = "Open the cluster's Risks page."
     if evidence.peer_certificate_status is PeerCertificateStatus.NOT_ASKED:
-        return PEER_CERTIFICATES_CHECK.not_checked("zkdash only asks for them on request", remedy=remedy)
+        return PEER_CERTIFICATES_CHECK.not_checked("they are only fetched on demand", remedy=remedy)
     if evidence.peer_certificate_status is PeerCertificateStatus.NO_ANSWER:
-        return PEER_CERTIFICATES_CHECK.not_checked("an election port didn't answer zkdash")
+        return PEER_CERTIFICATES_CHECK.not_checked("an election port didn't respond")
     return PEER_CERTIFICATES_CHECK  # zkdash has all that this check needs
 
 
@@ -235,26 +235,26 @@ def _assess_rejoin_coverage(evidence: Evidence) -> CheckResult:
         result = _assess_metric_coverage(REJOIN_CHECK, status, "cnt_snapshottime")
         if result.outcome is Outcome.NOT_CHECKED:
             return result
-        return REJOIN_CHECK.not_checked(f"zkdash has seen too few snapshots of {listed(without_snapshot_time)}")
+        return REJOIN_CHECK.not_checked(f"zkdash has seen too few snapshots on {listed(without_snapshot_time)}")
     return REJOIN_CHECK  # zkdash has all that this check needs
 
 
 def _assess_host_coverage(status: EnsembleStatus) -> CheckResult:
     servers = get_serving_samples(status)
     if any(not _get_config(status, server).voters for server in servers):
-        return SHARED_HOSTS_CHECK.not_checked("zkdash needs AdminServer to learn the servers' hosts")
+        return SHARED_HOSTS_CHECK.not_checked("only AdminServer reports the servers' hosts")
 
     servers_with_known_host = set().union(*group_servers_by_host(status).values())
     voting_servers = set(servers).difference(status.verdict.observers)
     if not voting_servers <= servers_with_known_host:
-        return SHARED_HOSTS_CHECK.not_checked("addresses such as 127.0.0.1 and 0.0.0.0 say nothing about hosts")
+        return SHARED_HOSTS_CHECK.not_checked("addresses such as 127.0.0.1 and 0.0.0.0 don't identify a host")
     return SHARED_HOSTS_CHECK  # zkdash has all that this check needs
 
 
 def _assess_version_coverage(status: EnsembleStatus) -> CheckResult:
     samples = get_serving_samples(status).values()
     if not all(is_apache_zookeeper(sample) for sample in samples):
-        return VERSION_CHECK.not_checked("zkdash only knows the releases of Apache ZooKeeper")
+        return VERSION_CHECK.not_checked("zkdash only has release data for Apache ZooKeeper")
     if len(samples) < 2:
         return VERSION_CHECK.not_checked("only one server reports its version")
     return VERSION_CHECK  # zkdash has all that this check needs
@@ -263,11 +263,11 @@ def _assess_version_coverage(status: EnsembleStatus) -> CheckResult:
 def _assess_znode_coverage(check: CheckResult, evidence: Evidence) -> CheckResult:
     last_znode_count = evidence.last_znode_count
     if last_znode_count is None:
-        return check.not_checked("nobody has counted all znodes since zkdash started", remedy=COUNT_ZNODES_REMEDY)
+        return check.not_checked("znodes haven't been scanned since zkdash started", remedy=COUNT_ZNODES_REMEDY)
     if evidence.now - last_znode_count.at > MAX_ZNODE_COUNT_AGE_MS:
-        return check.not_checked("the last count of all znodes is more than a week old", remedy=COUNT_ZNODES_REMEDY)
+        return check.not_checked("the last full znode scan is more than a week old", remedy=COUNT_ZNODES_REMEDY)
     if last_znode_count.unread:
         return check.not_checked(
-            f"zkdash couldn't read {count(last_znode_count.unread, 'znode')}, because of ACLs or their size"
+            f"zkdash couldn't read {count(last_znode_count.unread, 'znode')} because of ACLs or size limits"
         )
     return replace(check, counted_at=last_znode_count.at)

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from itertools import chain
 
 from aiohttp import web
 from markupsafe import Markup
 
-from zkdash.common.checks import CheckResult, Outcome
+from zkdash.common.checks import CheckResult
 from zkdash.common.clock import now_ms
 from zkdash.common.spans import HOUR_MS
 from zkdash.common.words import listed
@@ -18,9 +17,10 @@ from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.features.forecast.checks import Forecast
 from zkdash.features.forecast.coverage import ALL_FORECASTS_CHECK, hide_znode_checks, mark_findings
 from zkdash.features.forecast.failures import FailureImpact, group_servers_by_host, predict_failure
+from zkdash.features.forecast.risks import Category, Risk, Urgency, describe_forecast, describe_release, rank_risks
 from zkdash.features.forecast.service import MAX_FORECAST_AGE_MS, ForecastService, merge_by_ensemble
-from zkdash.features.versions.pages import find_old_versions, find_vulnerable_releases
-from zkdash.web.components.checks import find_oldest_count_time, group_by_reason, list_checked
+from zkdash.features.versions.pages import RELEASES, group_clusters_by_release
+from zkdash.web.components.checks import read_all_checks, summarize_coverage
 from zkdash.web.core import REQUEST_COUNTS, SERVER_QUERIES, ZKDASH
 from zkdash.web.core.failures import read_or_none
 from zkdash.web.core.query import Query
@@ -29,18 +29,6 @@ from zkdash.web.core.visibility import require_cluster, visible_to
 from zkdash.znodes.reader import ClusterReader
 
 FORECASTS: web.AppKey[ForecastService] = web.AppKey("forecasts")
-
-
-@dataclass(frozen=True, slots=True)
-class ForecastRow:
-    clusters: list[ClusterReader]
-    forecast: Forecast
-
-
-@dataclass(frozen=True, slots=True)
-class SkippedChecks:
-    titles: list[str]
-    clusters: list[ClusterReader]
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,108 +45,97 @@ class FailureRow:
 
 
 async def show_all_risks(request: web.Request) -> web.Response:
-    """GET /next?q=: forecasts and old versions; `q` are words to filter them by."""
-    filter_text = Query(request, ("q",)).text("q").strip()
-    visible = visible_to(request)
-    cluster_by_name = {cluster.name: cluster for cluster in visible.clusters}
+    """GET /next?q=&category=: the risks of all clusters; `q` are words to filter them by."""
+    query = Query(request, ("q", "category"))
+    filter_text = query.text("q").strip()
+    category = query.choice("category", Category)
+    cluster_by_name = {cluster.name: cluster for cluster in visible_to(request).clusters}
 
     forecasts_by_cluster = await read_or_none(request.app[ZKDASH], read_visible_forecasts(request, cluster_by_name))
     is_history_readable = forecasts_by_cluster is not None
-    if forecasts_by_cluster is None:
-        forecasts_by_cluster = {}
-        unchecked_clusters = []
-        clusters_without_data = []
-    else:
-        unchecked_clusters = request.app[FORECASTS].find_unchecked_clusters(cluster_by_name)
-        clusters_without_data = [
-            name for name in cluster_by_name if name not in forecasts_by_cluster and name not in unchecked_clusters
-        ]
+    unchecked_clusters = request.app[FORECASTS].find_unchecked_clusters(cluster_by_name) if is_history_readable else []
 
-    rows = []
-    for shared_forecast in merge_by_ensemble(
-        forecasts_by_cluster, visible.alerts.names_of_clusters.clusters_on_same_ensemble
-    ):
-        rows.append(ForecastRow([cluster_by_name[name] for name in shared_forecast.clusters], shared_forecast.forecast))
-    rows.sort(key=lambda row: row.forecast.rank)
+    checks_by_cluster = {}
+    for name, cluster in cluster_by_name.items():
+        if name not in unchecked_clusters:
+            # `read_checks` would refresh the forecasts of every cluster within this request.
+            other_checks = await read_all_checks(request, cluster, without=read_checks)
+            checks_by_cluster[name] = [*other_checks, *_get_checks_if_readable(request, cluster, forecasts_by_cluster)]
 
-    checks_by_cluster = {
-        name: get_visible_checks(request, cluster_by_name[name], forecasts)
-        for name, forecasts in forecasts_by_cluster.items()
-    }
-    cluster_names_by_skipped_check = _find_clusters_by_skipped_check(checks_by_cluster)
-
+    risks = _list_risks(request, cluster_by_name.values(), forecasts_by_cluster or {})
     return render(
         request,
         "forecast/page.html",
         filter_text=filter_text,
+        category=category,
+        count_by_category={one: sum(risk.category is one for risk in risks) for one in Category},
+        risks=risks,
+        due_count=_count_due(risks),
+        affected_count=len({name for risk in risks for name in risk.clusters}),
+        cluster_by_name=cluster_by_name,
         is_history_readable=is_history_readable,
-        has_any_data=bool(forecasts_by_cluster),
-        rows=rows,
-        completed_checks=_list_checks_made_everywhere(
-            checks_by_cluster, titles_skipped_somewhere=cluster_names_by_skipped_check.keys()
-        ),
-        znodes_counted_at=find_oldest_count_time(chain.from_iterable(checks_by_cluster.values())),
-        skipped_checks=_group_skipped_checks(cluster_names_by_skipped_check, cluster_by_name),
+        has_data=bool(forecasts_by_cluster),
         unchecked_clusters=unchecked_clusters,
-        clusters_without_data=clusters_without_data,
-        versions=find_old_versions(request),
-        now=now_ms(),
+        clusters_without_data=[
+            name for name in checks_by_cluster if forecasts_by_cluster is not None and name not in forecasts_by_cluster
+        ],
+        coverage=summarize_coverage(checks_by_cluster),
+        clusters_by_release=group_clusters_by_release(request, cluster_by_name.values()),
     )
 
 
-def _find_clusters_by_skipped_check(results_by_cluster: Mapping[str, Sequence[CheckResult]]) -> dict[str, list[str]]:
-    """Return the clusters in which a check couldn't be made, by its title."""
-    clusters_by_check_title: dict[str, list[str]] = {}
-    for cluster, results in results_by_cluster.items():
-        for result in results:
-            if result.outcome is Outcome.NOT_CHECKED:
-                clusters_by_check_title.setdefault(result.title, []).append(cluster)
-    return clusters_by_check_title
+def _list_risks(
+    request: web.Request, clusters: Iterable[ClusterReader], forecasts_by_cluster: Mapping[str, Sequence[Forecast]]
+) -> list[Risk]:
+    """Return the forecasts and the risky versions of these clusters, the most urgent first."""
+    now = now_ms()
+    clusters_on_same_ensemble = visible_to(request).alerts.names_of_clusters.clusters_on_same_ensemble
+
+    risks = []
+    clusters_by_lossy_version: dict[str, list[str]] = {}
+    for shared in merge_by_ensemble(forecasts_by_cluster, clusters_on_same_ensemble):
+        if shared.forecast.version:
+            clusters_by_lossy_version.setdefault(shared.forecast.version, []).extend(shared.clusters)
+        else:
+            risks.append(describe_forecast(shared.forecast, shared.clusters, now))
+
+    for version, names in clusters_by_lossy_version.items():
+        release = request.app[RELEASES]().get_status(version)
+        # The table of releases may have been reloaded since the forecast.
+        risks.append(describe_release(release, names, can_lose_data=bool(release.data_loss)))
+    for release, names in group_clusters_by_release(request, clusters).items():
+        unlisted_names = [name for name in names if name not in clusters_by_lossy_version.get(release.version, ())]
+        if unlisted_names and (release.upgrade or release.vulnerabilities):
+            risks.append(describe_release(release, unlisted_names, can_lose_data=False))
+    return rank_risks(risks)
 
 
-def _group_skipped_checks(
-    cluster_names_by_check_title: Mapping[str, list[str]], cluster_by_name: Mapping[str, ClusterReader]
-) -> list[SkippedChecks]:
-    """Merge the checks that were skipped in the same clusters."""
-    check_titles_by_cluster_names: dict[tuple[str, ...], list[str]] = {}
-    for check_title, cluster_names in cluster_names_by_check_title.items():
-        check_titles_by_cluster_names.setdefault(tuple(cluster_names), []).append(check_title)
-    return [
-        SkippedChecks(check_titles, [cluster_by_name[name] for name in cluster_names])
-        for cluster_names, check_titles in check_titles_by_cluster_names.items()
-    ]
-
-
-def _list_checks_made_everywhere(
-    results_by_cluster: Mapping[str, Sequence[CheckResult]], titles_skipped_somewhere: Collection[str]
-) -> list[str]:
-    all_results = chain.from_iterable(results_by_cluster.values())
-    titles_checked_somewhere = dict.fromkeys(list_checked(all_results))
-    return [title for title in titles_checked_somewhere if title not in titles_skipped_somewhere]
+def _count_due(risks: Iterable[Risk]) -> int:
+    return sum(risk.urgency is Urgency.DUE for risk in risks)
 
 
 async def render_section(request: web.Request, cluster: ClusterReader) -> Markup:
-    """Render what breaks next on a cluster's page."""
+    """Render the risks on a cluster's summary."""
     forecasts_by_cluster = await read_visible_forecasts(request, [cluster.name], max_age_ms=HOUR_MS)
-    forecasts = forecasts_by_cluster.get(cluster.name)
-    checks = get_visible_checks(request, cluster, forecasts or ())
     return fragment(
         "forecast/_section.html",
         cluster=cluster,
-        forecasts=forecasts,
-        vulnerable_releases=find_vulnerable_releases(request, cluster),
-        checks_made=len(list_checked(checks)),
-        checks_in_all=len(checks),
-        now=now_ms(),
+        risks=_list_risks(request, [cluster], forecasts_by_cluster),
+        has_data=cluster.name in forecasts_by_cluster,
     )
 
 
 async def read_checks(request: web.Request, cluster: ClusterReader) -> Sequence[CheckResult]:
     """Return the results of the forecast's checks, for the list of what zkdash can see."""
     pending_forecasts = read_visible_forecasts(request, [cluster.name], max_age_ms=HOUR_MS)
-    forecasts_by_cluster = await read_or_none(request.app[ZKDASH], pending_forecasts)
+    return _get_checks_if_readable(request, cluster, await read_or_none(request.app[ZKDASH], pending_forecasts))
+
+
+def _get_checks_if_readable(
+    request: web.Request, cluster: ClusterReader, forecasts_by_cluster: Mapping[str, Sequence[Forecast]] | None
+) -> Sequence[CheckResult]:
     if forecasts_by_cluster is None:
-        return [ALL_FORECASTS_CHECK.not_checked("the history of the servers can't be read")]
+        return [ALL_FORECASTS_CHECK.not_checked("the metrics history can't be read")]
     return get_visible_checks(request, cluster, forecasts_by_cluster.get(cluster.name, ()))
 
 
@@ -199,7 +176,7 @@ async def show_cluster_risks(request: web.Request) -> web.Response:
     status = request.app[ZKDASH].ensemble.latest(cluster.name) or EnsembleStatus(cluster.name)
     servers = [server.name for server in status.servers if not server.other_ensemble]
     if unknown_servers := [server for server in chosen_servers if server not in servers]:
-        raise web.HTTPNotFound(text=f"{cluster.label} has no server {unknown_servers[0]}.")
+        raise web.HTTPNotFound(text=f"Server {unknown_servers[0]} not found in {cluster.label}.")
 
     clients: ConnectedClients | None = None
     if cluster.may_see_clients():
@@ -213,24 +190,21 @@ async def show_cluster_risks(request: web.Request) -> web.Response:
 
     await request.app[FORECASTS].read_certificate_expiries(cluster.name)  # so that the forecasts include them
     forecasts_by_cluster = await read_or_none(request.app[ZKDASH], read_visible_forecasts(request, [cluster.name]))
-    forecasts = (forecasts_by_cluster or {}).get(cluster.name)
-    checks = () if forecasts is None else get_visible_checks(request, cluster, forecasts)
+    risks = _list_risks(request, [cluster], forecasts_by_cluster or {})
 
     return render(
         request,
         "forecast/cluster.html",
         cluster=cluster,
         is_history_readable=forecasts_by_cluster is not None,
-        has_data=forecasts is not None,
-        rows=[ForecastRow([cluster], forecast) for forecast in forecasts or ()],
-        completed_checks=list_checked(checks),
-        znodes_counted_at=find_oldest_count_time(checks),
-        gaps=group_by_reason(checks),
+        has_data=bool(forecasts_by_cluster),
+        risks=risks,
+        due_count=_count_due(risks),
+        coverage=summarize_coverage({cluster.name: await read_all_checks(request, cluster)}),
         servers=servers,
         verdict=status.verdict,
         chosen_servers=chosen_servers,
         failures=failures,
-        now=now_ms(),
     )
 
 

@@ -80,16 +80,16 @@ def _evaluate_breaks_soon(outlook: Outlook, settings: RuleConfig) -> Evaluations
             is_true=True,
             severity=Severity.CRITICAL if is_critical else Severity.WARNING,
             summary=Phrase(
-                f"{when}: {first_sentence(nearest.text)}", instead=f"{when}: Something breaks", path=nearest.path
+                f"{when}: {first_sentence(nearest.text)}", instead=f"{when}: A limit is reached", path=nearest.path
             ),
             limit=format_amount(limit_days, "day"),
-            advice="“What breaks next”, which says what prevents it",
+            advice="the mitigation on the Risks page",
         )
         return {WHOLE_CLUSTER: evaluation}
 
     if limit_days is not None and _is_relevant_check_skipped(outlook, limit_days):
         return {WHOLE_CLUSTER: UNKNOWN}
-    return {WHOLE_CLUSTER: Evaluation(is_true=False, summary="Nothing is known to break soon")}
+    return {WHOLE_CLUSTER: Evaluation(is_true=False, summary="No known risk is due soon")}
 
 
 def _find_nearest_dated_forecast(forecasts: Sequence[Forecast]) -> Forecast | None:
@@ -99,14 +99,14 @@ def _find_nearest_dated_forecast(forecasts: Sequence[Forecast]) -> Forecast | No
 
 BREAKS_SOON = Rule(
     name="breaks-soon",
-    description="Days until something breaks that [forecasts](forecasts.md) have a date for.",
+    description="Days until the nearest [forecast](forecasts.md) risk is due.",
     severity="warning",
     default="off",
     on="7",
     unit=Unit.DAYS,
     is_lower_limit=True,
     condition=_evaluate_breaks_soon,
-    firing="has something that will break soon",
-    resolved="has nothing any more that will break soon",
+    firing="has a risk that is due soon",
+    resolved="no longer has a risk that is due soon",
 )
 RULES = (BREAKS_SOON,)

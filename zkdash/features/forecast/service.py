@@ -105,7 +105,7 @@ class _ClusterState:
     """0 if the forecasts must be made again."""
     sources_fingerprint: Hashable = None
     forecasts: tuple[Forecast, ...] | None = None
-    """None if no server reports its data."""
+    """None if no data from any server."""
     checks: tuple[CheckResult, ...] = ()
     forecasts_for_alerts: Sequence[Forecast] | None = None
     """The latest forecasts, without those that name a path if notifications may not name any."""
@@ -186,9 +186,9 @@ class ForecastService(Service):
                 try:
                     await self._compute_forecasts(cluster)
                 except StoreUnavailable as error:
-                    L.warning("What breaks next isn't known.", struct_data={"cluster": cluster, "why": str(error)})
+                    L.warning("Forecasts are unavailable.", struct_data={"cluster": cluster, "why": str(error)})
                 except Exception:
-                    L.exception("What breaks next couldn't be found out.", struct_data={"cluster": cluster})
+                    L.exception("Failed to compute forecasts.", struct_data={"cluster": cluster})
                 await pause_after_work(began, REST_FACTOR)
 
     async def get_forecasts(
@@ -322,7 +322,7 @@ class ForecastService(Service):
         state = self._state_by_cluster[cluster]
         if not any(sample.ok for sample in status.full_samples.values()):
             state.set_results(
-                status, forecasts=None, checks=[ALL_FORECASTS_CHECK.not_checked("no server reports its data")]
+                status, forecasts=None, checks=[ALL_FORECASTS_CHECK.not_checked("no data from any server")]
             )
             return
 

@@ -11,7 +11,7 @@ from zkdash.common.clock import format_iso_time, now_ms
 from zkdash.common.log import get_logger
 from zkdash.common.services import Service
 from zkdash.common.tasks import Work
-from zkdash.common.words import listed
+from zkdash.common.words import count, listed
 from zkdash.config import Config
 from zkdash.config.alerts import AlertConfig
 from zkdash.ensemble.notifications import may_send_names
@@ -44,7 +44,7 @@ class WeeklyMessages(Service):
             try:
                 await self.send()
             except StoreUnavailable as error:
-                L.warning("The weekly message could not be sent.", struct_data={"why": str(error)})
+                L.warning("Failed to send the weekly risk report.", struct_data={"why": str(error)})
 
     async def send(self) -> None:
         """Queue this week's messages, unless that has been done. Raises StoreUnavailable."""
@@ -57,7 +57,7 @@ class WeeklyMessages(Service):
         for route in routes:
             lines = self._format_lines(route, forecasts_by_cluster)
             if lines:
-                title = f"What breaks next: {len(lines)}"
+                title = f"Weekly report: {count(len(lines), 'risk')}"
                 await self._alerts.send_weekly(route.name, now, title=title, text="\n".join(lines), path="/next")
 
     def _format_lines(self, route: AlertConfig, forecasts_by_cluster: Mapping[str, Iterable[Forecast]]) -> list[str]:

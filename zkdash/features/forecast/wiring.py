@@ -24,7 +24,7 @@ def setup(app: App) -> None:
     site.provide(pages.FORECASTS, service)
     site.add_page("/next", pages.show_all_risks)
     site.add_page("/clusters/{name}/next", pages.show_cluster_risks)
-    site.add_section(CLUSTER_PAGE, Section(id="next", title="What breaks next", render=pages.render_section))
+    site.add_section(CLUSTER_PAGE, Section(id="next", title="Risks", render=pages.render_section))
     site.add_checks(pages.read_checks)
     site.add_api(api)
 
@@ -37,12 +37,11 @@ def setup(app: App) -> None:
         search_terms=keywords,
         order=4,
         icon="chart-line",
-        text_as_first_tab="All risks",
     )
     menus.add(Menu.MAIN, all_risks)
     one_cluster = MenuItem(
         key="next",
-        text="What breaks next",
+        text="Risks",
         href="/clusters/{name}/next",
         shortcut="c x",
         search_terms=keywords,

@@ -12,12 +12,12 @@ from zkdash.web.core.visibility import require_cluster, visible_to
 
 
 class SlownessJson(Fields, source=Slowness):
-    """Something that slows a cluster down, or soon would.
+    """A current or imminent cause of slowness.
 
-    cause: What kind of cause it is, such as disk, stalls, pauses, network or reads.
-    servers: The servers that it concerns, host:port.
+    cause: The type of cause, such as disk, stalls, pauses, network or reads.
+    servers: The affected servers, as host:port.
     text: The cause in a sentence, with the client and the path if you may see them.
-    felt: Whether clients may have to wait because of it. If not, other servers make up for it, or it isn't known.
+    felt: Whether clients may have to wait because of it. If false, other servers compensate, or the impact is unknown.
     advice: What to check next.
     """
 
@@ -28,8 +28,8 @@ class SlownessJson(Fields, source=Slowness):
 class Causes(Fields):
     """Why a cluster is slow.
 
-    causes: The causes, the clearest first. Empty if it isn't slow, or if the cause isn't known.
-    not_checked: What zkdash couldn't look for, each in a sentence with the reason.
+    causes: The causes, by how long clients wait for them. Empty if the cluster isn't slow or the cause is unknown.
+    not_checked: The skipped checks, each with its reason.
     """
 
     causes: list[SlownessJson]
@@ -38,7 +38,7 @@ class Causes(Fields):
 
 @get("/api/v1/clusters/{name}/slowness", tag="clusters")
 async def explain_slowness(request: web.Request) -> Causes:
-    """Say why a cluster is slow."""
+    """Explain why a cluster is slow."""
     cluster = require_cluster(request)
     service = request.app[SLOWNESS]
     reader = visible_to(request).reader

@@ -9,22 +9,22 @@ from zkdash.common.sentences import Phrase, to_phrases
 from zkdash.common.words import listed
 
 ADVICE_BY_KIND = {
-    "disk": "what else writes to the disk of dataLogDir",
-    "stalls": "what else writes to the disk of dataLogDir, the limits of its volume, and the kernel's log",
-    "pauses": "the log of the garbage collector, swapping, and the load of the machine that it runs on",
-    "cpu": "the CPU limit of its container (nr_throttled in cpu.stat)",
-    "network": "the route between the two servers",
-    "reads": "what its busiest client does, and who owns it",
-    "writes": "what its busiest client does, and who owns it",
-    "sessions": "which client opens a new session for each request",
-    "large-writes": "which client writes so much data, and whether it can write less, or less often",
+    "disk": "what else is writing to the dataLogDir disk",
+    "stalls": "what else is writing to the dataLogDir disk, the volume's I/O limits, and the kernel log",
+    "pauses": "the GC log, swapping, and host load",
+    "cpu": "the container's CPU limit (nr_throttled in cpu.stat)",
+    "network": "the network path between the two servers",
+    "reads": "what the busiest client is doing, and who owns it",
+    "writes": "what the busiest client is doing, and who owns it",
+    "sessions": "which client is opening a new session for each request",
+    "large-writes": "which client is writing this data, and whether it can write less or less often",
     "reconnects": (
-        "the servers' logs for “Len error”, which names a client whose request is larger than their -Djute.maxbuffer, "
-        "then the clients' logs and the network"
+        "the server logs for “Len error”, which names a client whose request exceeds -Djute.maxbuffer, "
+        "then the client logs and the network"
     ),
-    "replies": "which znodes are so large, or read less often",
-    "watches": "which clients watch these znodes: Clients can count the watches",
-    "throttling": "the setting request_throttle_max_requests, and the client that sends the most",
+    "replies": "which znodes are this large, and whether they can be read less often",
+    "watches": "which clients are watching these znodes (the Clients page can count watches)",
+    "throttling": "the request_throttle_max_requests setting and the busiest client",
 }
 """What to check next, by the kind of cause."""
 SINGLE_CLIENT_KINDS = frozenset({"reads", "writes", "replies", "throttling"})
@@ -35,7 +35,7 @@ MAX_NAMED_ZNODES = 3
 CLIENT_SLOT = "{client}"
 PATH_SLOT = "{below}"
 """The places in a cause's text that are filled in for each reader, who may not see clients or paths."""
-DEFAULT_PATH_PHRASE = " below {path}"
+DEFAULT_PATH_PHRASE = " under {path}"
 """What usually fills PATH_SLOT."""
 _SLOT_PATTERN = re.compile(r"(\{client\}|\{below\})")
 
@@ -52,6 +52,8 @@ class Slowness:
     ratio_to_limit: float
     """How strong the evidence is: the measured value divided by its limit."""
     makes_clients_wait: bool = True
+    wait_ms: float = 0.0
+    """How long clients were measured to wait for it; 0 if they weren't."""
     client: str = ""
     path: str = ""
     path_phrase: str = ""
@@ -68,7 +70,7 @@ class Slowness:
         if self.client:
             client = self.client
             if self.client_ephemerals and with_path:
-                client = f"{client} (the owner of {listed(self.client_ephemerals, MAX_NAMED_ZNODES)})"
+                client = f"{client} (owner of {listed(self.client_ephemerals, MAX_NAMED_ZNODES)})"
             replacement_by_slot[CLIENT_SLOT] = Phrase.about_clients(client, instead="a client")
         if self.path and with_path:
             replacement_by_slot[PATH_SLOT] = Phrase(

@@ -13,7 +13,7 @@ from zkdash.features.slowness.servers import assess_network_links, find_pauses, 
 def find_causes(
     current_by_server: Activities, usual_by_server: Activities, pausing_servers: Collection[str] = ()
 ) -> tuple[Slowness, ...]:
-    """Return the causes: first those that clients feel, the clearest first.
+    """Return the causes: first those that clients wait longest for, then the clearest.
 
     What isn't known is missing in `usual_by_server`. `pausing_servers` have stopped again and again until now.
     """
@@ -42,5 +42,12 @@ def find_causes(
 
 
 def sort_by_importance(causes: Iterable[Slowness]) -> tuple[Slowness, ...]:
-    """Put causes first that reach their limit, and among them those that clients feel. Equal ones keep their order."""
-    return tuple(sorted(causes, key=lambda cause: (cause.reaches_limit, cause.makes_clients_wait), reverse=True))
+    """Put causes first that reach their limit, and among them those that clients wait longest for.
+
+    A load can be far above its usual level without delaying anybody. Equal causes keep their order.
+    """
+
+    def importance(cause: Slowness) -> tuple[bool, bool, float]:
+        return cause.reaches_limit, cause.makes_clients_wait, cause.wait_ms if cause.makes_clients_wait else 0.0
+
+    return tuple(sorted(causes, key=importance, reverse=True))

@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import pairwise
 from typing import NamedTuple
 
 from zkdash.common.spans import MINUTE_MS
-from zkdash.common.words import count
 from zkdash.ensemble.samples import Sample
 from zkdash.features.slowness.activity import (
     CONNECTS_METRIC,
@@ -34,6 +33,7 @@ MANY_WRITTEN_BYTES_PER_S = 1e6
 LARGE_WRITE_BYTES = 20_000
 """Writes are large if they have this size on average, and MANY_WRITTEN_BYTES_PER_S per second together."""
 SLOW_WRITE_MS = 10
+SLOW_READ_MS = 10
 MANY_THROTTLED_REQUESTS_PER_S = 10
 MANY_REPLY_BYTES_PER_S = 5e6
 MANY_NOTIFICATIONS_PER_S = 500
@@ -94,6 +94,12 @@ class _ServerLoad:
         return _find_name_with_majority(self.current.requests_per_s_by_client, self.requests_per_s)
 
     @property
+    def wait_ms(self) -> float:
+        """How long the load makes requests wait. Reads show that, because writes also wait for disks and the network."""
+        read_ms = self.current.get_mean("readlatency")
+        return read_ms if read_ms >= SLOW_READ_MS else 0.0
+
+    @property
     def notifications_per_s(self) -> float:
         # For each change of a znode, these metrics record how many watches it has triggered.
         return sum(self.current.get_rate(f"sum_{name}") for name in WATCH_METRICS)
@@ -117,10 +123,8 @@ def assess_loads(current_by_server: Activities, usual_by_server: Activities) -> 
             other_servers_writes_per_s=sum(writes_per_s_by_server.values()) - writes_per_s_by_server[server],
         )
         # Each is only a cause if it reaches its limit, which the caller checks.
-        yield _assess_throttling(load)
-        yield _assess_requests(load)
-        yield _assess_replies(load)
-        yield _assess_watches(load)
+        for assess in (_assess_throttling, _assess_requests, _assess_replies, _assess_watches):
+            yield replace(assess(load), wait_ms=load.wait_ms)
 
 
 def _find_usual_activity_of_deserted_servers(
@@ -143,13 +147,13 @@ def _add_rates(activity: Activity, others: Sequence[Activity]) -> Activity:
 
 
 def _assess_throttling(load: _ServerLoad) -> Slowness:
-    text = f"{load.server} makes all clients wait, because it takes only a few requests at a time"
+    text = f"{load.server} is throttling requests, which delays all its clients"
     throttled_per_s = load.current.get_rate("request_throttle_wait_count")
     ratio_to_limit = throttled_per_s / MANY_THROTTLED_REQUESTS_PER_S
     return Slowness(
         kind="throttling",
         servers=(load.server,),
-        text=f"{text}; {CLIENT_SLOT} sends the most",
+        text=f"{text}; {CLIENT_SLOT} is sending the most",
         ratio_to_limit=ratio_to_limit,
         client=load.dominant_client,
     )
@@ -171,30 +175,28 @@ def _build_many_requests_cause(load: _ServerLoad, requests: RequestRates, ratio_
     kind = "writes" if requests.writes_per_s > requests.reads_per_s else "reads"
     is_kind_dominant = max(requests.reads_per_s, requests.writes_per_s) >= DOMINANT_FRACTION * load.requests_per_s
     noun = kind if is_kind_dominant else "requests"
-    usual_requests_per_s = round(load.usual.get_rate(REQUESTS_METRIC))
 
     if load.dominant_client:
         sent_per_s = min(load.current.requests_per_s_by_client[load.dominant_client], load.requests_per_s)
-        text = (
-            f"{CLIENT_SLOT} sends {sent_per_s:,.0f} {noun} per second{PATH_SLOT} to {load.server}, "
-            f"which usually gets {count(usual_requests_per_s, 'request')} per second"
-        )
-        path_phrase = ", most of them below {path},"
+        text = f"{CLIENT_SLOT} is sending {sent_per_s:,.0f} {noun}/s to {load.server}"
     else:
         sent_per_s = load.requests_per_s
-        text = f"{load.server} gets {sent_per_s:,.0f} {noun} per second instead of {usual_requests_per_s:,}{PATH_SLOT}"
-        path_phrase = ", most of them below {path}"
+        text = f"{load.server} is receiving {sent_per_s:,.0f} {noun}/s"
 
     return Slowness(
         kind=kind,
         servers=(load.server,),
-        text=text,
+        text=f"{text} {_describe_baseline(load)}{PATH_SLOT}",
         ratio_to_limit=ratio_to_limit,
         client=load.dominant_client,
         path=_find_dominant_path(load, sent_per_s, are_writes=kind == "writes"),
-        path_phrase=path_phrase,
+        path_phrase=", mostly under {path}",
         affects_all_servers=kind == "writes",
     )
+
+
+def _describe_baseline(load: _ServerLoad) -> str:
+    return f"(server baseline: {load.usual.get_rate(REQUESTS_METRIC):,.0f} requests/s)"
 
 
 def _find_dominant_path(load: _ServerLoad, sent_per_s: float, *, are_writes: bool) -> str:
@@ -215,8 +217,7 @@ def _find_dominant_path(load: _ServerLoad, sent_per_s: float, *, are_writes: boo
 
 def _build_many_sessions_cause(load: _ServerLoad, requests: RequestRates, ratio_to_limit: float) -> Slowness:
     text = (
-        f"clients open {requests.new_sessions_per_s:,.0f} sessions per second on {load.server}, "
-        f"which usually gets {count(round(load.usual.get_rate(REQUESTS_METRIC)), 'request')} per second"
+        f"clients are opening {requests.new_sessions_per_s:,.0f} sessions/s on {load.server} {_describe_baseline(load)}"
     )
     return Slowness(
         kind="sessions", servers=(load.server,), text=text, ratio_to_limit=ratio_to_limit, affects_all_servers=True
@@ -226,8 +227,8 @@ def _build_many_sessions_cause(load: _ServerLoad, requests: RequestRates, ratio_
 def _assess_replies(load: _ServerLoad) -> Slowness:
     bytes_per_s = load.current.get_rate("response_bytes")
     text = (
-        f"{load.server} sends {bytes_per_s / 1e6:,.0f} MB per second: "
-        f"{CLIENT_SLOT} reads large znodes or long lists{PATH_SLOT}"
+        f"{load.server} is sending {bytes_per_s / 1e6:,.0f} MB/s: "
+        f"{CLIENT_SLOT} is reading large znodes or child lists{PATH_SLOT}"
     )
     ratio_to_limit = bytes_per_s / load.expected.compute_unusual_threshold(
         "response_bytes", at_least=MANY_REPLY_BYTES_PER_S
@@ -250,8 +251,8 @@ def _assess_watches(load: _ServerLoad) -> Slowness:
     notifications_per_s = load.notifications_per_s
     changes_per_s = sum(load.current.get_rate(f"cnt_{name}") for name in WATCH_METRICS)
     text = (
-        f"{load.server} notifies watchers {notifications_per_s:,.0f} times per second, "
-        f"{notifications_per_s / max(changes_per_s, 1):,.0f} for each change{PATH_SLOT}"
+        f"{load.server} is sending {notifications_per_s:,.0f} watch notifications/s, "
+        f"{notifications_per_s / max(changes_per_s, 1):,.0f} per change{PATH_SLOT}"
     )
 
     reads_by_path = {path: path_load.reads for path, path_load in load.current.load_by_path.items()}
@@ -311,8 +312,8 @@ def find_large_writes(current_by_server: Activities, usual_by_server: Activities
 
     busiest = max(paths_with_large_writes, key=lambda path_writes: path_writes.bytes_per_s)
     text = (
-        f"clients write {busiest.bytes_per_s / 1e6:,.1f} MB per second{PATH_SLOT}, "
-        f"{busiest.bytes_per_s / busiest.writes_per_s / 1e3:,.0f} kB in each write on average"
+        f"clients are writing {busiest.bytes_per_s / 1e6:,.1f} MB/s{PATH_SLOT}, "
+        f"{busiest.bytes_per_s / busiest.writes_per_s / 1e3:,.0f} kB per write on average"
     )
     # The history doesn't know the usual size of writes, so they only matter to clients if they take longer than usual.
     are_writes_slow = any(
@@ -325,6 +326,7 @@ def find_large_writes(current_by_server: Activities, usual_by_server: Activities
         text=text,
         ratio_to_limit=busiest.bytes_per_s / MANY_WRITTEN_BYTES_PER_S,
         makes_clients_wait=are_writes_slow,
+        wait_ms=max(activity.get_mean("updatelatency") for activity in current_by_server.values()),
         path=busiest.path,
         path_phrase=DEFAULT_PATH_PHRASE,
     )
@@ -357,10 +359,7 @@ def find_reconnects(samples_by_server: Mapping[str, Sequence[Sample]]) -> Slowne
     has_resumes_in_each_round = all(sum(resumes_of_servers) > 0 for resumes_of_servers in rounds)
     if resumes_per_minute < MANY_RECONNECTS_PER_MINUTE or not has_resumes_in_each_round:
         return None
-    text = (
-        f"{CLIENT_SLOT} loses its connection again and again: "
-        f"sessions are resumed {resumes_per_minute:,.0f} times per minute"
-    )
+    text = f"{CLIENT_SLOT} keeps losing its connection: {resumes_per_minute:,.0f} reconnects/min"
     return Slowness(
         kind="reconnects",
         servers=tuple(resumes_per_round_by_server),

@@ -26,6 +26,7 @@ class CauseRow:
     text: str
     advice: str
     links_to_clients: bool
+    makes_clients_wait: bool
 
 
 async def read_checks(request: web.Request, cluster: ClusterReader) -> Sequence[CheckResult]:
@@ -42,6 +43,7 @@ async def render_section(request: web.Request, cluster: ClusterReader) -> Markup
             text=describe_cause(cause, cluster, reader),
             advice=cause.advice,
             links_to_clients=cause.kind in SINGLE_CLIENT_KINDS and cluster.may_see_clients(),
+            makes_clients_wait=cause.makes_clients_wait,
         )
         for cause in causes
     ]

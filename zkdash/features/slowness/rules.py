@@ -27,7 +27,7 @@ def _evaluate_slow(explanations: Explanations | None, _settings: RuleConfig) -> 
             )
         }
     return {
-        WHOLE_CLUSTER: Evaluation(is_true=False, severity=Severity.INFO, summary="nothing unusual is known any more")
+        WHOLE_CLUSTER: Evaluation(is_true=False, severity=Severity.INFO, summary="no known cause of slowness remains")
     }
 
 
@@ -50,20 +50,20 @@ def _evaluate_stalls(stalls: LastStalls, _settings: RuleConfig) -> Evaluations:
             )
         elif stalls.watched_ms >= WINDOW_MS:  # before that, zkdash may have missed a stall
             evaluation_by_server[server] = Evaluation(
-                is_true=False, summary=f"zkdash has seen no stall on {server} for 5 minutes"
+                is_true=False, summary=f"no disk stall seen on {server} for 5 minutes"
             )
     return evaluation_by_server
 
 
 DISK_STALL = Rule(
     name="disk-stall",
-    description="A single write to a server's transaction log took a second or longer in the last 5 minutes.",
+    description="A single fsync of a server's transaction log took a second or longer in the last 5 minutes.",
     severity="info, or warning if clients had to wait",
     default="on",
     condition=_evaluate_stalls,
-    firing="has a disk that stalls on {subject}",
-    resolved="has had no stall of the disk on {subject} lately",
-    affected="If a majority of the disks stalls, writes hang, and clients may lose their connections.",
+    firing="has disk stalls on {subject}",
+    resolved="has had no recent disk stalls on {subject}",
+    affected="If the disks of a quorum stall, writes hang and clients may be disconnected.",
     cause=CauseGroup.SLOWNESS,
     rank_in_cause=15,
 )
@@ -74,7 +74,7 @@ SLOW = Rule(
     default="for 1m",
     condition=_evaluate_slow,
     firing="is slower or busier than usual",
-    resolved="isn't slower or busier than usual any more",
+    resolved="is no longer slower or busier than usual",
     cause=CauseGroup.SLOWNESS,
     rank_in_cause=70,
 )

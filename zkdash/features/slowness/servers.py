@@ -52,6 +52,7 @@ NO_LEADER = ""
 class _EffectOnClients(NamedTuple):
     makes_clients_wait: bool
     description: str
+    wait_ms: float = 0.0
 
 
 def find_leader(current_by_server: Activities) -> str:
@@ -122,6 +123,7 @@ def _find_pauses_of_server(
             is_cpu_throttled=is_cpu_throttled,
         ),
         ratio_to_limit=ratio_to_limit,
+        wait_ms=slow_answer_ms,
         affects_all_servers=server == find_leader(current_by_server),
     )
 
@@ -157,14 +159,14 @@ def _looks_like_cpu_throttling(activity: Activity, expected_answer_ms: float) ->
 def _describe_pauses(server: str, longest_ms: float, *, is_peer_delay_known: bool, is_cpu_throttled: bool) -> str:
     if not is_peer_delay_known:
         return (
-            f"{server} answers late again and again, by up to {longest_ms:.0f} ms: garbage collection, swapping, "
-            "too little CPU time, its virtual machine, or the network between it and zkdash"
+            f"{server} keeps responding late, by up to {longest_ms:.0f} ms (possible causes: GC, swapping, "
+            "CPU starvation, its VM, or the network between it and zkdash)"
         )
     if is_cpu_throttled:
-        return f"{server} gets too little CPU time: it stops again and again, for up to {longest_ms:.0f} ms"
+        return f"{server} is starved of CPU: it keeps pausing for up to {longest_ms:.0f} ms"
     return (
-        f"{server} stops again and again, for up to {longest_ms:.0f} ms: garbage collection, swapping, "
-        "too little CPU time, or its virtual machine"
+        f"{server} keeps pausing for up to {longest_ms:.0f} ms "
+        "(possible causes: GC, swapping, CPU starvation, or its VM)"
     )
 
 
@@ -192,24 +194,23 @@ def find_slow_disks(
         text=text,
         ratio_to_limit=max(ratio_to_limit_by_server.values()),
         makes_clients_wait=effect.makes_clients_wait,
+        wait_ms=effect.wait_ms,
         affects_all_servers=effect.makes_clients_wait,
     )
 
 
 def _describe_disks(current_by_server: Activities, slow_servers: Sequence[str]) -> str:
-    if len(slow_servers) == 1:
-        sentence_start = f"the disk of {slow_servers[0]} needs"
-    else:
-        sentence_start = f"the disks of {listed(slow_servers)} need"
+    disks = "disk" if len(slow_servers) == 1 else "disks"
+    sentence_start = f"slow {disks} on {listed(slow_servers)}: fsync is taking"
 
     mean_ms = max(current_by_server[server].get_mean("fsynctime") for server in slow_servers)
     longest_ms = max(current_by_server[server].longest_sync_ms for server in slow_servers)
     if longest_ms < MIN_STALL_MS:
-        return f"{sentence_start} {mean_ms:.0f} ms for each write"
+        return f"{sentence_start} {mean_ms:.0f} ms"
     # A few stalls have the same average as many slow writes.
     return (
         f"{sentence_start} {mean_ms:.0f} ms on average, "
-        f"and the longest write since the start took {format_duration(longest_ms)}"
+        f"and the slowest since startup took {format_duration(longest_ms)}"
     )
 
 
@@ -219,7 +220,7 @@ def _assess_effect_on_clients(
     """Return whether clients wait for these slow disks, and the words for that."""
     leader = find_leader(current_by_server)
     if leader == NO_LEADER:
-        return _EffectOnClients(makes_clients_wait=False, description="it isn't known whether clients wait for it")
+        return _EffectOnClients(makes_clients_wait=False, description="client impact is unknown")
 
     # A write waits for the disks of a majority, or for the only one.
     is_single_server = len(current_by_server) == 1
@@ -227,15 +228,17 @@ def _assess_effect_on_clients(
     fastest_slow_disk_ms = min(current_by_server[server].get_mean("fsynctime") for server in slow_servers)
     if write_wait_ms <= MIN_WAITED_FRACTION * fastest_slow_disk_ms:
         return _EffectOnClients(
-            makes_clients_wait=False, description="no client waits for it, because a majority is faster"
+            makes_clients_wait=False, description="clients aren't affected, because a majority has faster disks"
         )
 
     voters = {server for server, activity in current_by_server.items() if activity.role is not ServerRole.OBSERVER}
     healthy_voters = voters - {*slow_servers, *paused_servers}
     if len(healthy_voters) > len(voters) / 2:
         # Under load, writes take as long without waiting for a slow disk.
-        return _EffectOnClients(makes_clients_wait=False, description="it isn't known whether clients wait for it")
-    return _EffectOnClients(makes_clients_wait=True, description=f"every write waits for it ({write_wait_ms:.0f} ms)")
+        return _EffectOnClients(makes_clients_wait=False, description="client impact is unknown")
+    return _EffectOnClients(
+        makes_clients_wait=True, description=f"every write is waiting {write_wait_ms:.0f} ms", wait_ms=write_wait_ms
+    )
 
 
 def assess_network_links(
@@ -270,10 +273,12 @@ def assess_network_links(
             current_by_server[leader].get_probe_quantile_ms(BUSY_SERVER_QUANTILE),
         )
         text = (
-            f"the network between {leader} and {server} delays messages by {delay_ms:.0f} ms, "
+            f"the network between {leader} and {server} is delaying messages by {delay_ms:.0f} ms, "
             f"so writes through {server} take longer"
         )
-        yield Slowness(kind="network", servers=(server,), text=text, ratio_to_limit=delay_ms / limit_ms)
+        yield Slowness(
+            kind="network", servers=(server,), text=text, ratio_to_limit=delay_ms / limit_ms, wait_ms=delay_ms
+        )
 
 
 def _measure_added_proposal_delay_ms(

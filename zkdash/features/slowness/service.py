@@ -202,7 +202,7 @@ class SlownessService(Service):
         await self._senders_cache.stop()
 
     def get_causes(self, cluster: str) -> tuple[Slowness, ...]:
-        """Return why a cluster is slow, the clearest cause first; empty if it isn't, or if that isn't known."""
+        """Return why a cluster is slow, the most important cause first; empty if it isn't, or if that isn't known."""
         return self._get_observations(cluster).causes
 
     def get_checks(self, cluster: str) -> Sequence[CheckResult]:
@@ -296,7 +296,7 @@ class SlownessService(Service):
         try:
             observations.causes = await self._find_all_causes(cluster, observations)
         except Exception:
-            L.exception("The causes of slowness could not be found.", struct_data={"cluster": cluster})
+            L.exception("Failed to analyze slowness.", struct_data={"cluster": cluster})
         self._update_checks(cluster, observations)
 
         explanations = self._choose_main_explanations(cluster, observations)

@@ -24,7 +24,7 @@ class Stall:
 
     def describe(self) -> str:
         longest = format_duration(round(self.longest_ms, -2))  # to tenths of a second
-        text = f"the disk of {self.server} has stalled: a single write took up to {longest}"
+        text = f"the disk on {self.server} stalled: a single fsync took up to {longest}"
         return f"{text}, and clients had to wait" if self.makes_clients_wait else text
 
     def to_cause(self) -> Slowness:
@@ -34,6 +34,7 @@ class Stall:
             text=self.describe(),
             ratio_to_limit=self.longest_ms / MIN_STALL_MS,
             makes_clients_wait=self.makes_clients_wait,
+            wait_ms=self.longest_ms,
         )
 
 

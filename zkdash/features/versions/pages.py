@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, replace
 
 from aiohttp import web
 
+from zkdash.common.checks import CheckResult, Outcome
 from zkdash.config.releases import Releases, ReleaseStatus
 from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.web.core import ZKDASH
@@ -17,6 +18,7 @@ from zkdash.web.core.visibility import visible_to
 from zkdash.znodes.reader import ClusterReader
 
 RELEASES: web.AppKey[Callable[[], Releases]] = web.AppKey("releases")
+RELEASES_CHECK = CheckResult(check="releases", title="CVEs and end of life", outcome=Outcome.FINE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,14 +36,6 @@ class ClusterVersions:
         return all(release.branch is not None for release in self.servers_by_release)
 
 
-@dataclass(frozen=True, slots=True)
-class FleetVersions:
-    """The clusters by the versions that have an upgrade, oldest first, and the names of those that can't be judged."""
-
-    old: list[tuple[ReleaseStatus, list[ClusterReader]]]
-    unknown: list[str]
-
-
 async def show_versions(request: web.Request) -> web.Response:
     """GET /versions"""
     check_for_unknown_parameters(request)
@@ -56,31 +50,36 @@ async def show_versions(request: web.Request) -> web.Response:
         request,
         "versions/page.html",
         cluster_versions=cluster_versions,
-        running_releases=sorted(running_releases, key=lambda release: release.version),
+        running_releases=sorted(running_releases, key=lambda release: _extract_numbers(release.version)),
+        clusters_to_upgrade=sum(
+            any(release.upgrade for release in versions.servers_by_release) for versions in cluster_versions
+        ),
         as_of=releases.as_of,
         branches_needing_newer_java=[branch for branch in releases.branches.values() if branch.java is not None],
     )
 
 
-def find_old_versions(request: web.Request) -> FleetVersions:
-    """Return which of the visible clusters run an old version."""
-    clusters_by_release: dict[ReleaseStatus, list[ClusterReader]] = {}
-    unknown = []
-    for cluster in visible_to(request).clusters:
-        versions = _collect_versions(request, cluster)
-        if not versions.are_all_known:
-            unknown.append(cluster.name)
-        for release in versions.servers_by_release:
-            if release.upgrade:
-                clusters_by_release.setdefault(release, []).append(cluster)
-
-    oldest_first = sorted(clusters_by_release, key=lambda release: _extract_numbers(release.version))
-    return FleetVersions(old=[(release, clusters_by_release[release]) for release in oldest_first], unknown=unknown)
+def group_clusters_by_release(
+    request: web.Request, clusters: Iterable[ClusterReader]
+) -> dict[ReleaseStatus, list[str]]:
+    """Return the names of the clusters that run each release, oldest first."""
+    clusters_by_release: dict[ReleaseStatus, list[str]] = {}
+    for cluster in clusters:
+        for release in _collect_versions(request, cluster).servers_by_release:
+            clusters_by_release.setdefault(release, []).append(cluster.name)
+    return dict(sorted(clusters_by_release.items(), key=lambda item: _extract_numbers(item[0].version)))
 
 
-def find_vulnerable_releases(request: web.Request, cluster: ClusterReader) -> list[ReleaseStatus]:
-    """Return the versions that a cluster runs and that have published vulnerabilities."""
-    return [release for release in _collect_versions(request, cluster).servers_by_release if release.vulnerabilities]
+async def read_checks(request: web.Request, cluster: ClusterReader) -> Sequence[CheckResult]:
+    """Return whether the versions of all servers could be looked up."""
+    versions = _collect_versions(request, cluster)
+    if not versions.are_all_known:
+        return [RELEASES_CHECK.not_checked("a server's version is unknown or isn't a known Apache ZooKeeper release")]
+    if any(release.upgrade or release.vulnerabilities for release in versions.servers_by_release):
+        return [
+            replace(RELEASES_CHECK, outcome=Outcome.FINDING, reason="a server runs an outdated or vulnerable release")
+        ]
+    return [RELEASES_CHECK]
 
 
 def _collect_versions(request: web.Request, cluster: ClusterReader) -> ClusterVersions:

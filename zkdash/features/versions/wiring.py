@@ -12,6 +12,7 @@ from zkdash.web.core.menus import Menu, MenuItem
 def setup(app: App) -> None:
     app.site.provide(pages.RELEASES, follow_releases(app.config))
     app.site.add_page("/versions", pages.show_versions)
+    app.site.add_checks(pages.read_checks)
 
     keywords = "releases upgrade vulnerabilities cve"
     menus.add(

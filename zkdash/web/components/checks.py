@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from aiohttp import web
@@ -10,6 +10,7 @@ from aiohttp import web
 from zkdash.common.checks import CheckResult, Outcome
 from zkdash.common.words import as_sentence
 from zkdash.znodes.reader import ClusterReader
+from zkdash.zookeeper.admin.whitelist import REGULAR_WORDS
 
 ReadChecks = Callable[[web.Request, ClusterReader], Awaitable[Sequence[CheckResult]]]
 """Returns a feature's latest results. It asks no server, because open pages call it every few seconds."""
@@ -25,9 +26,65 @@ class Gap:
     since: int | None
 
 
-def list_checked(results: Iterable[CheckResult]) -> list[str]:
-    """Return the titles of the checks that were made, with or without a finding."""
-    return [result.title for result in results if result.outcome is not Outcome.NOT_CHECKED]
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Coverage:
+    """Which checks ran in some clusters. `checked` are the titles of those that were skipped in none."""
+
+    checked: Sequence[str]
+    clusters_by_skipped_title: Mapping[str, Sequence[str]]
+    gaps: Sequence[Gap]
+    """Only for a single cluster, because the reasons name servers."""
+    missing_commands: str
+    """What to append to the whitelist: "mntr,conf"."""
+    refusing_clusters: Sequence[str]
+    counted_at: int | None
+
+    @property
+    def total(self) -> int:
+        return len(self.checked) + len(self.clusters_by_skipped_title)
+
+    @property
+    def skipped_titles_by_clusters(self) -> dict[tuple[str, ...], list[str]]:
+        """The skipped checks, merged if they were skipped in the same clusters."""
+        titles_by_clusters: dict[tuple[str, ...], list[str]] = {}
+        for title, clusters in self.clusters_by_skipped_title.items():
+            titles_by_clusters.setdefault(tuple(clusters), []).append(title)
+        return titles_by_clusters
+
+
+def summarize_coverage(results_by_cluster: Mapping[str, Sequence[CheckResult]]) -> Coverage:
+    """Return what was and wasn't checked, and the one change of the whitelist that helps."""
+    all_results = [result for results in results_by_cluster.values() for result in results]
+    clusters_by_skipped_title: dict[str, list[str]] = {}
+    for cluster, results in results_by_cluster.items():
+        for result in results:
+            if result.outcome is Outcome.NOT_CHECKED:
+                clusters_by_skipped_title.setdefault(result.title, []).append(cluster)
+
+    titles = dict.fromkeys(result.title for result in all_results)
+    missing_commands = [command for result in all_results for command in result.missing_words]
+    regular_commands = [command for command in REGULAR_WORDS if command in missing_commands]
+    return Coverage(
+        checked=[title for title in titles if title not in clusters_by_skipped_title],
+        clusters_by_skipped_title=clusters_by_skipped_title,
+        gaps=group_by_reason(all_results) if len(results_by_cluster) == 1 else (),
+        missing_commands=",".join(dict.fromkeys([*regular_commands, *missing_commands])),
+        refusing_clusters=[
+            cluster for cluster, results in results_by_cluster.items() if any(one.missing_words for one in results)
+        ],
+        counted_at=find_oldest_count_time(all_results),
+    )
+
+
+async def read_all_checks(
+    request: web.Request, cluster: ClusterReader, *, without: ReadChecks | None = None
+) -> list[CheckResult]:
+    """Return the results of all features, `without` those that the caller has already."""
+    results: list[CheckResult] = []
+    for read_checks_of_feature in request.app[CHECKS]:
+        if read_checks_of_feature is not without:
+            results += await read_checks_of_feature(request, cluster)
+    return results
 
 
 def find_oldest_count_time(results: Iterable[CheckResult]) -> int | None:

@@ -47,7 +47,7 @@ PROBES = "probe_every = 4s\nprobe_full_every = 24s\nsync_every = 30s\n"
 """Fewer probes than usual, so that all processes together take a third of a core if the clocks run 16 times as fast."""
 PLAIN = {"PYTHONASYNCIODEBUG": "", "PYTHONPATH": str(REPO)}
 """Started normally, because the tests' monitoring also uses memory."""
-TRUE = {"": "ZooKeeper 3.", "backup": "reads per second"}
+TRUE = {"": "ZooKeeper 3.", "backup": "reads/s"}
 """What a true finding contains, by what is going on. Always, the installed release may have a known fault."""
 RULES = ("slow", "breaks-soon")
 ENDS_WITHIN_S = 120

@@ -429,7 +429,7 @@ def _check_open_files(status: EnsembleStatus) -> Iterator[Forecast]:
         highest_limit = max(sample.metrics.get("max_file_descriptor_count", 0) for sample in samples.values())
         yield Forecast(
             check="files",
-            text=f"If {server} fails, {count(connections - impact.free_slots, 'client')} can't connect to the other servers.",
+            text=f"If {server} fails, {count(connections - impact.free_slots, 'client')} can't connect to the others.",
             evidence=f"It has {connections:,} connections; the others have room for {impact.free_slots:,}",
             setting=f"LimitNOFILE={2 * highest_limit:.0f}",
         )

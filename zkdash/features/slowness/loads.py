@@ -95,7 +95,7 @@ class _ServerLoad:
 
     @property
     def wait_ms(self) -> float:
-        """How long the load makes requests wait. Reads show that, because writes also wait for disks and the network."""
+        """How long the load makes requests wait. Only reads show that: writes also wait for disks and the network."""
         read_ms = self.current.get_mean("readlatency")
         return read_ms if read_ms >= SLOW_READ_MS else 0.0
 

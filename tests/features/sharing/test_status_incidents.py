@@ -118,7 +118,7 @@ async def test_flapping_service_does_not_push_out_the_outage_of_another(
     assert "orders was down for" in past
     assert "A disk was full." in past
     assert past.count("search was down for") == 4
-    assert "The bars and the uptime also include 6 earlier outages." in past
+    assert "Uptime figures also include 6 earlier outages." in past
     assert "1" in await read_feed_ids(site)
 
 

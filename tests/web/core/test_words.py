@@ -120,7 +120,7 @@ def test_every_linked_term_is_in_the_glossary() -> None:
 
 
 def test_labels_with_zookeepers_terms_link_to_the_glossary() -> None:
-    names = {word.name.casefold() for word in pages.GLOSSARY if word.name not in ("Version", "Connected")}
+    names = {word.name.casefold() for word in pages.GLOSSARY if word.name not in ("Version", "CONNECTED")}
     label = re.compile(r"<(?:dt|th)\b[^>]*>([^<{]+)</")
     plain = [
         (name, text)

@@ -201,13 +201,13 @@ async def _find_incidents(viewer: Visible, typed_text: str, *, is_open: bool) ->
         incidents = await viewer.alerts.find_incidents(IncidentFilter(is_open=is_open), MAX_SEARCHED_INCIDENTS)
     except StoreUnavailable:
         return ()
-    status_keywords = "open active firing" if is_open else "resolved over"
+    status_keywords = "alert incident " + ("open active firing" if is_open else "resolved over")
     hits = [
         Hit(
             f"{viewer.clusters.label(incident.cluster)}: {format_rule_name(incident.rule)} {incident.subject}".rstrip(),
             href=urls.url_for_incident(incident.id),
             note=f"alert {incident.id}",
-            keywords=f"#{incident.id} {incident.id} {incident.cluster} {incident.rule} {status_keywords} alert incident",
+            keywords=f"#{incident.id} {incident.id} {incident.cluster} {incident.rule} {status_keywords}",
             display_state=SEVERITY_DISPLAY_STATES.get(incident.severity, "") if is_open else "",
             rank=incident.severity.rank if is_open else 0,
         )

@@ -83,24 +83,24 @@ def test_open_pages_show_an_outage_within_a_second_and_title_and_favicon_follow(
         timeline.locator("#events > li").first,
     )
     expect(card).to_have_attribute("data-state", "CONNECTED")
-    expect(page).to_have_title("1 fine · zkdash")
-    expect(first).to_contain_text("connected")
+    expect(page).to_have_title("1 healthy · zkdash")
+    expect(first).to_contain_text("CONNECTED")
     calm = favicon.get_attribute("href")
 
     link.refuse()
     since = time.monotonic()
     expect(card).to_have_attribute("data-state", "SUSPENDED", timeout=left_ms(since, 1000))
-    expect(first).to_contain_text("suspended", timeout=left_ms(since, 1500))
-    expect(cluster.get_by_role("main")).to_contain_text("suspended", timeout=left_ms(since, 1500))
+    expect(first).to_contain_text("SUSPENDED", timeout=left_ms(since, 1500))
+    expect(cluster.get_by_role("main")).to_contain_text("SUSPENDED", timeout=left_ms(since, 1500))
     expect(page).to_have_title("1 degraded · zkdash", timeout=left_ms(since, 1500))
 
     dash.wait_cause("prod", "session-timeout", 5)
     since = time.monotonic()
     expect(card).to_have_attribute("data-state", "LOST", timeout=left_ms(since, 1000))
-    expect(first).to_contain_text("lost", timeout=left_ms(since, 1500))
+    expect(first).to_contain_text("LOST", timeout=left_ms(since, 1500))
     expect(cluster.locator(".sequence")).to_contain_text("zkdash's session LOST", timeout=left_ms(since, 1500))
-    expect(page).to_have_title("1 lost · zkdash", timeout=left_ms(since, 1500))
-    expect(page.locator("#headline")).to_have_text("1 lost")
+    expect(page).to_have_title("1 unavailable · zkdash", timeout=left_ms(since, 1500))
+    expect(page.locator("#headline")).to_have_text("1 unavailable")
     expect(favicon).not_to_have_attribute("href", str(calm))
     assert dash.get(str(favicon.get_attribute("href"))).status == 200
     expect(timeline.locator("#events > li")).to_have_count(len(dash.events()))
@@ -109,7 +109,7 @@ def test_open_pages_show_an_outage_within_a_second_and_title_and_favicon_follow(
     dash.wait_state("prod", "CONNECTED", 6)
     since = time.monotonic()
     expect(card).to_have_attribute("data-state", "CONNECTED", timeout=left_ms(since, 1000))
-    expect(page).to_have_title("1 fine · zkdash", timeout=left_ms(since, 1500))
+    expect(page).to_have_title("1 healthy · zkdash", timeout=left_ms(since, 1500))
     expect(favicon).to_have_attribute("href", str(calm))
     assert all(never_reloaded(one) for one in (page, timeline, cluster))
 
@@ -125,12 +125,12 @@ def test_without_a_websocket_it_says_so_and_polls_even_in_a_hidden_tab(
     page.evaluate("window.neverReloaded = true")
     link.refuse()
     expect(page.locator("#cluster-prod")).to_have_attribute("data-state", "LOST")
-    expect(page).to_have_title("1 lost · zkdash")
+    expect(page).to_have_title("1 unavailable · zkdash")
     expect(page.locator("#favicon")).to_have_attribute("href", "/favicon.svg?state=lost")
 
     page.evaluate(HIDE)
     link.heal()
-    expect(page).to_have_title("1 fine · zkdash")
+    expect(page).to_have_title("1 healthy · zkdash")
     expect(page.locator("#favicon")).to_have_attribute("href", "/favicon.svg?state=connected")
     assert never_reloaded(page)
 
@@ -159,7 +159,7 @@ def test_pages_miss_nothing_while_zkdash_is_frozen_or_restarted(
         expect(one.locator("#live")).to_have_attribute("data-state", LIVE)
         assert never_reloaded(one)
     expect(overview.locator("#cluster-prod")).to_have_attribute("data-state", "LOST")
-    expect(page).to_have_title(re.compile("1 lost"))
+    expect(page).to_have_title(re.compile("1 unavailable"))
     expected = [f"event-{event['id']}" for event in reversed(unprobed_site.events())]
     shown = page.locator("#events > li")
     expect(shown).to_have_count(len(expected))
@@ -229,10 +229,10 @@ def test_page_says_how_old_it_is_although_heartbeats_arrive(site: ZkDashProcess,
     open_live(page, site, "/")
     wire.rewrite = lambda message: re.sub(r'"age_ms":\d+', '"age_ms":1800000', message)
     expect(page.get_by_text("not live: 30 min old")).to_be_in_viewport()
-    expect(page).to_have_title(re.compile("^not live · 1 lost"))
+    expect(page).to_have_title(re.compile("^not live · 1 unavailable"))
     wire.rewrite = lambda message: message
     expect(page.locator("#live")).to_have_text("live")
-    expect(page).to_have_title(re.compile("^1 lost"))
+    expect(page).to_have_title(re.compile("^1 unavailable"))
 
 
 @pytest.mark.main_way
@@ -261,7 +261,7 @@ def test_error_page_of_a_lost_cluster_loads_again_when_it_is_back(
     link.refuse()
     unprobed_site.wait_state("prod", "LOST")
     open_live(page, unprobed_site, "/clusters/prod/znodes")
-    expect(page).to_have_title(re.compile("^prod is lost"))
+    expect(page).to_have_title(re.compile("^prod is unreachable"))
     link.heal()
     expect(page.get_by_role("tree")).to_be_visible()
     expect(page.locator("#live")).to_have_text("live")
@@ -283,7 +283,7 @@ def test_hidden_tab_keeps_its_title_and_icon_true(unprobed_site: ZkDashProcess, 
     open_live(page, unprobed_site, "/")
     page.evaluate(HIDE)
     link.refuse()
-    expect(page).to_have_title("1 lost · zkdash")
+    expect(page).to_have_title("1 unavailable · zkdash")
     expect(page.locator("#favicon")).to_have_attribute("href", "/favicon.svg?state=lost")
 
 
@@ -318,7 +318,7 @@ def test_late_poll_response_does_not_remove_newer_events(
     unprobed_site.wait_for(lambda: page.title() and answers, 0, "a poll")
     page.evaluate("dispatchEvent(new Event('online'))")
     link.refuse()
-    expect(page.locator("#events")).to_contain_text("suspended")
+    expect(page.locator("#events")).to_contain_text("SUSPENDED")
     expect(page.locator("#live")).to_have_text("live")
     route, answer = answers[0]
     route.fulfill(response=answer)

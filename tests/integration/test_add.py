@@ -49,7 +49,7 @@ def test_failed_connection_says_what_to_check() -> None:
     port = free_port()
     done = run_zkdash("add", f"prod=127.0.0.1:{port}")
     assert done.returncode == 1
-    assert "No connection: " in done.stdout
+    assert "Connection failed: " in done.stdout
     assert f"nc -vz 127.0.0.1 {port}" in done.stdout
     assert f"[zookeeper:prod]\nservers = 127.0.0.1:{port}\n" in done.stdout
 

@@ -258,7 +258,8 @@ def test_until_8_is_in_the_readers_time_zone(now: str, zone: str, end: str) -> N
          "zkdash has no session, although the servers are serving."),
         (State.LOST, Cause.NEVER_CONNECTED, Verdict(Health.UNKNOWN, "", servers=3), "lost",
          "No server is responding."),
-        (State.LOST, Cause.AUTH_FAILED, Verdict(Health.UNKNOWN, ""), "lost", "The servers are denying access to zkdash."),
+        (State.LOST, Cause.AUTH_FAILED, Verdict(Health.UNKNOWN, ""), "lost",
+         "The servers are denying access to zkdash."),
         (State.SUSPENDED, Cause.CONNECTION_LOST, Verdict(Health.UNKNOWN, ""), "suspended", "Disconnected."),
         (State.CONNECTED, Cause.CONNECTED, Verdict(Health.NO_WRITES, "", serving=3, servers=3), "lost",
          "Writes are stalled."),
@@ -479,7 +480,7 @@ async def test_lost_data_is_the_headline_and_no_recovery(site: Site) -> None:
 
     critical = {"rule": "data-lost", "severity": Severity.CRITICAL}
     site.platform.events.record(Observation("a", now_ms(), EventKind.RULE, Cause.FIRING, **critical))
-    text = await becomes(site, lambda text: "The servers refuse clients" in text)
+    text = await becomes(site, lambda text: "The servers reject clients" in text)
     assert "The cluster has lost data." in text.partition("verdict__sentence")[2].partition("</p>")[0]
     assert "verdict--lost" in text
     assert "Recovered after" not in text

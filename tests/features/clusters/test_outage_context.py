@@ -33,7 +33,7 @@ def test_only_a_recovery_that_was_seen_is_one() -> None:
         (PreviousOutages(0, None, 30 * DAY_MS), "None in the last 30 days"),
         (PreviousOutages(0, None, 2 * DAY_MS), " of monitoring"),
         (PreviousOutages(0, None, 0), "monitored before"),
-        (None, "Not known"),
+        (None, ">Unknown<"),
     ],
 )
 def test_all_clear_covers_only_the_monitored_time(previous: PreviousOutages | None, answer: str) -> None:

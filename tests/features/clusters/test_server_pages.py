@@ -72,7 +72,7 @@ async def test_uptime_says_that_an_election_resets_it(site: Site) -> None:
 @READS
 async def test_the_cluster_page_has_the_verdict_and_a_row_for_each_server(site: Site) -> None:
     text = await site.text("/clusters/a")
-    assert "3 of 3 serving, leader zk1:2181, 1 more may fail" in text
+    assert "3 of 3 serving, leader zk1:2181, tolerates 1 failure" in text
     assert text.count('data-state="serving"') == 3
     assert 'data-role="leader"' in text
     assert "/clusters/a/servers/zk1%3A2181" in text
@@ -85,7 +85,7 @@ async def test_the_cluster_page_has_the_verdict_and_a_row_for_each_server(site: 
 async def test_dead_idle_and_silent_servers_are_distinguished(
     site: Site,
 ) -> None:
-    silent = dead(THIRD, "no answer within 2 s")
+    silent = dead(THIRD, "no response within 2 s")
     site.platform.ensemble.told(dead(SECOND), silent)
     text = await site.text("/clusters/a")
     assert text.count('data-state="down"') == 2
@@ -108,12 +108,12 @@ async def test_warnings_name_unusual_servers(site: Site) -> None:
     site.platform.ensemble.judged("a", odd, unprobed_members=(("2 more", "their ports are not known"),))
     page = Page(await site.text("/clusters/a"))
     for words in (
-        "Not part of the quorum: zk3:2181.",
+        "Out of quorum: zk3:2181.",
         "Versions differ: 3.8.4 on zk1:2181, 3.9.3 on zk2:2181 and zk3:2181.",
-        "The setting tickTime differs: 2000 on zk1:2181, 3000 on zk2:2181.",
+        "Setting tickTime differs: 2000 on zk1:2181, 3000 on zk2:2181.",
         "zk2:2181 is 4,321 transactions behind the leader.",
         "Servers have different data",
-        "2 more can't be reached from zkdash: their ports are not known.",
+        "Can't probe 2 more: their ports are not known.",
     ):
         assert words in page.text, words
 
@@ -123,7 +123,7 @@ async def test_warnings_name_unusual_servers(site: Site) -> None:
     [
         ("follower", "serving", "connected", "follower", ""),
         ("down", "down", "lost", "unknown", "connection refused"),
-        ("silent", "not responding", "lost", "unknown", "no complete answer in time"),
+        ("silent", "not responding", "lost", "unknown", "timed out"),
         (
             "closes connections",
             "closing connections",
@@ -131,7 +131,7 @@ async def test_warnings_name_unusual_servers(site: Site) -> None:
             "unknown",
             "it closes connections without an answer",
         ),
-        ("not reachable", "unreachable", "unknown", "unknown", "no complete answer in time"),
+        ("not reachable", "unreachable", "unknown", "unknown", "timed out"),
         ("unclear", "unknown", "unknown", "unknown", "its answer to srvr is invalid"),
         ("other ensemble", "other ensemble", "suspended", "follower", "its data is another's"),
         (
@@ -178,18 +178,20 @@ async def test_changed_state_of_a_server_reaches_the_page(site: Site) -> None:
 @READS
 async def test_changed_verdict_updates_the_page_and_the_card(site: Site) -> None:
     websocket = await site.listen("/clusters/a", "/")
-    site.platform.ensemble.judged("a", Verdict(Health.AT_RISK, "2 of 3 serving, no more may fail"))
-    assert "2 of 3 serving, no more may fail" in await message_with(websocket, 'data-health="at-risk"')
-    assert "2 of 3 serving, no more may fail" in await site.text("/")
+    site.platform.ensemble.judged("a", Verdict(Health.AT_RISK, "2 of 3 serving, no fault tolerance left"))
+    assert "2 of 3 serving, no fault tolerance left" in await message_with(websocket, 'data-health="at-risk"')
+    assert "2 of 3 serving, no fault tolerance left" in await site.text("/")
     await websocket.close()
 
 
 @READS
 async def test_card_shows_partial_knowledge(site: Site) -> None:
-    site.platform.ensemble.judged("a", Verdict(Health.UNKNOWN, "serving, but no server says how it is", quorum=True))
-    assert "Serving, but no server says how it is" in await site.text("/")
+    site.platform.ensemble.judged(
+        "a", Verdict(Health.UNKNOWN, "serving, but no server reports its status", quorum=True)
+    )
+    assert "Serving, but no server reports its status" in await site.text("/")
     site.platform.ensemble.judged("a", Verdict(Health.NOT_PROBED, "its servers are not probed"))
-    assert "no server says how it is" not in await site.text("/")
+    assert "no server reports its status" not in await site.text("/")
 
 
 @READS
@@ -205,8 +207,8 @@ async def test_samples_without_a_new_verdict_do_not_render_the_card(site: Site) 
 
 @READS
 async def test_unprobed_and_never_connected_clusters_are_labelled(site: Site) -> None:
-    assert "no response yet" in await _page_of(site, Verdict(Health.UNKNOWN, "no server has been asked yet"))
-    assert "probe = no" in await _page_of(site, Verdict(Health.NOT_PROBED, "its servers are not probed (probe = no)"))
+    assert "no response yet" in await _page_of(site, Verdict(Health.UNKNOWN, "not probed yet"))
+    assert "probe = no" in await _page_of(site, Verdict(Health.NOT_PROBED, "probes are disabled (probe = no)"))
 
 
 async def _page_of(site: Site, verdict: Verdict) -> str:

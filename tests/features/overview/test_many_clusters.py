@@ -106,7 +106,7 @@ async def test_clusters_on_the_same_servers_have_one_row_that_names_them(site: S
     for name in names:
         site.platform.ensemble.told(serving("zk1:2181", cluster=name))
         site[name].drop()
-    for state in ("suspended", "lost"):
+    for state in ("disconnected", "unreachable"):
         page = await site.text("/")
         assert rows(page) == ["ads-prod"]
         assert re.search(rf'__word">{state}<.*?4 clusters on zk1', page, re.DOTALL)

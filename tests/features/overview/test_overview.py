@@ -133,7 +133,10 @@ async def test_cluster_that_was_never_connected_cannot_wait_and_is_lost_if_it_se
 
 
 async def test_cluster_cannot_wait_if_it_will_have_a_critical_incident(site: Site) -> None:
-    alerts, at_risk = site.platform.alerts, Verdict(Health.AT_RISK, "2 of 3 serving, no more may fail", serving=2)
+    alerts, at_risk = (
+        site.platform.alerts,
+        Verdict(Health.AT_RISK, "2 of 3 serving, no fault tolerance left", serving=2),
+    )
 
     async def part_is(title: str) -> bool:
         return f">{title} <" in await site.text("/")
@@ -149,7 +152,7 @@ async def test_cluster_cannot_wait_if_it_will_have_a_critical_incident(site: Sit
 
 async def test_somebody_is_on_an_acknowledged_cluster_until_another_critical_incident_opens(site: Site) -> None:
     alerts, down = site.platform.alerts, (EventKind.RULE, Cause.FIRING)
-    site.platform.ensemble.judged("a", Verdict(Health.AT_RISK, "2 of 3 serving, no more may fail", serving=2))
+    site.platform.ensemble.judged("a", Verdict(Health.AT_RISK, "2 of 3 serving, no fault tolerance left", serving=2))
     site.platform.events.record(
         Observation("a", now_ms(), *down, rule="server-down", subject="zk3:2181", severity=Severity.CRITICAL)
     )
@@ -181,7 +184,7 @@ async def test_a_row_says_the_state_and_why(site: Site) -> None:
     row = card(await site.text("/"), "a")
     assert 'data-state="SUSPENDED"' in row
     assert '<span class="state__word">disconnected</span>' in row
-    assert "The connection broke: connection reset by zk1.example:2181." in row
+    assert "Disconnected: connection reset by zk1.example:2181." in row
     assert '<time datetime="' in row
 
 
@@ -296,9 +299,9 @@ async def test_port_of_another_server_is_questioned_instead_of_the_network(site:
     site["new"].signal(Unreachable("zk1:8080: an HTTP server answers on this port", Diagnosis.NOT_ZOOKEEPER))
     site["new"].time_out()
     found = card(await site.text("/"), "new")
-    assert "Is the port right?" in found
+    assert "Check the port." in found
     assert "nc -vz" not in found
-    assert "Is the port right?" in await site.text("/clusters/new")
+    assert "Check the port." in await site.text("/clusters/new")
     site["new"].signal(Unreachable(f"zk1:2281: {EXPECTS_TLS}", Diagnosis.TLS_MISMATCH))
     page = await site.text("/clusters/new")
     assert "set tls = yes" in page
@@ -320,7 +323,7 @@ async def test_first_connection_attempt_is_not_a_loss_until_the_session_timeout(
 
 async def test_rejected_credentials_are_reported(site: Site) -> None:
     site["a"].signal(AuthFailed("authentication failed"))
-    assert "The servers denied access: authentication failed." in card(await site.text("/"), "a")
+    assert "Access denied: authentication failed." in card(await site.text("/"), "a")
 
 
 async def test_labels_and_reasons_are_shown_as_text(site: Site) -> None:
@@ -344,7 +347,7 @@ async def test_a_page_without_clusters_says_how_to_add_one(tmp_path: Path) -> No
 @pytest.mark.parametrize("path", ["/search", "/timeline", "/compare", "/alerts"])
 async def test_pages_without_clusters_link_to_the_instructions(path: str, tmp_path: Path) -> None:
     async with running_site(tmp_path) as site:
-        assert '<a href="/">how to add one</a>' in await site.text(path)
+        assert re.search(r'<a href="/">(how to add one|[Aa]dd a cluster)</a>', await site.text(path))
 
 
 async def test_loss_is_dated_from_the_start_of_its_outage(site: Site) -> None:
@@ -419,7 +422,7 @@ def test_the_summary_counts_worst_first() -> None:
 
 @pytest.mark.parametrize("cause", list(Cause))
 def test_every_cause_has_a_description(cause: Cause) -> None:
-    ends = {Cause.STOPPED: "it.", Cause.FIRING: "Why.", Cause.RESOLVED: "Why.", Cause.APPLICATION: "Why."}
+    ends = {Cause.STOPPED: "stopped.", Cause.FIRING: "Why.", Cause.RESOLVED: "Why.", Cause.APPLICATION: "Why."}
     ends[Cause.STARTING] = "why."
     assert explain(cause, "why").endswith(ends.get(cause, ": why."))
     assert explain(cause, "") == explain(cause, "").strip()

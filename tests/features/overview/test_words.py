@@ -98,7 +98,7 @@ async def test_clients_are_not_said_to_work_after_data_was_lost(site: Site) -> N
     site.platform.events.record(Observation("a", now_ms(), EventKind.RULE, Cause.FIRING, **critical))
 
     async def is_harm_shown() -> bool:
-        return all(["The servers refuse clients" in await site.text(path) for path in ("/", "/clusters/a")])
+        return all(["The servers reject clients" in await site.text(path) for path in ("/", "/clusters/a")])
 
     await until(is_harm_shown, what="what it means for clients")
     assert "Clients can read and write." not in await site.text("/clusters/a")

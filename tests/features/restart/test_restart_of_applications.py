@@ -17,4 +17,4 @@ async def test_topics_that_only_one_broker_has_are_named_before_it_is_restarted(
             tuple(await statuses_of(tree("kafka"))), at=1
         )
         text = await site.text("/clusters/a/restart")
-        assert "While broker 1 restarts, topic single can&#39;t be used: no other replica is in sync." in text
+        assert "Restarting broker 1 makes topic single unavailable: no other replica is in sync." in text

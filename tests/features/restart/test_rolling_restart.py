@@ -74,7 +74,7 @@ def test_a_restart_is_only_called_safe_if_the_quorum_is_known_to_survive_it() ->
         listed_voter_count=3,
         has_majority_quorum=False,
     )
-    assert "zkdash can't tell" in advise(replace(status, verdict=weighted), BEGAN).sentence
+    assert "zkdash can't verify that" in advise(replace(status, verdict=weighted), BEGAN).sentence
     assert advice(L, F, ServerRole.OBSERVER, restarted={2: NOW - 9}).sentence == "It's safe to restart zk3 next."
 
 
@@ -91,7 +91,7 @@ def test_followers_come_first_and_the_leader_last() -> None:
     assert advice(L, F, F, restarted={2: NOW - 9}).next == "zk3"
     last = advice(L, F, F, restarted={2: NOW - 9, 3: NOW - 8})
     assert last.next == "zk1"
-    assert "Restart zk1 last: it leads" in last.sentence
+    assert "Restart zk1 last: it's the leader" in last.sentence
 
 
 @pytest.mark.parametrize("size", [3, 5])

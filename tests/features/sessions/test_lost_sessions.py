@@ -294,9 +294,9 @@ REFUSED = SessionVisibility(
 @pytest.mark.parametrize(
     ("sight", "expected"),
     [
-        (REFUSED, "to the words in 4lw.commands.whitelist"),
+        (REFUSED, "missing to 4lw.commands.whitelist"),
         (replace(REFUSED, has_only_counts=True), "zkdash only knows how many sessions expire"),
-        (SessionVisibility.not_checked("no server answers"), "because no server answers"),
+        (SessionVisibility.not_checked("no server answers"), "Reason: no server answers"),
         (None, "only the active replica"),
     ],
 )

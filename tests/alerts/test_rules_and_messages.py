@@ -199,7 +199,7 @@ def test_incident_of_a_znode_rule_names_the_rule_that_fires(subject: str, where:
     firing = incident(cluster="orders", rule="znode", subject=subject)
     assert format_headline(firing, ClusterLookup()) == f"{where} in orders matches the alert condition config"
     over = incident(cluster="orders", rule="znode", subject=subject, resolved_at=T0)
-    assert format_headline(over, ClusterLookup()) == f"{where} in orders is no longer triggering rule config"
+    assert format_headline(over, ClusterLookup()) == f"{where} in orders no longer matches the alert condition config"
 
 
 def test_late_resolved_notice_says_that_the_problem_is_back() -> None:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 from playwright.sync_api import Page, expect
 
@@ -21,12 +23,12 @@ def test_server_dies_and_returns_while_the_overview_is_open(
         page.goto(dash.url("/"))
         page.evaluate("window.neverReloaded = true")
         cluster = page.locator("#cluster-prod")
-        expect(cluster).to_contain_text("connected")
-        expect(page).to_have_title("1 fine · zkdash")
+        expect(cluster).to_contain_text("healthy")
+        expect(page).to_have_title("1 healthy · zkdash")
 
         own_server.kill()
         expect(cluster).to_have_attribute("data-state", "LOST")
-        expect(cluster).to_contain_text("lost")
+        expect(cluster).to_contain_text(re.compile("down|unreachable"))
         dash.wait_for(lambda: "cluster.lost" in sink.types("prod"), 0, "the hook")
 
         own_server.start()

@@ -89,6 +89,6 @@ def test_single_server_on_localhost_has_no_warnings(network: Network, tmp_path: 
             )  # fmt: skip
             assert [one["name"] for one in ensemble["servers"]] == ["localhost:2181"]
             assert dash.api("/incidents")["incidents"] == []
-            assert "<title>1 fine · zkdash</title>" in dash.get("/").text
+            assert "<title>1 healthy · zkdash</title>" in dash.get("/").text
         finally:
             dash.close()

@@ -55,7 +55,7 @@ def test_lost_data_is_critical_until_it_is_acknowledged(tmp_path: Path, zkdash: 
         restart_without_data(server)
         (incident,) = dash.wait_for(lambda: open_incidents(dash, "data-lost"), patience_s(), "the incident")
         assert incident["severity"] == "critical"
-        assert "its number of znodes from 205 to 5" in incident["reason"]
+        assert "its znode count from 205 to 5" in incident["reason"]
 
         dash.sigterm()
         dash.restart()
@@ -111,4 +111,4 @@ async def test_configured_follower_of_another_ensemble_is_recognised(
             verdict = await probing.verdict(lambda verdict: verdict.foreign_outsiders and verdict.serving == 3)
 
     assert verdict.health is Health.DEGRADED
-    assert verdict.sentence.endswith(f"of another ensemble: 127.0.0.1:{stranger.port}")
+    assert verdict.sentence.endswith(f"in another ensemble: 127.0.0.1:{stranger.port}")

@@ -177,7 +177,7 @@ def test_client_switches_server_when_the_connected_one_dies_or_freezes(
         wait_whose(dash, broken, "server")
         mend(own_ensemble.server_at(before["server"]))
         own_ensemble.wait_ready()
-        dash.wait_for(lambda: all_serve(dash), 20, "zkdash sees that it serves again")
+        dash.wait_for(lambda: all_serve(dash), 20, "zkdash sees that it is back up")
     assert "session-timeout" not in dash.causes("prod")
 
 
@@ -191,7 +191,7 @@ def test_an_ensemble_without_a_quorum_is_lost_though_a_server_runs(own_ensemble:
     lost = dash.wait_cause("prod", "session-timeout")
     assert own_ensemble.servers[2].running
     wait_whose(dash, lost, "ensemble")
-    sentence = "The ensemble has no quorum: 2 of 3 servers are down, and 2 are needed."
+    sentence = "No quorum: 2 of 3 servers are down; quorum needs 2."
     story = f"/timeline/events/{lost['id']}/story.md"
     dash.wait_for(lambda: sentence in dash.get(story).text, 15, "the sentence, even if the third server answers late")
     for server in dead:
@@ -223,10 +223,7 @@ def test_report_of_an_outage_ignores_servers_replaced_by_a_reload(
     lost = dash.wait_cause("prod", "session-timeout")
     wait_whose(dash, lost, "ensemble")
     story = dash.api(f"/events/{lost['id']}/story")
-    assert (
-        story["sentence"] == f"Its only server, {network.address}, refuses connections: "
-        "it isn't running, or a firewall rejects them."
-    )
+    assert story["sentence"] == f"{network.address} is refusing connections (not running, or blocked by a firewall)."
     assert [one["server"] for one in story["servers"]] == [network.address]
 
 

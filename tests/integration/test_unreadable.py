@@ -101,4 +101,4 @@ def test_lost_or_silent_cluster_returns_503_within_two_seconds(link: Proxy, zkda
     assert process.get("/clusters/prod").status == 200
     page = process.get("/clusters/prod/znodes/")
     assert page.status == 503
-    assert "prod is lost" in Page(page.text).text.lower()
+    assert "prod is unreachable" in Page(page.text).text.lower()

@@ -65,7 +65,7 @@ async def test_the_rule_fires_while_zones_disagree_and_resolves_once_every_zone_
         rules._on_tick("")
         clock.advance(10)
     assert [(one.cause, one.severity) for one in recorded] == [(Cause.FIRING, Severity.WARNING)]
-    assert recorded[0].reason.startswith("The cluster is lost from zone a, connected from zone b")
+    assert recorded[0].reason.startswith("The cluster is unreachable from zone a, reachable from zone b")
     divided.clear()
     zones["prod"] = ZoneStates(unknown=a, connected=b)  # the replica in zone a has just started
     rules._on_tick("")
@@ -92,7 +92,7 @@ async def test_a_lost_cluster_is_notified_once_enough_zones_have_lost_it(store: 
         clock.advance(2)
         await here.tried(1)
         assert there.whats == [("a", "cluster.lost")]
-        assert "The cluster is lost from zone a, connected from zone b." in there.hits[0].json()["data"]["text"]
+        assert "The cluster is unreachable from zone a, reachable from zone b." in there.hits[0].json()["data"]["text"]
         await here.record(connected("a", clock.now()))
         await here.tried(2)
         assert there.whats == [("a", "cluster.lost"), ("a", "cluster.recovered")]

@@ -461,12 +461,12 @@ def test_rules_are_changed_and_switched_for_all_and_for_one_cluster(tmp_path: Pa
     ("line", "message"),
     [
         ("average_latency = fast", "write off, on, or LIMIT for DURATION, such as 100 / 1000 for 1m"),
-        ("average_latency = 10 / 5", "the limit for critical comes second"),
-        ("certificate = 3 / 21", "the limit for critical comes second and is the lower one"),
+        ("average_latency = 10 / 5", "the critical limit comes second"),
+        ("certificate = 3 / 21", "the critical limit comes second and must be lower"),
         ("average_latency = 10 for ever", "write a duration from 0s to 24h"),
         ("file_descriptors = 120%", "such as 85% for 1m"),
         ("server_down = 3 for 1m", "this rule has no limit"),
-        ("znodes = off / off", "off alone takes the rule away"),
+        ("znodes = off / off", "a single off disables the rule"),
         ("znodes = -1", "such as 1000000 for 1m"),
     ],
 )
@@ -480,7 +480,7 @@ def test_invalid_rule_option_names_the_allowed_values(tmp_path: Path, line: str,
 def test_rules_for_unknown_cluster_are_an_error(tmp_path: Path) -> None:
     _, errors = rules_of(tmp_path, "[rules:prdo]\nheap = off\n", "prod")
     assert len(errors) == 1
-    assert "there is no cluster prdo; there are prod" in errors[0]
+    assert "cluster prdo not found; configured: prod" in errors[0]
 
 
 @given(st.text(max_size=20), st.sampled_from(sorted(rule_options())))

@@ -124,6 +124,6 @@ def test_a_server_whose_client_port_has_changed_stays_in_the_quorum(tmp_path: Pa
         dash.wait_for(lambda: f"down: {old}" in str(ensemble()["sentence"]), patience_s(), "the server to be down")
         moved.client_port = free_port()
         moved.start()
-        known = f"1 more may fail; not reachable from zkdash: {old}"
+        known = f"tolerates 1 failure; unreachable from zkdash: {old}"
         dash.wait_for(lambda: known in str(ensemble()["sentence"]), 2 * patience_s(), "the leader's count")
         assert ensemble()["health"] == "healthy"

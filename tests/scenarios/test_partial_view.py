@@ -124,7 +124,7 @@ def test_frozen_server_behind_a_load_balancer_is_reported_steadily(
         frozen = next(server for server in servers if server.mode() == "follower")
         frozen.freeze()
         try:
-            wait_for(zkdash, lambda said: "no answer to some connections" in said["sentence"], "the frozen server")
+            wait_for(zkdash, lambda said: "some connections get no response" in said["sentence"], "the frozen server")
             assert watch(zkdash, 12) == {"degraded"}
         finally:
             frozen.thaw()

@@ -171,9 +171,9 @@ def test_address_that_moves_between_servers_adds_no_server(pods: Pods) -> None:
 
 
 def test_a_server_of_another_ensemble_is_named_and_not_read_from(pods: Pods) -> None:
-    said = pods.wait("mixed", lambda said: "of another ensemble: stranger" in said["sentence"] and said["serving"] == 2)
+    said = pods.wait("mixed", lambda said: "in another ensemble: stranger" in said["sentence"] and said["serving"] == 2)
     assert [(one["state"], one["reason"]) for one in said["servers"] if one["name"] == "stranger:2181"] == [
-        ("other ensemble", "it runs standalone")
+        ("other ensemble", "it's running standalone")
     ]
     pods.zkdash.wait_for(
         lambda: pods.zkdash.cluster("mixed")["server"] in ("pod-1:2181", "pod-2:2181"),

@@ -85,7 +85,7 @@ async def test_api_dates_an_outage_like_its_record(site: Site) -> None:
         "since": format_iso_time(outage.started_at),
         "outage_id": outage.id,
     }
-    assert "data lost" in await site.text("/go?q=critical")
+    assert "data loss" in await site.text("/go?q=critical")
 
 
 async def test_outage_without_a_lost_session_is_linked_after_its_end(site: Site) -> None:
@@ -96,7 +96,7 @@ async def test_outage_without_a_lost_session_is_linked_after_its_end(site: Site)
     record(site, "commit-timeout", Cause.RESOLVED)
     await message_with(overview, f"{link}>1 outage</a> for")
     await message_with(summary, "Recovered after", link)
-    assert "No writes for" in await site.text("/clusters/a")
+    assert "Writes stalled for" in await site.text("/clusters/a")
 
     lose(site)
     assert f"{link}>What happened then" in await site.text("/clusters/a")

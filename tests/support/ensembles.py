@@ -22,7 +22,7 @@ METRICS = {
     "sum_fsynctime": 25.0,
     "avg_fsynctime": 2.5,
 }
-HEALTHY = Verdict(Health.HEALTHY, "3 of 3 serving, leader zk1:2181, 1 more may fail", leader="zk1:2181", serving=3)
+HEALTHY = Verdict(Health.HEALTHY, "3 of 3 serving, leader zk1:2181, tolerates 1 failure", leader="zk1:2181", serving=3)
 
 
 class Ensembles(Service):

@@ -122,6 +122,6 @@ def is_one_message(dash: ZkDashProcess, sink: HookSink) -> bool:
     rules = {incident["rule"] for incident in every}
     return (
         rules == {"app-unavailable", "app-member-missing", "app-behind"}
-        and reasons <= {"", "a worse problem with the same cause is open"}
+        and reasons <= {"", "a more severe alert with the same cause is firing"}
         and len(sink.hits) == 1
     )

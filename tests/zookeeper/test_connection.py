@@ -135,7 +135,7 @@ async def test_silent_server_delays_only_its_own_attempt() -> None:
 
     async with scripted_server(tarpit) as server, watching(server.port, session_timeout_s=2.0) as (_, signals):
         await until(seen(signals, Unreachable))
-        assert signals[0] == Unreachable(f"127.0.0.1:{server.port}: no answer within 2.0 s")
+        assert signals[0] == Unreachable(f"127.0.0.1:{server.port}: no response within 2.0 s")
 
 
 @pytest.mark.parametrize("ips", [("127.0.0.1", "::1"), ("::1", "127.0.0.1")])

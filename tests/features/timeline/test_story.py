@@ -20,7 +20,7 @@ def test_connection_is_blamed_if_all_servers_kept_serving() -> None:
     story = explain_outage(evidence())
     assert story.whose is FaultLocation.LINK
     assert story.sentence == (
-        "The connection to zk1 broke, although that server answered all probes and didn't restart. "
+        "The connection to zk1 dropped, although that server responded to every probe and didn't restart. "
         "There was no election."
     )
     assert [one.has_failed for one in story.servers] == [False, False, False]
@@ -29,7 +29,7 @@ def test_connection_is_blamed_if_all_servers_kept_serving() -> None:
 def test_restart_is_not_ruled_out_without_the_uptime() -> None:
     story = explain_outage(evidence(servers_with_uptime=frozenset({"zk2", "zk3"})))
     assert story.whose is FaultLocation.UNKNOWN
-    assert story.why[0].startswith("zk1 answered all probes, but may have restarted between two of them")
+    assert story.why[0].startswith("zk1 responded to every probe, but may have restarted between two probes")
 
 
 def test_unreachable_servers_are_neither_down_nor_serving() -> None:
@@ -54,9 +54,9 @@ def test_the_server_of_the_session_was_killed() -> None:
     )
     assert story.whose is FaultLocation.SERVER
     assert story.sentence == (
-        "zk1, which the session was connected to, refused connections: it wasn't running, or a firewall rejected them."
+        "zk1, which zkdash was connected to, refused connections (not running, or blocked by a firewall)."
     )
-    assert story.why == ("zk2, zk3 answered all probes.",)
+    assert story.why == ("zk2, zk3 responded to every probe.",)
     assert story.servers[0].during == (ServerState.FOLLOWER, ServerState.DOWN, ServerState.NOT_SERVING)
     assert (story.servers[0].before, story.servers[0].after) == (ServerState.FOLLOWER, ServerState.FOLLOWER)
 
@@ -77,20 +77,20 @@ def test_a_later_outage_does_not_count_as_the_state_afterwards() -> None:
 def test_frozen_server_differs_from_a_killed_one() -> None:
     story = explain_outage(evidence(change(1, "zk1", ServerState.FOLLOWER, ServerState.SILENT)))
     assert story.whose is FaultLocation.SERVER
-    assert "didn't answer: it was frozen or unreachable" in story.sentence
+    assert "didn't respond (frozen or unreachable)" in story.sentence
 
 
 def test_a_restart_that_no_probe_saw_has_no_exact_time() -> None:
     story = explain_outage(evidence(change(12, "zk1", ServerState.FOLLOWER, ServerState.FOLLOWER, restarted=True)))
     assert (story.whose, story.servers[0].restarted) == (FaultLocation.UNKNOWN, False)
-    assert story.why == ("zk1 restarted at about the same time, which may be the reason.",)
+    assert story.why == ("zk1 restarted at about the same time, which may be the cause.",)
 
 
 def test_another_server_that_was_down_does_not_explain_it() -> None:
     story = explain_outage(evidence(change(1, "zk3", ServerState.FOLLOWER, ServerState.DOWN)))
     assert story.whose is FaultLocation.LINK
-    assert "although that server answered all probes" in story.sentence
-    assert "zk3 refused connections: it wasn't running, or a firewall rejected them." in story.why
+    assert "although that server responded to every probe" in story.sentence
+    assert "zk3 refused connections (not running, or blocked by a firewall)." in story.why
 
 
 def test_two_of_three_servers_down_is_a_lost_quorum() -> None:
@@ -102,7 +102,7 @@ def test_two_of_three_servers_down_is_a_lost_quorum() -> None:
         )
     )
     assert story.whose is FaultLocation.ENSEMBLE
-    assert story.sentence == "The ensemble lost its quorum: 2 of 3 servers were down, and 2 are needed."
+    assert story.sentence == "Quorum lost: 2 of 3 servers were down; quorum needs 2."
 
 
 NO_QUORUM = [
@@ -115,19 +115,18 @@ NO_QUORUM = [
 @pytest.mark.parametrize(
     ("changes", "sentence"),
     [
-        (NO_QUORUM, "The ensemble has no quorum: 2 of 3 servers are down, and 2 are needed."),
+        (NO_QUORUM, "No quorum: 2 of 3 servers are down; quorum needs 2."),
         (
             [
                 *NO_QUORUM,
                 change(5, "zk2", ServerState.DOWN, ServerState.LEADER),
                 change(5, "zk3", ServerState.NOT_SERVING, ServerState.FOLLOWER),
             ],
-            "The ensemble lost its quorum: 2 of 3 servers were down, and 2 are needed.",
+            "Quorum lost: 2 of 3 servers were down; quorum needs 2.",
         ),
         (
             NO_QUORUM[:1],
-            "zk1, which the session was connected to, refuses connections: "
-            "it isn't running, or a firewall rejects them.",
+            "zk1, which zkdash was connected to, is refusing connections (not running, or blocked by a firewall).",
         ),
         (
             [change(0, server, stand, ServerState.NOT_SERVING) for server, stand in LEADING.items()],
@@ -151,10 +150,10 @@ def test_failed_leader_causes_an_election() -> None:
     )
     assert story.whose is FaultLocation.ELECTION
     assert story.sentence == (
-        "The ensemble elected a leader after its leader zk2 refused connections: "
-        "it wasn't running, or a firewall rejected them."
+        "The ensemble elected a leader after its leader zk2 refused connections "
+        "(not running, or blocked by a firewall)."
     )
-    assert "zk3 became the leader, epoch 5." in story.why
+    assert "zk3 elected leader (epoch 5)." in story.why
 
 
 SHORT = (SUSPENDED, moved(1, Cause.RECONNECTED, State.SUSPENDED, State.CONNECTED, "zk3"))
@@ -179,7 +178,7 @@ def test_standalone_server_beside_an_ensemble_is_ignored(removed: bool) -> None:
         )
     )
     assert story.whose is FaultLocation.ENSEMBLE
-    assert story.sentence == "The ensemble lost its quorum: 3 of 3 servers were down, and 2 are needed."
+    assert story.sentence == "Quorum lost: 3 of 3 servers were down; quorum needs 2."
     assert [one.server for one in story.servers] == ["zk1", "zk2", "zk3"]
     assert not any("zk9" in reason for reason in story.why)
 
@@ -189,7 +188,7 @@ def test_an_election_between_two_probes_is_known_by_the_new_epoch() -> None:
         evidence(change(2, "zk1", ServerState.FOLLOWER, ServerState.FOLLOWER, epoch=5), transitions=SHORT)
     )
     assert (story.whose, story.sentence) == (FaultLocation.ELECTION, "The ensemble elected a leader.")
-    assert story.why == ("A leader began epoch 5.",)
+    assert story.why == ("Leader elected (epoch 5).",)
 
 
 def test_a_frozen_leader_that_the_session_was_with_is_an_election() -> None:
@@ -201,8 +200,8 @@ def test_a_frozen_leader_that_the_session_was_with_is_an_election() -> None:
         )
     )
     assert story.whose is FaultLocation.ELECTION
-    assert "after its leader zk2 didn't answer" in story.sentence
-    assert not any("answered all probes" in reason for reason in story.why)
+    assert "after its leader zk2 didn't respond" in story.sentence
+    assert not any("responded to every probe" in reason for reason in story.why)
 
 
 def test_an_epoch_that_another_server_has_shown_before_is_no_new_election() -> None:
@@ -249,7 +248,7 @@ def test_a_rolling_restart_s_outage_is_explained_by_the_server_that_was_stopped_
         suspended = moved(0, Cause.CONNECTION_LOST, State.CONNECTED, State.SUSPENDED, server)
         story = explain_outage(evidence(*restarts, transitions=(suspended, SHORT[1])))
         assert story.sentence == "The ensemble elected a leader after its leader zk2 was restarted."
-        assert story.why == ("zk2 was restarted.", "zk1 became the leader, epoch 5.")
+        assert story.why == ("zk2 was restarted.", "zk1 elected leader (epoch 5).")
 
 
 def test_a_restart_before_the_outage_does_not_explain_it() -> None:
@@ -279,7 +278,7 @@ def test_sentence_for_a_single_server_is_singular() -> None:
     silent = change(1, "zk1", ServerState.STANDALONE, ServerState.SILENT)
     story = explain_outage(evidence(silent, first={"zk1": ServerState.STANDALONE}, other_clusters={"prod-2": "prod-2"}))
     assert story.sentence == (
-        "The only server stopped answering. From here, a network problem and a failure of its host look the same."
+        "The only server stopped responding. zkdash can't tell a network problem from a failure of its host."
     )
     assert story.why == ("1 other cluster wasn't affected.",)
 
@@ -290,7 +289,7 @@ def test_failure_of_the_only_server_is_a_failure_of_the_ensemble() -> None:
     )
     assert (story.whose, story.sentence) == (
         FaultLocation.ENSEMBLE,
-        "Its only server, zk1, refused connections: it wasn't running, or a firewall rejected them.",
+        "zk1 refused connections (not running, or blocked by a firewall).",
     )
 
 
@@ -305,9 +304,7 @@ def test_a_server_that_was_removed_before_the_outage_is_not_counted(removed_s: f
             first_s=removed_s - 60,
         )
     )
-    assert story.sentence == (
-        "Its only server, new, refused connections: it wasn't running, or a firewall rejected them."
-    )
+    assert story.sentence == ("new refused connections (not running, or blocked by a firewall).")
     assert [one.server for one in story.servers] == ["new"]
 
 
@@ -320,9 +317,7 @@ def test_a_server_that_replaces_another_during_the_outage_is_not_counted() -> No
             first={"old": ServerState.STANDALONE},
         )
     )
-    assert story.sentence == (
-        "Its only server, old, refused connections: it wasn't running, or a firewall rejected them."
-    )
+    assert story.sentence == ("old refused connections (not running, or blocked by a firewall).")
     assert [(one.server, one.after) for one in story.servers] == [("old", None)]
 
 
@@ -425,7 +420,7 @@ def test_another_server_that_failed_in_the_same_way_is_still_a_reason() -> None:
     stops = [change(1, name, ServerState.FOLLOWER, ServerState.DOWN) for name in ("zk1", "zk3")]
     starts = [change(5, name, ServerState.DOWN, ServerState.FOLLOWER, restarted=True) for name in ("zk1", "zk3")]
     story = explain_outage(evidence(*stops, *starts, first=five))
-    assert story.sentence == "zk1, which the session was connected to, was restarted."
+    assert story.sentence == "zk1, which zkdash was connected to, was restarted."
     assert "zk3 was restarted." in story.further_reasons
 
 
@@ -435,12 +430,12 @@ def fall_silent(*servers: str) -> list[ServerStateChange]:
 
 def test_silence_is_only_claimed_of_servers_that_zkdash_can_reach() -> None:
     story = explain_outage(evidence(*fall_silent("zk1", "zk2"), first=LEADING | {"zk3": ServerState.NOT_REACHABLE}))
-    assert story.sentence.startswith("All 2 servers that zkdash can reach stopped answering.")
+    assert story.sentence.startswith("All 2 servers that zkdash can reach stopped responding.")
 
 
 @pytest.mark.parametrize(
     ("affected", "reason"),
-    [((), "3 other clusters weren't affected."), (("a",), "Within seconds, a lost its connection too.")],
+    [((), "3 other clusters weren't affected."), (("a",), "Within seconds, a disconnected too.")],
 )
 def test_own_network_is_not_blamed_if_most_clusters_stay_connected(affected: tuple[str, ...], reason: str) -> None:
     others = {name: name for name in "abc"}
@@ -452,18 +447,18 @@ def test_silent_majority_is_not_called_down() -> None:
     changes = [*fall_silent("zk1", "zk2"), change(2, "zk3", ServerState.FOLLOWER, ServerState.NOT_SERVING)]
     ongoing = explain_outage(evidence(*changes, transitions=(SUSPENDED, LOST)))
     over = explain_outage(evidence(*changes))
-    assert ongoing.sentence == "The ensemble has no quorum: 2 of 3 servers don't answer, and 2 are needed."
-    assert over.sentence == "The ensemble lost its quorum: 2 of 3 servers didn't answer, and 2 are needed."
+    assert ongoing.sentence == "No quorum: 2 of 3 servers aren't responding; quorum needs 2."
+    assert over.sentence == "Quorum lost: 2 of 3 servers didn't respond; quorum needs 2."
 
 
 def test_no_election_is_claimed_without_a_sign_of_it() -> None:
     changes = [change(1, server, state, ServerState.NOT_SERVING) for server, state in LEADING.items()]
-    assert explain_outage(evidence(*changes)).sentence == "The ensemble had no leader for a while."
+    assert explain_outage(evidence(*changes)).sentence == "The ensemble was temporarily without a leader."
 
 
 def test_new_leader_shows_an_election_without_its_epoch() -> None:
     story = explain_outage(evidence(change(2, "zk3", ServerState.FOLLOWER, ServerState.LEADER, epoch=None)))
-    assert (story.whose, story.why) == (FaultLocation.ELECTION, ("zk3 became the leader.",))
+    assert (story.whose, story.why) == (FaultLocation.ELECTION, ("zk3 elected leader.",))
 
 
 def test_connection_is_not_blamed_if_the_leader_was_silent() -> None:
@@ -484,13 +479,13 @@ def test_connection_is_not_blamed_if_an_election_would_be_invisible() -> None:
 def test_session_through_another_address_is_compared_with_every_server(third: ServerState, subject: str) -> None:
     transitions = (replace(SUSPENDED, server="relay"), LOST, BACK)
     story = explain_outage(evidence(first=LEADING | {"zk3": third}, transitions=transitions))
-    assert story.sentence.startswith(f"The connection to relay broke, although {subject} answered all probes")
+    assert story.sentence.startswith(f"The connection to relay dropped, although {subject} responded to every probe")
 
 
 def test_expiry_after_a_broken_connection_is_explained() -> None:
     story = explain_outage(evidence(transitions=(SUSPENDED, replace(LOST, cause=Cause.SESSION_EXPIRED), BACK)))
     assert story.whose is FaultLocation.LINK
-    assert story.why[0].startswith("The session expired on the servers, because they received nothing from zkdash")
+    assert story.why[0].startswith("The session expired because the servers received no heartbeat from zkdash")
 
 
 def test_unknown_server_of_the_session_is_not_named() -> None:

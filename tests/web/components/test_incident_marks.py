@@ -13,7 +13,7 @@ HOUR = 3_600_000
 def test_mark_is_at_the_start_of_its_incident_and_links_to_it() -> None:
     [mark] = place_incident_marks([incident(7, HOUR // 4, Severity.WARNING)], T0, T0 + HOUR)
     assert (mark.x, mark.at, mark.severity, mark.href) == (25.0, T0 + HOUR // 4, "warning", "/alerts/incidents/7")
-    assert mark.words.endswith("zk2:2181, warning, open")
+    assert mark.words.endswith("zk2:2181, warning, firing")
 
 
 def test_incidents_outside_the_lane_have_no_mark() -> None:

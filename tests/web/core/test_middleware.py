@@ -111,7 +111,7 @@ FAILURES: list[tuple[Exception, int, list[str]]] = [
     (
         ClusterUnavailable("prod", State.LOST, SINCE, "connection refused"),
         503,
-        ["prod is lost", "Connection refused."],
+        ["prod is unreachable", "Connection refused."],
     ),
     (ClusterUnavailable("prod", State.LOST, SINCE, "", starting=True), 503, ["prod is connecting"]),
     (ClusterUnavailable("prod", State.CONNECTED, SINCE, "no answer in 2 s"), 503, ["prod does not answer"]),
@@ -133,8 +133,8 @@ async def test_each_error_page_explains_the_problem(own_site: Site) -> None:
 async def test_an_error_page_calls_a_cluster_by_its_label_and_the_api_by_its_name(own_site: Site) -> None:
     own_site.add(config_of("orders", label="Orders of Europe"))
     failing(own_site, ClusterUnavailable("orders", State.LOST, SINCE, "connection refused"))
-    assert "Orders of Europe is lost" in await own_site.text("/timeline?view=events", 503)
-    assert '"title":"orders is lost"' in await own_site.text("/api/v1/events", 503)
+    assert "Orders of Europe is unreachable" in await own_site.text("/timeline?view=events", 503)
+    assert '"title":"orders is unreachable"' in await own_site.text("/api/v1/events", 503)
     assert "Orders of Europe has no server zk9:2181." in await own_site.text("/clusters/orders/servers/zk9:2181", 404)
 
 

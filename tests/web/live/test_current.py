@@ -92,7 +92,7 @@ async def test_page_that_can_not_be_rendered_grows_old(site: Site, timeline: Tim
 async def test_frame_does_not_wait_for_the_first_rendering_of_its_page(site: Site, timeline: Timeline) -> None:
     timeline.proceeds.clear()
     async with await site.listen("/frame", "/timeline") as viewer:
-        await message_with(viewer, 'data-summary="2 fine"')
+        await message_with(viewer, 'data-summary="2 healthy"')
         assert (await heartbeat_where(viewer, bool))["age_ms"] is None
         timeline.proceeds.set()
         await message_with(viewer, 'id="outages"')

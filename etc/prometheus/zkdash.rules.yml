@@ -10,8 +10,8 @@ groups:
         expr: zkdash_cluster_state{state="LOST"} == 1
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.cluster }}: the session is lost"
-          description: "No server of {{ $labels.cluster }} has answered zkdash's session within its timeout."
+          summary: "{{ $labels.cluster }}: zkdash's session is LOST"
+          description: "No server of {{ $labels.cluster }} has responded to zkdash within the session timeout."
       - alert: ZooKeeperServerDown
         expr: zkdash_server_up == 0
         for: 1m
@@ -31,14 +31,14 @@ groups:
         for: 10s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.cluster }}: there is no quorum"
-          description: "Nothing can be written. Look at the logs of the servers and the network between them."
+          summary: "{{ $labels.cluster }}: no quorum"
+          description: "Clients can't write. Check the server logs and the network between the servers."
       - alert: ZooKeeperWritesStuck
         expr: min by (cluster) (zkdash_cluster_writes_answered) == 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.cluster }}: nothing can be written"
-          description: "Look at the leader: its log, a thread dump, and the disks of all servers."
+          summary: "{{ $labels.cluster }}: writes stalled"
+          description: "Check the leader's log and every server's disks, and take a thread dump of the leader."
       # Every outage that the rules above don't report, such as lost data or an unavailable application.
       - alert: ZooKeeperOutage
         expr: max by (cluster, impact) (zkdash_cluster_impact{impact!="none"}) == 1
@@ -57,48 +57,48 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.cluster }}: a leader was elected"
-          description: "Look at which server stopped leading, and why."
+          description: "Check which server lost leadership, and why."
       # The current average latency. Servers before 3.6 report only the average since they began to serve.
       - alert: ZooKeeperLatencyHigh
         expr: zkdash_server_latency_average_seconds > 0.1
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: {{ $labels.server }} answers in {{ $value | humanizeDuration }} on average"
-          description: "Look at outstanding requests, fsync time and the clients that ask most."
+          summary: "{{ $labels.cluster }}: {{ $labels.server }} has an average latency of {{ $value | humanizeDuration }}"
+          description: "Check outstanding requests, fsync time and the busiest clients."
       - alert: ZooKeeperOutstandingRequests
         expr: zkdash_server_outstanding_requests > 20
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: {{ $value }} requests wait in {{ $labels.server }}"
-          description: "Look at fsync time, CPU and the busiest clients."
+          summary: "{{ $labels.cluster }}: {{ $value }} outstanding requests on {{ $labels.server }}"
+          description: "Check fsync time, CPU and the busiest clients."
       - alert: ZooKeeperFsyncSlow
         expr: rate(zkdash_server_fsync_seconds_total[1m]) > 0.1
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.cluster }}: {{ $labels.server }} spends {{ $value | humanizePercentage }} of its time in fsync"
-          description: "Look at the disk of dataLogDir, and what else writes to it."
+          description: "Check the dataLogDir disk, and what else is writing to it."
       - alert: ZooKeeperConnectionsRejected
         expr: increase(zkdash_server_connections_rejected_total[5m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: {{ $labels.server }} refuses connections"
-          description: "Look at connections by client address, against maxClientCnxns."
+          summary: "{{ $labels.cluster }}: {{ $labels.server }} is rejecting connections"
+          description: "Check connections per client address against maxClientCnxns."
       - alert: ZooKeeperFileDescriptors
         expr: zkdash_server_open_files / zkdash_server_open_files_limit > 0.85
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: {{ $labels.server }} has {{ $value | humanizePercentage }} of its files open"
-          description: "Look at connections, and at the process's limit on open files."
+          summary: "{{ $labels.cluster }}: {{ $labels.server }} is using {{ $value | humanizePercentage }} of its file descriptors"
+          description: "Check the connection count and the open file limit."
       - alert: ZooKeeperDataBroken
         expr: increase(zkdash_server_digest_mismatches_total[5m]) > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.cluster }}: {{ $labels.server }} reports digest mismatches, so its data is damaged"
-          description: "Look at its log before anything is written or restarted."
+          summary: "{{ $labels.cluster }}: {{ $labels.server }} reports digest mismatches, so its data is corrupt"
+          description: "Check the server log before writing or restarting anything."
       - alert: ZooKeeperThreadErrors
         # Followers report the loss of their leader as such an error.
         expr: >-
@@ -106,15 +106,15 @@ groups:
           unless on (cluster) increase(zkdash_server_elections_total[5m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: an error ended a thread of {{ $labels.server }}"
-          description: "Look at its log, at \"Severe unrecoverable error\"."
+          summary: "{{ $labels.cluster }}: unrecoverable error on {{ $labels.server }}"
+          description: "Check the server log for \"Severe unrecoverable error\"."
       - alert: ZkdashHistoryTrouble
         expr: zkdash_history_trouble == 1 or zkdash_server_history_trouble == 1
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "zkdash can't write its history"
-          description: "Look at zkdash's pages, which say why, and at its disk."
+          description: "zkdash's pages show the cause. Check its disk."
       - alert: ZkdashConfigReloadFailed
         expr: zkdash_config_last_reload_successful == 0
         for: 5m

@@ -384,6 +384,7 @@ def test_time_without_a_zone_is_mentioned(configured: Configured) -> None:
     assert "UTC is assumed" in config.warnings[0]
     silence = "[silence:x]\nreason = x\nauthor = x\nends = {}\n"
     assert "UTC is assumed" in configured(silence.format("2126-01-31 21:00")).warnings[0]
+    assert "CET can mean different times" in configured(silence.format("2126-01-31 22:00 CET")).warnings[0]
     for written in ("2126-01-31 22:00 Europe/Prague", "2126-01-31T22:00+01:00", "2126-01-31 21:00 UTC"):
         config = configured(silence.format(written))
         assert (config.silences[0].ends_at, config.warnings) == (4_925_566_800_000, ())

@@ -214,7 +214,7 @@ def test_alert_section_with_defaults_and_with_all_options(configured: Configured
         ("url = http://h\nclusters = x*", "x* matches no cluster: there are prod-1"),
         ("url = http://h\nclusters = PROD-1", "PROD-1 matches no cluster: did you mean prod-1?"),
         ("url = http://h\nsecret = ", "secret = (hidden): it is empty; leave it out to send without a signature"),
-        ("url = http://h\nsecret = whsec_???", "secret = (hidden): after whsec_ there must be base64"),
+        ("url = http://h\nsecret = whsec_???", "secret = (hidden): expected base64 after whsec_"),
         ("url = http://h\nsecret_file = none", "secret_file = none: cannot be read: no such file or directory"),
     ],
 )  # fmt: skip
@@ -247,7 +247,7 @@ OPS_ALERT = f"{CLUSTER}[alert:ops]\nurl = https://hooks.example/ops\n"
         ("escalate_after = 15m", "escalate_after and escalate_to must be set together"),
         ("escalate_after = 15m\nescalate_to = boss", "write another alert's name: there are none"),
         ("escalate_after = 15m\nescalate_to = ops", "write another alert's name: there are none"),
-        ("proxy = http://proxy.example:3128/proxy.pac", "write http://HOST:PORT, or off"),
+        ("proxy = http://proxy.example:3128/proxy.pac", "expected http://HOST:PORT or off"),
         ("headers = X-Team: Küche", "a header's value may only contain printable ASCII characters"),
     ],
 )

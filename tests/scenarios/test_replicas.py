@@ -238,7 +238,7 @@ def test_states_are_live_and_the_last_active_one_notifies_while_the_database_is_
     for to_database in pair.links:
         to_database.black_hole()
     link.refuse()
-    for dash, warning in ((pair.first, "still watching and sending alerts"), (pair.second, "last active replica")):
+    for dash, warning in ((pair.first, "Monitoring and notifications continue"), (pair.second, "last active replica")):
         dash.wait_state("prod", "LOST")
         assert dash.get("/readyz").status == 200
         page = dash.get("/clusters/prod")

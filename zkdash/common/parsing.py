@@ -15,7 +15,7 @@ TIME_EXAMPLES = "a time such as '2026-12-24 03:10' (UTC) or '2026-12-24 04:10 Eu
 DATE = r"\d{4}-\d\d-\d\d"
 TIME_OF_DAY = r"\d\d?:\d\d(?::\d\d(?:[.,]\d+)?)?"
 
-_NUMBER = r"(?:[1-9]\d{0,2}(?:,\d{3}){1,4}(?:\.\d{1,3})?|\d{1,15}(?:\.\d{1,3}|,\d{1,2})?)"
+_NUMBER = r"(?:[1-9]\d{0,2}(?:,\d{3}){1,5}(?:\.\d{1,3})?|\d{1,15}(?:\.\d{1,3}|,\d{1,2})?)"
 """1,536 or 1.5, and 1,5 as some locales show it."""
 _DURATION_PART = re.compile(rf"\s*({_NUMBER})\s*([a-z]+)\s*", re.IGNORECASE)
 _MS_BY_UNIT = {

@@ -101,8 +101,9 @@ class _FieldReader:
 
 
 LABELS = {
-    "name": "Name", "name_as": "Name", "data": "Data", "data_as": "Data", "owner": "Owner session", "newer": "Newer than",
-    "older": "Older than", "age": "Age", "larger": "Larger than", "smaller": "Smaller than", "root": "Path",
+    "name": "Name", "name_as": "Name", "data": "Data", "data_as": "Data", "owner": "Owner session",
+    "newer": "Newer than", "older": "Older than", "age": "Age", "larger": "Larger than",
+    "smaller": "Smaller than", "root": "Path",
 }  # fmt: skip
 
 

@@ -69,12 +69,12 @@ async def test_unknown_availability_window_is_rejected(site: Site) -> None:
 @pytest.mark.parametrize(
     ("ratio", "text"),
     [
-        (1.0, "100 %"),
-        (0.9999999, "99.999 %"),
-        (0.10778, "10.7 %"),
-        (0.5, "50 %"),
-        (0.0, "0 %"),
-        (1e-9, "under 0.001 %"),
+        (1.0, "100%"),
+        (0.9999999, "99.999%"),
+        (0.10778, "10.7%"),
+        (0.5, "50%"),
+        (0.0, "0%"),
+        (1e-9, "under 0.001%"),
         (None, "–"),
     ],
 )
@@ -91,7 +91,7 @@ async def test_blocked_writes_lower_the_uptime_but_not_the_released_ratio(site: 
     day = await read_last_day(site)
     assert day["uptime"]["ratio"] < day["ratio"] == 1
     assert (day["uptime"]["outage_count"], day["outages_total"]) == (1, 0)
-    assert "No writes" in await site.text("/clusters/a/availability")
+    assert "Writes stalled" in await site.text("/clusters/a/availability")
 
 
 async def test_disconnect_lowers_the_released_ratio_but_not_the_uptime(site: Site) -> None:

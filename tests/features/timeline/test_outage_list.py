@@ -187,7 +187,7 @@ async def test_outage_arrives_with_its_explanation_and_calm_clusters_are_folded(
         "3 clusters with no outages",
     ]
     assert page.count('class="episode__link"') == 1
-    assert "The session saw: the cable." in page.partition('id="explanation"')[0]
+    assert "Connection error: the cable." in page.partition('id="explanation"')[0]
     assert page.index('id="axis"') < page.index('id="lane-a-us"')
     assert "No outages in this time range" in await site.text("/timeline?q=EU")
 
@@ -265,7 +265,7 @@ async def test_cluster_without_a_quorum_is_red_before_its_session_is_lost(site: 
 
 async def test_event_says_what_happened_and_not_which_rule_is_true(site: Site) -> None:
     rule = {"rule": "restarted", "subject": "zk2", "severity": Severity.INFO}
-    reason = "zk2 has restarted in the last 5 minutes"
+    reason = "zk2 restarted in the last 5 minutes"
     site.platform.events.record(Observation("a-us", now_ms(), EventKind.RULE, Cause.FIRING, reason=reason, **rule))
     await site.recorded(STARTED + 1)
     page = await site.text("/timeline?view=events")

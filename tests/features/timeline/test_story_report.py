@@ -161,7 +161,7 @@ async def test_fault_is_located_among_all_clusters_without_naming_hidden_ones(
     report = await read_report(log, SUSPENDED, visible, T0 + 60_000)
     assert report is not None
     assert report.story.whose is location
-    assert report.story.why == ("zkdash has also compared it with clusters that you can't see.",)
+    assert report.story.why == ("zkdash also compared it with clusters that you don't have access to.",)
     assert "hidden1" not in repr(report)
     assert "long gone" not in repr(report)
 

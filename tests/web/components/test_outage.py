@@ -25,15 +25,15 @@ STATUS = """ssh -- zk1 "systemctl status '*keeper*'\""""
 @pytest.mark.parametrize(
     ("servers", "what", "why", "command"),
     [
-        ("2 × down, not serving", "Whether the server runs on zk1 or zk2.", "One of them is enough for a quorum.",
+        ("2 × down, not serving", "Check that ZooKeeper is running on zk1 or zk2.", "Any one of them restores quorum.",
          STATUS),
-        ("3 × down", "Whether the server runs on zk1 or zk2 or zk3.", "Two of them are enough for a quorum.", STATUS),
-        ("3 × silent", "The machine of zk1 or zk2 or zk3, and the network to it.",
-         "Two of them are enough for a quorum.", "echo srvr | nc -w 5 zk1 2181"),
-        ("3 × not serving", "The log of zk1 or zk2 or zk3, and the network between the servers.", "",
+        ("3 × down", "Check that ZooKeeper is running on zk1 or zk2 or zk3.", "Any two of them restore quorum.", STATUS),
+        ("3 × silent", "Check the host and network of zk1 or zk2 or zk3.",
+         "Any two of them restore quorum.", "echo srvr | nc -w 5 zk1 2181"),
+        ("3 × not serving", "Check the log on zk1 or zk2 or zk3, and the network between the servers.", "",
          "echo srvr | nc zk1 2181"),
-        ("down", "Whether the server runs on zk1.", "", STATUS),
-        ("not serving", "The log of zk1.", "", "echo srvr | nc zk1 2181"),
+        ("down", "Check that ZooKeeper is running on zk1.", "", STATUS),
+        ("not serving", "Check the log on zk1.", "", "echo srvr | nc zk1 2181"),
         ("not reachable", "The rule's advice.", "", "nc -vz zk9 2181"),
     ],
 )  # fmt: skip

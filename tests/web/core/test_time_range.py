@@ -53,7 +53,7 @@ async def test_session_states_have_their_own_names_on_the_timeline(site: Site) -
         "CONNECTED",
     ]
     assert re.findall(r'name="state" value="\w+"><span>(\w+)', html) == ["CONNECTED", "SUSPENDED", "LOST"]
-    assert "CONNECTED SUSPENDED LOST or outage Not monitored" in Page(html).text
+    assert "CONNECTED SUSPENDED LOST or outage Not monitored" in " ".join(Page(html).text.split())
 
 
 def test_optional_range_is_everything_by_default() -> None:

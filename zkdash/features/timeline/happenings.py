@@ -14,6 +14,7 @@ from zkdash.features.recorder.service import RecorderService
 from zkdash.features.timeline import queries
 from zkdash.store.rows import from_row
 from zkdash.web.core.team_view import current_team_view
+from zkdash.web.core.time_range import CUSTOM_RANGE, OptionalRange
 from zkdash.web.core.urls import url_for_server
 from zkdash.web.core.visibility import Visible
 from zkdash.znodes.reader import ClusterReader
@@ -118,7 +119,8 @@ async def read_znode_changes(
     lines: list[Happening] = []
     is_truncated = False
     for cluster in recorded_clusters:
-        changes = await read_changes(recorder, cluster, ChangesQuery(cluster.name, start=since, end=until), MAX_LINES)
+        query = ChangesQuery(cluster.name, period=OptionalRange(CUSTOM_RANGE, since, until))
+        changes = await read_changes(recorder, cluster, query, MAX_LINES)
         lines += _describe_changes(cluster.name, changes)
         lines += _describe_gaps(cluster.name, changes, since)
         is_truncated = is_truncated or changes.has_more

@@ -112,7 +112,7 @@ async def test_warnings_name_unusual_servers(site: Site) -> None:
         "Versions differ: 3.8.4 on zk1:2181, 3.9.3 on zk2:2181 and zk3:2181.",
         "Setting tickTime differs: 2000 on zk1:2181, 3000 on zk2:2181.",
         "zk2:2181 is 4,321 transactions behind the leader.",
-        "Servers have different data",
+        "Data digests differ",
         "Can't probe 2 more: their ports are not known.",
     ):
         assert words in page.text, words

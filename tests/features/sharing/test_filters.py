@@ -25,11 +25,11 @@ async def site(tmp_path: Path) -> AsyncIterator[Site]:
 async def test_live_link_shows_a_cluster_only_while_it_matches(site: Site) -> None:
     link = await share(site, "/?state=lost")
     async with site.client.ws_connect(f"{link}/live") as socket:
-        assert "No cluster matches" in await message(socket)
+        assert "No clusters match" in await message(socket)
         await lose(site, "acme")
         assert "rival" not in await message_with(socket, "cluster-acme")
         site["acme"].connect(2)
-        assert "acme" not in await message_with(socket, "No cluster matches")
+        assert "acme" not in await message_with(socket, "No clusters match")
 
 
 @pytest.mark.parametrize("kind", ["live", "fixed"])

@@ -195,7 +195,7 @@ def test_timeline_url_can_be_parsed_again(view: TimelineQuery) -> None:
 async def test_empty_timeline_explains_how_to_add_a_cluster(tmp_path: Path) -> None:
     async with running_site(tmp_path) as site:
         for path in ("/timeline", "/search"):
-            assert "add a cluster" in await site.text(path)
+            assert "add a cluster</a>" in (await site.text(path)).lower()
 
 
 async def test_new_state_does_not_wait_for_the_database(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -27,7 +27,8 @@ STATUS = """ssh -- zk1 "systemctl status '*keeper*'\""""
     [
         ("2 × down, not serving", "Check that ZooKeeper is running on zk1 or zk2.", "Any one of them restores quorum.",
          STATUS),
-        ("3 × down", "Check that ZooKeeper is running on zk1 or zk2 or zk3.", "Any two of them restore quorum.", STATUS),
+        ("3 × down", "Check that ZooKeeper is running on zk1 or zk2 or zk3.", "Any two of them restore quorum.",
+         STATUS),
         ("3 × silent", "Check the host and network of zk1 or zk2 or zk3.",
          "Any two of them restore quorum.", "echo srvr | nc -w 5 zk1 2181"),
         ("3 × not serving", "Check the log on zk1 or zk2 or zk3, and the network between the servers.", "",

@@ -10,7 +10,6 @@ from pathlib import Path
 import pytest
 from multidict import MultiDict
 
-from tests.support.html import Page
 from tests.support.site import Site, running_site
 from zkdash.web.core.time_range import OptionalRange, parse_optional_range
 
@@ -53,7 +52,8 @@ async def test_session_states_have_their_own_names_on_the_timeline(site: Site) -
         "CONNECTED",
     ]
     assert re.findall(r'name="state" value="\w+"><span>(\w+)', html) == ["CONNECTED", "SUSPENDED", "LOST"]
-    assert "CONNECTED SUSPENDED LOST or outage Not monitored" in " ".join(Page(html).text.split())
+    legend = html.partition('class="legend"')[2].partition("</ul>")[0]
+    assert re.findall(r"</svg>([^<]+)</li>", legend) == ["CONNECTED", "SUSPENDED", "LOST or outage", "Not monitored"]
 
 
 def test_optional_range_is_everything_by_default() -> None:

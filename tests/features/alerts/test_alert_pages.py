@@ -563,7 +563,7 @@ async def test_an_outage_of_several_clusters_names_the_applications_of_all(site:
     page = f"/alerts/incidents/{lost.id}"
     affected = (await site.text(page)).partition("<dt>Impact")[2]
     assert ">Kafka</a>" in affected
-    assert 'id="acknowledged">no<' in affected
+    assert 'id="acknowledged">No<' in affected
     assert 'href="/alerts/silences/new?clusters=a%2C+b"' in affected
     assert (await post(site, f"{page}/acknowledge"))[0] == 303
     assert "a and b" in await site.text(page)
@@ -627,7 +627,7 @@ async def test_accepted_message_with_a_note_is_not_marked_as_failed(tmp_path: Pa
     async with running_site(tmp_path, "a", routes=(ops,)) as site:
         await site.platform.alerts.send_test("ops", "Ada")
         page = await site.text(f"/alerts/deliveries/{(await delivered(site)).id}")
-        assert "The template wasn't used".lower() in page.replace("&#39;", "'").lower()
+        assert "The template failed".lower() in page.replace("&#39;", "'").lower()
         assert "tag--failed" not in page
         assert "<dd>Mon-Sun 00:00-24:00 UTC</dd>" in await site.text("/alerts/routes/ops")
 

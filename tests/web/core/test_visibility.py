@@ -264,7 +264,7 @@ async def test_lists_and_limits_count_only_visible_clusters(site: Site) -> None:
     assert [(route["name"], route["clusters"]) for route in routes] == [("ops", [SEEN]), ("shops", [SEEN])]
     deliveries = (await (await site.client.get("/api/v1/deliveries")).json())["deliveries"]
     assert {delivery["route"] for delivery in deliveries} == {"shops"}  # the message to ops is about both clusters
-    assert "1 fine" in await site.text("/")
+    assert "1 healthy" in await site.text("/")
 
 
 WITH_NAMES = {
@@ -413,7 +413,7 @@ async def test_live_updates_contain_only_visible_clusters(own_site: Site) -> Non
                 ):
                     heard[name] += await viewer.receive_str()
         assert not [word for word in PLANTED if word in heard["mine"]]
-        assert "1 lost" not in heard["mine"]
+        assert "1 unavailable" not in heard["mine"]
         assert [word for word in PLANTED[:2] if word in heard["all"]] == list(PLANTED[:2])
 
 

@@ -73,10 +73,10 @@ async def test_simultaneous_changes_are_sent_together(site: Site) -> None:
 
 async def test_the_frame_has_the_summary_the_icon_and_words_for_a_screen_reader(site: Site) -> None:
     async with await site.listen("/frame") as viewer:
-        assert 'data-summary="2 fine"' in await message(viewer)
+        assert 'data-summary="2 healthy"' in await message(viewer)
         site["b"].drop()
         text = await message(viewer)
-        assert 'data-summary="1 degraded, 1 fine"' in text
+        assert 'data-summary="1 degraded, 1 healthy"' in text
         assert 'data-favicon="/favicon.svg?state=suspended"' in text
         assert "b: suspended." in text
         assert 'id="side-b"' in text

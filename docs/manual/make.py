@@ -21,7 +21,7 @@ from zkdash.cli import files as files_command
 SHARE = Path(__file__).parents[2] / "share"
 MANUAL = "man/man1/zkdash.1"
 COMPLETIONS = {"bash": "bash-completion/completions/zkdash", "zsh": "zsh/site-functions/_zkdash"}
-PATH_COMPLETIONS = {"FILE": shtab.FILE, "FOLDER": shtab.DIRECTORY}
+PATH_COMPLETIONS = {"FILE": shtab.FILE, "DIR": shtab.DIRECTORY}
 SUMMARY = "one browser page for many Apache ZooKeeper clusters"
 
 

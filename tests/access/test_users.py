@@ -45,7 +45,7 @@ def test_user_command_adds_and_removes_users(
     assert main(["user", "password", "ada", *file]) == 0
     assert HASHER.verify(read_users(path)[0].hash, "another horse")
     assert main(["user", "groups", "ada", *file]) == 0
-    assert "ada is in no group any more; until now: ops,all" in capsys.readouterr().err
+    assert "ada is no longer in any group; previously: ops,all" in capsys.readouterr().err
     assert main(["user", "list", *file]) == 0
     assert capsys.readouterr().out == "ada\n"
     assert main(["user", "remove", "ada", *file]) == 0
@@ -95,8 +95,8 @@ def test_user_command_requires_a_users_file(
         ("ada\n", 0o600, "line 1 is not NAME:HASH or NAME:HASH:GROUP,GROUP, as zkdash user add writes it"),
         ("# users\nada:secret\n", 0o600, "line 2 is not NAME:HASH"),
         ("a b:$argon2id$\n", 0o600, "line 1 is not NAME:HASH"),
-        ("", 0o644, "others than its owner and group may read or write it: chmod 600"),
-        ("", 0o660, "others than its owner and group may read or write it: chmod 600"),
+        ("", 0o644, "other users can read or write it: chmod 600"),
+        ("", 0o660, "other users can read or write it: chmod 600"),
         (None, 0o600, "the file doesn't exist; create it with: zkdash user add NAME -c FILE"),
     ],
 )
@@ -195,10 +195,10 @@ scopes = groups
     ("text", "said"),
     [
         ("sign_in = ldap", "write none, basic, proxy or oidc"),
-        ("sign_in = basic", "name the users file; zkdash user add NAME creates it"),
-        ("sign_in = proxy", "name the proxy's addresses, such as 127.0.0.1"),
+        ("sign_in = basic", "set the users file; zkdash user add NAME creates it"),
+        ("sign_in = proxy", "set the proxy's addresses, such as 127.0.0.1"),
         ("proxy_addresses = everywhere", "write addresses or networks, such as 127.0.0.1, 10.0.0.0/8 or fd00::/8"),
-        ("sign_in = oidc\nclient_id = x", "sign_in = oidc needs it"),
+        ("sign_in = oidc\nclient_id = x", "required with sign_in = oidc"),
         ("sign_in = oidc\nclient_id = x\nissuer = http://sso.example", "sign-in over the network requires TLS"),
         ("user_header = X User", "write a header's name, of letters (a to z), digits and -"),
         ("idle = 1s", "write a duration from"),
@@ -210,14 +210,14 @@ def test_invalid_access_options_are_reported(configured: Configured, text: str, 
 
 def test_sign_in_without_a_grant_is_an_error(configured: Configured) -> None:
     line = configured.error("[access]\nsign_in = proxy\nproxy_addresses = 127.0.0.1\n")
-    assert line.endswith("nobody has access yet: add a [grant:NAME] section with users or groups")
+    assert line.endswith("no user has access yet: add a [grant:NAME] section with users or groups")
 
 
 def test_sign_in_allows_a_public_address_and_excludes_anonymous_viewers(configured: Configured) -> None:
     access = f"[access]\nsign_in = proxy\nproxy_addresses = 127.0.0.1\n{GRANT}"
     assert configured(f"[web]\nlisten = 0.0.0.0:8080\n{access}").web.listen == (("0.0.0.0", 8080),)  # noqa: S104 - it is what is tested
     line = configured.error(f"[web]\nwithout_sign_in = anyone may look\n{access}")
-    assert line.endswith("leave it out: with [access] sign_in people sign in")
+    assert line.endswith("remove it: it has no effect with [access] sign_in")
 
 
 def test_users_file_may_have_comments_and_spaces(tmp_path: Path) -> None:

@@ -77,7 +77,7 @@ async def test_solr_replicas_on_dead_nodes_do_not_serve() -> None:
     model = await model_of("solr-down", "solr")
     assert isinstance(model, Solr)
     replicas = [one for collection in model.collections for shard in collection.shards for one in shard.replicas]
-    assert {(one.serves, one.why) for one in replicas} == {(False, "its node is gone")}
+    assert {(one.serves, one.why) for one in replicas} == {(False, "node not live")}
     assert b'"active"' in next(one.value or b"" for one in tree("solr-down") if one.path.endswith("state.json"))
 
 
@@ -103,7 +103,7 @@ async def test_patroni_misses_the_member_whose_slot_is_kept() -> None:
     assert (model.primary, model.missing) == ("pg3", ("pg2",))
     assert {one.name: one.lag for one in model.members} == {"pg3": 0, "pg1": 224}
     assert [(one.timeline, one.leader) for one in model.failovers] == [(1, "pg3")]
-    assert "if the primary fails, none is promoted" in model.problems[-1].text  # as in Patroni's documentation
+    assert "if the primary fails, none will be promoted" in model.problems[-1].text  # as in Patroni's documentation
 
 
 async def test_address_of_a_patroni_member_has_no_credentials() -> None:

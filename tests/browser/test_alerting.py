@@ -18,9 +18,9 @@ def test_an_incident_is_acknowledged_without_javascript(site: ZkDashProcess, ope
     page = open_page(java_script_enabled=False)
     page.goto(site.url("/alerts"))
     page.get_by_role("button", name="Acknowledge gone: never connected").click()
-    expect(page.locator("#done")).to_contain_text("Incident acknowledged")
+    expect(page.locator("#done")).to_contain_text("Alert acknowledged")
     expect(page).to_have_url(site.url("/alerts"))
-    expect(page.get_by_text("acknowledged by somebody")).to_be_visible()
+    expect(page.get_by_text("Acknowledged", exact=True)).to_be_visible()
     # The cluster's page shows it a moment later, and can't update itself without JavaScript.
     site.wait_for(lambda: "Add your name" in site.get("/clusters/gone").text, 0, "the cluster's page to show it")
     page.goto(site.url("/clusters/gone"))
@@ -30,7 +30,7 @@ def test_an_incident_is_acknowledged_without_javascript(site: ZkDashProcess, ope
     expect(page.locator("#acknowledged")).to_contain_text("by Ada")
     expect(page.locator("#act").get_by_label("Your name")).to_have_value("Ada")
     page.get_by_role("button", name="Remove acknowledgement").click()
-    expect(page.locator("#acknowledged")).to_have_text("no")
+    expect(page.locator("#acknowledged")).to_have_text("No")
 
 
 @pytest.mark.main_way
@@ -79,13 +79,12 @@ def test_silence_form_says_utc_and_has_a_preview_without_javascript(site: ZkDash
 
 def test_result_of_a_test_message_appears_live(site: ZkDashProcess, page: Page) -> None:
     page.goto(site.url("/alerts/routes/nobody"))
-    page.get_by_label("Your name").fill("Ada")
-    page.get_by_role("button", name="Send a test").click()
+    page.get_by_role("button", name="Send test").click()
     expect(page.locator("#done")).to_contain_text("Test notification sent")
     row = page.locator("#alerts tbody tr").first
-    expect(row).to_contain_text("test")
+    expect(row).to_contain_text("Test")
     row.get_by_role("link", name="test").click()
-    expect(page.locator("#tries")).to_contain_text("no answer")
+    expect(page.locator("#tries")).to_contain_text("No response")
     expect(page.locator("#delivery")).to_have_attribute("data-state", "owed")
 
 
@@ -99,4 +98,4 @@ def test_acknowledgement_by_another_user_keeps_typed_note(site: ZkDashProcess, p
     page.get_by_label("Note for your team").clear()
     expect(page.get_by_role("button", name="Remove acknowledgement")).to_be_visible()
     request(site.port, "POST", "/alerts/incidents/1/unacknowledge", headers=OUR_FORM)
-    expect(page.locator("#acknowledged")).to_have_text("no")
+    expect(page.locator("#acknowledged")).to_have_text("No")

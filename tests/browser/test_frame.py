@@ -51,7 +51,7 @@ def test_six_tabs_and_a_menu_lead_to_the_pages_of_a_cluster(site: ZkDashProcess,
     tabs = page.get_by_role("navigation", name="Pages of prod")
     expect(tabs.get_by_role("link")).to_have_text(TABS)
     tabs.get_by_role("link", name="Clients").click()
-    page.get_by_role("navigation", name="Parts of this tab").get_by_role("link", name="Expired sessions").click()
+    page.get_by_role("navigation", name="Subpages").get_by_role("link", name="Expired sessions").click()
     expect(page).to_have_url(site.url("/clusters/prod/losses"))
     expect(tabs.locator("[aria-current]")).to_have_text("Clients")
 

@@ -22,17 +22,17 @@ RECORD_LINKS = """window.opened = []; document.addEventListener('click', event =
 def test_outage_can_be_explained_and_acknowledged_from_the_overview(site: ZkDashProcess, same_page: Page) -> None:
     """The outage is at the top, in the tab's title and in the first row."""
     same_page.goto(site.url("/"))
-    expect(same_page.locator("#headline")).to_have_text("1 lost, 1 fine")
-    expect(same_page).to_have_title("1 lost, 1 fine · zkdash")
+    expect(same_page.locator("#headline")).to_have_text("1 unavailable, 1 healthy")
+    expect(same_page).to_have_title("1 unavailable, 1 healthy · zkdash")
     expect(same_page.locator("#clusters > article").first).to_have_attribute("data-state", "LOST")
     keys(same_page, "j")
     expect(same_page.locator("#cluster-gone .cluster__name a")).to_be_focused()
     focus_is_seen(same_page)
     same_page.keyboard.press("Enter")
     expect(same_page).to_have_url(site.url("/clusters/gone"))
-    expect(same_page.locator("#verdict")).to_contain_text("nobody can read or write")  # what that means
+    expect(same_page.locator("#verdict")).to_contain_text("No reads or writes from")  # what that means
     expect(same_page.locator("#verdict")).to_contain_text("connection refused")
-    tab_to(same_page, "What happened")
+    tab_to(same_page, "Outage report")
     same_page.keyboard.press("Enter")
     expect(same_page.locator("#story")).to_contain_text("connection refused")  # why
 
@@ -46,12 +46,12 @@ def test_outage_can_be_explained_and_acknowledged_from_the_overview(site: ZkDash
     same_page.keyboard.type("Ada")
     same_page.keyboard.press("Enter")
     # The next keys are for the new page, and the old one also shows who acknowledged the incident.
-    expect(same_page.locator("#done")).to_contain_text("Incident acknowledged: gone.")
+    expect(same_page.locator("#done")).to_contain_text("Alert acknowledged: gone.")
     expect(same_page.locator("#acknowledged")).to_contain_text("by Ada")
     tab_to(same_page, "Remove acknowledgement")
     same_page.keyboard.press("Enter")
     expect(same_page.locator("#done")).to_have_text("Acknowledgement removed.")
-    expect(same_page.locator("#acknowledged")).to_have_text("no")
+    expect(same_page.locator("#acknowledged")).to_have_text("No")
     keys(same_page, "go")
     expect(same_page).to_have_url(site.url("/"))
 
@@ -59,12 +59,12 @@ def test_outage_can_be_explained_and_acknowledged_from_the_overview(site: ZkDash
 def test_shortcuts_lead_from_any_page_to_any_other(site: ZkDashProcess, same_page: Page) -> None:
     same_page.goto(site.url("/"))
     switcher = same_page.get_by_role("navigation", name="Clusters").get_by_role("link")
-    wanted = {"gone lost", "Production fine"}
+    wanted = {"gone unavailable", "Production healthy"}
     site.wait_for(lambda: {" ".join(each.split()) for each in switcher.all_inner_texts()} == wanted, 0, f"{wanted}")
     step_to(same_page, "#cluster-prod .cluster__name a")
     same_page.keyboard.press("Enter")
     expect(same_page).to_have_url(site.url("/clusters/prod"))
-    step_to(same_page, "#servers a")
+    step_to(same_page, "#servers tbody a")
     same_page.keyboard.press("Enter")
     expect(same_page).to_have_url(re.compile("/clusters/prod/servers/"))
     tab_to(same_page, "Production", "Shift+Tab")
@@ -97,7 +97,7 @@ def test_table_is_paged_sorted_and_filtered(site: ZkDashProcess, same_page: Page
     expect(shown).to_contain_text("1–200 of 450")
     expect(same_page.locator(".part__note")).to_contain_text("Sorted at")  # all children are read
     expect(same_page.locator("#sort-size")).to_be_focused()
-    tab_to(same_page, "Text, glob or expression", "Shift+Tab")
+    tab_to(same_page, "Text, glob or regex", "Shift+Tab")
     same_page.keyboard.type("child-44")
     same_page.keyboard.press("Enter")
     expect(same_page.locator(".children tr")).to_have_count(10)
@@ -133,9 +133,9 @@ def test_a_view_is_saved_opened_and_removed(site: ZkDashProcess, same_page: Page
 
 def test_two_subtrees_are_compared_and_znodes_are_searched(site: ZkDashProcess, same_page: Page) -> None:
     same_page.goto(site.url("/compare"))
-    tab_to(same_page, "Left: before")
+    tab_to(same_page, "Left (before)")
     same_page.keyboard.type("prod:/apps")
-    tab_to(same_page, "Right: after")
+    tab_to(same_page, "Right (after)")
     same_page.keyboard.type("prod:/apps/shop")
     same_page.keyboard.press("Enter")
     expect(same_page.locator("#run")).to_have_attribute("data-phase", "done")
@@ -157,7 +157,7 @@ def test_the_timeline_is_filtered_and_times_are_shown_in_utc(site: ZkDashProcess
     expect(same_page.locator("#live")).to_have_attribute("data-state", "live")
     tab_to(same_page, "Settings", "Shift+Tab")
     same_page.keyboard.press("Enter")
-    tab_to(same_page, "My zone")
+    tab_to(same_page, "Local")
     same_page.keyboard.press("ArrowRight")
     expect(same_page.get_by_label("UTC", exact=True).last).to_be_checked()
     same_page.keyboard.press("ArrowLeft")

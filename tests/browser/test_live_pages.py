@@ -149,7 +149,7 @@ def test_pages_miss_nothing_while_zkdash_is_frozen_or_restarted(
 
     unprobed_site.kill9()
     expect(page.locator("#live")).to_have_attribute("data-state", "gone")
-    expect(page.locator("#live")).to_contain_text("no answer from zkdash since")
+    expect(page.locator("#live")).to_contain_text("no response from zkdash since")
     expect(page).to_have_title(re.compile("^no answer"))
     link.refuse()
     unprobed_site.restart()

@@ -58,7 +58,7 @@ def test_page_without_updates_says_that_it_is_outdated(site: ZkDashProcess, open
         page.evaluate("ms => { setInterval(() => { window.passed += ms; }, 200); }", step_ms)
         expect(page.locator("#live")).to_have_attribute("data-state", state)
         assert violations(page, last_look=True) == {}, state
-    expect(page.locator("#live")).to_contain_text("no answer from zkdash since")
+    expect(page.locator("#live")).to_contain_text("no response from zkdash since")
 
 
 def test_state_change_is_animated_unless_reduced_motion_is_preferred(site: ZkDashProcess, same_page: Page) -> None:

@@ -59,7 +59,7 @@ def test_old_link_says_that_it_has_no_charts(site: ZkDashProcess, page: Page) ->
         link = share(site.port, url)
         change_newest_link(site, "edition", 1)
         page.goto(site.url(link))
-        expect(page.get_by_text("This link was created without charts.")).to_be_visible()
+        expect(page.get_by_text("This link was created without charts")).to_be_visible()
         expect(page.locator(".chart")).to_have_count(0)
 
 

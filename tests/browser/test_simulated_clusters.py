@@ -190,3 +190,30 @@ async def test_column_headings_stay_visible_while_scrolling(async_browser: Brows
         heading = page.locator("#healthy thead").get_by_text("Latency")
         await expect(heading).to_be_in_viewport()
         assert await heading.evaluate(IS_UNCOVERED)
+
+
+async def test_enter_in_the_filter_opens_the_first_match(async_browser: Browser, tmp_path: Path) -> None:
+    names = [f"{team}-{stage}" for team in ("ads", "maps", "video") for stage in ("dev", "prod", "qa", "test")]
+    async with site_with_page(async_browser, tmp_path, *names) as (site, page):
+        await open_live(page, site, "/")
+
+        await page.get_by_role("searchbox").press_sequentially("maps q")
+        await page.keyboard.press("Enter")
+
+        await expect(page).to_have_url(re.compile("/clusters/maps-qa$"))
+
+
+async def test_arrows_lead_from_the_filter_through_its_matches(async_browser: Browser, tmp_path: Path) -> None:
+    names = [f"{team}-{stage}" for team in ("ads", "maps", "video") for stage in ("dev", "prod", "qa", "test")]
+    async with site_with_page(async_browser, tmp_path, *names) as (site, page):
+        await open_live(page, site, "/")
+        await page.get_by_role("searchbox").press_sequentially("prod")
+
+        await page.keyboard.press("ArrowDown")
+        await expect(page.locator("#cluster-ads-prod .cluster__name a")).to_be_focused()
+        await page.keyboard.press("ArrowDown")
+        await expect(page.locator("#cluster-maps-prod .cluster__name a")).to_be_focused()
+
+        await page.keyboard.press("ArrowUp")
+        await page.keyboard.press("ArrowUp")
+        await expect(page.get_by_role("searchbox")).to_be_focused()

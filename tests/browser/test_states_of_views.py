@@ -53,7 +53,7 @@ def plain(home: str, **more: Case) -> View:
 
 NOT_THERE = "There is no cluster"
 AWAY = "away is connecting"
-GONE = "gone is lost"
+GONE = "gone is unreachable"
 PART = "You can see clients and sessions only if you have access to the whole cluster"
 
 
@@ -370,6 +370,22 @@ VIEWS = {
         large=ONE_THING,
         error=("/alerts/incidents/999999", "It may have been deleted because of its age"),
     ),
+    "/alerts/rules": View(
+        "/alerts/rules",
+        first=("/alerts/rules", "No clusters configured"),
+        connecting="a first try to connect is no incident",
+        empty=("/alerts/rules?q=zzz", "No matches"),
+        partly=("/alerts/rules", "No rules are firing"),
+        lost=("/alerts/rules", "Firing"),
+        large=ONE_THING,
+        error=("/alerts/rules?q=%FF", "A parameter isn't valid UTF-8"),
+    ),
+    "/alerts/receivers": plain(
+        "/alerts/receivers",
+        first=("/alerts/receivers", "No receivers configured"),
+        partly=("/alerts/receivers", "None that you can see"),
+        lost=("/alerts/receivers", "Firing: gone"),
+    ),
     "/alerts/deliveries": View(
         "/alerts/deliveries",
         first=("/alerts/deliveries", "No deliveries yet"),
@@ -457,7 +473,7 @@ VIEWS = {
     "/audit": plain(
         "/audit",
         empty=("/audit?who=zzz", "No matches"),
-        partly=("/audit", "This requires the role admin on all clusters; yours is viewer."),
+        partly=("/audit", "This requires the admin role on all clusters; yours is viewer."),
         large=PAGED,
         error=("/audit?from=zzz", "is not a time like"),
     ),
@@ -471,7 +487,7 @@ VIEWS = {
     "/account/everybody": plain(
         "/account/everybody",
         empty=("/account/everybody", "No tokens yet"),
-        partly=("/account/everybody", "This requires the role admin on all clusters; yours is viewer."),
+        partly=("/account/everybody", "This requires the admin role on all clusters; yours is viewer."),
     ),
 }
 WHO = {"first": "empty", "partly": "vera"}

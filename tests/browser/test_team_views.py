@@ -176,7 +176,7 @@ def test_reader_is_led_to_the_shared_paths_and_told_where_the_view_ends(dash, op
     expect(page.get_by_role("main")).to_contain_text("/apps isn't part of this view.")
 
     page.goto(f"{url}/clusters/shop/apps")
-    expect(page.get_by_role("main")).to_contain_text("This view includes no application of this cluster.")
+    expect(page.get_by_role("main")).to_contain_text("This view includes no applications on this cluster")
 
     page.goto(f"{url}/keys")
     expect(page.get_by_role("main")).to_contain_text("Next row")
@@ -210,7 +210,7 @@ def test_dialog_says_what_readers_will_see_and_previews_it(dash, open_page):
     expect(dialog.locator("#share-summary")).to_contain_text("kafka and shop, and the znodes at and below /")
     expect(dialog.locator("#share-summary")).to_contain_text(re.compile(r"and applications \(.*Kafka"))
     dialog.get_by_label("Paths").fill("/brokers")
-    expect(dialog.locator("#share-summary")).to_contain_text("To include the page of Kafka, add the path /.")
+    expect(dialog.locator("#share-summary")).to_contain_text("To include the Kafka page, add the path /.")
     assert violations(page, "#share") == {}
 
     with page.expect_popup() as opened:

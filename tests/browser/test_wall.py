@@ -60,7 +60,7 @@ def test_wall_shows_every_cluster_and_warns_if_it_is_not_live(zkdash: MakeProces
     page.evaluate(START_CLOCKS)
     process.kill9()
     expect(live).to_have_attribute("data-state", "gone")
-    expect(live).to_contain_text("no answer from zkdash since")
+    expect(live).to_contain_text("no response from zkdash since")
     assert live.evaluate("one => one.getBoundingClientRect().width") > 3 * before
     assert violations(page) == {}
 

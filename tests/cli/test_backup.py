@@ -148,7 +148,7 @@ def test_other_files_are_no_backups(url: str, tmp_path: Path, text: bytes, capsy
     before = file_of(url).read_bytes() if file_of(url).exists() else None
     (tmp_path / "copy").write_bytes(text)
     assert main(["restore", str(tmp_path / "copy"), "--store", url]) == 1
-    assert "is not a backup of zkdash" in capsys.readouterr().err
+    assert "is not a zkdash backup" in capsys.readouterr().err
     assert (file_of(url).read_bytes() if file_of(url).exists() else None) == before
 
 
@@ -212,7 +212,7 @@ def test_backup_replaces_only_backups_and_empty_files(
     target = tmp_path / "zkdash.conf"
     target.write_text("[zookeeper]\n")
     assert main(["backup", str(target), "--store", url]) == 1
-    assert "exists and is not a backup of zkdash" in capsys.readouterr().err
+    assert "exists and is not a zkdash backup" in capsys.readouterr().err
     assert target.read_text() == "[zookeeper]\n"
 
     target.write_text("")

@@ -188,8 +188,8 @@ def test_unreadable_configuration_file_is_reported(conf: Path, capsys: pytest.Ca
         (["zk1:2181"], "give the cluster zk1:2181 a name, as in: zkdash prod=zk1:2181"),
         (["/etc/hostname"], "use -c for a configuration file: zkdash -c /etc/hostname"),
         (["--listen"], "argument --listen: expected one argument"),
-        (["demo", "--port", "x"], "argument --port: write a number from 0 to 65535"),
-        (["demo", "--port", "65536"], "argument --port: write a number from 0 to 65535"),
+        (["demo", "--port", "x"], "argument --port: use a number from 0 to 65535"),
+        (["demo", "--port", "65536"], "argument --port: use a number from 0 to 65535"),
         (["demo", "prod=h"], "the demo starts its own clusters: leave out prod=h"),
     ],
 )
@@ -246,7 +246,7 @@ def test_program_returns_the_exit_code(conf: Path) -> None:
     conf.write_text("[web]\nlissten = \x1b[31mred\n")
     done = subprocess.run([*PROGRAM, "check", "-c", str(conf)], capture_output=True, text=True, check=False)
     assert done.returncode == 1
-    assert done.stderr.startswith(f"{conf}:2: [web] lissten: there is no such option; did you mean listen?\n")
+    assert done.stderr.startswith(f"{conf}:2: [web] lissten: unknown option; did you mean listen?\n")
     assert "\x1b" not in done.stderr
 
 

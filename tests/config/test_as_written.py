@@ -193,7 +193,7 @@ def test_free_text_keeps_its_signs_and_check_mentions_them(configured: Configure
         '[zookeeper:a]\nservers = h\nlabel = "Orders"  # prod\n[zookeeper:b]\nservers = h\nlabel = Team #1\n'
     )
     assert [cluster.label for cluster in config.clusters] == ["Orders", "Team #1"]
-    advice = "the text after # belongs to the value: a comment needs a line of its own"
+    advice = "the text after # belongs to the value: put comments on their own line"
     assert without(config.warnings) == [f"[zookeeper:b] label = Team #1: {advice}"]
 
 
@@ -460,9 +460,7 @@ def test_file_that_may_be_a_copy_is_never_skipped_silently(configured: Configure
 
 def test_folder_to_which_everybody_can_add_files_is_refused(configured: Configured) -> None:
     configured.file("", "conf.d/a.conf").parent.chmod(0o777)
-    assert "everybody on this machine can add files to this folder" in configured.error(
-        "[general]\ninclude = conf.d/*.conf\n"
-    )
+    assert "this directory is world-writable" in configured.error("[general]\ninclude = conf.d/*.conf\n")
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])

@@ -333,15 +333,15 @@ def test_tls_among_the_servers_alone(pem: Path) -> None:
     ("options", "said"),
     [
         ("tls = maybe", "tls = maybe: write yes or no"),
-        ("ca = a.crt", "ca = a.crt: ca does nothing without tls = yes"),
-        ("verify = no", "verify = no: verify does nothing without tls = yes"),
+        ("ca = a.crt", "ca = a.crt: ca has no effect without tls = yes"),
+        ("verify = no", "verify = no: verify has no effect without tls = yes"),
         ("tls = yes\ncert = a.crt", "cert = a.crt: cert needs key beside it"),
         ("tls = yes\nkey = a.key", "key = a.key: key needs cert beside it"),
         ("tls = yes\ncert = a.crt\nkey = b.key", "cert = a.crt: this certificate and key don't match"),
         ("tls = yes\ncert = a.key\nkey = a.key", "cert = a.key: cert and key must be PEM files"),
         ("tls = yes\nca = a.key", "ca = a.key: this is not a PEM file of certificates"),
         ("tls = yes\nca = none", "ca = none: cannot be read: no such file or directory"),
-        ("tls = yes\nca = .", "ca = .: this is a folder, not a file"),
+        ("tls = yes\nca = .", "ca = .: this is a directory, not a file"),
     ],
 )
 def test_invalid_tls_options_are_reported(pem: Path, options: str, said: str) -> None:

@@ -47,9 +47,9 @@ def test_grant_defaults_to_the_least_permissions(configured: Configured) -> None
 @pytest.mark.parametrize(
     ("text", "said"),
     [
-        ("role = viewer", "set users, groups, or both; * means everybody who is signed in"),
+        ("role = viewer", "set users, groups, or both; * means all signed-in users"),
         ("users = *\nrole = root", "write viewer, operator, admin, or none to deny"),
-        ("users = *\nrole = none\nunmask = yes", "a grant that denies can't show secrets"),
+        ("users = *\nrole = none\nunmask = yes", "a grant that denies access can't unmask secrets"),
         ("users = *\npaths = a/../b", "can't contain . or .."),
         ("users = *\npaths =", "write at least one path, such as /"),
         ("users = *\npaths = /secrets/*", "write a path without * and ?: it includes everything below it"),

@@ -55,12 +55,12 @@ def test_error_names_location_value_and_allowed_values(configured: Configured) -
         ),
         ("[web]\njust words\n", 'zkdash.conf:2: neither "key = value" nor a [section] (in [web])'),
         ("[web]\n= 8080\n", 'zkdash.conf:2: neither "key = value" nor a [section] (in [web])'),
-        ("[web] listen = 1\n", "zkdash.conf:1: text after [web]: a section's name has a line of its own"),
+        ("[web] listen = 1\n", "zkdash.conf:1: text after [web]: put the section name on its own line"),
         ("[zookeeper:a]\nservers = h\n[zookeeper:a]", "zkdash.conf:3: [zookeeper:a] is repeated; it's also on line 1"),
         ("[web]\nhosts = a\n[web]\nhosts = b\n", "zkdash.conf:4: hosts is repeated; it's also on line 2"),
         ("[web]\nhosts = a\nHosts = b\n", "zkdash.conf:3: hosts is repeated; it's also on line 2"),
         ("[web]\nhosts = a\nhosts = b\n  c\n", "zkdash.conf:3: hosts is repeated; it's also on line 2"),
-        (b"[web]\nhosts = \xff\n", "zkdash.conf: not text in UTF-8 (byte 14, line 2): save it in this encoding"),
+        (b"[web]\nhosts = \xff\n", "zkdash.conf: not UTF-8 text (byte 14, line 2): save it in this encoding"),
         (b"[web]\nhosts = a\0b\n", "zkdash.conf: not text: it has a zero byte (byte 15)"),
         (b"#" * (1 << 20) + b"\n", "zkdash.conf: this file has more than 1 MiB"),
     ],
@@ -91,7 +91,7 @@ def test_byte_order_mark_is_ignored(configured: Configured) -> None:
 @pytest.mark.parametrize(
     ("path", "message"),
     [
-        (".", ".: this is a folder, not a file"),
+        (".", ".: this is a directory, not a file"),
         ("/dev/null", "/dev/null: this is not a regular file"),
         ("missing.conf", "missing.conf: cannot be read: no such file or directory"),
         ("a" * 300, f"{'a' * 300}: cannot be read: file name too long"),
@@ -107,26 +107,26 @@ def test_unreadable_file_is_reported_in_one_line(path: str, message: str) -> Non
 @pytest.mark.parametrize(
     ("text", "said"),
     [
-        ("[web]\nlissten = 1", "[web] lissten: there is no such option; did you mean listen?"),
-        ("[web]\nservers = a", "[web] servers: there is no such option here; it belongs in [zookeeper]"),
+        ("[web]\nlissten = 1", "[web] lissten: unknown option; did you mean listen?"),
+        ("[web]\nservers = a", "[web] servers: unknown option here; it belongs in [zookeeper]"),
         (
             "[zookeeper]\nservers = h\nzookeeper.connect = a",
-            "[zookeeper] zookeeper.connect: there is no such option; did you mean servers?",
+            "[zookeeper] zookeeper.connect: unknown option; did you mean servers?",
         ),
         (
             "[zookeeper:solr]\nservers = h\nZK_HOST = a",
-            "[zookeeper:solr] zk_host: there is no such option; did you mean servers?",
+            "[zookeeper:solr] zk_host: unknown option; did you mean servers?",
         ),
         (
             "[housekeeping]\nqqqq = a",
-            "[housekeeping] qqqq: there is no such option; there are at, limit, run_at_startup",
+            "[housekeeping] qqqq: unknown option; allowed: at, limit, run_at_startup",
         ),
-        ("[zookeper:a]\n", "[zookeper:a]: there is no such section; did you mean [zookeeper:a]?"),
-        ("[Web]\n", "[Web]: there is no such section; did you mean [web]?"),
+        ("[zookeper:a]\n", "[zookeper:a]: unknown section; did you mean [zookeeper:a]?"),
+        ("[Web]\n", "[Web]: unknown section; did you mean [web]?"),
         ("[alert]\n", "[alert]: it needs a name: [alert:NAME]"),
         ("[alert pager]\n", "[alert pager]: write a colon before the name: [alert:pager]"),
-        ("[DEFAULT]\n", "[DEFAULT]: there is no such section; settings for all clusters belong in [zookeeper]"),
-        ("[auth]\n", "[auth]: there is no such section; there are [general], [web]"),
+        ("[DEFAULT]\n", "[DEFAULT]: unknown section; settings for all clusters belong in [zookeeper]"),
+        ("[auth]\n", "[auth]: unknown section; allowed: [general], [web]"),
     ],
 )
 def test_similar_name_is_suggested_for_an_unknown_one(configured: Configured, text: str, said: str) -> None:
@@ -189,8 +189,8 @@ def test_include_is_also_searched_in_the_working_directory(
     ("include", "message"),
     [
         ("no.conf", "cannot be read: no such file or directory"),
-        ("zookeeper://zk1:2181/etc/zkdash.conf", "zkdash reads no configuration from ZooKeeper: name a file"),
-        ("zookeeper:./zkdash.conf", "zkdash reads no configuration from ZooKeeper: name a file"),
+        ("zookeeper://zk1:2181/etc/zkdash.conf", "zkdash doesn't read its configuration from ZooKeeper: use a file"),
+        ("zookeeper:./zkdash.conf", "zkdash doesn't read its configuration from ZooKeeper: use a file"),
         ("loop.conf", "cannot be read: too many levels of symbolic links"),
         ("$NOWHERE/x.conf", "unknown variable"),
     ],
@@ -247,7 +247,7 @@ def test_unknown_variable_is_an_error(configured: Configured, written: str) -> N
 
 def test_secret_that_is_not_utf_8_is_an_error(configured: Configured) -> None:
     text = "[zookeeper:a]\nservers = h\nauth = $WHO\n"
-    assert configured.error(text, {"WHO": "ada:\udcff"}) == "zkdash.conf:3: [zookeeper:a] auth: not text in UTF-8"
+    assert configured.error(text, {"WHO": "ada:\udcff"}) == "zkdash.conf:3: [zookeeper:a] auth: not UTF-8 text"
 
 
 def test_secret_from_a_file_has_no_surrounding_space(configured: Configured) -> None:
@@ -324,4 +324,4 @@ def test_world_writable_file_is_rejected(configured: Configured, name: str) -> N
     text = "[general]\ninclude = more.conf\n[zookeeper:prod]\nservers = zk1:2181\nauth_file = auth\n"
     assert configured.errors(text) == []
     (configured.folder / name).chmod(0o666)
-    assert "everybody on this machine can write to it: chmod o-w" in configured.error(text)
+    assert "this file is world-writable: chmod o-w" in configured.error(text)

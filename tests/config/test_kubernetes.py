@@ -198,9 +198,9 @@ def test_clusters_are_kept_if_the_answer_is_invalid(reading: Reading) -> None:
         (403, None, "HTTP 403: services is forbidden"),
         (503, b"<html>busy</html>", "HTTP 503"),
         (302, None, "HTTP 302"),
-        (0, b"\x1f\x8b no JSON", "doesn't answer like Kubernetes"),
-        (0, b"[]", "doesn't answer like Kubernetes"),
-        (0, b'{"items": null}', "doesn't answer like Kubernetes"),
+        (0, b"\x1f\x8b no JSON", "doesn't respond like Kubernetes"),
+        (0, b"[]", "doesn't respond like Kubernetes"),
+        (0, b'{"items": null}', "doesn't respond like Kubernetes"),
         (0, b'{"items": [{"metadata": {"name": "../x", "namespace": "a"}, "spec": {}}]}', "doesn't answer like"),
         (0, b'{"items": [{"metadata": {"name": "x", "namespace": 7}, "spec": {}}]}', "doesn't answer like"),
         (0, json.dumps({"items": [service("x", {"client": 99_999})]}).encode(), "doesn't answer like"),
@@ -291,7 +291,7 @@ def test_all_clusters_are_removed_only_after_several_empty_answers(
         assert reading.addresses().keys() == {"prod.zookeeper"}
     assert ask(reading.kubernetes)
     assert reading.addresses() == {}
-    assert "Kubernetes lists other clusters." in caplog.messages
+    assert "The clusters in Kubernetes changed." in caplog.messages
 
 
 @pytest.mark.slow

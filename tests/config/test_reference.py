@@ -143,7 +143,7 @@ Masking hides the usual secrets
 Store: postgresql://(hidden)@db:5432/zkdash
   events are kept 400 days, deliveries 90
 Alert ops: webhook to https://hooks.example.com/(hidden), signed on CRITICAL, LOST, RECOVERED, clusters *
-  Notifications carry no link to zkdash. Set [web] public_url, such as https://zkdash.example.com
+  Notifications won't link to zkdash. Set [web] public_url, such as https://zkdash.example.com
 Cluster prod (Production \u00e4)
   servers zk1:2181, [::1]:99
   path /kafka, session timeout 10 s

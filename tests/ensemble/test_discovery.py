@@ -367,7 +367,7 @@ async def test_servers_that_are_too_slow_to_be_compared_are_not_counted_twice() 
             if (count := next(answers)) < 2 or target is quick:
                 answer.set_result(SRVR.replace(b"1234", f"{count}".encode()))
             else:
-                answer.set_exception(CommandError(FailureReason.SILENT, "no answer in time"))
+                answer.set_exception(CommandError(FailureReason.SILENT, "timed out"))
             return answer
 
     identities = await identify_servers(Client(), [slow, quick])

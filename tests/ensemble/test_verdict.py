@@ -41,9 +41,9 @@ def sample(name: str, what: What, *, epoch: int = 1, count: int = 9, **more: obj
     trouble, reason = {
         DOWN: (FailureReason.UNREACHABLE, "connection refused"),
         SILENT: (FailureReason.SILENT, "timed out"),
-        CLOSING: (FailureReason.HUNG_UP, "it closes connections without an answer"),
+        CLOSING: (FailureReason.HUNG_UP, "it's closing connections without responding"),
         ODD: (FailureReason.NONSENSE, "nonsense"),
-        LOOKING: (FailureReason.NOT_SERVING, "it is not serving now"),
+        LOOKING: (FailureReason.NOT_SERVING, "it's not serving requests"),
     }[what]
     role = LOOKING if what is LOOKING else ServerRole.UNKNOWN
     return Sample(

@@ -278,7 +278,7 @@ async def test_unknown_metric_and_invalid_range_are_reported(store: Store, clock
     async with room(store, clock) as there:
         with pytest.raises(ValueError, match="nonsense has no history; there are up, "):
             await there.history.series("prod", None, ["nonsense"], 0, 1)
-        with pytest.raises(ValueError, match="a range ends after it begins"):
+        with pytest.raises(ValueError, match="the end must be after the start"):
             await there.history.series("prod", None, ["up"], 5, 5)
         assert (await there.history.series("nobody", None, ["up"], 0, 5)).series == {}
 

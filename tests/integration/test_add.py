@@ -60,7 +60,7 @@ def test_port_of_an_http_server_is_answered_with_the_usual_port() -> None:
 
         def said() -> str | None:
             text = run_zkdash("add", f"prod=127.0.0.1:{server.server_port}").stdout
-            return text if "an HTTP server answers on this port" in text else None  # else it answered too late
+            return text if "an HTTP server is listening on this port" in text else None  # else it answered too late
 
         try:
             text = block_until(said, "the HTTP server to be recognised")

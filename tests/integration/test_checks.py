@@ -85,13 +85,13 @@ async def test_compare_finds_what_a_copy_loses(tmp_path: Path, tree: Tree) -> No
             {"path": "/log", "what": "changed", "sequence": {"left": 2, "right": 1}},
         ]
         text = " ".join(Page(await site.text("/compare?left=prod:/old&right=prod:/new")).text.split())
-        assert "It's ephemeral on the left, and persistent on the right." in text
-        assert "gets the number 2 on the left, and 1 on the right." in text
+        assert "Type: ephemeral on the left, persistent on the right" in text
+        assert "Next sequence number: 2 on the left, 1 on the right" in text
 
         plain = "compare?left=prod:/old/plain&right=prod:/new/plain&acl=0"
         await site.text(f"/api/v1/{plain}")
         compared, _, skipped = Page(await site.text(f"/{plain}")).text.partition("Not compared:")
-        assert "No differences. Compared: names, data, types" in compared
+        assert "Scope of this comparison Compared: names, data, types" in compared
         assert "ACLs" in skipped
 
         site.platform.access.person = may(grant(), grant(None, "/old/log/log-0000000001"))

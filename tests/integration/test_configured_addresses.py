@@ -213,7 +213,7 @@ async def test_the_ensemble_says_that_an_http_server_answers() -> None:
                 verdict = await one.verdict(lambda verdict: "HTTP" in verdict.sentence)
                 assert (verdict.health, verdict.sentence) == (
                     Health.UNKNOWN,
-                    f"127.0.0.1:{server.server_port} can't be probed: an HTTP server answers on this port",
+                    f"127.0.0.1:{server.server_port} can't be probed: an HTTP server is listening on this port",
                 )
         finally:
             server.shutdown()

@@ -129,4 +129,4 @@ def test_taken_port_is_reported_with_the_option_of_this_command(tmp_path: Path) 
         refused = run_zkdash("files", "open", str(tmp_path), "--port", str(other_program.getsockname()[1]))
 
     assert refused.returncode == 1
-    assert "another program listens there; choose another port with --port" in refused.stderr
+    assert "the address is already in use; choose another port with --port" in refused.stderr

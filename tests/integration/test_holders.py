@@ -50,7 +50,7 @@ def from_all(ask: Callable[[], dict[str, Any]]) -> dict[str, Any]:
 
 def refused(ask: Callable[[], dict[str, Any]]) -> dict[str, Any]:
     """Repeat the request until no server has exceeded zkdash's timeout instead of refusing the command."""
-    why = ("not allowed as a four-letter word", "no AdminServer at")
+    why = ("not in 4lw.commands.whitelist", "no AdminServer at")
 
     def complete() -> dict[str, Any] | None:
         found = ask()

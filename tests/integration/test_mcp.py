@@ -54,4 +54,4 @@ async def test_assistant_can_query_clusters_and_znodes(shared_dash: ZkDashProces
 def test_missing_zkdash_is_reported_with_its_url() -> None:
     done = run_zkdash("mcp", "127.0.0.1:1")
     assert done.returncode == 1
-    assert done.stderr.startswith("zkdash: http://127.0.0.1:1 doesn't answer as zkdash would: ")
+    assert done.stderr.startswith("zkdash: http://127.0.0.1:1 doesn't respond like zkdash: ")

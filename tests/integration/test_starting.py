@@ -37,7 +37,7 @@ def test_port_in_use_is_reported(zkdash: MakeProcess) -> None:
         other.listen()
         address = f"127.0.0.1:{other.getsockname()[1]}"
         line = plain_end(zkdash(DEAD, config=f"[web]\nlisten = {address}\n"))
-        assert line.startswith(f"can't listen on {address}: another program listens there; choose another address")
+        assert line.startswith(f"can't listen on {address}: the address is already in use; choose another address")
 
 
 @pytest.mark.parametrize(

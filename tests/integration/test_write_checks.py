@@ -206,7 +206,7 @@ async def test_silence_of_the_only_configured_server_proves_nothing_about_writes
         await until(lambda: checks.now.sync.answered and checks.now.commits.answered)
         frozen.freeze()
         seen = len(checks.statuses)
-        nothing = f"no answer to anything from {frozen.address}"
+        nothing = f"no response from {frozen.address}"
         await until(lambda: checks.now.sync.reason == checks.now.commits.reason == nothing)
         assert not [status for status in checks.statuses[seen:] if status.stuck_since]
         frozen.thaw()
@@ -329,7 +329,7 @@ def test_zkdash_raises_an_incident_within_10_s_and_resolves_it(
     dash.wait_for(lambda: dash.cluster("prod")["health"] == "healthy", 20, "a healthy cluster")
     page = dash.get("/clusters/prod").text
     assert "commits confirmed" in page
-    assert "sync answered" in page
+    assert "sync completed" in page
     with Debugger(debugged.leader()) as leader:
         leader.suspend(PROCESS_THREAD)
         stuck_at = now_ms()

@@ -99,12 +99,12 @@ async def test_outage_without_a_lost_session_is_linked_after_its_end(site: Site)
     assert "Writes stalled for" in await site.text("/clusters/a")
 
     lose(site)
-    assert f"{link}>What happened then" in await site.text("/clusters/a")
+    assert f"{link}>Outage report" in await site.text("/clusters/a")
 
 
 async def test_first_outage_claims_nothing_about_the_time_before_monitoring(site: Site) -> None:
     lose(site)
     await wait_for_outage_id(site)
-    answer = (await site.text("/clusters/a")).partition("Has it happened before?")[2].partition("</div>")[0]
+    answer = (await site.text("/clusters/a")).partition("Previous outages")[2].partition("</div>")[0]
     assert "monitor" in answer
     assert "30 days" not in answer

@@ -242,7 +242,7 @@ async def test_database_of_another_program_is_rejected_unchanged(tmp_path: Path)
         mail.execute("CREATE TABLE letters (id)")
     mail.close()
     before = file.read_bytes()
-    assert "it is a database of another program; choose another file" in await refusal(f"sqlite:///{file}")
+    assert "it belongs to another program; choose another file" in await refusal(f"sqlite:///{file}")
     assert file.read_bytes() == before
 
 

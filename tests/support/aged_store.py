@@ -161,7 +161,7 @@ class _Past:
         self._add_outage(suspension, rule="suspended", impact="none", ended_at=at + DISCONNECT_MS)
 
     def _suspend(self, cluster: str, server: str, at: int) -> Row:
-        reason = "the server closed the connection"
+        reason = "closed by server"
         return self._change_state(cluster, server, at, "SUSPENDED", "connection-lost", reason=reason)
 
     def _lose(self, cluster: str, server: str, at: int) -> tuple[Row, Row]:

@@ -20,12 +20,12 @@ NOW = 1_750_000_000_000
 BALANCERS = ("load-balancer", "unsteady load-balancer")
 ROLES = {"leader", "follower", "observer", "standalone", "read-only", "other ensemble", *BALANCERS}
 FAILURES = {
-    "not serving": (FailureReason.NOT_SERVING, "it is not serving now"),
+    "not serving": (FailureReason.NOT_SERVING, "it's not serving requests"),
     "down": (FailureReason.UNREACHABLE, "connection refused"),
     "refuses": (FailureReason.UNREACHABLE, "connection refused"),
     "silent": (FailureReason.SILENT, "timed out"),
     "not reachable": (FailureReason.NEVER_REACHED, "timed out"),
-    "closes connections": (FailureReason.HUNG_UP, "it closes connections without an answer"),
+    "closes connections": (FailureReason.HUNG_UP, "it's closing connections without responding"),
     "unclear": (FailureReason.NONSENSE, "its answer to srvr is invalid"),
 }
 NEVER_ANSWERED = ("refuses", "not reachable", "not asked")

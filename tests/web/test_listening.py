@@ -42,8 +42,8 @@ async def test_port_0_selects_a_free_port_and_reports_it(tmp_path: Path) -> None
 
 @pytest.mark.parametrize(
     ("host", "why"),
-    [("127.0.0.1", "another program listens there"), ("192.0.2.1", "this machine doesn't have that address"),
-     ("no.such.name.invalid", "that host name isn't known")],
+    [("127.0.0.1", "the address is already in use"), ("192.0.2.1", "this machine doesn't have that address"),
+     ("no.such.name.invalid", "host name not found")],
 )  # fmt: skip
 async def test_unavailable_address_stops_startup_with_one_line(tmp_path: Path, host: str, why: str) -> None:
     with socket.socket() as occupied:
@@ -61,9 +61,9 @@ async def test_unavailable_address_stops_startup_with_one_line(tmp_path: Path, h
 
 def test_the_likely_owner_of_a_port_is_named() -> None:
     in_use = OSError(errno.EADDRINUSE, "in use")
-    assert explain_listen_error(in_use, 8080) == "another program listens there, probably ZooKeeper's AdminServer"
-    assert explain_listen_error(in_use, 2180) == "another program listens there, probably another zkdash"
-    assert explain_listen_error(in_use, 9999) == "another program listens there"
+    assert explain_listen_error(in_use, 8080) == "the address is already in use, probably ZooKeeper's AdminServer"
+    assert explain_listen_error(in_use, 2180) == "the address is already in use, probably another zkdash"
+    assert explain_listen_error(in_use, 9999) == "the address is already in use"
 
 
 async def test_loading_templates_leaves_most_of_the_time_to_others(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -81,7 +81,7 @@ async def test_a_late_name_service_is_told_apart_from_an_unknown_name(
 
     name_service(hang)
     try:
-        with pytest.raises(TimeoutError, match="no answer from the name service within 0 s"):
+        with pytest.raises(TimeoutError, match="no DNS response within 0 s"):
             await resolve("late.test", 2181, 0.05)
     finally:
         answers.set()

@@ -157,7 +157,7 @@ async def test_a_refusal_names_the_settings_that_would_allow_it() -> None:
         refusal = refusal_of(await ask(target(server.port, free_port()), Command.DUMP))
     assert refusal.kind is FailureReason.NOT_ALLOWED
     assert refusal.settings == (ADD_WORDS, "admin.enableServer=true")
-    assert "not allowed as a four-letter word" in refusal.reason
+    assert "not in 4lw.commands.whitelist" in refusal.reason
     assert "connection refused" in refusal.reason
 
 
@@ -173,13 +173,13 @@ async def test_a_server_that_does_not_serve_says_so() -> None:
     no_word = word(b"This ZooKeeper instance is not currently serving requests\n")
     async with scripted_server(no_word) as server, scripted_server(http(body, "503 Service Unavailable")) as admin:
         said = refusal_of(await ask(target(server.port, admin.port), Command.DUMP))
-        assert (said.kind, said.reason) == (FailureReason.NOT_SERVING, "it is not serving now")
+        assert (said.kind, said.reason) == (FailureReason.NOT_SERVING, "it's not serving requests")
 
 
 async def test_commands_of_adminserver_only_have_no_fallback() -> None:
     async with scripted_server(silence) as server:
         said = refusal_of(await ask(target(server.port), Command.VOTING_VIEW))
-        assert (server.connections, said.reason) == (0, "no AdminServer is configured to ask")
+        assert (server.connections, said.reason) == (0, "no AdminServer is configured")
 
 
 @pytest.mark.realtime

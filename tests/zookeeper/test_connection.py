@@ -154,7 +154,7 @@ async def test_closed_port_does_not_hide_the_reason_of_another_server(
     async with scripted_server(web) as server, watching(server.port, "localhost") as (_, signals):
         await until(seen(signals, Unreachable))
         assert signals[0] == Unreachable(
-            f"localhost:{server.port}: an HTTP server answers on this port", Diagnosis.NOT_ZOOKEEPER
+            f"localhost:{server.port}: an HTTP server is listening on this port", Diagnosis.NOT_ZOOKEEPER
         )
 
 
@@ -193,12 +193,12 @@ async def test_server_with_another_protocol_is_unreachable(nonsense: bytes) -> N
 @pytest.mark.parametrize(
     ("first", "protocol_name", "diagnosis"),
     [
-        (b"HTTP/1.1 400 Bad Request\r\n\r\n", "an HTTP server answers on this port", Diagnosis.NOT_ZOOKEEPER),
-        (b"SSH-2.0-OpenSSH_9.2\r\n", "an SSH server answers on this port", Diagnosis.NOT_ZOOKEEPER),
+        (b"HTTP/1.1 400 Bad Request\r\n\r\n", "an HTTP server is listening on this port", Diagnosis.NOT_ZOOKEEPER),
+        (b"SSH-2.0-OpenSSH_9.2\r\n", "an SSH server is listening on this port", Diagnosis.NOT_ZOOKEEPER),
         (b"\x15\x03\x03\x00\x02\x02\x32", "this port expects TLS: set tls = yes", Diagnosis.TLS_MISMATCH),
-        (b"-ERR unknown command\r\n", "a Redis server answers on this port", Diagnosis.NOT_ZOOKEEPER),
-        (b"220 mail.example ESMTP\r\n", "a mail or FTP server answers on this port", Diagnosis.NOT_ZOOKEEPER),
-        (b"\x7fELF", "answered something that is not ZooKeeper's protocol (a frame of 2135247942 bytes)", None),
+        (b"-ERR unknown command\r\n", "a Redis server is listening on this port", Diagnosis.NOT_ZOOKEEPER),
+        (b"220 mail.example ESMTP\r\n", "a mail or FTP server is listening on this port", Diagnosis.NOT_ZOOKEEPER),
+        (b"\x7fELF", "the response isn't ZooKeeper's protocol (a frame of 2135247942 bytes)", None),
     ],
 )
 async def test_another_protocol_is_named(first: bytes, protocol_name: str, diagnosis: Diagnosis | None) -> None:
@@ -263,7 +263,7 @@ async def test_an_http_server_that_waits_for_the_end_of_a_line_is_named(monkeypa
         try:
             async with watching(server.server_port, session_timeout_s=2.0) as (_, signals):
                 await until(seen(signals, Unreachable))
-            said = f"127.0.0.1:{server.server_port}: an HTTP server answers on this port"
+            said = f"127.0.0.1:{server.server_port}: an HTTP server is listening on this port"
             assert signals[0] == Unreachable(said, Diagnosis.NOT_ZOOKEEPER)
         finally:
             server.shutdown()
@@ -318,7 +318,7 @@ async def test_unexpected_error_does_not_end_the_attempts_to_connect(monkeypatch
         (10, "the server's certificate has expired"),
         (62, "the server's certificate is for another name (Hostname mismatch)"),
         (20, "the server's certificate is signed by an unknown authority: set ca"),
-        (23, "the server's certificate is refused: certificate revoked"),
+        (23, "the server's certificate was rejected: certificate revoked"),
     ],
 )
 def test_a_refused_certificate_has_a_reason(error: int, reason: str) -> None:
@@ -364,7 +364,7 @@ async def test_incomplete_frame_drops_the_connection() -> None:
         await until(seen(signals, Connected))
         with pytest.raises(ConnectionLoss):
             await client.get_async("/a")
-        assert signals[1] == Dropped("the server closed the connection")
+        assert signals[1] == Dropped("closed by server")
 
 
 @pytest.mark.slow

@@ -19,6 +19,7 @@ from zkdash.cli.program import Parser, add_config_arguments, find_by_name, load_
 from zkdash.common import StartError
 from zkdash.common.clock import format_iso_time
 from zkdash.common.invisible import escape_invisible
+from zkdash.common.parsing import describe_ambiguity
 from zkdash.config import Config
 from zkdash.config.alerts import parse_time
 from zkdash.config.clusters import ClusterConfig
@@ -99,6 +100,8 @@ def run(options: argparse.Namespace) -> int:
 
 
 def _parse_time(text: str) -> int:
+    if warning := describe_ambiguity(text):
+        print(f"zkdash: warning: {warning}", file=sys.stderr)
     try:
         return parse_time(text) or 0
     except ValueError:

@@ -133,7 +133,7 @@ def _add_snapshot_arguments(parser: argparse.ArgumentParser) -> None:
         type=check_moment_argument,
         metavar="WHEN",
         help="a zxid, a time such as '2026-12-24 03:10' (UTC), or 'loaded' for what a server would load "
-        "(default: the last)",
+        "(default: the latest)",
     )
     parser.add_argument(
         "-o", "--output", required=True, type=Path, metavar="DIR", help="a new directory for the output"

@@ -32,7 +32,7 @@ def add_open_arguments(parser: argparse.ArgumentParser) -> None:
         "--at",
         type=check_moment_argument,
         metavar="WHEN",
-        help="a zxid, a time such as '2026-12-24 03:10', or 'loaded' for what a server would load (default: the last)",
+        help="a zxid, a time such as '2026-12-24 03:10', or 'loaded' for what a server would load (default: latest)",
     )
     parser.add_argument("--logs", type=Path, metavar="DIR", help="its dataLogDir, if zkdash doesn't find it")
     parser.add_argument(
@@ -122,10 +122,10 @@ def _describe_moment(facts: MomentFacts) -> str:
 
     text = format_transaction(facts.zxid, facts.time)
     if facts.doubt:
-        return f"{text}; what a server would load, not an exact point in time: {facts.doubt}."
-    text += "; the server's digest confirms it." if facts.is_confirmed else "; no digest confirms it."
+        return f"{text}; what a server would load, not an exact state: {facts.doubt}."
+    text += "; verified by the server's digest." if facts.is_confirmed else "; no digest to verify it."
     if facts.may_be_uncommitted:
-        text += " Its last transactions may never have been committed."
+        text += " The last transactions may never have been committed."
     return text
 
 

@@ -51,7 +51,7 @@ async def test_every_change_is_in_the_audit_log(site: Site) -> None:
 async def test_only_admins_can_read_the_audit_log(site: Site) -> None:
     site.platform.access.person = someone(Role.OPERATOR)
     for path in ("/audit", "/api/v1/audit", "/api/v1/audit?format=csv"):
-        assert "This requires the role admin on all clusters; yours is operator." in await site.text(path, 403)
+        assert "This requires the admin role on all clusters; yours is operator." in await site.text(path, 403)
 
 
 async def test_time_range_applies_to_the_page_and_its_exports(site: Site) -> None:

@@ -50,7 +50,7 @@ def test_time_of_a_result_stays_until_its_outcome_changes() -> None:
 def test_advice_names_all_missing_words_at_once_and_is_no_line_to_paste() -> None:
     results = [DISK.needs_word(word, [SERVER]) for word in ("dump", "conf", "dump")]
     assert suggest_whitelist(results) == "append conf,dump to 4lw.commands.whitelist"
-    assert suggest_whitelist([DISK, DISK.not_checked("no answer in time")]) == ""
+    assert suggest_whitelist([DISK, DISK.not_checked("timed out")]) == ""
 
 
 @pytest.mark.parametrize(("trouble", "words"), [(FailureReason.NOT_ALLOWED, ("mntr",)), (FailureReason.NONSENSE, ())])

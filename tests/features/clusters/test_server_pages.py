@@ -129,7 +129,7 @@ async def test_warnings_name_unusual_servers(site: Site) -> None:
             "closing connections",
             "suspended",
             "unknown",
-            "it closes connections without an answer",
+            "it's closing connections without responding",
         ),
         ("not reachable", "unreachable", "unknown", "unknown", "timed out"),
         ("unclear", "unknown", "unknown", "unknown", "its answer to srvr is invalid"),

@@ -296,7 +296,7 @@ async def test_trouble_of_an_application_lasts_since_its_incident_and_not_since_
 
 async def test_port_of_another_server_is_questioned_instead_of_the_network(site: Site) -> None:
     site.add(config_of("new"))
-    site["new"].signal(Unreachable("zk1:8080: an HTTP server answers on this port", Diagnosis.NOT_ZOOKEEPER))
+    site["new"].signal(Unreachable("zk1:8080: an HTTP server is listening on this port", Diagnosis.NOT_ZOOKEEPER))
     site["new"].time_out()
     found = card(await site.text("/"), "new")
     assert "Check the port." in found

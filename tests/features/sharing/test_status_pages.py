@@ -169,7 +169,7 @@ def test_status_page_options_are_read(tmp_path: Path) -> None:
     assert configured(text).sharing == SharingConfig(
         longest_s=3600.0, statuses=(StatusConfig("shop", ("prod", "eu-*"), title="shop", public=True),)
     )
-    assert configured.error("[status:shop]\n").endswith("set the clusters that it shows: clusters")
+    assert configured.error("[status:shop]\n").endswith("set clusters to the clusters that it shows")
     assert "a name has 1 to 100 letters" in configured.error("[status:a b]\nclusters = x\n")
     assert "write a duration from 60s" in configured.error("[sharing]\nlongest = 1s\n")
 

@@ -142,7 +142,7 @@ async def test_reader_sees_who_acknowledged_but_not_the_note(site, ada, reader):
     overview = await read(reader, link)
 
     assert "the disk is full" in await read(ada, "/")
-    assert "ada is on it" in Page(overview).text
+    assert "Acknowledged by ada" in Page(overview).text
     assert "the disk is full" not in overview
 
 
@@ -460,7 +460,7 @@ async def test_signed_in_wall_keeps_its_filter_and_offers_a_link(ada):
     wall = await read(ada, "/?view=wall&q=eu")
 
     assert list_clusters(wall) == ["kafka-eu"]
-    assert "1 fine" in wall
+    assert "1 healthy" in wall
     (offer,) = [url for url in find_urls(wall) if url.startswith("/shares/new")]
     form = await read(ada, offer)
     assert 'name="of" value="/?view=wall&amp;q=eu"' in form

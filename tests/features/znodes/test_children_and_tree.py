@@ -63,7 +63,7 @@ def test_tree_level_ends_with_a_row_for_more_children(zkdash: ZkDashProcess) -> 
 
 
 def test_tree_errors_are_shown_as_rows(zkdash: ZkDashProcess) -> None:
-    for path, status, says in (("/acl/closed", 403, "Not allowed to read"), ("/nope", 404, "Znode not found")):
+    for path, status, says in (("/acl/closed", 403, "No read permission"), ("/nope", 404, "Znode not found")):
         text = page(zkdash, path, status, "?tree=more", HX_Request="true").text
         assert text.strip().startswith('<li role="treeitem"')
         assert says in text
@@ -143,7 +143,7 @@ def test_lost_cluster_returns_503_quickly_with_time_of_loss(zkdash: ZkDashProces
         took_s.append(watch.seconds)
     assert min(took_s) < 2
     assert answer.status == 503
-    assert "gone is lost" in answer.text
+    assert "gone is unreachable" in answer.text
     assert re.search(r'since <time datetime="20', answer.text)
 
 

@@ -80,7 +80,7 @@ def test_a_filtered_and_sorted_list_has_pages(zkdash: ZkDashProcess) -> None:
 
 
 def test_invalid_expression_is_explained(zkdash: ZkDashProcess) -> None:
-    assert "Not a regular expression" in page(zkdash, "/many", query="?tab=children&filter=(&match=regex").text
+    assert "Invalid regular expression" in page(zkdash, "/many", query="?tab=children&filter=(&match=regex").text
     assert "Backreferences" in page(zkdash, "/many", query="?tab=children&filter=(a)%5C1&match=regex").text
 
 

@@ -23,7 +23,7 @@ STAT = ZnodeStat(1, 1, 2, 2, 0, 0, 0, 0, 3, 0, 1)
 
 
 async def test_znode_is_read_again_if_the_server_was_too_slow() -> None:
-    answers: list[Any] = [ClusterUnavailable("prod", State.CONNECTED, 0, "no answer within 1.8 s"), (b"new", STAT)]
+    answers: list[Any] = [ClusterUnavailable("prod", State.CONNECTED, 0, "no response within 1.8 s"), (b"new", STAT)]
 
     async def data(_path: str) -> Any:
         answer = answers.pop(0)

@@ -64,7 +64,7 @@ def test_invisible_characters_in_names_are_marked(zkdash: ZkDashProcess) -> None
         ("/a/../b", 400, "never relative"),
         ("/%2e%2e", 400, "never relative"),
         ("/%00", 400, "null character"),
-        ("/%01", 400, "ZooKeeper allows no character"),
+        ("/%01", 400, "allow the character"),
         ("/" + "x" * 20_000, 400, "at most 16,000"),
         ("/data?view=pdf", 400, "Allowed: json, xml, java,"),
         ("/data?offset=x", 400, "Allowed: whole numbers"),

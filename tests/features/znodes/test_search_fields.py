@@ -16,10 +16,11 @@ from kazoo.protocol.states import ZnodeStat
 
 from tests.support.limited import get_killed
 from tests.support.site import running_site
+from zkdash.common import parsing
 from zkdash.features.znodes.crawls_api import summarize_search
 from zkdash.features.znodes.search import SearchQuery
 from zkdash.web.core.rendering import fragment
-from zkdash.znodes import jobs, patterns, search
+from zkdash.znodes import jobs, search
 from zkdash.znodes.patterns import MatchMode
 from zkdash.znodes.search import Age, Matcher, Search, SearchJob, build_excerpt, parse_search
 from zkdash.zookeeper.crawl import Batch
@@ -67,7 +68,7 @@ def test_search_without_criteria_is_empty() -> None:
 @pytest.mark.parametrize("text", ["", "1y", "x", "1 2", "-5s", "1e3s", "9" * 13])
 def test_durations_need_a_number_and_a_unit(text: str) -> None:
     with pytest.raises(ValueError, match="a number"):
-        patterns.parse_duration_ms(text)
+        parsing.parse_duration_ms(text)
 
 
 def test_text_with_a_slash_is_searched_in_the_whole_path() -> None:

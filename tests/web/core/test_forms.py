@@ -87,8 +87,8 @@ async def test_invalid_bodies_are_rejected(
         ("  two\r\nlines ", "two lines", ""),
         (7, "", "note must be text."),
         ("x" * 11, "", "note has 11 characters, but at most 10 are allowed."),
-        ("a\0b", "", "note has characters that can't be shown."),
-        ("a\u202eb", "", "note has characters that can't be shown."),
+        ("a\0b", "", "note contains unprintable characters."),
+        ("a\u202eb", "", "note contains unprintable characters."),
     ],
 )
 def test_text_field_accepts_one_printable_line(value: object, text: str, wrong: str) -> None:

@@ -117,7 +117,7 @@ FAILURES: list[tuple[Exception, int, list[str]]] = [
     (ClusterUnavailable("prod", State.CONNECTED, SINCE, "no answer in 2 s"), 503, ["prod does not answer"]),
     (ReplyTooLarge("/big", 1 << 28, 1 << 26), 502, ["the answer about /big has 256 MiB", "jute.maxbuffer"]),
     (NoNodeError(), 404, ["Znode not found"]),
-    (NoAuthError(), 403, ["Not allowed to read"]),
+    (NoAuthError(), 403, ["No read permission"]),
     (InvalidPath("empty name"), 400, ["empty name"]),
 ]
 

@@ -112,3 +112,10 @@ async def test_forms_require_permission_and_prefill_the_user_name(site: Site) ->
     site.platform.access.person = replace(someone(Role.OPERATOR), via="basic")
     text = await site.text("/alerts/silences/new")
     assert ('id="silence-form"' in text, "Your name" in text) == (True, False)
+
+
+async def test_mistyped_cluster_suggests_only_visible_ones(site: Site) -> None:
+    site.platform.access.person = someone(Role.VIEWER, "prod")
+
+    assert "Did you mean “prod”?" in await site.text("/clusters/prodd", 404)
+    assert "Did you mean" not in await site.text("/clusters/hiddenn", 404)

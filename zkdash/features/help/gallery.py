@@ -88,10 +88,10 @@ ALERT_SUMMARIES = (
     AlertSummary(
         (IncidentGroup((_LOST,)),),
         notified=(NotificationLine("ops", "Notified ops", EXAMPLE_TIME),),
-        next=NotificationLine("boss", "Escalates to boss unless acknowledged by", EXAMPLE_TIME + HOUR_MS),
+        next=NotificationLine("boss", "Escalates to boss", EXAMPLE_TIME + HOUR_MS),
     ),
     AlertSummary((IncidentGroup((_ACKNOWLEDGED,)),)),
-    AlertSummary((IncidentGroup((_LOST,)),), notified=(NotificationLine("ops", "Failed to notify ops", bad=True),)),
+    AlertSummary((IncidentGroup((_LOST,)),), notified=(NotificationLine("ops", "Delivery to ops failed", bad=True),)),
     AlertSummary(
         silence=Silence(
             1,

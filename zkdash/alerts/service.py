@@ -58,9 +58,8 @@ from zkdash.store.schema import Connection
 from zkdash.store.workers import Worker
 from zkdash.timeline.events import Event
 from zkdash.timeline.service import EventService
-from zkdash.zookeeper.container import NO_ANSWER_S
 from zkdash.zookeeper.facts import ClusterFacts, Clusters
-from zkdash.zookeeper.states import Cause, Severity, State
+from zkdash.zookeeper.states import NO_ANSWER_S, Cause, Severity, State
 from zkdash.zookeeper.topics import CLUSTERS_CHANGED, STATE_CHANGES
 
 L = get_logger(__name__)

@@ -101,7 +101,7 @@ def run(options: argparse.Namespace) -> int:
 
 def _parse_time(text: str) -> int:
     if warning := describe_ambiguity(text):
-        print(f"zkdash: warning: {warning}", file=sys.stderr)
+        sys.stderr.write(f"zkdash: warning: {warning}\n")
     try:
         return parse_time(text) or 0
     except ValueError:

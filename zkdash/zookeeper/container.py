@@ -30,6 +30,7 @@ from zkdash.zookeeper.asab_types import KazooWrapper, ZooKeeperContainer, ZooKee
 from zkdash.zookeeper.features import Features
 from zkdash.zookeeper.read_only_client import LoopResult, ReadOnlyClient
 from zkdash.zookeeper.states import (
+    NO_ANSWER_S,
     NOT_CHECKED,
     Cause,
     ClusterStatus,
@@ -60,8 +61,6 @@ LONG_REPLY_TIMEOUT_S = 20.0
 LONG_REPLY_POLL_INTERVAL_S = 0.2
 PATH_CHECK_INTERVAL_S = 15.0
 """How often to check that the configured path exists."""
-NO_ANSWER_S = 60.0
-"""Outages are reported after this time, even if the session timeout is longer."""
 PAUSE_CHECK_INTERVAL_S = 5.0
 """How often to check whether zkdash itself was paused. If a step takes more than twice this time, NO_ANSWER_S starts
 again.

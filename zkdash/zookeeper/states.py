@@ -47,6 +47,8 @@ class Cause(enum.StrEnum):
     """For an application in the cluster: the reason says what happened."""
 
 
+NO_ANSWER_S = 60.0
+"""Outages are reported after this time, even if the session timeout is longer."""
 CAUSE_WORDS = {
     Cause.STARTING: "monitoring started",
     Cause.CONNECTED: "connected (new session)",

@@ -25,8 +25,7 @@ from zkdash.web.components.open_alerts import list_open_alerts
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import render
 from zkdash.web.core.visibility import Visible, visible_to
-from zkdash.zookeeper.container import NO_ANSWER_S
-from zkdash.zookeeper.states import Cause, Severity
+from zkdash.zookeeper.states import NO_ANSWER_S, Cause, Severity
 
 _MARKDOWN_LINK = re.compile(r"\[([^]]*)\]\([^)]*\)")
 _OFF = "Off"

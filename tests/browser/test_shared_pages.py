@@ -86,7 +86,7 @@ def test_only_new_links_to_a_directory_have_whole_values(unprobed_site: ZkDashPr
 def test_shared_holder_tab_does_not_wait(unprobed_site: ZkDashProcess, tree: Tree, page: Page) -> None:
     tree.make("/lock", ephemeral=True)
     page.goto(unprobed_site.url(share(unprobed_site.port, "/clusters/prod/znodes/lock?tab=holder")))
-    expect(page.get_by_text("Shared links don't show a znode's owner")).to_be_visible()
+    expect(page.get_by_text("Share links don't show a znode's owner")).to_be_visible()
     expect(page.get_by_text("Querying the servers")).to_have_count(0)
 
 

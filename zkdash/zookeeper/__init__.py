@@ -30,6 +30,12 @@ from __future__ import annotations
 
 from zkdash.zookeeper.states import Diagnosis, State
 
+_PROBLEM_BY_STATE = {
+    State.CONNECTED: "isn't responding",
+    State.SUSPENDED: "is disconnected",
+    State.LOST: "is unreachable",
+}
+
 
 class ClusterUnavailable(Exception):
     """The cluster isn't connected, or doesn't answer.
@@ -50,7 +56,7 @@ class ClusterUnavailable(Exception):
         diagnosis: Diagnosis | None = None,
     ) -> None:
         self.label = label or cluster
-        message = f"{self.label} is connecting" if starting else f"{self.label} is {state}"
+        message = f"{self.label} is connecting" if starting else f"{self.label} {_PROBLEM_BY_STATE[state]}"
         super().__init__(f"{message}: {reason}" if reason else message)
         self.cluster = cluster
         self.state = state

@@ -19,6 +19,7 @@ from zkdash.ensemble.samples import ServerRole
 from zkdash.ensemble.verdict import NOT_PROBED, EnsembleStatus
 from zkdash.features.checks.pages import suggest_whitelist
 from zkdash.features.checks.servers import check_servers
+from zkdash.web.components.checks import summarize_coverage
 from zkdash.zookeeper.admin import (
     Command,
     CommandError,
@@ -103,6 +104,15 @@ async def test_summary_and_api_say_why_and_give_one_advice(tmp_path: Path) -> No
     assert (restarts["outcome"], restarts["missing_words"]) == ("not checked", ["mntr"])
 
 
+def test_check_counts_only_for_the_clusters_that_report_it() -> None:
+    states, disk = (CheckResult(check=title, title=title, outcome=Outcome.FINE) for title in ("States", "Disk"))
+    skipped = CheckResult(check="forecasts", title="Forecasts", outcome=Outcome.NOT_CHECKED, reason="no metrics")
+    coverage = summarize_coverage({"up": [disk, states], "down": [states, skipped]})
+
+    assert coverage.checked_titles_by_cluster_count == {2: ["States"], 1: ["Disk"]}
+    assert coverage.incomplete_cluster_count == 1
+
+
 async def test_advice_warns_that_restarting_the_only_server_is_an_outage(tmp_path: Path) -> None:
     async with running_site(tmp_path, "a") as site:
         site.platform.ensemble.told(ONLY_SRVR)
@@ -110,7 +120,7 @@ async def test_advice_warns_that_restarting_the_only_server_is_an_outage(tmp_pat
         site.platform.ensemble.judged("a", replace(HEALTHY, standalone=(SERVER,)), server_configs=facts)
         text = Page(await site.text("/clusters/a")).text
 
-    assert "clients have an outage" in text
+    assert "this causes an outage" in text
     assert "rolling restart" not in text
 
 
@@ -127,7 +137,7 @@ async def test_skipped_checks_take_one_line_with_the_fix_to_copy(tmp_path: Path,
     line, _, folded = page.partition('<div class="coverage">')[2].partition("<details>")
     words = " ".join(Page(line).text.split())
     assert re.fullmatch(
-        r"\d+ of \d+ checks ran\. For more, append to 4lw.commands.whitelist ?: mntr,conf ?Copy.*", words
+        r"\d+ of \d+ checks ran\. To run more, append to 4lw.commands.whitelist ?: mntr,conf ?Copy.*", words
     )
     assert Page(line).attribute("data-copy") == ["mntr,conf"]
     assert "Not checked:" in folded

@@ -97,7 +97,7 @@ async def test_idle_clients_are_marked(site: Site, monkeypatch: pytest.MonkeyPat
     monkeypatch.setattr("zkdash.features.clusters.clients.fetch_clients", fetch_clients)
     page = await site.text("/clusters/a/clients")
     rows = {address: page.partition(f">{address}<")[2].partition("</tr>")[0] for address in ("10.0.0.1", "10.0.0.2")}
-    assert ("ping only" in rows["10.0.0.1"], "get data" in rows["10.0.0.2"]) == (True, True)
+    assert ("ping only" in rows["10.0.0.1"], "getData" in rows["10.0.0.2"]) == (True, True)
     assert "1 idle (last request was a ping)" in page
 
 

@@ -118,7 +118,7 @@ async def test_page_explains_the_problem_its_effect_and_who_is_notified_next(sit
         "Check that ZooKeeper is running on zk1 or zk2.",
         "Any one of them restores quorum.",
         "systemctl status",
-        "<strong>Not recovering yet.</strong> 1 server up; quorum needs 2.",
+        "<strong>No sign of recovery.</strong> 1 server up; quorum needs 2.",
         "Previous outages",
         "Escalates to boss at",
         "Outage report",

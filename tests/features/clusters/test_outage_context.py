@@ -39,3 +39,8 @@ def test_only_a_recovery_that_was_seen_is_one() -> None:
 def test_all_clear_covers_only_the_monitored_time(previous: PreviousOutages | None, answer: str) -> None:
     template = environment().from_string('{% from "clusters/_answers.html" import before %}{{ before(previous) }}')
     assert answer in template.render(previous=previous)
+
+
+def test_count_of_previous_outages_says_that_it_leaves_out_the_current_one() -> None:
+    template = environment().from_string('{% from "clusters/_answers.html" import before %}{{ before(previous) }}')
+    assert "earlier outages in" in template.render(previous=PreviousOutages(2, ENDED, DAY_MS))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import AsyncIterator
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -24,6 +25,8 @@ from zkdash.ensemble.samples import ServerRole
 from zkdash.ensemble.verdict import Health, Verdict
 from zkdash.features.clusters import servers
 from zkdash.features.clusters.api import to_health_word
+from zkdash.features.clusters.chart_data import CHARTS
+from zkdash.features.clusters.charts import has_only_srvr
 from zkdash.history import HistoryService
 from zkdash.web.components.sparkline import Sparkline
 from zkdash.zookeeper.admin import Command, CommandFailure, FailureReason
@@ -147,6 +150,16 @@ def test_a_servers_state_is_a_word_and_a_shape(stands: str, word: str, display_s
     view = view_of(f"leader, follower, {stands}")
     row = servers.build_row(view, view.servers[2], Sparkline("", ""), None)
     assert (row.state_text, row.display_state, row.role, row.remarks) == (word, display_state, role, why)
+
+
+def test_empty_chart_asks_for_mntr_only_if_a_server_lacks_it() -> None:
+    full = serving("zk1", watch_count=1)
+    samples = {"zk1": full, "zk2": replace(full, metrics={"znode_count": 5})}
+    view = replace(view_of("leader, follower"), full_samples=samples)
+    chart = next(chart for chart in CHARTS if chart.needs_full_probe)
+
+    texts = [chart.describe_no_data(has_only_srvr(view, [name])) for name in samples]
+    assert texts == ["No data", "No data (requires AdminServer or mntr)"]
 
 
 def test_leader_that_accepts_no_clients_is_shown_as_leader() -> None:

@@ -135,7 +135,7 @@ def test_rule_resolves_only_if_the_check_that_made_it_fire_was_made(
 async def test_all_clear_says_what_was_and_was_not_checked(tmp_path: Path) -> None:
     async with running_site(tmp_path, "a") as site:
         site["a"].members = Members(())  # type: ignore[attr-defined]  # nobody can be asked for connections
-        assert "Not checked: no data from any server" in await site.text("/clusters/a")
+        assert "Not checked: no metrics from any server" in await site.text("/clusters/a")
 
         site.platform.ensemble.told(replace(serving(SERVER, disk_bytes=1.0), version="3.99.0"))
         assert "None found by the checks that ran" in await site.text("/clusters/a")

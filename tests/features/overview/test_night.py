@@ -47,6 +47,10 @@ def test_night_counts_outages_since_yesterday_evening() -> None:
     assert summarize(*records) == (3, 17 * MINUTE_MS, 1)
     assert summarize(*records, replace(outage("a", now - 5, 0), ended_at=None)) == (4, None, 1)
 
+    night = summarize_night([outage("a", since + 900, 1)], lambda _name: ("a",), now)
+    starts_of_monitoring = (None, since - 1, since + 500, now)
+    assert [night.get_known_since(start) - since for start in starts_of_monitoring] == [0, 0, 500, 900]
+
 
 def test_upper_case_does_not_divide_a_region() -> None:
     assert find_common_parts(["Kafka, AP", "hdfs ap", "Solr-Ap"]) == "AP"

@@ -175,6 +175,9 @@ async def test_pages_say_when_zkdash_was_not_watching(site: Site, page: str, mon
     monkeypatch.setattr(site.platform.events, "lanes", lanes)
     assert "Not monitored from" in await site.text(page)
 
+    unseen = LaneSegment(None, NOW - 20, NOW)
+    assert "Not monitored for less than 1 s at" in await site.text(page)
+
 
 @pytest.mark.parametrize("page", ["losses", f"clients/{CLIENT}"])
 async def test_loss_that_was_noticed_late_is_listed_at_its_time(site: Site, page: str) -> None:

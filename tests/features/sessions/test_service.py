@@ -664,7 +664,10 @@ async def test_nothing_is_checked_or_resolved_while_no_server_answers(
         for _ in range(10):
             await leader.run(100, ok=False)
         sight = leader.followed.coverage.visibility
-        assert (sight.losses_check.reason, sight.losses_check.since) == ("no server is responding", T0 + 100_000)
+        assert (sight.losses_check.reason, sight.losses_check.since) == (
+            "no server is reporting its sessions",
+            T0 + 100_000,
+        )
         assert ensemble.recorded == []
 
         leader.reply = list_one_client

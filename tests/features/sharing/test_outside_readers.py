@@ -77,7 +77,7 @@ async def test_only_users_who_see_everything_get_the_database_error(site: Site, 
 async def test_share_warns_that_readers_can_open_other_pages_without_sign_in(site: Site) -> None:
     form = await site.text("/shares/new")
     assert "can also open all other pages" in form
-    assert "They can't change anything" not in form
+    assert "change anything" not in form
     async with site.client.post("/shares", data=FORM, headers=OURS | {"HX-Request": "true"}) as popup:
         assert "can also open all other pages" in await popup.text()
 

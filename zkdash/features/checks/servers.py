@@ -13,7 +13,7 @@ from zkdash.zookeeper.admin import ADMIN_SERVER, Command, FailureReason, find_re
 
 STATES_CHECK = CheckResult(check="server-states", title="Server states", outcome=Outcome.NOT_CHECKED)
 BASIC_METRICS_CHECK = CheckResult(check="basic-metrics", title="Requests and connections", outcome=Outcome.NOT_CHECKED)
-METRICS_CHECK = CheckResult(check="metrics", title="Detailed metrics and their rules", outcome=Outcome.NOT_CHECKED)
+METRICS_CHECK = CheckResult(check="metrics", title="Detailed metrics and alerts", outcome=Outcome.NOT_CHECKED)
 RESTARTS_CHECK = CheckResult(check="restarts", title="Restarts between probes", outcome=Outcome.NOT_CHECKED)
 SETTINGS_CHECK = CheckResult(check="settings", title="Server settings", outcome=Outcome.NOT_CHECKED)
 DIGESTS_CHECK = CheckResult(check="digests", title="Digests and last snapshot", outcome=Outcome.NOT_CHECKED)
@@ -65,7 +65,7 @@ def _skip_checks_of_serving_servers(load_balanced_addresses: Collection[str]) ->
         reason = "several servers share one address, such as a load balancer"
         remedy = "List each server's own address in zkdash's configuration."
     else:
-        reason = "no data from any server"
+        reason = "no metrics from any server"
         remedy = ""
     return [check.not_checked(reason, remedy=remedy) for check in CHECKS_NEEDING_SERVING_SERVERS]
 

@@ -99,7 +99,7 @@ class WriteChecksJson(Fields):
 
 
 class ClusterDetails(ClusterJson):
-    """A monitored cluster with its configuration and the checks of writes.
+    """A monitored cluster with its configuration and write checks.
 
     path: The chroot path of zkdash's connection. All znode paths in the API are relative to it.
     servers: The servers in zkdash's configuration, host:port.

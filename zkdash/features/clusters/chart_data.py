@@ -38,6 +38,10 @@ class ChartKind:
     scale_starts_at_zero: bool = True
     needs_full_probe: bool = True
 
+    def describe_no_data(self, has_only_srvr: bool) -> str:
+        """Return the text for an empty chart. It only blames a command that a server is known to refuse."""
+        return "No data (requires AdminServer or mntr)" if self.needs_full_probe and has_only_srvr else "No data"
+
     @property
     def stored_metrics(self) -> tuple[str, ...]:
         """The stored metrics that this chart needs."""

@@ -10,7 +10,7 @@ from urllib.parse import quote
 from aiohttp import web
 
 from zkdash.common.clock import format_duration, now_ms
-from zkdash.ensemble.verdict import Health
+from zkdash.ensemble.verdict import EnsembleStatus, Health
 from zkdash.features.clusters import chart_data
 from zkdash.features.clusters.chart_data import DISPLAY_TITLES, ChartKind, ChartQuery, ChartSeries, Point
 from zkdash.features.clusters.chart_drawings import draw_for_share_link
@@ -109,6 +109,15 @@ async def show_charts(request: web.Request) -> web.Response:
         tables=tables,
         is_shared=is_for_share_link(request),
         drawings=drawings,
+        has_only_srvr=has_only_srvr(ensemble, servers),
+    )
+
+
+def has_only_srvr(ensemble: EnsembleStatus | None, servers: Sequence[str]) -> bool:
+    """Return whether one of these servers is serving, but only reports the few metrics of `srvr`."""
+    samples = ensemble.full_samples if ensemble is not None else {}
+    return any(
+        name in servers and sample.ok and "watch_count" not in sample.metrics for name, sample in samples.items()
     )
 
 

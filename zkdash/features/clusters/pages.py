@@ -18,6 +18,7 @@ from zkdash.features.clusters.availability import drop_redundant_windows, read_u
 from zkdash.features.clusters.chart_data import ChartQuery
 from zkdash.features.clusters.chart_drawings import draw_for_share_link
 from zkdash.features.clusters.chart_marks import ClusterLanes
+from zkdash.features.clusters.charts import has_only_srvr
 from zkdash.features.clusters.metrics import build_metric_rows
 from zkdash.features.clusters.outage_context import OutageContext, read_outage_context
 from zkdash.features.clusters.sequence import MAX_LINES, RECENT_EVENTS_PERIOD_MS, render_recent_events
@@ -220,6 +221,7 @@ async def show_server(request: web.Request) -> web.Response:
         unfiltered_url=url_for_server(cluster.name, server.name),
         full_sample_at=full_sample.at if full_sample is not None else None,
         chart_query=chart_query,
+        has_only_srvr=has_only_srvr(ensemble, [server.name]),
         range_words=RANGE_WORDS[SERVER_RANGE],
         lanes=lanes,
         is_shared=is_for_share_link(request),

@@ -168,7 +168,7 @@ def _explain_anomalies(server: Server, sample: Sample | None, verdict: Verdict) 
     if sample is not None and not sample.ok:
         if server.name == verdict.leader:  # the others follow it, although it says that it isn't serving
             remarks.append("accepts no clients (leaderServes=no)")
-        elif sample.refusal is not None:
+        elif sample.refusal is not None and sample.refusal.kind is not FailureReason.NOT_SERVING:  # the state says that
             remarks.append(sample.refusal.reason)
 
     lag = _count_transactions_behind(server.name, verdict)

@@ -218,7 +218,7 @@ def _assess_peer_certificate_coverage(evidence: Evidence) -> CheckResult:
 
     remedy = "Open the cluster's Risks page."
     if evidence.peer_certificate_status is PeerCertificateStatus.NOT_ASKED:
-        return PEER_CERTIFICATES_CHECK.not_checked("they are only fetched on demand", remedy=remedy)
+        return PEER_CERTIFICATES_CHECK.not_checked("certificates are only fetched on demand", remedy=remedy)
     if evidence.peer_certificate_status is PeerCertificateStatus.NO_ANSWER:
         return PEER_CERTIFICATES_CHECK.not_checked("an election port didn't respond")
     return PEER_CERTIFICATES_CHECK  # zkdash has all that this check needs

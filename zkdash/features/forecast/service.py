@@ -322,7 +322,7 @@ class ForecastService(Service):
         state = self._state_by_cluster[cluster]
         if not any(sample.ok for sample in status.full_samples.values()):
             state.set_results(
-                status, forecasts=None, checks=[ALL_FORECASTS_CHECK.not_checked("no data from any server")]
+                status, forecasts=None, checks=[ALL_FORECASTS_CHECK.not_checked("no metrics from any server")]
             )
             return
 

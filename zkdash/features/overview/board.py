@@ -293,7 +293,10 @@ class Board(SitePart):
         """Render the number of outages since yesterday evening, with a link to them."""
         records = [record for name in self.get_visible_names(viewer) for record in self._cards.records.get(name, ())]
         night = summarize_night(records, self._dashboard.clusters.on_same_ensemble, now_ms())
-        return fragment("overview/_night.html", night=night, since=format_datetime_local(night.since))
+        known_since = night.get_known_since(self._cards.get_recent_watch_start(now_ms()))
+        return fragment(
+            "overview/_night.html", night=night, known_since=known_since, since=format_datetime_local(night.since)
+        )
 
     def _render_recent_events(self, viewer: Permissions) -> Markup:
         """Render the latest events of visible clusters."""

@@ -21,6 +21,13 @@ class Night:
     since: int
     outages: Sequence[Outage]
     disconnect_count: int
+    first_record_at: int | None
+
+    def get_known_since(self, monitored_since: int | None) -> int:
+        """Return `since`, or when monitoring began if that was later, but never a time after one of the records."""
+        if monitored_since is None:
+            return self.since
+        return max(self.since, min(monitored_since, self.first_record_at or monitored_since))
 
     @property
     def longest_ms(self) -> int | None:
@@ -44,7 +51,7 @@ def summarize_night(records: Iterable[Outage], on_same_ensemble: Callable[[str],
     recent = [record for record in records if record.end_as_of(now) >= since]
     outages = _drop_duplicates((record for record in recent if record.is_downtime), on_same_ensemble, now)
     disconnects = _drop_duplicates((record for record in recent if record.is_disconnect), on_same_ensemble, now)
-    return Night(since, outages, len(disconnects))
+    return Night(since, outages, len(disconnects), min((record.started_at for record in recent), default=None))
 
 
 def _drop_duplicates(

@@ -77,7 +77,7 @@ class Coverage:
     def note_servers(self, answering_servers: Collection[str], leader: str, now: int) -> None:
         """Note which servers answer probes, and which of them decides when sessions expire, or NO_LEADER."""
         self._is_clickhouse_keeper = False
-        self._reason_not_to_ask = None if answering_servers else "no server is responding"
+        self._reason_not_to_ask = None if answering_servers else "no server is reporting its sessions"
         if leader != NO_LEADER:
             if leader != self._leader:  # only the leader's dumps matter
                 self._failure_streaks.pop((self._leader, Command.DUMP), None)

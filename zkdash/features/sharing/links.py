@@ -63,7 +63,7 @@ async def _may_see_title_and_url(request: web.Request, share: ShareLink) -> bool
 def forbid_api_token_callers(request: web.Request) -> None:
     """Raise 403 for a token, because the link wouldn't inherit the token's restrictions."""
     if require_person(request).via == "token":
-        raise web.HTTPForbidden(text="Tokens can't create shared links. Sign in to create one.")
+        raise web.HTTPForbidden(text="Tokens can't create share links. Sign in to create one.")
 
 
 def list_lifetimes(request: web.Request) -> dict[str, str]:

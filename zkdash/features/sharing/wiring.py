@@ -56,5 +56,7 @@ def setup(app: App) -> None:
     )
     menus.add(
         Menu.OTHERS,
-        MenuItem(key="shares", text="Shared links", href="/shares", shortcut="g l", search_terms="links read-only"),
+        MenuItem(
+            key="shares", text="Share links", href="/shares", shortcut="g l", search_terms="shared read-only links"
+        ),
     )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
@@ -30,7 +31,10 @@ class Gap:
 class Coverage:
     """Which checks ran in some clusters. `checked` are the titles of those that were skipped in none."""
 
+    cluster_count: int
     checked: Sequence[str]
+    checked_titles_by_cluster_count: Mapping[int, Sequence[str]]
+    """By how many clusters they ran in, most first. A cluster doesn't report checks that don't apply to it."""
     clusters_by_skipped_title: Mapping[str, Sequence[str]]
     gaps: Sequence[Gap]
     """Only for a single cluster, because the reasons name servers."""
@@ -42,6 +46,10 @@ class Coverage:
     @property
     def total(self) -> int:
         return len(self.checked) + len(self.clusters_by_skipped_title)
+
+    @property
+    def incomplete_cluster_count(self) -> int:
+        return len({cluster for clusters in self.clusters_by_skipped_title.values() for cluster in clusters})
 
     @property
     def skipped_titles_by_clusters(self) -> dict[tuple[str, ...], list[str]]:
@@ -61,11 +69,17 @@ def summarize_coverage(results_by_cluster: Mapping[str, Sequence[CheckResult]]) 
             if result.outcome is Outcome.NOT_CHECKED:
                 clusters_by_skipped_title.setdefault(result.title, []).append(cluster)
 
-    titles = dict.fromkeys(result.title for result in all_results)
+    checked = Counter(result.title for result in all_results if result.title not in clusters_by_skipped_title)
+    checked_titles_by_cluster_count: dict[int, list[str]] = {}
+    for title, cluster_count in checked.most_common():
+        checked_titles_by_cluster_count.setdefault(cluster_count, []).append(title)
+
     missing_commands = [command for result in all_results for command in result.missing_words]
     regular_commands = [command for command in REGULAR_WORDS if command in missing_commands]
     return Coverage(
-        checked=[title for title in titles if title not in clusters_by_skipped_title],
+        cluster_count=len(results_by_cluster),
+        checked=list(checked),
+        checked_titles_by_cluster_count=checked_titles_by_cluster_count,
         clusters_by_skipped_title=clusters_by_skipped_title,
         gaps=group_by_reason(all_results) if len(results_by_cluster) == 1 else (),
         missing_commands=",".join(dict.fromkeys([*regular_commands, *missing_commands])),

@@ -23,7 +23,8 @@ from zkdash.alerts.wording import COMES_AND_GOES, describe_reason, format_headli
 from zkdash.common.clock import format_duration, format_iso_time
 from zkdash.config.alerts import STATE_RULES, AlertConfig
 from zkdash.config.rules import rule_options
-from zkdash.ensemble.failures import describe_quorum_loss
+from zkdash.ensemble.failures import describe_quorum_loss, name_proven_outage
+from zkdash.rules.catalog import incident_types
 from zkdash.timeline.events import Event
 from zkdash.zookeeper.states import Cause, Observation, Severity
 
@@ -270,6 +271,32 @@ def test_message_about_a_lost_quorum_says_what_probes_know() -> None:
     )
     assert "zk1" not in json.dumps(over)
     assert describe_quorum_loss(view_of("leader, follower, follower")) is None
+
+
+@pytest.mark.parametrize(
+    ("servers", "expected"),
+    [
+        (["down, down, not serving"], "a has no quorum"),
+        (["down"], "a is down"),
+        (["3 × silent"], "a is unreachable"),
+        (["down", "down"], "2 clusters are down (a and b)"),
+        (["down", "3 × silent"], "2 clusters are down or unreachable (a and b)"),
+    ],
+)
+def test_title_says_no_more_and_no_less_than_probes_prove(servers: list[str], expected: str) -> None:
+    views = dict(zip("ab", map(view_of, servers), strict=False))
+    lookup = ClusterLookup(proven_outage=lambda cluster: name_proven_outage(views[cluster]))
+    losses = [incident(id=number, cluster=cluster) for number, cluster in enumerate(views, start=1)]
+
+    message = build_message(DeliveryKind.FIRING, losses, "ops", T0, MessageContext(cluster_lookup=lookup))
+
+    assert json.loads(message)["data"]["title"] == f"Critical: {expected}"
+
+
+def test_every_rule_has_a_title_of_its_own() -> None:
+    titles = [rule_type.title for rule_type in incident_types().values()]
+    assert all(titles)
+    assert len(set(titles)) == len(titles)
 
 
 def test_times_are_short_only_in_the_text() -> None:

@@ -97,7 +97,7 @@ def test_demo_runs_until_ctrl_c_and_cleans_up(demo: tuple[subprocess.Popen[bytes
     block_until(lambda: states(port)["orders"] != "CONNECTED", "it to be seen")  # SUSPENDED, or LOST if this is slow
     block_until(lambda: "hook received: cluster.lost: orders" in output.read_text(), "the hook of orders")
     block_until(lambda: listed("payments", "losses"), "a lost session")
-    assert "Payments prod was down for" in request(port, "GET", "/status/shop").text
+    assert "Payments prod was unreachable for" in request(port, "GET", "/status/shop").text
     assert_ends_without_a_trace(demo, signal.SIGINT)
 
 

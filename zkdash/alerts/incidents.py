@@ -9,7 +9,7 @@ from typing import NamedTuple
 from zkdash.common import released_texts
 from zkdash.common.sentences import Sentence
 from zkdash.common.words import listed
-from zkdash.ensemble.failures import QuorumLoss
+from zkdash.ensemble.failures import ProvenOutage, QuorumLoss
 from zkdash.rules.catalog import get_impact, is_about_data
 from zkdash.rules.rule import Impact
 from zkdash.timeline.wording import drop_advice, find_condition_start
@@ -161,6 +161,8 @@ class ClusterLookup:
     """Lines that name its owner and its runbook."""
     quorum_loss: Callable[[str], QuorumLoss | None] = lambda _cluster: None
     """What probes know now, if it has no quorum."""
+    proven_outage: Callable[[str], ProvenOutage | None] = lambda _cluster: None
+    """The name of its current outage, if probes confirm one."""
 
     def affected_clusters(self, incident: Incident) -> Sequence[str]:
         """Return the clusters that an incident affects. A problem with servers affects all paths to them."""

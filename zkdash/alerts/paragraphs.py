@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Hashable, Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import chain
 
 from zkdash.alerts import wording
@@ -25,6 +25,7 @@ from zkdash.alerts.incidents import (
 )
 from zkdash.common.clock import format_duration, format_iso_time
 from zkdash.common.words import as_sentence, count
+from zkdash.ensemble.failures import ProvenOutage
 from zkdash.timeline.events import Event
 from zkdash.timeline.wording import drop_timing, format_rule_statement
 from zkdash.zookeeper.states import Cause, Severity, explain
@@ -45,6 +46,12 @@ _PREFIX_BY_KIND = {
     DeliveryKind.REPEAT: "Reminder",
     DeliveryKind.ESCALATION: "Escalated",
     DeliveryKind.FLAPPING: "Flapping",
+}
+_PLURAL_PREDICATE_BY_OUTAGE = {
+    None: "are unreachable",
+    ProvenOutage.NO_QUORUM: "have no quorum",
+    ProvenOutage.DOWN: "are down",
+    ProvenOutage.NOT_SERVING: "aren't serving",
 }
 _CONNECTION_RULES = (*CLUSTER_IS_GONE, SUSPENDED)
 
@@ -134,7 +141,12 @@ class MessageWriter:
     def _write_headline(self, similar_problems: Sequence[Problem]) -> str:
         problem = similar_problems[0]
         incident = problem.incident
-        headline = wording.format_headline(incident, self.cluster_lookup, has_recurred=problem.has_recurred)
+        outages = {wording.find_proven_outage(each.incident, self.cluster_lookup) for each in similar_problems}
+        # What is proven of only some clusters mustn't be said of all.
+        lookup = (
+            self.cluster_lookup if len(outages) == 1 else replace(self.cluster_lookup, proven_outage=lambda _: None)
+        )
+        headline = wording.format_headline(incident, lookup, has_recurred=problem.has_recurred)
 
         clusters = self._find_affected_clusters(similar_problems)
         own_clusters = set(self.cluster_lookup.affected_clusters(incident))
@@ -149,7 +161,11 @@ class MessageWriter:
         cluster_names = ClusterLookup().join_labels(clusters, _MAX_CLUSTERS_IN_TITLE)
         if not incident.is_open:
             return f"{len(clusters)} clusters are connected again ({cluster_names})"
-        return f"{len(clusters)} clusters are unreachable ({cluster_names})"
+        if len(outages) == 1:
+            predicate = _PLURAL_PREDICATE_BY_OUTAGE[outages.pop()]
+        else:
+            predicate = "are down or unreachable" if None in outages else "are down"
+        return f"{len(clusters)} clusters {predicate} ({cluster_names})"
 
     # The first sentences
 

@@ -43,7 +43,7 @@ from zkdash.common.tasks import Later, later
 from zkdash.config import Config
 from zkdash.config.alerts import AlertConfig
 from zkdash.config.clusters import ClusterConfig
-from zkdash.ensemble.failures import describe_quorum_loss
+from zkdash.ensemble.failures import describe_quorum_loss, name_proven_outage
 from zkdash.ensemble.notifications import may_send_names
 from zkdash.ensemble.offline import OwnProblem
 from zkdash.ensemble.service import EnsembleService
@@ -248,6 +248,7 @@ class AlertService(AlertQueries, Service):
             describe_zone_disagreement=self._replicas.describe_disagreement,
             help_lines=self._build_owner_and_runbook_lines,
             quorum_loss=lambda cluster: describe_quorum_loss(self._ensemble.latest(cluster)),
+            proven_outage=lambda cluster: name_proven_outage(self._ensemble.latest(cluster)),
         )
         settings = replace(
             self.settings,

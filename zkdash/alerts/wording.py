@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from zkdash.alerts.causes import IncidentGroup
 from zkdash.alerts.incidents import LOST, NO_ANSWER, ClusterLookup, Incident
 from zkdash.common.clock import format_iso_time
-from zkdash.ensemble.failures import QuorumLoss
+from zkdash.ensemble.failures import ProvenOutage, QuorumLoss
 from zkdash.rules.catalog import incident_types
 from zkdash.rules.rule import Impact
 from zkdash.timeline.events import Event
@@ -20,6 +20,11 @@ COMES_AND_GOES = "Flapping, currently clear. Last occurrence: "
 _MAX_AGE_OF_RELATED_CHANGE_MS = 600_000
 """How long before a problem a change may have happened to be worth mentioning."""
 _DEFAULT_ADVICE = "Check the servers and their metrics on the cluster's page."
+_PREDICATE_BY_OUTAGE = {
+    ProvenOutage.NO_QUORUM: "has no quorum",
+    ProvenOutage.DOWN: "is down",
+    ProvenOutage.NOT_SERVING: "isn't serving",
+}
 _DEFAULT_EFFECT_BY_IMPACT = {
     Impact.UNAVAILABLE: "Clients can't read or write.",
     Impact.NO_WRITES: "Clients can't write.",
@@ -44,6 +49,13 @@ def find_quorum_loss(incident: Incident, cluster_lookup: ClusterLookup) -> Quoru
     """Return what probes know now about the lost quorum behind an open incident."""
     if incident.impact is Impact.UNAVAILABLE and incident.is_open:
         return cluster_lookup.quorum_loss(incident.cluster)
+    return None
+
+
+def find_proven_outage(incident: Incident, cluster_lookup: ClusterLookup) -> ProvenOutage | None:
+    """Return the name of the outage behind an open incident, if probes confirm it. It's preferred to the rule's."""
+    if incident.impact is Impact.UNAVAILABLE and incident.is_open:
+        return cluster_lookup.proven_outage(incident.cluster)
     return None
 
 
@@ -112,6 +124,8 @@ def format_headline(incident: Incident, cluster_lookup: ClusterLookup, *, has_re
     headline = format_rule_statement(incident.rule, incident.subject, is_open=is_ongoing, where=affected)
     if is_ongoing and incident.cause is Cause.AUTH_FAILED:
         headline = f"{affected} is denying access to zkdash"  # it responds, so it isn't unreachable
+    elif outage := find_proven_outage(incident, cluster_lookup):
+        headline = f"{affected} {_PREDICATE_BY_OUTAGE[outage]}"
 
     if incident.is_flapping:
         return f"{headline} (intermittent)"

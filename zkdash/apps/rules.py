@@ -101,6 +101,7 @@ def _find_severity_of_duration(duration_ms: int, settings: RuleConfig) -> Severi
 APPLICATION_RULES: tuple[Rule[ApplicationEvidence], ...] = (
     Rule(
         name="app-unavailable",
+        title="application unavailable",
         description=(
             "Part of an [application](applications.md) is unavailable: a Kafka partition or a shard is "
             "offline, or there is no controller, primary or active master."
@@ -118,6 +119,7 @@ APPLICATION_RULES: tuple[Rule[ApplicationEvidence], ...] = (
     ),
     Rule(
         name="app-member-missing",
+        title="application member missing",
         description="A broker, replica or node is missing.",
         severity="warning",
         default="for 2m",
@@ -131,6 +133,7 @@ APPLICATION_RULES: tuple[Rule[ApplicationEvidence], ...] = (
     ),
     Rule(
         name="app-behind",
+        title="application lagging",
         description="Data is under-replicated, a replica is lagging, or a backlog is building up.",
         severity="warning",
         default="for 10m",
@@ -143,6 +146,7 @@ APPLICATION_RULES: tuple[Rule[ApplicationEvidence], ...] = (
     ),
     Rule(
         name="app-attention",
+        title="application needs attention",
         description="The application itself reports that it needs attention.",
         severity="warning or critical",
         default="for 5m",
@@ -155,6 +159,7 @@ APPLICATION_RULES: tuple[Rule[ApplicationEvidence], ...] = (
     ),
     Rule(
         name="app-deadlock",
+        title="possible lock deadlock",
         description="Clients appear to be waiting for each other's locks.",
         severity="critical",
         default="for 1m",
@@ -165,6 +170,7 @@ APPLICATION_RULES: tuple[Rule[ApplicationEvidence], ...] = (
     ),
     Rule(
         name="app-lock-held",
+        title="lock held too long",
         description="A client has held a lock for longer than this, such as `1h`, or `1h / 6h`.",
         severity="warning or critical",
         default="off",
@@ -178,6 +184,7 @@ APPLICATION_RULES: tuple[Rule[ApplicationEvidence], ...] = (
 )
 ZNODE = IncidentType(
     name="znode",
+    title="znode rule",
     description="A custom znode rule, defined in `[rule:NAME]`.",
     severity="as configured",
     firing="{subject} matches the alert condition",

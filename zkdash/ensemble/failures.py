@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import enum
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -15,6 +16,23 @@ STATUS_COMMAND = """ssh -- {host} "systemctl status '*keeper*'\""""
 """Shows whether the service runs, and its last log lines, also for ClickHouse Keeper and other names of the unit."""
 NUMBER_WORDS = ("none", "one", "two", "three", "four")
 _NOT_SERVING = "is up but not serving requests"
+
+
+class ProvenOutage(enum.StrEnum):
+    """The name of an outage that probes have confirmed. Pages and notifications all use it."""
+
+    NO_QUORUM = "no quorum"
+    DOWN = "down"
+    NOT_SERVING = "not serving"
+
+
+def name_proven_outage(status: EnsembleStatus | None) -> ProvenOutage | None:
+    """Return None unless probes prove that an ensemble has no quorum, or that a standalone server isn't serving."""
+    if status is None or status.verdict.health is not Health.NO_QUORUM:
+        return None
+    if status.verdict.servers != 1:
+        return ProvenOutage.NO_QUORUM
+    return ProvenOutage.DOWN if status.verdict.down else ProvenOutage.NOT_SERVING
 
 
 class _FailedGroup(NamedTuple):
@@ -65,7 +83,7 @@ def explain_lost_quorum(status: EnsembleStatus) -> SentenceParts:
     verdict = status.verdict
     clauses = list(describe_failed_servers(verdict, shorten_server_names(status.servers)))
     if verdict.servers != 1:
-        return SentenceParts(start=f"{_describe_answering_count(verdict)}. ", problem="; ".join(clauses) or "No leader")
+        return SentenceParts(start=f"{describe_answering_count(verdict)}. ", problem="; ".join(clauses) or "No leader")
 
     failed_groups = _list_failed_groups(verdict)
     predicate = failed_groups[0].singular_phrase if failed_groups else "isn't serving requests"
@@ -73,10 +91,10 @@ def explain_lost_quorum(status: EnsembleStatus) -> SentenceParts:
     return SentenceParts(start="The server ", problem="; ".join([predicate, *other_clauses]))
 
 
-def _describe_answering_count(verdict: Verdict) -> str:
-    answering_count = len(verdict.looking) + len(verdict.out_of_quorum)
-    may_others_be_up = verdict.silent or verdict.closing or verdict.unknown
-    text = f"{answering_count} of {verdict.servers} {'responding' if may_others_be_up else 'up'}"
+def describe_answering_count(verdict: Verdict) -> str:
+    """Return "1 of 3 up; quorum needs 2"."""
+    may_others_be_up = verdict.silent or verdict.closing or verdict.unknown or verdict.unreachable or verdict.nameless
+    text = f"{count_answering_servers(verdict)} of {verdict.servers} {'responding' if may_others_be_up else 'up'}"
     return f"{text}; quorum needs {verdict.quorum_size}" if verdict.quorum_size else text
 
 

@@ -41,6 +41,7 @@ def _evaluate_zone_disagreement(comparison: ZoneComparison, _settings: RuleConfi
 RULES = (
     Rule(
         name="zones-disagree",
+        title="unreachable from some zones",
         description=(
             "The cluster is unreachable from some [zones](scaling.md#zones) and connected from others. `[alerts] "
             "lost_from` decides the severity."

@@ -94,8 +94,10 @@ def _check_no_leader(probes: Probes) -> Evaluation:
     if has_several_servers:
         summary = "no leader"
         advice = "the server logs and the network between the servers"
+        if verdict.down:
+            advice = "that ZooKeeper is running on every server"
     else:
-        summary = "the server isn't serving requests"
+        summary = "the server is down" if verdict.down else "the server isn't serving requests"
         advice = f"the ZooKeeper process and {_SERVER_LOG}"
     # A leader without followers keeps serving for up to a tick. If it serves for longer, it has a quorum.
     is_confirmed = verdict.quorum is False
@@ -274,7 +276,7 @@ def _check_server_down(status: EnsembleStatus, server: str, *, is_voter: bool) -
 
     problem = ""
     if server in verdict.closing or server in verdict.down or server in verdict.silent:
-        problem = _describe_missing_answer(server, sample)
+        problem = _describe_missing_answer(server, sample, is_down=server in verdict.down)
     elif is_up_without_serving:
         problem = f"{server} isn't serving requests, although the ensemble has quorum"
 
@@ -288,10 +290,9 @@ def _check_server_down(status: EnsembleStatus, server: str, *, is_voter: bool) -
     )
 
 
-def _describe_missing_answer(server: str, sample: Sample) -> str:
-    if sample.refusal:
-        return f"{server} isn't responding: {sample.refusal.reason}"
-    return f"{server} isn't responding"
+def _describe_missing_answer(server: str, sample: Sample, *, is_down: bool) -> str:
+    problem = f"{server} is down" if is_down else f"{server} isn't responding"
+    return f"{problem}: {sample.refusal.reason}" if sample.refusal else problem
 
 
 def _advise_on_down_server(*, closes_connections: bool) -> str:
@@ -331,7 +332,7 @@ RULES: tuple[Rule[Probes], ...] = (
     Rule(
         name="no-leader",
         title="not serving",  # a standalone server has no leader to lose
-        description="An ensemble has no leader, or a standalone server isn't serving.",
+        description="An ensemble has no quorum, or a standalone server is down or not serving requests.",
         severity="critical",
         default="for 5s",
         condition=for_whole_cluster(_check_no_leader),
@@ -344,6 +345,7 @@ RULES: tuple[Rule[Probes], ...] = (
     ),
     Rule(
         name="several-leaders",
+        title="multiple leaders",
         description="More than one server claims to be the leader.",
         severity="critical",
         default="for 10s",
@@ -356,8 +358,9 @@ RULES: tuple[Rule[Probes], ...] = (
     ),
     Rule(
         name="sync-timeout",
+        title="sync timeout",
         description=(
-            "No server responds to a `sync`: the leader [isn't processing requests](probes.md#whether-writes-work)."
+            "A [`sync`](probes.md#whether-writes-work) got no response from any server. The leader may be stalled."
         ),
         severity="critical",
         default="on",
@@ -371,7 +374,8 @@ RULES: tuple[Rule[Probes], ...] = (
     ),
     Rule(
         name="commit-timeout",
-        description="Sessions can't be opened or closed: disk writes are stalled on a quorum of servers.",
+        title="commit timeout",
+        description="Opening or closing a session timed out. Likely cause: stalled disks on a quorum of servers.",
         severity="critical",
         default="for 20s",
         condition=for_whole_cluster(_check_commit_timeout),
@@ -384,7 +388,8 @@ RULES: tuple[Rule[Probes], ...] = (
     ),
     Rule(
         name="quorum-at-risk",
-        description="The ensemble has had no fault tolerance left for longer than a restart takes.",
+        title="no fault tolerance left",
+        description="One more server failure would break quorum.",
         severity="warning",
         default="for 30s",
         condition=for_whole_cluster(_check_quorum_at_risk),
@@ -396,9 +401,10 @@ RULES: tuple[Rule[Probes], ...] = (
     ),
     Rule(
         name="server-down",
+        title="server down",
         description=(
-            "A server isn't responding, or isn't serving although the ensemble has quorum. An observer's failure is "
-            "always a warning, because it doesn't vote."
+            "A server is down, isn't responding, or isn't serving requests although the ensemble has quorum. "
+            "For an observer, it's always a warning."
         ),
         severity="warning, or critical if no fault tolerance is left",
         default="for 1m",
@@ -411,7 +417,8 @@ RULES: tuple[Rule[Probes], ...] = (
     ),
     Rule(
         name="followers-behind",
-        description="The leader has fewer followers in sync than a quorum needs.",
+        title="too few synced followers",
+        description="The leader is still serving, but reports fewer synced followers than a quorum needs.",
         severity="warning",
         default="for 1m",
         condition=for_whole_cluster(_check_followers_behind),
@@ -422,7 +429,8 @@ RULES: tuple[Rule[Probes], ...] = (
     ),
     Rule(
         name="zxid-lag",
-        description="The number of transactions by which a server lags behind the leader.",
+        title="zxid lag",
+        description="How many transactions a server is behind the leader.",
         severity="info",
         default="1000 for 1m",
         unit=Unit.NUMBER,
@@ -434,6 +442,7 @@ RULES: tuple[Rule[Probes], ...] = (
     ),
     Rule(
         name="election",
+        title="leader election",
         description="A leader was elected in the last 5 minutes, or a server was looking for one.",
         severity="info",
         default="on",
@@ -446,6 +455,7 @@ RULES: tuple[Rule[Probes], ...] = (
     ),
     Rule(
         name="restarted",
+        title="server restarted",
         description="A server has restarted in the last 5 minutes.",
         severity="info",
         default="on",
@@ -458,6 +468,7 @@ RULES: tuple[Rule[Probes], ...] = (
     ),
     Rule(
         name="unstable",
+        title="unstable server",
         description=(
             "The same server has restarted or lost leadership three times in 15 minutes. Resolves after 15 "
             "minutes without a restart or an election."
@@ -471,6 +482,7 @@ RULES: tuple[Rule[Probes], ...] = (
     ),
     Rule(
         name="foreign-server",
+        title="server not in ensemble",
         description="A configured server belongs to another ensemble, or runs standalone alongside the others.",
         severity="warning",
         default="for 30s",
@@ -481,6 +493,7 @@ RULES: tuple[Rule[Probes], ...] = (
     ),
     Rule(
         name="diverged",
+        title="diverged data",
         description="Two servers have different data at the same zxid.",
         severity="critical",
         default="on",
@@ -493,6 +506,7 @@ RULES: tuple[Rule[Probes], ...] = (
     ),
     Rule(
         name="drift",
+        title="config drift",
         description="Versions or settings differ between the servers.",
         severity="info",
         default="for 1m",

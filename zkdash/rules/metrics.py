@@ -31,6 +31,7 @@ class _ThreadErrors(MetricAbove):
 RULES: tuple[Rule[Probes], ...] = (
     Rule(
         name="pending-syncs",
+        title="pending syncs",
         description="Client sync requests that are waiting for the leader.",
         severity="warning",
         default="off",
@@ -49,9 +50,9 @@ RULES: tuple[Rule[Probes], ...] = (
     ),
     Rule(
         name="thread-errors",
+        title="thread errors",
         description=(
-            "Unrecoverable errors that killed a server thread in the last 5 minutes. After an election, this is "
-            "unknown, because followers report the loss of their leader as such an error."
+            "Unrecoverable errors that killed a server thread in the last 5 minutes. Not evaluated after an election."
         ),
         severity="warning",
         default="0",
@@ -70,6 +71,7 @@ RULES: tuple[Rule[Probes], ...] = (
     ),
     Rule(
         name="average-latency",
+        title="high latency",
         description=("Average read or write latency since the last full probe, whichever is higher, in ms."),
         severity="warning or critical",
         default="100 / 1000 for 1m",
@@ -87,6 +89,7 @@ RULES: tuple[Rule[Probes], ...] = (
     ),
     Rule(
         name="outstanding-requests",
+        title="request backlog",
         description="Requests that are queued on a server.",
         severity="warning or critical",
         default="20 / 50 for 1m",
@@ -104,6 +107,7 @@ RULES: tuple[Rule[Probes], ...] = (
     ),
     Rule(
         name="fsync",
+        title="slow fsync",
         description="Time spent syncing the transaction log to disk, in ms per second.",
         severity="warning",
         default="100 for 1m",
@@ -124,6 +128,7 @@ RULES: tuple[Rule[Probes], ...] = (
     ),
     Rule(
         name="snapshot",
+        title="slow snapshots",
         description="Time spent writing snapshots, in ms per second, averaged over 5 minutes.",
         severity="warning",
         default="100",
@@ -143,6 +148,7 @@ RULES: tuple[Rule[Probes], ...] = (
     ),
     Rule(
         name="jvm-pauses",
+        title="JVM pauses",
         description="Total JVM pause time in the last 5 minutes, in ms.",
         severity="warning or critical",
         default="1000 / 10000",
@@ -161,6 +167,7 @@ RULES: tuple[Rule[Probes], ...] = (
     ),
     Rule(
         name="throttling",
+        title="throttled requests",
         description="Requests were throttled, dropped or rejected in the last 5 minutes.",
         severity="warning",
         default="0",
@@ -179,7 +186,8 @@ RULES: tuple[Rule[Probes], ...] = (
     ),
     Rule(
         name="integrity",
-        description="A server has found digest mismatches in the last 5 minutes: its data is corrupt.",
+        title="digest mismatch",
+        description="Digest mismatches in the last 5 minutes: the server's data may differ from the leader's.",
         severity="critical",
         default="off / 0",
         unit=Unit.NUMBER,
@@ -191,13 +199,14 @@ RULES: tuple[Rule[Probes], ...] = (
             advice="the server log before writing or restarting anything",
             window_ms=WINDOW_MS,
         ),
-        firing="has corrupt data on {subject}",
+        firing="has digest mismatches on {subject}",
         resolved="has had no further digest mismatches on {subject}",
         cause=CauseGroup.DATA,
         rank_in_cause=20,
     ),
     Rule(
         name="snapshot-errors",
+        title="snapshot errors",
         description=(
             "Snapshots requested through AdminServer that failed in the last 5 minutes. Any "
             "other failed snapshot stops the server."
@@ -217,6 +226,7 @@ RULES: tuple[Rule[Probes], ...] = (
     ),
     Rule(
         name="snapshot-overdue",
+        title="snapshot overdue",
         description="Transactions since the last snapshot. Too many make a restart slow.",
         severity="warning",
         default="2000000",
@@ -232,7 +242,8 @@ RULES: tuple[Rule[Probes], ...] = (
     ),
     Rule(
         name="disk-use",
-        description="Old snapshots and transaction logs pile up; `autopurge` is off by default.",
+        title="high disk usage",
+        description="Total size of snapshots and transaction logs. `autopurge` is off by default.",
         severity="warning",
         default="50GiB",
         unit=Unit.BYTES,
@@ -247,6 +258,7 @@ RULES: tuple[Rule[Probes], ...] = (
     ),
     Rule(
         name="certificate",
+        title="certificate expiring",
         description="Days until the TLS certificate of a client port expires.",
         severity="warning or critical",
         default="21 / 3",
@@ -264,9 +276,10 @@ RULES: tuple[Rule[Probes], ...] = (
     ),
     Rule(
         name="response-size",
+        title="large responses",
         description=(
-            "A znode or child list is so large that clients with the default `jute.maxbuffer` can't "
-            "read it: 1 MiB, or 4 MiB before 3.6."
+            "The largest response that a server has sent. Clients reject responses above their `jute.maxbuffer`: "
+            "by default 1 MiB, or 4 MiB before 3.6."
         ),
         severity="info",
         default="900KiB for 5m",
@@ -283,9 +296,10 @@ RULES: tuple[Rule[Probes], ...] = (
     ),
     Rule(
         name="connections-rejected",
+        title="rejected connections",
         description=(
-            "A server has refused connections in the last 5 minutes (`maxClientCnxns`). [Clients](clients.md) "
-            "shows which addresses are near the limit."
+            "A server has refused connections in the last 5 minutes (`maxClientCnxns`). See the "
+            "[Clients tab](clients.md) for addresses near the limit."
         ),
         severity="warning",
         default="0",
@@ -302,6 +316,7 @@ RULES: tuple[Rule[Probes], ...] = (
     ),
     Rule(
         name="connection-drops",
+        title="dropped connections",
         description="The probability that a server drops a new connection.",
         severity="warning",
         default="0% for 1m",
@@ -318,6 +333,7 @@ RULES: tuple[Rule[Probes], ...] = (
     ),
     Rule(
         name="watches",
+        title="high watch count",
         description="The number of watches on a server.",
         severity="warning",
         default="10000 for 1m",
@@ -334,6 +350,7 @@ RULES: tuple[Rule[Probes], ...] = (
     ),
     Rule(
         name="znodes",
+        title="high znode count",
         description="The number of znodes.",
         severity="warning",
         default="1000000 for 1m",
@@ -349,6 +366,7 @@ RULES: tuple[Rule[Probes], ...] = (
     ),
     Rule(
         name="data-size",
+        title="large data size",
         description="The approximate total data size of all znodes.",
         severity="warning",
         default="1GiB for 1m",
@@ -364,6 +382,7 @@ RULES: tuple[Rule[Probes], ...] = (
     ),
     Rule(
         name="file-descriptors",
+        title="high file descriptor usage",
         description="Open file descriptors, as a percentage of the process limit.",
         severity="warning",
         default="85% for 1m",
@@ -380,7 +399,8 @@ RULES: tuple[Rule[Probes], ...] = (
     ),
     Rule(
         name="heap",
-        description="Used heap, if the server has Prometheus as its `metricsProvider`.",
+        title="high heap usage",
+        description="Heap usage. Requires the Prometheus `metricsProvider`.",
         severity="warning",
         default="80% for 5m",
         unit=Unit.PERCENT,
@@ -396,7 +416,8 @@ RULES: tuple[Rule[Probes], ...] = (
     ),
     Rule(
         name="jvm-deadlock",
-        description="Deadlocked threads, if the server has Prometheus as its `metricsProvider`.",
+        title="JVM deadlock",
+        description="Deadlocked threads. Requires the Prometheus `metricsProvider`.",
         severity="critical",
         default="off / 0",
         unit=Unit.NUMBER,

@@ -81,7 +81,7 @@ class IncidentType:
     name: str
     """Its name in events, with dashes. A rule's option has underscores instead."""
     title: str = ""
-    """What pages call it, if not by its name."""
+    """What pages call its alerts, as written within a sentence: "high latency", "JVM pauses"."""
     description: str
     """When it fires, for the manual and the configuration file. It may contain Markdown."""
     severity: str

@@ -23,7 +23,7 @@ RULES = (
     IncidentType(
         name="no-answer",
         title="no response",
-        description="No server has accepted a connection for 60 s, but the session hasn't timed out yet.",
+        description="No server is accepting connections, but zkdash's session hasn't timed out yet. Fires after 60 s.",
         severity="critical",
         firing="has been unreachable for 60 s",
         resolved="is connected again",
@@ -35,6 +35,7 @@ RULES = (
     ),
     IncidentType(
         name="never-connected",
+        title="never connected",
         description="No server has accepted a session since monitoring started.",
         severity="critical",
         firing="can't be reached",
@@ -52,13 +53,14 @@ RULES = (
         severity="warning",
         firing="is disconnected",
         resolved="is no longer disconnected",
-        affected="Clients of the same server may lose their sessions if this continues.",
+        affected="Unknown. Other clients of the same server may be affected.",
         advice="the server that zkdash was connected to, and the network path to it.",
         cause=CauseGroup.OUTAGE,
         rank_in_cause=90,
     ),
     IncidentType(
         name="session-replaced",
+        title="session replaced",
         description="A server issued a new session without reporting that the previous one had expired.",
         severity="warning",
         firing="replaced the session without notice",

@@ -81,9 +81,12 @@ class Outage:
             return "Not monitored"
         if self.impact is not Impact.UNAVAILABLE:
             return _TITLE_BY_IMPACT[self.impact]
-        if self.fault in _TITLE_BY_FAULT:
-            return _TITLE_BY_FAULT[self.fault]
-        return "Unreachable" if self.rule in STATE_RULES else "Down"
+        return "Unreachable" if self.is_only_unreachable else _TITLE_BY_FAULT.get(self.fault, "Down")
+
+    @property
+    def is_only_unreachable(self) -> bool:
+        """Whether all that is known is that zkdash lost its connection."""
+        return self.impact is Impact.UNAVAILABLE and self.rule in STATE_RULES and self.fault not in _TITLE_BY_FAULT
 
     @property
     def count(self) -> int:

@@ -5,7 +5,13 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from zkdash.common.words import capitalise, count, listed
-from zkdash.ensemble.failures import are_all_members_known, describe_failed_servers, explain_lost_quorum
+from zkdash.ensemble.failures import (
+    are_all_members_known,
+    count_answering_servers,
+    describe_answering_count,
+    describe_failed_servers,
+    explain_lost_quorum,
+)
 from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict, describe_fault_tolerance, shorten_server_names
 
 SERVING_HEALTHS = (Health.HEALTHY, Health.DEGRADED, Health.AT_RISK)
@@ -88,17 +94,10 @@ def describe_missing_quorum(verdict: Verdict) -> str:
             return "The server is down."
         return "The server isn't responding." if verdict.silent else "The server is up but not serving requests."
 
-    failed_count = len(verdict.down) + len(verdict.silent)
-    if failed_count == 0:
+    are_enough_up = verdict.quorum_size is not None and count_answering_servers(verdict) >= verdict.quorum_size
+    if are_enough_up or not (verdict.down or verdict.silent):
         return "No quorum: no leader has been elected."
-
-    if verdict.down and verdict.silent:
-        failure = "are down or not responding"
-    elif verdict.down:
-        failure = "is down" if failed_count == 1 else "are down"
-    else:
-        failure = "isn't responding" if failed_count == 1 else "aren't responding"
-    return f"No quorum: {failed_count} of {verdict.servers} servers {failure}."
+    return f"No quorum: {describe_answering_count(verdict)}."
 
 
 def describe_connected_cluster(verdict: Verdict) -> Description:

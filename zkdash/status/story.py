@@ -294,21 +294,23 @@ def _quorum_size(voters: Collection[ServerDuringOutage]) -> int:
 
 
 def _describe_missing_quorum(absent: Sequence[ServerDuringOutage], voters: Sequence[ServerDuringOutage]) -> str:
-    if all(voter.current is ServerState.DOWN for voter in absent):
-        failure = "is down" if len(absent) == 1 else "are down"
-    else:
-        failure = "isn't responding" if len(absent) == 1 else "aren't responding"
-    needed = _quorum_size(voters)
-    return f"No quorum: {len(absent)} of {len(voters)} servers {failure}; quorum needs {needed}."
+    are_down = all(voter.current is ServerState.DOWN for voter in absent)
+    return f"No quorum: {_count_remaining(absent, voters, are_absent_down=are_down)}."
 
 
 def _describe_lost_quorum(absent: Sequence[ServerDuringOutage], voters: Sequence[ServerDuringOutage]) -> str:
-    if all(ServerState.DOWN in voter.during for voter in absent):
-        failure = "was down" if len(absent) == 1 else "were down"
-    else:
-        failure = "didn't respond"
-    needed = _quorum_size(voters)
-    return f"Quorum lost: {len(absent)} of {len(voters)} servers {failure}; quorum needs {needed}."
+    were_down = all(ServerState.DOWN in voter.during for voter in absent)
+    return f"There was no quorum: {_count_remaining(absent, voters, are_absent_down=were_down)}."
+
+
+def _count_remaining(
+    absent: Sequence[ServerDuringOutage], voters: Sequence[ServerDuringOutage], *, are_absent_down: bool
+) -> str:
+    """Return "1 of 3 up; quorum needs 2"."""
+    remaining = [voter for voter in voters if voter not in absent]
+    hedge = "" if all(voter.was_reached for voter in remaining) else "at most "
+    state = "up" if are_absent_down else "responding"
+    return f"{hedge}{len(remaining)} of {len(voters)} {state}; quorum needs {_quorum_size(voters)}"
 
 
 def _find_elections(evidence: Evidence, servers: Sequence[ServerDuringOutage], until: int) -> Elections:
@@ -441,8 +443,10 @@ def _blame_connection(evidence: Evidence, servers: Sequence[ServerDuringOutage],
         subject = "every server that zkdash can reach"
     sentence = (
         f"The connection to {evidence.server or 'the cluster'} dropped, although {subject} responded to every probe "
-        "and didn't restart. There was no election."
+        "and didn't restart."
     )
+    if not all(server.before is ServerState.STANDALONE for server in servers):
+        sentence += " There was no election."
 
     reasons = list(reasons)
     if any(event.cause is Cause.SESSION_EXPIRED for event in evidence.transitions):

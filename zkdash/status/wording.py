@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from zkdash.common.words import as_sentence
-from zkdash.ensemble.failures import describe_effect_on_clients
+from zkdash.ensemble.failures import describe_effect_on_clients, name_proven_outage
 from zkdash.ensemble.verdict import Health
 from zkdash.rules.catalog import incident_types
 from zkdash.rules.rule import Impact
@@ -47,10 +47,9 @@ _NOT_MONITORED = Description("zkdash can't monitor this cluster right now.", "Th
 
 def name_problem(condition: ClusterCondition) -> str:
     """Return a word or two: "healthy", "no quorum", "data loss"."""
-    verdict = condition.ensemble.verdict
     match condition.problem:
-        case Problem.NO_QUORUM if verdict.servers == 1:
-            return "down" if verdict.down else "not serving"
+        case Problem.NO_QUORUM if outage := name_proven_outage(condition.ensemble):
+            return outage.value
         case Problem.ALERT:
             return _WORD_BY_IMPACT.get(condition.impact, f"{condition.level} alert")
     return _WORD_BY_PROBLEM.get(condition.problem, condition.problem.replace("-", " "))

@@ -73,7 +73,7 @@ async def test_rule_has_its_thresholds_and_the_routes_that_it_would_notify(site:
 
 
 async def test_rule_notifies_no_route_of_clusters_in_which_it_is_off(site: Site) -> None:
-    assert (await read_row(site, "/alerts/rules", "rule-heap")).endswith("zqrival: Off Warning No route")
+    assert (await read_row(site, "/alerts/rules", "rule-heap")).endswith("zqrival: Off Warning None")
     assert (await read_row(site, "/alerts/rules", "rule-pending-syncs")).startswith("Off")
 
 

@@ -37,14 +37,14 @@ def test_outage_over_midnight_is_split_and_overlaps_count_once() -> None:
     outages = [Period(TODAY - 10 * MINUTE_MS, TODAY + 5 * MINUTE_MS), Period(TODAY, TODAY + 7 * MINUTE_MS)]
     assert list_runs(UptimeHistory(ALWAYS, PeriodIndex.of(outages))) == [
         (88, DayState.UP, "No downtime"),
-        (1, DayState.OUTAGE, "Down for 10 min"),
-        (1, DayState.OUTAGE, "Down for 7 min"),
+        (1, DayState.OUTAGE, "Outage for 10 min"),
+        (1, DayState.OUTAGE, "Outage for 7 min"),
     ]
 
 
 def test_today_shows_an_outage_before_it_is_recorded() -> None:
     runs = build_day_runs(UptimeHistory(ALWAYS), NOW, is_down=True)
-    assert [(run.length, run.text) for run in runs] == [(89, "No downtime"), (1, "Down now")]
+    assert [(run.length, run.text) for run in runs] == [(89, "No downtime"), (1, "Ongoing outage")]
 
 
 def test_there_are_90_days_at_midnight() -> None:

@@ -19,6 +19,7 @@ from zkdash.features.sharing import status, status_records
 from zkdash.rules.rule import Impact
 from zkdash.status.outages import Outage
 from zkdash.status.rows import tracked_to_row
+from zkdash.status.story import FaultLocation
 from zkdash.status.tracker import NOT_STORED, TrackedOutage
 from zkdash.store import schema
 from zkdash.store.queries import insert_one
@@ -44,7 +45,9 @@ async def read_feed_ids(site: Site) -> list[str]:
     return re.findall("<id>urn:zkdash:status:shop:incident:(.+)</id>", await site.text("/status/shop/feed.atom"))
 
 
-async def store_outage(site: Site, cluster: str, started_at: int) -> None:
+async def store_outage(
+    site: Site, cluster: str, started_at: int, fault: FaultLocation = FaultLocation.ENSEMBLE
+) -> None:
     """Store an outage of 17 minutes that has no alerts."""
     outage = Outage(
         id=NOT_STORED,
@@ -52,6 +55,7 @@ async def store_outage(site: Site, cluster: str, started_at: int) -> None:
         event_id=0,
         rule="lost",
         impact=Impact.UNAVAILABLE,
+        fault=fault,
         started_at=started_at,
         ended_at=started_at + 17 * MINUTE_MS,
     )
@@ -68,7 +72,7 @@ async def test_outage_is_current_with_its_notes_and_then_past(site: Site) -> Non
     assert now.startswith("Partial outage 1 of 2 services is down orders is down Ongoing for")
     assert "We are restoring service." in now
     assert "No past incidents." in await read_section(site, "past")
-    assert ": Down for " in await site.text("/status/shop")
+    assert ": Outage for " in await site.text("/status/shop")
 
     await report_rule(site, "orders", "sync-timeout", Cause.RESOLVED)
     await until(lambda: site.platform.status.get("orders").impact is Impact.NONE)
@@ -96,6 +100,14 @@ async def test_outage_without_alerts_is_listed(site: Site) -> None:
 
     assert "search was down for 17 min" in await read_section(site, "past")
     assert await read_feed_ids(site) == ["outage-1"]
+
+
+async def test_service_is_not_called_down_if_zkdash_only_lost_its_connection(site: Site) -> None:
+    await store_outage(site, "search", now_ms() - 3 * DAY_MS, FaultLocation.LINK)
+
+    past = await read_section(site, "past")
+    assert "search was unreachable for 17 min" in past
+    assert "was down" not in past
 
 
 async def test_flapping_service_does_not_push_out_the_outage_of_another(

@@ -34,6 +34,7 @@ from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import render
 from zkdash.web.core.urls import url_for, with_query
 from zkdash.web.core.visibility import Visible, VisibleAlerts, visible_to
+from zkdash.web.core.words import format_rule_name, name_incident
 from zkdash.zookeeper.states import Severity
 
 MAX_LISTED = 100
@@ -53,6 +54,8 @@ class IncidentRow:
     """A problem: incidents with the same cause as a row of a list, with the clusters that they affect."""
 
     group: IncidentGroup
+    head: Incident
+    title: str
     clusters: Sequence[str]
     notified: tuple[NotificationLine, ...] | None
     """None while the database can't be read."""
@@ -68,18 +71,8 @@ class IncidentRow:
     """Describes clusters that were lost at once."""
 
     @property
-    def head(self) -> Incident:
-        """The most severe incident. A missing leader says more than the loss of zkdash's session that it causes."""
-        first = self.group.first
-        if first.rule not in CLUSTER_IS_GONE or self.lost_at_once_text:
-            return first
-        causes = (each for each in self.group.incidents if each.rule == _NO_LEADER and each.is_open == first.is_open)
-        return next(causes, first)
-
-    @property
     def related(self) -> list[Incident]:
-        head = self.head
-        return [incident for incident in self.group.incidents if incident is not head]
+        return [incident for incident in self.group.incidents if incident is not self.head]
 
     @property
     def acknowledged(self) -> bool:
@@ -234,8 +227,12 @@ def _build_row(visible: Visible, group: IncidentGroup, data: _NotificationData |
         partial_silence = _find_muting_silence(group, data)
         escalation = _find_visible_escalation(alerts, group, data, clusters)
 
+    lost_at_once_text = _describe_simultaneous_losses(alerts, group)
+    head = first if lost_at_once_text else _choose_head(group)
     return IncidentRow(
         group=group,
+        head=head,
+        title=_name_losses(alerts, group) if lost_at_once_text else name_incident(head, alerts.names_of_clusters),
         clusters=clusters,
         notified=None if data is None else _describe_notifications(alerts, group, data, clusters),
         escalation=escalation,
@@ -244,8 +241,23 @@ def _build_row(visible: Visible, group: IncidentGroup, data: _NotificationData |
         silence=full_silence or partial_silence,
         last_data_at=alerts.find_time_of_last_data(first),
         has_common_reason=_has_common_reason(group),
-        lost_at_once_text=_describe_simultaneous_losses(alerts, group),
+        lost_at_once_text=lost_at_once_text,
     )
+
+
+def _choose_head(group: IncidentGroup) -> Incident:
+    """Return the most severe incident. A missing leader says more than the loss of zkdash's session that it causes."""
+    first = group.first
+    if first.rule not in CLUSTER_IS_GONE:
+        return first
+    causes = (each for each in group.incidents if each.rule == _NO_LEADER and each.is_open == first.is_open)
+    return next(causes, first)
+
+
+def _name_losses(alerts: VisibleAlerts, group: IncidentGroup) -> str:
+    """Return the name that the losses of several clusters share, or else that of the first one's rule."""
+    names = {name_incident(loss, alerts.names_of_clusters) for loss in group.incidents if loss.rule in CLUSTER_IS_GONE}
+    return names.pop() if len(names) == 1 else format_rule_name(group.first.rule)
 
 
 def _find_muting_silence(group: IncidentGroup, data: _NotificationData) -> Silence | None:

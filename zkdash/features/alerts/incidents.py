@@ -34,7 +34,7 @@ from zkdash.web.core.urls import (
     url_for_incident,
 )
 from zkdash.web.core.visibility import Visible, VisibleAlerts, visible_to
-from zkdash.web.core.words import explain_incident
+from zkdash.web.core.words import explain_incident, name_incident
 
 _EARLIER_INCIDENTS_WITHIN_MS = 30 * 86_400_000
 """How long before an incident its page looks for the same one."""
@@ -91,6 +91,7 @@ async def _render_own_page(
         cluster_reader=cluster,
         clusters=alerts.list_affected_clusters(incident),
         known_at=alerts.find_time_of_last_data(incident),
+        alert_name=name_incident(incident, alerts.names_of_clusters),
         explanation=explain_incident(incident),
         impact=build_wording_from_rule(incident).affected,
         advice=find_advice(incident, alerts.names_of_clusters),

@@ -46,6 +46,7 @@ def _describe_loss(loss: DataLoss) -> str:
 
 DATA_LOST = Rule(
     name="data-lost",
+    title="data loss",
     description=(
         "The servers have [gone back to an earlier transaction](rules.md#lost-data), for example after starting "
         "without their volumes. Resolves when acknowledged."

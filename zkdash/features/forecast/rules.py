@@ -99,6 +99,7 @@ def _find_nearest_dated_forecast(forecasts: Sequence[Forecast]) -> Forecast | No
 
 BREAKS_SOON = Rule(
     name="breaks-soon",
+    title="risk due soon",
     description="Days until the nearest [forecast](forecasts.md) risk is due.",
     severity="warning",
     default="off",

@@ -57,6 +57,7 @@ def _compare_with_limits(client_count: ClientCount, settings: RuleConfig) -> Eva
 RULES = (
     Rule(
         name="sessions-lost",
+        title="expired sessions",
         description="Number of [sessions that expired](sessions.md) in the last 5 minutes.",
         severity="warning or critical",
         default="10 / 100",
@@ -69,6 +70,7 @@ RULES = (
     ),
     Rule(
         name="sessions-silent",
+        title="sessions about to expire",
         description="Number of clients without a heartbeat for half of their session timeout.",
         severity="warning or critical",
         default="10 / 100",

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from itertools import chain
 
 from zkdash.alerts.causes import JOIN_WINDOW_MS, group_by_cause
-from zkdash.alerts.incidents import ClusterLookup, Incident
+from zkdash.alerts.incidents import CLUSTER_IS_GONE, ClusterLookup, Incident
 from zkdash.alerts.queries import PublicNote
 from zkdash.common.priority import in_slices
 from zkdash.config.web import StatusConfig
@@ -26,6 +26,10 @@ from zkdash.web.core.words import TEXTS
 from zkdash.zookeeper.states import Severity
 
 NOTE_ONLY = "Status update"
+DOWN = "down"
+UNREACHABLE = "unreachable"
+_PROVEN_OUTAGE_RULE = "no-leader"
+"""Its public text also describes a lost connection, once probes have proven that the cluster was down."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -36,6 +40,8 @@ class Trouble:
     opened_at: int
     resolved_at: int | None
     has_impact: bool
+    condition: str = DOWN
+    """What the service is or was if it has an impact: DOWN needs evidence, and otherwise it's UNREACHABLE."""
     server: str = ""
     outages: Sequence[Outage] = ()
     down_ms: int = 0
@@ -189,8 +195,12 @@ def _is_due_to_any(alert: Incident, own_faults: Iterable[Outage], now: int) -> b
 
 def _describe_outages(outages: Sequence[Outage], now: int) -> Trouble:
     worst = min(outages, key=lambda outage: (not outage.is_ongoing, outage.impact.rank, outage.id))
+    is_proven_loss = worst.rule in CLUSTER_IS_GONE and not worst.is_only_unreachable
+    rule = _PROVEN_OUTAGE_RULE if is_proven_loss else worst.rule
+    described = [worst] if worst.is_ongoing else outages
     return Trouble(
-        description=_get_public_text(worst.rule, Severity.CRITICAL, is_open=worst.is_ongoing),
+        description=_get_public_text(rule, Severity.CRITICAL, is_open=worst.is_ongoing),
+        condition=UNREACHABLE if all(outage.is_only_unreachable for outage in described) else DOWN,
         opened_at=min(outage.started_at for outage in outages),
         resolved_at=None if worst.is_ongoing else max(outage.end_as_of(now) for outage in outages),
         has_impact=True,
@@ -208,6 +218,7 @@ def _describe_alerts(alerts: Sequence[Incident], *, hostnames: bool) -> Trouble:
         opened_at=min(alert.began_at for alert in alerts),
         resolved_at=None if worst.is_open else max(end_times),
         has_impact=_has_impact(worst),
+        condition=UNREACHABLE if worst.rule in CLUSTER_IS_GONE else DOWN,
         server=_find_host(worst) if hostnames else "",
     )
 

@@ -85,6 +85,9 @@ class StatusPage:
         affected = sum(describe_level(service.level) == state for service in self.services)
         if not self.level.needs_attention:
             return f"No current data for {affected} of {total} services"
+        if self.level is Level.CRITICAL:
+            troubles = [each.trouble for each in self.current_incidents if each.trouble and each.has_impact]
+            state = " or ".join(sorted({trouble.condition for trouble in troubles})) or state
         return f"{affected} of {total} services {'is' if affected == 1 else 'are'} {state}"
 
     @property

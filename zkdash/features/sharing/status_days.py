@@ -50,7 +50,7 @@ def build_day_runs(history: UptimeHistory, now: int, *, is_down: bool = False) -
     descriptions = list(map(_describe_day, history.compute_days(since, now)))
     state_today, _ = descriptions[-1]
     if is_down and state_today is not DayState.OUTAGE:  # the records lag behind the status
-        descriptions[-1] = (DayState.OUTAGE, "Down now")
+        descriptions[-1] = (DayState.OUTAGE, "Ongoing outage")
 
     runs = []
     offset = 0
@@ -63,7 +63,7 @@ def build_day_runs(history: UptimeHistory, now: int, *, is_down: bool = False) -
 
 def _describe_day(day: DayUptime) -> tuple[DayState, str]:
     if day.outage_ms:
-        return DayState.OUTAGE, f"Down for {format_duration(day.outage_ms)}"
+        return DayState.OUTAGE, f"Outage for {format_duration(day.outage_ms)}"
     if not day.monitored_ms:
         return DayState.NOT_MONITORED, "Not monitored"
     if day.monitored_ms < day.length_ms * MIN_MONITORED_FRACTION:

@@ -57,6 +57,7 @@ def _evaluate_stalls(stalls: LastStalls, _settings: RuleConfig) -> Evaluations:
 
 DISK_STALL = Rule(
     name="disk-stall",
+    title="disk stall",
     description="A single fsync of a server's transaction log took a second or longer in the last 5 minutes.",
     severity="info, or warning if clients had to wait",
     default="on",
@@ -69,6 +70,7 @@ DISK_STALL = Rule(
 )
 SLOW = Rule(
     name="slow",
+    title="slower or busier than usual",
     description="The servers are slower or busier than usual, and [zkdash knows why](slowness.md).",
     severity="info",
     default="for 1m",

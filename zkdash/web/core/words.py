@@ -12,9 +12,9 @@ from functools import lru_cache
 from markupsafe import Markup
 
 from zkdash.alerts.deliveries import Delivery, DeliveryKind, DeliveryState
-from zkdash.alerts.incidents import Incident
+from zkdash.alerts.incidents import ClusterLookup, Incident
 from zkdash.alerts.silences import Matchers, Silence
-from zkdash.alerts.wording import COMES_AND_GOES
+from zkdash.alerts.wording import COMES_AND_GOES, find_proven_outage
 from zkdash.common.files import read_toml
 from zkdash.common.words import as_sentence, count, listed
 from zkdash.config.rules import ZNODE_RULE
@@ -194,6 +194,12 @@ def format_rule_name(rule: str) -> str:
     if incident_type is not None and incident_type.title:
         return incident_type.title
     return re.sub("^app-", "application ", rule).replace("-", " ").replace("_", " ")
+
+
+def name_incident(incident: Incident, cluster_lookup: ClusterLookup) -> str:
+    """Return what an alert is called: "no quorum" or "down" while probes prove that, or else its rule's name."""
+    outage = find_proven_outage(incident, cluster_lookup)
+    return format_rule_name(incident.rule) if outage is None else outage.value
 
 
 def describe_matchers(matchers: Matchers) -> list[tuple[str, tuple[str, ...]]]:

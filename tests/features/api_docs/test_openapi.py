@@ -387,3 +387,5 @@ def test_api_page_lists_every_operation_and_schema(zkdash: ZkDashProcess) -> Non
             assert f"{method.upper()} {path}<" in page
     for name in SCHEMAS:
         assert f'id="schema-{name}"' in page
+    assert page.count("<dt><code>401</code></dt>") == 1
+    assert "Errors: 400, 401, 403" in page

@@ -101,6 +101,7 @@ async def test_forecasts_and_versions_are_ranked_in_one_table(tmp_path: Path) ->
             "3.7.2 is end of life",
             "3.8.0 has known vulnerabilities",  # a standalone server never syncs with a leader
         ]
+        assert list_rows(await site.text("/next?q=lossy")) == ["3.8.0 can lose data", "3.8.0 has known vulnerabilities"]
         assert list_rows(await site.text("/next?category=configuration")) == ["TLS certificate expiry"]
         assert "None found in this category" in await site.text("/next?category=capacity")
         await site.text("/next?category=nonsense", 400)
@@ -139,7 +140,7 @@ async def test_page_goes_on_until_all_clusters_are_checked(tmp_path: Path, monke
     async with running_site(tmp_path, "a", "b", "c") as site:
         first, second = await site.text("/next"), await site.text("/next")
         assert 'http-equiv="refresh"' in first
-        assert "Checking 1 more cluster…" in first
+        assert "Still computing forecasts for 1 cluster…" in first
         assert 'http-equiv="refresh"' not in second
 
 

@@ -40,7 +40,16 @@ class ApiDocument:
     @cached_property
     def html(self) -> Markup:
         """The operations and schemas, for the web page."""
-        return fragment("api_docs/_document.html", document=self.content, schemas=SCHEMAS)
+        error_by_status = {
+            status: response
+            for operations_by_method in self.content["paths"].values()
+            for operation in operations_by_method.values()
+            for status, response in operation["responses"].items()
+            if int(status) >= HTTPStatus.BAD_REQUEST
+        }
+        return fragment(
+            "api_docs/_document.html", document=self.content, schemas=SCHEMAS, error_by_status=error_by_status
+        )
 
 
 DOCUMENT: web.AppKey[ApiDocument] = web.AppKey("API document")

@@ -104,9 +104,9 @@ def _list_risks(
         # The table of releases may have been reloaded since the forecast.
         risks.append(describe_release(release, names, can_lose_data=bool(release.data_loss)))
     for release, names in group_clusters_by_release(request, clusters).items():
-        unlisted_names = [name for name in names if name not in clusters_by_lossy_version.get(release.version, ())]
-        if unlisted_names and (release.upgrade or release.vulnerabilities):
-            risks.append(describe_release(release, unlisted_names, can_lose_data=False))
+        are_all_listed = set(names) <= set(clusters_by_lossy_version.get(release.version, ()))
+        if not are_all_listed and (release.upgrade or release.vulnerabilities):
+            risks.append(describe_release(release, names, can_lose_data=False))
     return rank_risks(risks)
 
 

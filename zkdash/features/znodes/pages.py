@@ -352,7 +352,7 @@ def _list_links_from_missing_znode(cluster: ClusterReader, path: str, nearest_an
             (f"Up to {escape_invisible(nearest_ancestor)}", urls.url_for_znode(cluster.name, nearest_ancestor))
         )
     if not shows_past_moment:
-        links.append((f"Cluster {cluster.label}", cluster_url))
+        links.append((f"Summary of {cluster.label}", cluster_url))
     links.append(("Clusters", urls.url_for("/")))
     return links
 

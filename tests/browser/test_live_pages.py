@@ -98,7 +98,7 @@ def test_open_pages_show_an_outage_within_a_second_and_title_and_favicon_follow(
     since = time.monotonic()
     expect(card).to_have_attribute("data-state", "LOST", timeout=left_ms(since, 1000))
     expect(first).to_contain_text("LOST", timeout=left_ms(since, 1500))
-    expect(cluster.locator(".sequence")).to_contain_text("zkdash's session LOST", timeout=left_ms(since, 1500))
+    expect(cluster.locator(".sequence")).to_contain_text("Session LOST", timeout=left_ms(since, 1500))
     expect(page).to_have_title("1 unavailable · zkdash", timeout=left_ms(since, 1500))
     expect(page.locator("#headline")).to_have_text("1 unavailable")
     expect(favicon).not_to_have_attribute("href", str(calm))

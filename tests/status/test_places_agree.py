@@ -151,7 +151,7 @@ async def read_outage_counts(site):
         "overview": int(await find(site, "/", r'id="night"><a [^>]*>(\d+) outage') or 0),
         "timeline": int(await find(site, "/timeline", r'id="outage-totals">(\d+) outage') or 0),
         "availability": int(re.search(r'data-label="Outages">(\d+)', availability)[1]),
-        "its list": availability.count('<li class="outage">'),
+        "its list": availability.count('<a href="/timeline/outages/'),
         "API": len((await read_json(site, "outages"))["outages"]),
         "API's uptime": (await read_json(site, "clusters/a/availability"))["windows"][0]["uptime"]["outage_count"],
     }

@@ -117,7 +117,7 @@ export class Plot {
       },
       scales: {
         x: { time: true, range: () => [this.#range.since, this.#range.until] },
-        y: { range: (_, min, max) => this.#chooseValueRange(min, max) },
+        y: { range: (chart, min, max) => this.#chooseValueRange(min, includeFirstValues(chart, max)) },
       },
       hooks: {
         draw: [drawMarks],
@@ -228,4 +228,10 @@ function findIsolatedValues(chart, column) {
 function fadeColour(colour) {
   const [red, green, blue] = colour.match(/[\d.]+/g);
   return `rgb(${red} ${green} ${blue} / ${BAND_OPACITY})`;
+}
+
+/** Lines can start before the left edge, where uPlot doesn't look for the highest value. */
+function includeFirstValues(chart, max) {
+  if (max === null) return null;
+  return Math.max(max, ...chart.data.slice(1).map((column) => column[0] ?? max));
 }

@@ -11,8 +11,8 @@ import pytest
 from tests.support.html import Page
 from tests.support.site import Site, running_site
 from tests.support.trouble import block_writes_briefly, disconnect_briefly
-from zkdash.features.clusters.availability import drop_redundant_windows
-from zkdash.status.uptime import WINDOWS_MS, Period, UptimeHistory
+from zkdash.features.clusters.availability import Stretch, drop_redundant_windows, list_stretches
+from zkdash.status.uptime import WINDOWS_MS, Period, PeriodIndex, UptimeHistory
 from zkdash.web.core.formatting import format_percent
 
 
@@ -37,6 +37,23 @@ async def test_page_has_a_row_per_window_and_the_outages_of_the_selected_one(sit
     assert "90 d" not in page.text.partition("Downtime")[2]
     assert '<th scope="row"><a href="/timeline/outages/' in await site.text("/clusters/a/availability?window=24h")
     assert any("/timeline/outages/" in link for link in page.links)
+
+
+async def test_selected_window_has_a_row_even_if_monitoring_began_later(site: Site) -> None:
+    html = await site.text("/clusters/a/availability?window=30d")
+    rows = html.partition("<tbody>")[2].partition("</tbody>")[0]
+    assert "?window=30d" in rows
+    assert "?window=24h" not in rows
+
+
+def test_bar_has_outages_and_gaps_at_their_times() -> None:
+    history = UptimeHistory([Period(1000, 2000), Period(2500, 3000)], PeriodIndex.of([Period(1200, 1201)]))
+    assert list_stretches(history, history.compute_uptime(0, 3000)) == [
+        Stretch(0, 20, is_outage=False),
+        Stretch(20, 1, is_outage=True),
+        Stretch(21, 79, is_outage=False),
+        Stretch(150, 50, is_outage=False),
+    ]
 
 
 async def test_a_cluster_without_outages_says_so(site: Site) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from zkdash.features.clusters.vitals import list_vitals
 from zkdash.web.components.numbers import Numbers
+from zkdash.web.components.sparkline import to_trend_path
 
 
 def show(numbers: Numbers) -> dict[str, str]:
@@ -19,6 +20,11 @@ def test_server_that_allows_only_srvr_fills_all_five_numbers() -> None:
         "Znodes": "12",
         "Outstanding requests": "0",
     }
+
+
+def test_sparkline_without_a_current_value_ends_with_a_gap() -> None:
+    assert "L120 " in to_trend_path([5, 5, None])
+    assert to_trend_path([5, 5, None], is_current=False).rpartition("L")[2].startswith("60 ")
 
 
 def test_data_size_is_shown_where_it_is_reported() -> None:

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import dataclass
+from itertools import groupby
 
 from aiohttp import web
 
 from zkdash.common.clock import now_ms
-from zkdash.status.uptime import LONGEST_WINDOW_MS, WINDOW_WORDS, WINDOWS_MS, Uptime, UptimeHistory
+from zkdash.status.uptime import LONGEST_WINDOW_MS, WINDOW_WORDS, WINDOWS_MS, PeriodIndex, Uptime, UptimeHistory
 from zkdash.store.outages import OutageFilter
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import render
@@ -18,6 +20,17 @@ from zkdash.web.core.visibility import Visible, require_cluster, visible_to
 DEFAULT_WINDOW = "30d"
 MAX_LISTED_OUTAGES = 200
 """The maximum number of outages in the list, newest first."""
+BAR_STEPS = 200
+"""The resolution of a bar. Even the shortest outage fills one step."""
+
+
+@dataclass(frozen=True, slots=True)
+class Stretch:
+    """A monitored part of a bar, measured in steps."""
+
+    start: int
+    length: int
+    is_outage: bool
 
 
 async def show_availability(request: web.Request) -> web.Response:
@@ -32,13 +45,16 @@ async def show_availability(request: web.Request) -> web.Response:
     history = await _read_history(visible, cluster.name, now)
     uptime_by_window = history.compute_uptime_by_window(now)
     uptime = uptime_by_window[window]
+    rows = choose_rows(uptime_by_window, window)
     filters = OutageFilter((cluster.name,), since=uptime.since, until=uptime.until)
     outages = await visible.outages.find(filters, MAX_LISTED_OUTAGES)
     return render(
         request,
         "clusters/availability.html",
         cluster=cluster,
-        windows=drop_redundant_windows(uptime_by_window),
+        windows=rows,
+        bars={name: list_stretches(history, row) for name, row in rows.items()},
+        bar_steps=BAR_STEPS,
         window=window,
         timeline_url=_url_of_timeline(cluster.name, window, uptime),
         uptime=uptime,
@@ -48,6 +64,32 @@ async def show_availability(request: web.Request) -> web.Response:
         unlisted_count=max(uptime.outage_count - MAX_LISTED_OUTAGES, 0),
         is_incomplete=visible.outages.is_incomplete,
     )
+
+
+def choose_rows(uptime_by_window: Mapping[str, Uptime], selected: str) -> dict[str, Uptime]:
+    """Return the windows to list. The selected one replaces a shorter one with the same data."""
+    rows = drop_redundant_windows(uptime_by_window)
+    if selected not in rows:
+        rows.popitem()
+        rows[selected] = uptime_by_window[selected]
+    return rows
+
+
+def list_stretches(history: UptimeHistory, uptime: Uptime) -> list[Stretch]:
+    """Return when a cluster was up and down, from the first monitored time in a window to its end."""
+    span_ms = uptime.until - uptime.monitored_since
+    edges = [uptime.monitored_since + span_ms * step // BAR_STEPS for step in range(BAR_STEPS + 1)]
+    monitored = map(bool, PeriodIndex.of(history.monitored).sum_ms_between(edges))
+    down = map(bool, history.outages.sum_ms_between(edges))
+
+    stretches = []
+    start = 0
+    for (is_monitored, is_outage), steps in groupby(zip(monitored, down, strict=True)):
+        length = len(list(steps))
+        if is_monitored:
+            stretches.append(Stretch(start, length, is_outage))
+        start += length
+    return stretches
 
 
 def _url_of_timeline(cluster: str, window: str, uptime: Uptime) -> str:

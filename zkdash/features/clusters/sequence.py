@@ -115,11 +115,11 @@ def _describe_session_event(event: Event, href: str) -> EventLine:
         return EventLine(event.at, text, href, display_state=choose_event_symbol(event))
 
     if event.to_state is State.CONNECTED:
-        text = f"zkdash's session CONNECTED to {event.server}" if event.server else "zkdash's session CONNECTED"
+        text = f"Session CONNECTED to {event.server}" if event.server else "Session CONNECTED"
         return EventLine(event.at, text, href, display_state="connected")
 
     state = event.to_state.lower()
-    text = f"zkdash's session {event.to_state}: {CAUSE_WORDS[event.cause]}"
+    text = f"Session {event.to_state}: {CAUSE_WORDS[event.cause]}"
     return EventLine(event.at, text, href, display_state=state)
 
 

@@ -68,7 +68,7 @@ def list_vitals(numbers: Numbers, history: Series | None) -> list[Vital]:
             metric=metric,
             title=VITAL_TITLE_BY_METRIC[metric],
             formatted_value="" if value is None else _format_vital(metric, value, numbers),
-            sparkline_path=to_trend_path(history_by_metric[metric] or [value]),
+            sparkline_path=to_trend_path(history_by_metric[metric] or [value], is_current=value is not None),
         )
         vitals.append(vital)
     return vitals

@@ -46,14 +46,19 @@ def to_svg_path(points: Sequence[float | None], floor: float = 1.0) -> str:
     return "".join(commands)
 
 
-def to_trend_path(points: Sequence[float | None]) -> str:
-    """Return a line from the first known value to the last, which has the whole width also if the history is short."""
+def to_trend_path(points: Sequence[float | None], *, is_current: bool = True) -> str:
+    """Return a line from the first known value to the last, which has the whole width also if the history is short.
+
+    Unless the value `is_current`, the line ends early, and leaves a gap for the time without data.
+    """
     value_by_index = {index: value for index, value in enumerate(points) if value is not None}
     if not value_by_index:
         return ""
     trimmed = list(points[min(value_by_index) : max(value_by_index) + 1])
     if len(trimmed) == 1:
         trimmed *= 2  # a flat line instead of a dot
+    if not is_current:
+        trimmed += [None] * max(len(points) - 1 - max(value_by_index), 1)
 
     highest = max(value_by_index.values())
     return to_svg_path(trimmed, floor=max(HEADROOM * highest, 1.0))

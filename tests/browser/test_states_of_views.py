@@ -304,7 +304,7 @@ VIEWS = {
         "/timeline",
         first=("/timeline", "No clusters configured"),
         connecting=("/timeline?cluster=away&view=events", "monitoring started"),
-        empty=("/timeline?cluster=away&state=CONNECTED", "No events in this time range"),
+        empty=("/timeline?cluster=away&state=CONNECTED", "No matching events in this time range"),
         partly=("/timeline?view=events", "Connected (new session)."),
         lost=("/timeline?cluster=gone&view=events", "zkdash couldn't connect"),
         large=PAGED,

@@ -112,7 +112,7 @@ async def post(site: Site, path: str, data: str) -> tuple[int, str]:
 async def test_page_explains_the_problem_its_effect_and_who_is_notified_next(site: Site) -> None:
     text = await site.text("/clusters/a")
     for words in (
-        "No quorum: 2 of 3 servers are down.",
+        "No quorum: 1 of 3 up; quorum needs 2.",
         "Clients can't read or write.".replace("'", "&#39;"),
         "there were 36 connections",
         "Check that ZooKeeper is running on zk1 or zk2.",
@@ -127,10 +127,19 @@ async def test_page_explains_the_problem_its_effect_and_who_is_notified_next(sit
         assert words in text, words
 
 
+async def test_outage_that_probes_prove_has_the_same_name_on_the_alert_pages(site: Site) -> None:
+    lost = next(one for one in site.platform.alerts.current("a").groups[0].incidents if one.rule == "lost")
+    alerts = await site.text("/alerts")
+
+    assert "<strong>No quorum</strong>" in alerts
+    assert 'Acknowledge<span class="visually-hidden"> a: no quorum' in alerts
+    assert "a: no quorum" in await site.text(f"/alerts/incidents/{lost.id}")
+
+
 async def test_the_page_that_a_notification_links_to_answers_the_same_questions(site: Site) -> None:
     lost = next(one for one in site.platform.alerts.current("a").groups[0].incidents if one.rule == "lost")
     text = await site.text(f"/alerts/incidents/{lost.id}")
-    for words in ("No quorum: 2 of 3", "there were 36 connections", "Next step", "Ongoing", "Previous outages"):
+    for words in ("No quorum: 1 of 3", "there were 36 connections", "Next step", "Ongoing", "Previous outages"):
         assert words in text, words
 
 

@@ -37,7 +37,7 @@ def test_user_command_adds_and_removes_users(
     file, path = ["-c", f"{tmp_path}/zkdash.conf"], tmp_path / "users"
     typed("correct horse\n")
     assert main(["user", "add", "ada", "--groups", "ops,all", *file]) == 0
-    assert capsys.readouterr().out == f"Created the user ada in {path}.\n"
+    assert capsys.readouterr().out == f"Created user ada in {path}.\n"
     assert stat.S_IMODE(path.stat().st_mode) == 0o600
     (ada,) = read_users(path)
     assert (ada.name, ada.groups, HASHER.verify(ada.hash, "correct horse")) == ("ada", ("ops", "all"), True)
@@ -57,12 +57,12 @@ def test_user_command_adds_and_removes_users(
     ("arguments", "password", "message"),
     [
         (["add", "ada"], "correct horse", "ada already exists; to change the password: zkdash user password ada"),
-        (["add", "a:b"], "correct horse", "a name is printable, has no space, comma, colon, *, ?, [ or ], and at"),
-        (["add", "eve"], "short", "a password has 8 to 1024 characters"),
-        (["add", "eve", "--groups", "a b"], "correct horse", "a b can't be a group"),
+        (["add", "a:b"], "correct horse", "printable characters, and no space, comma, colon, *, ?, [ or ]"),
+        (["add", "eve"], "short", "a password must have 8 to 1024 characters"),
+        (["add", "eve", "--groups", "a b"], "correct horse", "a b isn't a valid group name"),
         (["add", "ADA"], "correct horse", "ada already exists"),
-        (["password", "eve"], "correct horse", "there is no user eve"),
-        (["remove", "eve"], "", "there is no user eve"),
+        (["password", "eve"], "correct horse", "user eve not found"),
+        (["remove", "eve"], "", "user eve not found"),
     ],
 )
 def test_user_command_rejects_invalid_input(

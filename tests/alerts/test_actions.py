@@ -103,7 +103,7 @@ async def test_invalid_silence_is_rejected_with_the_reason(store: Store, clock: 
         ({"author": ""}, "enter your name"),
         ({"reason": "a\nb"}, "as one line"),
         ({"matchers": Matchers()}, "choose what to silence"),
-        ({"matchers": Matchers(clusters=("a",) * 101)}, "100 clusters at most"),
+        ({"matchers": Matchers(clusters=("a",) * 101)}, "at most 100 clusters"),
         ({"matchers": Matchers(rules=("",))}, "write rules as names"),
         ({"ends_at": None}, "set an end time"),
         ({"ends_at": T0 - 1}, "the end must be after the start"),

@@ -51,7 +51,7 @@ def plain(home: str, **more: Case) -> View:
     return View(home, **(same | {"empty": NOT_EMPTY, "large": ONE_THING, "error": NO_ERROR} | more))
 
 
-NOT_THERE = "There is no cluster"
+NOT_THERE = "” not found."
 AWAY = "away is connecting"
 GONE = "gone is unreachable"
 PART = "You can see clients and sessions only if you have access to the whole cluster"
@@ -318,7 +318,7 @@ VIEWS = {
         partly=("/timeline/events/NEVER", "Event not found"),
         lost=("/timeline/events/NEVER", "zkdash couldn't connect"),
         large=ONE_THING,
-        error=("/timeline/events/999999", "It may have been deleted because of its age"),
+        error=("/timeline/events/999999", "It may be past the retention period"),
     ),
     "/timeline/outages/{id}": View(
         "/timeline/outages/1",
@@ -328,7 +328,7 @@ VIEWS = {
         partly=("/timeline/outages/1", "Outage not found"),
         lost=("/timeline/outages/1", "connection refused"),
         large=ONE_THING,
-        error=("/timeline/outages/999999", "It may have been deleted because of its age"),
+        error=("/timeline/outages/999999", "It may be past the retention period"),
     ),
     "/timeline/events/{id}/story": View(
         "/timeline/events/NEVER/story",
@@ -338,7 +338,7 @@ VIEWS = {
         partly=("/timeline/events/NEVER/story", "Event not found"),
         lost=("/timeline/events/NEVER/story", "connection refused"),
         large=ONE_THING,
-        error=("/timeline/events/999999/story", "It may have been deleted because of its age"),
+        error=("/timeline/events/999999/story", "It may be past the retention period"),
     ),
     "/alerts": View(
         "/alerts",
@@ -368,7 +368,7 @@ VIEWS = {
         partly=("/alerts/incidents/INCIDENT", "Alert not found"),
         lost=("/alerts/incidents/INCIDENT", "zkdash couldn't connect"),
         large=ONE_THING,
-        error=("/alerts/incidents/999999", "It may have been deleted because of its age"),
+        error=("/alerts/incidents/999999", "It may be past the retention period"),
     ),
     "/alerts/rules": View(
         "/alerts/rules",
@@ -404,7 +404,7 @@ VIEWS = {
         partly=("/alerts/deliveries/DELIVERY", "Delivery not found"),
         lost=("/alerts/deliveries/DELIVERY", "can't connect"),
         large=ONE_THING,
-        error=("/alerts/deliveries/none", "It may have been deleted because of its age"),
+        error=("/alerts/deliveries/none", "It may be past the retention period"),
     ),
     "/alerts/silences": View(
         "/alerts/silences",
@@ -444,7 +444,7 @@ VIEWS = {
     ),
     "/shares/new": plain(
         "/shares/new?of=/timeline",
-        partly=("/shares/new?of=/timeline", "This requires the role operator; yours is viewer."),
+        partly=("/shares/new?of=/timeline", "This requires the operator role; yours is viewer."),
         error=("/shares/new?of=/nowhere", "This page can't be shared."),
     ),
     "/s/{token}": plain(

@@ -55,7 +55,7 @@ def test_alerts_test_reports_success_by_its_exit_code(conf: Path, capsys: pytest
 
 def test_unknown_alert_is_reported(conf: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert program.main(["alerts", "test", "best", "-c", str(conf)]) == 1
-    assert capsys.readouterr().err == "zkdash: there is no alert best (configured: good, bad)\n"
+    assert capsys.readouterr().err == "zkdash: alert best not found (configured: good, bad)\n"
 
 
 @pytest.mark.parametrize("arguments", [["test", "good"], ["replay"]])

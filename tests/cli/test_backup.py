@@ -118,7 +118,7 @@ async def test_missing_folder_of_a_backup_is_named(
     await store.open()
     await store.close()
     assert main(["backup", str(tmp_path / "backups/copy"), "--store", url]) == 1
-    assert capsys.readouterr().err == f"zkdash: there is no folder {tmp_path}/backups\n"
+    assert capsys.readouterr().err == f"zkdash: directory {tmp_path}/backups not found\n"
 
 
 def test_restore_keeps_a_damaged_database_under_another_name(url: str, tmp_path: Path) -> None:

@@ -182,8 +182,8 @@ def test_unreadable_configuration_file_is_reported(conf: Path, capsys: pytest.Ca
     [
         (["--lisen=x"], "unknown option --lisen=x; did you mean --listen?"),
         (["-x"], "unknown option -x"),
-        (["chek"], "there is no command chek; did you mean check?"),
-        (["help"], "there is no command help; did you mean --help?"),
+        (["chek"], "unknown command chek; did you mean check?"),
+        (["help"], "unknown command help; did you mean --help?"),
         (["prod=h", "demo"], "the command must be the first argument, as in: zkdash demo"),
         (["zk1:2181"], "give the cluster zk1:2181 a name, as in: zkdash prod=zk1:2181"),
         (["/etc/hostname"], "use -c for a configuration file: zkdash -c /etc/hostname"),

@@ -273,7 +273,7 @@ def test_route_accepts_severities_and_several_labels(configured: Configured) -> 
 def test_words_may_be_written_in_any_case(configured: Configured) -> None:
     (alert,) = configured("[alert:x]\ntype = Webhook\nurl = http://h\n").alerts
     assert alert.type == "webhook"
-    assert "nobody has to sign in" in configured.error("[web]\nlisten = 0.0.0.0:2180\n[access]\nsign_in = None\n")
+    assert "without sign-in" in configured.error("[web]\nlisten = 0.0.0.0:2180\n[access]\nsign_in = None\n")
 
 
 def test_addresses_for_sign_in_may_be_pasted_as_other_programs_show_them(configured: Configured) -> None:

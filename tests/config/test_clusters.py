@@ -204,7 +204,7 @@ def test_the_command_line_adds_clusters(configured: Configured) -> None:
     [
         ("[zookeeper:a]\nservers = h\n", ("a=h",), "a = h: a cluster with this name already exists, at zkdash.conf:1"),
         ("", ("a=h", "a=g"), "a = g: a cluster with this name already exists, at the command line"),
-        ("[zookeeper]\nservers = h\n", ("zookeeper=h",), "zookeeper: the file's [zookeeper] is a cluster of this name"),
+        ("[zookeeper]\nservers = h\n", ("zookeeper=h",), "zookeeper: the file's [zookeeper] is a cluster with this name"),
         ("", ("=h",), "= h: a name has 1 to 100 letters"),
         ("", ("a=",), "a = : write at least one server"),
         ("", ("a=h/..",), "a = h/..: write a path such as /a/b: a path can't contain . or .. as a component"),
@@ -249,7 +249,7 @@ def test_timeout_of_asab_is_the_session_timeout(configured: Configured, common: 
 
 def test_two_different_session_timeouts_are_an_error(configured: Configured) -> None:
     line = configured.error("[zookeeper]\nservers = h\ntimeout = 20s\nsession_timeout = 5s\n")
-    assert line.endswith("this is another name for session_timeout: write only one of them")
+    assert line.endswith("this is an alias of session_timeout: write only one of them")
 
 
 def test_session_timeout_in_milliseconds_without_a_unit_is_a_warning(configured: Configured) -> None:
@@ -335,8 +335,8 @@ def test_tls_among_the_servers_alone(pem: Path) -> None:
         ("tls = maybe", "tls = maybe: write yes or no"),
         ("ca = a.crt", "ca = a.crt: ca has no effect without tls = yes"),
         ("verify = no", "verify = no: verify has no effect without tls = yes"),
-        ("tls = yes\ncert = a.crt", "cert = a.crt: cert needs key beside it"),
-        ("tls = yes\nkey = a.key", "key = a.key: key needs cert beside it"),
+        ("tls = yes\ncert = a.crt", "cert = a.crt: cert also requires key"),
+        ("tls = yes\nkey = a.key", "key = a.key: key also requires cert"),
         ("tls = yes\ncert = a.crt\nkey = b.key", "cert = a.crt: this certificate and key don't match"),
         ("tls = yes\ncert = a.key\nkey = a.key", "cert = a.key: cert and key must be PEM files"),
         ("tls = yes\nca = a.key", "ca = a.key: this is not a PEM file of certificates"),

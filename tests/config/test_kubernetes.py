@@ -201,10 +201,10 @@ def test_clusters_are_kept_if_the_answer_is_invalid(reading: Reading) -> None:
         (0, b"\x1f\x8b no JSON", "doesn't respond like Kubernetes"),
         (0, b"[]", "doesn't respond like Kubernetes"),
         (0, b'{"items": null}', "doesn't respond like Kubernetes"),
-        (0, b'{"items": [{"metadata": {"name": "../x", "namespace": "a"}, "spec": {}}]}', "doesn't answer like"),
-        (0, b'{"items": [{"metadata": {"name": "x", "namespace": 7}, "spec": {}}]}', "doesn't answer like"),
-        (0, json.dumps({"items": [service("x", {"client": 99_999})]}).encode(), "doesn't answer like"),
-        (0, json.dumps({"items": [service("x", {"client": 1}, selector={"a": []})]}).encode(), "doesn't answer like"),
+        (0, b'{"items": [{"metadata": {"name": "../x", "namespace": "a"}, "spec": {}}]}', "doesn't respond like"),
+        (0, b'{"items": [{"metadata": {"name": "x", "namespace": 7}, "spec": {}}]}', "doesn't respond like"),
+        (0, json.dumps({"items": [service("x", {"client": 99_999})]}).encode(), "doesn't respond like"),
+        (0, json.dumps({"items": [service("x", {"client": 1}, selector={"a": []})]}).encode(), "doesn't respond like"),
         (0, b" " * (MAX_RESPONSE_BYTES + 1), "more than 32 MiB"),
     ]
     reading.api.services = [ZOOKEEPER]
@@ -287,7 +287,7 @@ def test_all_clusters_are_removed_only_after_several_empty_answers(
     reading.api.services = []
     for _ in range(MIN_EMPTY_ANSWERS - 1):
         ask(reading.kubernetes)
-        assert "none any more" in reading.kubernetes.trouble
+        assert "no longer lists any" in reading.kubernetes.trouble
         assert reading.addresses().keys() == {"prod.zookeeper"}
     assert ask(reading.kubernetes)
     assert reading.addresses() == {}

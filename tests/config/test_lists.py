@@ -166,7 +166,7 @@ def test_check_prints_what_grants_denials_and_masks_cover(configured):
 
     assert (
         "Grant x denies access\n  users *\n  clusters *\n  paths `/tenants/Acme #2`, /tenants/Acme\n"
-        "Grant ops gives the role admin\n  groups `Domain Admins`\n  clusters *\n  paths /\n"
+        "Grant ops gives the admin role\n  groups `Domain Admins`\n  clusters *\n  paths /\n"
         "Masking hides the usual secrets\n  paths /cards/*\n  expression a\\d\n"
     ) in printed
 

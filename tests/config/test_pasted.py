@@ -106,8 +106,8 @@ def test_secure_nodes_are_watched_with_tls(configured: Configured) -> None:
         (f"[zookeeper:p]\nservers = {SECURE_NODE}<node><host>b</host></node>\n", "only some nodes are secure"),
         ("[zookeeper:p]\nservers = <node><host>a</host><port>1</port>\n", "If you mean a:1, write that"),
         ("[zookeeper:p]\nservers = <identity>me:pw</identity><host>a</host>\n", "servers = (hidden): these aren't"),
-        (f"{CLUSTER}record = /config/*\n", "record = /config/*: * is no pattern here"),
-        (f"{CLUSTER}path = /kafka*\n", "path = /kafka*: * is no pattern here"),
+        (f"{CLUSTER}record = /config/*\n", "record = /config/*: * isn't a wildcard here"),
+        (f"{CLUSTER}path = /kafka*\n", "path = /kafka*: * isn't a wildcard here"),
         (f"{CLUSTER}[rules]\nwatches = 10.000\n", "write 10000 if it separates thousands, or else 10"),
         (f"{CLUSTER}[rules]\nwatches = 5 / 12.345 for 1m\n", "write 12345 if it separates thousands, or else 12.3450"),
         (f"{CLUSTER}auth_file = empty\n", "auth_file = empty: this file is empty, so auth isn't set"),
@@ -179,7 +179,7 @@ def test_check_says_what_a_zoo_cfg_is(configured: Configured, capsys: pytest.Cap
     file = configured.file("tickTime=2000\r\nclientPort=2182\r\nserver.1=a:2888:3888\r\n", "zoo.cfg")
     assert main(["check", "-c", str(file)]) == 1
     errors = capsys.readouterr().err
-    assert errors.startswith(f"{file}: this is a configuration of ZooKeeper")
+    assert errors.startswith(f"{file}: this is a ZooKeeper configuration file")
     assert errors.endswith("\n\n[zookeeper:prod]\nservers = a:2182\n\nzkdash: 1 error in the configuration\n")
 
 

@@ -81,7 +81,7 @@ def test_nothing_changes_before_the_next_edge(at: int, text: str, zone: str) -> 
         ("Sat 2-4", "write days, times"),
         ("Sab 02:00-04:00", "write days as Mon"),
         ("25:00-26:00", "from 00:00 to 24:00"),
-        ("02:00-02:00", "ends at another time"),
+        ("02:00-02:00", "its end must differ from its start"),
         ("02:00-04:00 Europe/Atlantis", "no time zone Europe/Atlantis"),
         ("02:00-04:00 ../../etc/passwd", "no time zone"),
         ("; ".join(["02:00-04:00"] * 21), "20 windows at most"),

@@ -58,7 +58,7 @@ def test_invalid_listen_addresses_are_reported(configured: Configured, listen: s
 def test_listening_beyond_this_machine_must_be_explicit(configured: Configured, address: str) -> None:
     text = f"[web]\nlisten = 127.0.0.1:1,{address}:8080\n"
     line = configured.error(text)
-    assert "everybody who reaches it can see all clusters" in line
+    assert "anyone who reaches it can see all clusters" in line
     assert line.endswith("set in [web]: without_sign_in = anyone may look")
     assert configured(f"{text}without_sign_in = anyone may look\n").web.anonymous_role == "viewer"
     open_to_all = configured(f"{text}without_sign_in = Anyone may look and silence alerts\n").web

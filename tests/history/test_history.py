@@ -179,7 +179,7 @@ async def test_nearly_full_disk_pauses_history_with_a_warning(store: Store, cloc
         there.free = 100
         there.history.record([sample(START, znode_count=5)])
         await there.going_on_until(lambda: there.history.trouble)
-        assert "0 MiB are free" in there.history.trouble
+        assert "0 MiB is free" in there.history.trouble
         assert "keep_free" in there.history.trouble
         assert len(there.bus.heard["History.trouble!"]) == 1
         there.free = GIB

@@ -115,7 +115,7 @@ def test_small_demo_has_all_clusters_on_one_server(demo: tuple[subprocess.Popen[
     assert [child.name() for child in psutil.Process(process.pid).children(recursive=True)].count("java") == 1
     for harm in ("killed", "frozen"):
         (output.parent / "outages").touch()
-        block_until(lambda harm=harm: f"their only server is {harm}" in output.read_text(), "the outage")
+        block_until(lambda harm=harm: f"{harm} their only server" in output.read_text(), "the outage")
         block_until(lambda: "CONNECTED" not in states(port).values(), "all clusters to be lost")
         (output.parent / "outages").unlink()
         block_until(lambda: states(port) == STATES, "the recovery")

@@ -86,7 +86,7 @@ def test_api_exports_a_zip(shared_dash: ZkDashProcess, tree: Tree) -> None:
 def test_command_line_export_reports_errors_in_one_line(zookeeper: ZooKeeperServer) -> None:
     cluster = f"prod={zookeeper.address}"
     for arguments, says in [
-        (("nope", cluster), "there is no cluster nope (configured: prod)"),
+        (("nope", cluster), "cluster nope not found (configured: prod)"),
         (("prod:/nope", cluster), "/nope doesn't exist"),
         (("prod:/a/../b", cluster), "can't be names of znodes"),
         (("prod", cluster, "-o", "/nowhere/x"), "can't write /nowhere/x"),

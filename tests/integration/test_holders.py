@@ -283,5 +283,5 @@ def test_silent_server_delays_the_answer_until_its_deadline_and_is_named(own_ens
             frozen.thaw()
         assert [one["server"] for one in listed["connections"]] == [seat.address]
         assert [(one["server"], one["command"]) for one in listed["not_told"]] == [(frozen.address, "cons")]
-        assert listed["not_told"][0]["reason"] == "no complete answer within 2 s"
+        assert listed["not_told"][0]["reason"] == "timed out after 2 s"
         assert listed["settings"] == []

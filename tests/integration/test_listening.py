@@ -464,7 +464,7 @@ def test_page_says_why_it_cannot_listen(quorum: Ensemble, zookeeper: ZooKeeperSe
     reasons = {
         "client-port": (quorum.hosts, quorum.servers[0].address, "isn't a quorum port"),
         "no-tls": (quorum.hosts, "yes\nobserver_tls = yes", "set observer_tls = no"),
-        "single": (zookeeper.address, "yes", "this is a single server"),
+        "single": (zookeeper.address, "yes", "this server is standalone"),
     }
     config = "".join(
         CONFIG.format(hosts=hosts, path="/", observer=observer).replace("prod", name)

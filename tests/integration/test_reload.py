@@ -133,5 +133,5 @@ def test_clusters_follow_the_files_in_an_included_folder(tree: Tree, zkdash: Mak
     (folder / "one.conf").unlink()
     dash.wait_for(lambda: names(dash) == ["fixed", "two"], 10, "the file's cluster to go")
     folder.rename(folder.with_name("elsewhere"))
-    dash.wait_for(lambda: "folder of included files is missing" in dash.log, 10, "the log to say it")
+    dash.wait_for(lambda: "directory of included files is missing" in dash.log, 10, "the log to say it")
     assert names(dash) == ["fixed", "two"]

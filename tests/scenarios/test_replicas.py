@@ -25,9 +25,9 @@ from zkdash.timeline.takeover import MAX_OBSERVATION_DELAY_MS
 
 SEED, OUTAGES = int(os.environ.get("SEED", "7")), int(os.environ.get("OUTAGES", "3"))
 """`make test-all` has more outages."""
-RECORDS = "This zkdash records events and sends alerts now"
+RECORDS = "This replica is now active"
 SAVED = "The history can be written again."
-FOLLOWS = "Another zkdash records events and sends alerts now"
+FOLLOWS = "Another replica is now active"
 CONFIG = f"""\
 [alerts]
 suspended_for = 1h

@@ -111,7 +111,7 @@ def test_zone_without_connections_sends_nothing_and_is_named_by_the_other(
     b.zkdash.wait_for(lambda: "zone a: zkdash can't see the clusters" in b.overview(), 0, "the overview to say it")
     for name in NAMES:
         a.zkdash.wait_state(name, "LOST")
-    records = "This zkdash records events and sends alerts now"
+    records = "This replica is now active"
     b.zkdash.wait_for(lambda: records in b.zkdash.log, 0, "the zone that sees the clusters to record")
     for name in NAMES:
         b.zkdash.wait_state(name, "CONNECTED")

@@ -92,7 +92,7 @@ async def test_timeline_lists_the_other_clusters_and_says_what_it_left_out(site)
     assert re.search(r"c001\s+At least \d+ outages", text)
     assert f"{counts[FLAPPING_CLUSTER]:,} outages" in text
     assert "Showing the most recent" in text
-    assert "worst state: lost" in page
+    assert "worst state: LOST" in page
 
 
 async def test_charts_draw_the_newest_server_states_and_say_so(site):

@@ -268,7 +268,7 @@ async def test_a_locked_file_is_refused(tmp_path: Path) -> None:
     holder.execute("BEGIN EXCLUSIVE")
     line = await refusal(url)
     holder.close()
-    assert "another program holds the file; end that program or choose another file" in line
+    assert "another program has locked the file; stop that program or choose another file" in line
 
 
 @pytest.mark.slow
@@ -300,7 +300,7 @@ async def test_an_unreachable_postgresql_is_refused() -> None:
 
 async def test_wrong_password_is_refused_without_showing_it(postgresql: PostgreSQL) -> None:
     line = await refusal(postgresql.url("postgres", "close sesame"))
-    assert "the user name or password is refused" in line
+    assert "the username or password was rejected" in line
 
 
 async def test_a_missing_database_is_refused(postgresql: PostgreSQL) -> None:

@@ -161,7 +161,7 @@ async def test_events_are_kept_while_the_store_fails(
         await until(lambda: service.live_store.is_in_memory and not service._writer.waiting)
         service.record(connected("a"))
         service.record(lost("b"))
-        assert service.trouble.startswith("The history can't be written since 2025-06-15T15:06:40.000Z: ")
+        assert service.trouble.startswith("The history hasn't been writable since 2025-06-15T15:06:40.000Z: ")
         assert service.trouble.endswith("Waiting in memory: 3.")
     assert bus.heard["Event.recorded!"] == []
     clock.advance(5)

@@ -202,7 +202,7 @@ async def test_ensemble_members_are_queried_once_per_address() -> None:
 async def test_members_without_a_known_client_port_are_reported() -> None:
     told = b"".join(b"server.%d=127.0.0.%d:2:3\n" % (number, number) for number in range(1, 6))
     found = await find_members(Container(*THREE, answer=told))
-    assert found.unknown == (("2 more of the ensemble", "client port unknown"),)
+    assert found.unknown == (("2 more of the ensemble", "their client ports aren't known"),)
 
 
 async def test_unknown_host_name_of_a_server_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:

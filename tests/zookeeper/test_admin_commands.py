@@ -24,7 +24,7 @@ from zkdash.zookeeper.admin import (
 )
 from zkdash.zookeeper.admin.commands import ask
 
-ADD_WORDS = "add whichever of srvr,mntr,conf,cons,dump are missing to the words in 4lw.commands.whitelist"
+ADD_WORDS = "append any of srvr,mntr,conf,cons,dump that are missing to 4lw.commands.whitelist"
 REFUSED_WORD = b"dump is not executed because it is not in the whitelist.\n"
 
 pytestmark = pytest.mark.usefixtures("healthy_loop")
@@ -148,7 +148,7 @@ async def test_a_guessed_admin_server_must_be_that_of_the_client_port() -> None:
         guess = CommandTarget("a", "127.0.0.1", server.port, "127.0.0.1", f"http://127.0.0.1:{admin.port}/commands")
         refusal = refusal_of(await ask(guess, Command.DUMP))
         assert admin.connections == 1, "nothing but whose it is was asked"
-        assert f"is that of client port 1, not {server.port}" in refusal.reason
+        assert f"belongs to client port 1, not {server.port}" in refusal.reason
         assert refusal.settings == (ADD_WORDS,)
 
 

@@ -124,7 +124,7 @@ async def test_a_silent_server_is_dropped_after_two_thirds_of_the_session_timeou
 
     async with scripted_server(mute) as server, watching(server.port) as (client, signals):
         await until(seen(signals, Dropped))
-        assert signals[1] == Dropped("nothing heard for 0.4 s")
+        assert signals[1] == Dropped("no response for 0.4 s")
         assert not client.connected
 
 

@@ -200,7 +200,7 @@ async def test_changes_are_shared_with_their_filters_and_clients(own_site: Site)
         await queries.insert_changes(connection, rows)
     maker = own_site.platform.access.person
     shown = await own_site.text(await share(own_site, "/clusters/prod/changes?client=10.0.0.7"))
-    assert ("10.0.0.7:1" in shown, "10.0.0.8" in shown, "Restore the data" in shown) == (True, False, False)
+    assert ("10.0.0.7:1" in shown, "10.0.0.8" in shown, "Restore previous data" in shown) == (True, False, False)
     own_site.platform.access.person = maker
     restored = await own_site.text(
         await share(own_site, f"/clusters/prod/restore?path=/&at={format_iso_time(at - 1)}", "fixed")

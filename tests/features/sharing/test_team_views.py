@@ -94,7 +94,7 @@ async def test_reader_browses_the_chosen_clusters_without_signing_in(ada, reader
     assert "Read-only view, shared by ada" in Page(overview).text
     assert "solr" not in overview
     assert "Session timeout" in await read(reader, f"{link}/clusters/kafka-eu")
-    assert "There is no cluster solr" in await read(reader, f"{link}/clusters/solr", 404)
+    assert "Cluster “solr” not found" in await read(reader, f"{link}/clusters/solr", 404)
 
 
 async def test_pages_of_a_view_are_private_and_lead_only_to_each_other(ada, reader):

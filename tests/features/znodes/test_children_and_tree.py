@@ -150,7 +150,7 @@ def test_lost_cluster_returns_503_quickly_with_time_of_loss(zkdash: ZkDashProces
 def test_unknown_cluster_is_404(zkdash: ZkDashProcess) -> None:
     answer = zkdash.get("/clusters/%3Cb%3E/znodes/a")
     assert answer.status == 404
-    assert "There is no cluster &lt;b&gt;." in answer.text
+    assert "Cluster “&lt;b&gt;” not found." in answer.text
 
 
 def test_next_page_includes_changes_since_the_previous_one(zkdash: ZkDashProcess, client: KazooClient) -> None:

@@ -84,9 +84,9 @@ async def test_head_is_answered_like_get(site: Site) -> None:
 async def test_missing_page_has_a_link_to_the_overview(site: Site) -> None:
     text = await site.text("/nowhere", 404)
     assert "<!doctype html>" in text
-    assert '<a href="/">Overview</a>' in text
-    assert "There is no page at this URL" in text
-    assert "There is no cluster nobody" in await site.text("/clusters/nobody", 404)
+    assert '<a href="/">All clusters</a>' in text
+    assert "Check the URL" in text
+    assert "Cluster “nobody” not found" in await site.text("/clusters/nobody", 404)
 
 
 @READS
@@ -113,9 +113,9 @@ FAILURES: list[tuple[Exception, int, list[str]]] = [
         503,
         ["prod is unreachable", "Connection refused."],
     ),
-    (ClusterUnavailable("prod", State.LOST, SINCE, "", starting=True), 503, ["prod is connecting"]),
-    (ClusterUnavailable("prod", State.CONNECTED, SINCE, "no answer in 2 s"), 503, ["prod does not answer"]),
-    (ReplyTooLarge("/big", 1 << 28, 1 << 26), 502, ["the answer about /big has 256 MiB", "jute.maxbuffer"]),
+    (ClusterUnavailable("prod", State.LOST, SINCE, "", starting=True), 503, ["Connecting to prod"]),
+    (ClusterUnavailable("prod", State.CONNECTED, SINCE, "no answer in 2 s"), 503, ["prod isn&#39;t responding"]),
+    (ReplyTooLarge("/big", 1 << 28, 1 << 26), 502, ["the response for /big is 256 MiB", "jute.maxbuffer"]),
     (NoNodeError(), 404, ["Znode not found"]),
     (NoAuthError(), 403, ["No read permission"]),
     (InvalidPath("empty name"), 400, ["empty name"]),

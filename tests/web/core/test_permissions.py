@@ -51,8 +51,8 @@ async def test_anonymous_requests_reach_only_public_routes(site: Site) -> None:
 async def test_denied_cluster_is_404(site: Site) -> None:
     site.platform.access.person = someone(Role.VIEWER, "prod")
     await site.text("/clusters/prod")
-    assert "There is no cluster hidden." in await site.text("/clusters/hidden", 404)
-    assert "There is no cluster nowhere." in await site.text("/clusters/nowhere", 404)
+    assert "Cluster “hidden” not found." in await site.text("/clusters/hidden", 404)
+    assert "Cluster “nowhere” not found." in await site.text("/clusters/nowhere", 404)
 
 
 @READS
@@ -61,7 +61,7 @@ async def test_viewers_cannot_change_anything(site: Site, caplog: pytest.LogCapt
     caplog.set_level(0)
     refused: Any = await site.client.post("/api/v1/silences", json={})
     assert refused.status == 403
-    assert (await refused.json())["detail"].startswith("This requires the role operator; yours is viewer.")
+    assert (await refused.json())["detail"].startswith("This requires the operator role; yours is viewer.")
     assert "Access denied" in caplog.messages
 
 

@@ -108,7 +108,7 @@ async def test_rows_of_released_versions_get_a_fixed_sentence(site: Site) -> Non
     assert reason in await read_as(site, ADMIN, "/api/v1/events")
     events = await read_as(site, NEIGHBOUR, "/api/v1/events")
     assert "10.0.0.7" not in events
-    assert "Client sessions expired. Only people with access to the whole cluster" in events
+    assert "Client sessions expired. Details require access to the whole cluster" in events
 
 
 @pytest.mark.parametrize(

@@ -78,7 +78,7 @@ async def test_the_frame_has_the_summary_the_icon_and_words_for_a_screen_reader(
         text = await message(viewer)
         assert 'data-summary="1 degraded, 1 healthy"' in text
         assert 'data-favicon="/favicon.svg?state=suspended"' in text
-        assert "b: suspended." in text
+        assert "b: disconnected." in text
         assert 'id="side-b"' in text
 
 

@@ -204,7 +204,11 @@ def test_the_command_line_adds_clusters(configured: Configured) -> None:
     [
         ("[zookeeper:a]\nservers = h\n", ("a=h",), "a = h: a cluster with this name already exists, at zkdash.conf:1"),
         ("", ("a=h", "a=g"), "a = g: a cluster with this name already exists, at the command line"),
-        ("[zookeeper]\nservers = h\n", ("zookeeper=h",), "zookeeper: the file's [zookeeper] is a cluster with this name"),
+        (
+            "[zookeeper]\nservers = h\n",
+            ("zookeeper=h",),
+            "zookeeper: the file's [zookeeper] is a cluster with this name",
+        ),
         ("", ("=h",), "= h: a name has 1 to 100 letters"),
         ("", ("a=",), "a = : write at least one server"),
         ("", ("a=h/..",), "a = h/..: write a path such as /a/b: a path can't contain . or .. as a component"),

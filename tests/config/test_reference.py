@@ -169,4 +169,4 @@ def test_check_says_who_sees_what_an_observer_records(tmp_path: Path) -> None:
     config = Configured(tmp_path)("[zookeeper:prod]\nservers = zk1\nrecord = /\nobserver = yes\n")
     assert "Changes also shows ACL-protected values" in describe(config)
     only_listening = Configured(tmp_path)("[zookeeper:prod]\nservers = zk1\nobserver = yes\n")
-    assert "ACLs protect" not in describe(only_listening)
+    assert "ACL-protected" not in describe(only_listening)

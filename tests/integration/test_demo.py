@@ -113,7 +113,7 @@ def test_small_demo_has_all_clusters_on_one_server(demo: tuple[subprocess.Popen[
     assert znode(port, "search", "/aliases.json")["data"] == "{}"
     assert znode(port, find_moment_before_deletion(port), "/synonyms")["stat"]["num_children"] == 3
     assert [child.name() for child in psutil.Process(process.pid).children(recursive=True)].count("java") == 1
-    for harm in ("killed", "frozen"):
+    for harm in ("killing", "freezing"):
         (output.parent / "outages").touch()
         block_until(lambda harm=harm: f"{harm} their only server" in output.read_text(), "the outage")
         block_until(lambda: "CONNECTED" not in states(port).values(), "all clusters to be lost")

@@ -209,7 +209,7 @@ async def test_faulty_server_delays_the_answer_until_the_deadline_only(
 async def test_http_responses_of_100_mb_are_rejected() -> None:
     async with scripted_server(http_flood) as admin, scripted_server(word(REFUSED_WORD)) as server:
         said = refusal_of(await ask(target(server.port, admin.port), Command.DUMP))
-        assert f"more than {commands.MAX_ANSWER_BYTES >> 20} MiB" in said.reason
+        assert f"exceeds {commands.MAX_ANSWER_BYTES >> 20} MiB" in said.reason
     assert four_letter.MAX_ANSWER_BYTES == 32 << 20
 
 

@@ -305,7 +305,7 @@ async def test_port_of_another_server_is_questioned_instead_of_the_network(site:
     site["new"].signal(Unreachable(f"zk1:2281: {EXPECTS_TLS}", Diagnosis.TLS_MISMATCH))
     page = await site.text("/clusters/new")
     assert "set tls = yes" in page
-    assert "Is the" not in page
+    assert "Check the port." not in page
 
 
 async def test_first_connection_attempt_is_not_a_loss_until_the_session_timeout(site: Site) -> None:

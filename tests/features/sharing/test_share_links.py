@@ -127,7 +127,7 @@ async def test_shared_view_has_the_styles_of_its_page(site: Site, page: str) -> 
 @pytest.mark.parametrize(
     ("of", "kept", "left_out"),
     [("/?sort=latency", "fleet__latency", ("fleet__requests", "fleet__znodes", "fleet__version")),
-     ("/clusters/prod", ">Latency</span>", (">Requests</span>", ">Data</span>"))],
+     ("/clusters/prod", ">Latency</span>", (">Requests</span>", ">Outstanding requests</span>"))],
 )  # fmt: skip
 async def test_shared_view_leaves_out_numbers_that_links_of_earlier_versions_did_not_show(
     site: Site, of: str, kept: str, left_out: tuple[str, ...]
@@ -205,7 +205,7 @@ async def test_changes_are_shared_with_their_filters_and_clients(own_site: Site)
     restored = await own_site.text(
         await share(own_site, f"/clusters/prod/restore?path=/&at={format_iso_time(at - 1)}", "fixed")
     )
-    assert restored.count("<strong>created</strong>") == 2
+    assert restored.count("<td>Created</td>") == 2
 
 
 @READS

@@ -14,7 +14,7 @@ REGULAR_WORDS = ("srvr", "mntr", "conf", "cons", "dump")
 
 
 def advise_on_whitelist(refused_words: Iterable[str] = (), allowed: Collection[str] = ()) -> str:
-    """Return which words to add: "add conf,cons,dump to the words in 4lw.commands.whitelist".
+    """Return which words to add: "append conf,cons,dump to 4lw.commands.whitelist".
 
     A change needs a restart of each server, so this names all regular words at once, unless they're `allowed`. If
     none is known to be allowed, some may be there already.

@@ -39,6 +39,8 @@ from zkdash.store.rows import Row
 from zkdash.store.schema import Connection, attempts, deliveries, delivery_incidents, events, incidents, notifications
 
 # A literal instead of a parameter, so that the query planner can use the partial index.
+_WAS_SENT = deliveries.c.state + "" == "sent"
+"""Most were. `+ ""` keeps the database from starting at the index of states, instead of at the few incidents."""
 _PENDING_STATE = literal_column("'owed'", String)
 IS_PENDING = deliveries.c.state == _PENDING_STATE
 # The receiver didn't respond or had a server error. 429 and 503 don't count, because they ask zkdash to wait.
@@ -312,7 +314,7 @@ async def find_arrived_incident_ids(
     query = links.where(delivery_incidents.c.incident_id.in_(unfinished_ids))
     if not includes_unconfirmed:
         may_be_in_flight = IS_PENDING & (deliveries.c.tries == 0) & (deliveries.c.kind == "firing")
-        query = query.where((deliveries.c.state == "sent") | may_be_in_flight)
+        query = query.where(_WAS_SENT | may_be_in_flight)
     return set(await connection.scalars(query))
 
 
@@ -514,7 +516,7 @@ async def find_last_sent(
         )
         .join(delivery_incidents, delivery_incidents.c.delivery_id == deliveries.c.id)
         .join(incidents, incidents.c.id == delivery_incidents.c.incident_id)
-        .where(deliveries.c.route.in_(list(routes)), deliveries.c.state == "sent", is_relevant)
+        .where(deliveries.c.route.in_(list(routes)), _WAS_SENT, is_relevant)
         .where(delivery_incidents.c.incident_id.in_(select_incident_ids_since(resolved_since)))
         .group_by(
             deliveries.c.route, delivery_incidents.c.incident_id, incidents.c.cluster, incidents.c.acknowledged_at

@@ -428,7 +428,7 @@ async def find_open_at_receivers(connection: Connection) -> list[tuple[Row, Row]
         .where(
             delivery_incidents.c.incident_id == notifications.c.incident_id,
             deliveries.c.route == notifications.c.route,
-            deliveries.c.state == "sent",
+            deliveries.c.state + "" == "sent",  # without the index of states, since most were sent
         )
     )
     is_open = sent.exists() & ~sent.where(deliveries.c.kind == "resolved").exists()

@@ -309,6 +309,7 @@ deliveries = Table(
     Column("sent_at", BigInteger),
     Index(None, "incident_id"),
     Index(None, "number", "route", "state", "tries"),  # lists and counts skip the large payloads
+    Index(None, "state", "route", "number"),  # a receiver's queue and last delivery
 )
 delivery_incidents = Table(
     "delivery_incidents",

@@ -8,6 +8,7 @@ down_revision = "0022"
 
 _ADDED = (
     ("deliveries", ["number", "route", "state", "tries"]),
+    ("deliveries", ["state", "route", "number"]),
     ("incidents", ["cluster", "resolved_at"]),
     ("losses", ["cluster", "id"]),
     ("losses", ["cluster", "kind", "id"]),

@@ -42,7 +42,7 @@ def test_cluster_that_denies_access_is_not_called_unreachable() -> None:
     denied = [replace(incident, cause=Cause.AUTH_FAILED) for incident in (b, c)]
 
     assert lines(DeliveryKind.FIRING, denied)[0] == "Critical: b is denying access to zkdash (also in c)"
-    assert lines(DeliveryKind.FIRING, [a, *denied])[0] == "Critical: a is unreachable, and 2 more problems in b and c"
+    assert lines(DeliveryKind.FIRING, [a, *denied])[0] == "Critical: a is unreachable (+2 problems in b and c)"
 
 
 def test_clusters_that_were_lost_at_different_times_each_have_their_time() -> None:

@@ -261,7 +261,7 @@ def test_message_about_a_lost_quorum_says_what_probes_know() -> None:
         "zkdash has had no connection to orders since 15:06:40 UTC.",
         "1 of 3 up; quorum needs 2. zk1 and zk2 are refusing connections; zk3 has no leader.",
         "Impact: Clients can't read or write.",
-        "Next step: Check that ZooKeeper is running on zk1 or zk2. Any one of them restores quorum.",
+        "Next step: Check that ZooKeeper is running on zk1 or zk2. Bringing one back restores quorum.",
     ]
     assert data["incidents"][0]["look_at"].startswith("Check that ZooKeeper is running on zk1 or zk2.")
     over = json.loads(

@@ -241,8 +241,8 @@ admin = http://{{host}}:{free_port()}/commands
             (server.address, command) for server in admin_ensemble.servers for command in ("cons", "dump")
         )
         assert answer["settings"] == [advise_on_whitelist(), "admin.enableServer=true"]
-        advice = ('data-copy="srvr,mntr,conf,cons,dump"', "that are missing to 4lw.commands.whitelist")
-        page_with(process, page, "Client unknown", *advice, 'data-copy="admin.enableServer=true"')
+        advice = "append srvr,mntr,conf,cons,dump to 4lw.commands.whitelist"
+        page_with(process, page, "Client unknown", advice, 'data-copy="admin.enableServer=true"')
         answer = refused(lambda: watchers(process, "shy", "/mine"))
         assert answer["settings"] == [advise_on_whitelist(["wchp"]), "admin.enableServer=true"]
         page_with(process, "/clusters/shy/watchers?path=/mine", "No server lists its watches.")

@@ -24,7 +24,7 @@ from zkdash.zookeeper.admin import (
 )
 from zkdash.zookeeper.admin.commands import ask
 
-ADD_WORDS = "append any of srvr,mntr,conf,cons,dump that are missing to 4lw.commands.whitelist"
+ADD_WORDS = "append srvr,mntr,conf,cons,dump to 4lw.commands.whitelist, unless already listed"
 REFUSED_WORD = b"dump is not executed because it is not in the whitelist.\n"
 
 pytestmark = pytest.mark.usefixtures("healthy_loop")

@@ -100,7 +100,7 @@ class MessageWriter:
 
         others = list(chain.from_iterable(other_groups))
         heading = self._write_heading(most_important)
-        return f"{heading}, and {count(len(others), 'more problem')} in {self._format_affected_clusters(others)}"
+        return f"{heading} (+{count(len(others), 'problem')} in {self._format_affected_clusters(others)})"
 
     def write_text(self, problems: Sequence[Problem]) -> str:
         """Return the paragraphs of a message. If there are several, each has a heading."""

@@ -163,8 +163,8 @@ def _describe_servers_needed_for_quorum(verdict: Verdict, failed_count: int) -> 
     if not are_only_some_needed or missing_count >= len(NUMBER_WORDS):
         return ""
     if missing_count == 1:
-        return "Any one of them restores quorum."
-    return f"Any {NUMBER_WORDS[missing_count]} of them restore quorum."
+        return "Bringing one back restores quorum."
+    return f"Bringing {NUMBER_WORDS[missing_count]} back restores quorum."
 
 
 def count_answering_servers(verdict: Verdict) -> int:

@@ -443,7 +443,7 @@ def _blame_connection(evidence: Evidence, servers: Sequence[ServerDuringOutage],
         subject = "every server that zkdash can reach"
     sentence = (
         f"The connection to {evidence.server or 'the cluster'} dropped, although {subject} responded to every probe "
-        "and didn't restart."
+        "without restarting."
     )
     if not all(server.before is ServerState.STANDALONE for server in servers):
         sentence += " There was no election."

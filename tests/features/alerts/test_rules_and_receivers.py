@@ -116,7 +116,7 @@ async def test_receiver_is_untested_then_failing_then_healthy(site: Site, there:
 
     there.otherwise = status(503)
     delivery = await site.platform.alerts.send_test("pager", "Ada")
-    assert re.search("503.* 1 waiting .*Retry now", await wait_for_health("Failing"))
+    assert re.search("503.* 1 pending .*Retry now", await wait_for_health("Failing"))
     assert "1 of 2 receivers is failing" in Page(await site.text("/alerts/receivers")).text
     assert "(failing)" in await site.text("/alerts/history")
 

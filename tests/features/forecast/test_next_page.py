@@ -217,7 +217,7 @@ async def test_nobody_knows_which_servers_a_client_knows(tmp_path: Path, monkeyp
         files = {"open_file_descriptor_count": 10.0, "max_file_descriptor_count": 100.0}
         site.platform.ensemble.told(*(serving(name, ServerRole.FOLLOWER, now_ms(), "a", **files) for name in SERVERS))
         text = " ".join(Page(await site.text("/clusters/a/next")).text.split())
-        expected = "1 connection must move. The other servers have room, provided they are in the connection string"
+        expected = "1 connection must move. The other servers can accept them, if clients list them"
         assert re.search(rf"zk2:2181\s*Holds\s*{expected}", text), text
 
 

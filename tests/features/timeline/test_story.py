@@ -20,7 +20,7 @@ def test_connection_is_blamed_if_all_servers_kept_serving() -> None:
     story = explain_outage(evidence())
     assert story.whose is FaultLocation.LINK
     assert story.sentence == (
-        "The connection to zk1 dropped, although that server responded to every probe and didn't restart. "
+        "The connection to zk1 dropped, although that server responded to every probe without restarting. "
         "There was no election."
     )
     assert [one.has_failed for one in story.servers] == [False, False, False]

@@ -25,12 +25,12 @@ STATUS = """ssh -- zk1 "systemctl status '*keeper*'\""""
 @pytest.mark.parametrize(
     ("servers", "what", "why", "command"),
     [
-        ("2 × down, not serving", "Check that ZooKeeper is running on zk1 or zk2.", "Any one of them restores quorum.",
+        ("2 × down, not serving", "Check that ZooKeeper is running on zk1 or zk2.", "Bringing one back restores quorum.",
          STATUS),
-        ("3 × down", "Check that ZooKeeper is running on zk1 or zk2 or zk3.", "Any two of them restore quorum.",
+        ("3 × down", "Check that ZooKeeper is running on zk1 or zk2 or zk3.", "Bringing two back restores quorum.",
          STATUS),
         ("3 × silent", "Check the host and network of zk1 or zk2 or zk3.",
-         "Any two of them restore quorum.", "echo srvr | nc -w 5 zk1 2181"),
+         "Bringing two back restores quorum.", "echo srvr | nc -w 5 zk1 2181"),
         ("3 × not serving", "Check the log on zk1 or zk2 or zk3, and the network between the servers.", "",
          "echo srvr | nc zk1 2181"),
         ("down", "Check that ZooKeeper is running on zk1.", "", STATUS),
@@ -63,9 +63,7 @@ def test_progress_counts_answers_and_names_a_server_that_is_back() -> None:
 
 def test_impact_has_singular_and_plural() -> None:
     assert AffectedClients(0, 1, 0).sentence == "there was 1 connection"
-    assert AffectedClients(0, 122, 393).sentence == (
-        "there were 122 connections and 393 ephemeral znodes (locks, registrations)"
-    )
+    assert AffectedClients(0, 122, 393).sentence == ("there were 122 connections and 393 ephemeral znodes")
 
 
 def history_with(own_sessions: int = 0, **metrics: dict[str, list[Any]]) -> HistoryService:

@@ -62,7 +62,7 @@ class AuditQuery(Fields):
     who: Only these users.
     action: Only these actions, such as sign-in.
     cluster: Only these clusters.
-    from: Only from this time on, such as 2026-11-03T12:00. UTC unless it has a time zone.
+    from: Start time (inclusive), such as 2026-11-03T12:00. UTC unless it has a time zone.
     to: Only before this time.
     before: Only entries with a lower id, for the next page.
     limit: The maximum number of entries. Ignored for csv and jsonl, which contain all.

@@ -225,8 +225,8 @@ async def get_holder(request: web.Request) -> Holder:
 async def get_watchers(request: web.Request) -> Watchers:
     """List the sessions that watch a znode.
 
-    zkdash asks every server for all its watches (`wchp`). A server with many watches answers nothing else meanwhile, so
-    don't call this regularly. ZooKeeper doesn't report watches on lists of children. Answers are cached for 5 s.
+    zkdash asks every server for all its watches (`wchp`). This can briefly block a server with many watches, so
+    don't call this regularly. ZooKeeper doesn't report watches on lists of children. Results are cached for 5 s.
     """
     cluster, path = require_znode(request)
     report = await request.app[SERVER_QUERIES].find_watchers(cluster, path)
@@ -255,8 +255,8 @@ async def get_clients(request: web.Request) -> Clients:
     """List the clients connected to a cluster.
 
     zkdash asks every server for its connections (`cons`) and its connection limit (`conf`), and one server for all
-    ephemeral znodes (`dump`). With `watches=1`, it also asks every server for all its watches (`wchp`): one with many
-    watches answers nothing else meanwhile. It uses AdminServer, or else four-letter words, and caches answers for 5 s.
+    ephemeral znodes (`dump`). With `watches=1`, it also asks every server for all its watches (`wchp`), which can
+    briefly block one with many. It uses AdminServer, or else four-letter commands, and caches responses for 5 s.
     """
     cluster = require_whole_cluster(request)
     query = read_clients_query(request)

@@ -108,7 +108,7 @@ class ChangesQuery(Fields):
     only: 1: only the znode itself, not those below it.
     client: Only changes by clients whose address begins with this text, or by the session with this id, such as 0x1a.
     operation: Only these operations: repeated, or separated by commas.
-    from: Only from this time on, in ISO 8601. UTC unless it has a time zone.
+    from: Start time (inclusive), in ISO 8601. UTC unless it has a time zone.
     to: Only before this time.
     before: Only changes with a lower id.
     limit: The maximum number of changes.

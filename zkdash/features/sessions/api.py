@@ -75,7 +75,7 @@ class LossesQuery(Fields):
     """Filters for expired sessions.
 
     client: Only sessions of the client with this address.
-    since: Only from this time on, in ISO 8601. UTC unless it has a time zone.
+    since: Start time (inclusive), in ISO 8601. UTC unless it has a time zone.
     until: Only before this time.
     before: Only records with a lower ID.
     limit: The maximum number of records.

@@ -39,7 +39,7 @@ class AffectedClients:
         if self.connections:
             parts.append(count(self.connections, "connection"))
         if self.ephemerals:
-            parts.append(f"{count(self.ephemerals, 'ephemeral znode')} (locks, registrations)")
+            parts.append(count(self.ephemerals, "ephemeral znode"))
         if not parts:
             return ""
 

@@ -22,5 +22,5 @@ def advise_on_whitelist(refused_words: Iterable[str] = (), allowed: Collection[s
     missing_regular_words = [word for word in REGULAR_WORDS if word not in allowed]
     words = ",".join(dict.fromkeys([*missing_regular_words, *refused_words]))
     if not allowed:
-        return f"append any of {words} that are missing to {WHITELIST_SETTING}"
+        return f"append {words} to {WHITELIST_SETTING}, unless already listed"
     return f"append {words} to {WHITELIST_SETTING}"

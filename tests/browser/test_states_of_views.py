@@ -51,15 +51,15 @@ def plain(home: str, **more: Case) -> View:
     return View(home, **(same | {"empty": NOT_EMPTY, "large": ONE_THING, "error": NO_ERROR} | more))
 
 
-NOT_THERE = "” not found."
-AWAY = "away is connecting"
+NOT_THERE = "Cluster “none” not found."
+AWAY = "Connecting to away"
 GONE = "gone is unreachable"
 PART = "You can see clients and sessions only if you have access to the whole cluster"
 
 
 def of_cluster(tail: str, **cases: Case) -> View:
     """Return the view of a cluster's page. If there are no clusters, it says that this one doesn't exist."""
-    return View(f"/clusters/prod{tail}", (f"/clusters/prod{tail}", f"{NOT_THERE} prod."), **cases)
+    return View(f"/clusters/prod{tail}", (f"/clusters/prod{tail}", "Cluster “prod” not found."), **cases)
 
 
 def of_znode(tail: str, **cases: Case) -> View:
@@ -72,21 +72,21 @@ VIEWS = {
     "/": View(
         "/",
         first=("/", "No clusters configured"),
-        connecting=("/", "monitoring started"),
+        connecting=("/", "Monitoring started"),
         empty="without a cluster it is the first start",
         partly=("/", "Production"),
         lost=("/", "zkdash couldn't connect"),
         large="all clusters are on one page",
-        error=("/?group=nothing", "group counts the parts of names"),
+        error=("/?group=nothing", "Invalid group or state."),
     ),
     "/clusters/{name}": of_cluster(
         "",
-        connecting=("/clusters/away", "monitoring started"),
+        connecting=("/clusters/away", "Monitoring started"),
         empty=NOT_EMPTY,
         partly=("/clusters/prod", "Connected (new session)."),
         lost=("/clusters/gone", "zkdash couldn't connect"),
         large=ONE_THING,
-        error=("/clusters/none", f"{NOT_THERE} none."),
+        error=("/clusters/none", NOT_THERE),
     ),
     "/clusters/{name}/availability": of_cluster(
         "/availability",
@@ -125,7 +125,7 @@ VIEWS = {
         partly=("/clusters/prod/restart", "which server to restart next"),
         lost=("/clusters/gone/restart", "which server to restart next"),
         large=ONE_THING,
-        error=("/clusters/none/restart", f"{NOT_THERE} none."),
+        error=("/clusters/none/restart", NOT_THERE),
     ),
     "/clusters/{name}/next": of_cluster(
         "/next",
@@ -140,7 +140,7 @@ VIEWS = {
         "/rule",
         connecting=("/clusters/away/rule?path=/a&when=exists", AWAY),
         empty=("/clusters/prod/rule?path=/nothing/*&when=exists", "No matching znodes"),
-        partly=("/clusters/prod/rule", "Nobody is notified"),
+        partly=("/clusters/prod/rule", "No notifications are sent"),
         lost=("/clusters/gone/rule?path=/a&when=exists", GONE),
         large="it looks at 100 znodes",
         error=("/clusters/prod/rule?path=/a&when=zzz", "write missing, exists, changed"),
@@ -170,7 +170,7 @@ VIEWS = {
         partly=("/clusters/prod/clients", PART),
         lost=("/clusters/gone/clients", "Client list unavailable"),
         large="clients are told by address",
-        error=("/clusters/none/clients", f"{NOT_THERE} none."),
+        error=("/clusters/none/clients", NOT_THERE),
     ),
     "/clusters/{name}/clients/{address}": of_cluster(
         "/clients/10.0.0.7",
@@ -179,7 +179,7 @@ VIEWS = {
         partly=("/clusters/prod/clients/10.0.0.7", PART),
         lost=("/clusters/gone/clients/10.0.0.7", "Client list unavailable"),
         large=ONE_THING,
-        error=("/clusters/none/clients/10.0.0.7", f"{NOT_THERE} none."),
+        error=("/clusters/none/clients/10.0.0.7", NOT_THERE),
     ),
     "/clusters/{name}/losses": of_cluster(
         "/losses",
@@ -197,13 +197,13 @@ VIEWS = {
         partly=("/clusters/prod/apps", "No applications detected that you can access"),
         lost=("/clusters/gone/apps", GONE),
         large="applications are few",
-        error=("/clusters/none/apps", f"{NOT_THERE} none."),
+        error=("/clusters/none/apps", NOT_THERE),
     ),
     "/clusters/{name}/apps/{app}": of_cluster(
         "/apps/kafka",
         connecting=("/clusters/away/apps/kafka", AWAY),
-        empty=("/clusters/prod/apps/patroni", "Production has no Patroni that you may see."),
-        partly=("/clusters/prod/apps/kafka", "Production has no Kafka that you may see."),
+        empty=("/clusters/prod/apps/patroni", "Production has no Patroni that you can access."),
+        partly=("/clusters/prod/apps/kafka", "Production has no Kafka that you can access."),
         lost=("/clusters/gone/apps/kafka", GONE),
         large=ONE_THING,
         error=("/clusters/prod/apps/zzz", "Unknown application type “zzz”"),
@@ -247,7 +247,7 @@ VIEWS = {
         "/watchers?path=/apps",
         empty=("/clusters/prod/watchers?path=/apps", "No server has a data or exists watch"),
         partly=("/clusters/prod/watchers?path=/apps", PART),
-        error=("/clusters/none/watchers?path=/", f"{NOT_THERE} none."),
+        error=("/clusters/none/watchers?path=/", NOT_THERE),
     ),
     "/go": plain(
         "/go",
@@ -303,7 +303,7 @@ VIEWS = {
     "/timeline": View(
         "/timeline",
         first=("/timeline", "No clusters configured"),
-        connecting=("/timeline?cluster=away&view=events", "monitoring started"),
+        connecting=("/timeline?cluster=away&view=events", "Monitoring started"),
         empty=("/timeline?cluster=away&state=CONNECTED", "No matching events in this time range"),
         partly=("/timeline?view=events", "Connected (new session)."),
         lost=("/timeline?cluster=gone&view=events", "zkdash couldn't connect"),

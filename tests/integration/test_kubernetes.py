@@ -47,13 +47,13 @@ def test_clusters_follow_their_services(network: Network, tmp_path: Path) -> Non
             dash.wait_for(lambda: says(dash, "services is forbidden"), 20, "the pages to say it")
             dash.kill9()
             dash.restart(**state)
-            assert says(dash, "It still watches those that were listed before.")
+            assert says(dash, "still monitoring the clusters it found earlier.")
             dash.wait_state("prod.zk", "CONNECTED", 20)
 
             other = service("other", {"client": 2181}, selector={"app": "other"})
             api.refuses, api.services = 0, [other]
             dash.wait_for(lambda: names(dash) == ["prod.other"], 20, "the cluster to go")
-            unknown = "doesn't know which clusters are in Kubernetes"
+            unknown = "Kubernetes discovery has been failing"
             dash.wait_for(lambda: not says(dash, unknown), 20, "the pages to be well")
         finally:
             dash.close()

@@ -78,7 +78,7 @@ def test_stall_of_the_disk_is_recorded(tmp_path: Path, zkdash: MakeProcess) -> N
         client.create("/stalled")
         disk.delay()
 
-        assert re.search(r"has stalled: a single write took up to [\d.]+ s", wait_text(dash, "stalls"))
+        assert re.search(r"stalled: a single fsync took up to [\d.]+ s", wait_text(dash, "stalls"))
         dash.wait_for(lambda: "disk-stall" in [one.get("rule") for one in dash.events("prod")], patience_s(), "it")
 
 
@@ -88,4 +88,4 @@ def test_java_client_whose_requests_are_too_large_is_noticed(
 ) -> None:
     with java_client_with_oversized_requests(own_server, tmp_path):
         dash = watch(zkdash, own_server, full_every="3s")
-        assert "loses its connection again and again" in wait_text(dash, "reconnects")
+        assert "keeps losing its connection" in wait_text(dash, "reconnects")

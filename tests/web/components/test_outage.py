@@ -25,8 +25,8 @@ STATUS = """ssh -- zk1 "systemctl status '*keeper*'\""""
 @pytest.mark.parametrize(
     ("servers", "what", "why", "command"),
     [
-        ("2 × down, not serving", "Check that ZooKeeper is running on zk1 or zk2.", "Bringing one back restores quorum.",
-         STATUS),
+        ("2 × down, not serving", "Check that ZooKeeper is running on zk1 or zk2.",
+         "Bringing one back restores quorum.", STATUS),
         ("3 × down", "Check that ZooKeeper is running on zk1 or zk2 or zk3.", "Bringing two back restores quorum.",
          STATUS),
         ("3 × silent", "Check the host and network of zk1 or zk2 or zk3.",

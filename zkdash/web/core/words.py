@@ -185,7 +185,7 @@ def choose_rule_event_level(event: Event) -> str:
 
 def name_delivery_state(state: DeliveryState) -> str:
     """Return the name of a delivery state for pages."""
-    return "pending" if state is DeliveryState.PENDING else state
+    return {DeliveryState.PENDING: "pending", DeliveryState.SENT: "delivered"}.get(state, state)
 
 
 def format_rule_name(rule: str) -> str:

@@ -323,7 +323,7 @@ def test_late_poll_response_does_not_remove_newer_events(
     route, answer = answers[0]
     route.fulfill(response=answer)
     page.wait_for_function("() => window.polls > 0")
-    assert "suspended" in page.locator("#events").inner_text()
+    assert "SUSPENDED" in page.locator("#events").inner_text()
 
 
 @settings(max_examples=30, suppress_health_check=[HealthCheck.function_scoped_fixture])

@@ -193,7 +193,9 @@ async def test_column_headings_stay_visible_while_scrolling(async_browser: Brows
 
 
 async def test_enter_in_the_filter_opens_the_first_match(async_browser: Browser, tmp_path: Path) -> None:
-    names = [f"{team}-{stage}" for team in ("ads", "maps", "video") for stage in ("dev", "prod", "qa", "test")]
+    names = [
+        f"{team}-{stage}" for team in ("ads", "maps", "search", "video") for stage in ("dev", "prod", "qa", "test")
+    ]
     async with site_with_page(async_browser, tmp_path, *names) as (site, page):
         await open_live(page, site, "/")
 
@@ -204,7 +206,9 @@ async def test_enter_in_the_filter_opens_the_first_match(async_browser: Browser,
 
 
 async def test_arrows_lead_from_the_filter_through_its_matches(async_browser: Browser, tmp_path: Path) -> None:
-    names = [f"{team}-{stage}" for team in ("ads", "maps", "video") for stage in ("dev", "prod", "qa", "test")]
+    names = [
+        f"{team}-{stage}" for team in ("ads", "maps", "search", "video") for stage in ("dev", "prod", "qa", "test")
+    ]
     async with site_with_page(async_browser, tmp_path, *names) as (site, page):
         await open_live(page, site, "/")
         await page.get_by_role("searchbox").press_sequentially("prod")

@@ -52,7 +52,8 @@ def plain(home: str, **more: Case) -> View:
 
 
 NOT_THERE = "Cluster “none” not found."
-AWAY = "Connecting to away"
+AWAY = "away is connecting"
+AWAY_TITLE = "Connecting to away"
 GONE = "gone is unreachable"
 PART = "You can see clients and sessions only if you have access to the whole cluster"
 
@@ -64,7 +65,7 @@ def of_cluster(tail: str, **cases: Case) -> View:
 
 def of_znode(tail: str, **cases: Case) -> View:
     """Return the view of a znode's page, which needs a connection."""
-    away, gone = (f"/clusters/away{tail}", AWAY), (f"/clusters/gone{tail}", GONE)
+    away, gone = (f"/clusters/away{tail}", AWAY_TITLE), (f"/clusters/gone{tail}", GONE)
     return of_cluster(tail, **({"connecting": away, "lost": gone, "large": ONE_THING} | cases))
 
 
@@ -81,7 +82,7 @@ VIEWS = {
     ),
     "/clusters/{name}": of_cluster(
         "",
-        connecting=("/clusters/away", "Monitoring started"),
+        connecting=("/clusters/away", "monitoring started"),
         empty=NOT_EMPTY,
         partly=("/clusters/prod", "Connected (new session)."),
         lost=("/clusters/gone", "zkdash couldn't connect"),
@@ -138,7 +139,7 @@ VIEWS = {
     ),
     "/clusters/{name}/rule": of_cluster(
         "/rule",
-        connecting=("/clusters/away/rule?path=/a&when=exists", AWAY),
+        connecting=("/clusters/away/rule?path=/a&when=exists", AWAY_TITLE),
         empty=("/clusters/prod/rule?path=/nothing/*&when=exists", "No matching znodes"),
         partly=("/clusters/prod/rule", "No notifications are sent"),
         lost=("/clusters/gone/rule?path=/a&when=exists", GONE),

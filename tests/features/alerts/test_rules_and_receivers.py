@@ -72,6 +72,16 @@ async def test_rule_has_its_thresholds_and_the_routes_that_it_would_notify(site:
     assert "Missing for 30 s Critical pager" in await read_row(site, "/alerts/rules", "rule-znode-lease")
 
 
+async def test_znode_rule_that_also_applies_to_a_hidden_cluster_is_not_listed(site: Site) -> None:
+    rule = ZnodeRuleConfig("zqsecret", "/zqsecret", ZnodeCondition("missing"), ("*",))
+    site.platform.config = replace(site.platform.config, znode_rules=(rule,))
+    assert "/zqsecret" in await site.text("/alerts/rules")
+
+    limit_to(site, "acme")
+
+    assert "zqsecret" not in await site.text("/alerts/rules")
+
+
 async def test_rule_notifies_no_route_of_clusters_in_which_it_is_off(site: Site) -> None:
     assert (await read_row(site, "/alerts/rules", "rule-heap")).endswith("zqrival: Off Warning None")
     assert (await read_row(site, "/alerts/rules", "rule-pending-syncs")).startswith("Off")

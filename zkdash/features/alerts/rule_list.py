@@ -134,30 +134,33 @@ class RuleList:
         )
 
     def _build_znode_row(self, rule: ZnodeRuleConfig) -> RuleRow | None:
-        """Return None unless the user sees all znodes of one of its clusters: its path may be hidden otherwise."""
+        """Its name and path may be of any of its clusters. Users who don't see all of those only see it firing."""
         clusters = {
             name
-            for name in self._clusters
+            for name in self._visible.unfiltered.clusters.names()
             if any(fnmatchcase(name, pattern) for pattern in rule.clusters)
-            and self._visible.permissions.sees_whole(name)
         }
-        if not clusters:
+        firing = [
+            alert for alert in self._alerts if alert.rule == ZNODE_RULE and alert.subject.partition(" ")[0] == rule.name
+        ]
+        if clusters and all(map(self._visible.permissions.sees_whole, clusters)):
+            description = f"{rule.path} in {count(len(clusters), 'cluster')}"
+            threshold = f"{_describe_znode_condition(rule.condition)} {_describe_delay(rule.for_s)}".rstrip()
+        elif firing:
+            description, threshold = "Details require access to all of its clusters.", _NO_THRESHOLD
+        else:
             return None
 
         severity = Severity(rule.severity)
         return RuleRow(
             rule=ZNODE_RULE,
             section=rule.name,
-            description=f"{rule.path} in {count(len(clusters), 'cluster')}",
-            threshold=f"{_describe_znode_condition(rule.condition)} {_describe_delay(rule.for_s)}".rstrip(),
+            description=description,
+            threshold=threshold,
             overrides={},
             severities=[severity],
-            firing=[
-                alert
-                for alert in self._alerts
-                if alert.rule == ZNODE_RULE and alert.subject.partition(" ")[0] == rule.name
-            ],
-            recipients=self._find_recipients(ZNODE_RULE, {severity: clusters}),
+            firing=firing,
+            recipients=self._find_recipients(ZNODE_RULE, {severity: clusters.intersection(self._clusters)}),
         )
 
     def _find_recipients(self, rule: str, clusters_by_severity: ClustersBySeverity) -> list[Recipient]:

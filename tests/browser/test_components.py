@@ -18,10 +18,10 @@ OpenPage = Callable[..., Page]
 MOVING = ".rail, time[data-as=ago], time[data-as=for]"
 EMPTY = {
     "/": "zkdash prod=zk1:2181",
-    "/timeline": "how to add one",
+    "/timeline": "once you add a cluster",
     "/alerts": "how to add one",
-    "/compare": "how to add one",
-    "/search": "how to add one",
+    "/compare": "Add a cluster to compare",
+    "/search": "Add a cluster to search",
 }
 """What pages say when there is no cluster."""
 MANY_PIXELS = 200

@@ -114,7 +114,7 @@ def test_main_pages_work_without_javascript(site: ZkDashProcess, open_page: Open
     expect(page.locator("#value")).to_contain_text("7b 0a")
     page.get_by_role("link", name="Stat", exact=True).click()
     expect(page.get_by_text("Data modified", exact=True)).to_be_visible()
-    page.get_by_label("Path of a znode").fill("/wide")
+    page.get_by_label("Filter or znode path").fill("/wide")
     page.get_by_role("button", name="Go").click()
     page.get_by_role("link", name="Children 450").click()
     page.get_by_role("link", name="Next", exact=True).click()

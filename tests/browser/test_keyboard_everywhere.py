@@ -77,6 +77,8 @@ def test_shortcuts_lead_from_any_page_to_any_other(site: ZkDashProcess, same_pag
     assert same_page.evaluate("window.opened") == [*general.values(), *own.values(), *more.values()]
     for href in {*general.values(), *own.values()} - {"/?view=wall"}:
         expected = general | own if href.startswith("/clusters/") else general
+        if href.endswith("/charts"):  # these two keep the time range
+            expected |= {"c c": f"{href}?range=1h", "c t": "/timeline?cluster=prod&view=outages&range=1h"}
         links = {its["data-keys"]: its["href"] for _, its in Markup(site.get(href).text).tags if "data-keys" in its}
         assert expected.items() <= links.items(), href
 
@@ -151,7 +153,7 @@ def test_two_subtrees_are_compared_and_znodes_are_searched(site: ZkDashProcess, 
 
 def test_the_timeline_is_filtered_and_times_are_shown_in_utc(site: ZkDashProcess, same_page: Page) -> None:
     same_page.goto(site.url("/timeline?view=events"))
-    tab_to(same_page, "lost")
+    tab_to(same_page, "LOST")
     same_page.keyboard.press("Space")
     expect(same_page).to_have_url(re.compile("state=LOST"))
     expect(same_page.locator("#live")).to_have_attribute("data-state", "live")

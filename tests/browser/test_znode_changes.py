@@ -150,7 +150,7 @@ def test_a_path_is_completed_while_it_is_typed(
     shared_dash: ZkDashProcess, client: KazooClient, page: Page, app: str
 ) -> None:
     page.goto(shared_dash.url("/clusters/prod/znodes/"))
-    bar = page.get_by_label("Path of a znode")
+    bar = page.get_by_label("Filter or znode path")
     bar.fill(f"{app}/")
     bar.press_sequentially("t")
     # On a slow machine, an earlier completion with several options may still be shown.

@@ -205,7 +205,7 @@ def test_clusters_are_kept_if_the_answer_is_invalid(reading: Reading) -> None:
         (0, b'{"items": [{"metadata": {"name": "x", "namespace": 7}, "spec": {}}]}', "doesn't respond like"),
         (0, json.dumps({"items": [service("x", {"client": 99_999})]}).encode(), "doesn't respond like"),
         (0, json.dumps({"items": [service("x", {"client": 1}, selector={"a": []})]}).encode(), "doesn't respond like"),
-        (0, b" " * (MAX_RESPONSE_BYTES + 1), "more than 32 MiB"),
+        (0, b" " * (MAX_RESPONSE_BYTES + 1), "exceeds 32 MiB"),
     ]
     reading.api.services = [ZOOKEEPER]
     known = reading.addresses()

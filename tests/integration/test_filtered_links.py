@@ -170,7 +170,7 @@ async def test_filtered_lists_say_so_and_have_no_totals(site: Site) -> None:
 
     own, shared = await read_as_creator_and_reader(site, "/clusters/acme/znodes?filter=open")
     assert "2 total" in own
-    assert "1 that match" in shared
+    assert "of 1 matching" in shared
     assert "2 total" not in shared
 
 

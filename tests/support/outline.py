@@ -35,7 +35,7 @@ OUTLINES = """(reloaded) => {
 It leaves out what scripts write (the live mark, clocks, charts, the fields for times), what has changed since a znode's
 page was opened, and the sections that say when they were made: a route's preview and a client's connections.
 """
-GROWING = re.compile(r"[\d.,]+\s(ms|s|min|h|%)(\s[\d.,]+\s(s|min))?(?!\w)")
+GROWING = re.compile(r"[\d.,]+(\s(ms|s|min|h)|%)(\s[\d.,]+\s(s|min))?(?!\w)")
 """Durations and shares of time, which differ from one moment to the next."""
 
 

@@ -78,7 +78,7 @@ def test_summary_says_what_happens_and_what_is_lost(recording: Recording, tmp_pa
     text = report(copy_with_damage(recording, tmp_path, name))
 
     assert SUMMARIES[name] in text.partition("\n")[0]
-    assert ("What to do:\n1. Copy the files" in text) == ("is complete" not in text)
+    assert ("Next steps:\n1. Copy the files" in text) == ("is complete" not in text)
 
 
 @pytest.mark.parametrize("name", TRIED_DAMAGES)

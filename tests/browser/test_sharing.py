@@ -75,7 +75,7 @@ def test_wall_screen_can_be_read_from_a_distance_and_left_by_keyboard(site: ZkDa
     page.goto(site.url("/?view=wall"))
     expect(page.locator("#wall-sum")).to_have_text("1 unavailable, 1 healthy")
     shows_exact_times(page)
-    tab_to(page, "Overview")
+    tab_to(page, "Clusters")
     assert page.evaluate("document.activeElement.href") == site.url("/")
     for width, height in ((1920, 1080), (3840, 2160)):
         page.set_viewport_size({"width": width, "height": height})
@@ -125,6 +125,8 @@ def test_form_warns_of_a_filter_that_the_link_lacks(
     site: ZkDashProcess, page: Page, path: str, field: str, text: str
 ) -> None:
     page.goto(site.url(path))
+    if field == "[name=from]":
+        page.get_by_text("Custom").click()
     page.locator(f"main {field}").fill(text)
     page.get_by_title("Share this view").click()
     expect(page.locator("#unapplied")).to_contain_text(f"The filter “{text}” isn't part of the link.")
@@ -135,7 +137,7 @@ def test_applied_filter_is_shared_without_a_warning(site: ZkDashProcess, page: P
     page.goto(site.url("/clusters/prod/znodes/wide"))
     page.locator("#filter").fill("child-001")
     page.keyboard.press("Enter")
-    expect(page.get_by_text("1 that match")).to_be_visible()
+    expect(page.get_by_text("of 1 matching")).to_be_visible()
     page.get_by_title("Share this view").click()
     expect(page.locator("[name=of]")).to_have_value(re.compile("filter=child-001"))
     expect(page.locator("#unapplied")).to_have_count(0)

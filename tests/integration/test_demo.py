@@ -93,7 +93,7 @@ def test_demo_runs_until_ctrl_c_and_cleans_up(demo: tuple[subprocess.Popen[bytes
     block_until(lambda: any(change["client"] for change in listed("orders", "changes")), "a change and who made it")
 
     (output.parent / "outages").touch()
-    block_until(lambda: "there is no quorum" in output.read_text(), "the first trouble")
+    block_until(lambda: "loses the quorum" in output.read_text(), "the first trouble")
     block_until(lambda: states(port)["orders"] != "CONNECTED", "it to be seen")  # SUSPENDED, or LOST if this is slow
     block_until(lambda: "hook received: cluster.lost: orders" in output.read_text(), "the hook of orders")
     block_until(lambda: listed("payments", "losses"), "a lost session")

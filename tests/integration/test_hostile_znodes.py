@@ -195,8 +195,8 @@ def test_a_value_can_be_downloaded_byte_for_byte(dash: ZkDashProcess, name: str)
 
 
 def test_empty_value_differs_from_no_value(dash: ZkDashProcess) -> None:
-    assert "empty" in page_of(dash, "/values/empty").attribute("data-kind")
-    assert "none" in page_of(dash, "/values/none").attribute("data-kind")
+    assert "The data is 0 bytes long." in page_of(dash, "/values/empty").text
+    assert "The data is null" in page_of(dash, "/values/none").text
 
 
 @pytest.mark.parametrize(

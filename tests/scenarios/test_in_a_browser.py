@@ -86,6 +86,8 @@ def test_every_shortcut_works_on_every_page(site: ZkDashProcess, ada: Page) -> N
         ada.evaluate(AFTER_AUTOFOCUS)
         ada.keyboard.press("Escape")  # leaves the field that has the focus on some pages
         expected = general | own | neighbours if href.startswith("/clusters/") else general
+        if href.endswith("/charts"):  # these two keep the time range
+            expected |= {"c c": f"{href}?range=1h", "c t": "/timeline?cluster=prod&view=outages&range=1h"}
         assert ada.evaluate(LINKS_OPENED_BY, "".join(expected).replace(" ", "")) == [*expected.values()], href
     *_, one, two, three, _ = opened.values()
     for href in (three, two, one):

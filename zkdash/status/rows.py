@@ -8,6 +8,7 @@ from typing import Any
 from zkdash.alerts.incidents import IncidentKey
 from zkdash.rules.rule import Impact
 from zkdash.status.outages import Outage, RepeatedOutage
+from zkdash.status.story import FaultLocation
 from zkdash.status.tracker import NOT_STORED, TrackedOutage
 from zkdash.store.rows import Row, from_row, to_row
 
@@ -19,8 +20,9 @@ def outage_from_row(row: Row) -> Outage:
 def repeats_from_row(row: Row) -> RepeatedOutage:
     """Convert a row of `store.outages.sum_up_repeats`."""
     columns = {name: row[name] for name in ("id", "cluster", "event_id", "rule", "subject", "started_at", "ended_at")}
+    fault = FaultLocation(row["fault"]) if row["fault_count"] == 1 else FaultLocation.UNKNOWN
     return RepeatedOutage(
-        impact=Impact(row["impact"]), repeat_count=row["count"], total_ms=int(row["total_ms"]), **columns
+        impact=Impact(row["impact"]), fault=fault, repeat_count=row["count"], total_ms=int(row["total_ms"]), **columns
     )
 
 

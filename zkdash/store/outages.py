@@ -135,6 +135,8 @@ async def sum_up_repeats(connection: Connection, period: ClusterPeriod) -> list[
         *similar,
         *(func.min(column).label(column.name) for column in outages.c["id", "event_id", "started_at"]),
         func.max(outages.c.ended_at).label("ended_at"),
+        func.min(outages.c.fault).label("fault"),
+        func.count(outages.c.fault.distinct()).label("fault_count"),
         func.count().label("count"),
         func.sum(outages.c.ended_at - outages.c.started_at).label("total_ms"),
     )

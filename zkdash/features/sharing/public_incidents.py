@@ -195,12 +195,12 @@ def _is_due_to_any(alert: Incident, own_faults: Iterable[Outage], now: int) -> b
 
 def _describe_outages(outages: Sequence[Outage], now: int) -> Trouble:
     worst = min(outages, key=lambda outage: (not outage.is_ongoing, outage.impact.rank, outage.id))
-    is_proven_loss = worst.rule in CLUSTER_IS_GONE and not worst.is_only_unreachable
-    rule = _PROVEN_OUTAGE_RULE if is_proven_loss else worst.rule
     described = [worst] if worst.is_ongoing else outages
+    is_proven = not any(outage.is_only_unreachable for outage in described)
+    rule = _PROVEN_OUTAGE_RULE if is_proven and worst.rule in CLUSTER_IS_GONE else worst.rule
     return Trouble(
         description=_get_public_text(rule, Severity.CRITICAL, is_open=worst.is_ongoing),
-        condition=UNREACHABLE if all(outage.is_only_unreachable for outage in described) else DOWN,
+        condition=DOWN if is_proven else UNREACHABLE,
         opened_at=min(outage.started_at for outage in outages),
         resolved_at=None if worst.is_ongoing else max(outage.end_as_of(now) for outage in outages),
         has_impact=True,

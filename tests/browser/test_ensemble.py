@@ -83,7 +83,7 @@ def test_keyboard_leads_from_a_chart_to_a_table_of_its_numbers_and_back(watched:
     tab_to(page, "Show as table")
     page.keyboard.press("Enter")
     expect(page).to_have_url(re.compile("as=tables.*#table-znode_count$"))
-    table = page.locator("#tables-znode_count").get_by_role("region")
+    table = page.locator("#tables-znode_count").get_by_role("region", name="Znodes values")
     expect(table).to_be_in_viewport()
     expect(table.locator("tbody td[data-value]").first).to_have_text(re.compile(rf"^{re.escape(shown)}\b"))
     page.wait_for_load_state()

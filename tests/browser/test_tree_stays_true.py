@@ -67,7 +67,8 @@ def test_filter_says_when_there_are_more_matches_and_follows_changes(topics, pag
 
 def test_filter_does_not_count_at_least_no_matches(topics, page):
     only_a_further_page = '<li role="treeitem" class="tree__more"></li>'
-    page.route(re.compile("filter=zzz"), lambda route: route.fulfill(body=only_a_further_page))
+    of_zkdash = {"Zkdash-Response": "1"}
+    page.route(re.compile("filter=zzz"), lambda route: route.fulfill(body=only_a_further_page, headers=of_zkdash))
 
     get_field(page).fill("zzz")
 

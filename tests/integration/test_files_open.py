@@ -121,7 +121,7 @@ def test_command_ends_if_there_is_nothing_to_show(tmp_path: Path) -> None:
     log = MadeUpLog()
     log.create("/only")
     too_late = run_zkdash("files", "open", str(log.write_to(tmp_path)), "--at", "2026-01-01 00:00", "--port", "0")
-    assert (too_late.returncode, "isn't known: the logs end with 0x1" in too_late.stderr) == (1, True)
+    assert (too_late.returncode, "is unknown: the logs end with 0x1" in too_late.stderr) == (1, True)
 
 
 def test_taken_port_is_reported_with_the_option_of_this_command(tmp_path: Path) -> None:

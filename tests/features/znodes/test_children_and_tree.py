@@ -87,7 +87,7 @@ def test_tree_of_a_deep_znode_shows_the_nearest_levels_above_it(zkdash: ZkDashPr
         "l38",
         "l39",
     ]
-    assert "33 levels more" in way
+    assert "33 more levels" in way
 
 
 def test_htmx_receives_only_the_znode_and_the_title(zkdash: ZkDashProcess) -> None:

@@ -131,7 +131,7 @@ def test_quota_shows_its_usage(shared_dash: ZkDashProcess, root_client: KazooCli
     root_client.create(f"/zookeeper/quota{ROOT}/zookeeper_stats", b"count=1000,bytes=5")
     try:
         text = shared_dash.get(f"/clusters/prod/znodes{ROOT}/many?tab=stat").text
-        progress = re.search(r"([\d,]+) of 200,000 znodes.*? ([\d,]+) %", text)
+        progress = re.search(r"([\d,]+) of 200,000 znodes.*? ([\d,]+)%", text)
         assert progress
         count, _ = root_client.get(f"/zookeeper/quota{ROOT}/zookeeper_stats")  # the server's own count
         used = int(re.findall(rb"count=(\d+)", count)[0])

@@ -56,7 +56,7 @@ def test_access_lists_are_compared_unless_ignored(shared_dash: ZkDashProcess, tr
     tree.make("/a/x", b"", acl=[make_acl("world", "anyone", all=True)])
     tree.make("/b/x", b"", acl=[make_acl("world", "anyone", all=True), make_acl("ip", "10.0.0.1", read=True)])
     found, _ = compare(shared_dash, tree)
-    assert found["/x"]["acl"]["right"][1] == "Clients from 10.0.0.1 may read."
+    assert found["/x"]["acl"]["right"][1] == "Clients from 10.0.0.1 can read."
     assert compare(shared_dash, tree, acl=0)[0] == {}
 
 

@@ -104,7 +104,7 @@ async def test_invalid_silence_is_rejected_with_the_reason(store: Store, clock: 
         ({"reason": "a\nb"}, "as one line"),
         ({"matchers": Matchers()}, "choose what to silence"),
         ({"matchers": Matchers(clusters=("a",) * 101)}, "at most 100 clusters"),
-        ({"matchers": Matchers(rules=("",))}, "write rules as names"),
+        ({"matchers": Matchers(rules=("",))}, "enter rules as names"),
         ({"ends_at": None}, "set an end time"),
         ({"ends_at": T0 - 1}, "the end must be after the start"),
         ({"starts_at": T0 - 10, "ends_at": T0 - 1}, "the end is in the past"),

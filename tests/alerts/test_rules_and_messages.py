@@ -286,7 +286,7 @@ def test_message_about_a_lost_quorum_says_what_probes_know() -> None:
 def test_title_says_no_more_and_no_less_than_probes_prove(servers: list[str], expected: str) -> None:
     views = dict(zip("ab", map(view_of, servers), strict=False))
     lookup = ClusterLookup(proven_outage=lambda cluster: name_proven_outage(views[cluster]))
-    losses = [incident(id=number, cluster=cluster) for number, cluster in enumerate(views, start=1)]
+    losses = [incident(number, cluster=cluster) for number, cluster in enumerate(views, start=1)]
 
     message = build_message(DeliveryKind.FIRING, losses, "ops", T0, MessageContext(cluster_lookup=lookup))
 

@@ -91,7 +91,7 @@ async def test_compare_finds_what_a_copy_loses(tmp_path: Path, tree: Tree) -> No
         plain = "compare?left=prod:/old/plain&right=prod:/new/plain&acl=0"
         await site.text(f"/api/v1/{plain}")
         compared, _, skipped = Page(await site.text(f"/{plain}")).text.partition("Not compared:")
-        assert "Scope of this comparison Compared: names, data, types" in compared
+        assert "Scope of this comparison Compared: names, data, types" in " ".join(compared.split())
         assert "ACLs" in skipped
 
         site.platform.access.person = may(grant(), grant(None, "/old/log/log-0000000001"))

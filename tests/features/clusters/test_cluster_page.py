@@ -408,7 +408,7 @@ async def test_a_cluster_that_serves_names_what_is_to_be_acknowledged(tmp_path: 
             await until(lambda rule=rule: rule in open_rules(site))  # type: ignore[misc]  # bound now
         text = await site.text("/clusters/a")
         assert "Acknowledge" in text
-        assert '/alerts/incidents/2">znodes</a>' in text
+        assert '/alerts/incidents/2">high znode count</a>' in text
 
 
 @pytest.mark.parametrize(

@@ -127,7 +127,7 @@ async def test_shared_view_has_the_styles_of_its_page(site: Site, page: str) -> 
 @pytest.mark.parametrize(
     ("of", "kept", "left_out"),
     [("/?sort=latency", "fleet__latency", ("fleet__requests", "fleet__znodes", "fleet__version")),
-     ("/clusters/prod", ">Latency</span>", (">Requests</span>", ">Outstanding requests</span>"))],
+     ("/clusters/prod", ">Latency</span>", (">Requests</span>", ">Data size</span>"))],
 )  # fmt: skip
 async def test_shared_view_leaves_out_numbers_that_links_of_earlier_versions_did_not_show(
     site: Site, of: str, kept: str, left_out: tuple[str, ...]

@@ -297,7 +297,7 @@ REFUSED = SessionVisibility(
 @pytest.mark.parametrize(
     ("sight", "expected"),
     [
-        (REFUSED, "missing to 4lw.commands.whitelist"),
+        (REFUSED, "to 4lw.commands.whitelist, unless already listed"),
         (replace(REFUSED, has_only_counts=True), "zkdash only knows how many sessions expire"),
         (SessionVisibility.not_checked("no server answers"), "Reason: no server answers"),
         (None, "only the active replica"),

@@ -70,6 +70,7 @@ def test_metrics_of_a_server_are_filtered_while_typing(
     expect(same_page.locator("#metrics").get_by_text("znode_count", exact=True)).to_be_hidden()
     same_page.get_by_role("searchbox", name="Filter metrics").fill("")
     expect(same_page.locator("#metrics").get_by_text("znode_count", exact=True)).to_be_visible()
+    same_page.evaluate("scrollTo(0, 0)")  # so that the bar doesn't cover half of a link
     assert violations(same_page, last_look=True) == {}
 
 

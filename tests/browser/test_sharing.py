@@ -75,7 +75,7 @@ def test_wall_screen_can_be_read_from_a_distance_and_left_by_keyboard(site: ZkDa
     page.goto(site.url("/?view=wall"))
     expect(page.locator("#wall-sum")).to_have_text("1 unavailable, 1 healthy")
     shows_exact_times(page)
-    tab_to(page, "Clusters")
+    tab_to(page, "All clusters")
     assert page.evaluate("document.activeElement.href") == site.url("/")
     for width, height in ((1920, 1080), (3840, 2160)):
         page.set_viewport_size({"width": width, "height": height})

@@ -160,7 +160,7 @@ async def test_failing_userinfo_ends_a_sign_in_that_needs_it(
     (line,) = logged(caplog, "sign-in was refused")
     assert status == 503
     assert f"no {claim} claim, and userinfo failed" in line["reason"]
-    assert "answers 401" in line["reason"]
+    assert "returned HTTP 401" in line["reason"]
 
 
 async def test_each_refusal_is_logged_with_its_reason(

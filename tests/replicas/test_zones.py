@@ -26,7 +26,7 @@ def test_best_state_in_a_zone_counts() -> None:
     states = group_zones_by_state([*seen, ("d", UNKNOWN_STATE), ("e", State.LOST)])
     assert states == ZoneStates(connected=("a",), suspended=("b",), lost=("c", "e"), unknown=("d",))
     assert states.has_disagreement
-    assert str(states) == "lost from c and e, connected from a"
+    assert str(states) == "unreachable from c and e, reachable from a"
     assert not group_zones_by_state(
         [("a", State.CONNECTED), ("b", State.SUSPENDED)]
     ).has_disagreement  # b may just notice it first

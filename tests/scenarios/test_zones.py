@@ -92,7 +92,9 @@ def test_cluster_lost_from_one_zone_counts_as_lost_once_all_zones_have_lost_it(
     a.zkdash.wait_state("one", "LOST")
     for zone in zones:
         zone.zkdash.wait_for(
-            lambda zone=zone: "lost from zone a, connected from zone b" in zone.overview(), 0, "the overview to say it"
+            lambda zone=zone: "unreachable from zone a, reachable from zone b" in zone.overview(),
+            0,
+            "the overview to say it",
         )
     b.zkdash.wait_for(lambda: "zones-disagree" in b.zkdash.get("/api/v1/incidents").text, 0, "the rule to fire")
     assert sink.hits == []

@@ -43,7 +43,7 @@ RULES = (
         name="zones-disagree",
         title="unreachable from some zones",
         description=(
-            "The cluster is unreachable from some [zones](scaling.md#zones) and connected from others. `[alerts] "
+            "The cluster is unreachable from some [zones](scaling.md#zones) and reachable from others. `[alerts] "
             "lost_from` decides the severity."
         ),
         severity="warning or critical",

@@ -89,7 +89,7 @@ class _FieldReader:
             return parse_text(text)
         except ValueError as error:
             self.problems[field_name] = (
-                f"{LABELS[field_name]}: “{text[:60]}” is invalid. Enter {allowed_forms or error}."
+                f"{LABELS[field_name]}: “{text[:60]}” is invalid: enter {allowed_forms or error}."
             )
             return None
 

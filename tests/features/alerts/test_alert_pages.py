@@ -515,7 +515,7 @@ async def test_an_incident_of_an_application_says_what_fails_and_links_to_its_pa
     text = await site.text(f"/alerts/incidents/{(await opened(site, subject)).id}")
     assert summarize_problems(kafka) in html.unescape(text)
     assert f'href="{build_application_url("a", kafka.application)}">Kafka</a>' in text
-    assert "Preceding ZooKeeper outage" not in text
+    assert "Preceding cluster outage" not in text
 
 
 async def test_an_incident_of_an_application_names_the_outage_before_it(site: Site) -> None:
@@ -528,7 +528,7 @@ async def test_an_incident_of_an_application_names_the_outage_before_it(site: Si
     site["a"].connect(2)
     site.platform.events.record(replace(fired(site, "a", subject), rule="app-member-missing"))
     text = await site.text(f"/alerts/incidents/{(await opened(site, subject)).id}")
-    assert 'href="/timeline/outages/1">Outage report</a>' in text.partition("Preceding ZooKeeper outage")[2]
+    assert 'href="/timeline/outages/1">Outage report</a>' in text.partition("Preceding cluster outage")[2]
     assert text.index('id="incident"') < text.index('id="act"')  # first what is wrong, then the form
 
 

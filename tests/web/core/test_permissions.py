@@ -114,6 +114,7 @@ async def test_forms_require_permission_and_prefill_the_user_name(site: Site) ->
     assert ('id="silence-form"' in text, "Your name" in text) == (True, False)
 
 
+@READS
 async def test_mistyped_cluster_suggests_only_visible_ones(site: Site) -> None:
     site.platform.access.person = someone(Role.VIEWER, "prod")
 

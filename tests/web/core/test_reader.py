@@ -84,7 +84,7 @@ async def test_receivers_get_only_names_that_everybody_may_see(
     await fire_slow(site, monkeypatch)
 
     (incident,) = await site.platform.alerts.incidents()
-    assert f"The cause: {cause}" in incident.reason
+    assert f"Cause: {cause}" in incident.reason
     assert "10.0.0.7 reads below /orders." in await read_as(site, ADMIN, "/api/v1/incidents")
 
 
@@ -96,7 +96,7 @@ async def test_client_stays_hidden_when_the_other_cluster_is_removed(
     site.remove("b")
 
     of_a = may(Grant("a", Role.VIEWER, users=("*",), clusters=("a",)))
-    assert "The cause: a client reads." in await read_as(site, of_a, "/api/v1/events")
+    assert "Cause: a client reads." in await read_as(site, of_a, "/api/v1/events")
 
 
 async def test_rows_of_released_versions_get_a_fixed_sentence(site: Site) -> None:

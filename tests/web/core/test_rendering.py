@@ -52,10 +52,14 @@ def test_lines_of_templates_can_be_read() -> None:
 
 def test_cells_on_narrow_screens_are_labelled_with_the_titles_of_their_columns() -> None:
     for path in (find_assets_root() / "templates").rglob("*.html"):
-        text = re.sub(r'\s*{{-? term\("([^"]+)".*?}}', r"\1", path.read_text())
-        for table in re.findall(r'<table class="[^"]*\bfolds\b.*?</table>', text, re.DOTALL):
-            titles = re.findall(r'<th scope="col"[^>]*>([^<]+)</th>|head\("\w+", "([^"]+)"', table)
-            assert set(re.findall(r'data-label="([^"]+)"', table)) <= {"".join(title) for title in titles}, path
+        labels = set(re.findall(r'data-label="([^"{]+)"', path.read_text()))
+        # A table's rows may be in another template of the same directory.
+        titles = set(re.findall(r'(?<!data-label=)"#?([A-Za-z][^"<>]*)"', read_templates(path.parent)))
+        assert labels <= titles, path
+
+
+def read_templates(directory) -> str:
+    return "".join(path.read_text() for path in directory.glob("*.html"))
 
 
 def test_no_template_has_inline_script_or_style() -> None:

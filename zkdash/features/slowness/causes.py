@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from zkdash.common.sentences import Phrase, to_phrases
 from zkdash.common.words import listed
@@ -52,7 +52,7 @@ class Slowness:
     ratio_to_limit: float
     """How strong the evidence is: the measured value divided by its limit."""
     makes_clients_wait: bool = True
-    wait_ms: float = 0.0
+    wait_ms: float = field(default=0.0, kw_only=True)
     """How long clients were measured to wait for it; 0 if they weren't."""
     client: str = ""
     path: str = ""

@@ -77,7 +77,7 @@ async def test_wrong_answer_ends_the_sign_in(
 
 async def test_server_error_is_an_outage_and_not_a_rejection(provider: ScriptedProvider) -> None:
     del provider.answers["/token_endpoint"]
-    with pytest.raises(ProviderDown, match="answers 503"):
+    with pytest.raises(ProviderDown, match="returned HTTP 503"):
         await provider.sign_in()
 
 

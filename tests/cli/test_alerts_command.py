@@ -95,5 +95,5 @@ def test_replay_lists_past_notifications_while_zkdash_runs(
     assert asyncio.run(lost()) == (0, 0)
     lines = capsys.readouterr().out.splitlines()
     assert "good  firing: prod lost" in lines[0]
-    assert lines[1] == "good: 1 message, from 1 event"
+    assert lines[1] == "good: 1 notification from 1 event"
     assert lines[2:] == ["good: 0 messages, from 0 events", "bad: 0 messages, from 0 events"]

@@ -34,7 +34,7 @@ async def test_larger_body_is_an_error_with_its_beginning() -> None:
 
 
 async def test_endless_body_is_an_error() -> None:
-    with pytest.raises(BodyTooLarge, match="more than 100,000 bytes"):
+    with pytest.raises(BodyTooLarge, match="exceeds 100,000 bytes"):
         await fetch(endless, max_bytes=100_000)
 
 

@@ -61,8 +61,8 @@ async def test_unavailable_address_stops_startup_with_one_line(tmp_path: Path, h
 
 def test_the_likely_owner_of_a_port_is_named() -> None:
     in_use = OSError(errno.EADDRINUSE, "in use")
-    assert explain_listen_error(in_use, 8080) == "the address is already in use, probably ZooKeeper's AdminServer"
-    assert explain_listen_error(in_use, 2180) == "the address is already in use, probably another zkdash"
+    assert explain_listen_error(in_use, 8080) == "the address is already in use, probably by ZooKeeper's AdminServer"
+    assert explain_listen_error(in_use, 2180) == "the address is already in use, probably by another zkdash"
     assert explain_listen_error(in_use, 9999) == "the address is already in use"
 
 

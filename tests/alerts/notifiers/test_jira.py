@@ -17,7 +17,7 @@ async def test_alert_has_the_details_of_the_url(services: Services, scheme: str)
     settings = JiraSettings(f"{scheme}://key-of-ops/%23data?priority=high&tags=zk,prod&+team=ops&verify=no")
     delivery = told(DeliveryKind.FIRING, outage("orders" * 30))
     answer = await settings.send(delivery, json.loads(delivery.payload), LOST_AT)
-    assert (answer.error, answer.note.partition(":")[0]) == ("", "queued")
+    assert (answer.error, answer.note.partition(":")[0]) == ("", "queued by the service")
     (alert,) = services[scheme].incidents
     assert len(alert["title"]) == 130
     assert (alert["priority"], alert["tags"], alert["details"]["team"]) == ("P2", ["zk", "prod"], "ops")

@@ -96,4 +96,4 @@ def test_replay_lists_past_notifications_while_zkdash_runs(
     lines = capsys.readouterr().out.splitlines()
     assert "good  firing: prod lost" in lines[0]
     assert lines[1] == "good: 1 notification from 1 event"
-    assert lines[2:] == ["good: 0 messages, from 0 events", "bad: 0 messages, from 0 events"]
+    assert lines[2:] == ["good: 0 notifications from 0 events", "bad: 0 notifications from 0 events"]

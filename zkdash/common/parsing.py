@@ -70,21 +70,6 @@ def parse_duration_ms(text: str) -> int:
     return round(sum(amount * unit_ms for amount, unit_ms in parts))
 
 
-def parse_configured_duration_s(text: str) -> float:
-    """Parse a duration in the configuration, in a silence or on the command line.
-
-    asab's notation comes first there: a bare number is seconds, and 1M is 31 days, not a minute.
-    """
-    from asab.utils import convert_to_seconds  # here, because importing asab is slow
-
-    try:
-        return float(convert_to_seconds(text))
-    except (ValueError, OverflowError):
-        if re.search(r"M(?![A-Za-z])", text):
-            raise ValueError("M can mean months or minutes: use d or min") from None
-        return parse_duration_ms(text) / 1000
-
-
 def parse_size_bytes(text: str) -> int:
     """Parse "1000", "999 bytes", "10k", "1.5 MiB" or "1.5 KiB (1,536 bytes)". Prefixes are powers of 1024."""
     text = text.strip()

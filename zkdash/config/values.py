@@ -12,9 +12,9 @@ from fnmatch import fnmatchcase
 from typing import TypeVar
 from urllib.parse import urlsplit
 
-from asab.utils import string_to_boolean
+from asab.utils import convert_to_seconds, string_to_boolean
 
-from zkdash.common.parsing import parse_configured_duration_s, parse_size_bytes
+from zkdash.common.parsing import parse_duration_ms, parse_size_bytes
 from zkdash.common.words import format_size
 from zkdash.config.ini import printable
 
@@ -90,10 +90,20 @@ def whole_number(text: str, low: int, high: int, what: str) -> int:
     return int(text)
 
 
+def _parse_duration_s(text: str) -> float:
+    """asab's notation comes first: a bare number is seconds, and 1M is 31 days, not a minute."""
+    try:
+        return float(convert_to_seconds(text))
+    except (ValueError, OverflowError):
+        if re.search(r"M(?![A-Za-z])", text):
+            raise ValueError("M can mean months or minutes: use d or min") from None
+        return parse_duration_ms(text) / 1000
+
+
 def seconds(text: str, low: float, high: float) -> float:
     """Parse a duration to seconds: 500ms, 10s, 2m, 2 h 5 min, or a number of seconds."""
     try:
-        value = parse_configured_duration_s(text)
+        value = _parse_duration_s(text)
     except ValueError:
         value = math.nan
     if not low <= value <= high:  # also rejects nan

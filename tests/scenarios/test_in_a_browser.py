@@ -77,7 +77,9 @@ def test_every_shortcut_works_on_every_page(site: ZkDashProcess, ada: Page) -> N
     general = {place.shortcut: place.href for place in places if " " in place.shortcut}
     own = {place.shortcut: place.href for place in list_cluster_pages("prod")}
     neighbours = {"]": "/clusters/gone", "[": "/clusters/gone"}
+    with_range = {"c c": "/clusters/prod/charts?range=1h", "c t": "/timeline?cluster=prod&view=outages&range=1h"}
     opened = own | {shortcut: href for shortcut, href in general.items() if href != WALL}
+    opened["c t"] = with_range["c t"]  # it's opened from the charts
     ada.goto(site.url("/clusters/prod"))
     for shortcut, href in opened.items():
         keys(ada, shortcut.replace(" ", ""))
@@ -87,7 +89,7 @@ def test_every_shortcut_works_on_every_page(site: ZkDashProcess, ada: Page) -> N
         ada.keyboard.press("Escape")  # leaves the field that has the focus on some pages
         expected = general | own | neighbours if href.startswith("/clusters/") else general
         if href.endswith("/charts"):  # these two keep the time range
-            expected |= {"c c": f"{href}?range=1h", "c t": "/timeline?cluster=prod&view=outages&range=1h"}
+            expected |= with_range
         assert ada.evaluate(LINKS_OPENED_BY, "".join(expected).replace(" ", "")) == [*expected.values()], href
     *_, one, two, three, _ = opened.values()
     for href in (three, two, one):
@@ -97,7 +99,7 @@ def test_every_shortcut_works_on_every_page(site: ZkDashProcess, ada: Page) -> N
     expect(ada).to_have_url(site.url(two))
     keys(ada, "gb")
     expect(ada).to_have_url(site.url(WALL))
-    tab_to(ada, "Overview")
+    tab_to(ada, "All clusters")
     ada.keyboard.press("Enter")
     expect(ada).to_have_url(site.url("/"))
 

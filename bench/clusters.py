@@ -83,7 +83,7 @@ def measure(runs: int) -> Measured:
     with ZooKeeperServer(config=MANY) as server, source_of("a28e63dd") as released:
         make_roots(server.address, MOST)
         few = {f"zkdash, {count:,} cluster{'s' * (count > 1)}": partial(of_zkdash, server, count) for count in COUNTS}
-        few[f"zkdash, {OWN} clusters with servers of their own"] = of_own_addresses
+        few[f"zkdash, {OWN} clusters with their own servers"] = of_own_addresses
         many = {
             f"zkdash, {MOST:,} clusters": partial(of_zkdash, server, MOST),
             f"version 1.1, {MOST:,} clusters": partial(of_zkdash, server, MOST, released),

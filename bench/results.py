@@ -53,14 +53,16 @@ class Promise:
 
 AGED_FLEET = "zkdash, SQLite, 300 clusters"
 PROMISES = (
-    Promise("a cluster is shown as suspended after its server was killed", "states", "SUSPENDED", "ms"),
-    Promise("… and as lost after the session timeout", "states", "LOST", "ms"),
-    Promise("… and as connected again after the server is back", "states", "CONNECTED", "ms"),
-    Promise("a notification after a cluster is lost: first byte at the receiver", "hook", "first byte", "ms"),
-    Promise("a change of a cluster's state is on 99 % of 1,000 open overviews", "viewers", "p99", "ms", 50),
-    Promise("… and of 1,000 open timelines", "viewers", "p99", "ms", 50, "zkdash, timeline"),
-    Promise("… and of overviews among 200 different pages", "viewers", "p99", "ms", 250, "zkdash, 200 different pages"),
-    Promise("the CPU time for a change of a cluster's state, with an open overview", "transitions", "CPU", "ms"),
+    Promise("a cluster is shown as disconnected after its server was killed", "states", "SUSPENDED", "ms"),
+    Promise("… and as LOST after the session timeout", "states", "LOST", "ms"),
+    Promise("… and as CONNECTED again after the server is back", "states", "CONNECTED", "ms"),
+    Promise("a notification after a session is LOST: first byte at the receiver", "hook", "first byte", "ms"),
+    Promise("a cluster state change reaches 99% of 1,000 open overviews", "viewers", "p99", "ms", 50),
+    Promise("… and 99% of 1,000 open timelines", "viewers", "p99", "ms", 50, "zkdash, timeline"),
+    Promise(
+        "… and 99% of overviews among 200 different pages", "viewers", "p99", "ms", 250, "zkdash, 200 different pages"
+    ),
+    Promise("CPU time for a cluster state change, with an open overview", "transitions", "CPU", "ms"),
     Promise("the overview with 100 clusters, CPU time", "pages", "CPU", "ms"),
     Promise("the first page of a znode with 100,000 children", "first_page", "first page", "ms"),
     Promise("the next page of a znode with 100,000 children", "first_page", "next page", "ms"),
@@ -68,27 +70,27 @@ PROMISES = (
     Promise(
         "zooming into the timeline of 300 clusters and 30 days", "timeline_zoom", "wall", "ms", None, "zkdash, zoom"
     ),
-    Promise("the page of an outage, CPU time", "outage_page", "CPU", "ms"),
+    Promise("an outage report, CPU time", "outage_page", "CPU", "ms"),
     Promise("a search through 111,000 znodes", "search", "end", "s"),
     Promise("opening a snapshot of a million znodes with all checks, CPU time", "snapshots", "CPU", "s"),
     Promise("… and for each million of ten million", "snapshots", "CPU", "s", contender="zkdash, ten million"),
     Promise("the memory for a snapshot of a million znodes, besides the mapped file", "snapshots", "memory", "MiB", 60),
-    Promise("a znode's page at a past moment", "moment_pages", "a znode", "ms"),
-    Promise("a Kafka with 2,000 topics of 6 partitions, read for the first time", "applications", "first", "s"),
+    Promise("a znode's page at a point in time", "moment_pages", "a znode", "ms"),
+    Promise("a Kafka cluster with 2,000 topics of 6 partitions, read for the first time", "applications", "first", "s"),
     Promise("… and after a change", "applications", "after a change", "s"),
     Promise(
-        "CPU time to follow 10,000 clients for a minute in which 1,000 lose their sessions", "lost_sessions", "CPU", "s"
+        "CPU time to track 10,000 clients for a minute in which 1,000 lose their sessions", "lost_sessions", "CPU", "s"
     ),
-    Promise("the page *Clients* with 100,000 sessions, CPU time", "clients", "CPU", "s"),
+    Promise("the *Clients* page with 100,000 sessions, CPU time", "clients", "CPU", "s"),
     Promise("the timeline of 30 days with 300 clusters, CPU time", "aged", "longest timeline", "ms", None, AGED_FLEET),
     Promise("a notification while pages, pruning and a backup run", "aged", "hook under load", "ms", None, AGED_FLEET),
-    Promise("the first notification when 1,000 clusters are lost at once", "lost_at_once", "first hook", "ms", 1000),
+    Promise("the first notification when 1,000 clusters fail at once", "lost_at_once", "first hook", "ms", 1000),
     Promise("CPU time for one probe of all metrics", "idle", "a probe", "ms", None, "zkdash, 10 top-level znodes"),
-    Promise("start with 50 clusters, until the first page", "start", "first page", "s"),
+    Promise("startup with 50 clusters, until the first page", "start", "first page", "s"),
     Promise("idle, with 1,000 clusters on one server", "clusters", "CPU", "% of a core", 10, "zkdash, 1,000 clusters"),
     Promise("… and their memory", "clusters", "memory", "MiB", None, "zkdash, 1,000 clusters"),
     Promise(
-        "… and the slowest answer while all are lost at once and return",
+        "… and the slowest response while all fail at once and recover",
         "clusters",
         "slowest answer",
         "ms",

@@ -65,7 +65,7 @@ def test_ratio_names_its_goal() -> None:
 
 def test_failed_benchmark_leaves_the_other_figures() -> None:
     table = results.promises(MEASURED | {"start": {}})
-    assert "| start with 50 clusters, until the first page | not measured |" in table
+    assert "| startup with 50 clusters, until the first page | not measured |" in table
     assert "| a search through 111,000 znodes | 4 s |" in table
 
 

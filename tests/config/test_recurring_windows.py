@@ -82,8 +82,8 @@ def test_nothing_changes_before_the_next_edge(at: int, text: str, zone: str) -> 
         ("Sab 02:00-04:00", "write days as Mon"),
         ("25:00-26:00", "from 00:00 to 24:00"),
         ("02:00-02:00", "its end must differ from its start"),
-        ("02:00-04:00 Europe/Atlantis", "no time zone Europe/Atlantis"),
-        ("02:00-04:00 ../../etc/passwd", "no time zone"),
+        ("02:00-04:00 Europe/Atlantis", "unknown time zone Europe/Atlantis"),
+        ("02:00-04:00 ../../etc/passwd", "unknown time zone"),
         ("; ".join(["02:00-04:00"] * 21), "20 windows at most"),
     ],
 )

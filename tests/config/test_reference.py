@@ -141,7 +141,7 @@ Pages: http://0.0.0.0:0 (a free port), http://[::1]:80 (without sign-in: anyone 
   Visitors can't silence or acknowledge alerts. To allow that: {SILENCING}
 Masking hides the usual secrets
 Store: postgresql://(hidden)@db:5432/zkdash
-  events are kept 400 days, deliveries 90
+  retention: events 400 d, deliveries 90 d
 Alert ops: webhook to https://hooks.example.com/(hidden), signed on CRITICAL, LOST, RECOVERED, clusters *
   Notifications won't link to zkdash. Set [web] public_url, such as https://zkdash.example.com
 Cluster prod (Production \u00e4)

@@ -38,8 +38,8 @@ def test_a_character_that_zookeeper_refuses_is_named(code: int) -> None:
 @pytest.mark.parametrize(
     ("path", "why"),
     [
-        ("a", "starts with /"),
-        ("", "starts with /"),
+        ("a", "must start with /"),
+        ("", "must start with /"),
         ("//a", "can't contain // or end with /"),
         ("/a/", "can't contain // or end with /"),
         ("/a//b", "can't contain // or end with /"),

@@ -41,10 +41,10 @@ def nginx(folder: Path, port: int, zkdash_port: int, changes: Mapping[str, str] 
     certificate, key = self_signed(folder)
     (documented,) = re.findall(r"```nginx\n(map .*?)```", DOCS.read_text(), re.DOTALL)
     for written, meant in (
+        ("127.0.0.1:2180", f"127.0.0.1:{zkdash_port}"),  # first, because `port` may begin with 2180
         ("listen 443 ssl", f"listen 127.0.0.1:{port} ssl"),
         ("/etc/ssl/tools.pem", f"{certificate}"),
         ("/etc/ssl/tools.key", f"{key}"),
-        ("127.0.0.1:2180", f"127.0.0.1:{zkdash_port}"),
         *(changes or {}).items(),
     ):
         assert written in documented

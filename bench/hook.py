@@ -17,10 +17,10 @@ from aiohttp import web
 from bench.results import Measured
 from tests.support.bus import Bus
 from zkdash.alerts.notifiers.webhook import WebhookSettings
+from zkdash.common.events import Cause, EventKind, Observation, State
 from zkdash.config.alerts import AlertConfig
 from zkdash.store import Store
 from zkdash.timeline.service import EventService
-from zkdash.zookeeper.states import Cause, EventKind, Observation, State
 
 QUIET_S = 5.1
 """The pause before a loss, because a route groups incidents for up to 5 s after a message."""

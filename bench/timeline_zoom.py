@@ -19,8 +19,8 @@ from bench.results import Figures, Measured, alternate
 from tests.support.chromium import HEADLESS_CHROMIUM
 from tests.support.site import Site, config_of, running_site
 from zkdash.common.clock import now_ms
+from zkdash.common.events import Cause, EventKind, Observation, State
 from zkdash.common.spans import DAY_MS, MINUTE_MS
-from zkdash.zookeeper.states import Cause, EventKind, Observation, State
 
 NAMES = [f"cluster{number}" for number in range(300)]
 DAYS, OUTAGES = 30, 3

@@ -26,7 +26,7 @@ from tests.support.hook_sink import HookSink
 from tests.support.zookeeper import Ensemble, ZooKeeperServer
 from zkdash.demo import free_port, sample_data, stop_process, wait_until
 from zkdash.demo.measuring import Measurement, measure_clusters
-from zkdash.store.sample_history import record_history
+from zkdash.demo.sample_history import record_history
 
 LABELS = {
     "orders-kafka": "Kafka, orders",

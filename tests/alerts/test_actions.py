@@ -25,12 +25,12 @@ from zkdash.alerts.deliveries import (
 )
 from zkdash.alerts.message import MessageContext, build_message
 from zkdash.alerts.silences import Matchers, SilenceDraft
+from zkdash.common.events import Cause
 from zkdash.config.alerts import SilenceConfig
 from zkdash.config.clusters import ClusterConfig
 from zkdash.ensemble.offline import OwnProblem, find_own_problem
 from zkdash.store import Store
 from zkdash.store.rows import from_row
-from zkdash.zookeeper.states import Cause
 
 HOUR_S = 3600
 EVERYTHING = frozenset({"*"})

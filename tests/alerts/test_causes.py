@@ -13,8 +13,8 @@ from zkdash.alerts.deliveries import DeliveryKind
 from zkdash.alerts.incidents import ClusterLookup, Incident
 from zkdash.alerts.message import MessageContext, build_message
 from zkdash.alerts.wording import format_headline
+from zkdash.common.events import Cause, Severity
 from zkdash.common.spans import MINUTE_MS
-from zkdash.zookeeper.states import Cause, Severity
 
 NAMES = ClusterLookup()
 PATHS = ClusterLookup(

@@ -17,7 +17,7 @@ from tests.support.until import until
 from zkdash.alerts.cluster_status import ClusterStatuses
 from zkdash.alerts.incidents import ClusterLookup
 from zkdash.common.clock import now_ms
-from zkdash.zookeeper.states import Cause, EventKind, Observation, Severity
+from zkdash.common.events import Cause, EventKind, Observation, Severity
 
 
 @pytest.fixture

@@ -11,10 +11,10 @@ from tests.support import crashing
 from tests.support.bus import Bus
 from tests.support.receiver import Receiver, receiver
 from zkdash.alerts.deliveries import DeliveryState
+from zkdash.common.events import Cause
 from zkdash.store import Store
 from zkdash.timeline.events import Event
 from zkdash.timeline.service import EventService
-from zkdash.zookeeper.states import Cause
 
 pytestmark = pytest.mark.long  # each test starts a process
 

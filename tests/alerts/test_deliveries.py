@@ -24,6 +24,7 @@ from zkdash.alerts.notifiers.http import HttpOptions
 from zkdash.alerts.notifiers.webhook import WebhookSettings
 from zkdash.alerts.sender import MAX_CONCURRENT_PER_ROUTE
 from zkdash.common.clock import format_iso_time
+from zkdash.common.events import Cause, State
 from zkdash.common.spans import DAY_MS
 from zkdash.config.clusters import ClusterConfig
 from zkdash.config.store import StoreConfig
@@ -33,7 +34,6 @@ from zkdash.store.deliveries import DeliveryFilter, find_by_ids, record_attempts
 from zkdash.store.incidents import IncidentFilter
 from zkdash.store.rows import to_row
 from zkdash.store.workers import BATCH_SIZE
-from zkdash.zookeeper.states import Cause, State
 
 
 @pytest.fixture

@@ -34,8 +34,8 @@ from tests.support.observations import connected, lost, notice, starting, suspen
 from tests.support.stores import sqlite_store
 from zkdash.alerts.silences import Matchers, SilenceDraft
 from zkdash.common.clock import format_iso_time
+from zkdash.common.events import Cause
 from zkdash.store import Store
-from zkdash.zookeeper.states import Cause
 
 CLUSTERS = st.sampled_from("abc")
 SITES = st.sampled_from(["east", "west"])

@@ -12,8 +12,8 @@ from jsonschema import Draft202012Validator, ValidationError
 from zkdash.alerts.deliveries import DeliveryKind
 from zkdash.alerts.incidents import Incident
 from zkdash.alerts.message import MessageContext, build_message, build_test_message
+from zkdash.common.events import Cause, EventKind, Severity, State
 from zkdash.timeline.events import Event
-from zkdash.zookeeper.states import Cause, EventKind, Severity, State
 
 SCHEMA = json.loads((Path(__file__).parents[2] / "docs/schemas/message.json").read_text())
 VALIDATOR = Draft202012Validator(SCHEMA)

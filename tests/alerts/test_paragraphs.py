@@ -14,11 +14,11 @@ from zkdash.alerts.message import MessageContext, build_message
 from zkdash.alerts.notifiers.refusals import explain_log
 from zkdash.alerts.notifiers.text import fit_paragraphs
 from zkdash.alerts.silences import Matchers
+from zkdash.common.events import Cause, EventKind
 from zkdash.rules.catalog import incident_types
 from zkdash.rules.rule import Impact, IncidentType
 from zkdash.timeline.events import Event
 from zkdash.web.core.words import describe_matchers, format_rule_name, name_delivery_kind
-from zkdash.zookeeper.states import Cause, EventKind
 
 
 def lines(kind: DeliveryKind, incidents: list[Incident], context: MessageContext | None = None) -> list[str]:

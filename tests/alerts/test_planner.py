@@ -18,9 +18,9 @@ from zkdash.alerts.notifiers.pagerduty import PagerDutySettings
 from zkdash.alerts.notifiers.webhook import WebhookSettings
 from zkdash.alerts.processing import AlertSettings
 from zkdash.alerts.silences import Matchers, Silence, SilenceSource
+from zkdash.common.events import Cause, Observation, Severity
 from zkdash.config.alerts import AlertConfig, AlertingConfig, Settings
 from zkdash.config.windows import parse_windows
-from zkdash.zookeeper.states import Cause, Observation, Severity
 
 HOUR = 3600
 

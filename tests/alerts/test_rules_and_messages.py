@@ -21,12 +21,12 @@ from zkdash.alerts.silences import Matchers
 from zkdash.alerts.tracker import evaluate_event
 from zkdash.alerts.wording import COMES_AND_GOES, describe_reason, format_headline
 from zkdash.common.clock import format_duration, format_iso_time
+from zkdash.common.events import Cause, Observation, Severity
 from zkdash.config.alerts import STATE_RULES, AlertConfig
 from zkdash.config.rules import rule_options
 from zkdash.ensemble.failures import describe_quorum_loss, name_proven_outage
 from zkdash.rules.catalog import incident_types
 from zkdash.timeline.events import Event
-from zkdash.zookeeper.states import Cause, Observation, Severity
 
 GONE: dict[str, bool | None] = {"suspended": None}
 

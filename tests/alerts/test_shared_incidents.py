@@ -16,9 +16,9 @@ from tests.support.stores import ONE_ENGINE
 from zkdash.alerts.deliveries import DeliveryKind
 from zkdash.alerts.incidents import ClusterLookup
 from zkdash.alerts.message import MessageContext, build_message
+from zkdash.common.events import Cause, Severity
 from zkdash.store import Store
 from zkdash.store.deliveries import VisibleTo
-from zkdash.zookeeper.states import Cause, Severity
 
 PATHS = ["kafka", "solr"]
 TOGETHER = ClusterLookup(clusters_on_same_ensemble=lambda name: PATHS if name in PATHS else (name,))

@@ -15,7 +15,7 @@ from zkdash.apps.parsing import build_status
 from zkdash.apps.reading import ApplicationReader
 from zkdash.apps.search import find_applications
 from zkdash.apps.systems.clickhouse import ClickHouse
-from zkdash.zookeeper.states import Severity
+from zkdash.common.events import Severity
 
 TABLES = "/clickhouse/tables/1"
 HOST = "127.0.0.1:18512"

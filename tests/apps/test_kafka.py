@@ -13,6 +13,7 @@ from tests.support.replay import Captured, tree
 from zkdash.apps.model import Rule
 from zkdash.apps.systems.kafka import Kafka, Topic
 from zkdash.common.clock import now_ms
+from zkdash.common.events import Cause, Severity, State
 from zkdash.config.masking import MaskingConfig
 from zkdash.config.rules import default_rule_settings
 from zkdash.ensemble.verdict import EnsembleStatus
@@ -20,7 +21,7 @@ from zkdash.status.assess import Signals, assess_cluster
 from zkdash.status.model import Level
 from zkdash.znodes.masking import mask
 from zkdash.znodes.masking.rules import MaskingRules
-from zkdash.zookeeper.states import Cause, ClusterStatus, Severity, State
+from zkdash.zookeeper.states import ClusterStatus
 
 
 async def kafka(name: str) -> Kafka:

@@ -19,7 +19,7 @@ from zkdash.apps.systems.druid import Druid
 from zkdash.apps.systems.hiveserver2 import SqlServers
 from zkdash.apps.systems.nifi import NiFi
 from zkdash.apps.systems.pulsar import Pulsar
-from zkdash.zookeeper.states import Severity
+from zkdash.common.events import Severity
 
 MIGRATION = "/pulsar/pulsar/migration-coordinator/migration"
 

@@ -20,11 +20,11 @@ from zkdash.apps.rule_service import VANISHED_GRACE_PERIOD_MS, ApplicationRules
 from zkdash.apps.systems.locks import Entry, Locks, Queue, QueueKind
 from zkdash.apps.systems.patroni import Patroni
 from zkdash.common.clock import format_iso_time
+from zkdash.common.events import Cause, EventKind, Observation, Severity
 from zkdash.common.plugins import APPLICATIONS
 from zkdash.config.clusters import ClusterConfig
 from zkdash.config.rules import RulesConfig, default_rule_settings, parse, rule_options
 from zkdash.rules.engine import FiringRule, RuleEngine, RuleLog
-from zkdash.zookeeper.states import Cause, EventKind, Observation, Severity
 
 SECOND = 1000
 

@@ -13,7 +13,7 @@ from tests.support.models import statuses_of
 from tests.support.replay import Captured, tree
 from zkdash.apps.model import Rule
 from zkdash.apps.systems.solr import Solr
-from zkdash.zookeeper.states import Severity
+from zkdash.common.events import Severity
 
 NODES = "127.0.0.1:18981_solr", "127.0.0.1:18982_solr"
 

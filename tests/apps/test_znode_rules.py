@@ -16,10 +16,10 @@ from tests.support.config import Configured
 from tests.support.rule_desk import list_outcomes
 from zkdash.apps.model import Snapshot, Znode
 from zkdash.apps.znode_rules import ZnodeRules, _WatchedRule, evaluate_znode_rule, to_subtree
+from zkdash.common.events import Cause, Observation
 from zkdash.config.rules import ZnodeRuleConfig, parse_znode_condition
 from zkdash.rules.engine import RuleLog
 from zkdash.rules.firing import PendingRule
-from zkdash.zookeeper.states import Cause, Observation
 
 NOW = 1_800_000_000_000
 MINUTE = 60_000

@@ -18,7 +18,7 @@ from tests.support.ensembles import serving
 from tests.support.site import Site, running_site
 from tests.support.until import until
 from zkdash.common.clock import now_ms
-from zkdash.zookeeper.states import Cause, EventKind, Observation, Severity
+from zkdash.common.events import Cause, EventKind, Observation, Severity
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 ROWS = "rows => rows.map(row => row.id)"

@@ -13,7 +13,7 @@ from tests.support.stores import sqlite_store
 from tests.support.zkdash_process import ZkDashProcess
 from zkdash.common.spans import HOUR_MS
 from zkdash.demo import free_port
-from zkdash.store.sample_history import record_history
+from zkdash.demo.sample_history import record_history
 
 
 def test_timeline_is_filtered_in_place_and_zoomed_by_dragging_and_by_keys(site: ZkDashProcess, page: Page) -> None:

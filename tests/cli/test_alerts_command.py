@@ -14,8 +14,8 @@ from tests.support.alerting import alerting
 from tests.support.pieces import HandlerInPieces
 from zkdash.cli import program
 from zkdash.common.clock import now_ms
+from zkdash.common.events import Cause, EventKind, Observation, State
 from zkdash.store import Store
-from zkdash.zookeeper.states import Cause, EventKind, Observation, State
 
 
 class _Receiver(HandlerInPieces):

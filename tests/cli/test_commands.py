@@ -220,7 +220,7 @@ def test_demo_receives_its_port(monkeypatch: pytest.MonkeyPatch) -> None:
 
     ports: list[int | None] = []
 
-    def demo(_record_history: object, port: int | None = None, *, small: bool = False) -> int:
+    def demo(port: int | None = None, *, small: bool = False) -> int:
         ports.append(port)
         return 0
 

@@ -12,9 +12,9 @@ import pytest
 from zkdash.common.spans import HOUR_MS
 from zkdash.demo import run, sample_data
 from zkdash.demo.measuring import Measurement
+from zkdash.demo.sample_history import record_history
 from zkdash.history.rollups import to_chart_points
 from zkdash.store import Store, server_history
-from zkdash.store.sample_history import record_history
 
 
 class Server:

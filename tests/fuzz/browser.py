@@ -18,10 +18,10 @@ from yarl import URL
 
 from tests.support.site import Cluster, running_site
 from tests.support.until import until
+from zkdash.common.events import State
 from zkdash.web.live.service import LIVE_PAGES
 from zkdash.zookeeper import ClusterUnavailable
 from zkdash.zookeeper.read_only_client import CrawlLimiter
-from zkdash.zookeeper.states import State
 
 T = TypeVar("T")
 CLUSTERS = ("a", "b")

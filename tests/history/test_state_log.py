@@ -13,6 +13,7 @@ from tests.support.store_work import count_work
 from tests.support.stores import sqlite_store
 from tests.support.until import until
 from zkdash.common import clock
+from zkdash.common.events import Cause, EventKind, Observation, State
 from zkdash.config.clusters import ClusterConfig
 from zkdash.ensemble.samples import Sample, Server, ServerRole
 from zkdash.ensemble.server_states import ServerState, ServerStateChange, ServerStatus, advance_server_status
@@ -22,7 +23,6 @@ from zkdash.store import Store
 from zkdash.timeline.service import EventService
 from zkdash.web.components.cluster_status import render_connection_advice
 from zkdash.zookeeper.admin import Command, CommandFailure, FailureReason
-from zkdash.zookeeper.states import Cause, EventKind, Observation, State
 
 T0 = 1_750_000_000_000
 

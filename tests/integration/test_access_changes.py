@@ -30,12 +30,12 @@ from tests.support.visitors import Listener, browser, listening, share, sockets_
 from tests.support.watching import watched
 from zkdash.access.throttle import GuessThrottle
 from zkdash.common.clock import now_ms
+from zkdash.common.events import Cause, EventKind, Observation, Severity
 from zkdash.config.access import GrantConfig, write_users
 from zkdash.features.sessions import queries
 from zkdash.features.sessions.losses import LostSession
 from zkdash.features.sharing import entrance
 from zkdash.web.live.sessions import SESSIONS
-from zkdash.zookeeper.states import Cause, EventKind, Observation, Severity
 
 GRANTS = (
     GrantConfig("shop", role="operator", users=("ada",), clusters=("shop",)),

@@ -38,6 +38,7 @@ from tests.support.visitors import Listener, browser, listening, share, sockets_
 from tests.support.watching import watched
 from zkdash.access.throttle import GuessThrottle
 from zkdash.alerts.causes import get_cause_name
+from zkdash.common.events import Cause, EventKind
 from zkdash.config.access import GrantConfig
 from zkdash.config.folders import FolderConfig
 from zkdash.config.rules import ZNODE_RULE, ZnodeCondition, ZnodeRuleConfig, rule_options
@@ -46,7 +47,6 @@ from zkdash.features.forecast.weekly import WeeklyMessages
 from zkdash.features.sharing import entrance
 from zkdash.features.sharing.pages import INCOMPLETE_RESULTS_ATTRIBUTE
 from zkdash.web.core.visibility import MOMENT_ROUTES
-from zkdash.zookeeper.states import Cause, EventKind
 
 pytestmark = pytest.mark.zookeeper
 BEFORE = (GrantConfig("admins", role="admin", users=("root", "dana")),)

@@ -12,13 +12,13 @@ from tests.support.bus import Bus
 from tests.support.clock import Clock
 from tests.support.observations import T0, connected, lost
 from tests.support.receiver import receiver
+from zkdash.common.events import Cause, Observation, Severity, State
 from zkdash.config.alerts import AlertingConfig
 from zkdash.replicas.rule_service import ZoneRules
 from zkdash.replicas.zones import UNKNOWN_STATE, ZoneStates, group_zones_by_state
 from zkdash.rules.engine import RuleLog
 from zkdash.store import Store
 from zkdash.store.incidents import IncidentFilter
-from zkdash.zookeeper.states import Cause, Observation, Severity, State
 
 
 def test_best_state_in_a_zone_counts() -> None:

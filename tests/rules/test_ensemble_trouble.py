@@ -8,6 +8,7 @@ from dataclasses import replace
 import pytest
 
 from tests.support.verdicts import NOW, sample, view_of
+from zkdash.common.events import Severity
 from zkdash.common.spans import MINUTE_MS
 from zkdash.config.rules import default_rule_settings
 from zkdash.ensemble.outsiders import Outsiders
@@ -18,7 +19,6 @@ from zkdash.rules.firing import RuleKey, RuleState, RuleTransition, apply_evalua
 from zkdash.rules.interruptions import Interruptions
 from zkdash.rules.probes import Probes
 from zkdash.zookeeper.admin.commands import ProbeClient
-from zkdash.zookeeper.states import Severity
 
 DECLARED = {rule.name: rule for rule in RULES}
 

@@ -10,10 +10,10 @@ from tests.support.ensembles import dead
 from tests.support.rule_desk import Desk
 from zkdash.alerts.incidents import ClusterLookup, Incident
 from zkdash.alerts.wording import describe_reason, find_advice
+from zkdash.common.events import Cause, Severity
 from zkdash.common.sentences import Phrase
 from zkdash.ensemble.server_states import ServerState, to_server_state
 from zkdash.zookeeper.admin import Command, CommandTarget, to_command_error, to_command_failure
-from zkdash.zookeeper.states import Cause, Severity
 
 LATER = 1_800_000_000_000
 

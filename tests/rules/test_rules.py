@@ -14,6 +14,7 @@ from tests.support.rule_desk import NAMES, SERVERS, WELL, Desk, view
 from tests.support.samples import sample
 from tests.support.verdicts import NOW, ensemble, readings
 from zkdash.common import clock
+from zkdash.common.events import Cause, EventKind, Observation, Severity
 from zkdash.common.spans import DAY_MS
 from zkdash.config.ini import read
 from zkdash.config.rules import RuleConfig, RulesConfig, default_rule_settings, parse, read_rules, rule_options
@@ -23,7 +24,6 @@ from zkdash.features.forecast.checks import Forecast
 from zkdash.rules.firing import MAX_UNKNOWN_MS, PendingRule, RuleState, apply_evaluations
 from zkdash.rules.probes import ELECTION_COUNTERS
 from zkdash.rules.rule import Evaluation
-from zkdash.zookeeper.states import Cause, EventKind, Observation, Severity
 
 KEY = ("outstanding-requests", NAMES[0])
 READINGS = st.sampled_from([Evaluation(True), Evaluation(False), Evaluation(None), Evaluation(True, Severity.CRITICAL)])

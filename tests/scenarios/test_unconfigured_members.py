@@ -15,12 +15,12 @@ from tests.support.deadlines import SESSION_TIMEOUT_S, patience_s
 from tests.support.probes import QUICK, Watched, watched
 from tests.support.until import until
 from tests.support.zookeeper import Ensemble, ZooKeeperServer
+from zkdash.common.events import State
 from zkdash.config.clusters import ClusterConfig
 from zkdash.ensemble.verdict import Health
 from zkdash.zookeeper.addresses import Address
 from zkdash.zookeeper.container import ClusterContainer
 from zkdash.zookeeper.service import temporary_container
-from zkdash.zookeeper.states import State
 
 pytestmark = pytest.mark.zookeeper
 

@@ -13,6 +13,7 @@ from zkdash.alerts.causes import IncidentGroup
 from zkdash.alerts.current import ClusterAlerts
 from zkdash.alerts.incidents import STATE_RULES, Incident
 from zkdash.apps.model import Problem, Rule
+from zkdash.common.events import Cause, Severity, State
 from zkdash.ensemble.samples import Sample
 from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict
 from zkdash.rules.catalog import incident_types
@@ -22,7 +23,7 @@ from zkdash.status.audiences import get_public_level
 from zkdash.status.outages import Outage
 from zkdash.status.story import FaultLocation
 from zkdash.status.wording import describe_condition, explain_zookeeper, name_problem
-from zkdash.zookeeper.states import Cause, ClusterStatus, Severity, State
+from zkdash.zookeeper.states import ClusterStatus
 
 ALERT_OPENED_AT, SESSION_SINCE, PROBED_AT, NOW = 40, 100, 150, 200
 CONNECTED = ClusterStatus(State.CONNECTED, Cause.CONNECTED, SESSION_SINCE, 1, "zk1:2181", "", 10.0)

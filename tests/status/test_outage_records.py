@@ -14,6 +14,7 @@ from tests.support.stores import sqlite_store
 from tests.support.trouble import report_rule, wait_for_record
 from tests.support.until import until
 from zkdash.common.clock import now_ms
+from zkdash.common.events import Cause, EventKind, Observation, Severity
 from zkdash.common.sentences import Sentence, to_phrases
 from zkdash.ensemble.offline import OwnProblem
 from zkdash.status import recorder
@@ -22,20 +23,7 @@ from zkdash.store import Store, schema
 from zkdash.store.outages import OutageFilter, OutageKind
 from zkdash.store.queries import fetch, insert_one
 from zkdash.timeline.events import to_event_row
-from zkdash.zookeeper.states import (
-    AuthFailed,
-    Cause,
-    Connected,
-    Dropped,
-    EventKind,
-    NoAnswer,
-    Observation,
-    Severity,
-    Started,
-    Stopped,
-    TimeoutPassed,
-    step,
-)
+from zkdash.zookeeper.states import AuthFailed, Connected, Dropped, NoAnswer, Started, Stopped, TimeoutPassed, step
 
 T0 = now_ms() - 3_600_000
 ALL_KINDS = OutageFilter(kinds=tuple(OutageKind))

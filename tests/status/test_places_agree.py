@@ -13,13 +13,14 @@ from tests.support.receiver import receiver
 from tests.support.site import running_site
 from tests.support.trouble import report_rule, wait_for_record
 from tests.support.until import until
+from zkdash.common.events import Cause
 from zkdash.config.web import SharingConfig, StatusConfig
 from zkdash.ensemble.offline import OwnProblem
 from zkdash.ensemble.verdict import Health
 from zkdash.features.sharing import status
 from zkdash.rules.catalog import incident_types
 from zkdash.rules.rule import Impact, IncidentType
-from zkdash.zookeeper.states import AuthFailed, Cause, Dropped, TimeoutPassed
+from zkdash.zookeeper.states import AuthFailed, Dropped, TimeoutPassed
 
 LEVEL_BY_SYMBOL = {"connected": "ok", "suspended": "warning", "lost": "critical", "unknown": "unknown"}
 LEVEL_BY_BADGE = {"operational": "ok", "disrupted": "warning", "down": "critical", "unknown": "unknown"}

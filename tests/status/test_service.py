@@ -13,11 +13,11 @@ from tests.support.until import until
 from zkdash.access.permissions import OPERATOR_OF_ALL
 from zkdash.alerts.topics import HOLD_CHANGED
 from zkdash.common.clock import format_iso_time, now_ms
+from zkdash.common.events import Cause, EventKind, Observation, Severity
 from zkdash.ensemble.offline import OwnProblem
 from zkdash.status.model import Level, Problem
 from zkdash.status.topics import STATUS_CHANGED
 from zkdash.web.core.visibility import Visible
-from zkdash.zookeeper.states import Cause, EventKind, Observation, Severity
 
 
 @pytest.fixture

@@ -6,6 +6,7 @@ from dataclasses import replace
 
 from tests.support.conditions import condition_of
 from tests.support.verdicts import view_of
+from zkdash.common.events import Cause, State
 from zkdash.ensemble.samples import MemberType, Sample, Server, ServerRole
 from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict, assess_ensemble
 from zkdash.status.model import ClusterCondition, Level
@@ -13,7 +14,7 @@ from zkdash.status.server_wording import explain_servers, format_verdict_sentenc
 from zkdash.status.wording import explain_zookeeper, list_search_words, name_problem
 from zkdash.web.components.cluster_status import list_server_marks
 from zkdash.zookeeper.admin import Command, CommandFailure, FailureReason
-from zkdash.zookeeper.states import Cause, ClusterStatus, State
+from zkdash.zookeeper.states import ClusterStatus
 
 NOW = 1_000_000
 NAMES = ("zk1:2181", "zk2:2181", "zk3:2181")

@@ -12,10 +12,10 @@ from tests.support.receiver import Receiver
 from tests.support.until import until
 from zkdash.alerts.deliveries import Delivery, DeliveryState, MessageType
 from zkdash.alerts.notifiers.webhook import WebhookSettings
+from zkdash.common.events import Observation
 from zkdash.config.alerts import AlertConfig
 from zkdash.store import Store
 from zkdash.timeline.service import EventService
-from zkdash.zookeeper.states import Observation
 
 
 class AlertingServices:

@@ -12,12 +12,12 @@ import asab
 
 from zkdash.alerts.service import AlertService
 from zkdash.common import bus as typed
+from zkdash.common.events import Observation
 from zkdash.config import Config
 from zkdash.config.alerts import AlertConfig
 from zkdash.config.store import StoreConfig
 from zkdash.config.web import WebConfig
 from zkdash.rules.engine import RuleEngine, RuleLog
-from zkdash.zookeeper.states import Observation
 
 
 class NoClusters:

@@ -14,11 +14,11 @@ from tests.support.until import until
 from zkdash.alerts.deliveries import DeliveryState, NotificationState
 from zkdash.alerts.notifiers.webhook import WebhookSettings
 from zkdash.common import crashpoints
+from zkdash.common.events import Cause
 from zkdash.config.alerts import AlertConfig
 from zkdash.store import Store
 from zkdash.store.schema import deliveries, incidents, notifications
 from zkdash.timeline.service import EventService
-from zkdash.zookeeper.states import Cause
 
 SEEN = {
     "lost": lost("a"),

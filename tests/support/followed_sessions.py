@@ -13,6 +13,7 @@ from tests.support.bus import Bus
 from tests.support.clock import Clock
 from tests.support.session_answers import dump
 from tests.support.until import until
+from zkdash.common.events import Observation
 from zkdash.config.clusters import ClusterConfig
 from zkdash.ensemble.server_states import ServerState, ServerStateChange
 from zkdash.features.sessions import queries
@@ -24,7 +25,6 @@ from zkdash.zookeeper.admin import (
     Members,
 )
 from zkdash.zookeeper.observer import Transaction, WriteKind, ZnodeWrite
-from zkdash.zookeeper.states import Observation
 
 T0 = 1_700_000_000_000
 

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from tests.support.until import until
+from zkdash.common.events import Observation
 from zkdash.timeline.events import Event
 from zkdash.timeline.service import EventService
-from zkdash.zookeeper.states import Observation
 
 
 async def record(service: EventService, *observations: Observation) -> list[Event]:

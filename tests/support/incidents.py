@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from tests.support.observations import T0
 from zkdash.alerts.incidents import Incident
-from zkdash.zookeeper.states import Severity
+from zkdash.common.events import Severity
 
 
 def incident(id: int, at: int, severity: Severity, resolved_at: int | None = None) -> Incident:

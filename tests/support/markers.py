@@ -20,6 +20,7 @@ from zkdash.apps.rule_service import ApplicationRules
 from zkdash.apps.systems.locks import Locks
 from zkdash.apps.znode_rules import ZnodeRules
 from zkdash.common.clock import now_ms
+from zkdash.common.events import Cause, EventKind, Observation, Severity
 from zkdash.config.rules import RuleConfig, RulesConfig, rule_options
 from zkdash.ensemble.samples import Counters, ServerRole
 from zkdash.features.data_loss.positions import DataLoss, Position
@@ -35,7 +36,6 @@ from zkdash.rules.firing import RuleKey
 from zkdash.rules.probes import Probes
 from zkdash.rules.rule import Evaluation
 from zkdash.rules.service import ServerRules
-from zkdash.zookeeper.states import Cause, EventKind, Observation, Severity
 
 CLUSTER, SERVER = "prod", "zk1:2181"
 HIDDEN = "/zqhidden"

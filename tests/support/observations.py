@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from zkdash.zookeeper.states import Cause, EventKind, Observation, State
+from zkdash.common.events import Cause, EventKind, Observation, State
 
 T0 = 1_750_000_000_000
 

@@ -9,7 +9,7 @@ from typing import Any
 from zkdash.alerts.deliveries import Delivery, DeliveryKind, new_delivery
 from zkdash.alerts.incidents import Incident
 from zkdash.alerts.message import MessageContext, build_message, build_test_message
-from zkdash.zookeeper.states import Cause, Severity
+from zkdash.common.events import Cause, Severity
 
 LOST_AT = 1_790_000_000_000
 PUBLIC_URL = "https://zkdash.example.com"

@@ -10,9 +10,9 @@ from tests.support.observations import T0, connected, lost, suspended
 from zkdash.alerts.incidents import ClusterLookup
 from zkdash.alerts.replay import ReplayEngine
 from zkdash.alerts.silences import Silence
+from zkdash.common.events import Cause, EventKind, Observation, Severity
 from zkdash.config.alerts import AlertConfig, AlertingConfig
 from zkdash.timeline.events import Event, event_from_row, to_event_row
-from zkdash.zookeeper.states import Cause, EventKind, Observation, Severity
 
 ALERTING = AlertingConfig()
 ALONE = ClusterLookup()

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from tests.support.site import Site, config_of
 from zkdash.common.clock import now_ms
+from zkdash.common.events import Cause, EventKind, Observation, State
 from zkdash.common.spans import MINUTE_MS
 from zkdash.ensemble.server_states import ServerState, ServerStateChange
 from zkdash.status.outages import Outage
@@ -13,7 +14,6 @@ from zkdash.store import server_history
 from zkdash.store.outages import OutageFilter
 from zkdash.store.rows import to_row
 from zkdash.store.schema import Connection
-from zkdash.zookeeper.states import Cause, EventKind, Observation, State
 
 SERVERS = ZK1, ZK2, ZK3 = "zk1:2181", "zk2:2181", "zk3:2181"
 MARGIN_MS = 5 * MINUTE_MS

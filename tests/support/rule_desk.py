@@ -9,6 +9,7 @@ from tests.support.bus import Bus
 from tests.support.samples import sample
 from zkdash.alerts.incidents import ClusterLookup, Incident
 from zkdash.alerts.tracker import IncidentTracker
+from zkdash.common.events import Cause, Observation, Severity
 from zkdash.config.alerts import AlertingConfig
 from zkdash.config.rules import RulesConfig, default_rule_settings
 from zkdash.ensemble.samples import Sample, Server, ServerRole
@@ -19,7 +20,6 @@ from zkdash.rules.engine import FiringRule, RuleLog
 from zkdash.rules.firing import PendingRule
 from zkdash.rules.service import ServerRules
 from zkdash.timeline.events import event_from_row, to_event_row
-from zkdash.zookeeper.states import Cause, Observation, Severity
 
 NAMES = ("zk1:2181", "zk2:2181", "zk3:2181")
 SERVERS = tuple(Server(name, name.split(":")[0], 2181) for name in NAMES)

@@ -20,6 +20,7 @@ from tests.support.ensembles import Ensembles
 from tests.support.stores import sqlite_store
 from tests.support.until import until
 from zkdash.common.clock import now_ms
+from zkdash.common.events import EventKind, Observation, State
 from zkdash.config import Config
 from zkdash.config.access import AccessConfig
 from zkdash.config.alerts import AlertConfig
@@ -38,11 +39,8 @@ from zkdash.zookeeper.states import (
     Connected,
     ConnectionStatus,
     Dropped,
-    EventKind,
-    Observation,
     Signal,
     Started,
-    State,
     TimeoutPassed,
     step,
 )

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from zkdash.common.events import Cause, EventKind, State
 from zkdash.ensemble.server_states import ServerState, ServerStateChange
 from zkdash.status.evidence import Evidence
 from zkdash.timeline.events import Event
-from zkdash.zookeeper.states import Cause, EventKind, State
 
 T0 = 1_750_000_000_000
 LEADING = {"zk1": ServerState.FOLLOWER, "zk2": ServerState.LEADER, "zk3": ServerState.FOLLOWER}

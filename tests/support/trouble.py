@@ -5,7 +5,8 @@ from __future__ import annotations
 from tests.support.site import Site
 from tests.support.until import until
 from zkdash.common.clock import now_ms
-from zkdash.zookeeper.states import AuthFailed, Cause, EventKind, Observation, Severity
+from zkdash.common.events import Cause, EventKind, Observation, Severity
+from zkdash.zookeeper.states import AuthFailed
 
 
 async def wait_for_record(site: Site, observation: Observation) -> None:

@@ -20,6 +20,7 @@ from tests.support.observations import T0, connected, lost, notice, starting, su
 from tests.support.stores import ONE_ENGINE, PostgreSQL
 from tests.support.until import until
 from zkdash.common import priority
+from zkdash.common.events import Cause, EventKind, State
 from zkdash.common.spans import DAY_MS
 from zkdash.config.store import StoreConfig
 from zkdash.store import Store
@@ -29,7 +30,6 @@ from zkdash.store.retention import Retention
 from zkdash.store.schema import Connection
 from zkdash.timeline.events import Event
 from zkdash.timeline.service import EventService
-from zkdash.zookeeper.states import Cause, EventKind, State
 
 
 @pytest.fixture

@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from zkdash.common.events import Cause, State
 from zkdash.timeline.events import MAX_SIGN_OF_LIFE_AGE_MS, LaneSegment, ProcessRun, Transition, build_lane
-from zkdash.zookeeper.states import Cause, State
 
 CONNECTED, SUSPENDED, LOST = State.CONNECTED, State.SUSPENDED, State.LOST
 

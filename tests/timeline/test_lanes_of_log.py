@@ -14,12 +14,12 @@ from tests.support.deadlines import patience_s
 from tests.support.history import record
 from tests.support.observations import T0, connected, lost, starting, suspended
 from tests.support.until import until
+from zkdash.common.events import Observation, State
 from zkdash.store import Store
 from zkdash.store import events as event_rows
 from zkdash.store.rows import to_row
 from zkdash.timeline.events import LaneSegment, to_event_row
 from zkdash.timeline.service import EventService
-from zkdash.zookeeper.states import Observation, State
 
 
 @pytest.fixture

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from zkdash.common.events import Cause, EventKind, Observation, State
 from zkdash.timeline.takeover import LastEvent, find_missing_in_log, select_still_needed
-from zkdash.zookeeper.states import Cause, EventKind, Observation, State
 
 NOW = 100_000
 CONNECTED = Observation("prod", 1_000, EventKind.STATE, Cause.CONNECTED, State.LOST, State.CONNECTED)

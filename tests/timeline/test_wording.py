@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from zkdash.common.events import Cause, EventKind, Severity
 from zkdash.common.sentences import Sentence, to_full_text, to_phrases
 from zkdash.config.rules import RuleConfig
 from zkdash.rules.catalog import incident_types
@@ -13,7 +14,6 @@ from zkdash.rules.firing import RuleState, apply_evaluations
 from zkdash.rules.rule import Evaluation
 from zkdash.timeline.events import Event
 from zkdash.timeline.wording import describe_event, format_event_title, is_worth_listing
-from zkdash.zookeeper.states import Cause, EventKind, Severity
 
 FIRING = RuleState(since=0, last_seen_at=0, firing_severity=Severity.WARNING)
 

@@ -16,11 +16,11 @@ from kazoo.protocol.states import ZnodeStat
 from kazoo.security import ACL, make_acl, make_digest_acl
 
 from tests.support.site import running_site
+from zkdash.common.events import State
 from zkdash.features.znodes.api import EXPORTS, MAX_EXPORTS
 from zkdash.znodes.export import ExportFormat, ExportOptions, export
 from zkdash.znodes.walk import MAX_BATCH_BYTES, MAX_BYTES_AHEAD, TreeWalk
 from zkdash.zookeeper import ClusterUnavailable
-from zkdash.zookeeper.states import State
 
 VALUES: dict[str, bytes | None] = {
     "/": b"",

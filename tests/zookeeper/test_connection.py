@@ -22,6 +22,7 @@ from tests.support.linux import NEEDS_LOOPBACK_ALIASES
 from tests.support.scripted_server import ScriptedServer, Wire, connect_response, scripted_server
 from tests.support.serving import serving_tcp
 from tests.support.until import until
+from zkdash.common.events import Diagnosis
 from zkdash.config.clusters import SaslConfig
 from zkdash.zookeeper import BlockingCall, WriteRefused, addresses, connection, handshake
 from zkdash.zookeeper.addresses import Address
@@ -30,16 +31,7 @@ from zkdash.zookeeper.connection import summarize_failures
 from zkdash.zookeeper.handshake import describe_tls_error
 from zkdash.zookeeper.protocol import OWN_MS
 from zkdash.zookeeper.read_only_client import ReadOnlyClient
-from zkdash.zookeeper.states import (
-    AuthFailed,
-    Connected,
-    Diagnosis,
-    Dropped,
-    Expired,
-    Signal,
-    SwitchedServer,
-    Unreachable,
-)
+from zkdash.zookeeper.states import AuthFailed, Connected, Dropped, Expired, Signal, SwitchedServer, Unreachable
 from zkdash.zookeeper.write_checks import CheckSession
 
 

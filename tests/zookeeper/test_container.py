@@ -14,10 +14,10 @@ import pytest
 from tests.support.bus import Bus
 from tests.support.scripted_server import Wire, scripted_server
 from tests.support.until import until
+from zkdash.common.events import Cause
 from zkdash.config.clusters import ClusterConfig
 from zkdash.zookeeper import container as module
 from zkdash.zookeeper.container import ClusterContainer
-from zkdash.zookeeper.states import Cause
 
 STEP_S = 0.1
 NO_ANSWER_S = 3 * STEP_S

@@ -8,19 +8,16 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from zkdash.common.events import Cause, EventKind, Observation, State
 from zkdash.zookeeper.states import (
     AuthFailed,
-    Cause,
     Connected,
     ConnectionStatus,
     Dropped,
-    EventKind,
     Expired,
     NoAnswer,
-    Observation,
     Signal,
     Started,
-    State,
     Stopped,
     SwitchedServer,
     TimeoutPassed,

@@ -5,9 +5,10 @@ from __future__ import annotations
 import pytest
 
 from tests.support.verdicts import NOW, ensemble, readings
+from zkdash.common.events import Severity
 from zkdash.ensemble.samples import Counters
 from zkdash.ensemble.verdict import EnsembleStatus, Health, account_for_stuck_writes, assess_ensemble
-from zkdash.zookeeper.states import NOT_CHECKED, CheckStatus, Severity, WriteStatus
+from zkdash.zookeeper.states import NOT_CHECKED, CheckStatus, WriteStatus
 
 NEW = CheckStatus()
 

@@ -14,8 +14,8 @@ from zkdash.alerts.planner import IncidentNotification, get_group_wait_ms, predi
 from zkdash.alerts.processing import AlertSettings
 from zkdash.alerts.queries import DeliveryProgress
 from zkdash.alerts.silences import Silence
+from zkdash.common.events import Severity
 from zkdash.config.alerts import AlertConfig
-from zkdash.zookeeper.states import Severity
 
 _MAX_OVERDUE_MS = 30_000
 """A notification that is overdue by more than this is no longer expected."""

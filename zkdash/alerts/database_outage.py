@@ -20,6 +20,7 @@ from zkdash.alerts.notifiers import is_pager
 from zkdash.alerts.planner import IncidentNotification, route_matches_cluster
 from zkdash.alerts.processing import AlertSettings
 from zkdash.common.clock import format_duration
+from zkdash.common.events import Cause, Severity
 from zkdash.common.tasks import Later
 from zkdash.config.alerts import AlertConfig
 from zkdash.store import Store
@@ -30,7 +31,6 @@ from zkdash.store.fallback import FallbackStore
 from zkdash.store.rows import from_row
 from zkdash.store.schema import Connection
 from zkdash.store.workers import MAX_WAIT_S, Worker
-from zkdash.zookeeper.states import Cause, Severity
 
 NOTICE_DELAY_MS = 20_000
 """Nobody needs to hear of a restart or failover of the database that is over sooner."""

@@ -7,13 +7,13 @@ from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 from zkdash.common import released_texts
+from zkdash.common.events import Cause, Severity
 from zkdash.common.sentences import Sentence
 from zkdash.common.words import listed
 from zkdash.ensemble.failures import ProvenOutage, QuorumLoss
 from zkdash.rules.catalog import get_impact, is_about_data
 from zkdash.rules.rule import Impact
 from zkdash.timeline.wording import drop_advice, find_condition_start
-from zkdash.zookeeper.states import Cause, Severity
 
 LOST = "lost"
 NO_ANSWER = "no-answer"

@@ -22,9 +22,9 @@ from zkdash.alerts.incidents import (
 from zkdash.alerts.paragraphs import MessageWriter, Problem
 from zkdash.alerts.wording import describe_impact, find_advice, format_events, format_headline
 from zkdash.common.clock import format_iso_time
+from zkdash.common.events import State
 from zkdash.common.words import listed
 from zkdash.timeline.events import Event
-from zkdash.zookeeper.states import State
 
 _TYPE_BY_KIND = {
     DeliveryKind.FIRING: "incidents.firing",

@@ -7,8 +7,8 @@ from fnmatch import fnmatchcase
 
 from zkdash.alerts.incidents import CLUSTER_IS_GONE, ClusterLookup, Incident
 from zkdash.alerts.silences import Silence
+from zkdash.common.events import Severity
 from zkdash.config.alerts import AlertConfig
-from zkdash.zookeeper.states import Severity
 
 # The kinds of mutes, as they are stored.
 HELD = "held"

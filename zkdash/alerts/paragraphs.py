@@ -24,11 +24,11 @@ from zkdash.alerts.incidents import (
     Incident,
 )
 from zkdash.common.clock import format_duration, format_iso_time
+from zkdash.common.events import Cause, Severity, explain
 from zkdash.common.words import as_sentence, count
 from zkdash.ensemble.failures import ProvenOutage
 from zkdash.timeline.events import Event
 from zkdash.timeline.wording import drop_timing, format_rule_statement
-from zkdash.zookeeper.states import Cause, Severity, explain
 
 _MAX_FULL_PARAGRAPHS = 20
 """Further paragraphs of a message only have their heading."""

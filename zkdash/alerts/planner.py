@@ -31,10 +31,10 @@ from zkdash.alerts.incidents import (
 )
 from zkdash.alerts.muting import HELD, INHIBITED, OFF_HOURS, Mute, PlanningContext, find_mute
 from zkdash.alerts.notifiers import can_acknowledge, is_pager
+from zkdash.common.events import Severity
 from zkdash.common.sentences import Sentence, to_phrases
 from zkdash.config.alerts import AlertConfig
 from zkdash.rules.catalog import is_about_data
-from zkdash.zookeeper.states import Severity
 
 NEVER = 253_402_300_799_999
 """The end of the year 9999 (UTC ms), for notifications that need no further check until something changes."""

@@ -6,10 +6,10 @@ from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass, replace
 
 from zkdash.alerts.incidents import Incident
+from zkdash.common.events import EventKind
 from zkdash.common.sentences import Sentence
 from zkdash.rules.catalog import is_about_data
 from zkdash.timeline.events import Event
-from zkdash.zookeeper.states import EventKind
 
 
 @dataclass(frozen=True, slots=True)

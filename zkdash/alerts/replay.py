@@ -12,13 +12,13 @@ from zkdash.alerts.muting import AlertHold, PlanningContext
 from zkdash.alerts.planner import IncidentNotification, Plan, RouteRateLimits, plan_messages, route_matches_incident
 from zkdash.alerts.silences import Silence
 from zkdash.alerts.tracker import IncidentTracker
+from zkdash.common.events import State
 from zkdash.common.priority import in_slices
 from zkdash.config.alerts import AlertConfig, AlertingConfig
 from zkdash.store import Store
 from zkdash.store import events as event_rows
 from zkdash.store import silences as silence_rows
 from zkdash.timeline.events import Event, event_from_row
-from zkdash.zookeeper.states import State
 
 _PAGE_SIZE = 1000
 

@@ -22,6 +22,7 @@ from zkdash.alerts.notifiers import SendResult, is_pager, thread_of
 from zkdash.alerts.processing import retract_outdated_escalation
 from zkdash.alerts.route_changes import compare_routes
 from zkdash.common import crashpoints, priority
+from zkdash.common.events import Severity
 from zkdash.common.log import get_logger
 from zkdash.common.tasks import GRACE_S, Later, add_task, cancel
 from zkdash.config.alerts import AlertConfig
@@ -32,7 +33,6 @@ from zkdash.store.fallback import FallbackStore
 from zkdash.store.rows import Row, from_row, to_row, to_storable_text
 from zkdash.store.schema import Connection
 from zkdash.store.workers import MAX_WAIT_S, STORE_RETRY_DELAY_S, BatchWriter, Worker
-from zkdash.zookeeper.states import Severity
 
 L = get_logger(__name__)
 

@@ -35,6 +35,7 @@ from zkdash.alerts.topics import ALERTS_CHANGED, DELIVERY_CHANGED, HOLD_CHANGED,
 from zkdash.common import StartError
 from zkdash.common.bus import HOUSEKEEPING, Bus
 from zkdash.common.clock import now_ms
+from zkdash.common.events import NO_ANSWER_S, Cause, Severity, State
 from zkdash.common.log import NOTICE, get_logger
 from zkdash.common.priority import give_way, in_slices
 from zkdash.common.services import Service
@@ -59,7 +60,6 @@ from zkdash.store.workers import Worker
 from zkdash.timeline.events import Event
 from zkdash.timeline.service import EventService
 from zkdash.zookeeper.facts import ClusterFacts, Clusters
-from zkdash.zookeeper.states import NO_ANSWER_S, Cause, Severity, State
 from zkdash.zookeeper.topics import CLUSTERS_CHANGED, STATE_CHANGES
 
 L = get_logger(__name__)

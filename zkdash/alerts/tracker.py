@@ -29,9 +29,9 @@ from zkdash.alerts.incidents import (
     is_about_one_cluster,
     list_equivalent_rules,
 )
+from zkdash.common.events import Cause, EventKind, Severity, State
 from zkdash.config.alerts import AlertingConfig
 from zkdash.timeline.events import Event
-from zkdash.zookeeper.states import Cause, EventKind, Severity, State
 
 _RULE_BY_NOTICE_CAUSE = {Cause.NEVER_CONNECTED: NEVER_CONNECTED, Cause.NO_ANSWER: NO_ANSWER, Cause.AUTH_FAILED: LOST}
 _MAX_REMEMBERED_CHANGES = 100

@@ -8,12 +8,12 @@ from dataclasses import dataclass
 from zkdash.alerts.causes import IncidentGroup
 from zkdash.alerts.incidents import LOST, NO_ANSWER, ClusterLookup, Incident
 from zkdash.common.clock import format_iso_time
+from zkdash.common.events import CAUSE_WORDS, Cause, EventKind, explain
 from zkdash.ensemble.failures import ProvenOutage, QuorumLoss
 from zkdash.rules.catalog import incident_types
 from zkdash.rules.rule import Impact
 from zkdash.timeline.events import Event
 from zkdash.timeline.wording import drop_timing, format_rule_statement
-from zkdash.zookeeper.states import CAUSE_WORDS, Cause, EventKind, explain
 
 COMES_AND_GOES = "Flapping, currently clear. Last occurrence: "
 """Precedes the reason of a flapping incident while its condition isn't true."""

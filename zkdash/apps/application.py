@@ -12,10 +12,10 @@ from urllib.parse import unquote
 from zkdash.apps.model import Model, Problem, Reading, Unclear
 from zkdash.common import plugins
 from zkdash.common.clock import format_duration, format_iso_time
+from zkdash.common.events import Severity
 from zkdash.common.files import read_toml
 from zkdash.common.paths import to_relative_path
 from zkdash.zookeeper import paths
-from zkdash.zookeeper.states import Severity
 
 
 class ChildNames:

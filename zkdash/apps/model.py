@@ -15,9 +15,9 @@ from typing import Any
 import orjson
 from kazoo.protocol.states import ZnodeStat
 
+from zkdash.common.events import Severity
 from zkdash.znodes.formats.protobuf import NotAMessage, message
 from zkdash.zookeeper import paths
-from zkdash.zookeeper.states import Severity
 
 MAX_NOTES = 20
 """The maximum number of notes about data that zkdash can't parse."""

@@ -19,6 +19,7 @@ from zkdash.apps.topics import APPLICATIONS_CHANGED
 from zkdash.common import plugins
 from zkdash.common.bus import Bus, Subscriber
 from zkdash.common.clock import format_iso_time
+from zkdash.common.events import Cause, EventKind, Observation
 from zkdash.common.log import get_logger
 from zkdash.common.sentences import Phrase, to_phrases
 from zkdash.common.services import Service
@@ -31,7 +32,6 @@ from zkdash.rules.rule import UNKNOWN, Evaluation
 from zkdash.znodes.walk import DENIED
 from zkdash.zookeeper.container import ClusterContainer
 from zkdash.zookeeper.service import ClusterService
-from zkdash.zookeeper.states import Cause, EventKind, Observation
 
 L = get_logger("zkdash.apps.rules")  # its name in released versions
 RECONFIGURED_REASON = "No longer checked after a configuration change"

@@ -7,11 +7,11 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from zkdash.common.clock import format_duration
+from zkdash.common.events import Severity
 from zkdash.common.sentences import Phrase
 from zkdash.common.words import count
 from zkdash.config.rules import RuleConfig, Unit
 from zkdash.rules.rule import CauseGroup, Evaluation, Evaluations, Impact, IncidentType, Rule
-from zkdash.zookeeper.states import Severity
 
 if TYPE_CHECKING:
     from zkdash.apps.application import Application, ApplicationStatus, ClusterApplications

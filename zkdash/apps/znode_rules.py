@@ -18,6 +18,7 @@ from zkdash.apps.rule_service import RECONFIGURED_REASON, ContentRules
 from zkdash.apps.service import ApplicationService
 from zkdash.common.bus import Bus, Subscriber
 from zkdash.common.clock import format_duration
+from zkdash.common.events import Severity
 from zkdash.common.sentences import Phrase, to_full_text, to_phrases
 from zkdash.common.spans import MINUTE_MS
 from zkdash.common.words import count
@@ -26,7 +27,6 @@ from zkdash.rules.engine import RuleEngine, RuleTracker
 from zkdash.rules.firing import RuleKey, RuleTransition, SettingsLookup
 from zkdash.rules.rule import UNKNOWN, Evaluation
 from zkdash.zookeeper.service import ClusterService
-from zkdash.zookeeper.states import Severity
 from zkdash.zookeeper.topics import CLUSTERS_CHANGED
 
 if TYPE_CHECKING:

@@ -22,6 +22,5 @@ def parser() -> Parser:
 
 def run(options: argparse.Namespace) -> int:
     from zkdash.demo import run as script
-    from zkdash.store.sample_history import record_history
 
-    return script.main(record_history, port=options.port, small=options.small)
+    return script.main(port=options.port, small=options.small)

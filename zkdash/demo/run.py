@@ -15,7 +15,7 @@ import tempfile
 import threading
 import time
 import urllib.request
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -36,7 +36,8 @@ from zkdash.demo import (
     stop_process,
     wait_until,
 )
-from zkdash.demo.measuring import Measurement, measure_clusters
+from zkdash.demo.measuring import measure_clusters
+from zkdash.demo.sample_history import record_history
 from zkdash.demo.servers import START_TIMEOUT_S, Ensemble, ZooKeeperServer
 
 DEFAULT_PORT = 2180
@@ -82,10 +83,6 @@ TEAM_VIEW = {
 """The fields of the Share form."""
 SEEDING_SESSION_TIMEOUT_S = 40.0
 """The session timeout for planting the sample data, which a slow machine takes long for."""
-RecordHistory = Callable[
-    [str, Mapping[str, int], Mapping[str, Mapping[str, Measurement]], int, int], Coroutine[None, None, None]
-]
-"""`zkdash.store.sample_history.record_history`, which is passed in because the store is a layer above the demo."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,7 +121,7 @@ class HookReceiver(BaseHTTPRequestHandler):
         """Suppress the request log, because the webhook itself is printed."""
 
 
-def main(record_history: RecordHistory, port: int | None = None, *, small: bool = False) -> int:
+def main(port: int | None = None, *, small: bool = False) -> int:
     """Run the demo on `port` (0: any free one) until it's stopped, and return the exit code.
 
     With `small`, all clusters are paths of a single server.
@@ -138,7 +135,7 @@ def main(record_history: RecordHistory, port: int | None = None, *, small: bool 
     with contextlib.ExitStack() as stack:
         try:
             demo = Demo(stack, small=small)
-            demo.start(DEFAULT_PORT if port is None else port, record_history)
+            demo.start(DEFAULT_PORT if port is None else port)
             while True:
                 demo.cause_outages()
         except KeyboardInterrupt:
@@ -182,7 +179,7 @@ class Demo:
         clusters["orders"] = replace(clusters["orders"], extra_options=recording_options)
         return clusters
 
-    def start(self, port: int, record_history: RecordHistory) -> None:
+    def start(self, port: int) -> None:
         """Start servers, sample data, the webhook receiver and zkdash, and print the URL."""
         self._start_servers()
 
@@ -190,7 +187,7 @@ class Demo:
         self._create_znodes()
         self._back_up_after_deletion()
         self._start_clients()
-        self._record_fake_history(record_history)
+        self._record_fake_history()
 
         hook_url = self._start_hook_receiver()
         config_file = self._write_config(_choose_port(port), hook_url)
@@ -258,7 +255,7 @@ class Demo:
         for service in sample_data.SERVICES:
             sample_data.run_service(self.clusters[service.name].hosts, service)
 
-    def _record_fake_history(self, record_history: RecordHistory) -> None:
+    def _record_fake_history(self) -> None:
         """Store a past that ends in the servers' present numbers."""
         measurements = measure_clusters({name: cluster.ensemble.servers for name, cluster in self.clusters.items()})
         store_url = f"sqlite:///{self.folder}/zkdash.sqlite"

@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 
 from kazoo.exceptions import KazooException, NoAuthError, NoNodeError
 
+from zkdash.common.events import Diagnosis
 from zkdash.config.clusters import ClusterConfig
 from zkdash.config.grammar import write_item
 from zkdash.ensemble.prober import EnsembleProber
@@ -19,7 +20,6 @@ from zkdash.zookeeper.admin import ADMIN_SERVER, merge_settings
 from zkdash.zookeeper.admin.commands import ProbeClient
 from zkdash.zookeeper.container import ClusterContainer
 from zkdash.zookeeper.service import temporary_container
-from zkdash.zookeeper.states import Diagnosis
 
 CONNECT_TIMEOUT_S = 6.0
 PROBE_TIMEOUT_S = 6.0

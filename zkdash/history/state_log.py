@@ -10,6 +10,7 @@ from typing import Any
 
 from zkdash.common.bus import Bus
 from zkdash.common.clock import ClockWatch, now_ms
+from zkdash.common.events import Cause, State
 from zkdash.common.services import Service
 from zkdash.common.spans import HOUR_MS
 from zkdash.ensemble.samples import Sample
@@ -25,7 +26,6 @@ from zkdash.store.workers import BatchWriter
 from zkdash.zookeeper.addresses import server_name
 from zkdash.zookeeper.facts import ClusterFacts
 from zkdash.zookeeper.service import ClusterService
-from zkdash.zookeeper.states import Cause, State
 from zkdash.zookeeper.topics import CLUSTER_NOTICE, CLUSTERS_CHANGED, REASON_CHANGED
 
 MAX_WAITING_CHANGES = 10_000

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from zkdash.common.events import Severity
 from zkdash.config.rules import RuleConfig
 from zkdash.rules.rule import CauseGroup, Evaluation, Evaluations, Rule
-from zkdash.zookeeper.states import Severity
 
 _WHOLE_CLUSTER = ""
 """The subject of a rule that isn't about one server."""

@@ -30,6 +30,7 @@ import orjson
 import zkdash
 from zkdash.common import StartError
 from zkdash.common.clock import now_ms
+from zkdash.common.events import State
 from zkdash.common.log import NOTICE, get_logger
 from zkdash.common.services import Service
 from zkdash.common.tasks import GRACE_S, cancel
@@ -50,7 +51,6 @@ from zkdash.store import replicas as rows
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.replicas import NO_LEASE, Lease
 from zkdash.store.rows import Row
-from zkdash.zookeeper.states import State
 
 L = get_logger(__name__)
 RESTART_GRACE_S = 600.0

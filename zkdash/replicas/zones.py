@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from zkdash.zookeeper.states import Cause, State
+from zkdash.common.events import Cause, State
 
 if TYPE_CHECKING:
     from zkdash.zookeeper.container import ClusterContainer

@@ -8,9 +8,9 @@ from functools import cache
 from importlib import import_module
 from pathlib import Path
 
+from zkdash.common.events import Severity
 from zkdash.config.rules import RuleOption
 from zkdash.rules.rule import Impact, IncidentType, Rule
-from zkdash.zookeeper.states import Severity
 
 MODULES = (
     "zkdash.rules.states",

@@ -8,6 +8,7 @@ from typing import Any, Generic, TypeVar
 
 from zkdash.common.bus import Bus, Subscriber
 from zkdash.common.clock import ClockWatch, now_ms
+from zkdash.common.events import Cause, EventKind, Observation, Severity
 from zkdash.common.sentences import Sentence, Text, to_phrases
 from zkdash.common.services import Service
 from zkdash.config import Config
@@ -24,7 +25,6 @@ from zkdash.rules.firing import (
 )
 from zkdash.rules.rule import Evaluation, Rule
 from zkdash.zookeeper.facts import Clusters
-from zkdash.zookeeper.states import Cause, EventKind, Observation, Severity
 from zkdash.zookeeper.topics import CLUSTERS_CHANGED
 
 E = TypeVar("E")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from zkdash.common.events import Severity
 from zkdash.common.spans import MINUTE_MS
 from zkdash.common.words import count, listed
 from zkdash.config.rules import RuleConfig, Unit
@@ -11,7 +12,7 @@ from zkdash.rules.interruptions import INTERRUPTION_WINDOW_MS, Interruption, Int
 from zkdash.rules.metric import format_amount
 from zkdash.rules.probes import WINDOW_MS, Probes, for_each_server, for_whole_cluster
 from zkdash.rules.rule import UNKNOWN, CauseGroup, Evaluation, Evaluations, Impact, Rule
-from zkdash.zookeeper.states import CheckStatus, Severity
+from zkdash.zookeeper.states import CheckStatus
 
 _SERVER_LOG = "the server log"
 _MIN_REPETITIONS = 3

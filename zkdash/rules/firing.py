@@ -10,10 +10,10 @@ from collections.abc import Callable, Collection, Container, Iterable, Mapping
 from dataclasses import dataclass, replace
 
 from zkdash.common.clock import format_duration, format_iso_time
+from zkdash.common.events import Severity
 from zkdash.common.sentences import Phrase, Text, to_phrases
 from zkdash.config.rules import RuleConfig
 from zkdash.rules.rule import Evaluation
-from zkdash.zookeeper.states import Severity
 
 MAX_UNKNOWN_MS = 60_000
 """If a condition has been unknown for longer than this, its delay starts again."""

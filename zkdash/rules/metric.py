@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
+from zkdash.common.events import Severity
 from zkdash.common.words import format_size
 from zkdash.config.rules import RuleConfig
 from zkdash.rules.probes import Probes
 from zkdash.rules.rule import UNKNOWN, Evaluation, Evaluations
-from zkdash.zookeeper.states import Severity
 
 _PHYSICAL_UNITS = ("ms", "%", "bytes", "day")
 _MIN_OBSERVED_PERCENT = 80

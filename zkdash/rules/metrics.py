@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
+from zkdash.common.events import Severity
 from zkdash.common.spans import MINUTE_MS
 from zkdash.config.rules import RuleConfig, Unit
 from zkdash.rules.metric import MetricAbove, MetricBelow
 from zkdash.rules.probes import WINDOW_MS, Probes
 from zkdash.rules.rule import UNKNOWN, CauseGroup, Evaluation, Rule
-from zkdash.zookeeper.states import Severity
 
 
 class _RecentLatency(MetricAbove):

@@ -7,9 +7,9 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Generic, TypeVar
 
+from zkdash.common.events import Severity
 from zkdash.common.sentences import Text
 from zkdash.config.rules import RuleConfig, Unit
-from zkdash.zookeeper.states import Severity
 
 E = TypeVar("E")
 

@@ -14,6 +14,7 @@ from zkdash.alerts.causes import get_cause_name
 from zkdash.alerts.current import NO_ALERTS, ClusterAlerts
 from zkdash.alerts.incidents import STATE_RULES, Incident
 from zkdash.apps.application import ApplicationStatus, keep_with_problems
+from zkdash.common.events import Cause, Severity, State
 from zkdash.config.rules import RuleConfig
 from zkdash.ensemble.verdict import EnsembleStatus, Health
 from zkdash.rules.catalog import get_impact
@@ -22,7 +23,7 @@ from zkdash.status.audiences import apply_silence
 from zkdash.status.model import ClusterCondition, Finding, Level, Problem
 from zkdash.status.outages import Outage
 from zkdash.status.story import FaultLocation
-from zkdash.zookeeper.states import Cause, ClusterStatus, Severity, State
+from zkdash.zookeeper.states import ClusterStatus
 
 _LEVEL_BY_SEVERITY = {Severity.CRITICAL: Level.CRITICAL, Severity.WARNING: Level.WARNING}
 

@@ -6,10 +6,10 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
+from zkdash.common.events import State
 from zkdash.ensemble.offline import MIN_CLUSTERS
 from zkdash.ensemble.server_states import ServerState, ServerStateChange, find_states_at, find_states_during
 from zkdash.timeline.events import Event
-from zkdash.zookeeper.states import State
 
 FAILURE_DETECTION_MS = 5_000
 """How long before or after a disconnect a probe may show the server's failure: just over two probe intervals."""

@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import Protocol
 
 from zkdash.alerts.service import AlertService
+from zkdash.common.events import Cause, EventKind, State
 from zkdash.config import Config
 from zkdash.history import HistoryService
 from zkdash.history.state_log import ServerStateLog
@@ -17,7 +18,6 @@ from zkdash.store.deliveries import was_any_alert_delivered
 from zkdash.timeline.events import Event
 from zkdash.timeline.service import EventService
 from zkdash.zookeeper.facts import ClusterFacts, Clusters
-from zkdash.zookeeper.states import Cause, EventKind, State
 
 SIMULTANEOUS_OUTAGE_MS = 10_000
 """Clusters whose outages start within this time of each other count as affected together."""

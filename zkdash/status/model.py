@@ -5,9 +5,10 @@ from __future__ import annotations
 import enum
 from dataclasses import dataclass, field
 
+from zkdash.common.events import State
 from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.rules.rule import Impact
-from zkdash.zookeeper.states import ClusterStatus, State
+from zkdash.zookeeper.states import ClusterStatus
 
 
 class Level(enum.StrEnum):

@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, 
 
 from zkdash.alerts.causes import JOIN_WINDOW_MS, get_cause_name
 from zkdash.alerts.incidents import LOST, Incident
+from zkdash.common.events import EventKind
 from zkdash.common.priority import in_slices
 from zkdash.common.spans import DAY_MS
 from zkdash.status.blindness import was_blind_at
@@ -24,7 +25,6 @@ from zkdash.store.queries import find_row, parse_numbers
 from zkdash.store.rows import Row, to_row
 from zkdash.store.schema import outages
 from zkdash.timeline.events import Event
-from zkdash.zookeeper.states import EventKind
 
 _MAX_CANDIDATES = 50
 """How many records around an event or an alert are looked at."""

@@ -17,6 +17,7 @@ from zkdash.apps.service import ApplicationService
 from zkdash.apps.topics import APPLICATIONS_CHANGED
 from zkdash.common.bus import Bus, Subscriber
 from zkdash.common.clock import format_iso_time, now_ms
+from zkdash.common.events import Cause, State
 from zkdash.common.priority import TimeSlicedQueue, in_slices
 from zkdash.common.services import Service
 from zkdash.common.tasks import later
@@ -31,7 +32,7 @@ from zkdash.status.outages import Outage
 from zkdash.status.topics import OUTAGES_CHANGED, STATUS_CHANGED
 from zkdash.store.workers import Worker
 from zkdash.zookeeper.facts import ClusterFacts, Clusters
-from zkdash.zookeeper.states import Cause, ClusterStatus, State
+from zkdash.zookeeper.states import ClusterStatus
 from zkdash.zookeeper.topics import CLUSTERS_CHANGED, STATE_TOPICS
 
 _NO_SESSION = ClusterStatus(

@@ -22,6 +22,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 
 from zkdash.common import released_texts
+from zkdash.common.events import Cause, Diagnosis
 from zkdash.common.words import count, listed
 from zkdash.ensemble.server_states import ServerState, ServerStateChange, find_states_at
 from zkdash.status.evidence import (
@@ -33,7 +34,6 @@ from zkdash.status.evidence import (
     has_restarted_between_probes,
     summarize_servers,
 )
-from zkdash.zookeeper.states import Cause, Diagnosis
 
 ABSENT_STATES = {ServerState.DOWN, ServerState.SILENT, ServerState.CLOSING}
 """The states of a server that takes no part in the ensemble."""

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field, replace
 from zkdash.alerts.causes import get_rank_in_cause
 from zkdash.alerts.incidents import STATE_RULES, IncidentKey, is_about_one_cluster
 from zkdash.alerts.tracker import RuleResult, evaluate_event
+from zkdash.common.events import Cause, EventKind, Severity, State, explain
 from zkdash.common.words import as_sentence
 from zkdash.rules.catalog import get_impact
 from zkdash.rules.rule import Impact
@@ -19,7 +20,6 @@ from zkdash.status.outages import Outage
 from zkdash.status.story import FaultLocation
 from zkdash.timeline.events import Event
 from zkdash.timeline.wording import find_condition_start, format_rule_statement
-from zkdash.zookeeper.states import Cause, EventKind, Severity, State, explain
 
 NOT_STORED = 0
 """The id of a new record."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from zkdash.common.events import explain
 from zkdash.common.words import as_sentence
 from zkdash.ensemble.failures import describe_effect_on_clients, name_proven_outage
 from zkdash.ensemble.verdict import Health
@@ -18,7 +19,6 @@ from zkdash.status.server_wording import (
     explain_servers,
 )
 from zkdash.timeline.wording import format_rule_statement
-from zkdash.zookeeper.states import explain
 
 APPLICATION_PROBLEM = "An application has a problem."
 _WORD_BY_PROBLEM = {

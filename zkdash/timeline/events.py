@@ -10,9 +10,10 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from zkdash.common.events import Cause, Observation, State
 from zkdash.common.sentences import Sentence
 from zkdash.store.rows import Row, from_row, to_row, to_storable_text
-from zkdash.zookeeper.states import Cause, Observation, State, signed
+from zkdash.zookeeper.states import signed
 
 _MAX_TEXT_CHARS = 2_000
 

@@ -21,6 +21,7 @@ from typing import Any, Unpack
 from zkdash.common import StartError, crashpoints, priority
 from zkdash.common.bus import Bus
 from zkdash.common.clock import now_ms
+from zkdash.common.events import Cause, EventKind, Observation, State
 from zkdash.common.log import get_logger
 from zkdash.common.services import Service
 from zkdash.common.tasks import Later, MinInterval, later
@@ -57,7 +58,6 @@ from zkdash.timeline.takeover import (
 from zkdash.timeline.topics import EVENT_RECORDED
 from zkdash.timeline.transitions import read_transitions
 from zkdash.zookeeper.facts import ClusterFacts
-from zkdash.zookeeper.states import Cause, EventKind, Observation, State
 from zkdash.zookeeper.topics import CLUSTER_NOTICE, STATE_CHANGES
 
 L = get_logger(__name__)

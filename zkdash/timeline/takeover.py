@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
-from zkdash.zookeeper.states import Cause, EventKind, Observation, State
+from zkdash.common.events import Cause, EventKind, Observation, State
 
 MAX_OBSERVATION_DELAY_MS = 2_000
 """How much later this replica may have seen a change that another replica has already recorded."""

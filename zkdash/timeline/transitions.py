@@ -6,6 +6,7 @@ import math
 from collections.abc import AsyncIterator, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 
+from zkdash.common.events import State
 from zkdash.common.priority import in_slices
 from zkdash.store import Store
 from zkdash.store import transitions as transition_rows
@@ -13,7 +14,6 @@ from zkdash.store.queries import parse_numbers
 from zkdash.store.rows import Row
 from zkdash.store.schema import Connection
 from zkdash.timeline.events import Flapping, Transition, transition_from_row
-from zkdash.zookeeper.states import State
 
 MAX_EXACT_TRANSITIONS = 640
 """So many of a cluster's newest transitions are always read: enough for the 200 interruptions that the API lists."""

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from zkdash.common import released_texts
+from zkdash.common.events import CAUSE_WORDS, Cause, EventKind, explain
 from zkdash.common.sentences import Sentence
 from zkdash.common.words import as_sentence
 from zkdash.config.rules import ZNODE_RULE
 from zkdash.rules.catalog import incident_types, is_about_data
 from zkdash.rules.rule import CauseGroup
 from zkdash.timeline.events import Event
-from zkdash.zookeeper.states import CAUSE_WORDS, Cause, EventKind, explain
 
 _SUBJECT_PLACEHOLDER = "{subject} "
 

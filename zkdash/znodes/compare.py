@@ -13,6 +13,7 @@ from kazoo.exceptions import NoAuthError, NoNodeError
 from kazoo.protocol.states import ZnodeStat
 from kazoo.security import ACL
 
+from zkdash.common.events import State
 from zkdash.common.paths import is_within, to_relative_path
 from zkdash.common.worker import Failed, Unavailable, run_limited_async
 from zkdash.znodes import stat
@@ -24,7 +25,6 @@ from zkdash.znodes.stat import SEQUENTIAL, compute_next_sequence_number, is_ephe
 from zkdash.znodes.walk import DENIED, TreeWalk, WalkedZnode
 from zkdash.zookeeper import ClusterUnavailable, ReplyTooLarge
 from zkdash.zookeeper.crawl import CrawlProgress
-from zkdash.zookeeper.states import State
 
 MAX_SAMPLED_NAMES = 1000
 """How many names of children are looked at to find out whether a parent has sequential ones."""

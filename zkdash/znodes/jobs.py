@@ -17,13 +17,13 @@ from kazoo.exceptions import NoAuthError, NoNodeError
 from kazoo.protocol.states import ZnodeStat
 
 from zkdash.common.clock import now_ms
+from zkdash.common.events import State
 from zkdash.common.log import get_logger
 from zkdash.common.tasks import Version, add_task
 from zkdash.znodes.reader import ClusterReader
 from zkdash.zookeeper import ClusterUnavailable, InvalidPath, InvalidReply
 from zkdash.zookeeper.crawl import Batch, CrawlProgress, CrawlStopped
 from zkdash.zookeeper.frontier import Frontier
-from zkdash.zookeeper.states import State
 
 L = get_logger(__name__)
 UNVIEWED_GRACE_S = 15.0

@@ -29,10 +29,11 @@ from zkdash.zookeeper.frontier import Frontier
 from zkdash.zookeeper.members import find_members
 
 if TYPE_CHECKING:
+    from zkdash.common.events import Observation
     from zkdash.config.masking import MaskingConfig
     from zkdash.zookeeper.admin import Members
     from zkdash.zookeeper.container import ClusterContainer
-    from zkdash.zookeeper.states import ClusterStatus, Observation, WriteStatus
+    from zkdash.zookeeper.states import ClusterStatus, WriteStatus
     from zkdash.zookeeper.watches import Subscription
 
 NAME_ONLY_STAT = ZnodeStat(0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0)

@@ -28,7 +28,7 @@ commands on an allowlist are sent, and a failure names the ZooKeeper setting tha
 
 from __future__ import annotations
 
-from zkdash.zookeeper.states import Diagnosis, State
+from zkdash.common.events import Diagnosis, State
 
 _PROBLEM_BY_STATE = {
     State.CONNECTED: "isn't responding",

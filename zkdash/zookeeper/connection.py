@@ -26,6 +26,7 @@ from kazoo.protocol.serialization import CloseInstance, PingInstance, ReplyHeade
 from kazoo.protocol.states import KeeperState
 
 from zkdash.common.clock import TICK_S
+from zkdash.common.events import Diagnosis
 from zkdash.common.log import get_logger
 from zkdash.common.priority import TimeSlicedQueue
 from zkdash.common.tasks import cancel
@@ -46,16 +47,7 @@ from zkdash.zookeeper.handshake import (
     open_session,
 )
 from zkdash.zookeeper.protocol import get_epoch
-from zkdash.zookeeper.states import (
-    AuthFailed,
-    Connected,
-    Diagnosis,
-    Dropped,
-    Expired,
-    Signal,
-    SwitchedServer,
-    Unreachable,
-)
+from zkdash.zookeeper.states import AuthFailed, Connected, Dropped, Expired, Signal, SwitchedServer, Unreachable
 
 L = get_logger(__name__)
 AUTH_RETRY_DELAY_S = 30.0

@@ -18,6 +18,7 @@ from kazoo.security import ACL
 
 from zkdash.common.bus import Bus
 from zkdash.common.clock import next_tick, now_ms
+from zkdash.common.events import NO_ANSWER_S, Cause, Observation, State
 from zkdash.common.log import NOTICE, get_logger
 from zkdash.common.priority import TimeSlicedQueue
 from zkdash.common.tasks import timeout_while
@@ -30,18 +31,14 @@ from zkdash.zookeeper.asab_types import KazooWrapper, ZooKeeperContainer, ZooKee
 from zkdash.zookeeper.features import Features
 from zkdash.zookeeper.read_only_client import LoopResult, ReadOnlyClient
 from zkdash.zookeeper.states import (
-    NO_ANSWER_S,
     NOT_CHECKED,
-    Cause,
     ClusterStatus,
     Connected,
     ConnectionStatus,
     Dropped,
     NoAnswer,
-    Observation,
     Signal,
     Started,
-    State,
     Stopped,
     TimeoutPassed,
     Unreachable,

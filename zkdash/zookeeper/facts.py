@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Protocol
 
+from zkdash.common.events import Observation
 from zkdash.config.clusters import ClusterConfig
-from zkdash.zookeeper.states import ClusterStatus, Observation, WriteStatus
+from zkdash.zookeeper.states import ClusterStatus, WriteStatus
 
 
 class ClusterFacts(Protocol):

@@ -18,11 +18,11 @@ from kazoo.protocol.connection import AUTH_XID, PING_XID
 from kazoo.protocol.serialization import SASL, Auth, CloseInstance, Connect, PingInstance, ReplyHeader
 
 from zkdash.common import describe_local_shortage
+from zkdash.common.events import Diagnosis
 from zkdash.config.clusters import SaslConfig
 from zkdash.zookeeper.addresses import Address
 from zkdash.zookeeper.frames import Frames, NotAFrame
 from zkdash.zookeeper.protocol import NO_SESSION_PASSWORD, OWN_MS, TIMEOUT_STEP_MS
-from zkdash.zookeeper.states import Diagnosis
 
 MAX_SASL_STEPS = 5
 AUTHENTICATION_REQUIRED = -124

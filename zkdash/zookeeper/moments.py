@@ -12,10 +12,10 @@ from collections.abc import AsyncIterator
 from types import SimpleNamespace
 from typing import Any
 
+from zkdash.common.events import Observation
 from zkdash.config.clusters import ClusterConfig
 from zkdash.zookeeper.addresses import Address
 from zkdash.zookeeper.container import ClusterContainer
-from zkdash.zookeeper.states import Observation
 
 SERVER = ("moment.invalid", 1)
 """Stands in the place of a moment's servers, because a client needs one. Nothing looks it up or connects to it."""

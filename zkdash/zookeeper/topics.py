@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from zkdash.common.bus import Topic
+from zkdash.common.events import State
 from zkdash.zookeeper.facts import ClusterFacts
-from zkdash.zookeeper.states import State, WriteStatus
+from zkdash.zookeeper.states import WriteStatus
 
 CLUSTER_CONNECTED: Topic[[ClusterFacts]] = Topic("ZooKeeperContainer.state/CONNECTED!")
 CLUSTER_SUSPENDED: Topic[[ClusterFacts]] = Topic("ZooKeeperContainer.state/SUSPENDED!")

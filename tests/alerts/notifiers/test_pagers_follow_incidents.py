@@ -14,10 +14,10 @@ from tests.support.receivers import Services
 from tests.support.until import until
 from zkdash.alerts.deliveries import DeliveryKind
 from zkdash.alerts.notifiers.pagerduty import PagerDutySettings
+from zkdash.common.events import Severity
 from zkdash.config.alerts import AlertConfig
 from zkdash.store import Store
 from zkdash.store.incidents import find_open
-from zkdash.zookeeper.states import Severity
 
 URL = f"pagerduty://{'a' * 32}@zkdash?verify=no"
 MANY = [f"region-{number:02}" for number in range(1, 13)]

@@ -13,10 +13,10 @@ from tests.support.site import Site, running_site
 from tests.support.trouble import wait_for_record
 from tests.support.until import until
 from zkdash.common.clock import now_ms
+from zkdash.common.events import Cause, EventKind, Observation, Severity
 from zkdash.ensemble.offline import OwnProblem
 from zkdash.features.alerts import incident_lists
 from zkdash.store.incidents import IncidentFilter
-from zkdash.zookeeper.states import Cause, EventKind, Observation, Severity
 
 
 @pytest.fixture

@@ -28,6 +28,7 @@ from zkdash.alerts.silences import Matchers, SilenceDraft
 from zkdash.apps.application import ClusterApplications
 from zkdash.apps.rules import to_incident_subject
 from zkdash.common.clock import now_ms
+from zkdash.common.events import Cause, EventKind, Observation, Severity
 from zkdash.config.windows import parse_windows
 from zkdash.ensemble.offline import OwnProblem
 from zkdash.ensemble.verdict import Health, Verdict
@@ -36,7 +37,7 @@ from zkdash.store.deliveries import DeliveryFilter
 from zkdash.store.incidents import IncidentFilter
 from zkdash.store.outages import OutageFilter
 from zkdash.web.components.applications import build_application_url, summarize_problems
-from zkdash.zookeeper.states import Cause, EventKind, Expired, Observation, Severity
+from zkdash.zookeeper.states import Expired
 
 FORM = {"Content-Type": "application/x-www-form-urlencoded"}
 HERE = FORM | {"Sec-Fetch-Site": "same-origin"}

@@ -18,9 +18,9 @@ from zkdash.access.permissions import Role
 from zkdash.alerts.silences import Matchers, Silence, SilenceDraft, SilenceSource
 from zkdash.alerts.topics import SILENCE_CHANGED
 from zkdash.common.clock import now_ms
+from zkdash.common.events import Cause, EventKind, Observation, Severity
 from zkdash.common.spans import DAY_MS, HOUR_MS
 from zkdash.store import silences as silence_rows
-from zkdash.zookeeper.states import Cause, EventKind, Observation, Severity
 
 SAME_ORIGIN = {"Sec-Fetch-Site": "same-origin"}
 

@@ -17,8 +17,8 @@ from tests.support.site import Site, running_site
 from tests.support.until import until
 from zkdash.access.permissions import Role
 from zkdash.common.clock import now_ms
+from zkdash.common.events import Cause, EventKind, Observation, Severity
 from zkdash.config.rules import RuleConfig, RulesConfig, ZnodeCondition, ZnodeRuleConfig, default_rule_settings
-from zkdash.zookeeper.states import Cause, EventKind, Observation, Severity
 
 
 @pytest.fixture

@@ -26,6 +26,7 @@ from zkdash.alerts.current import ClusterAlerts
 from zkdash.alerts.silences import Matchers, SilenceDraft
 from zkdash.apps.application import ClusterApplications
 from zkdash.common.clock import now_ms
+from zkdash.common.events import Cause, EventKind, Observation, Severity, State
 from zkdash.common.spans import HOUR_MS
 from zkdash.ensemble.samples import ServerRole
 from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict
@@ -38,7 +39,7 @@ from zkdash.status.wording import describe_condition
 from zkdash.store.incidents import IncidentFilter
 from zkdash.web.components.cluster_status import list_server_marks
 from zkdash.web.core.words import LEVEL_SYMBOLS
-from zkdash.zookeeper.states import Cause, ClusterStatus, EventKind, Observation, Severity, State
+from zkdash.zookeeper.states import ClusterStatus
 
 FORM = {"Content-Type": "application/x-www-form-urlencoded", "Sec-Fetch-Site": "same-origin"}
 SERVERS = ("zk1:2181", "zk2:2181", "zk3:2181")

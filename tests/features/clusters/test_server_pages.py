@@ -20,6 +20,7 @@ from tests.support.trouble import report_rule
 from tests.support.until import until
 from tests.support.verdicts import view_of
 from zkdash.common.clock import now_ms
+from zkdash.common.events import Cause, State
 from zkdash.common.sentences import Sentence, to_phrases
 from zkdash.ensemble.samples import ServerRole
 from zkdash.ensemble.verdict import Health, Verdict
@@ -30,7 +31,6 @@ from zkdash.features.clusters.charts import has_only_srvr
 from zkdash.history import HistoryService
 from zkdash.web.components.sparkline import Sparkline
 from zkdash.zookeeper.admin import Command, CommandFailure, FailureReason
-from zkdash.zookeeper.states import Cause, State
 
 LEADER, SECOND, THIRD = "zk1:2181", "zk2:2181", "zk3:2181"
 

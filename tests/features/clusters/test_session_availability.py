@@ -5,9 +5,9 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
+from zkdash.common.events import State
 from zkdash.features.clusters.session_availability import compute_session_availability
 from zkdash.timeline.events import LaneSegment
-from zkdash.zookeeper.states import State
 
 UP, SUSPENDED, LOST = State.CONNECTED, State.SUSPENDED, State.LOST
 PATIENCE_MS = 10

@@ -9,13 +9,13 @@ import pytest
 from jinja2 import nodes
 
 from tests.support.site import running_site
+from zkdash.common.events import Severity
 from zkdash.config.web import WebConfig
 from zkdash.ensemble.samples import ServerRole
 from zkdash.web.core.assets import find_assets_root
 from zkdash.web.core.rendering import environment
 from zkdash.web.core.words import DisplayState
 from zkdash.znodes.jobs import Phase
-from zkdash.zookeeper.states import Severity
 
 TEMPLATES = find_assets_root() / "templates"
 SHEETS = sorted(path.relative_to(TEMPLATES).as_posix() for path in (TEMPLATES / "components").glob("*.html"))

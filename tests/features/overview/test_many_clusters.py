@@ -20,10 +20,10 @@ from tests.support.until import until
 from zkdash.access.permissions import Grant, Permissions, Role
 from zkdash.apps.application import ClusterApplications
 from zkdash.common.clock import now_ms
+from zkdash.common.events import Cause, EventKind, Observation, Severity
 from zkdash.config.alerts import AlertConfig
 from zkdash.features.overview.board import BOARD
 from zkdash.web.components.applications import summarize_problems
-from zkdash.zookeeper.states import Cause, EventKind, Observation, Severity
 
 STAGES = [f"{team}-{stage}" for team in ("ads", "maps", "search", "video") for stage in ("dev", "prod", "qa", "test")]
 OURS = {"Sec-Fetch-Site": "same-origin"}

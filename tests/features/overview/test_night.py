@@ -5,13 +5,13 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import datetime
 
+from zkdash.common.events import Severity
 from zkdash.common.spans import MINUTE_MS
 from zkdash.features.overview.groups import Grouping, group_clusters
 from zkdash.features.overview.night import compute_night_start, summarize_night
 from zkdash.rules.catalog import get_impact
 from zkdash.status.outages import Outage
 from zkdash.web.components.labels import find_common_parts
-from zkdash.zookeeper.states import Severity
 
 
 def test_night_counts_outages_since_yesterday_evening() -> None:

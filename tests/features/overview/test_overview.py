@@ -27,6 +27,7 @@ from tests.support.watching import watched
 from zkdash.access.permissions import OPERATOR_OF_ALL, Grant, Permissions, Role
 from zkdash.apps.application import ClusterApplications
 from zkdash.common.clock import format_iso_time, now_ms
+from zkdash.common.events import Cause, Diagnosis, EventKind, Observation, Severity, State
 from zkdash.config.access import AccessConfig
 from zkdash.config.rules import RulesConfig, default_rule_settings
 from zkdash.config.web import WebConfig
@@ -45,7 +46,7 @@ from zkdash.web.core.words import (
 )
 from zkdash.zookeeper import container
 from zkdash.zookeeper.handshake import EXPECTS_TLS
-from zkdash.zookeeper.states import AuthFailed, Cause, Diagnosis, EventKind, Observation, Severity, State, Unreachable
+from zkdash.zookeeper.states import AuthFailed, Unreachable
 
 ORDER = re.compile(r'<(?:article|tr) [^>]*id="cluster-([^"]+)"')
 

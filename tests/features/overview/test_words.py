@@ -13,8 +13,8 @@ from tests.support.ensembles import HEALTHY, serving
 from tests.support.site import Site, message, message_with, running_site
 from tests.support.until import until
 from zkdash.common.clock import format_iso_time, now_ms
+from zkdash.common.events import Cause, EventKind, Observation, Severity
 from zkdash.ensemble.verdict import NOT_PROBED, Health, Verdict
-from zkdash.zookeeper.states import Cause, EventKind, Observation, Severity
 
 
 @pytest.fixture

@@ -20,6 +20,7 @@ from tests.support.share_links import share
 from tests.support.site import Site, config_of, running_site
 from zkdash.access.permissions import Role
 from zkdash.common.clock import format_iso_time, now_ms
+from zkdash.common.events import Cause, EventKind, Observation, State
 from zkdash.ensemble.clients import ConnectedClients
 from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.features.sessions import queries
@@ -27,7 +28,6 @@ from zkdash.features.sessions.coverage import ADDRESSES_CHECK, LOSSES_CHECK, Ses
 from zkdash.features.sessions.losses import LostSession
 from zkdash.features.sessions.verdict import PAUSED_LEADER_EVIDENCE
 from zkdash.timeline.events import LaneSegment
-from zkdash.zookeeper.states import Cause, EventKind, Observation, State
 
 NOW = now_ms() - 60_000
 CLIENT = "10.0.3.14"

@@ -18,6 +18,7 @@ from tests.support.followed_sessions import T0, Ensemble, following
 from tests.support.scripted_server import scripted_server
 from tests.support.session_answers import ID, cons, dump, end_unclearly, mntr
 from tests.support.until import until
+from zkdash.common.events import Cause, Severity
 from zkdash.config.access import AccessConfig, GrantConfig
 from zkdash.demo import free_port
 from zkdash.ensemble.facts import ServerConfig, parse_conf_settings
@@ -38,7 +39,6 @@ from zkdash.zookeeper.admin import (
     to_command_failure,
 )
 from zkdash.zookeeper.observer import Transaction, WriteKind, ZnodeWrite
-from zkdash.zookeeper.states import Cause, Severity
 
 
 async def test_loss_is_stored_at_once_and_announced_when_no_more_follow(store: Store) -> None:

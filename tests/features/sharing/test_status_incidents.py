@@ -13,6 +13,7 @@ from tests.support.site import Site, running_site
 from tests.support.trouble import block_writes_briefly, report_rule
 from tests.support.until import until
 from zkdash.common.clock import now_ms
+from zkdash.common.events import Cause
 from zkdash.common.spans import DAY_MS, HOUR_MS, MINUTE_MS
 from zkdash.config.web import SharingConfig, StatusConfig
 from zkdash.features.sharing import status, status_records
@@ -23,7 +24,6 @@ from zkdash.status.story import FaultLocation
 from zkdash.status.tracker import NOT_STORED, TrackedOutage
 from zkdash.store import schema
 from zkdash.store.queries import insert_one
-from zkdash.zookeeper.states import Cause
 
 
 @pytest.fixture

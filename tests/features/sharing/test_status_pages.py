@@ -23,6 +23,7 @@ from tests.support.until import until
 from zkdash.access.permissions import Role
 from zkdash.apps.application import ClusterApplications
 from zkdash.common.clock import now_ms
+from zkdash.common.events import Cause, EventKind, Observation, Severity
 from zkdash.config.rules import RulesConfig, default_rule_settings
 from zkdash.config.web import SharingConfig, StatusConfig
 from zkdash.features.sharing import status
@@ -32,7 +33,6 @@ from zkdash.rules.rule import Impact
 from zkdash.status.outages import Outage
 from zkdash.store.access import AuditFilter
 from zkdash.store.incidents import IncidentFilter
-from zkdash.zookeeper.states import Cause, EventKind, Observation, Severity
 
 ATOM = "{http://www.w3.org/2005/Atom}"
 OURS = {"Sec-Fetch-Site": "same-origin"}

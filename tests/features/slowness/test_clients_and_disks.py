@@ -8,6 +8,7 @@ import pytest
 
 from tests.support.samples import sample
 from zkdash.common.checks import Outcome
+from zkdash.common.events import Severity
 from zkdash.common.sentences import Sentence, to_full_text
 from zkdash.common.spans import DAY_MS, HOUR_MS
 from zkdash.config.rules import RuleConfig
@@ -26,7 +27,6 @@ from zkdash.history.rollups import Series
 from zkdash.zookeeper.admin import PathLoad
 from zkdash.zookeeper.admin.answers import ClientConnection
 from zkdash.zookeeper.admin.stats import MAX_PATHS
-from zkdash.zookeeper.states import Severity
 
 USUAL = {"zk1": Activity({**IDLE_ACTIVITY.rate_by_counter, "packets_received": 30.0})}
 

@@ -17,6 +17,7 @@ from tests.support.site import Site, config_of, message, message_with, running_s
 from tests.support.trouble import block_writes_briefly, deny_access, disconnect_briefly, report_rule
 from tests.support.until import until
 from zkdash.common.clock import now_ms
+from zkdash.common.events import Cause, EventKind, Observation, Severity
 from zkdash.common.spans import HOUR_MS, MINUTE_MS
 from zkdash.ensemble.server_states import ServerState, ServerStateChange
 from zkdash.ensemble.verdict import Health, Verdict
@@ -30,7 +31,6 @@ from zkdash.status.outages import Outage
 from zkdash.store import Store, server_history
 from zkdash.store.rows import to_row
 from zkdash.web.components.lanes import LaneSpan, merge_lanes
-from zkdash.zookeeper.states import Cause, EventKind, Observation, Severity
 
 NAMES = ("a-us", "b-us", "c-us", "d-eu", "e-eu", "f-eu")
 STARTED = 2 * len(NAMES)

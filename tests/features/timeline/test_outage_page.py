@@ -22,6 +22,7 @@ from tests.support.until import until
 from zkdash.access.permissions import Role
 from zkdash.alerts.incidents import Incident
 from zkdash.common.clock import now_ms
+from zkdash.common.events import Cause, EventKind, Observation, Severity
 from zkdash.common.spans import DAY_MS
 from zkdash.config.web import SharingConfig, StatusConfig
 from zkdash.features.timeline.outage_page import wording
@@ -31,7 +32,6 @@ from zkdash.rules.rule import Impact
 from zkdash.status.outages import Outage
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.incidents import IncidentFilter
-from zkdash.zookeeper.states import Cause, EventKind, Observation, Severity
 
 OUTAGE = "/timeline/outages/1"
 

@@ -9,11 +9,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.support.stories import BACK, LEADING, LOST, SUSPENDED, T0, change, evidence, moved
+from zkdash.common.events import Cause, Diagnosis, State
 from zkdash.ensemble.server_states import ServerState, ServerStateChange
 from zkdash.status.evidence import Evidence
 from zkdash.status.story import FaultLocation, explain_outage
 from zkdash.timeline.events import Event
-from zkdash.zookeeper.states import Cause, Diagnosis, State
 
 
 def test_connection_is_blamed_if_all_servers_kept_serving() -> None:

@@ -16,6 +16,7 @@ from tests.support.outages import outage, told
 from tests.support.site import running_site
 from tests.support.stories import BACK, LOST, SUSPENDED, T0, change, evidence, moved
 from zkdash.alerts.deliveries import DeliveryKind
+from zkdash.common.events import Cause, EventKind, State
 from zkdash.ensemble.server_states import ServerState
 from zkdash.features.timeline.story_report import list_story_lines, read_own_evidence, read_report
 from zkdash.status.evidence import Evidence
@@ -24,7 +25,6 @@ from zkdash.store import Store
 from zkdash.store.deliveries import was_any_alert_delivered
 from zkdash.store.schema import deliveries
 from zkdash.timeline.events import Event, LaneSegment
-from zkdash.zookeeper.states import Cause, EventKind, State
 
 
 def killed() -> Evidence:

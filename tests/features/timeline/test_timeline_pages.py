@@ -16,10 +16,11 @@ from yarl import URL
 
 from tests.support.site import Site, message, message_with, running_site
 from zkdash.common.clock import now_ms
+from zkdash.common.events import Cause, EventKind, Observation, State
 from zkdash.features.timeline import views
 from zkdash.features.timeline.event_page import name_previous_state
 from zkdash.web.core.time_range import TimelineQuery, parse_timeline_query
-from zkdash.zookeeper.states import Cause, EventKind, Expired, Observation, State
+from zkdash.zookeeper.states import Expired
 
 EVENTS = "/timeline?view=events&range=1h"
 NOON = 1_750_000_000_000

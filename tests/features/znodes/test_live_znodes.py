@@ -14,9 +14,9 @@ from kazoo.protocol.states import ZnodeStat
 
 from tests.support.deadlines import patience_s
 from tests.support.site import running_site
+from zkdash.common.events import State
 from zkdash.features.znodes.watched import WatchedZnode
 from zkdash.zookeeper import ClusterUnavailable
-from zkdash.zookeeper.states import State
 from zkdash.zookeeper.watches import Subscription
 
 STAT = ZnodeStat(1, 1, 2, 2, 0, 0, 0, 0, 3, 0, 1)

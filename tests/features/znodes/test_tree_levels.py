@@ -8,8 +8,8 @@ from unittest.mock import AsyncMock
 from kazoo.exceptions import NoAuthError, NoNodeError
 
 from tests.support.site import running_site
+from zkdash.common.events import State
 from zkdash.zookeeper import ClusterUnavailable, InvalidPath, ReplyTooLarge
-from zkdash.zookeeper.states import State
 
 
 async def test_unreadable_level_is_a_single_row(tmp_path: Path) -> None:

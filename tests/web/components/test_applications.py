@@ -3,8 +3,8 @@
 from types import SimpleNamespace
 
 from zkdash.apps.model import Problem, Rule
+from zkdash.common.events import Severity
 from zkdash.web.components.applications import summarize_problems
-from zkdash.zookeeper.states import Severity
 
 
 def test_summary_names_the_worst_problem_and_counts_the_others() -> None:

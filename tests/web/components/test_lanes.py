@@ -9,6 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from zkdash.common.events import State
 from zkdash.rules.rule import Impact
 from zkdash.status.outages import Outage
 from zkdash.timeline.events import LaneSegment
@@ -24,7 +25,6 @@ from zkdash.web.components.lanes import (
     overlay_outages,
     to_spans,
 )
-from zkdash.zookeeper.states import State
 
 HOUR = 3_600_000
 WORDS = st.sampled_from(DRAWING_ORDER)

@@ -18,6 +18,7 @@ from zkdash.alerts.deliveries import DeliveryState, Notification, NotificationSt
 from zkdash.alerts.queries import DeliveryProgress
 from zkdash.alerts.silences import Matchers, Silence, SilenceSource
 from zkdash.common.clock import now_ms
+from zkdash.common.events import Severity
 from zkdash.web.components.notified import (
     AlertSummary,
     NotificationLine,
@@ -27,7 +28,6 @@ from zkdash.web.components.notified import (
 )
 from zkdash.web.core.reader import Reader
 from zkdash.web.core.rendering import environment
-from zkdash.zookeeper.states import Severity
 
 CRITICAL, WARNING, INFO = (incident(number, 0, severity) for number, severity in enumerate(Severity, 1))
 

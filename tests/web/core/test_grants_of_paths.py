@@ -25,10 +25,10 @@ from zkdash.access.permissions import OPERATOR_OF_ALL, Grant, Permissions, Perso
 from zkdash.alerts.silences import Matchers, SilenceDraft
 from zkdash.apps.application import ClusterApplications
 from zkdash.common.clock import now_ms
+from zkdash.common.events import Cause, EventKind, Observation, Severity
 from zkdash.config.access import AccessConfig, GrantConfig
 from zkdash.features.recorder.changes import Operation
 from zkdash.store.incidents import IncidentFilter
-from zkdash.zookeeper.states import Cause, EventKind, Observation, Severity
 
 HIDDEN = ("zqvault", "zqkafka", "zqanswer")
 """Parts of hidden znodes, applications and texts about them, and of what a receiver answered."""

@@ -17,11 +17,11 @@ from kazoo.exceptions import NoAuthError, NoNodeError
 from tests.support.answers import extend_timeouts
 from tests.support.broken_store import away
 from tests.support.site import READS, Site, config_of, running_site
+from zkdash.common.events import State
 from zkdash.config.access import AccessConfig
 from zkdash.config.web import SharingConfig, StatusConfig, WebConfig
 from zkdash.web.core.middleware import is_known_host, is_same_origin
 from zkdash.zookeeper import ClusterUnavailable, InvalidPath, ReplyTooLarge
-from zkdash.zookeeper.states import State
 
 HTMX = {"HX-Request": "true", "HX-Request-Type": "partial"}
 SINCE = 1_750_000_000_000

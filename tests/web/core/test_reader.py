@@ -14,11 +14,11 @@ from tests.support.site import Site, running_site
 from tests.support.until import until
 from zkdash.access.permissions import Grant, Person, Role
 from zkdash.common.clock import now_ms
+from zkdash.common.events import Cause, EventKind, Observation, Severity
 from zkdash.config.access import AccessConfig, GrantConfig
 from zkdash.config.rules import RuleConfig, RulesConfig
 from zkdash.features.slowness.causes import Slowness
 from zkdash.features.slowness.pages import SLOWNESS
-from zkdash.zookeeper.states import Cause, EventKind, Observation, Severity
 
 LOAD = Slowness("reads", SERVERS[:1], "{client} reads{below}", 9.0, True, "10.0.0.7", "/orders", " below {path}")
 ADMIN = may(grant(Role.ADMIN))

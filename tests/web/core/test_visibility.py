@@ -38,12 +38,12 @@ from zkdash.access.permissions import (
 )
 from zkdash.alerts.silences import Matchers, SilenceDraft
 from zkdash.common.clock import now_ms
+from zkdash.common.events import Cause, EventKind, Observation, Severity
 from zkdash.config.access import AccessConfig, GrantConfig
 from zkdash.features.overview.board import BOARD
 from zkdash.store.incidents import IncidentFilter
 from zkdash.web.core.page_address import PageAddress
 from zkdash.web.core.visibility import Visible
-from zkdash.zookeeper.states import Cause, EventKind, Observation, Severity
 
 SEEN, HIDDEN = "shop", "zqhidden"
 SAME_ORIGIN = {"Sec-Fetch-Site": "same-origin"}

@@ -14,11 +14,11 @@ from zkdash.alerts.deliveries import Delivery, DeliveryKind
 from zkdash.alerts.notifiers import Message, Secrets, SendResult, headline, list_details, shown_url
 from zkdash.alerts.notifiers.http import HttpOptions, read_connection
 from zkdash.common.clock import format_iso_time
+from zkdash.common.events import Severity
 from zkdash.config import grammar, values
 from zkdash.config.alerts import STATE_RULES, NotifierType
 from zkdash.config.cleaning import Form
 from zkdash.config.options import SectionReader, combined, option, options_of
-from zkdash.zookeeper.states import Severity
 
 _ALERTS_PATH = "/api/v2/alerts"
 _MIN_REFRESHES_BEFORE_EXPIRY = 5

@@ -9,8 +9,8 @@ from dataclasses import dataclass
 
 from zkdash.apps.application import application_type
 from zkdash.apps.model import Membership, Model, Problem, Reading, Rule, Znodes
+from zkdash.common.events import Severity
 from zkdash.common.words import count
-from zkdash.zookeeper.states import Severity
 
 UNDER_REPLICATED_PATH = "underreplication/ledgers"
 """The ledgers with too few copies, below four levels that are parts of their numbers."""

@@ -21,9 +21,9 @@ from zkdash.apps.model import (
     Znodes,
     parse_integer,
 )
+from zkdash.common.events import Severity
 from zkdash.common.words import count, listed
 from zkdash.zookeeper import paths
-from zkdash.zookeeper.states import Severity
 
 MIN_TASKS_BEHIND = 100
 """A replica with at least this many outstanding tasks is behind."""

@@ -10,9 +10,9 @@ from dataclasses import dataclass
 
 from zkdash.apps.application import ChildNames, application_type
 from zkdash.apps.model import Membership, Model, Problem, Reading, Rule, Znodes, sort_by_sequence_number
+from zkdash.common.events import Severity
 from zkdash.common.words import count
 from zkdash.zookeeper import paths
-from zkdash.zookeeper.states import Severity
 
 SERVERS_PATH = "internal-discovery"
 LATCH_PATH_BY_ROLE = {"coordinator": "coordinator/_COORDINATOR", "overlord": "overlord/_OVERLORD"}

@@ -9,9 +9,9 @@ from dataclasses import dataclass
 
 from zkdash.apps.application import application_type
 from zkdash.apps.model import Membership, Model, Problem, Reading, Rule, Znodes, parse_integer
+from zkdash.common.events import Severity
 from zkdash.common.words import count
 from zkdash.zookeeper import paths
-from zkdash.zookeeper.states import Severity
 
 JAVA_STREAM_PREFIX = b"\xac\xed\x00\x05\x77"
 """A Java stream that begins with a short block of data."""

@@ -9,8 +9,8 @@ from dataclasses import dataclass
 
 from zkdash.apps.application import application_type
 from zkdash.apps.model import Membership, Model, Problem, Reading, Rule, Znodes
+from zkdash.common.events import Severity
 from zkdash.zookeeper import paths
-from zkdash.zookeeper.states import Severity
 
 LOCK_ZNODE = "ActiveStandbyElectorLock"
 BREADCRUMB_ZNODE = "ActiveBreadCrumb"

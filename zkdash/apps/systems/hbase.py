@@ -9,8 +9,8 @@ from dataclasses import dataclass
 
 from zkdash.apps.application import application_type
 from zkdash.apps.model import Membership, Model, Problem, ProtobufMessage, Reading, Rule, Znodes, parse_integer
+from zkdash.common.events import Severity
 from zkdash.common.words import count
-from zkdash.zookeeper.states import Severity
 
 TABLE_STATES = {0: "enabled", 1: "disabled", 2: "disabling", 3: "enabling"}
 DEFAULT_TABLE_STATE = 0

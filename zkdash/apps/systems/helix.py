@@ -10,9 +10,9 @@ from dataclasses import dataclass
 
 from zkdash.apps.application import application_type
 from zkdash.apps.model import MAX_LISTED_NAMES, Membership, Model, Problem, Reading, Rule, Znodes
+from zkdash.common.events import Severity
 from zkdash.common.words import count, listed
 from zkdash.zookeeper import paths
-from zkdash.zookeeper.states import Severity
 
 NOT_SERVING_STATES = ("OFFLINE", "DROPPED", "ERROR")
 

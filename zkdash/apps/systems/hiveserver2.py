@@ -10,9 +10,9 @@ from dataclasses import dataclass
 
 from zkdash.apps.application import ChildNames, application_type
 from zkdash.apps.model import Membership, Model, Problem, Reading, Rule, Znodes
+from zkdash.common.events import Severity
 from zkdash.common.words import count
 from zkdash.zookeeper import paths
-from zkdash.zookeeper.states import Severity
 
 INSTANCE_PREFIXES = ("serverUri=", "serviceUri=")
 """How the names of instances begin. Kyuubi up to 1.8.0 writes the second one."""

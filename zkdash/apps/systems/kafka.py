@@ -24,8 +24,8 @@ from zkdash.apps.model import (
     Znodes,
     parse_integer,
 )
+from zkdash.common.events import Severity
 from zkdash.common.words import count, listed
-from zkdash.zookeeper.states import Severity
 
 MAX_TOPIC_PROBLEMS = 100
 """If more topics than this have the same problem, the rest are combined into one problem."""

@@ -17,10 +17,10 @@ from itertools import islice, pairwise, product
 
 from zkdash.apps.application import ChildNames, application_type
 from zkdash.apps.model import Model, NamedPart, Problem, Reading, Rule, TimedProblem, Znodes, parse_integer
+from zkdash.common.events import Severity
 from zkdash.common.words import count
 from zkdash.znodes.stat import hex_id
 from zkdash.zookeeper import paths
-from zkdash.zookeeper.states import Severity
 
 ENTRY_NAME = re.compile(
     r"(?P<recipe>__READ__|__WRIT__|-lock-|-latch-|-lease-|__r?lock__|(?<!\d))(?P<number>\d{10})\Z", re.ASCII

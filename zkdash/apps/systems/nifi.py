@@ -9,9 +9,9 @@ from dataclasses import dataclass
 
 from zkdash.apps.application import ChildNames, application_type
 from zkdash.apps.model import Membership, Model, Problem, Reading, Rule, Znodes, sort_by_sequence_number
+from zkdash.common.events import Severity
 from zkdash.common.words import count
 from zkdash.zookeeper import paths
-from zkdash.zookeeper.states import Severity
 
 EFFECT_BY_MISSING_ROLE = {
     "Cluster Coordinator": "nodes can't join, and flows can't be changed",

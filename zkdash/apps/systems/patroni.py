@@ -10,9 +10,9 @@ from dataclasses import dataclass
 
 from zkdash.apps.application import application_type
 from zkdash.apps.model import Membership, Model, Problem, Reading, Rule, Znodes, parse_integer, parse_iso_time
+from zkdash.common.events import Severity
 from zkdash.common.words import count
 from zkdash.zookeeper import paths
-from zkdash.zookeeper.states import Severity
 
 MAX_FAILOVERS = 10
 

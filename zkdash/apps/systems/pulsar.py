@@ -11,8 +11,8 @@ from itertools import pairwise
 
 from zkdash.apps.application import ChildNames, application_type
 from zkdash.apps.model import Membership, Model, Problem, Reading, Rule, Znodes
+from zkdash.common.events import Severity
 from zkdash.common.words import count
-from zkdash.zookeeper.states import Severity
 
 LEADER_PATHS = ("loadbalance/extension/leader", "loadbalance/leader")
 """The znodes of the leader with the extensible load manager, and with the others."""

@@ -13,8 +13,8 @@ from typing import NamedTuple
 
 from zkdash.apps.application import application_type
 from zkdash.apps.model import Fields, Membership, Model, NamedPart, Problem, Reading, Rule, Znodes, parse_integer
+from zkdash.common.events import Severity
 from zkdash.common.words import count
-from zkdash.zookeeper.states import Severity
 
 MAX_WAITING_OPERATIONS = 100
 """If more operations than this are waiting, the overseer is stuck or overloaded."""

@@ -9,9 +9,9 @@ from dataclasses import dataclass
 
 from zkdash.apps.application import application_type
 from zkdash.apps.model import Model, Problem, Reading, Rule, Znodes, sort_by_sequence_number
+from zkdash.common.events import Severity
 from zkdash.common.words import count
 from zkdash.znodes.stat import hex_id
-from zkdash.zookeeper.states import Severity
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,6 +16,7 @@ from zkdash.alerts.incidents import Incident
 from zkdash.alerts.replay import PastMessage
 from zkdash.alerts.silences import MAX_PATTERNS, MAX_TEXT_LENGTH, Silence, SilenceSource
 from zkdash.common.clock import now_ms
+from zkdash.common.events import Severity
 from zkdash.common.priority import in_slices
 from zkdash.config.alerts import AlertConfig
 from zkdash.features.alerts import deliveries, silences
@@ -44,7 +45,6 @@ from zkdash.web.core.rendering import json_response
 from zkdash.web.core.urls import url_for
 from zkdash.web.core.visibility import VisibleAlerts, visible_to
 from zkdash.web.core.words import silence_state
-from zkdash.zookeeper.states import Severity
 
 T = TypeVar("T")
 # The statuses with which an operation may fail, besides those that all have.

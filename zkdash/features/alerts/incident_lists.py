@@ -14,6 +14,7 @@ from zkdash.alerts.incidents import CLUSTER_IS_GONE, Incident
 from zkdash.alerts.queries import DeliveryProgress, SilencedIncident
 from zkdash.alerts.silences import Silence, SilenceSource
 from zkdash.common.clock import now_ms
+from zkdash.common.events import Severity
 from zkdash.features.alerts.outage_groups import group_by_outage, read_page_of_alerts, read_problems
 from zkdash.features.alerts.receivers import Receiver, read_receivers
 from zkdash.features.alerts.tabs import Tabs, read_tabs
@@ -35,7 +36,6 @@ from zkdash.web.core.rendering import render
 from zkdash.web.core.urls import url_for, with_query
 from zkdash.web.core.visibility import Visible, VisibleAlerts, visible_to
 from zkdash.web.core.words import format_rule_name, name_incident
-from zkdash.zookeeper.states import Severity
 
 MAX_LISTED = 100
 """The maximum number of incidents or deliveries on a page of a list."""

@@ -13,6 +13,7 @@ from aiohttp import web
 from zkdash.alerts.incidents import NO_ANSWER, SUSPENDED, ClusterLookup, Incident
 from zkdash.alerts.planner import route_matches_cluster, route_matches_incident
 from zkdash.common.clock import format_duration
+from zkdash.common.events import NO_ANSWER_S, Cause, Severity
 from zkdash.common.words import count
 from zkdash.config import Config
 from zkdash.config.alerts import AlertConfig
@@ -25,7 +26,6 @@ from zkdash.web.components.open_alerts import list_open_alerts
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import render
 from zkdash.web.core.visibility import Visible, visible_to
-from zkdash.zookeeper.states import NO_ANSWER_S, Cause, Severity
 
 _MARKDOWN_LINK = re.compile(r"\[([^]]*)\]\([^)]*\)")
 _OFF = "Off"

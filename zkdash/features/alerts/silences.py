@@ -14,6 +14,7 @@ from markupsafe import Markup, escape
 from zkdash.access.permissions import Person, find_reason_against_silencing
 from zkdash.alerts.silences import MAX_PATTERNS, MAX_TEXT_LENGTH, Matchers, Silence, SilenceDraft, SilenceSource
 from zkdash.common.clock import now_ms
+from zkdash.common.events import Severity
 from zkdash.common.spans import parse_spans_ms
 from zkdash.common.words import capitalise
 from zkdash.config.windows import add_missing_zones
@@ -39,7 +40,6 @@ from zkdash.web.core.query import Query, check_for_unknown_parameters, find_by_i
 from zkdash.web.core.rendering import fragment, is_partial, render
 from zkdash.web.core.urls import url_for_silence
 from zkdash.web.core.visibility import visible_to
-from zkdash.zookeeper.states import Severity
 
 _MAX_ENDED_LISTED = 50
 """The maximum number of ended silences in the list."""

@@ -10,6 +10,7 @@ from typing import Annotated
 from aiohttp import web
 
 from zkdash.common.clock import format_iso_time, now_ms
+from zkdash.common.events import Cause, State
 from zkdash.common.priority import in_slices
 from zkdash.ensemble.samples import MemberType, Server, ServerRole
 from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict
@@ -27,7 +28,7 @@ from zkdash.web.core.visibility import require_cluster, visible_to
 from zkdash.znodes.stat import hex_id
 from zkdash.zookeeper.admin import Transport
 from zkdash.zookeeper.facts import ClusterFacts
-from zkdash.zookeeper.states import Cause, CheckStatus, ClusterStatus, State
+from zkdash.zookeeper.states import CheckStatus, ClusterStatus
 
 DEFAULT_SPAN_MS = 3_600_000
 HEALTH_BY_STATE = {State.CONNECTED: "ok", State.SUSPENDED: "suspended", State.LOST: "lost"}

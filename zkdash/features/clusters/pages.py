@@ -11,6 +11,7 @@ from markupsafe import Markup
 
 from zkdash.alerts.current import ClusterAlerts
 from zkdash.common.clock import now_ms
+from zkdash.common.events import State
 from zkdash.ensemble.samples import Server
 from zkdash.ensemble.verdict import EnsembleStatus, Health
 from zkdash.features.clusters import chart_marks
@@ -43,7 +44,7 @@ from zkdash.web.core.urls import url_for_server
 from zkdash.web.core.visibility import require_cluster, visible_to
 from zkdash.web.core.words import display_state
 from zkdash.znodes.reader import ClusterReader
-from zkdash.zookeeper.states import CheckStatus, State
+from zkdash.zookeeper.states import CheckStatus
 
 MAX_RANGE_WITHOUT_PROBLEM = "6h"
 RANGE_TO_PROBLEM_RATIO = 1.3

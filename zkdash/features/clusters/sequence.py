@@ -10,6 +10,7 @@ from markupsafe import Markup
 from zkdash.alerts.causes import get_cause_name
 from zkdash.alerts.current import ClusterAlerts
 from zkdash.common.clock import format_duration, now_ms
+from zkdash.common.events import CAUSE_WORDS, Cause, EventKind, State
 from zkdash.ensemble.server_states import ServerState, ServerStateChange, find_resumed_leaders
 from zkdash.status.outages import Outage
 from zkdash.timeline.events import Event
@@ -18,7 +19,6 @@ from zkdash.web.core.rendering import fragment
 from zkdash.web.core.urls import url_for_event, url_for_incident, url_for_outage, url_for_server
 from zkdash.web.core.visibility import Visible
 from zkdash.web.core.words import TEXTS, choose_event_symbol
-from zkdash.zookeeper.states import CAUSE_WORDS, Cause, EventKind, State
 
 MAX_LINES = 8
 MAX_READ_EVENTS = 4 * MAX_LINES

@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 
+from zkdash.common.events import State
 from zkdash.timeline.events import LaneSegment
-from zkdash.zookeeper.states import State
 
 
 @dataclass(frozen=True, slots=True)

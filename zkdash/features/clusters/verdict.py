@@ -7,6 +7,7 @@ from markupsafe import Markup
 from zkdash.alerts.incidents import ClusterLookup
 from zkdash.alerts.wording import find_advice
 from zkdash.common.clock import now_ms
+from zkdash.common.events import State, explain
 from zkdash.ensemble.failures import are_all_members_known, choose_first_step
 from zkdash.ensemble.verdict import Health
 from zkdash.features.clusters.outage_context import OutageContext
@@ -21,7 +22,6 @@ from zkdash.web.core import Dashboard, words
 from zkdash.web.core.rendering import fragment
 from zkdash.web.core.visibility import Visible
 from zkdash.zookeeper.facts import ClusterFacts
-from zkdash.zookeeper.states import State, explain
 
 
 def render_verdict(visible: Visible, cluster: ClusterFacts, context: OutageContext | None) -> Markup:

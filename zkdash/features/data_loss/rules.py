@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from zkdash.common.events import Severity
 from zkdash.config.rules import RuleConfig
 from zkdash.features.data_loss.positions import DataLoss
 from zkdash.rules.rule import UNKNOWN, Evaluation, Evaluations, Impact, Rule
-from zkdash.zookeeper.states import Severity
 
 WHOLE_CLUSTER = ""
 """The subject of an evaluation that is about no single server."""

@@ -7,11 +7,11 @@ import math
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
+from zkdash.common.events import Severity
 from zkdash.common.spans import DAY_MS, HOUR_MS
 from zkdash.common.words import count
 from zkdash.config.releases import ReleaseStatus
 from zkdash.features.forecast.checks import FIX_BY_CHECK, HORIZON_MS, Forecast, Usage
-from zkdash.zookeeper.states import Severity
 
 CRITICAL_WITHIN_MS = 7 * DAY_MS
 TREND_WIDTH = 100

@@ -8,13 +8,13 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from zkdash.common.checks import CheckResult
+from zkdash.common.events import Severity
 from zkdash.common.sentences import Phrase
 from zkdash.common.spans import DAY_MS
 from zkdash.common.words import first_sentence
 from zkdash.config.rules import RuleConfig, Unit
 from zkdash.rules.metric import format_amount
 from zkdash.rules.rule import UNKNOWN, Evaluation, Evaluations, Rule
-from zkdash.zookeeper.states import Severity
 
 if TYPE_CHECKING:
     from zkdash.features.forecast.checks import Forecast

@@ -9,6 +9,7 @@ from aiohttp import web
 from zkdash.alerts.causes import IncidentGroup
 from zkdash.alerts.incidents import Incident
 from zkdash.alerts.silences import Matchers, Silence, SilenceSource
+from zkdash.common.events import Cause, Severity, State
 from zkdash.common.spans import HOUR_MS
 from zkdash.ensemble.samples import ServerRole
 from zkdash.web.components.cluster_status import ServerMark
@@ -21,7 +22,6 @@ from zkdash.web.core.rendering import render
 from zkdash.web.core.words import DisplayState
 from zkdash.znodes.commands import commands
 from zkdash.znodes.jobs import Phase
-from zkdash.zookeeper.states import Cause, Severity, State
 
 EXAMPLE_TIME = 1_767_225_600_000
 """2026-01-01 00:00 UTC, a fixed time so that the page is always the same."""

@@ -15,6 +15,7 @@ from kazoo.exceptions import NoAuthError, NoNodeError
 
 from zkdash.access.permissions import Role
 from zkdash.apps.application import ApplicationStatus
+from zkdash.common.events import Severity, State
 from zkdash.common.invisible import escape_invisible
 from zkdash.common.moments import is_moment
 from zkdash.features.help.manual import ManualPage, load_manual_pages
@@ -37,7 +38,6 @@ from zkdash.web.core.words import LEVEL_SYMBOLS, format_rule_name
 from zkdash.web.live.endpoint import build_content_request
 from zkdash.znodes.reader import ClusterReader
 from zkdash.zookeeper import ClusterUnavailable, InvalidPath, paths
-from zkdash.zookeeper.states import Severity, State
 
 MAX_HITS_PER_KIND = 8
 """The maximum number of results of each kind."""

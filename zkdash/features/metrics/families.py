@@ -8,13 +8,13 @@ from typing import TypeVar
 
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
+from zkdash.common.events import State
 from zkdash.common.files import read_toml
 from zkdash.ensemble.samples import Sample, ServerRole
 from zkdash.ensemble.verdict import EnsembleStatus, Health
 from zkdash.rules.rule import Impact
 from zkdash.status.model import ClusterCondition, Level
 from zkdash.zookeeper.facts import ClusterFacts
-from zkdash.zookeeper.states import State
 
 MAX_SAMPLE_AGE_MS = 120_000
 """Servers that haven't been probed for this long are left out, because their values aren't known."""

@@ -16,6 +16,7 @@ from zkdash.alerts.topics import ALERTS_CHANGED, DELIVERY_CHANGED, HEARTBEAT_CHA
 from zkdash.apps.topics import APPLICATIONS_CHANGED
 from zkdash.common.bus import Subscriber, Topic
 from zkdash.common.clock import now_ms
+from zkdash.common.events import Cause
 from zkdash.common.log import get_logger
 from zkdash.common.priority import in_slices
 from zkdash.common.spans import MINUTE_MS
@@ -63,7 +64,6 @@ from zkdash.web.core.urls import site_url_for, url_for, with_query
 from zkdash.web.core.visibility import Visible
 from zkdash.web.core.words import COUNT_SYMBOLS, choose_event_symbol, count_clusters, summarize_counts
 from zkdash.zookeeper.facts import ClusterFacts
-from zkdash.zookeeper.states import Cause
 from zkdash.zookeeper.topics import CLUSTERS_CHANGED, STATE_TOPICS
 
 ANY_STATE = ""

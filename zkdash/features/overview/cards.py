@@ -16,6 +16,7 @@ from zkdash.access.permissions import OPERATOR_OF_ALL, Permissions
 from zkdash.alerts.wording import describe_observation
 from zkdash.apps.application import ApplicationStatus, keep_with_problems
 from zkdash.common.clock import now_ms
+from zkdash.common.events import Severity
 from zkdash.common.priority import in_slices
 from zkdash.common.spans import DAY_MS
 from zkdash.common.words import count
@@ -53,7 +54,6 @@ from zkdash.web.core.urls import get_base_path
 from zkdash.web.core.words import COUNT_LABELS, LEVEL_SYMBOLS
 from zkdash.zookeeper.admin import merge_settings
 from zkdash.zookeeper.facts import ClusterFacts
-from zkdash.zookeeper.states import Severity
 
 LANE_SPAN_MS = DAY_MS
 LANE_RENDER_INTERVAL_MS = 300_000

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from zkdash.common.events import Severity
 from zkdash.common.sentences import Text
 from zkdash.config.rules import RuleConfig, Unit
 from zkdash.rules.rule import CauseGroup, Evaluation, Evaluations, Rule
-from zkdash.zookeeper.states import Severity
 
 WHOLE_CLUSTER = ""
 """The subject of an evaluation that is about no single server."""

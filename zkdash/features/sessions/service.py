@@ -15,6 +15,7 @@ import orjson
 
 from zkdash.common.bus import HOUSEKEEPING, TICK, Bus, Subscriber
 from zkdash.common.clock import format_duration
+from zkdash.common.events import Cause, EventKind, Observation
 from zkdash.common.log import get_logger
 from zkdash.common.priority import TimeSlicedQueue
 from zkdash.common.sentences import Phrase, Text, to_phrases
@@ -48,7 +49,6 @@ from zkdash.zookeeper.members import find_members
 from zkdash.zookeeper.observer import SESSIONS_HEARD
 from zkdash.zookeeper.protocol import UNSIGNED_64
 from zkdash.zookeeper.service import ClusterService
-from zkdash.zookeeper.states import Cause, EventKind, Observation
 from zkdash.zookeeper.topics import CLUSTERS_CHANGED
 
 if TYPE_CHECKING:

@@ -15,6 +15,7 @@ from itertools import chain
 from zkdash.alerts.causes import JOIN_WINDOW_MS, group_by_cause
 from zkdash.alerts.incidents import CLUSTER_IS_GONE, ClusterLookup, Incident
 from zkdash.alerts.queries import PublicNote
+from zkdash.common.events import Severity
 from zkdash.common.priority import in_slices
 from zkdash.config.web import StatusConfig
 from zkdash.features.sharing.status_records import read_status_records
@@ -23,7 +24,6 @@ from zkdash.rules.rule import Impact
 from zkdash.status.outages import Outage
 from zkdash.web.core import Dashboard
 from zkdash.web.core.words import TEXTS
-from zkdash.zookeeper.states import Severity
 
 NOTE_ONLY = "Status update"
 DOWN = "down"

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
+from zkdash.common.events import Severity
 from zkdash.config.rules import RuleConfig
 from zkdash.features.slowness.causes import ADVICE_BY_KIND
 from zkdash.features.slowness.stalls import Stall
 from zkdash.rules.probes import WINDOW_MS
 from zkdash.rules.rule import UNKNOWN, CauseGroup, Evaluation, Evaluations, Explanations, Rule
-from zkdash.zookeeper.states import Severity
 
 WHOLE_CLUSTER = ""
 """The subject of an evaluation or an explanation that is about no single server."""

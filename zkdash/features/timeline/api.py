@@ -14,6 +14,7 @@ from aiohttp import WSCloseCode, web
 
 from zkdash.common.bus import Subscriber
 from zkdash.common.clock import format_iso_time
+from zkdash.common.events import State
 from zkdash.common.log import get_logger
 from zkdash.features.sessions.losses import LostSession
 from zkdash.features.timeline import story_report
@@ -31,7 +32,6 @@ from zkdash.web.core.query import Query
 from zkdash.web.core.visibility import Visible, visible_to
 from zkdash.web.live.viewers import close_websockets, websocket
 from zkdash.znodes.stat import hex_id
-from zkdash.zookeeper.states import State
 
 L = get_logger("zkdash.web.api.events")  # its name in released versions
 EVENTS_PER_READ = 500

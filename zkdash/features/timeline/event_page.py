@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 from aiohttp import web
 
+from zkdash.common.events import Cause, EventKind
 from zkdash.features.timeline.outage_page.lookup import require_outage
 from zkdash.features.timeline.outage_page.pages import render_outage_page
 from zkdash.features.timeline.story_view import (
@@ -23,7 +24,6 @@ from zkdash.web.core.rendering import render
 from zkdash.web.core.urls import url_for_incident
 from zkdash.web.core.visibility import Visible, visible_to
 from zkdash.web.core.words import STATE_WORDS, name_event_state
-from zkdash.zookeeper.states import Cause, EventKind
 
 MAX_NEIGHBOURING_EVENTS = 50
 """How many events in each direction are searched for the previous and the next transition."""

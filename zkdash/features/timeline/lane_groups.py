@@ -7,12 +7,12 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from zkdash.alerts.incidents import Incident
+from zkdash.common.events import Severity
 from zkdash.common.spans import MINUTE_MS
 from zkdash.common.words import count
 from zkdash.features.timeline.outage_rows import NOUN_BY_KIND, OutageRow
 from zkdash.store.outages import OutageKind
 from zkdash.web.components.lanes import TROUBLE_STATES, LaneSpan, name_lane_state
-from zkdash.zookeeper.states import Severity
 
 MIN_GAP_FRACTION = 0.01
 """A folded lane mentions gaps if a cluster was watched for so much less of the time than another one."""

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from zkdash.alerts.incidents import Incident
+from zkdash.common.events import EventKind
 from zkdash.features.clusters import sequence
 from zkdash.features.clusters.sequence import EventLine
 from zkdash.status.outages import Outage
@@ -15,7 +16,6 @@ from zkdash.timeline.wording import format_event_title
 from zkdash.web.components.notified import describe_delivery
 from zkdash.web.core.urls import url_for_event, url_for_incident
 from zkdash.web.core.visibility import Visible
-from zkdash.zookeeper.states import EventKind
 
 PROBE_MARGIN_MS = 10_000
 """Servers' changes this long before or after an outage belong to it, because they're probed only every few seconds."""

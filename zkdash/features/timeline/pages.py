@@ -5,6 +5,7 @@ from __future__ import annotations
 from aiohttp import web
 from markupsafe import Markup
 
+from zkdash.common.events import State
 from zkdash.common.priority import in_slices
 from zkdash.features.timeline.address import VIEW_WORDS, TimelineAddress, parse_address
 from zkdash.features.timeline.views import TIMELINE, RenderedLanes, TimelineView, find_matching_clusters
@@ -13,7 +14,6 @@ from zkdash.web.core.rendering import fragment, render
 from zkdash.web.core.time_range import RANGE_WORDS, keep_range_in_tabs
 from zkdash.web.core.urls import url_for_cluster
 from zkdash.web.core.visibility import Visible, visible_to
-from zkdash.zookeeper.states import State
 
 MAX_STEPS_SHOWN = 10
 """How many events are listed beside the list of outages."""

@@ -6,6 +6,7 @@ from collections.abc import Collection
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
+from zkdash.common.events import CAUSE_WORDS, Cause, EventKind, State
 from zkdash.ensemble.server_states import ServerState, ServerStateChange, find_resumed_leaders
 from zkdash.status.evidence import (
     EphemeralCounts,
@@ -16,7 +17,6 @@ from zkdash.status.evidence_reader import METRICS_WINDOW_MS, Sources, add_other_
 from zkdash.status.story import Story, explain_outage
 from zkdash.timeline.events import Event
 from zkdash.timeline.wording import describe_event
-from zkdash.zookeeper.states import CAUSE_WORDS, Cause, EventKind, State
 
 if TYPE_CHECKING:
     from zkdash.features.sessions.losses import Loss, LostSession

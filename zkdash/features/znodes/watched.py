@@ -17,6 +17,7 @@ from kazoo.protocol.states import ZnodeStat
 from zkdash.access.permissions import Permissions
 from zkdash.common.bus import Subscriber
 from zkdash.common.clock import now_ms
+from zkdash.common.events import State
 from zkdash.common.log import get_logger
 from zkdash.common.tasks import Version, pause_after_work
 from zkdash.features.znodes.view import ZnodeQuery
@@ -28,7 +29,6 @@ from zkdash.znodes.masking import list_applied_rules
 from zkdash.znodes.reader import ClusterReader
 from zkdash.zookeeper import ClusterUnavailable, InvalidPath, ReplyTooLarge
 from zkdash.zookeeper.facts import ClusterFacts
-from zkdash.zookeeper.states import State
 from zkdash.zookeeper.topics import STATE_CHANGES
 
 WATCHED_ZNODES: web.AppKey[WatchedZnodes] = web.AppKey("znodes")

@@ -23,11 +23,11 @@ from zkdash.access.permissions import RequiredRole
 from zkdash.apps.application import application_types
 from zkdash.common.clock import format_iso_time
 from zkdash.common.docstrings import read_docstring
+from zkdash.common.events import State
 from zkdash.web.core.query import Query, check_for_unknown_parameters
 from zkdash.web.core.rendering import json_response
 from zkdash.web.core.words import TEXTS
 from zkdash.znodes.stat import hex_id
-from zkdash.zookeeper.states import State
 
 Schema = dict[str, Any]
 Register = Callable[[Callable[[web.Request], Awaitable[Any]]], "Operation"]

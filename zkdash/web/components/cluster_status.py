@@ -11,6 +11,7 @@ from markupsafe import Markup
 from zkdash.alerts.causes import get_cause_name
 from zkdash.alerts.incidents import Incident
 from zkdash.apps.application import ApplicationStatus, keep_with_problems
+from zkdash.common.events import Cause, Diagnosis
 from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict, shorten_server_names
 from zkdash.rules.rule import CauseGroup
 from zkdash.status.model import ClusterCondition
@@ -19,7 +20,6 @@ from zkdash.web.components.applications import build_application_url, summarize_
 from zkdash.web.components.notified import AlertSummary
 from zkdash.web.core.words import LEVEL_SYMBOLS
 from zkdash.zookeeper.facts import ClusterFacts
-from zkdash.zookeeper.states import Cause, Diagnosis
 
 
 class ApplicationProblem(NamedTuple):

@@ -14,6 +14,7 @@ from markupsafe import Markup
 
 from zkdash.alerts.incidents import STATE_RULES, Incident
 from zkdash.common.clock import format_duration
+from zkdash.common.events import State
 from zkdash.common.spans import HOUR_MS
 from zkdash.common.words import count
 from zkdash.status.outages import Outage
@@ -23,7 +24,6 @@ from zkdash.web.core.rendering import fragment
 from zkdash.web.core.urls import url_for_incident
 from zkdash.web.core.words import STATE_WORDS, display_state, format_rule_name
 from zkdash.zookeeper.facts import ClusterFacts
-from zkdash.zookeeper.states import State
 
 MAX_BARS = 400
 """A lane with more transitions than this is divided into as many slots, each showing its worst state."""

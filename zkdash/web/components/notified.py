@@ -12,13 +12,13 @@ from zkdash.alerts.incidents import ClusterLookup, Incident
 from zkdash.alerts.queries import DeliveryProgress
 from zkdash.alerts.silences import Matchers, Silence
 from zkdash.common.clock import now_ms
+from zkdash.common.events import Severity
 from zkdash.common.words import count, listed
 from zkdash.config.alerts import AlertConfig
 from zkdash.web.core import Dashboard
 from zkdash.web.core.reader import Reader
 from zkdash.web.core.words import format_rule_name
 from zkdash.zookeeper.facts import ClusterFacts
-from zkdash.zookeeper.states import Severity
 
 _UNWATCHED_TEXT = "Notified {} that monitoring stopped"
 _SENT_TEXTS = {

@@ -6,9 +6,9 @@ from collections.abc import Iterable, Sequence
 
 from zkdash.alerts.causes import IncidentGroup, group_by_cause
 from zkdash.alerts.incidents import CLUSTER_IS_GONE, LOST, NEVER_CONNECTED, NO_ANSWER, Incident
+from zkdash.common.events import Severity
 from zkdash.web.components.lost_at_once import group_simultaneous_losses
 from zkdash.web.core.visibility import Visible
-from zkdash.zookeeper.states import Severity
 
 
 def list_open_alerts(visible: Visible) -> list[Incident]:

@@ -16,6 +16,7 @@ from kazoo.exceptions import NoAuthError, NoNodeError
 
 from zkdash.access.saver import RevocationNotSaved
 from zkdash.common.clock import format_iso_time
+from zkdash.common.events import State
 from zkdash.common.log import RepeatedWarning, get_logger
 from zkdash.common.words import capitalise
 from zkdash.config.access import ALLOW_SILENCING
@@ -36,7 +37,6 @@ from zkdash.web.core.urls import loggable_path
 from zkdash.web.core.visibility import visible_to
 from zkdash.web.core.words import STATE_WORDS, DisplayState
 from zkdash.zookeeper import ClusterUnavailable, InvalidPath, ReplyTooLarge, paths
-from zkdash.zookeeper.states import State
 
 L = get_logger(__name__)
 FORWARDED_HEADERS = ("WWW-Authenticate", "HX-Redirect", "Retry-After")

@@ -15,12 +15,12 @@ from zkdash.access.permissions import Permissions, has_address, may_read_text, n
 from zkdash.alerts.incidents import ClusterLookup, Incident
 from zkdash.alerts.planner import route_matches_cluster
 from zkdash.alerts.silences import Silence
+from zkdash.common.events import Cause
 from zkdash.common.sentences import Sentence, to_full_text
 from zkdash.config.rules import ZNODE_RULE
 from zkdash.rules.catalog import is_about_data
 from zkdash.timeline.events import SESSIONS_SUBJECT, Event
 from zkdash.web.core import Dashboard
-from zkdash.zookeeper.states import Cause
 
 DETAILS_HIDDEN = "Details require access to the whole cluster."
 NO_PERMISSION = "(no permission)"

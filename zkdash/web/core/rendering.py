@@ -22,6 +22,7 @@ from markupsafe import Markup
 
 import zkdash
 from zkdash.common.clock import format_duration, format_iso_time, now_ms
+from zkdash.common.events import CAUSE_WORDS, explain
 from zkdash.common.invisible import escape_invisible
 from zkdash.common.log import RepeatedWarning, get_logger
 from zkdash.common.moments import is_moment
@@ -39,7 +40,6 @@ from zkdash.web.core.visibility import get_permissions_key, visible_to
 from zkdash.web.core.words import render_mark_icons
 from zkdash.znodes.reader import ClusterReader
 from zkdash.zookeeper import paths
-from zkdash.zookeeper.states import CAUSE_WORDS, explain
 
 L = get_logger(__name__)
 _warn_of_failed_template = RepeatedWarning(L, "A plugin's template failed.")

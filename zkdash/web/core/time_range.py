@@ -10,11 +10,11 @@ from typing import Any
 
 from multidict import MultiMapping
 
+from zkdash.common.events import State
 from zkdash.common.spans import format_spans, parse_spans_ms
 from zkdash.web.core.menus import ClusterMenu, build_cluster_menu
 from zkdash.web.core.query import LATEST_TIME_MS, format_datetime_local, parse_id, parse_time
 from zkdash.web.core.urls import url_for, with_query
-from zkdash.zookeeper.states import State
 
 RANGES_MS = parse_spans_ms("5m", "15m", "1h", "6h", "24h", "7d", "30d")
 RANGE_WORDS = format_spans(list(RANGES_MS)[1:])

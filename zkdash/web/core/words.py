@@ -15,6 +15,7 @@ from zkdash.alerts.deliveries import Delivery, DeliveryKind, DeliveryState
 from zkdash.alerts.incidents import ClusterLookup, Incident
 from zkdash.alerts.silences import Matchers, Silence
 from zkdash.alerts.wording import COMES_AND_GOES, find_proven_outage
+from zkdash.common.events import Cause, EventKind, Severity, State, explain
 from zkdash.common.files import read_toml
 from zkdash.common.words import as_sentence, count, listed
 from zkdash.config.rules import ZNODE_RULE
@@ -24,7 +25,6 @@ from zkdash.status.model import Level
 from zkdash.timeline.events import Event
 from zkdash.timeline.wording import drop_timing, format_rule_statement, is_momentary
 from zkdash.web.core.urls import url_for
-from zkdash.zookeeper.states import Cause, EventKind, Severity, State, explain
 
 TEXTS: Mapping[str, Mapping[str, str]] = read_toml(__file__, "texts.toml")
 OPERATIONS = TEXTS["operations"]

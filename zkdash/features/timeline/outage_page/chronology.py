@@ -6,6 +6,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
 from zkdash.alerts.incidents import Incident
+from zkdash.common.events import Cause, EventKind, State, explain
 from zkdash.common.words import as_sentence
 from zkdash.ensemble.server_states import ServerState, ServerStateChange, find_resumed_leaders
 from zkdash.features.timeline.outage_page.recording import Recording
@@ -13,7 +14,6 @@ from zkdash.timeline.events import Event
 from zkdash.timeline.wording import describe_event, is_momentary
 from zkdash.web.components.alert_history import Entry, EntryKind
 from zkdash.web.core.words import SEVERITY_SYMBOLS, choose_event_symbol, explain_incident, format_rule_name
-from zkdash.zookeeper.states import Cause, EventKind, State, explain
 
 ENTRIES_AT_EACH_END = 60
 _FAILURE_WORDS = {

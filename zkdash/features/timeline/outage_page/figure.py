@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 
+from zkdash.common.events import Cause, State
 from zkdash.ensemble.server_states import ServerState, build_state_periods
 from zkdash.features.timeline.outage_page.recording import Recording
 from zkdash.history.rollups import Series
 from zkdash.status.uptime import Period, merge_periods, subtract_periods
 from zkdash.web.components.lanes import Bar, LaneSpan, Tick, lay_out_bars, list_ticks
 from zkdash.web.components.numbers import CONNECTIONS, REQUESTS, combine_history
-from zkdash.zookeeper.states import Cause, State
 
 CHART_TITLES = {CONNECTIONS: "Connections", REQUESTS: "Requests/s"}
 _NOT_MONITORED = "Not monitored"

@@ -11,6 +11,7 @@ from aiohttp import web
 from zkdash.alerts.causes import IncidentGroup, group_by_cause
 from zkdash.alerts.incidents import Incident
 from zkdash.apps.rules import to_incident_subject
+from zkdash.common.events import State
 from zkdash.common.spans import DAY_MS, MINUTE_MS
 from zkdash.features.sessions.losses import Loss
 from zkdash.features.timeline import queries
@@ -37,7 +38,6 @@ from zkdash.web.components.alert_history import (
 from zkdash.web.components.applications import build_application_url
 from zkdash.web.components.outage import AffectedClients, read_impact
 from zkdash.web.core.visibility import Visible
-from zkdash.zookeeper.states import State
 
 MAX_NOTES = 200
 CHART_POINTS = 120

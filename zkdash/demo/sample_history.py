@@ -76,7 +76,7 @@ def _invent_samples(address: str, measurement: Measurement, begin: int, end: int
 
     Counters count backwards from their real values, also below 0, because charts only show their growth.
     """
-    generator = random.Random(address)  # noqa: S311 - a made-up history need not be unguessable
+    generator = random.Random(address)
     wave_ms = generator.uniform(3, 9) * MINUTE_MS
     metrics = {name: measurement.metrics.get(name) for name in (*INTEGER_METRICS, *FLOAT_METRICS)}
     counters = {
@@ -101,7 +101,7 @@ def _invent_samples(address: str, measurement: Measurement, begin: int, end: int
 
 def _invent_transitions(cluster: str, outage_count: int, begin: int, end: int) -> Iterator[dict[str, Any]]:
     """Yield the events of one cluster. Each outage has its own share of the time, so that none overlap."""
-    generator = random.Random(cluster)  # noqa: S311 - a made-up history need not be unguessable
+    generator = random.Random(cluster)
     steps = [(begin, "LOST", "starting"), (begin + 300, "CONNECTED", "connected")]
     for number in range(outage_count):
         start = begin + int((number + generator.uniform(0.1, 0.7)) * (end - begin) / outage_count)

@@ -77,8 +77,8 @@ test-fast: setup ## the tests of plain functions and classes, without an event l
 	@.ci/test $(VENV) fast 0 $(ARGS)
 
 # Fills the caches that every process of the tests would fill again: Java's classes, templates, compiled tests.
-$(WARM): $(READY) tests/support/class_archive.py
-	@$(BIN)/python -m tests.support.class_archive
+$(WARM): $(READY) tests/support/servers/class_archive.py
+	@$(BIN)/python -m tests.support.servers.class_archive
 	@$(BIN)/python -c 'from zkdash.web.core.rendering import compile_templates; compile_templates()'
 	@$(BIN)/pytest --collect-only -m 'not long' >/dev/null || true # the run itself shows what is wrong
 	@touch $@

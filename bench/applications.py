@@ -17,7 +17,7 @@ import asab
 from kazoo.client import KazooClient
 
 from bench.results import Figures, Measured, alternate
-from tests.support.zookeeper import ZooKeeperServer
+from tests.support.servers.zookeeper import ZooKeeperServer
 from zkdash.apps.application import Application, application_types
 from zkdash.apps.parsing import build_status
 from zkdash.apps.reading import ApplicationReader

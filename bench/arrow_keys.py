@@ -14,8 +14,8 @@ from playwright.sync_api import Page, sync_playwright
 
 from bench.processes import wait_for, zkdash
 from bench.results import Figures, Measured, alternate
-from tests.support.chromium import HEADLESS_CHROMIUM
-from tests.support.zookeeper import ZooKeeperServer
+from tests.support.browser.chromium import HEADLESS_CHROMIUM
+from tests.support.servers.zookeeper import ZooKeeperServer
 from zkdash.demo import free_port
 
 PATHS = [f"/app/config-{number:02}" for number in range(10)]

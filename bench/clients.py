@@ -15,7 +15,7 @@ from pathlib import Path
 from unittest import mock
 
 from bench.results import Figures, Measured, alternate
-from tests.support.site import running_site
+from tests.support.website.site import running_site
 from zkdash.common.clock import now_ms
 from zkdash.common.garbage import GarbageTuner
 from zkdash.zookeeper.admin import Command, CommandAnswer, CommandTarget, Members, Transport

@@ -20,8 +20,8 @@ import psutil
 from bench.processes import Slowest, ZkDash, source_of, timed, wait_for, zkdash
 from bench.results import ROOT, Figures, Measured, alternate
 from bench.trees import clusters_on, make_roots
-from tests.support.faults import Proxy
-from tests.support.zookeeper import ZooKeeperServer
+from tests.support.network.faults import Proxy
+from tests.support.servers.zookeeper import ZooKeeperServer
 from zkdash.demo import free_port
 
 COUNTS, MOST, OWN = (1, 50, 300), 1000, 100

@@ -7,12 +7,13 @@ from collections.abc import AsyncIterator
 from contextlib import ExitStack, asynccontextmanager
 from pathlib import Path
 
-from tests.conftest import Tree, kazoo_client
-from tests.support.ensembles import serving
-from tests.support.site import Site, running_site
+from tests.conftest import kazoo_client
+from tests.support.fakes.ensembles import serving
+from tests.support.servers.trees import Tree
+from tests.support.servers.zookeeper import ZooKeeperServer
 from tests.support.until import until
-from tests.support.watching import watched
-from tests.support.zookeeper import ZooKeeperServer
+from tests.support.website.site import Site, running_site
+from tests.support.website.watching import watched
 from zkdash.alerts.silences import Matchers, SilenceDraft
 from zkdash.common.clock import now_ms
 

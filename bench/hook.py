@@ -15,7 +15,7 @@ import aiohttp
 from aiohttp import web
 
 from bench.results import Measured
-from tests.support.bus import Bus
+from tests.support.fakes.bus import Bus
 from zkdash.alerts.notifiers.webhook import WebhookSettings
 from zkdash.common.events import Cause, EventKind, Observation, State
 from zkdash.config.alerts import AlertConfig

@@ -24,8 +24,8 @@ from kazoo.client import KazooClient
 
 from bench.processes import ZkDash, cpu_s, sampled, wait_for, zkdash
 from bench.results import Figures, Measured
-from tests.support.faults import Proxy
-from tests.support.zookeeper import ZooKeeperServer
+from tests.support.network.faults import Proxy
+from tests.support.servers.zookeeper import ZooKeeperServer
 from zkdash.demo import LOOPBACK, free_port
 from zkdash.zookeeper.admin.four_letter import ask_over_raw_socket
 from zkdash.zookeeper.admin.stats import parse_mntr

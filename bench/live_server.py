@@ -17,7 +17,7 @@ from pathlib import Path
 from aiohttp import web
 
 from bench import different_pages
-from tests.support.site import running_site
+from tests.support.website.site import running_site
 from zkdash.app import THREAD_SWITCH_INTERVAL_S
 from zkdash.common.garbage import GarbageTuner
 from zkdash.web.live.service import LIVE_PAGES

@@ -13,8 +13,8 @@ from datetime import datetime
 from bench.processes import Slowest, ZkDash, sampled, wait_for, zkdash
 from bench.results import Figures, Measured, alternate
 from bench.trees import clusters_on, make_roots
-from tests.support.hook_sink import HookSink
-from tests.support.zookeeper import ZooKeeperServer
+from tests.support.fakes.webhook import HookSink
+from tests.support.servers.zookeeper import ZooKeeperServer
 from zkdash.demo import free_port
 
 CLUSTERS = 1000

@@ -12,9 +12,9 @@ import time
 from pathlib import Path
 
 from bench.results import Figures, Measured
-from tests.support.ensembles import serving
-from tests.support.past_outage import SERVERS, record_past_outage
-from tests.support.site import Site, running_site
+from tests.support.builders.past_outage import SERVERS, record_past_outage
+from tests.support.fakes.ensembles import serving
+from tests.support.website.site import Site, running_site
 from zkdash.common.spans import DAY_MS
 
 UNITS = {"CPU": "ms"}

@@ -13,7 +13,7 @@ import urllib.request
 from bench.processes import ZkDash, timed, wait_for, zkdash
 from bench.results import Figures, Measured, alternate
 from bench.trees import make_tree
-from tests.support.zookeeper import ZooKeeperServer
+from tests.support.servers.zookeeper import ZooKeeperServer
 from zkdash.demo import free_port
 
 ZNODES, ROOT = 111_000, "/tree"

@@ -15,7 +15,7 @@ from contextlib import suppress
 from bench.processes import cpu_s, sampled, wait_for, zkdash
 from bench.results import Figures, Measured, alternate
 from bench.trees import clusters_on, make_roots
-from tests.support.zookeeper import ZooKeeperServer
+from tests.support.servers.zookeeper import ZooKeeperServer
 from zkdash.demo import free_port
 
 CLUSTERS = 50

@@ -12,7 +12,7 @@ from datetime import datetime
 
 from bench.processes import ZkDash, wait_for, zkdash
 from bench.results import Figures, Measured, alternate
-from tests.support.zookeeper import ZooKeeperServer
+from tests.support.servers.zookeeper import ZooKeeperServer
 from zkdash.demo import free_port
 
 TIMEOUT_MS, OUTAGE_S = 4000, 6.0

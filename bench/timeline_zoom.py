@@ -16,8 +16,8 @@ from pathlib import Path
 from playwright.sync_api import Page, sync_playwright
 
 from bench.results import Figures, Measured, alternate
-from tests.support.chromium import HEADLESS_CHROMIUM
-from tests.support.site import Site, config_of, running_site
+from tests.support.browser.chromium import HEADLESS_CHROMIUM
+from tests.support.website.site import Site, config_of, running_site
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Cause, EventKind, Observation, State
 from zkdash.common.spans import DAY_MS, MINUTE_MS

@@ -23,7 +23,7 @@ import aiosqlite
 
 from bench.processes import sampled
 from bench.results import Figures, Measured, alternate
-from tests.support.site import running_site
+from tests.support.website.site import running_site
 
 CLUSTERS, RATE, SECONDS = 50, 100, 5
 UNITS = {"median": "ms to the commit", "p99": "ms", "CPU": "ms"}

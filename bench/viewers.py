@@ -19,8 +19,8 @@ from urllib.parse import urlencode
 from bench import different_pages
 from bench.processes import sampled
 from bench.results import Figures, Measured, alternate
-from tests.support.shared import share
-from tests.support.team_views import team_form
+from tests.support.processes.share_links import share
+from tests.support.website.team_views import team_form
 
 VIEWERS = 1000
 ROW, LANE = 'id="cluster-c0"', 'id="lane-c0"'

@@ -13,7 +13,6 @@ import re
 import shlex
 import shutil
 import sys
-import uuid
 from collections import defaultdict
 from collections.abc import AsyncIterator, Callable, Generator, Iterable, Iterator, Mapping
 from pathlib import Path
@@ -23,21 +22,21 @@ from hypothesis import HealthCheck, settings
 from kazoo.client import KazooClient
 from kazoo.security import make_digest_acl_credential
 
-from tests.support import class_archive
-from tests.support.answers import LONG_SESSION_S
 from tests.support.deadlines import CORES, SLOW_CALLBACKS, patience_s
-from tests.support.faults import Proxy
-from tests.support.health import troubles
 from tests.support.in_zkdash.schedstat import Account, SlowCallbacks
-from tests.support.networks import Network, skip_without_namespaces
-from tests.support.server_settings import configured_server, server_settings, server_with  # noqa: F401  # fixtures
-from tests.support.stores import compile_statements_once, postgresql, store, store_url  # noqa: F401  # fixtures
+from tests.support.network.faults import Proxy
+from tests.support.network.networks import Network, skip_without_namespaces
+from tests.support.network.tls_goodbyes import skip_goodbyes_when_loops_end
+from tests.support.processes.health import troubles
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers import class_archive
+from tests.support.servers.server_settings import configured_server, server_settings, server_with  # noqa: F401  # fixtures
+from tests.support.servers.timeouts import LONG_SESSION_S
+from tests.support.servers.trees import Tree, delete_tree, new_tree
+from tests.support.servers.zookeeper import Ensemble, ZooKeeperServer
+from tests.support.services.stores import compile_statements_once, postgresql, store, store_url  # noqa: F401  # fixtures
 from tests.support.suites import pytest_collection_modifyitems, pytest_ignore_collect  # noqa: F401  # hooks
-from tests.support.tls_goodbyes import skip_goodbyes_when_loops_end
-from tests.support.trees import delete_tree
 from tests.support.until import block_until
-from tests.support.zkdash_process import ZkDashProcess
-from tests.support.zookeeper import Ensemble, ZooKeeperServer
 from zkdash import demo
 from zkdash.access import saver
 from zkdash.zookeeper import container
@@ -248,34 +247,6 @@ def root_client(zookeeper: ZooKeeperServer) -> Iterator[KazooClient]:
     """A client of the shared server, to create data. Don't change the data of other tests."""
     with kazoo_client(zookeeper.address) as client:
         yield client
-
-
-class Tree:
-    """A subtree of the shared server, for one test or for the tests of a file."""
-
-    def __init__(self, server: ZooKeeperServer, client: KazooClient, root: str) -> None:
-        self.server = server
-        self.client = client
-        self.root = root
-
-    @property
-    def address(self) -> str:
-        """Return the address for the command line: HOST:PORT/PATH."""
-        return f"{self.server.address}{self.root}"
-
-    def make(self, path: str, value: bytes | None = b"", **options: object) -> str:
-        """Create a znode with its parents. Returns `path`."""
-        self.client.create(f"{self.root}{path}", value, makepath=True, **options)
-        return path
-
-
-@contextlib.contextmanager
-def new_tree(server: ZooKeeperServer, client: KazooClient) -> Iterator[Tree]:
-    """Yield an empty subtree, and delete it afterwards."""
-    root = f"/test-{uuid.uuid4().hex[:12]}"
-    client.create(root, b"")
-    yield Tree(server, client, root)
-    delete_tree(client, root)
 
 
 @pytest.fixture

@@ -19,12 +19,12 @@ from typing import Any
 from urllib.parse import urlencode, urlsplit
 
 from docs.pictures.scene import LOST, scene
-from tests.support.chromium import CHROMIUM
-from tests.support.http import OUR_FORM, request
-from tests.support.routes import further_pages
-from tests.support.shared import share
-from tests.support.signed import OURS, PASSWORD, ada_is_admin
-from tests.support.zkdash_process import ZkDashProcess
+from tests.support.browser.chromium import CHROMIUM
+from tests.support.network.http import OUR_FORM, request
+from tests.support.processes.share_links import share
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.website.routes import further_pages
+from tests.support.website.signed import OURS, PASSWORD, ada_is_admin
 
 VERSION = "12.8.2"
 FOLDER = Path(".tools/lighthouse")

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.maven import copy_dependencies
+from tests.support.servers.maven import copy_dependencies
 
 WORKERS = 3
 """Most of these tests wait."""

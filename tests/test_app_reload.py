@@ -13,9 +13,9 @@ from unittest import mock
 
 import pytest
 
-from tests.support.bus import Bus
 from tests.support.deadlines import patience_s
-from tests.support.signed import by_password, user
+from tests.support.fakes.bus import Bus
+from tests.support.website.signed import by_password, user
 from zkdash.access.passwords import Users
 from zkdash.app import ZkDashApplication
 from zkdash.config import Config

@@ -1,8 +1,8 @@
 """A store of 401 days, beside an empty one and one of a day.
 
-`tests/support/aged_store.py` describes the data, in which one cluster has flapped 10,080 times. All pages and API lists
-are found from the routes, and are about that cluster. A page's CPU time includes PostgreSQL's, and is the lower of
-two rounds.
+`tests/support/builders/aged_store.py` describes the data, in which one cluster has flapped 10,080 times. All pages and
+API lists are found from the routes, and are about that cluster. A page's CPU time includes PostgreSQL's, and is the
+lower of two rounds.
 
 | figure | what it is | goal |
 | --- | --- | --- |
@@ -27,7 +27,7 @@ from bench.aged.fleet import Database, Fleet, running_databases, running_fleet
 from bench.aged.pages import PageCost, measure_pages
 from bench.processes import ZkDash
 from bench.results import Figures, Measured, number, table
-from tests.support.aged_pages import list_longest_urls
+from tests.support.website.aged_pages import list_longest_urls
 
 CLUSTER_COUNTS, DAYS = (30, 300), 401
 MAX_ROUNDS = 2

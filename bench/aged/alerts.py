@@ -16,8 +16,8 @@ from bench.aged.fleet import Database, Fleet
 from bench.aged.pages import request
 from bench.processes import Slowest, wait_for
 from bench.results import Figures
-from tests.support.faults import Proxy
-from tests.support.hook_sink import HookSink
+from tests.support.fakes.webhook import HookSink
+from tests.support.network.faults import Proxy
 
 LOSSES = 7
 """In each of the two phases. Each has a cluster and a route of its own, because a route groups what follows."""

@@ -12,12 +12,12 @@ from pathlib import Path
 import psutil
 
 from bench.processes import ZkDash, cpu_s, wait_for, zkdash
-from tests.support import stores
-from tests.support.aged_pages import STATUS_PAGE
-from tests.support.aged_store import FAILING_ROUTE, WORKING_ROUTE, Age, fill_stores, name_cluster
-from tests.support.faults import Proxy
-from tests.support.hook_sink import HookSink
-from tests.support.zookeeper import ZooKeeperServer
+from tests.support.builders.aged_store import FAILING_ROUTE, WORKING_ROUTE, Age, fill_stores, name_cluster
+from tests.support.fakes.webhook import HookSink
+from tests.support.network.faults import Proxy
+from tests.support.servers.zookeeper import ZooKeeperServer
+from tests.support.services import stores
+from tests.support.website.aged_pages import STATUS_PAGE
 from zkdash.demo import free_port
 
 QUIET = """

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 from bench.aged.fleet import Database
 from bench.processes import ZkDash, cpu_s
-from tests.support.aged_pages import list_default_urls, list_longest_urls
+from tests.support.website.aged_pages import list_default_urls, list_longest_urls
 from zkdash.features.overview.board import ROW_MAX_AGE_S
 from zkdash.features.sharing.status import STATUS_TTL_S
 

@@ -12,7 +12,7 @@ from docs.manual.configuration import ALERT, SECTION_TEXTS, words_of
 from docs.manual.make import everyone, whole
 from docs.manual.markdown import code, from_plain_text, table
 from docs.manual.rules import describe_rules
-from tests.support.routes import ROUTES
+from tests.support.website.routes import ROUTES
 from zkdash.access.permissions import RequiredRole
 from zkdash.config.alerts import notifier_types
 from zkdash.config.options import Option

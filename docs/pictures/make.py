@@ -11,7 +11,7 @@ from pathlib import Path
 from playwright.sync_api import Browser, Page, expect, sync_playwright
 
 from docs.pictures.scene import LOST, SUSPENDED, Scene, scene
-from tests.support.chromium import CHROMIUM
+from tests.support.browser.chromium import CHROMIUM
 
 FOLDER = Path(__file__).parent
 SETTLED_S = 75.0

@@ -22,8 +22,8 @@ from pathlib import Path
 from kazoo.client import KazooClient
 from kazoo.security import make_digest_acl
 
-from tests.support.hook_sink import HookSink
-from tests.support.zookeeper import Ensemble, ZooKeeperServer
+from tests.support.fakes.webhook import HookSink
+from tests.support.servers.zookeeper import Ensemble, ZooKeeperServer
 from zkdash.demo import free_port, sample_data, stop_process, wait_until
 from zkdash.demo.measuring import Measurement, measure_clusters
 from zkdash.demo.sample_history import record_history

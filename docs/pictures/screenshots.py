@@ -15,7 +15,7 @@ from playwright.sync_api import Browser, BrowserContext, Page, expect, sync_play
 
 from docs.pictures.scene import LOST, PASSWORD, Scene, scene
 from docs.pictures.shots import KAFKA, SHOTS, Shot
-from tests.support.chromium import CHROMIUM
+from tests.support.browser.chromium import CHROMIUM
 
 WIDTHS = {390: 780, 1440: 900, 3840: 2160}
 SETTLED_S = 20.0

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.support.broken_store import away
+from tests.support.fakes.broken_store import away
 from zkdash.access.sessions import Session, Sessions
 from zkdash.store import Store
 from zkdash.store.errors import StoreUnavailable

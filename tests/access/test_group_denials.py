@@ -13,11 +13,11 @@ import pytest
 from sqlalchemy import update
 from yarl import URL
 
-from tests.support.logs import logged
-from tests.support.openid import CLIENT, SECRET, StrictProvider, sign_in
-from tests.support.share_links import LINK
-from tests.support.signed import GRANTS, LOOPBACK, OURS
-from tests.support.site import Site, message, message_with, running_site
+from tests.support.fakes.openid import CLIENT, SECRET, StrictProvider, sign_in
+from tests.support.services.logs import logged
+from tests.support.website.share_links import LINK
+from tests.support.website.signed import GRANTS, LOOPBACK, OURS
+from tests.support.website.site import Site, message, message_with, running_site
 from zkdash.config.access import AccessConfig, GrantConfig, OidcConfig
 from zkdash.store import schema
 

@@ -6,8 +6,8 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from tests.support.broken_store import away
-from tests.support.stores import PostgreSQL
+from tests.support.fakes.broken_store import away
+from tests.support.services.stores import PostgreSQL
 from zkdash.access.permissions import Role
 from zkdash.access.sessions import LAST_USE_SAVE_INTERVAL_MS, Sessions, Tokens
 from zkdash.common.clock import now_ms

@@ -12,10 +12,10 @@ import pytest
 from joserfc import jwt
 from joserfc.jwk import ECKey, KeySet
 
-from tests.support.logs import logged
-from tests.support.openid import CLIENT, SECRET, StrictProvider, new_key, sign_in
-from tests.support.signed import GRANTS
-from tests.support.site import Site, running_site
+from tests.support.fakes.openid import CLIENT, SECRET, StrictProvider, new_key, sign_in
+from tests.support.services.logs import logged
+from tests.support.website.signed import GRANTS
+from tests.support.website.site import Site, running_site
 from zkdash.access import oidc
 from zkdash.access.oidc import MAX_GROUPS, SignInRejected, verify_id_token
 from zkdash.access.service import LOGGED_REFUSALS_PER_ADDRESS

@@ -12,8 +12,8 @@ import pytest
 from aiohttp import WSMsgType
 
 from tests.support.deadlines import patience_s
-from tests.support.signed import OURS, actions, by_password, sign_in, user
-from tests.support.site import Site, running_site
+from tests.support.website.signed import OURS, actions, by_password, sign_in, user
+from tests.support.website.site import Site, running_site
 from zkdash.access import passwords
 from zkdash.access.permissions import Role
 from zkdash.access.service import AccessService

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.config import Configured
-from tests.support.signed import by_password, quick_hash, user
+from tests.support.builders.config import Configured
+from tests.support.website.signed import by_password, quick_hash, user
 from zkdash.access.passwords import HASHER, Users
 from zkdash.cli.program import main
 from zkdash.config.access import OidcConfig, read_users, write_users

@@ -8,12 +8,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests.support.alerting import AlertingServices, alerting, route
-from tests.support.clock import Clock
-from tests.support.observations import T0, connected, lost, notice, starting, suspended
-from tests.support.past import Story, rule
-from tests.support.receiver import Receiver, receiver
-from tests.support.stores import ONE_ENGINE
+from tests.support.builders.observations import T0, connected, lost, notice, starting, suspended
+from tests.support.fakes.clock import Clock
+from tests.support.fakes.webhook import Receiver, receiver
+from tests.support.services.alerting import AlertingServices, alerting, route
+from tests.support.services.past import Story, rule
+from tests.support.services.stores import ONE_ENGINE
 from tests.support.until import until
 from zkdash.alerts.deliveries import (
     Delivery,

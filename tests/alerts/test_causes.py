@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 from dataclasses import replace
 
-from tests.support.observations import T0
-from tests.support.past import Story, rule, to
-from tests.support.planning import EVERYTHING
+from tests.support.builders.observations import T0
+from tests.support.builders.planning import EVERYTHING
+from tests.support.services.past import Story, rule, to
 from zkdash.alerts.causes import get_group_key, group_by_cause, inherit_acknowledgement, is_covered_by_acknowledging
 from zkdash.alerts.deliveries import DeliveryKind
 from zkdash.alerts.incidents import ClusterLookup, Incident

@@ -9,11 +9,11 @@ from unittest.mock import Mock
 
 import pytest
 
-from tests.support.alerting import route
-from tests.support.outages import outage
-from tests.support.receiver import Receiver, receiver
-from tests.support.site import Site, running_site
+from tests.support.builders.outages import outage
+from tests.support.fakes.webhook import Receiver, receiver
+from tests.support.services.alerting import route
 from tests.support.until import until
+from tests.support.website.site import Site, running_site
 from zkdash.alerts.cluster_status import ClusterStatuses
 from zkdash.alerts.incidents import ClusterLookup
 from zkdash.common.clock import now_ms

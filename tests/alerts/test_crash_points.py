@@ -7,9 +7,9 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from tests.support import crashing
-from tests.support.bus import Bus
-from tests.support.receiver import Receiver, receiver
+from tests.support.fakes.bus import Bus
+from tests.support.fakes.webhook import Receiver, receiver
+from tests.support.processes import crashing
 from zkdash.alerts.deliveries import DeliveryState
 from zkdash.common.events import Cause
 from zkdash.store import Store

@@ -10,15 +10,15 @@ from types import SimpleNamespace
 import pytest
 from sqlalchemy import text
 
-from tests.support.alerting import alerting, route
-from tests.support.broken_store import away
-from tests.support.clock import Clock
-from tests.support.observations import T0, connected, lost, notice, starting, suspended
-from tests.support.past import rule
-from tests.support.receiver import Receiver, receiver, slow, status
-from tests.support.site import Clusters
-from tests.support.stores import ONE_ENGINE
+from tests.support.builders.observations import T0, connected, lost, notice, starting, suspended
+from tests.support.fakes.broken_store import away
+from tests.support.fakes.clock import Clock
+from tests.support.fakes.webhook import Receiver, receiver, slow, status
+from tests.support.services.alerting import alerting, route
+from tests.support.services.past import rule
+from tests.support.services.stores import ONE_ENGINE
 from tests.support.until import until
+from tests.support.website.site import Clusters
 from zkdash.alerts.deliveries import Attempt, DeliveryKind, DeliveryState, MessageType, new_delivery
 from zkdash.alerts.notifiers.http import HttpOptions
 from zkdash.alerts.notifiers.webhook import WebhookSettings

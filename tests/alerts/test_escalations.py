@@ -6,10 +6,10 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from tests.support.alerting import AlertingServices, alerting, route
-from tests.support.clock import Clock
-from tests.support.observations import T0, connected, lost
-from tests.support.receiver import Receiver, receiver, status
+from tests.support.builders.observations import T0, connected, lost
+from tests.support.fakes.clock import Clock
+from tests.support.fakes.webhook import Receiver, receiver, status
+from tests.support.services.alerting import AlertingServices, alerting, route
 from zkdash.alerts.deliveries import DeliveryKind, DeliveryState
 from zkdash.store import Store
 from zkdash.store.deliveries import DeliveryFilter

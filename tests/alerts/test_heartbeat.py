@@ -10,11 +10,11 @@ from pathlib import Path
 import pytest
 from aiohttp import web
 
-from tests.support.bus import Bus
-from tests.support.config import Configured
-from tests.support.receiver import Receiver, receiver, status
-from tests.support.site import running_site
+from tests.support.builders.config import Configured
+from tests.support.fakes.bus import Bus
+from tests.support.fakes.webhook import Receiver, receiver, status
 from tests.support.until import until
+from tests.support.website.site import running_site
 from zkdash.alerts.heartbeat import INTERVAL_S, Heartbeat
 from zkdash.config.alerts import AlertingConfig
 from zkdash.ensemble.offline import OwnProblem

@@ -24,14 +24,14 @@ from hypothesis.stateful import (
     run_state_machine_as_test,
 )
 
-from tests.support.alerting import AlertingServices
-from tests.support.broken_store import away, failing_commits
-from tests.support.bus import NoClusters
-from tests.support.clock import Clock
+from tests.support.builders.observations import connected, lost, notice, starting, suspended
 from tests.support.deadlines import patience_s
-from tests.support.inboxes import Inbox, pager
-from tests.support.observations import connected, lost, notice, starting, suspended
-from tests.support.stores import sqlite_store
+from tests.support.fakes.broken_store import away, failing_commits
+from tests.support.fakes.bus import NoClusters
+from tests.support.fakes.clock import Clock
+from tests.support.fakes.inboxes import Inbox, pager
+from tests.support.services.alerting import AlertingServices
+from tests.support.services.stores import sqlite_store
 from zkdash.alerts.silences import Matchers, SilenceDraft
 from zkdash.common.clock import format_iso_time
 from zkdash.common.events import Cause

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from tests.support.outages import LOST_AT, outage, told
+from tests.support.builders.outages import LOST_AT, outage, told
 from zkdash.alerts.deliveries import DeliveryKind, hide_payload
 from zkdash.alerts.incidents import ClusterLookup, Incident
 from zkdash.alerts.message import MessageContext, build_message

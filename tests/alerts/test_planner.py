@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from tests.support.observations import T0, connected, lost, notice, starting
-from tests.support.past import Story, event, rule, to
-from tests.support.planning import EVERYTHING, silence
+from tests.support.builders.observations import T0, connected, lost, notice, starting
+from tests.support.builders.planning import EVERYTHING, silence
+from tests.support.services.past import Story, event, rule, to
 from zkdash.alerts.causes import IncidentGroup
 from zkdash.alerts.current import ClusterAlerts, find_worsening_clusters, predict_notifications
 from zkdash.alerts.incidents import ClusterLookup, Incident

@@ -8,9 +8,9 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from tests.support.observations import T0
-from tests.support.past import Story, rule, to
-from tests.support.planning import EVERYTHING, silence
+from tests.support.builders.observations import T0
+from tests.support.builders.planning import EVERYTHING, silence
+from tests.support.services.past import Story, rule, to
 from zkdash.alerts.deliveries import DeliveryKind
 from zkdash.alerts.incidents import Incident
 from zkdash.alerts.muting import AlertHold

@@ -8,12 +8,12 @@ from unittest.mock import Mock
 import pytest
 from sqlalchemy import text
 
-from tests.support.alerting import alerting
-from tests.support.clock import Clock
-from tests.support.inboxes import Inbox, pager
-from tests.support.observations import connected, lost
-from tests.support.receiver import receiver
-from tests.support.stores import ONE_ENGINE
+from tests.support.builders.observations import connected, lost
+from tests.support.fakes.clock import Clock
+from tests.support.fakes.inboxes import Inbox, pager
+from tests.support.fakes.webhook import receiver
+from tests.support.services.alerting import alerting
+from tests.support.services.stores import ONE_ENGINE
 from zkdash.alerts.notifiers.alertmanager import AlertmanagerSettings
 from zkdash.common.clock import format_iso_time
 from zkdash.config.alerts import AlertConfig

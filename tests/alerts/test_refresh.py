@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 
-from tests.support.alerting import alerting
-from tests.support.clock import Clock
-from tests.support.messages import incident, message
-from tests.support.observations import connected, lost
-from tests.support.receiver import receiver
+from tests.support.builders.messages import incident, message
+from tests.support.builders.observations import connected, lost
+from tests.support.fakes.clock import Clock
+from tests.support.fakes.webhook import receiver
+from tests.support.services.alerting import alerting
 from tests.support.until import until
 from zkdash.alerts.deliveries import extract_last_sent_incidents
 from zkdash.alerts.notifiers.alertmanager import AlertmanagerSettings

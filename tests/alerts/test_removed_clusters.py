@@ -7,10 +7,10 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from tests.support.alerting import alerting, route
-from tests.support.clock import Clock
-from tests.support.observations import T0, connected, lost
-from tests.support.receiver import Receiver, receiver
+from tests.support.builders.observations import T0, connected, lost
+from tests.support.fakes.clock import Clock
+from tests.support.fakes.webhook import Receiver, receiver
+from tests.support.services.alerting import alerting, route
 from zkdash.platform import Platform
 from zkdash.store import Store
 

@@ -7,11 +7,11 @@ from dataclasses import replace
 
 import pytest
 
-from tests.support.alerting import AlertingServices, alerting, route
-from tests.support.clock import Clock
-from tests.support.observations import T0, connected, lost
-from tests.support.receiver import Receiver, receiver, status
-from tests.support.stores import ONE_ENGINE
+from tests.support.builders.observations import T0, connected, lost
+from tests.support.fakes.clock import Clock
+from tests.support.fakes.webhook import Receiver, receiver, status
+from tests.support.services.alerting import AlertingServices, alerting, route
+from tests.support.services.stores import ONE_ENGINE
 from tests.support.until import until
 from zkdash.alerts.deliveries import Delivery, DeliveryState
 from zkdash.alerts.notifiers.webhook import WebhookSettings

@@ -9,9 +9,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.support.observations import T0, connected, lost, notice, starting, suspended
-from tests.support.past import Story, event, rule, to
-from tests.support.verdicts import view_of
+from tests.support.builders.observations import T0, connected, lost, notice, starting, suspended
+from tests.support.builders.verdicts import view_of
+from tests.support.services.past import Story, event, rule, to
 from zkdash.alerts.deliveries import DeliveryKind
 from zkdash.alerts.incidents import ClusterLookup, Incident
 from zkdash.alerts.message import MessageContext, build_message, build_test_message

@@ -6,13 +6,13 @@ import json
 
 import pytest
 
-from tests.support.alerting import alerting, route
-from tests.support.clock import Clock
-from tests.support.observations import T0, connected, lost, notice
-from tests.support.outages import LOST_AT, outage
-from tests.support.past import Story, rule, to
-from tests.support.receiver import receiver
-from tests.support.stores import ONE_ENGINE
+from tests.support.builders.observations import T0, connected, lost, notice
+from tests.support.builders.outages import LOST_AT, outage
+from tests.support.fakes.clock import Clock
+from tests.support.fakes.webhook import receiver
+from tests.support.services.alerting import alerting, route
+from tests.support.services.past import Story, rule, to
+from tests.support.services.stores import ONE_ENGINE
 from zkdash.alerts.deliveries import DeliveryKind
 from zkdash.alerts.incidents import ClusterLookup
 from zkdash.alerts.message import MessageContext, build_message

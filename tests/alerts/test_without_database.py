@@ -6,12 +6,12 @@ from functools import partial
 
 import pytest
 
-from tests.support.alerting import alerting
-from tests.support.broken_store import away, failing_commits
-from tests.support.clock import Clock
-from tests.support.inboxes import Inbox, pager
-from tests.support.observations import T0, connected, lost
-from tests.support.stores import ONE_ENGINE
+from tests.support.builders.observations import T0, connected, lost
+from tests.support.fakes.broken_store import away, failing_commits
+from tests.support.fakes.clock import Clock
+from tests.support.fakes.inboxes import Inbox, pager
+from tests.support.services.alerting import alerting
+from tests.support.services.stores import ONE_ENGINE
 from tests.support.until import until
 from zkdash.alerts.silences import Matchers, SilenceDraft
 from zkdash.store import Store, memory

@@ -7,8 +7,8 @@ from dataclasses import replace
 
 import pytest
 
-from tests.support.models import statuses_of
-from tests.support.replay import Captured, Replayed, tree
+from tests.support.builders.models import statuses_of
+from tests.support.servers.replay import Captured, Replayed, tree
 from zkdash.apps.application import application_types
 from zkdash.apps.model import Rule
 from zkdash.apps.parsing import build_status

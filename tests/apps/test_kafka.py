@@ -8,8 +8,8 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
 
-from tests.support.models import model_of, statuses_of
-from tests.support.replay import Captured, tree
+from tests.support.builders.models import model_of, statuses_of
+from tests.support.servers.replay import Captured, tree
 from zkdash.apps.model import Rule
 from zkdash.apps.systems.kafka import Kafka, Topic
 from zkdash.common.clock import now_ms

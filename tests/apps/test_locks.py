@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from tests.support.models import model_of, statuses_of
-from tests.support.replay import Captured, Replayed, tree
+from tests.support.builders.models import model_of, statuses_of
+from tests.support.servers.replay import Captured, Replayed, tree
 from zkdash.apps.parsing import build_status
 from zkdash.apps.reading import ApplicationReader
 from zkdash.apps.systems import locks

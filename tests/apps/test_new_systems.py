@@ -9,9 +9,9 @@ from urllib.parse import quote
 
 import pytest
 
-from tests.support.application_pages import rendered
-from tests.support.models import statuses_of
-from tests.support.replay import Captured, Replayed, tree
+from tests.support.builders.models import statuses_of
+from tests.support.servers.replay import Captured, Replayed, tree
+from tests.support.website.application_pages import rendered
 from zkdash.apps.application import ApplicationStatus, keep_applications_without_members
 from zkdash.apps.parsing import build_status
 from zkdash.apps.reading import ApplicationReader

@@ -8,10 +8,10 @@ from unittest.mock import Mock
 
 import pytest
 
-from tests.support.models import statuses_of
-from tests.support.plugins import installed_plugin
-from tests.support.replay import tree
-from tests.support.rule_desk import list_outcomes, track_incidents
+from tests.support.builders.models import statuses_of
+from tests.support.servers.replay import tree
+from tests.support.services.plugins import installed_plugin
+from tests.support.services.rule_desk import list_outcomes, track_incidents
 from zkdash.alerts.redaction import Redactor
 from zkdash.apps.application import Application, ApplicationStatus, ClusterApplications, application_types
 from zkdash.apps.model import Rule, Unclear

@@ -8,9 +8,9 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
-from tests.support.application_pages import rendered
-from tests.support.models import statuses_of
-from tests.support.replay import Captured, tree
+from tests.support.builders.models import statuses_of
+from tests.support.servers.replay import Captured, tree
+from tests.support.website.application_pages import rendered
 from zkdash.apps.model import Rule
 from zkdash.apps.systems.solr import Solr
 from zkdash.common.events import Severity

@@ -17,9 +17,9 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from tests.support.application_pages import SUMMARIES, rendered
-from tests.support.models import applications_of, model_of, statuses_of
-from tests.support.replay import Captured, Replayed, names, tree
+from tests.support.builders.models import applications_of, model_of, statuses_of
+from tests.support.servers.replay import Captured, Replayed, names, tree
+from tests.support.website.application_pages import SUMMARIES, rendered
 from zkdash.apps.application import Form, application_types
 from zkdash.apps.model import Model, Rule
 from zkdash.apps.search import find_applications

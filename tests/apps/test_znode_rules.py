@@ -11,9 +11,9 @@ from unittest.mock import Mock
 import pytest
 from kazoo.protocol.states import ZnodeStat
 
-from tests.support.bus import Bus
-from tests.support.config import Configured
-from tests.support.rule_desk import list_outcomes
+from tests.support.builders.config import Configured
+from tests.support.fakes.bus import Bus
+from tests.support.services.rule_desk import list_outcomes
 from zkdash.apps.model import Snapshot, Znode
 from zkdash.apps.znode_rules import ZnodeRules, _WatchedRule, evaluate_znode_rule, to_subtree
 from zkdash.common.events import Cause, Observation

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.hook_sink import HookSink
-from tests.support.software import Programs
+from tests.support.fakes.webhook import HookSink
+from tests.support.servers.software import Programs
 
 
 @pytest.fixture

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from pathlib import Path
 
-from tests.support.http import request
-from tests.support.programs import program
-from tests.support.software import Programs, details, wait_summary
-from tests.support.zkdash_process import ZkDashProcess
-from tests.support.zookeeper import ZooKeeperServer
+from tests.support.network.http import request
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.programs import program
+from tests.support.servers.software import Programs, details, wait_summary
+from tests.support.servers.zookeeper import ZooKeeperServer
 from zkdash.demo import free_port
 
 CONFIG = """\

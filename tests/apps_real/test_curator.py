@@ -8,11 +8,11 @@ from pathlib import Path
 from typing import Any
 
 from tests.conftest import kazoo_client
-from tests.support.maven import libraries
-from tests.support.software import LOGGING, Programs, compile_java, details, java, wait_summary
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.maven import libraries
+from tests.support.servers.software import LOGGING, Programs, compile_java, details, java, wait_summary
+from tests.support.servers.zookeeper import ZooKeeperServer
 from tests.support.until import block_until
-from tests.support.zkdash_process import ZkDashProcess
-from tests.support.zookeeper import ZooKeeperServer
 
 CURATOR = ("org.apache.curator:curator-recipes:5.9.0", LOGGING)
 ELECTIONS = {

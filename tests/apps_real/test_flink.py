@@ -6,11 +6,11 @@ import subprocess
 from collections.abc import Callable
 from pathlib import Path
 
-from tests.support.http import request
-from tests.support.maven import libraries
-from tests.support.software import LOGGING, Programs, compile_java, details, java, wait_summary
-from tests.support.zkdash_process import ZkDashProcess
-from tests.support.zookeeper import ZooKeeperServer
+from tests.support.network.http import request
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.maven import libraries
+from tests.support.servers.software import LOGGING, Programs, compile_java, details, java, wait_summary
+from tests.support.servers.zookeeper import ZooKeeperServer
 from zkdash.demo import LOOPBACK, free_port
 
 PARTS = ("flink-runtime", "flink-clients", "flink-rpc-akka-loader", "flink-streaming-java")

@@ -7,10 +7,10 @@ import subprocess
 from collections.abc import Callable
 from pathlib import Path
 
-from tests.support.maven import libraries
-from tests.support.software import Programs, details, java, wait_summary
-from tests.support.zkdash_process import ZkDashProcess
-from tests.support.zookeeper import ZooKeeperServer
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.maven import libraries
+from tests.support.servers.software import Programs, details, java, wait_summary
+from tests.support.servers.zookeeper import ZooKeeperServer
 from zkdash.demo import LOOPBACK, free_port
 
 HADOOP = tuple(

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from pathlib import Path
 
-from tests.support.maven import libraries
-from tests.support.software import LOGGING, Programs, details, java, summary, wait_summary
-from tests.support.zkdash_process import ZkDashProcess
-from tests.support.zookeeper import ZooKeeperServer
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.maven import libraries
+from tests.support.servers.software import LOGGING, Programs, details, java, summary, wait_summary
+from tests.support.servers.zookeeper import ZooKeeperServer
 from zkdash.demo import free_port
 
 HBASE = ("org.apache.hbase:hbase-server:2.6.4-hadoop3", LOGGING)

@@ -6,10 +6,10 @@ import subprocess
 from collections.abc import Callable
 from pathlib import Path
 
-from tests.support.maven import libraries
-from tests.support.software import LOGGING, Programs, compile_java, details, java, wait_summary
-from tests.support.zkdash_process import ZkDashProcess
-from tests.support.zookeeper import ZooKeeperServer
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.maven import libraries
+from tests.support.servers.software import LOGGING, Programs, compile_java, details, java, wait_summary
+from tests.support.servers.zookeeper import ZooKeeperServer
 
 HIVE = ("org.apache.hive:hive-jdbc:4.1.0:standalone", LOGGING)
 SERVERS = ("127.0.0.1:10001", "127.0.0.1:10002")

@@ -8,12 +8,11 @@ from collections.abc import Callable
 from pathlib import Path
 
 from tests.conftest import kazoo_client
-from tests.support.hook_sink import HookSink
-from tests.support.kafka import KAFKA, PROPERTIES
-from tests.support.maven import libraries
-from tests.support.software import Programs, details, is_one_message, java, wait_summary
-from tests.support.zkdash_process import ZkDashProcess
-from tests.support.zookeeper import ZooKeeperServer
+from tests.support.fakes.webhook import HookSink
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.maven import libraries
+from tests.support.servers.software import KAFKA, PROPERTIES, Programs, details, is_one_message, java, wait_summary
+from tests.support.servers.zookeeper import ZooKeeperServer
 from zkdash.apps.systems.kafka import Partition, Topic
 from zkdash.demo import LOOPBACK, free_port
 

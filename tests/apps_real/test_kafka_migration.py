@@ -8,11 +8,10 @@ from collections.abc import Callable
 from pathlib import Path
 
 from tests.conftest import kazoo_client
-from tests.support.kafka import KAFKA, PROPERTIES
-from tests.support.maven import libraries
-from tests.support.software import Programs, details, java, summary, wait_summary
-from tests.support.zkdash_process import ZkDashProcess
-from tests.support.zookeeper import ZooKeeperServer
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.maven import libraries
+from tests.support.servers.software import KAFKA, PROPERTIES, Programs, details, java, summary, wait_summary
+from tests.support.servers.zookeeper import ZooKeeperServer
 from zkdash.demo import LOOPBACK, free_port
 
 CONTROLLER = """\

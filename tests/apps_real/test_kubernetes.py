@@ -11,12 +11,12 @@ from http.client import HTTPSConnection
 from pathlib import Path
 from typing import Any
 
-from tests.support.certificates import self_signed
-from tests.support.chart import objects
 from tests.support.deadlines import patience_s
-from tests.support.kubernetes import LABELS, PRAVEGA
-from tests.support.programs import program
-from tests.support.software import Programs
+from tests.support.fakes.kubernetes import LABELS, PRAVEGA
+from tests.support.servers.certificates import self_signed
+from tests.support.servers.chart import objects
+from tests.support.servers.programs import program
+from tests.support.servers.software import Programs
 from zkdash.config.kubernetes import Kubernetes, KubernetesConfig
 from zkdash.demo import free_port
 

@@ -13,11 +13,11 @@ from typing import Any
 
 import pytest
 
-from tests.support.http import request
-from tests.support.software import Programs, details, summary
-from tests.support.stores import as_postgres, give_to_postgres, postgresql_programs
-from tests.support.zkdash_process import ZkDashProcess
-from tests.support.zookeeper import ZooKeeperServer
+from tests.support.network.http import request
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.software import Programs, details, summary
+from tests.support.servers.zookeeper import ZooKeeperServer
+from tests.support.services.stores import as_postgres, give_to_postgres, postgresql_programs
 from zkdash.demo import LOOPBACK, free_port
 
 PATRONI = "patroni[psycopg3,zookeeper]==4.1.5"

@@ -9,11 +9,11 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-from tests.support.http import request
-from tests.support.maven import libraries
-from tests.support.software import Programs, details, java, summary, wait_summary
-from tests.support.zkdash_process import ZkDashProcess
-from tests.support.zookeeper import ZooKeeperServer
+from tests.support.network.http import request
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.maven import libraries
+from tests.support.servers.software import Programs, details, java, summary, wait_summary
+from tests.support.servers.zookeeper import ZooKeeperServer
 from zkdash.demo import LOOPBACK, free_port
 
 VERSION = "4.2.4"

@@ -7,11 +7,11 @@ from pathlib import Path
 from typing import Any
 
 from tests.conftest import kazoo_client
-from tests.support.http import request
-from tests.support.maven import libraries
-from tests.support.software import Programs, compile_java, details, java, wait_summary
-from tests.support.zkdash_process import ZkDashProcess
-from tests.support.zookeeper import ZooKeeperServer
+from tests.support.network.http import request
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.maven import libraries
+from tests.support.servers.software import Programs, compile_java, details, java, wait_summary
+from tests.support.servers.zookeeper import ZooKeeperServer
 from zkdash.demo import free_port
 
 SOLR = ("org.apache.solr:solr-core:9.10.1", "org.apache.solr:solr-test-framework:9.10.1")

@@ -23,15 +23,16 @@ from playwright.sync_api import (
     sync_playwright,
 )
 
-from tests.conftest import Tree, kazoo_client
-from tests.support.answers import LONG_SESSION_S
-from tests.support.chromium import HEADLESS_CHROMIUM
-from tests.support.config import QUIET
+from tests.conftest import kazoo_client
+from tests.support.browser.chromium import HEADLESS_CHROMIUM
+from tests.support.builders.config import QUIET
+from tests.support.builders.znode_data import HOSTILE_ZNODES
 from tests.support.deadlines import SESSION_TIMEOUT_S, patience_s
-from tests.support.faults import Proxy
-from tests.support.hostile_names import HOSTILE_ZNODES
-from tests.support.zkdash_process import ZkDashProcess
-from tests.support.zookeeper import ZooKeeperServer
+from tests.support.network.faults import Proxy
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.timeouts import LONG_SESSION_S
+from tests.support.servers.trees import Tree
+from tests.support.servers.zookeeper import ZooKeeperServer
 from zkdash.demo import free_port, sample_data
 
 ARGUMENTS = ["--no-sandbox", "--js-flags=--no-opt --no-maglev", "--process-per-site"]

@@ -8,8 +8,8 @@ from datetime import UTC, datetime
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.support.http import OUR_FORM, request
-from tests.support.zkdash_process import ZkDashProcess
+from tests.support.network.http import OUR_FORM, request
+from tests.support.processes.zkdash_process import ZkDashProcess
 
 OpenPage = Callable[..., Page]
 

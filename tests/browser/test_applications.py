@@ -7,9 +7,10 @@ import threading
 from playwright.sync_api import Page, expect
 
 from tests.browser.conftest import MakeProcess
-from tests.conftest import Tree, kazoo_client
-from tests.support.axe import violations
-from tests.support.zkdash_process import ZkDashProcess
+from tests.conftest import kazoo_client
+from tests.support.browser.axe import violations
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.trees import Tree
 
 
 def test_page_shows_the_new_holder_of_a_lock(tree: Tree, zkdash: MakeProcess, page: Page) -> None:

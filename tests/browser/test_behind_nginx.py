@@ -10,12 +10,12 @@ import pytest
 from playwright.sync_api import WebSocket, expect
 
 from tests.browser.conftest import OpenPage
-from tests.support.axe import violations
-from tests.support.nginx import nginx
-from tests.support.overflow import fits
-from tests.support.pages import SIGNED_IN_PAGES
-from tests.support.signed import PASSWORD, user
-from tests.support.zkdash_process import ZkDashProcess
+from tests.support.browser.axe import violations
+from tests.support.browser.overflow import fits
+from tests.support.browser.pages import SIGNED_IN_PAGES
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.nginx import nginx
+from tests.support.website.signed import PASSWORD, user
 from zkdash.config.access import write_users
 from zkdash.demo import free_port
 

@@ -9,9 +9,9 @@ from collections.abc import Callable, Iterator
 import pytest
 from playwright.sync_api import Page, WebSocketRoute, expect
 
-from tests.support.axe import violations
-from tests.support.overflow import fits, spills
-from tests.support.zkdash_process import ZkDashProcess
+from tests.support.browser.axe import violations
+from tests.support.browser.overflow import fits, spills
+from tests.support.processes.zkdash_process import ZkDashProcess
 from zkdash.web.core.elements import to_hx_partial
 
 OpenPage = Callable[..., Page]

@@ -7,10 +7,10 @@ from collections.abc import Callable
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.support.axe import violations
-from tests.support.overflow import fits
-from tests.support.pages import CRAWL_PAGES
-from tests.support.zkdash_process import ZkDashProcess
+from tests.support.browser.axe import violations
+from tests.support.browser.overflow import fits
+from tests.support.browser.pages import CRAWL_PAGES
+from tests.support.processes.zkdash_process import ZkDashProcess
 
 OpenPage = Callable[..., Page]
 

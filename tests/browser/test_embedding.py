@@ -10,9 +10,9 @@ import pytest
 from playwright.sync_api import FrameLocator, Page, expect
 
 from tests.browser.conftest import OpenPage
-from tests.support.nginx import nginx
-from tests.support.shared import share
-from tests.support.zkdash_process import ZkDashProcess
+from tests.support.processes.share_links import share
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.nginx import nginx
 from zkdash.demo import free_port
 
 pytestmark = pytest.mark.browser

@@ -8,15 +8,15 @@ from collections.abc import Iterator
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.support.answers import LONG_SESSION_S
-from tests.support.axe import violations
-from tests.support.keyboard import focus_is_seen, tab_to
-from tests.support.live_pages import never_reloaded, open_live
-from tests.support.overflow import spills
-from tests.support.pages import ENSEMBLE_PAGES
+from tests.support.browser.axe import violations
+from tests.support.browser.keyboard import focus_is_seen, tab_to
+from tests.support.browser.live_pages import never_reloaded, open_live
+from tests.support.browser.overflow import spills
+from tests.support.browser.pages import ENSEMBLE_PAGES
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.timeouts import LONG_SESSION_S
+from tests.support.servers.zookeeper import Ensemble, ZooKeeperServer
 from tests.support.until import block_until
-from tests.support.zkdash_process import ZkDashProcess
-from tests.support.zookeeper import Ensemble, ZooKeeperServer
 
 WIDTHS = (360, 1280)
 

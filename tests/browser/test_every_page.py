@@ -9,13 +9,13 @@ from collections.abc import Callable, Mapping
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.support.axe import violations
-from tests.support.html import Page as Markup
-from tests.support.http import request
-from tests.support.overflow import spills
-from tests.support.pages import PLAIN_PAGES
-from tests.support.shared import share
-from tests.support.zkdash_process import ZkDashProcess
+from tests.support.browser.axe import violations
+from tests.support.browser.overflow import spills
+from tests.support.browser.pages import PLAIN_PAGES
+from tests.support.network.http import request
+from tests.support.processes.share_links import share
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.website.html import Page as Markup
 
 OpenPage = Callable[..., Page]
 

@@ -6,10 +6,10 @@ import asyncio
 
 import pytest
 
-from tests.conftest import Tree
-from tests.support.faults import Proxy
-from tests.support.firefox import running_firefox
-from tests.support.zkdash_process import ZkDashProcess
+from tests.support.browser.firefox import running_firefox
+from tests.support.network.faults import Proxy
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.trees import Tree
 
 IS_LIVE = "document.getElementById('live').textContent === 'live'"
 IS_CONNECTED = """[...document.querySelectorAll("[hx-ws\\\\:connect]")].every(

@@ -8,11 +8,11 @@ import pytest
 from playwright.sync_api import Locator, Page, expect
 
 from tests.browser.conftest import MakeProcess
-from tests.support.axe import violations
-from tests.support.keyboard import keys
-from tests.support.overflow import spills
-from tests.support.page_clocks import STOP_CLOCKS
-from tests.support.zkdash_process import ZkDashProcess
+from tests.support.browser.axe import violations
+from tests.support.browser.keyboard import keys
+from tests.support.browser.live_pages import STOP_CLOCKS
+from tests.support.browser.overflow import spills
+from tests.support.processes.zkdash_process import ZkDashProcess
 from zkdash.demo import free_port
 
 OpenPage = Callable[..., Page]

@@ -9,8 +9,8 @@ import pytest
 from kazoo.client import KazooClient
 from playwright.sync_api import Page, expect
 
-from tests.conftest import Tree
-from tests.support.zkdash_process import ZkDashProcess
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.trees import Tree
 from zkdash.znodes.stat import hex_id
 
 OpenPage = Callable[..., Page]

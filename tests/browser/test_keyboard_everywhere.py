@@ -6,10 +6,10 @@ import re
 
 from playwright.sync_api import Page, expect
 
-from tests.support.html import Page as Markup
-from tests.support.keyboard import focus_is_seen, keys, step_to, tab_to
-from tests.support.routes import ROUTES as ROUTES  # its import fills the menus
-from tests.support.zkdash_process import ZkDashProcess
+from tests.support.browser.keyboard import focus_is_seen, keys, step_to, tab_to
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.website.html import Page as Markup
+from tests.support.website.routes import ROUTES as ROUTES  # its import fills the menus
 from zkdash.web.core.menus import Menu, list_cluster_pages, list_items
 
 RECORD_LINKS = """window.opened = []; document.addEventListener('click', event => {

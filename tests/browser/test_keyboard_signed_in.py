@@ -10,10 +10,10 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from tests.browser.conftest import OpenPage
-from tests.support.http import OUR_FORM, request
-from tests.support.keyboard import focus_is_seen, keys, step_to, tab_to
-from tests.support.signed import PASSWORD, ada_is_admin
-from tests.support.zkdash_process import ZkDashProcess
+from tests.support.browser.keyboard import focus_is_seen, keys, step_to, tab_to
+from tests.support.network.http import OUR_FORM, request
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.website.signed import PASSWORD, ada_is_admin
 from zkdash.demo import free_port
 
 

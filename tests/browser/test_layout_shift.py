@@ -9,9 +9,9 @@ from urllib.parse import urlsplit
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.support import html
-from tests.support.page_clocks import STOP_CLOCKS
-from tests.support.zkdash_process import ZkDashProcess
+from tests.support.browser.live_pages import STOP_CLOCKS
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.website import html
 
 OpenPage = Callable[..., Page]
 SHIFT = 0.002

@@ -11,13 +11,12 @@ from hypothesis import HealthCheck, given, settings
 from playwright.sync_api import APIResponse, Browser, Page, Route, WebSocketRoute, expect
 
 from tests.browser.conftest import MakeProcess, OpenPage
-from tests.conftest import Tree
+from tests.support.browser.live_elements import Part, pages
+from tests.support.browser.live_pages import LIVE, STOP_CLOCKS, never_reloaded, open_live
 from tests.support.deadlines import patience_s
-from tests.support.faults import Proxy
-from tests.support.live_elements import Part, pages
-from tests.support.live_pages import LIVE, never_reloaded, open_live
-from tests.support.page_clocks import STOP_CLOCKS
-from tests.support.zkdash_process import ZkDashProcess
+from tests.support.network.faults import Proxy
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.trees import Tree
 from zkdash.web.core.assets import get_assets
 from zkdash.web.core.elements import build_stamp, diff_elements, expand_element
 

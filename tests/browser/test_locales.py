@@ -11,9 +11,9 @@ import pytest
 from playwright.sync_api import Browser, Page, expect
 
 from tests.browser.conftest import OpenPage
-from tests.support.chromium import CHROMIUM
+from tests.support.browser.chromium import CHROMIUM
 from tests.support.deadlines import patience_s
-from tests.support.zkdash_process import ZkDashProcess
+from tests.support.processes.zkdash_process import ZkDashProcess
 
 GERMAN = Path("/usr/lib/chromium/locales/de.pak")
 HOURS_TO_NOON = 12 - datetime.now(UTC).hour

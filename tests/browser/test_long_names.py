@@ -9,10 +9,10 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from tests.conftest import kazoo_client
-from tests.support.answers import LONG_SESSION_S
-from tests.support.overflow import spills
-from tests.support.zkdash_process import ZkDashProcess
-from tests.support.zookeeper import ZooKeeperServer
+from tests.support.browser.overflow import spills
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.timeouts import LONG_SESSION_S
+from tests.support.servers.zookeeper import ZooKeeperServer
 
 OpenPage = Callable[..., Page]
 HOST = ("zookeeper-0." + "production-eu-central-1." * 5)[:110] + ".test:2181"

@@ -9,8 +9,8 @@ from playwright.sync_api import Page, expect
 
 from tests.browser.conftest import MakeProcess
 from tests.support.deadlines import SESSION_TIMEOUT_S
-from tests.support.hook_sink import HookSink
-from tests.support.zookeeper import ZooKeeperServer
+from tests.support.fakes.webhook import HookSink
+from tests.support.servers.zookeeper import ZooKeeperServer
 
 
 @pytest.mark.main_way

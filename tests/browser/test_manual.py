@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from playwright.sync_api import Page, expect
 
-from tests.support.zkdash_process import ZkDashProcess
+from tests.support.processes.zkdash_process import ZkDashProcess
 
 
 def test_released_link_leads_to_the_moved_section(site: ZkDashProcess, page: Page) -> None:

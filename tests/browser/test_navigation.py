@@ -8,9 +8,9 @@ from collections.abc import Callable
 import pytest
 from playwright.sync_api import Page, Route, expect
 
-from tests.support.axe import violations
-from tests.support.keyboard import keys
-from tests.support.zkdash_process import ZkDashProcess
+from tests.support.browser.axe import violations
+from tests.support.browser.keyboard import keys
+from tests.support.processes.zkdash_process import ZkDashProcess
 
 OpenPage = Callable[..., Page]
 

@@ -13,17 +13,17 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from tests.browser.conftest import MakeProcess, OpenPage
-from tests.conftest import Tree
-from tests.support.config import QUIET
+from tests.support.browser.live_pages import STOP_CLOCKS
+from tests.support.browser.outline import difference_from
+from tests.support.builders.config import QUIET
 from tests.support.deadlines import SESSION_TIMEOUT_S, patience_s
-from tests.support.faults import Proxy
-from tests.support.hook_sink import HookSink
-from tests.support.http import OUR_FORM, request
-from tests.support.outline import difference_from
-from tests.support.page_clocks import STOP_CLOCKS
-from tests.support.routes import LIVE_PAGES
-from tests.support.shared import share
-from tests.support.zkdash_process import ZkDashProcess
+from tests.support.fakes.webhook import HookSink
+from tests.support.network.faults import Proxy
+from tests.support.network.http import OUR_FORM, request
+from tests.support.processes.share_links import share
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.trees import Tree
+from tests.support.website.routes import LIVE_PAGES
 from zkdash.features.timeline.address import View
 from zkdash.web.live.service import MAX_CHECK_INTERVAL_S
 

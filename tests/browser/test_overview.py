@@ -9,12 +9,12 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from tests.browser.conftest import OpenPage
-from tests.support.answers import LONG_SESSION_S
-from tests.support.axe import violations
-from tests.support.overflow import fits
-from tests.support.page_clocks import STOP_CLOCKS
-from tests.support.zkdash_process import ZkDashProcess
-from tests.support.zookeeper import ZooKeeperServer
+from tests.support.browser.axe import violations
+from tests.support.browser.live_pages import STOP_CLOCKS
+from tests.support.browser.overflow import fits
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.timeouts import LONG_SESSION_S
+from tests.support.servers.zookeeper import ZooKeeperServer
 from zkdash.demo import free_port
 
 TEAMS, STAGES = ("ads", "maps", "search", "video"), ("prod", "qa", "test", "dev")

@@ -9,12 +9,12 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.conftest import Tree
-from tests.support.answers import LONG_SESSION_S
-from tests.support.axe import violations
-from tests.support.made_up_log import MadeUpLog
-from tests.support.overflow import spills
-from tests.support.zkdash_process import ZkDashProcess
+from tests.support.browser.axe import violations
+from tests.support.browser.overflow import spills
+from tests.support.builders.made_up_log import MadeUpLog
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.timeouts import LONG_SESSION_S
+from tests.support.servers.trees import Tree
 
 
 @pytest.fixture

@@ -9,10 +9,10 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from tests.browser.conftest import OpenPage
-from tests.support.axe import violations
-from tests.support.overflow import fits
-from tests.support.shared import share
-from tests.support.zkdash_process import ZkDashProcess
+from tests.support.browser.axe import violations
+from tests.support.browser.overflow import fits
+from tests.support.processes.share_links import share
+from tests.support.processes.zkdash_process import ZkDashProcess
 from zkdash.common.clock import now_ms
 
 REPORTS = {

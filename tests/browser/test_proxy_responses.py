@@ -11,12 +11,12 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
-from tests.conftest import Tree
-from tests.support.axe import violations
+from tests.support.browser.axe import violations
 from tests.support.deadlines import patience_s
-from tests.support.faults import Proxy
-from tests.support.nginx import nginx
-from tests.support.zkdash_process import ZkDashProcess
+from tests.support.network.faults import Proxy
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.nginx import nginx
+from tests.support.servers.trees import Tree
 from zkdash.demo import free_port
 
 pytestmark = pytest.mark.browser

@@ -11,12 +11,12 @@ from contextlib import closing
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.conftest import Tree
-from tests.support.axe import violations
-from tests.support.overflow import spills
-from tests.support.released_snapshots import list_released_snapshots
-from tests.support.shared import share
-from tests.support.zkdash_process import ZkDashProcess
+from tests.support.browser.axe import violations
+from tests.support.browser.overflow import spills
+from tests.support.builders.released_snapshots import list_released_snapshots
+from tests.support.processes.share_links import share
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.trees import Tree
 from zkdash.features.sharing.snapshot_styles import SHARED_STYLESHEETS
 from zkdash.features.znodes.whole_values import MAX_VALUE_BYTES
 

@@ -9,10 +9,10 @@ from datetime import datetime, timedelta, timezone
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.support.axe import violations
-from tests.support.keyboard import tab_to
-from tests.support.shared import share as share_by_form
-from tests.support.zkdash_process import ZkDashProcess
+from tests.support.browser.axe import violations
+from tests.support.browser.keyboard import tab_to
+from tests.support.processes.share_links import share as share_by_form
+from tests.support.processes.zkdash_process import ZkDashProcess
 
 OpenPage = Callable[..., Page]
 

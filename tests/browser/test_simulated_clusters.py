@@ -12,11 +12,11 @@ import pytest_asyncio
 from playwright.async_api import Browser, Page, async_playwright, expect
 
 from tests.browser.conftest import ARGUMENTS
-from tests.support.chromium import HEADLESS_CHROMIUM
+from tests.support.browser.chromium import HEADLESS_CHROMIUM
 from tests.support.deadlines import patience_s
-from tests.support.ensembles import serving
-from tests.support.site import Site, running_site
+from tests.support.fakes.ensembles import serving
 from tests.support.until import until
+from tests.support.website.site import Site, running_site
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Cause, EventKind, Observation, Severity
 

@@ -13,11 +13,11 @@ from typing import TypeAlias
 import pytest
 from playwright.sync_api import Page
 
-from tests.support.all_states import World, all_states
-from tests.support.axe import violations
-from tests.support.html import Page as Markup
-from tests.support.routes import ROUTES
-from tests.support.zookeeper import ZooKeeperServer
+from tests.support.browser.axe import violations
+from tests.support.servers.zookeeper import ZooKeeperServer
+from tests.support.website.all_states import World, all_states
+from tests.support.website.html import Page as Markup
+from tests.support.website.routes import ROUTES
 
 Seen: TypeAlias = tuple[str, str]
 """A URL, and the sentence that its reader sees."""

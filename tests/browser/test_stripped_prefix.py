@@ -10,9 +10,9 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from tests.browser.conftest import OpenPage
-from tests.support.nginx import nginx
-from tests.support.signed import PASSWORD, user
-from tests.support.zkdash_process import ZkDashProcess
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.nginx import nginx
+from tests.support.website.signed import PASSWORD, user
 from zkdash.config.access import write_users
 from zkdash.demo import free_port
 

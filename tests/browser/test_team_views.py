@@ -8,11 +8,11 @@ from collections import deque
 import pytest
 from playwright.sync_api import expect
 
-from tests.support.axe import violations
-from tests.support.config import QUIET
+from tests.support.browser.axe import violations
+from tests.support.builders.config import QUIET
 from tests.support.deadlines import SESSION_TIMEOUT_S
-from tests.support.signed import PASSWORD, ada_is_admin
-from tests.support.team_views import find_route, to_kind_of_url
+from tests.support.website.signed import PASSWORD, ada_is_admin
+from tests.support.website.team_views import find_route, to_kind_of_url
 from zkdash.demo import sample_data
 
 LINKS = "a[href]:not([download]):not([target])"

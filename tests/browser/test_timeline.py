@@ -9,8 +9,8 @@ from concurrent.futures import ThreadPoolExecutor
 from playwright.sync_api import Page, expect
 
 from tests.browser.conftest import MakeProcess
-from tests.support.stores import sqlite_store
-from tests.support.zkdash_process import ZkDashProcess
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.services.stores import sqlite_store
 from zkdash.common.spans import HOUR_MS
 from zkdash.demo import free_port
 from zkdash.demo.sample_history import record_history

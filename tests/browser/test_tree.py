@@ -8,9 +8,9 @@ import pytest
 from playwright.sync_api import Locator, Page, expect
 
 from tests.browser.conftest import DEEP, WIDE
-from tests.support.axe import violations
-from tests.support.keyboard import focus_is_seen
-from tests.support.zkdash_process import ZkDashProcess
+from tests.support.browser.axe import violations
+from tests.support.browser.keyboard import focus_is_seen
+from tests.support.processes.zkdash_process import ZkDashProcess
 
 SCROLL_ITS_PANE = """(part) => {
   let pane = part;

@@ -5,10 +5,10 @@ from __future__ import annotations
 from playwright.sync_api import expect
 
 from tests.browser.conftest import MakeProcess, OpenPage
-from tests.support.axe import violations
-from tests.support.page_clocks import START_CLOCKS, STOP_CLOCKS
+from tests.support.browser.axe import violations
+from tests.support.browser.live_pages import START_CLOCKS, STOP_CLOCKS
+from tests.support.processes.zkdash_process import ZkDashProcess
 from tests.support.until import block_until
-from tests.support.zkdash_process import ZkDashProcess
 from zkdash.demo import free_port
 
 TWELVE = [f"cluster-{number:02}" for number in range(12)]

@@ -9,9 +9,10 @@ import pytest
 from kazoo.client import KazooClient
 from playwright.sync_api import Page, expect
 
-from tests.conftest import Tree, kazoo_client
-from tests.support.page_clocks import STOP_CLOCKS
-from tests.support.zkdash_process import ZkDashProcess
+from tests.conftest import kazoo_client
+from tests.support.browser.live_pages import STOP_CLOCKS
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.trees import Tree
 from zkdash.features.znodes.tree import MAX_BRANCHES
 
 NAMES = ("one", "two", "inner", "late")

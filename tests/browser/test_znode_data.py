@@ -7,7 +7,7 @@ import re
 from playwright.sync_api import Page, expect
 
 from tests.browser.conftest import OpenPage
-from tests.support.zkdash_process import ZkDashProcess
+from tests.support.processes.zkdash_process import ZkDashProcess
 
 JSON = "/clusters/prod/znodes/clusterprops.json"
 

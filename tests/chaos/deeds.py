@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 from tests.chaos import trees
 from tests.chaos.crowd import Crowd
 from tests.chaos.schedule import Fault, Kind
-from tests.support.zookeeper import ZooKeeperServer
+from tests.support.servers.zookeeper import ZooKeeperServer
 
 if TYPE_CHECKING:
     from tests.chaos.world import World

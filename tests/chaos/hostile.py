@@ -23,9 +23,9 @@ from kazoo.client import KazooClient
 from tests.chaos.attackers import UNDER_WAY, USER, missing
 from tests.chaos.machine import Lateness
 from tests.support.deadlines import SLOW_CALLBACKS, patience_s
-from tests.support.http import OUR_FORM, Answer, request
-from tests.support.zkdash_process import REPO, ZkDashProcess
-from tests.support.zookeeper import ZooKeeperServer
+from tests.support.network.http import OUR_FORM, Answer, request
+from tests.support.processes.zkdash_process import REPO, ZkDashProcess
+from tests.support.servers.zookeeper import ZooKeeperServer
 from zkdash.access.passwords import hash_password
 from zkdash.config.access import User, write_users
 from zkdash.demo import wait_until

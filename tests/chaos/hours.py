@@ -33,10 +33,10 @@ from kazoo.exceptions import KazooException
 
 from tests.chaos import fast_clock
 from tests.support import deadlines
-from tests.support.hook_sink import HookSink
-from tests.support.light_client import reading
-from tests.support.zkdash_process import REPO, ZkDashProcess
-from tests.support.zookeeper import Ensemble
+from tests.support.fakes.webhook import HookSink
+from tests.support.processes.zkdash_process import REPO, ZkDashProcess
+from tests.support.servers.light_client import reading
+from tests.support.servers.zookeeper import Ensemble
 
 MINUTE_S, HOUR_S = 60, 3600
 LOAD = (0, 0, 0, 0, 0, 0, 0.05, 0.1, 0.2, 1, 0.3, 0.2, 0.2, 0.2, 0.2, 0.2, 0.2, 0.2, 0.2, 0.1, 0.1, 0.1, 0.05, 0)

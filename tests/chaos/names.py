@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.support.faults import Proxy
-from tests.support.networks import with_hosts
+from tests.support.network.faults import Proxy
+from tests.support.network.networks import with_hosts
 from zkdash.demo import stop_process
 
 HOSTS = ("127.0.0.1", "127.0.0.2")

@@ -21,10 +21,10 @@ from pathlib import Path
 import aiohttp
 import psutil
 
-from tests.support.ensembles import serving
-from tests.support.real_metrics import real_metrics, replay
-from tests.support.site import Site, running_site
+from tests.support.fakes.ensembles import serving
+from tests.support.servers.real_metrics import real_metrics, replay
 from tests.support.until import until
+from tests.support.website.site import Site, running_site
 from zkdash import history as server_history
 from zkdash.ensemble.samples import ServerRole
 

@@ -8,8 +8,8 @@ from urllib.parse import urlencode
 
 from kazoo.client import KazooClient
 
-from tests.support.trees import delete_tree
-from tests.support.zkdash_process import ZkDashProcess
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.trees import delete_tree
 
 HUGE_BYTES = 900_000
 CHILDREN = 5_000

@@ -22,11 +22,11 @@ from tests.chaos.names import Named
 from tests.chaos.schedule import CLUSTERS, OF_STORE, Fault, Kind, loses
 from tests.chaos.viewers import Page, Viewer
 from tests.support.deadlines import IMPATIENT, patience_s
-from tests.support.faults import Proxy
-from tests.support.hook_sink import HookSink
+from tests.support.fakes.webhook import HookSink
+from tests.support.network.faults import Proxy
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.zookeeper import Ensemble, ZooKeeperServer
 from tests.support.until import block_until
-from tests.support.zkdash_process import ZkDashProcess
-from tests.support.zookeeper import Ensemble, ZooKeeperServer
 from zkdash.demo import wait_until
 
 TIMEOUT_S = 4.0

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.alerting import alerting
-from tests.support.pieces import HandlerInPieces
+from tests.support.network.pieces import HandlerInPieces
+from tests.support.services.alerting import alerting
 from zkdash.cli import program
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Cause, EventKind, Observation, State
@@ -81,7 +81,7 @@ def test_replay_lists_past_notifications_while_zkdash_runs(
     async def lost() -> tuple[int, int]:
         store = Store(f"sqlite:///{tmp_path}/log.sqlite")
         await store.open()
-        from tests.support.clock import Clock
+        from tests.support.fakes.clock import Clock
 
         async with alerting(store, Clock(now_ms() - 3_600_000)) as one:
             await one.record(

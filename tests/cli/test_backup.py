@@ -14,8 +14,8 @@ from unittest import mock
 
 import pytest
 
-from tests.support.backups import add_run, file_of
-from tests.support.stores import sqlite_store
+from tests.support.builders.backups import add_run, file_of
+from tests.support.services.stores import sqlite_store
 from zkdash.cli import program
 from zkdash.cli.program import main
 from zkdash.store import Store

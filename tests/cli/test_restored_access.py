@@ -13,8 +13,8 @@ from typing import Any
 
 import pytest
 
-from tests.support.backups import add_run, file_of
-from tests.support.stores import sqlite_store
+from tests.support.builders.backups import add_run, file_of
+from tests.support.services.stores import sqlite_store
 from zkdash.cli.program import main
 
 FUTURE = 1 << 50

@@ -9,7 +9,7 @@ import aiohttp
 import pytest
 
 import zkdash
-from tests.support.receiver import How, endless, receiver, status
+from tests.support.fakes.webhook import How, endless, receiver, status
 from zkdash.common.bodies import BodyTooLarge, read_body
 
 PACKAGE = Path(zkdash.__file__).parent

@@ -6,8 +6,8 @@ import re
 
 import pytest
 
-from tests.support.forked import REPO
-from tests.support.plugins import installed_plugin
+from tests.support.processes.forked import REPO
+from tests.support.services.plugins import installed_plugin
 from zkdash import config
 from zkdash.alerts import notifiers
 from zkdash.common import plugins

@@ -10,7 +10,7 @@ import sys
 
 import pytest
 
-from tests.support.forked import REPO
+from tests.support.processes.forked import REPO
 from zkdash.demo import python_environment
 
 LIKE_MACOS = REPO / "tests/support/like_macos"

@@ -10,8 +10,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests.support.limited import get_killed, swallow_interruption
 from tests.support.linux import ONLY_ON_LINUX
+from tests.support.processes.limited import get_killed, swallow_interruption
 from zkdash.common import worker
 from zkdash.common.worker import PROCESSES, Failed, Unavailable, on_worker_thread, run_limited
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.config import Configured
+from tests.support.builders.config import Configured
 from zkdash.cli.check import describe
 
 ALLOWED = "write one URL with {host} in it, a URL for each of the servers, or off"

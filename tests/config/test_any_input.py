@@ -8,7 +8,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from tests.support.config import ENVIRON, load_here
+from tests.support.builders.config import ENVIRON, load_here
 from zkdash.config import Config
 from zkdash.config.ini import ConfigError, ConfigProblem
 from zkdash.config.sections import SECTIONS

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.config import Configured
+from tests.support.builders.config import Configured
 from zkdash.config import Config
 from zkdash.config.clusters import ClusterConfig, SaslConfig
 

@@ -12,9 +12,9 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from tests.support.certificates import self_signed
-from tests.support.config import ENVIRON, Configured, load_here
+from tests.support.builders.config import ENVIRON, Configured, load_here
 from tests.support.deadlines import patience_s
+from tests.support.servers.certificates import self_signed
 from tests.support.until import until
 from zkdash.config import SourceWatch
 from zkdash.config.discovery import Answers

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.config import Configured, load_here
-from tests.support.site import running_site
+from tests.support.builders.config import Configured, load_here
+from tests.support.website.site import running_site
 from zkdash.cli.program import main
 
 ROOT = Path(__file__).parents[2]

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.config import Configured
-from tests.support.signed import user
+from tests.support.builders.config import Configured
+from tests.support.website.signed import user
 from zkdash.config.access import GrantConfig, write_users
 
 

@@ -10,10 +10,10 @@ from typing import Any
 
 import pytest
 
-from tests.support.certificates import self_signed
-from tests.support.config import Configured, load_here
+from tests.support.builders.config import Configured, load_here
 from tests.support.deadlines import patience_s
-from tests.support.kubernetes import PRAVEGA, STACKABLE, KubernetesApi, resource, service
+from tests.support.fakes.kubernetes import PRAVEGA, STACKABLE, KubernetesApi, resource, service
+from tests.support.servers.certificates import self_signed
 from zkdash.cli.check import describe
 from zkdash.config import Config
 from zkdash.config.kubernetes import MAX_RESPONSE_BYTES, MIN_EMPTY_ANSWERS, Kubernetes, KubernetesConfig

@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 
 from tests.release import record_lists
 from tests.release.record import RELEASES
-from tests.support.config import Configured
+from tests.support.builders.config import Configured
 from zkdash.access.permissions import Grant, Permissions, Role, sees_no_less
 from zkdash.access.sharing import hash_masking_rules
 from zkdash.cli.check import describe

@@ -7,7 +7,7 @@ import shutil
 
 import pytest
 
-from tests.support.certificates import self_signed
+from tests.support.servers.certificates import self_signed
 from zkdash.config import SourceWatch, load, needs_restart, reload_named_files
 from zkdash.config.alerts import notifier_types
 from zkdash.config.clusters import create_tls_context

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.config import Configured
+from tests.support.builders.config import Configured
 from zkdash.cli.program import main
 from zkdash.config import Config
 from zkdash.config.connection_strings import parse_connection_string

@@ -9,7 +9,7 @@ from pathlib import Path
 import asab.config
 
 from docs.manual.configuration import reference, words_of
-from tests.support.config import ENVIRON, Configured
+from tests.support.builders.config import ENVIRON, Configured
 from zkdash.cli.check import describe
 from zkdash.config import Config, load
 from zkdash.config.alerts import notifier_types

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.config import Configured
+from tests.support.builders.config import Configured
 from zkdash.alerts.notifiers.webhook import WebhookSettings
 from zkdash.config import Config, load
 from zkdash.config.alerts import AlertConfig

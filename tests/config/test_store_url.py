@@ -7,8 +7,8 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from tests.support.config import Configured
-from tests.support.stores import PostgreSQL
+from tests.support.builders.config import Configured
+from tests.support.services.stores import PostgreSQL
 from tests.support.until import until
 from zkdash.cli.check import describe
 from zkdash.demo import free_port

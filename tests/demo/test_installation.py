@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from jgo.maven import _core as jgo
 
-from tests.support.zookeeper import ZooKeeperServer
+from tests.support.servers.zookeeper import ZooKeeperServer
 from zkdash.common import StartError
 from zkdash.demo import free_port, installation, jars
 from zkdash.demo.installation import find_zookeeper

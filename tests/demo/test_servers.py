@@ -13,11 +13,11 @@ import pytest
 from kazoo.client import KazooClient, KazooState
 
 from tests.support.deadlines import SESSION_TIMEOUT_S, patience_s
-from tests.support.faults import Proxy, without_session
 from tests.support.linux import ONLY_ON_LINUX
+from tests.support.network.faults import Proxy, without_session
+from tests.support.processes.zkdash_process import REPO
+from tests.support.servers.zookeeper import Ensemble, ZooKeeperServer
 from tests.support.until import block_until
-from tests.support.zkdash_process import REPO
-from tests.support.zookeeper import Ensemble, ZooKeeperServer
 from zkdash.common import StartError
 
 pytestmark = pytest.mark.zookeeper

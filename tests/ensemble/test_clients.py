@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from tests.support.connections import cons, taken, text
+from tests.support.builders.client_lists import cons, taken, text
 from zkdash.common.clock import now_ms
 from zkdash.ensemble.clients import (
     NEAR_LIMIT,

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.verdicts import FAILURES, ROLES, incidents, view_of
+from tests.support.builders.verdicts import FAILURES, ROLES, incidents, view_of
 from zkdash.ensemble.verdict import Health
 
 PAGE = Path(__file__).with_name("decision_table.md")

@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
+from tests.support.builders.responses import SRVR
 from tests.support.deadlines import patience_s
-from tests.support.server_answers import SRVR
 from zkdash.config.clusters import ClusterConfig, TlsConfig
 from zkdash.ensemble.discovery import DiscoveredServers, ServerKnowledge, discover_servers, match_servers_with_members
 from zkdash.ensemble.identity import Endpoint, Identities, Report, group_addresses_by_server, identify_servers

@@ -9,10 +9,10 @@ from collections.abc import AsyncIterator, Iterator
 
 import pytest
 
+from tests.support.builders.responses import SRVR
 from tests.support.linux import NEEDS_LOOPBACK_ALIASES
-from tests.support.probes import Container, watched
-from tests.support.server_answers import SRVR
-from tests.support.serving import serving_tcp
+from tests.support.network.serving import serving_tcp
+from tests.support.services.probes import Container, watched
 from tests.support.until import until
 from zkdash.config.clusters import ClusterConfig
 from zkdash.demo import free_port

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.support.samples import sample
+from tests.support.builders.samples import sample
 from zkdash.ensemble.samples import Sample, add_recent_latency
 
 

@@ -10,9 +10,9 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from tests.support.config import Configured
-from tests.support.probes import Container, watched
-from tests.support.serving import serving_tcp
+from tests.support.builders.config import Configured
+from tests.support.network.serving import serving_tcp
+from tests.support.services.probes import Container, watched
 from tests.support.until import until
 from zkdash.alerts.notifiers.webhook import WebhookSettings
 from zkdash.config.alerts import AlertConfig

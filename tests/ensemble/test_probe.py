@@ -13,13 +13,13 @@ from typing import Any
 import orjson
 import pytest
 
-from tests.support.admin_servers import flood, garbage, half, nothing, silence, word
+from tests.support.builders.responses import KEEPER, KEEPER_MNTR, SRVR
 from tests.support.deadlines import PROBE_S, patience_s
+from tests.support.fakes.admin_servers import flood, garbage, half, nothing, silence, word
+from tests.support.fakes.scripted_server import Conversation, ScriptedServer, Wire, scripted_server
 from tests.support.linux import NEEDS_LOOPBACK_ALIASES
-from tests.support.probes import Container, watched
-from tests.support.scripted_server import Conversation, ScriptedServer, Wire, scripted_server
-from tests.support.server_answers import KEEPER, KEEPER_MNTR, SRVR
-from tests.support.serving import serving_tcp
+from tests.support.network.serving import serving_tcp
+from tests.support.services.probes import Container, watched
 from tests.support.stopwatch import Stopwatch
 from tests.support.until import until
 from zkdash.common import clock

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from tests.support.samples import sample
+from tests.support.builders.samples import sample
 from zkdash.ensemble.samples import ServerRole
 from zkdash.ensemble.server_states import (
     ServerState,

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from tests.support.server_answers import KEEPER, KEEPER_MNTR, SRVR
+from tests.support.builders.responses import KEEPER, KEEPER_MNTR, SRVR
 from zkdash.ensemble.facts import (
     ServerConfig,
     find_config_drift,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from types import SimpleNamespace
 from typing import Any
 
-from tests.support.bus import Bus
+from tests.support.fakes.bus import Bus
 from zkdash.config.clusters import ClusterConfig
 from zkdash.ensemble.service import EnsembleService
 from zkdash.zookeeper.container import ClusterContainer

@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.ensembles import serving
-from tests.support.routes import ROUTES, feature_of
-from tests.support.site import running_site
+from tests.support.fakes.ensembles import serving
+from tests.support.website.routes import ROUTES, feature_of
+from tests.support.website.site import running_site
 from zkdash import features
 from zkdash.common import StartError
 from zkdash.features import FEATURES

@@ -16,8 +16,8 @@ from urllib.parse import quote
 import aiohttp
 from yarl import URL
 
-from tests.support.site import Cluster, running_site
 from tests.support.until import until
+from tests.support.website.site import Cluster, running_site
 from zkdash.common.events import State
 from zkdash.web.live.service import LIVE_PAGES
 from zkdash.zookeeper import ClusterUnavailable

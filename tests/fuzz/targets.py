@@ -12,7 +12,7 @@ from pathlib import Path
 from tests.fuzz.browser import STREAMS, address_of, browser, topic_of
 from tests.fuzz.server_files import snapshot, transaction_log
 from tests.fuzz.session import hear
-from tests.support.config import ENVIRON
+from tests.support.builders.config import ENVIRON
 from zkdash.config import load
 from zkdash.config.ini import ConfigError, ConfigProblem
 from zkdash.config.masking import MaskingConfig

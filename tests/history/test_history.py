@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 from sqlalchemy import text
 
-from tests.support.clock import Clock
-from tests.support.samples import GIB, Room, room, sample
+from tests.support.builders.samples import GIB, Room, room, sample
+from tests.support.fakes.clock import Clock
 from zkdash.common.spans import DAY_MS, HOUR_MS, MINUTE_MS
 from zkdash.config.store import SamplesConfig
 from zkdash.ensemble.samples import Sample, ServerRole

@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from tests.support.bus import Bus
-from tests.support.store_work import count_work
-from tests.support.stores import sqlite_store
+from tests.support.fakes.bus import Bus
+from tests.support.services.store_work import count_work
+from tests.support.services.stores import sqlite_store
 from tests.support.until import until
 from zkdash.common import clock
 from zkdash.common.events import Cause, EventKind, Observation, State

@@ -19,15 +19,15 @@ import orjson
 import pytest
 from aiohttp import ClientSession
 
-from tests.conftest import Tree
-from tests.support.answers import LONG_SESSION_S, extend_timeouts
-from tests.support.observations import connected, lost, suspended
-from tests.support.routes import ROLES_OF_ROUTES
-from tests.support.signed import OURS, by_password, user
-from tests.support.site import Site, running_site
+from tests.support.builders.observations import connected, lost, suspended
+from tests.support.servers.timeouts import LONG_SESSION_S, extend_timeouts
+from tests.support.servers.trees import Tree
 from tests.support.until import until
-from tests.support.visitors import Listener, browser, listening, share, sockets_of
-from tests.support.watching import watched
+from tests.support.website.routes import ROLES_OF_ROUTES
+from tests.support.website.signed import OURS, by_password, user
+from tests.support.website.site import Site, running_site
+from tests.support.website.visitors import Listener, browser, listening, share, sockets_of
+from tests.support.website.watching import watched
 from zkdash.access.throttle import GuessThrottle
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Cause, EventKind, Observation, Severity

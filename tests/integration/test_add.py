@@ -11,14 +11,14 @@ from urllib.parse import urlencode
 import pytest
 from kazoo.security import make_digest_acl
 
-from tests.conftest import Tree
-from tests.support.faults import Proxy
-from tests.support.forked import run_zkdash
-from tests.support.html import Page
-from tests.support.http import OUR_FORM, request
-from tests.support.site import running_site
+from tests.support.network.faults import Proxy
+from tests.support.network.http import OUR_FORM, request
+from tests.support.processes.forked import run_zkdash
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.trees import Tree
 from tests.support.until import block_until
-from tests.support.zkdash_process import ZkDashProcess
+from tests.support.website.html import Page
+from tests.support.website.site import running_site
 from zkdash.config.clusters import ClusterConfig
 from zkdash.config.web import WebConfig
 from zkdash.demo import free_port

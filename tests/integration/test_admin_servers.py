@@ -8,11 +8,11 @@ from unittest import mock
 
 import pytest
 
-from tests.support.answers import extend_timeouts
-from tests.support.certificates import secure_port
-from tests.support.probes import QUICK, Container, watched
+from tests.support.servers.certificates import secure_port
+from tests.support.servers.timeouts import extend_timeouts
+from tests.support.servers.zookeeper import ZooKeeperServer
+from tests.support.services.probes import QUICK, Container, watched
 from tests.support.until import until
-from tests.support.zookeeper import ZooKeeperServer
 from zkdash.config.clusters import ClusterConfig, TlsConfig
 from zkdash.demo import free_port
 from zkdash.ensemble.verdict import Health

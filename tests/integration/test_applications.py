@@ -14,14 +14,14 @@ from urllib.parse import quote, unquote
 import pytest
 
 from tests.conftest import kazoo_client
-from tests.support.application_pages import SUMMARIES
-from tests.support.html import Page
-from tests.support.replay import Sessions, names, sessions
-from tests.support.software import wait_summary
-from tests.support.trees import delete_tree
+from tests.support.processes.zkdash_process import REPO, ZkDashProcess
+from tests.support.servers.replay import Sessions, names, sessions
+from tests.support.servers.software import wait_summary
+from tests.support.servers.trees import delete_tree
+from tests.support.servers.zookeeper import ZooKeeperServer
 from tests.support.until import block_until
-from tests.support.zkdash_process import REPO, ZkDashProcess
-from tests.support.zookeeper import ZooKeeperServer
+from tests.support.website.application_pages import SUMMARIES
+from tests.support.website.html import Page
 from zkdash.demo import free_port, spawn, stop_process
 
 TREES = tuple(names())
@@ -238,7 +238,7 @@ def test_an_application_whose_members_have_all_failed_stays(site: ZkDashProcess,
 def test_asab_microservice_appears_and_disappears(
     site: ZkDashProcess, zookeeper: ZooKeeperServer, tmp_path: Path
 ) -> None:
-    command = [sys.executable, "-m", "tests.support.microservice", zookeeper.address, f"{free_port()}"]
+    command = [sys.executable, "-m", "tests.support.servers.microservice", zookeeper.address, f"{free_port()}"]
     environment = {
         **os.environ,
         "PYTHONPATH": str(REPO),

@@ -11,7 +11,7 @@ import sys
 import pytest
 
 from tests.support.deadlines import SESSION_TIMEOUT_S, patience_s
-from tests.support.forked import REPO
+from tests.support.processes.forked import REPO
 from tests.support.until import block_until
 from zkdash.demo import python_environment, spawn, stop_process
 

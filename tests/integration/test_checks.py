@@ -6,14 +6,14 @@ import json
 from collections.abc import Callable
 from pathlib import Path
 
-from tests.conftest import Tree
 from tests.support.deadlines import patience_s
-from tests.support.html import Page
-from tests.support.people import grant, may
-from tests.support.server_settings import ServerSettings, admin_url
-from tests.support.watching import looking_at
-from tests.support.zkdash_process import ZkDashProcess
-from tests.support.zookeeper import Ensemble, ZooKeeperServer
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.server_settings import ServerSettings, admin_url
+from tests.support.servers.trees import Tree
+from tests.support.servers.zookeeper import Ensemble, ZooKeeperServer
+from tests.support.website.html import Page
+from tests.support.website.people import grant, may
+from tests.support.website.watching import looking_at
 from zkdash.zookeeper.admin.election_port import fetch_certificate_expiry
 
 SEES_EVERYTHING = dict.fromkeys(("metrics", "restarts", "settings", "digests", "list"), "fine") | {"disk": "finding"}

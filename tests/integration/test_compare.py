@@ -9,9 +9,9 @@ from urllib.parse import urlencode
 import pytest
 from kazoo.security import make_acl, make_digest_acl
 
-from tests.conftest import Tree
-from tests.support.html import Page
-from tests.support.zkdash_process import ZkDashProcess
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.trees import Tree
+from tests.support.website.html import Page
 
 
 def compare(dash: ZkDashProcess, tree: Tree, **query: object) -> tuple[dict[str, dict[str, Any]], dict[str, Any]]:

@@ -16,14 +16,14 @@ from threading import Thread
 import pytest
 
 from tests.conftest import kazoo_client
+from tests.support.builders.verdicts import incidents
 from tests.support.deadlines import PROBE_S, patience_s
-from tests.support.faults import Proxy
-from tests.support.forwarder import forward
-from tests.support.probes import QUICK, Container, watched
-from tests.support.reading import reading
+from tests.support.network.faults import Proxy
+from tests.support.network.forwarder import forward
+from tests.support.servers.reading import reading
+from tests.support.servers.zookeeper import Ensemble, ZooKeeperServer
+from tests.support.services.probes import QUICK, Container, watched
 from tests.support.until import until
-from tests.support.verdicts import incidents
-from tests.support.zookeeper import Ensemble, ZooKeeperServer
 from zkdash.config.clusters import ClusterConfig
 from zkdash.demo import free_port
 from zkdash.ensemble.server_states import ServerState, to_server_status

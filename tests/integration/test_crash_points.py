@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from tests.support.deadlines import SESSION_TIMEOUT_S
-from tests.support.faults import Proxy
-from tests.support.hook_sink import HookSink
-from tests.support.zkdash_process import ZkDashProcess
+from tests.support.fakes.webhook import HookSink
+from tests.support.network.faults import Proxy
+from tests.support.processes.zkdash_process import ZkDashProcess
 
 MakeProcess = Callable[..., ZkDashProcess]
 CONFIG = f"""\

@@ -12,15 +12,14 @@ from types import SimpleNamespace
 import pytest
 from kazoo.exceptions import NoAuthError, NoNodeError
 
-from tests.conftest import Tree, kazoo_client
+from tests.conftest import kazoo_client
 from tests.support.deadlines import patience_s
-from tests.support.faults import Proxy
-from tests.support.forbidden import secret_in
-from tests.support.reading import reading
-from tests.support.trees import delete_tree
-from tests.support.txnlog import written_since
+from tests.support.network.faults import Proxy
+from tests.support.servers.reading import reading
+from tests.support.servers.trees import Tree, delete_tree, secret_in
+from tests.support.servers.txnlog import written_since
+from tests.support.servers.zookeeper import ZooKeeperServer
 from tests.support.until import until
-from tests.support.zookeeper import ZooKeeperServer
 from zkdash.zookeeper import ReplyTooLarge
 from zkdash.zookeeper.crawl import MAX_PIPELINED_REQUESTS, Batch, CrawlStopped, crawl, crawl_with_client
 from zkdash.zookeeper.features import NO_FEATURES

@@ -18,17 +18,16 @@ from urllib.parse import urlencode
 
 import pytest
 
-from tests.conftest import Tree, kazoo_client
-from tests.support.crawl_gate import CrawlGate
+from tests.conftest import kazoo_client
 from tests.support.deadlines import patience_s
-from tests.support.faults import Proxy
-from tests.support.html import Page
-from tests.support.trees import delete_tree
+from tests.support.network.faults import Proxy
+from tests.support.processes.crawl_gate import CrawlGate
+from tests.support.processes.zkdash_process import REPO, SITE, ZkDashProcess
+from tests.support.servers.trees import Tree, delete_tree, wide
+from tests.support.servers.zookeeper import ZooKeeperServer
 from tests.support.until import until
-from tests.support.wide_trees import wide
-from tests.support.zkdash_process import REPO, SITE, ZkDashProcess
-from tests.support.znode_viewers import open_page
-from tests.support.zookeeper import ZooKeeperServer
+from tests.support.website.html import Page
+from tests.support.website.znode_viewers import open_page
 from zkdash.demo import python_environment
 
 NUMBER = 2_000

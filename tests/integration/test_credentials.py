@@ -11,9 +11,9 @@ from kazoo.client import KazooClient
 from kazoo.security import make_digest_acl
 
 from tests.conftest import kazoo_client
-from tests.support.html import Page
-from tests.support.zkdash_process import ZkDashProcess
-from tests.support.zookeeper import ZooKeeperServer
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.zookeeper import ZooKeeperServer
+from tests.support.website.html import Page
 from zkdash.demo import free_port
 
 MakeProcess = Callable[..., ZkDashProcess]

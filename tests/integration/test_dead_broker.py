@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from tests.support.hook_sink import HookSink
-from tests.support.replay import sessions, tree
-from tests.support.software import is_one_message, wait_summary
-from tests.support.trees import delete_tree
+from tests.support.fakes.webhook import HookSink
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.replay import sessions, tree
+from tests.support.servers.software import is_one_message, wait_summary
+from tests.support.servers.trees import delete_tree
+from tests.support.servers.zookeeper import ZooKeeperServer
 from tests.support.until import block_until
-from tests.support.zkdash_process import ZkDashProcess
-from tests.support.zookeeper import ZooKeeperServer
 
 ROOT = "/dead-broker"
 RULES = "\n[rules]\napp_unavailable = for 1s\napp_member_missing = for 8s\napp_behind = for 8s\n"

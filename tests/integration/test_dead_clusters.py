@@ -10,10 +10,10 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from tests.conftest import Tree
-from tests.support.faults import Proxy
+from tests.support.network.faults import Proxy
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.trees import Tree
 from tests.support.stopwatch import Stopwatch
-from tests.support.zkdash_process import ZkDashProcess
 
 MakeProcess = Callable[..., ZkDashProcess]
 PAGES = (

@@ -14,12 +14,12 @@ from typing import Any
 import psutil
 import pytest
 
-from tests.support.class_archive import ARCHIVE
 from tests.support.deadlines import patience_s
-from tests.support.forked import run_zkdash
-from tests.support.http import request
+from tests.support.network.http import request
+from tests.support.processes.forked import run_zkdash
+from tests.support.processes.zkdash_process import REPO, SITE
+from tests.support.servers.class_archive import ARCHIVE
 from tests.support.until import block_until
-from tests.support.zkdash_process import REPO, SITE
 from zkdash.demo import python_environment, spawn, wait_until
 from zkdash.demo.run import SERVICES
 

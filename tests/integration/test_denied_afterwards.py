@@ -1,7 +1,7 @@
 """Nothing that was recorded before a denial shows what it denies: on no page, live message, stream or operation.
 
 The URLs come from the route table, the OpenAPI document, the lists of the API, and the links of the pages. So whatever
-is added to the site is covered without a change here. A new kind of event must be produced in support/markers.py.
+is added to the site is covered without a change here. A new kind of event must be produced in markers.py.
 """
 
 from __future__ import annotations
@@ -21,21 +21,21 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 from aiohttp import ClientSession
 
-from tests.conftest import Tree
-from tests.support.alerting import route
-from tests.support.answers import LONG_SESSION_S, extend_timeouts
+from tests.support.builders.made_up_log import MadeUpLog
 from tests.support.deadlines import patience_s
-from tests.support.light_client import reading
-from tests.support.made_up_log import MadeUpLog
-from tests.support.markers import ADDRESS, CLUSTER, HIDDEN, SERVER, Planter, is_marked
-from tests.support.receiver import receiver, status
-from tests.support.routes import ROUTES
-from tests.support.signed import OURS, by_password, user
-from tests.support.site import Site, config_of, running_site
-from tests.support.team_views import find_route
+from tests.support.fakes.webhook import receiver, status
+from tests.support.servers.light_client import reading
+from tests.support.servers.timeouts import LONG_SESSION_S, extend_timeouts
+from tests.support.servers.trees import Tree
+from tests.support.services.alerting import route
 from tests.support.until import until
-from tests.support.visitors import Listener, browser, listening, share, sockets_of
-from tests.support.watching import watched
+from tests.support.website.markers import ADDRESS, CLUSTER, HIDDEN, SERVER, Planter, is_marked
+from tests.support.website.routes import ROUTES
+from tests.support.website.signed import OURS, by_password, user
+from tests.support.website.site import Site, config_of, running_site
+from tests.support.website.team_views import find_route
+from tests.support.website.visitors import Listener, browser, listening, share, sockets_of
+from tests.support.website.watching import watched
 from zkdash.access.throttle import GuessThrottle
 from zkdash.alerts.causes import get_cause_name
 from zkdash.common.events import Cause, EventKind

@@ -11,15 +11,15 @@ from pathlib import Path
 import pytest
 from aiohttp import ClientSession
 
-from tests.conftest import Tree
-from tests.support.answers import LONG_SESSION_S, extend_timeouts
 from tests.support.deadlines import patience_s
-from tests.support.routes import ROLES_OF_ROUTES
-from tests.support.signed import by_password, user
-from tests.support.site import Site, running_site
+from tests.support.servers.timeouts import LONG_SESSION_S, extend_timeouts
+from tests.support.servers.trees import Tree
 from tests.support.until import until
-from tests.support.visitors import browser
-from tests.support.watching import watched
+from tests.support.website.routes import ROLES_OF_ROUTES
+from tests.support.website.signed import by_password, user
+from tests.support.website.site import Site, running_site
+from tests.support.website.visitors import browser
+from tests.support.website.watching import watched
 from zkdash.common.clock import now_ms
 from zkdash.config.access import GrantConfig
 from zkdash.features.recorder.pages import RECORDER

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.deadlines import patience_s
-from tests.support.networks import Network, NetworkedServer, NetworkedZkDash, ensemble_on
+from tests.support.network.networks import Network, NetworkedServer, NetworkedZkDash, ensemble_on
 
 pytestmark = pytest.mark.zookeeper
 

@@ -6,10 +6,9 @@ from collections.abc import Callable
 
 import pytest
 
-from tests.conftest import Tree
-from tests.support.routes import ROUTES
-from tests.support.wide_trees import wide
-from tests.support.zkdash_process import ZkDashProcess
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.trees import Tree, wide
+from tests.support.website.routes import ROUTES
 from zkdash.demo import sample_data
 
 CHILDREN = 2_000

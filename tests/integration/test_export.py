@@ -14,14 +14,13 @@ from pathlib import Path
 import pytest
 from kazoo.security import make_digest_acl
 
-from tests.conftest import Tree
-from tests.support.answers import LONG_SESSION_S
 from tests.support.deadlines import patience_s
-from tests.support.faults import Proxy
-from tests.support.forked import run_zkdash
-from tests.support.wide_trees import wide
-from tests.support.zkdash_process import ZkDashProcess
-from tests.support.zookeeper import ZooKeeperServer
+from tests.support.network.faults import Proxy
+from tests.support.processes.forked import run_zkdash
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.timeouts import LONG_SESSION_S
+from tests.support.servers.trees import Tree, wide
+from tests.support.servers.zookeeper import ZooKeeperServer
 from zkdash.demo import free_port
 
 

@@ -11,14 +11,13 @@ from pathlib import Path
 
 from kazoo.protocol.states import ZnodeStat
 
+from tests.support.builders.made_up_log import MadeUpLog, write_with_snapshots
 from tests.support.deadlines import PATIENT, patience_s
-from tests.support.forked import REPO, SITE, fork_zkdash, run_zkdash
-from tests.support.health import troubles
-from tests.support.http import Answer, request
-from tests.support.made_up_files import write_with_snapshots
-from tests.support.made_up_log import MadeUpLog
-from tests.support.server_files import Recording, recording  # noqa: F401  # a fixture
-from tests.support.zkdash_process import READY_LINE
+from tests.support.network.http import Answer, request
+from tests.support.processes.forked import REPO, SITE, fork_zkdash, run_zkdash
+from tests.support.processes.health import troubles
+from tests.support.processes.zkdash_process import READY_LINE
+from tests.support.servers.server_files import Recording, recording  # noqa: F401  # a fixture
 from zkdash.demo import python_environment, wait_until
 from zkdash.znodes.data_view import encode_for_json
 from zkdash.znodes.stat import hex_id

@@ -10,19 +10,19 @@ from pathlib import Path
 import pytest
 from aiohttp import ClientSession
 
-from tests.conftest import Tree
-from tests.support.answers import LONG_SESSION_S, extend_timeouts
-from tests.support.broken_store import away
-from tests.support.connections import cons, taken, text
-from tests.support.ensembles import serving
-from tests.support.fleet import MARKER, acknowledge, add_connected, lose
-from tests.support.html import Page
-from tests.support.routes import SHAREABLE_PAGES
-from tests.support.signed import by_password, user
-from tests.support.site import Site, running_site
+from tests.support.builders.client_lists import cons, taken, text
+from tests.support.fakes.broken_store import away
+from tests.support.fakes.ensembles import serving
+from tests.support.servers.timeouts import LONG_SESSION_S, extend_timeouts
+from tests.support.servers.trees import Tree
 from tests.support.until import until
-from tests.support.visitors import browser, listening, share, sockets_of
-from tests.support.watching import watched
+from tests.support.website.fleet import MARKER, acknowledge, add_connected, lose
+from tests.support.website.html import Page
+from tests.support.website.routes import SHAREABLE_PAGES
+from tests.support.website.signed import by_password, user
+from tests.support.website.site import Site, running_site
+from tests.support.website.visitors import browser, listening, share, sockets_of
+from tests.support.website.watching import watched
 from zkdash.apps.model import Unclear
 from zkdash.common.clock import format_iso_time, now_ms
 from zkdash.ensemble.clients import ConnectedClients

@@ -9,8 +9,8 @@ from dataclasses import replace
 import pytest
 
 from tests.support.deadlines import patience_s
-from tests.support.faults import Proxy
-from tests.support.probes import watched
+from tests.support.network.faults import Proxy
+from tests.support.services.probes import watched
 from tests.support.until import until
 from zkdash.config.clusters import ClusterConfig
 from zkdash.ensemble.server_states import ServerState, to_server_status

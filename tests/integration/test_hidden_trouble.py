@@ -13,11 +13,11 @@ import pytest
 
 from tests.conftest import kazoo_client
 from tests.support.deadlines import patience_s
-from tests.support.http import request
-from tests.support.probes import QUICK, Container, watched
-from tests.support.scripted_server import Wire, scripted_server
-from tests.support.zkdash_process import ZkDashProcess
-from tests.support.zookeeper import Ensemble, ZooKeeperServer
+from tests.support.fakes.scripted_server import Wire, scripted_server
+from tests.support.network.http import request
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.zookeeper import Ensemble, ZooKeeperServer
+from tests.support.services.probes import QUICK, Container, watched
 from zkdash.config.clusters import ClusterConfig
 from zkdash.ensemble.verdict import Health
 

@@ -12,11 +12,11 @@ from kazoo.client import KazooClient
 
 from tests.conftest import kazoo_client
 from tests.support.deadlines import IMPATIENT, patience_s
-from tests.support.trees import delete_tree
-from tests.support.txnlog import written_since
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.trees import delete_tree
+from tests.support.servers.txnlog import written_since
+from tests.support.servers.zookeeper import Ensemble
 from tests.support.until import block_until
-from tests.support.zkdash_process import ZkDashProcess
-from tests.support.zookeeper import Ensemble
 from zkdash.demo import free_port
 from zkdash.znodes.stat import hex_id
 from zkdash.zookeeper.admin.whitelist import advise_on_whitelist

@@ -12,9 +12,9 @@ import pytest
 from kazoo.client import KazooClient
 
 from tests.conftest import kazoo_client
-from tests.support.html import Page
-from tests.support.zkdash_process import ZkDashProcess
-from tests.support.zookeeper import ZooKeeperServer
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.zookeeper import ZooKeeperServer
+from tests.support.website.html import Page
 
 NAMES = (
     "<script>alert(1)<",

@@ -9,9 +9,9 @@ from contextlib import contextmanager
 from typing import Any
 
 from tests.support.deadlines import SESSION_TIMEOUT_S, patience_s
-from tests.support.server_settings import ServerSettings, admin_url
-from tests.support.zkdash_process import ZkDashProcess
-from tests.support.zookeeper import ZooKeeperServer
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.server_settings import ServerSettings, admin_url
+from tests.support.servers.zookeeper import ZooKeeperServer
 from zkdash.demo.servers import JVM_OPTIONS
 
 LOSSES = "/clusters/prod/losses"

@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.zookeeper import ZooKeeperServer
 from tests.support.until import block_until
-from tests.support.zkdash_process import ZkDashProcess
-from tests.support.zookeeper import ZooKeeperServer
 from zkdash.demo import free_port, spawn
 
 pytest.importorskip("kerberos", reason="Kerberos is an extra: pip install kerberos")

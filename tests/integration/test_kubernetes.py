@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.html import Page
-from tests.support.kubernetes import KubernetesApi, service
-from tests.support.networks import Network, NetworkedServer, NetworkedZkDash
+from tests.support.fakes.kubernetes import KubernetesApi, service
+from tests.support.network.networks import Network, NetworkedServer, NetworkedZkDash
+from tests.support.website.html import Page
 
 pytestmark = pytest.mark.zookeeper
 

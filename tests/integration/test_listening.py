@@ -19,14 +19,14 @@ from kazoo.protocol.serialization import Create, long_struct
 from kazoo.security import OPEN_ACL_UNSAFE, make_digest_acl
 
 from tests.conftest import kazoo_client
-from tests.support.bus import Bus
-from tests.support.certificates import self_signed
 from tests.support.deadlines import SAMPLES, SESSION_TIMEOUT_S, brief_s, patience_s
-from tests.support.stores import sqlite_store
-from tests.support.txnlog import znode_writes
+from tests.support.fakes.bus import Bus
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.certificates import self_signed
+from tests.support.servers.txnlog import znode_writes
+from tests.support.servers.zookeeper import Ensemble, ZooKeeperServer
+from tests.support.services.stores import sqlite_store
 from tests.support.until import block_until, until
-from tests.support.zkdash_process import ZkDashProcess
-from tests.support.zookeeper import Ensemble, ZooKeeperServer
 from zkdash.common.clock import now_ms
 from zkdash.config.clusters import ClusterConfig
 from zkdash.config.masking import MaskingConfig

@@ -12,8 +12,8 @@ from typing import Any
 import pytest
 
 from tests.support.deadlines import SESSION_TIMEOUT_S, patience_s
-from tests.support.zkdash_process import ZkDashProcess
-from tests.support.zookeeper import Ensemble
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.zookeeper import Ensemble
 from zkdash.demo import wait_until
 
 CLIENT = """

@@ -6,10 +6,10 @@ import json
 import sys
 from pathlib import Path
 
-from tests.conftest import Tree
 from tests.support.deadlines import patience_s
-from tests.support.forked import run_zkdash
-from tests.support.zkdash_process import ZkDashProcess
+from tests.support.processes.forked import run_zkdash
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.trees import Tree
 from zkdash.demo import python_environment
 
 REPO = Path(__file__).parents[2]

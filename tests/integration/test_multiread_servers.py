@@ -6,13 +6,12 @@ import pytest
 from kazoo.exceptions import NoAuthError, NoNodeError, UnimplementedError
 from kazoo.protocol.serialization import GetChildren, GetData
 
-from tests.conftest import Tree
 from tests.support.deadlines import patience_s
-from tests.support.forbidden import secret_in
-from tests.support.reading import reading
-from tests.support.txnlog import written_since
+from tests.support.servers.reading import reading
+from tests.support.servers.trees import Tree, secret_in
+from tests.support.servers.txnlog import written_since
+from tests.support.servers.zookeeper import ZooKeeperServer
 from tests.support.until import until
-from tests.support.zookeeper import ZooKeeperServer
 from zkdash.config.clusters import ClusterConfig
 from zkdash.zookeeper.admin.stats import find_zookeeper_version
 from zkdash.zookeeper.bulk_reads import BulkReads

@@ -15,10 +15,10 @@ from kazoo.security import OPEN_ACL_UNSAFE
 
 from tests.conftest import kazoo_client
 from tests.support.deadlines import SESSION_TIMEOUT_S
-from tests.support.txnlog import transactions
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.txnlog import transactions
+from tests.support.servers.zookeeper import ZooKeeperServer
 from tests.support.until import until
-from tests.support.zkdash_process import ZkDashProcess
-from tests.support.zookeeper import ZooKeeperServer
 from zkdash.zookeeper import WriteRefused
 from zkdash.zookeeper.read_only_client import READS, ReadOnlyClient
 from zkdash.zookeeper.states import Connected, Signal

@@ -11,9 +11,9 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from tests.support.deadlines import patience_s
+from tests.support.processes.zkdash_process import REPO, ZkDashProcess
+from tests.support.servers.zookeeper import ZooKeeperServer
 from tests.support.until import block_until
-from tests.support.zkdash_process import REPO, ZkDashProcess
-from tests.support.zookeeper import ZooKeeperServer
 
 UNWATCHED = {"PYTHONPATH": str(REPO)}  # looking for slow callbacks needs open files
 PROBE_S = 2.0

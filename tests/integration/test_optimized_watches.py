@@ -10,12 +10,12 @@ from kazoo.exceptions import NoAuthError
 from kazoo.security import OPEN_ACL_UNSAFE, make_digest_acl
 
 from tests.conftest import kazoo_client
-from tests.support.bus import Bus
 from tests.support.deadlines import patience_s
-from tests.support.html import Page
-from tests.support.reading import reading
+from tests.support.fakes.bus import Bus
+from tests.support.servers.reading import reading
+from tests.support.servers.zookeeper import ZooKeeperServer
 from tests.support.until import block_until, until
-from tests.support.zookeeper import ZooKeeperServer
+from tests.support.website.html import Page
 from zkdash.apps.reading import ApplicationWatcher
 from zkdash.apps.znode_rules import to_application
 from zkdash.config.clusters import ClusterConfig

@@ -13,11 +13,11 @@ import pytest
 
 from tests.conftest import kazoo_client
 from tests.support.deadlines import SESSION_TIMEOUT_S
-from tests.support.faults import Proxy, without_session
-from tests.support.hook_sink import HookSink
+from tests.support.fakes.webhook import HookSink
+from tests.support.network.faults import Proxy, without_session
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.zookeeper import Ensemble, ZooKeeperServer
 from tests.support.stopwatch import Stopwatch
-from tests.support.zkdash_process import ZkDashProcess
-from tests.support.zookeeper import Ensemble, ZooKeeperServer
 from zkdash.demo import free_port
 
 CONFIG = f"[zookeeper]\nsession_timeout = {SESSION_TIMEOUT_S}s\n"

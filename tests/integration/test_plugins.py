@@ -9,10 +9,10 @@ import sys
 import pytest
 
 from tests.support.deadlines import SESSION_TIMEOUT_S
-from tests.support.forked import REPO
-from tests.support.hook_sink import HookSink
-from tests.support.html import Page
+from tests.support.fakes.webhook import HookSink
+from tests.support.processes.forked import REPO
 from tests.support.until import block_until
+from tests.support.website.html import Page
 from zkdash.demo import python_environment
 
 GONE = "ImportError: cannot import name 'a_name_that_is_gone'"

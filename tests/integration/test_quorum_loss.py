@@ -6,8 +6,8 @@ from collections.abc import Callable
 
 import pytest
 
-from tests.support.zkdash_process import ZkDashProcess
-from tests.support.zookeeper import Ensemble
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.zookeeper import Ensemble
 
 pytestmark = pytest.mark.zookeeper
 

@@ -18,11 +18,11 @@ from kazoo.client import KazooClient
 
 from tests.conftest import kazoo_client
 from tests.support.deadlines import SAMPLES, patience_s
-from tests.support.faults import Proxy
-from tests.support.forked import run_zkdash
+from tests.support.network.faults import Proxy
+from tests.support.processes.forked import run_zkdash
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.zookeeper import ZooKeeperServer
 from tests.support.until import block_until
-from tests.support.zkdash_process import ZkDashProcess
-from tests.support.zookeeper import ZooKeeperServer
 from zkdash.zookeeper.admin.stats import find_zookeeper_version
 
 MakeProcess = Callable[..., ZkDashProcess]

@@ -10,10 +10,10 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from tests.conftest import Tree
 from tests.support.deadlines import patience_s
+from tests.support.servers.trees import Tree
 from tests.support.until import until
-from tests.support.watching import looking_at
+from tests.support.website.watching import looking_at
 from zkdash.common.clock import now_ms
 from zkdash.common.tasks import cancel
 from zkdash.config.masking import MaskingConfig

@@ -8,11 +8,11 @@ from collections.abc import Callable
 
 import pytest
 
-from tests.conftest import Tree
 from tests.support.deadlines import patience_s
-from tests.support.html import Page
-from tests.support.zkdash_process import ZkDashProcess
-from tests.support.zookeeper import ZooKeeperServer
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.trees import Tree
+from tests.support.servers.zookeeper import ZooKeeperServer
+from tests.support.website.html import Page
 
 MakeProcess = Callable[..., ZkDashProcess]
 LASTING = "session_timeout = 30s\n"

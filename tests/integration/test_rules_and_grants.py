@@ -7,9 +7,9 @@ from collections.abc import Callable
 
 import pytest
 
-from tests.conftest import Tree
-from tests.support.hook_sink import HookSink
-from tests.support.zkdash_process import ZkDashProcess
+from tests.support.fakes.webhook import HookSink
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.trees import Tree
 
 pytestmark = pytest.mark.zookeeper
 CONFIG = """\

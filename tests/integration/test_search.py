@@ -11,12 +11,11 @@ from urllib.parse import urlencode
 import pytest
 from kazoo.security import make_digest_acl
 
-from tests.conftest import Tree
-from tests.support.faults import Proxy
-from tests.support.html import Page
-from tests.support.wide_trees import wide
-from tests.support.zkdash_process import ZkDashProcess
-from tests.support.zookeeper import ZooKeeperServer
+from tests.support.network.faults import Proxy
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.trees import Tree, wide
+from tests.support.servers.zookeeper import ZooKeeperServer
+from tests.support.website.html import Page
 
 MakeProcess = Callable[..., ZkDashProcess]
 HOSTILE = ["<script>alert(1)</script>", "a b%2F?#&", "ünï☃", "..txt", "\u202egnp.exe", "'\"", "-"]

@@ -9,9 +9,9 @@ import pytest
 
 from tests.conftest import kazoo_client
 from tests.support.deadlines import patience_s
-from tests.support.server_settings import ServerSettings, admin_url
-from tests.support.zkdash_process import ZkDashProcess
-from tests.support.zookeeper import ZooKeeperServer
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.server_settings import ServerSettings, admin_url
+from tests.support.servers.zookeeper import ZooKeeperServer
 from zkdash.features.slowness.senders import find_senders
 from zkdash.zookeeper.admin import CommandTarget
 

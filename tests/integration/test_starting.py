@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 
 from tests.support.deadlines import patience_s
-from tests.support.html import Page
-from tests.support.zkdash_process import REPO, ZkDashProcess
+from tests.support.processes.zkdash_process import REPO, ZkDashProcess
+from tests.support.website.html import Page
 
 MakeProcess = Callable[..., ZkDashProcess]
 DEAD = "prod=127.0.0.1:1"

@@ -13,20 +13,20 @@ from functools import partial
 
 import pytest
 
-from tests.support.alerting import route
-from tests.support.answers import LONG_SESSION_S, extend_timeouts
 from tests.support.deadlines import patience_s
-from tests.support.fleet import acknowledge, add_connected, lose
-from tests.support.light_client import reading
-from tests.support.markers import ADDRESS, CLUSTER, HIDDEN, SERVER, Planter, is_marked
-from tests.support.receiver import receiver
-from tests.support.routes import ROUTES
-from tests.support.signed import OURS, by_password, user
-from tests.support.site import running_site
-from tests.support.team_views import find_route, find_urls, share_team_view, to_kind_of_url
+from tests.support.fakes.webhook import receiver
+from tests.support.servers.light_client import reading
+from tests.support.servers.timeouts import LONG_SESSION_S, extend_timeouts
+from tests.support.services.alerting import route
 from tests.support.until import until
-from tests.support.visitors import browser, listening, sockets_of
-from tests.support.watching import watched
+from tests.support.website.fleet import acknowledge, add_connected, lose
+from tests.support.website.markers import ADDRESS, CLUSTER, HIDDEN, SERVER, Planter, is_marked
+from tests.support.website.routes import ROUTES
+from tests.support.website.signed import OURS, by_password, user
+from tests.support.website.site import running_site
+from tests.support.website.team_views import find_route, find_urls, share_team_view, to_kind_of_url
+from tests.support.website.visitors import browser, listening, sockets_of
+from tests.support.website.watching import watched
 from zkdash.access.throttle import GuessThrottle
 from zkdash.alerts.causes import get_cause_name
 from zkdash.config.rules import ZnodeCondition, ZnodeRuleConfig

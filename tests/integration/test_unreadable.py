@@ -7,13 +7,13 @@ from collections.abc import Callable
 import pytest
 from kazoo.security import make_digest_acl
 
-from tests.conftest import Tree
 from tests.support.deadlines import IMPATIENT
-from tests.support.faults import Proxy
-from tests.support.html import Page
-from tests.support.http import Answer
+from tests.support.network.faults import Proxy
+from tests.support.network.http import Answer
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.trees import Tree
 from tests.support.stopwatch import Stopwatch
-from tests.support.zkdash_process import ZkDashProcess
+from tests.support.website.html import Page
 
 MakeProcess = Callable[..., ZkDashProcess]
 

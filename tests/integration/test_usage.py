@@ -8,12 +8,12 @@ from pathlib import Path
 import pytest
 from kazoo.security import make_digest_acl
 
-from tests.conftest import Tree
-from tests.support.ensembles import serving
-from tests.support.html import Page
-from tests.support.people import grant, may
-from tests.support.watching import looking_at
-from tests.support.zkdash_process import ZkDashProcess
+from tests.support.fakes.ensembles import serving
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.trees import Tree
+from tests.support.website.html import Page
+from tests.support.website.people import grant, may
+from tests.support.website.watching import looking_at
 from zkdash.access.permissions import Role
 
 

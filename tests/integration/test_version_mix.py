@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from tests.matrix import FOLDER
-from tests.support.probes import Container, config_of, watched
-from tests.support.server_logs import logged
-from tests.support.zookeeper import Ensemble
+from tests.support.servers.server_logs import logged
+from tests.support.servers.zookeeper import Ensemble
+from tests.support.services.probes import Container, config_of, watched
 from zkdash.demo.installation import Installation, find_classpath_in_release, find_zookeeper
 from zkdash.ensemble.verdict import Health
 

@@ -10,12 +10,13 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests.conftest import Tree, kazoo_client
+from tests.conftest import kazoo_client
 from tests.support.deadlines import patience_s
-from tests.support.reading import reading
-from tests.support.txnlog import written_since
+from tests.support.servers.reading import reading
+from tests.support.servers.trees import Tree
+from tests.support.servers.txnlog import written_since
+from tests.support.servers.zookeeper import ZooKeeperServer
 from tests.support.until import until
-from tests.support.zookeeper import ZooKeeperServer
 from zkdash.zookeeper.admin.stats import find_zookeeper_version
 from zkdash.zookeeper.container import watch
 from zkdash.zookeeper.protocol import WatchMode

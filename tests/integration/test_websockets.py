@@ -13,10 +13,10 @@ import aiohttp
 import pytest
 
 from tests.support.deadlines import SESSION_TIMEOUT_S, patience_s
-from tests.support.faults import Proxy
-from tests.support.http import request
+from tests.support.network.faults import Proxy
+from tests.support.network.http import request
+from tests.support.processes.zkdash_process import ZkDashProcess
 from tests.support.stopwatch import Stopwatch
-from tests.support.zkdash_process import ZkDashProcess
 
 MakeProcess = Callable[..., ZkDashProcess]
 VIEWER_METRICS = ("zkdash_viewers ", "zkdash_stream_listeners ")

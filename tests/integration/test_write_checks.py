@@ -16,12 +16,12 @@ import pytest
 from kazoo.protocol.serialization import CloseInstance, PingInstance
 
 from tests.support.deadlines import patience_s
-from tests.support.jdwp import AGENT, Debugger
-from tests.support.reading import reading
-from tests.support.txnlog import Transaction, transactions
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.jdwp import AGENT, Debugger
+from tests.support.servers.reading import reading
+from tests.support.servers.txnlog import Transaction, transactions
+from tests.support.servers.zookeeper import Ensemble, ZooKeeperServer
 from tests.support.until import until
-from tests.support.zkdash_process import ZkDashProcess
-from tests.support.zookeeper import Ensemble, ZooKeeperServer
 from zkdash.common.clock import now_ms
 from zkdash.common.tasks import timeout_while
 from zkdash.zookeeper import write_checks

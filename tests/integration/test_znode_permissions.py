@@ -16,12 +16,12 @@ import pytest
 import pytest_asyncio
 from kazoo.security import OPEN_ACL_UNSAFE, make_digest_acl
 
-from tests.conftest import Tree
+from tests.support.builders.systems import SECRETS, YARN_KEY, znodes_of_systems
 from tests.support.deadlines import patience_s
-from tests.support.people import Door, grant, may
-from tests.support.site import Site, running_site
-from tests.support.systems import SECRETS, YARN_KEY, znodes_of_systems
-from tests.support.watching import looking_at, watched
+from tests.support.servers.trees import Tree
+from tests.support.website.people import Door, grant, may
+from tests.support.website.site import Site, running_site
+from tests.support.website.watching import looking_at, watched
 from zkdash.access.permissions import OPERATOR_OF_ALL, Person, Role
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")

@@ -9,11 +9,10 @@ from kazoo.client import KazooClient
 from kazoo.protocol.serialization import Create
 from kazoo.security import OPEN_ACL_UNSAFE
 
-from tests.conftest import Tree
 from tests.support.deadlines import patience_s
-from tests.support.wide_trees import wide
-from tests.support.zkdash_process import ZkDashProcess
-from tests.support.znode_viewers import Viewer, looking
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.trees import Tree, wide
+from tests.support.website.znode_viewers import Viewer, looking
 
 
 class CreateContainer(Create):  # type: ignore[misc]  # kazoo has no types

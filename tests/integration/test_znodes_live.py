@@ -12,11 +12,11 @@ import pytest
 from kazoo.client import KazooClient
 
 from tests.conftest import kazoo_client
-from tests.support.html import Page
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.zookeeper import ZooKeeperServer
 from tests.support.until import block_until
-from tests.support.zkdash_process import ZkDashProcess
-from tests.support.znode_viewers import looking, open_page
-from tests.support.zookeeper import ZooKeeperServer
+from tests.support.website.html import Page
+from tests.support.website.znode_viewers import looking, open_page
 from zkdash.features.znodes.tree import MAX_LIVE_CHILDREN
 
 TREE = "/clusters/prod/tree?branch="

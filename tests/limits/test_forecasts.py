@@ -27,15 +27,15 @@ from kazoo.exceptions import ConnectionLoss, KazooException, NodeExistsError
 from kazoo.handlers.threading import KazooTimeoutError
 
 from tests.conftest import kazoo_client
-from tests.support.certificates import between_servers
 from tests.support.deadlines import patience_s, slowness
-from tests.support.html import Page
-from tests.support.light_client import open_session
-from tests.support.probes import Container, Watched, config_of, watched
-from tests.support.slow_disk import SlowDisk
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.certificates import between_servers
+from tests.support.servers.light_client import open_session
+from tests.support.servers.slow_disk import SlowDisk
+from tests.support.servers.zookeeper import Ensemble, ZooKeeperServer
+from tests.support.services.probes import Container, Watched, config_of, watched
 from tests.support.until import block_until, until
-from tests.support.zkdash_process import ZkDashProcess
-from tests.support.zookeeper import Ensemble, ZooKeeperServer
+from tests.support.website.html import Page
 from zkdash.common.clock import now_ms
 from zkdash.common.spans import DAY_MS
 from zkdash.ensemble.verdict import EnsembleStatus

@@ -14,11 +14,11 @@ from kazoo.exceptions import KazooException
 
 from tests.conftest import kazoo_client
 from tests.support.deadlines import patience_s
-from tests.support.html import Page
-from tests.support.light_client import reading
-from tests.support.slow_disk import SlowDisk
-from tests.support.zkdash_process import ZkDashProcess
-from tests.support.zookeeper import Ensemble, ZooKeeperServer
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.light_client import reading
+from tests.support.servers.slow_disk import SlowDisk
+from tests.support.servers.zookeeper import Ensemble, ZooKeeperServer
+from tests.support.website.html import Page
 from zkdash.common.clock import now_ms
 
 PROBES = "probe_every = 0.5s\nprobe_full_every = 4s\n"

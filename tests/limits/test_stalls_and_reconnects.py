@@ -14,10 +14,10 @@ import pytest
 
 from tests.conftest import kazoo_client
 from tests.support.deadlines import patience_s
-from tests.support.server_settings import ServerSettings
-from tests.support.slow_disk import SlowDisk
-from tests.support.zkdash_process import ZkDashProcess
-from tests.support.zookeeper import ZooKeeperServer
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.server_settings import ServerSettings
+from tests.support.servers.slow_disk import SlowDisk
+from tests.support.servers.zookeeper import ZooKeeperServer
 
 pytestmark = pytest.mark.zookeeper
 MakeProcess = Callable[..., ZkDashProcess]

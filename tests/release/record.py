@@ -23,8 +23,8 @@ from sqlalchemy import Table, delete, insert, select
 import zkdash
 from tests.release import awkward, promises
 from tests.release.rows import ROWS
-from tests.support.routes import api_document
-from tests.support.site import running_site
+from tests.support.website.routes import api_document
+from tests.support.website.site import running_site
 from zkdash.config import load
 from zkdash.store import Store
 from zkdash.store.schema import Connection, metadata

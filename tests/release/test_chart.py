@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 import zkdash
-from tests.support.chart import ROOT, objects, template
-from tests.support.config import load_here
+from tests.support.builders.config import load_here
+from tests.support.servers.chart import ROOT, objects, template
 from zkdash.config.ini import read
 from zkdash.config.kubernetes import OPERATORS, read_kubernetes
 from zkdash.web.core.middleware import is_known_host

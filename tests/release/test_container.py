@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.config import Configured, load_here
+from tests.support.builders.config import Configured, load_here
 from zkdash.cli.program import main
 
 ROOT = Path(__file__).parents[2]

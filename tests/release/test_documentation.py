@@ -14,7 +14,7 @@ import pytest
 
 from docs.manual import reference
 from docs.pictures.scene import LABELS, make_history
-from tests.support.config import Configured
+from tests.support.builders.config import Configured
 from zkdash.demo.measuring import Measurement
 from zkdash.features.help.manual import load_manual_parts
 

@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 
 from tests.release.record import RELEASES, ROOT, versions
-from tests.support.hook_sink import HookSink
-from tests.support.html import Page
+from tests.support.fakes.webhook import HookSink
+from tests.support.website.html import Page
 
 pytestmark = pytest.mark.long
 

@@ -21,7 +21,7 @@ from sqlalchemy import select
 
 from tests.release import awkward, promises
 from tests.release.record import RELEASES, ROOT, interface, unpack, values_of, versions
-from tests.support.routes import api_document
+from tests.support.website.routes import api_document
 from zkdash.config.ini import ConfigError
 from zkdash.store import Store
 from zkdash.store.schema import OLDEST, metadata

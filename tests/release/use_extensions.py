@@ -27,7 +27,7 @@ def install(folder: Path) -> None:
 
 
 async def notify(folder: Path) -> None:
-    from tests.support.messages import NOW, delivery, message
+    from tests.support.builders.messages import NOW, delivery, message
     from zkdash.config import load
 
     (route,) = load([folder / "zkdash.conf"], {"HOME": str(folder)}, ["prod=zk1:2181"]).alerts
@@ -36,8 +36,8 @@ async def notify(folder: Path) -> None:
 
 
 async def render_application(folder: Path) -> str:
-    from tests.support.models import statuses_of
-    from tests.support.replay import Captured
+    from tests.support.builders.models import statuses_of
+    from tests.support.servers.replay import Captured
     from zkdash.web.components.applications import build_application_url
     from zkdash.web.core.rendering import environment, fragment
 

@@ -12,12 +12,12 @@ from typing import Any
 import pytest
 from sqlalchemy import text, update
 
-from tests.support.broken_store import away
 from tests.support.deadlines import patience_s
-from tests.support.past import to
-from tests.support.site import config_of
-from tests.support.stores import PostgreSQL
+from tests.support.fakes.broken_store import away
+from tests.support.services.past import to
+from tests.support.services.stores import PostgreSQL
 from tests.support.until import until
+from tests.support.website.site import config_of
 from zkdash.common.clock import now_ms
 from zkdash.common.spans import HOUR_MS
 from zkdash.config import Config

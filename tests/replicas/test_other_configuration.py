@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from tests.support.alerting import alerting, route
-from tests.support.clock import Clock
-from tests.support.observations import T0, lost
-from tests.support.receiver import receiver, status
-from tests.support.stores import ONE_ENGINE
+from tests.support.builders.observations import T0, lost
+from tests.support.fakes.clock import Clock
+from tests.support.fakes.webhook import receiver, status
+from tests.support.services.alerting import alerting, route
+from tests.support.services.stores import ONE_ENGINE
 from tests.support.until import until
 from zkdash.store import Store
 

@@ -10,11 +10,11 @@ from unittest.mock import AsyncMock, call
 
 import pytest
 
-from tests.support.broken_store import away
-from tests.support.bus import Bus
+from tests.support.builders.observations import connected, lost
 from tests.support.deadlines import patience_s
-from tests.support.observations import connected, lost
-from tests.support.stores import PostgreSQL, sqlite_store
+from tests.support.fakes.broken_store import away
+from tests.support.fakes.bus import Bus
+from tests.support.services.stores import PostgreSQL, sqlite_store
 from tests.support.until import until
 from zkdash.access.audit import AuditLog
 from zkdash.access.service import AccessService

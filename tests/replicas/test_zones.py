@@ -7,11 +7,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests.support.alerting import alerting, route
-from tests.support.bus import Bus
-from tests.support.clock import Clock
-from tests.support.observations import T0, connected, lost
-from tests.support.receiver import receiver
+from tests.support.builders.observations import T0, connected, lost
+from tests.support.fakes.bus import Bus
+from tests.support.fakes.clock import Clock
+from tests.support.fakes.webhook import receiver
+from tests.support.services.alerting import alerting, route
 from zkdash.common.events import Cause, Observation, Severity, State
 from zkdash.config.alerts import AlertingConfig
 from zkdash.replicas.rule_service import ZoneRules

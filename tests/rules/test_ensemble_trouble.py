@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from tests.support.verdicts import NOW, sample, view_of
+from tests.support.builders.verdicts import NOW, sample, view_of
 from zkdash.common.events import Severity
 from zkdash.common.spans import MINUTE_MS
 from zkdash.config.rules import default_rule_settings

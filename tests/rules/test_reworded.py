@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from tests.support.ensembles import dead
-from tests.support.rule_desk import Desk
+from tests.support.fakes.ensembles import dead
+from tests.support.services.rule_desk import Desk
 from zkdash.alerts.incidents import ClusterLookup, Incident
 from zkdash.alerts.wording import describe_reason, find_advice
 from zkdash.common.events import Cause, Severity

@@ -10,9 +10,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.support.rule_desk import NAMES, SERVERS, WELL, Desk, view
-from tests.support.samples import sample
-from tests.support.verdicts import NOW, ensemble, readings
+from tests.support.builders.samples import sample
+from tests.support.builders.verdicts import NOW, ensemble, readings
+from tests.support.services.rule_desk import NAMES, SERVERS, WELL, Desk, view
 from zkdash.common import clock
 from zkdash.common.events import Cause, EventKind, Observation, Severity
 from zkdash.common.spans import DAY_MS

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests.support.rule_desk import NAMES, SERVERS, Desk, list_outcomes, track_incidents
+from tests.support.services.rule_desk import NAMES, SERVERS, Desk, list_outcomes, track_incidents
 from zkdash.config.clusters import ClusterConfig
 from zkdash.config.rules import RuleConfig, RulesConfig
 from zkdash.ensemble.verdict import NOT_PROBED, EnsembleStatus

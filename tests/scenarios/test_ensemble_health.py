@@ -10,11 +10,11 @@ import pytest
 from kazoo.client import KazooClient
 
 from tests.conftest import kazoo_client
-from tests.support.faults import Proxy
-from tests.support.probes import Container, Watched, config_of, watched
-from tests.support.server_logs import logged, logged_state
+from tests.support.network.faults import Proxy
+from tests.support.servers.server_logs import logged, logged_state
+from tests.support.servers.zookeeper import Ensemble, ZooKeeperServer
+from tests.support.services.probes import Container, Watched, config_of, watched
 from tests.support.until import until
-from tests.support.zookeeper import Ensemble, ZooKeeperServer
 from zkdash.ensemble.samples import MemberType, Sample, ServerRole
 from zkdash.ensemble.server_states import ServerStatus, advance_server_status
 from zkdash.ensemble.verdict import Health

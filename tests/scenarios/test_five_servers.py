@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.probes import Container, config_of, watched
-from tests.support.server_logs import logged
+from tests.support.builders.verdicts import incidents
+from tests.support.servers.server_logs import logged
+from tests.support.servers.zookeeper import Ensemble
+from tests.support.services.probes import Container, config_of, watched
 from tests.support.until import until
-from tests.support.verdicts import incidents
-from tests.support.zookeeper import Ensemble
 from zkdash.ensemble.verdict import Health
 
 pytestmark = pytest.mark.zookeeper

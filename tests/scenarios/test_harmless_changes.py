@@ -10,8 +10,8 @@ import pytest
 
 from tests.conftest import SUPERUSER, kazoo_client
 from tests.support.deadlines import patience_s
-from tests.support.zkdash_process import ZkDashProcess
-from tests.support.zookeeper import Ensemble, ZooKeeperServer
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.zookeeper import Ensemble, ZooKeeperServer
 from zkdash.demo import free_port
 
 pytestmark = pytest.mark.zookeeper

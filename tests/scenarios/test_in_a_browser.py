@@ -9,11 +9,11 @@ import pytest
 from kazoo.client import KazooClient
 from playwright.sync_api import Page, expect
 
-from tests.conftest import Tree
-from tests.support.keyboard import keys, step_to, tab_to
-from tests.support.routes import ROUTES as ROUTES  # its import fills the menus
-from tests.support.signed import PASSWORD, ada_is_admin
-from tests.support.zkdash_process import ZkDashProcess
+from tests.support.browser.keyboard import keys, step_to, tab_to
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.trees import Tree
+from tests.support.website.routes import ROUTES as ROUTES  # its import fills the menus
+from tests.support.website.signed import PASSWORD, ada_is_admin
 from zkdash.demo import free_port
 from zkdash.web.core.menus import Menu, list_cluster_pages, list_items
 from zkdash.znodes.stat import hex_id

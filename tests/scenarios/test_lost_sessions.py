@@ -15,10 +15,10 @@ from typing import Any
 
 import pytest
 
-from tests.support.certificates import secure_port
 from tests.support.deadlines import IMPATIENT, SESSION_TIMEOUT_S, patience_s
-from tests.support.zkdash_process import ZkDashProcess
-from tests.support.zookeeper import Ensemble, ZooKeeperServer
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.certificates import secure_port
+from tests.support.servers.zookeeper import Ensemble, ZooKeeperServer
 from zkdash.demo import free_port, wait_until
 
 TIMEOUT_S = max(SESSION_TIMEOUT_S, 6.0)

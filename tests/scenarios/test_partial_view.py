@@ -10,10 +10,10 @@ from typing import Any
 
 import pytest
 
-from tests.support.answers import LONG_SESSION_S
-from tests.support.config import scaled_delays
+from tests.support.builders.config import scaled_delays
 from tests.support.deadlines import patience_s
-from tests.support.networks import Host, Network, NetworkedServer, NetworkedZkDash, ensemble_on
+from tests.support.network.networks import Host, Network, NetworkedServer, NetworkedZkDash, ensemble_on
+from tests.support.servers.timeouts import LONG_SESSION_S
 from tests.support.until import block_until
 
 pytestmark = pytest.mark.zookeeper

@@ -1,4 +1,4 @@
-"""kill -9 at random moments loses nothing: `python -m tests.support.kills 1000` does it more often."""
+"""kill -9 at random moments loses nothing: `python -m tests.support.processes.kills 1000` does it more often."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.kills import kill
+from tests.support.processes.kills import kill
 
 pytestmark = pytest.mark.slow  # it starts several processes
 

@@ -12,9 +12,9 @@ from typing import Any
 
 import pytest
 
-from tests.support.config import scaled_delays
+from tests.support.builders.config import scaled_delays
 from tests.support.deadlines import patience_s
-from tests.support.networks import Host, Network, NetworkedServer, NetworkedZkDash, ensemble_on
+from tests.support.network.networks import Host, Network, NetworkedServer, NetworkedZkDash, ensemble_on
 
 pytestmark = pytest.mark.zookeeper
 

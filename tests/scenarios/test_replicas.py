@@ -14,12 +14,12 @@ from datetime import datetime
 import pytest
 
 from tests.support.deadlines import SESSION_TIMEOUT_S, slowness
-from tests.support.faults import Proxy
-from tests.support.hook_sink import HookSink
-from tests.support.stores import PostgreSQL
+from tests.support.fakes.webhook import HookSink
+from tests.support.network.faults import Proxy
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.zookeeper import Ensemble, ZooKeeperServer
+from tests.support.services.stores import PostgreSQL
 from tests.support.until import block_until
-from tests.support.zkdash_process import ZkDashProcess
-from tests.support.zookeeper import Ensemble, ZooKeeperServer
 from zkdash.common.clock import now_ms
 from zkdash.timeline.takeover import MAX_OBSERVATION_DELAY_MS
 

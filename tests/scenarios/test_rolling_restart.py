@@ -6,11 +6,11 @@ import re
 from collections.abc import Callable
 
 from tests.conftest import kazoo_client
-from tests.support.config import scaled_delays
+from tests.support.builders.config import scaled_delays
 from tests.support.deadlines import patience_s
-from tests.support.http import request
-from tests.support.zkdash_process import ZkDashProcess
-from tests.support.zookeeper import Ensemble
+from tests.support.network.http import request
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.zookeeper import Ensemble
 
 PROBES = "probe_every = 1s\nprobe_full_every = 2s"
 CONFIG = """

@@ -12,9 +12,9 @@ from kazoo.security import make_digest_acl
 
 from tests.conftest import SUPERUSER, kazoo_client, renew
 from tests.support.deadlines import SESSION_TIMEOUT_S, patience_s
-from tests.support.probes import QUICK, Watched, watched
+from tests.support.servers.zookeeper import Ensemble, ZooKeeperServer
+from tests.support.services.probes import QUICK, Watched, watched
 from tests.support.until import until
-from tests.support.zookeeper import Ensemble, ZooKeeperServer
 from zkdash.common.events import State
 from zkdash.config.clusters import ClusterConfig
 from zkdash.ensemble.verdict import Health

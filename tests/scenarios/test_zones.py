@@ -10,13 +10,13 @@ from pathlib import Path
 import pytest
 
 from tests.support.deadlines import SESSION_TIMEOUT_S
-from tests.support.faults import Proxy
-from tests.support.hook_sink import HookSink
-from tests.support.html import Page
-from tests.support.networks import LOCALHOST, skip_without_namespaces, with_hosts
-from tests.support.stores import PostgreSQL
-from tests.support.zkdash_process import ZkDashProcess
-from tests.support.zookeeper import ZooKeeperServer
+from tests.support.fakes.webhook import HookSink
+from tests.support.network.faults import Proxy
+from tests.support.network.networks import LOCALHOST, skip_without_namespaces, with_hosts
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.zookeeper import ZooKeeperServer
+from tests.support.services.stores import PostgreSQL
+from tests.support.website.html import Page
 from zkdash.demo import free_port, stop_process
 
 NAMES = ("one", "two", "three")

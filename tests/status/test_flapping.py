@@ -7,13 +7,12 @@ from dataclasses import replace
 
 import pytest
 
-from tests.support.aged_store import FLAPPING_CLUSTER, Age, fill_stores, name_cluster
-from tests.support.ensembles import HEALTHY, serving
-from tests.support.history import record
-from tests.support.html import Page
-from tests.support.observations import starting
-from tests.support.site import running_site
+from tests.support.builders.aged_store import FLAPPING_CLUSTER, Age, fill_stores, name_cluster
+from tests.support.builders.observations import record, starting
+from tests.support.fakes.ensembles import HEALTHY, serving
 from tests.support.until import until as wait_until
+from tests.support.website.html import Page
+from tests.support.website.site import running_site
 from zkdash.common.clock import now_ms
 from zkdash.common.spans import DAY_MS
 from zkdash.config.web import StatusConfig

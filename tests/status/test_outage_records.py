@@ -8,11 +8,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 from sqlalchemy import select
 
-from tests.support.broken_store import failing_commits
-from tests.support.site import config_of, running_site
-from tests.support.stores import sqlite_store
-from tests.support.trouble import report_rule, wait_for_record
+from tests.support.fakes.broken_store import failing_commits
+from tests.support.services.stores import sqlite_store
 from tests.support.until import until
+from tests.support.website.site import config_of, running_site
+from tests.support.website.trouble import report_rule, wait_for_record
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Cause, EventKind, Observation, Severity
 from zkdash.common.sentences import Sentence, to_phrases

@@ -6,13 +6,13 @@ from dataclasses import dataclass, replace
 
 import pytest
 
-from tests.support.alerting import route
-from tests.support.ensembles import HEALTHY
-from tests.support.html import Page
-from tests.support.receiver import receiver
-from tests.support.site import running_site
-from tests.support.trouble import report_rule, wait_for_record
+from tests.support.fakes.ensembles import HEALTHY
+from tests.support.fakes.webhook import receiver
+from tests.support.services.alerting import route
 from tests.support.until import until
+from tests.support.website.html import Page
+from tests.support.website.site import running_site
+from tests.support.website.trouble import report_rule, wait_for_record
 from zkdash.common.events import Cause
 from zkdash.config.web import SharingConfig, StatusConfig
 from zkdash.ensemble.offline import OwnProblem

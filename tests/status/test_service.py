@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.site import Site, message_with, running_site
 from tests.support.until import until
+from tests.support.website.site import Site, message_with, running_site
 from zkdash.access.permissions import OPERATOR_OF_ALL
 from zkdash.alerts.topics import HOLD_CHANGED
 from zkdash.common.clock import format_iso_time, now_ms

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from tests.support.conditions import condition_of
-from tests.support.verdicts import view_of
+from tests.support.builders.conditions import condition_of
+from tests.support.builders.verdicts import view_of
 from zkdash.common.events import Cause, State
 from zkdash.ensemble.samples import MemberType, Sample, Server, ServerRole
 from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict, assess_ensemble

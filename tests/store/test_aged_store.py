@@ -10,14 +10,21 @@ from dataclasses import replace
 
 import pytest
 
-from tests.support.aged_pages import STATUS_PAGE, list_default_urls, list_longest_urls
-from tests.support.aged_store import FAILING_ROUTE, FLAPPING_CLUSTER, WORKING_ROUTE, Age, fill_stores, name_cluster
-from tests.support.ensembles import HEALTHY, serving
-from tests.support.hook_sink import HookSink
-from tests.support.site import running_site
-from tests.support.store_work import count_work
-from tests.support.stores import sqlite_store
+from tests.support.builders.aged_store import (
+    FAILING_ROUTE,
+    FLAPPING_CLUSTER,
+    WORKING_ROUTE,
+    Age,
+    fill_stores,
+    name_cluster,
+)
+from tests.support.fakes.ensembles import HEALTHY, serving
+from tests.support.fakes.webhook import HookSink
+from tests.support.services.store_work import count_work
+from tests.support.services.stores import sqlite_store
 from tests.support.until import until
+from tests.support.website.aged_pages import STATUS_PAGE, list_default_urls, list_longest_urls
+from tests.support.website.site import running_site
 from zkdash.alerts.notifiers.webhook import WebhookSettings
 from zkdash.config.alerts import AlertConfig
 from zkdash.config.web import SharingConfig, StatusConfig

@@ -18,7 +18,7 @@ import pytest
 from sqlalchemy import event, text
 
 from tests.support.deadlines import patience_s
-from tests.support.stores import PostgreSQL
+from tests.support.services.stores import PostgreSQL
 from zkdash.common import StartError
 from zkdash.demo import free_port
 from zkdash.store import Store, async_url, deliveries, replicas, schema

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from sqlalchemy import text
 
-from tests.support.stores import USER
+from tests.support.services.stores import USER
 from zkdash.config import load
 from zkdash.store import Store, StoreUnavailable
 

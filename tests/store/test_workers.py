@@ -6,8 +6,8 @@ import asyncio
 
 import pytest
 
-from tests.support.clock import Clock
 from tests.support.deadlines import patience_s
+from tests.support.fakes.clock import Clock
 from tests.support.until import until
 from zkdash.common.tasks import later
 from zkdash.store import workers

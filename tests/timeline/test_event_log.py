@@ -12,12 +12,11 @@ import pytest
 from sqlalchemy import event as sqlalchemy_event
 from sqlalchemy import text
 
-from tests.support.bus import Bus
-from tests.support.clock import Clock
+from tests.support.builders.observations import T0, connected, lost, notice, record, starting, suspended
 from tests.support.deadlines import patience_s
-from tests.support.history import record
-from tests.support.observations import T0, connected, lost, notice, starting, suspended
-from tests.support.stores import ONE_ENGINE, PostgreSQL
+from tests.support.fakes.bus import Bus
+from tests.support.fakes.clock import Clock
+from tests.support.services.stores import ONE_ENGINE, PostgreSQL
 from tests.support.until import until
 from zkdash.common import priority
 from zkdash.common.events import Cause, EventKind, State

@@ -7,12 +7,11 @@ from dataclasses import replace
 
 import pytest
 
-from tests.support.broken_store import failing_commits
-from tests.support.bus import Bus
-from tests.support.clock import Clock
+from tests.support.builders.observations import T0, connected, lost, record, starting, suspended
 from tests.support.deadlines import patience_s
-from tests.support.history import record
-from tests.support.observations import T0, connected, lost, starting, suspended
+from tests.support.fakes.broken_store import failing_commits
+from tests.support.fakes.bus import Bus
+from tests.support.fakes.clock import Clock
 from tests.support.until import until
 from zkdash.common.events import Observation, State
 from zkdash.store import Store

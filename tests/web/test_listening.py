@@ -12,8 +12,8 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from tests.support.http import request
-from tests.support.site import Site, running_site
+from tests.support.network.http import request
+from tests.support.website.site import Site, running_site
 from zkdash.common import StartError
 from zkdash.config.web import WebConfig
 from zkdash.web.server import WebServer, explain_listen_error, list_browser_urls, load_templates

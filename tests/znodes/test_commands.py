@@ -6,7 +6,7 @@ import shlex
 import subprocess
 import sys
 
-from tests.conftest import Tree
+from tests.support.servers.trees import Tree
 from zkdash.znodes.commands import CONTROL_CHARACTERS, build_search_commands, commands
 from zkdash.znodes.search import Search, parse_search
 

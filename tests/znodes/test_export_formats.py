@@ -15,7 +15,7 @@ from kazoo.exceptions import NoAuthError, NoNodeError
 from kazoo.protocol.states import ZnodeStat
 from kazoo.security import ACL, make_acl, make_digest_acl
 
-from tests.support.site import running_site
+from tests.support.website.site import running_site
 from zkdash.common.events import State
 from zkdash.features.znodes.api import EXPORTS, MAX_EXPORTS
 from zkdash.znodes.export import ExportFormat, ExportOptions, export

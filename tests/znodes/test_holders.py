@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 from kazoo.protocol.states import ZnodeStat
 
+from tests.support.servers.zookeeper import ZooKeeperServer
 from tests.support.until import until
-from tests.support.zookeeper import ZooKeeperServer
 from zkdash.config.clusters import ClusterConfig, TlsConfig
 from zkdash.znodes import holders
 from zkdash.znodes.holders import (

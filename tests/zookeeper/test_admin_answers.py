@@ -8,7 +8,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from tests.support.admin_answers import CONS, DUMP, FIRST, SECOND, said, signed
+from tests.support.builders.responses import CONS, DUMP, FIRST, SECOND, said, signed
 from zkdash.zookeeper.admin import Command, CommandAnswer, Transport
 from zkdash.zookeeper.admin.answers import ClientConnection, parse_connections, parse_session_ephemerals, parse_watchers
 from zkdash.zookeeper.members import Member, parse_dynamic_config

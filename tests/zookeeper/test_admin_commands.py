@@ -6,9 +6,9 @@ import json
 
 import pytest
 
-from tests.support.admin_servers import DUMP, flood, garbage, half, nothing, silence, word
 from tests.support.deadlines import patience_s
-from tests.support.scripted_server import Conversation, Wire, scripted_server
+from tests.support.fakes.admin_servers import DUMP, flood, garbage, half, nothing, silence, word
+from tests.support.fakes.scripted_server import Conversation, Wire, scripted_server
 from tests.support.stopwatch import Stopwatch
 from zkdash.demo import free_port
 from zkdash.zookeeper.admin import (

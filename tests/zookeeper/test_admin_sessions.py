@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 import zkdash
-from tests.support.admin_answers import CONS, DUMP, FIRST, SECOND, said, signed
+from tests.support.builders.responses import CONS, DUMP, FIRST, SECOND, said, signed
 from zkdash.common.worker import run_limited
 from zkdash.features.sessions.tracker import SessionTracker
 from zkdash.zookeeper.admin import Command, sessions

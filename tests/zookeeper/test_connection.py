@@ -16,11 +16,11 @@ from unittest.mock import AsyncMock
 import pytest
 from kazoo.exceptions import ConnectionLoss, NoNodeError
 
-from tests.support.certificates import self_signed, server_context
 from tests.support.deadlines import patience_s
+from tests.support.fakes.scripted_server import ScriptedServer, Wire, connect_response, scripted_server
 from tests.support.linux import NEEDS_LOOPBACK_ALIASES
-from tests.support.scripted_server import ScriptedServer, Wire, connect_response, scripted_server
-from tests.support.serving import serving_tcp
+from tests.support.network.serving import serving_tcp
+from tests.support.servers.certificates import self_signed, server_context
 from tests.support.until import until
 from zkdash.common.events import Diagnosis
 from zkdash.config.clusters import SaslConfig

@@ -11,8 +11,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests.support.bus import Bus
-from tests.support.scripted_server import Wire, scripted_server
+from tests.support.fakes.bus import Bus
+from tests.support.fakes.scripted_server import Wire, scripted_server
 from tests.support.until import until
 from zkdash.common.events import Cause
 from zkdash.config.clusters import ClusterConfig

@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.certificates import self_signed, server_context
 from tests.support.deadlines import patience_s
+from tests.support.servers.certificates import self_signed, server_context
 from zkdash.zookeeper.admin import election_port
 from zkdash.zookeeper.admin.election_port import NoAnswer, fetch_certificate_expiry
 

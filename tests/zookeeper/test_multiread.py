@@ -13,8 +13,8 @@ from kazoo.exceptions import NoAuthError, NoNodeError, ZookeeperError
 from kazoo.protocol.serialization import Delete, Exists, GetChildren, GetData
 from kazoo.protocol.states import ZnodeStat
 
-from tests.support.reading import reading
-from tests.support.scripted_server import Wire, scripted_server
+from tests.support.fakes.scripted_server import Wire, scripted_server
+from tests.support.servers.reading import reading
 from tests.support.until import until
 from zkdash.zookeeper import InvalidReply, ReplyTooLarge
 from zkdash.zookeeper.admin.stats import find_zookeeper_version

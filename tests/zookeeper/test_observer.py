@@ -11,7 +11,7 @@ import pytest
 
 from tests.conftest import kazoo_client
 from tests.support.deadlines import patience_s
-from tests.support.zookeeper import Ensemble
+from tests.support.servers.zookeeper import Ensemble
 from zkdash.demo import free_port
 from zkdash.zookeeper import InvalidReply, WriteRefused, observer
 from zkdash.zookeeper.addresses import Address

@@ -6,7 +6,7 @@ import pytest
 from kazoo.client import KazooClient
 from kazoo.exceptions import BadArgumentsError
 
-from tests.conftest import Tree
+from tests.support.servers.trees import Tree
 from zkdash.config.values import path_error
 from zkdash.zookeeper import InvalidPath
 from zkdash.zookeeper.paths import check

@@ -10,10 +10,10 @@ import pytest
 from asab.proactor.service import ProactorService
 from kazoo.exceptions import ConnectionLoss, NoNodeError, OperationTimeoutError
 
-from tests.conftest import Tree
-from tests.support.answers import LONG_SESSION_S
-from tests.support.bus import Bus
-from tests.support.scripted_server import Wire, scripted_server
+from tests.support.fakes.bus import Bus
+from tests.support.fakes.scripted_server import Wire, scripted_server
+from tests.support.servers.timeouts import LONG_SESSION_S
+from tests.support.servers.trees import Tree
 from tests.support.until import until
 from zkdash.config.clusters import ClusterConfig
 from zkdash.zookeeper import BlockingCall, WriteRefused, WrongThread

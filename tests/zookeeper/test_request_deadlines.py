@@ -9,8 +9,8 @@ from collections.abc import Callable
 import pytest
 
 from tests.support.deadlines import patience_s
-from tests.support.reading import reading
-from tests.support.scripted_server import Wire, scripted_server
+from tests.support.fakes.scripted_server import Wire, scripted_server
+from tests.support.servers.reading import reading
 from tests.support.until import until
 from zkdash.common.tasks import timeout_while
 from zkdash.zookeeper import protocol

@@ -7,7 +7,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from tests.support.bus import Bus
+from tests.support.fakes.bus import Bus
 from zkdash.config.clusters import ClusterConfig
 from zkdash.zookeeper.container import ClusterContainer
 from zkdash.zookeeper.service import ClusterService

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.support.verdicts import NOW, ensemble, readings
+from tests.support.builders.verdicts import NOW, ensemble, readings
 from zkdash.common.events import Severity
 from zkdash.ensemble.samples import Counters
 from zkdash.ensemble.verdict import EnsembleStatus, Health, account_for_stuck_writes, assess_ensemble

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support.receivers import Services
+from tests.support.fakes.receivers import Services
 
 
 @pytest.fixture(scope="session")

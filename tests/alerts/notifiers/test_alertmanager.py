@@ -7,9 +7,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support.alertmanager import RealAlertmanager, running_alertmanager
-from tests.support.messages import NOW, OPENED, delivery, incident, message
-from tests.support.receiver import Receiver, receiver, status
+from tests.support.builders.messages import NOW, OPENED, delivery, incident, message
+from tests.support.fakes.webhook import Receiver, receiver, status
+from tests.support.servers.alertmanager import RealAlertmanager, running_alertmanager
 from tests.support.until import until
 from zkdash.alerts.deliveries import DeliveryKind
 from zkdash.alerts.notifiers.alertmanager import AlertmanagerSettings, build_alert, build_alerts

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.config import Configured
-from tests.support.messages import NOW, delivery, message
-from tests.support.plugins import installed_plugin
+from tests.support.builders.config import Configured
+from tests.support.builders.messages import NOW, delivery, message
+from tests.support.services.plugins import installed_plugin
 from zkdash.alerts.notifiers import send
 from zkdash.cli.check import describe
 from zkdash.common.plugins import NOTIFIERS, get_loaded

@@ -15,9 +15,9 @@ import pytest
 from aiohttp import web
 from aiosmtpd.controller import Controller
 
+from tests.support.builders.messages import NOW, URL, delivery, message
 from tests.support.deadlines import patience_s
-from tests.support.messages import NOW, URL, delivery, message
-from tests.support.receiver import receiver, slow, status
+from tests.support.fakes.webhook import receiver, slow, status
 from zkdash.alerts.notifiers import SendResult
 from zkdash.alerts.notifiers.apprise import AppriseSettings
 from zkdash.demo import free_port

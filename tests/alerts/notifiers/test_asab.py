@@ -7,8 +7,8 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from tests.support.outages import LOST_AT, outage, told
-from tests.support.receiver import Receiver, receiver, status
+from tests.support.builders.outages import LOST_AT, outage, told
+from tests.support.fakes.webhook import Receiver, receiver, status
 from zkdash.alerts.deliveries import DeliveryKind
 from zkdash.alerts.notifiers import SendResult
 from zkdash.alerts.notifiers.asab import AsabSettings

@@ -9,8 +9,8 @@ from pathlib import Path
 import psutil
 import pytest
 
+from tests.support.builders.messages import NOW, delivery, message
 from tests.support.deadlines import brief_s, patience_s
-from tests.support.messages import NOW, delivery, message
 from tests.support.until import until
 from zkdash.alerts.notifiers import SendResult
 from zkdash.alerts.notifiers.command import CommandSettings

@@ -9,8 +9,8 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from tests.support.config import Configured
-from tests.support.outages import outage, told
+from tests.support.builders.config import Configured
+from tests.support.builders.outages import outage, told
 from zkdash.alerts.deliveries import DeliveryKind
 from zkdash.alerts.notifiers.apprise import AppriseSettings, parse_apprise_url
 from zkdash.alerts.notifiers.discord import DiscordSettings, build_content

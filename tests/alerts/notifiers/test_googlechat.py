@@ -5,9 +5,9 @@ from __future__ import annotations
 import time
 from pathlib import Path
 
-from tests.support.config import Configured
-from tests.support.outages import outage, told
-from tests.support.receivers import Services
+from tests.support.builders.config import Configured
+from tests.support.builders.outages import outage, told
+from tests.support.fakes.receivers import Services
 from zkdash.alerts.deliveries import DeliveryKind
 from zkdash.alerts.notifiers import send
 

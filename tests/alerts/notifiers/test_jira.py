@@ -6,8 +6,8 @@ import json
 
 import pytest
 
-from tests.support.outages import LOST_AT, outage, told
-from tests.support.receivers import Services
+from tests.support.builders.outages import LOST_AT, outage, told
+from tests.support.fakes.receivers import Services
 from zkdash.alerts.deliveries import DeliveryKind
 from zkdash.alerts.notifiers.jira import JiraSettings
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import json
 
-from tests.support.outages import LOST_AT, outage, told
-from tests.support.receivers import Services
+from tests.support.builders.outages import LOST_AT, outage, told
+from tests.support.fakes.receivers import Services
 from zkdash.alerts.deliveries import DeliveryKind
 from zkdash.alerts.notifiers.apprise import parse_apprise_url
 from zkdash.alerts.notifiers.pagerduty import PagerDutySettings, build_event

@@ -6,11 +6,11 @@ import asyncio
 
 import pytest
 
-from tests.support.alerting import alerting
-from tests.support.clock import Clock
-from tests.support.observations import connected, lost
-from tests.support.past import rule
-from tests.support.receivers import Services
+from tests.support.builders.observations import connected, lost
+from tests.support.fakes.clock import Clock
+from tests.support.fakes.receivers import Services
+from tests.support.services.alerting import alerting
+from tests.support.services.past import rule
 from tests.support.until import until
 from zkdash.alerts.deliveries import DeliveryKind
 from zkdash.alerts.notifiers.pagerduty import PagerDutySettings

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from tests.support.outages import LOST_AT, outage, told
-from tests.support.receivers import Refusal, Services
+from tests.support.builders.outages import LOST_AT, outage, told
+from tests.support.fakes.receivers import Refusal, Services
 from zkdash.alerts.deliveries import DeliveryKind
 from zkdash.alerts.notifiers import SendResult, thread_of
 from zkdash.alerts.notifiers.apprise import AppriseSettings

@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 
-from tests.support.config import Configured
-from tests.support.outages import PUBLIC_URL, outage, told
-from tests.support.receivers import Services
+from tests.support.builders.config import Configured
+from tests.support.builders.outages import PUBLIC_URL, outage, told
+from tests.support.fakes.receivers import Services
 from tests.support.until import until
 from zkdash.alerts.deliveries import DeliveryKind
 from zkdash.alerts.notifiers import SendResult, can_acknowledge, send

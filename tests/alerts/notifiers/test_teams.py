@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.config import Configured
-from tests.support.outages import outage, told
-from tests.support.receivers import Services
+from tests.support.builders.config import Configured
+from tests.support.builders.outages import outage, told
+from tests.support.fakes.receivers import Services
 from tests.support.until import until
 from zkdash.alerts.deliveries import DeliveryKind
 from zkdash.alerts.notifiers import send

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.support.messages import message
+from tests.support.builders.messages import message
 from zkdash.alerts.notifiers.webhook import TemplateTrouble, checked_template, render
 
 ENDLESS = "{{ 10 ** (10 ** 9) }}"  # holds the GIL of its process for hours

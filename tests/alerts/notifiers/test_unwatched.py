@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from tests.support.outages import outage, told
+from tests.support.builders.outages import outage, told
 from zkdash.alerts.deliveries import Delivery, DeliveryKind
 from zkdash.alerts.notifiers.alertmanager import AlertmanagerSettings, build_alert
 from zkdash.alerts.notifiers.apprise import _choose_notify_type, parse_apprise_url

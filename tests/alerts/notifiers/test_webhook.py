@@ -11,13 +11,13 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.certificates import self_signed, server_context
+from tests.support.builders.messages import NOW, URL, delivery, message
 from tests.support.deadlines import brief_s, patience_s
-from tests.support.http_proxy import HttpProxy, http_proxy
+from tests.support.fakes.webhook import Receiver, endless, hang_up, headers_only, receiver, slow, status
 from tests.support.linux import ONLY_ON_LINUX
-from tests.support.messages import NOW, URL, delivery, message
-from tests.support.receiver import Receiver, endless, hang_up, headers_only, receiver, slow, status
-from tests.support.serving import serving_tcp
+from tests.support.network.http_proxy import HttpProxy, http_proxy
+from tests.support.network.serving import serving_tcp
+from tests.support.servers.certificates import self_signed, server_context
 from zkdash.alerts.notifiers import SendResult
 from zkdash.alerts.notifiers.http import HttpOptions, find_proxy, parse_retry_after
 from zkdash.alerts.notifiers.webhook import CloudEventMode, WebhookSettings

@@ -13,11 +13,11 @@ from typing import Any
 import orjson
 import pytest
 
-from tests.support.api import SCHEMAS, check
-from tests.support.fake_access import FakeAccess, someone
-from tests.support.routes import ROUTES
-from tests.support.signed import quick_hash
-from tests.support.site import Site, running_site
+from tests.support.fakes.access import FakeAccess, someone
+from tests.support.website.api import SCHEMAS, check
+from tests.support.website.routes import ROUTES
+from tests.support.website.signed import quick_hash
+from tests.support.website.site import Site, running_site
 from zkdash.access import audit, sharing
 from zkdash.access.audit import VISITOR_ACTIONS, AuditLog
 from zkdash.access.permissions import Grant, Permissions, Role

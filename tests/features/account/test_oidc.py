@@ -17,9 +17,9 @@ import pytest
 from joserfc import jwt
 from joserfc.jwk import KeySet, OctKey, RSAKey
 
-from tests.support.pieces import HandlerInPieces
-from tests.support.signed import GRANTS, OURS, actions
-from tests.support.site import Site, running_site
+from tests.support.network.pieces import HandlerInPieces
+from tests.support.website.signed import GRANTS, OURS, actions
+from tests.support.website.site import Site, running_site
 from zkdash.access.groups import list_group_names
 from zkdash.access.oidc import (
     CODES_PER_ADDRESS,

@@ -12,8 +12,8 @@ import pytest
 from aiohttp import WSMsgType
 
 from tests.support.deadlines import patience_s
-from tests.support.signed import GRANTS, LOOPBACK, OURS, by_password, user
-from tests.support.site import Site, running_site
+from tests.support.website.signed import GRANTS, LOOPBACK, OURS, by_password, user
+from tests.support.website.site import Site, running_site
 from zkdash.access.service import is_in_networks
 from zkdash.config.access import AccessConfig, GrantConfig
 from zkdash.web.core.middleware import find_client_address

@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 from pathlib import Path
 
-from tests.support.signed import by_password, sign_in, user
-from tests.support.site import running_site
+from tests.support.website.signed import by_password, sign_in, user
+from tests.support.website.site import running_site
 from zkdash.access.permissions import Grant, Permissions, Role
 from zkdash.config.access import GrantConfig
 from zkdash.features.account.roles import RoleGroup, group_by_role

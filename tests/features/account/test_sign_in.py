@@ -14,9 +14,9 @@ from aiohttp import WSMsgType
 from aiohttp.test_utils import make_mocked_request
 
 from tests.support.deadlines import patience_s
-from tests.support.signed import OURS, PASSWORD, actions, by_password, sign_in, user
-from tests.support.site import Site, running_site
 from tests.support.stopwatch import Stopwatch
+from tests.support.website.signed import OURS, PASSWORD, actions, by_password, sign_in, user
+from tests.support.website.site import Site, running_site
 from zkdash.access import passwords, service
 from zkdash.access.passwords import PasswordQueue
 from zkdash.access.sessions import Sessions, hash_secret

@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.html import Page
-from tests.support.site import Site, running_site
-from tests.support.trouble import wait_for_record
 from tests.support.until import until
+from tests.support.website.html import Page
+from tests.support.website.site import Site, running_site
+from tests.support.website.trouble import wait_for_record
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Cause, EventKind, Observation, Severity
 from zkdash.ensemble.offline import OwnProblem

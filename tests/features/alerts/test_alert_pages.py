@@ -11,15 +11,15 @@ from typing import Any
 
 import pytest
 
-from tests.support.alerting import route
-from tests.support.ensembles import dead
-from tests.support.html import Page
-from tests.support.models import statuses_of
-from tests.support.people import Door, grant, may
-from tests.support.receiver import Receiver, receiver, status
-from tests.support.replay import tree
-from tests.support.site import Site, message, message_with, running_site
+from tests.support.builders.models import statuses_of
+from tests.support.fakes.ensembles import dead
+from tests.support.fakes.webhook import Receiver, receiver, status
+from tests.support.servers.replay import tree
+from tests.support.services.alerting import route
 from tests.support.until import until
+from tests.support.website.html import Page
+from tests.support.website.people import Door, grant, may
+from tests.support.website.site import Site, message, message_with, running_site
 from zkdash.access.permissions import Role
 from zkdash.alerts.deliveries import Delivery
 from zkdash.alerts.incidents import Incident

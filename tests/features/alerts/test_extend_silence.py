@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.html import Page
-from tests.support.people import Door, grant, may
-from tests.support.site import Site, running_site
 from tests.support.until import until
+from tests.support.website.html import Page
+from tests.support.website.people import Door, grant, may
+from tests.support.website.site import Site, running_site
 from zkdash.access.audit import AuditFilter
 from zkdash.access.permissions import Role
 from zkdash.alerts.silences import Matchers, Silence, SilenceDraft, SilenceSource

@@ -9,12 +9,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.alerting import route
-from tests.support.html import Page
-from tests.support.people import Door, person
-from tests.support.receiver import Receiver, receiver, status
-from tests.support.site import Site, running_site
+from tests.support.fakes.webhook import Receiver, receiver, status
+from tests.support.services.alerting import route
 from tests.support.until import until
+from tests.support.website.html import Page
+from tests.support.website.people import Door, person
+from tests.support.website.site import Site, running_site
 from zkdash.access.permissions import Role
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Cause, EventKind, Observation, Severity

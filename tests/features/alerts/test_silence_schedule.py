@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.signed import OURS
-from tests.support.site import Site, running_site
+from tests.support.website.signed import OURS
+from tests.support.website.site import Site, running_site
 from zkdash.features.alerts.silence_schedule import Period, Schedule
 
 NEW_YORK = "America/New_York"

@@ -13,12 +13,12 @@ import pytest
 from kazoo.client import KazooClient
 from kazoo.security import make_digest_acl
 
-from tests.support.api import SCHEMAS, check, check_answer
 from tests.support.deadlines import patience_s
-from tests.support.http import Answer, request
-from tests.support.routes import ROUTES, api_document, feature_of
-from tests.support.zkdash_process import ZkDashProcess
-from tests.support.zookeeper import ZooKeeperServer
+from tests.support.network.http import Answer, request
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.zookeeper import ZooKeeperServer
+from tests.support.website.api import SCHEMAS, check, check_answer
+from tests.support.website.routes import ROUTES, api_document, feature_of
 from zkdash.demo import free_port
 
 ROOT = "/openapi"

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.ensembles import HEALTHY, serving
-from tests.support.html import Page
-from tests.support.site import running_site
+from tests.support.fakes.ensembles import HEALTHY, serving
+from tests.support.website.html import Page
+from tests.support.website.site import running_site
 from zkdash.common.checks import CheckResult, Outcome, carry_over_since
 from zkdash.common.clock import now_ms
 from zkdash.ensemble.facts import ServerConfig, add_conf_answer

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.config import Configured
-from tests.support.http import OUR_FORM
-from tests.support.site import running_site
+from tests.support.builders.config import Configured
+from tests.support.network.http import OUR_FORM
+from tests.support.website.site import running_site
 
 
 @pytest.mark.parametrize(

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.html import Page
-from tests.support.site import Site, running_site
-from tests.support.trouble import block_writes_briefly, disconnect_briefly
+from tests.support.website.html import Page
+from tests.support.website.site import Site, running_site
+from tests.support.website.trouble import block_writes_briefly, disconnect_briefly
 from zkdash.features.clusters.availability import Stretch, drop_redundant_windows, list_stretches
 from zkdash.status.uptime import WINDOWS_MS, Period, PeriodIndex, UptimeHistory
 from zkdash.web.core.formatting import format_percent

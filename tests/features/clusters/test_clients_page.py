@@ -9,11 +9,11 @@ from typing import Any
 
 import pytest
 
-from tests.support.connections import cons, taken, text
-from tests.support.fake_access import FakeAccess, someone
-from tests.support.models import statuses_of
-from tests.support.replay import tree
-from tests.support.site import Site, running_site
+from tests.support.builders.client_lists import cons, taken, text
+from tests.support.builders.models import statuses_of
+from tests.support.fakes.access import FakeAccess, someone
+from tests.support.servers.replay import tree
+from tests.support.website.site import Site, running_site
 from zkdash.access.permissions import Role
 from zkdash.apps.application import ClusterApplications
 from zkdash.ensemble.clients import ConnectedClients

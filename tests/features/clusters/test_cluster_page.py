@@ -12,16 +12,16 @@ from typing import Any
 
 import pytest
 
-from tests.support.alerting import route
-from tests.support.clock import skip_ahead
-from tests.support.conditions import condition_of
-from tests.support.ensembles import dead, serving
-from tests.support.models import statuses_of
-from tests.support.receiver import Receiver, receiver
-from tests.support.replay import tree
-from tests.support.site import Site, config_of, message_with, running_site
+from tests.support.builders.conditions import condition_of
+from tests.support.builders.models import statuses_of
+from tests.support.builders.verdicts import view_of
+from tests.support.fakes.clock import skip_ahead
+from tests.support.fakes.ensembles import dead, serving
+from tests.support.fakes.webhook import Receiver, receiver
+from tests.support.servers.replay import tree
+from tests.support.services.alerting import route
 from tests.support.until import until
-from tests.support.verdicts import view_of
+from tests.support.website.site import Site, config_of, message_with, running_site
 from zkdash.alerts.current import ClusterAlerts
 from zkdash.alerts.silences import Matchers, SilenceDraft
 from zkdash.apps.application import ClusterApplications

@@ -12,13 +12,13 @@ from typing import Any
 import pytest
 import pytest_asyncio
 
+from tests.support.builders.verdicts import view_of
 from tests.support.deadlines import patience_s
-from tests.support.ensembles import HEALTHY, dead, serving
-from tests.support.html import Page
-from tests.support.site import READS, Site, message_with, running_site
-from tests.support.trouble import report_rule
+from tests.support.fakes.ensembles import HEALTHY, dead, serving
 from tests.support.until import until
-from tests.support.verdicts import view_of
+from tests.support.website.html import Page
+from tests.support.website.site import READS, Site, message_with, running_site
+from tests.support.website.trouble import report_rule
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Cause, State
 from zkdash.common.sentences import Sentence, to_phrases

@@ -7,10 +7,10 @@ from unittest.mock import Mock
 
 import pytest
 
-from tests.support.bus import Bus
-from tests.support.samples import sample
-from tests.support.stores import ONE_ENGINE
-from tests.support.verdicts import view_of
+from tests.support.builders.samples import sample
+from tests.support.builders.verdicts import view_of
+from tests.support.fakes.bus import Bus
+from tests.support.services.stores import ONE_ENGINE
 from zkdash.config.rules import default_rule_settings
 from zkdash.ensemble.samples import ServerRole
 from zkdash.ensemble.topics import SERVERS_SAMPLED

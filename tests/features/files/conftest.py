@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.server_files import recording  # noqa: F401  # a fixture
+from tests.support.servers.server_files import recording  # noqa: F401  # a fixture
 
 
 @pytest.fixture

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.support.made_up_files import write_with_snapshots
-from tests.support.made_up_log import MadeUpLog
+from tests.support.builders.made_up_log import MadeUpLog, write_with_snapshots
 from zkdash.features.files.acl_history import AclHistory
 from zkdash.features.files.acls import READ, AclCheck
 from zkdash.features.files.archive import Archive

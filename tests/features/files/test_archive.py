@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.server_files import (
+from tests.support.servers.server_files import (
     Recording,
     damage,
     record_files,

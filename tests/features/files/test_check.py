@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.server_files import Recording, connect, damage, make_server_from, read_everything
+from tests.support.servers.server_files import Recording, connect, damage, make_server_from, read_everything
 from zkdash.cli import main
 from zkdash.common import StartError
 from zkdash.features.files.check import CheckedFolder, CheckResult, Outcome, check_files

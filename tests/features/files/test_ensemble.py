@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.server_files import SESSION_TIMEOUT_S, ClientView, connect, read_everything, to_seen_znodes
+from tests.support.servers.server_files import SESSION_TIMEOUT_S, ClientView, connect, read_everything, to_seen_znodes
+from tests.support.servers.zookeeper import Ensemble, ZooKeeperServer
 from tests.support.until import block_until
-from tests.support.zookeeper import Ensemble, ZooKeeperServer
 from zkdash.features.files.archive import Archive
 from zkdash.features.files.check import CheckedFolder, Outcome, check_files
 from zkdash.features.files.errors import MomentNotKnown

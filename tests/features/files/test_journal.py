@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
-from tests.support.made_up_log import MadeUpLog
+from tests.support.builders.made_up_log import MadeUpLog
 from zkdash.access.permissions import OPERATOR_OF_ALL, ZnodePermissions
 from zkdash.features.files.acls import AclCheck
 from zkdash.features.files.folders import find_server_files

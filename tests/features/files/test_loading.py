@@ -6,8 +6,7 @@ import gzip
 
 import pytest
 
-from tests.support.made_up_files import write_with_snapshots
-from tests.support.made_up_log import MadeUpLog
+from tests.support.builders.made_up_log import MadeUpLog, write_with_snapshots
 from zkdash.features.files.archive import Archive, DoubtKind
 from zkdash.features.files.check import check_files
 from zkdash.features.files.errors import FileError

@@ -7,7 +7,7 @@ from zlib import adler32
 
 import pytest
 
-from tests.support.made_up_log import RESERVED_SPACE
+from tests.support.builders.made_up_log import RESERVED_SPACE
 from zkdash.features.files.archive import Archive
 from zkdash.features.files.check import Outcome, check_files
 from zkdash.features.files.folders import LOG_MAGIC, find_server_files

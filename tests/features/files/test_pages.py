@@ -15,14 +15,14 @@ import psutil
 import pytest
 from kazoo.security import make_digest_acl_credential
 
+from tests.support.builders.made_up_log import SESSION, MadeUpLog
 from tests.support.deadlines import patience_s
-from tests.support.html import Page
-from tests.support.made_up_log import SESSION, MadeUpLog
-from tests.support.people import Door, may
-from tests.support.routes import EXAMPLES, ROUTES
-from tests.support.signed import OURS
-from tests.support.site import READS, Site, config_of, message, message_with, running_site
 from tests.support.until import until
+from tests.support.website.html import Page
+from tests.support.website.people import Door, may
+from tests.support.website.routes import EXAMPLES, ROUTES
+from tests.support.website.signed import OURS
+from tests.support.website.site import READS, Site, config_of, message, message_with, running_site
 from zkdash.access.permissions import Grant, Person, Role
 from zkdash.config.folders import FolderConfig
 from zkdash.features.files import opening, service

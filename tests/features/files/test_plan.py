@@ -12,8 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.made_up_files import write_with_snapshots
-from tests.support.made_up_log import MadeUpLog
+from tests.support.builders.made_up_log import MadeUpLog, write_with_snapshots
 from zkdash.cli import main
 from zkdash.features.files import candidates, limits
 

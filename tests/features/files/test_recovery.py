@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.server_files import (
+from tests.support.servers.server_files import (
     SESSION_TIMEOUT_S,
     connect,
     find_record_offsets,
@@ -26,7 +26,7 @@ from tests.support.server_files import (
     read_everything,
     read_version,
 )
-from tests.support.zookeeper import Ensemble
+from tests.support.servers.zookeeper import Ensemble
 from zkdash.cli import main
 from zkdash.common import StartError
 from zkdash.features.files.errors import NoFiles

@@ -12,9 +12,9 @@ import pytest
 from kazoo.client import KazooClient
 from kazoo.protocol.states import ZnodeStat
 
+from tests.support.builders.made_up_log import MadeUpLog
 from tests.support.deadlines import patience_s
-from tests.support.made_up_log import MadeUpLog
-from tests.support.server_files import (
+from tests.support.servers.server_files import (
     SESSION_TIMEOUT_S,
     Recording,
     connect,
@@ -23,8 +23,8 @@ from tests.support.server_files import (
     read_everything,
     to_seen_znodes,
 )
+from tests.support.servers.zookeeper import Ensemble
 from tests.support.until import block_until
-from tests.support.zookeeper import Ensemble
 from zkdash.cli import main
 from zkdash.features.files.archive import Archive
 from zkdash.features.files.folders import find_server_files

@@ -9,9 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.made_up_files import write_with_snapshots
-from tests.support.made_up_log import MadeUpLog
-from tests.support.server_files import find_record_offsets, flip_bit, overwrite
+from tests.support.builders.made_up_log import MadeUpLog, write_with_snapshots
+from tests.support.servers.server_files import find_record_offsets, flip_bit, overwrite
 from zkdash.features.files.check import CheckedFolder, check_files
 from zkdash.features.files.folders import GZIP_MAGIC, SNAPPY_MAGIC, find_server_files
 from zkdash.features.files.plan import make_plan

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.made_up_log import MadeUpLog
-from tests.support.server_files import connect, make_server
+from tests.support.builders.made_up_log import MadeUpLog
+from tests.support.servers.server_files import connect, make_server
 from zkdash.features.files.acls import READ
 from zkdash.features.files.folders import find_server_files
 from zkdash.features.files.subtree import write_restore_scripts

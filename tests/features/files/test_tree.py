@@ -5,7 +5,7 @@ from __future__ import annotations
 import io
 from pathlib import Path
 
-from tests.support.made_up_log import SESSION, MadeUpLog
+from tests.support.builders.made_up_log import SESSION, MadeUpLog
 from zkdash.features.files.archive import Archive
 from zkdash.features.files.folders import find_server_files
 from zkdash.features.files.snapshots import Snapshot, SnapshotDigest

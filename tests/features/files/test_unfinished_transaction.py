@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.made_up_log import MadeUpLog
-from tests.support.server_files import find_record_offsets
+from tests.support.builders.made_up_log import MadeUpLog
+from tests.support.servers.server_files import find_record_offsets
 from zkdash.features.files.archive import Archive
 from zkdash.features.files.check import Outcome, check_files
 from zkdash.features.files.errors import MomentNotKnown

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.made_up_log import BEGINS_AT, MadeUpLog
-from tests.support.server_files import find_record_offsets, flip_bit
+from tests.support.builders.made_up_log import BEGINS_AT, MadeUpLog
+from tests.support.servers.server_files import find_record_offsets, flip_bit
 from zkdash.features.files.archive import COMMIT_WITHIN_MS, Archive
 from zkdash.features.files.check import Outcome, check_files
 from zkdash.features.files.errors import MomentNotKnown

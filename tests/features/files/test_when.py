@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.support.made_up_log import BEGINS_AT
+from tests.support.builders.made_up_log import BEGINS_AT
 from zkdash.features.files.when import Time, Zxid, parse_when
 
 

@@ -11,9 +11,9 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from tests.support.ensembles import HEALTHY, dead, serving
-from tests.support.html import Page
-from tests.support.site import running_site
+from tests.support.fakes.ensembles import HEALTHY, dead, serving
+from tests.support.website.html import Page
+from tests.support.website.site import running_site
 from zkdash.common.checks import CheckResult, Outcome
 from zkdash.common.clock import now_ms
 from zkdash.common.spans import DAY_MS

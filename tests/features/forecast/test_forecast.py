@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from kazoo.protocol.states import ZnodeStat
 
-from tests.support.samples import sample
+from tests.support.builders.samples import sample
 from zkdash.common.spans import DAY_MS
 from zkdash.config.releases import Branch, Releases
 from zkdash.ensemble.clients import Client, ClientSession, ConnectedClients, ConnectionCount

@@ -10,8 +10,8 @@ import orjson
 import pytest
 
 import zkdash
-from tests.support.broken_store import lose_tables
-from tests.support.site import Site, config_of, running_site
+from tests.support.fakes.broken_store import lose_tables
+from tests.support.website.site import Site, config_of, running_site
 
 
 @pytest.fixture

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 import zkdash
-from tests.support.site import Site, running_site
+from tests.support.website.site import Site, running_site
 from zkdash.common.clock import now_ms
 from zkdash.replicas.service import Replica
 

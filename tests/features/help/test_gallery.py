@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from jinja2 import nodes
 
-from tests.support.site import running_site
+from tests.support.website.site import running_site
 from zkdash.common.events import Severity
 from zkdash.config.web import WebConfig
 from zkdash.ensemble.samples import ServerRole

@@ -12,12 +12,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.support.html import Page
-from tests.support.people import Door, grant, may
-from tests.support.routes import ROUTES
-from tests.support.signed import by_password, sign_in, user
-from tests.support.site import READS, Site, running_site
 from tests.support.until import until
+from tests.support.website.html import Page
+from tests.support.website.people import Door, grant, may
+from tests.support.website.routes import ROUTES
+from tests.support.website.signed import by_password, sign_in, user
+from tests.support.website.site import READS, Site, running_site
 from zkdash.config.web import WebConfig
 from zkdash.features.help import pages
 from zkdash.features.help.go import Hit, parse_typed_address, parse_typed_path, select_best_hits

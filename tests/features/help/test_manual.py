@@ -9,7 +9,7 @@ from urllib.parse import urldefrag
 
 import pytest
 
-from tests.support.site import Site, running_site
+from tests.support.website.site import Site, running_site
 from zkdash.features.help.manual import load_manual_pages
 
 ROOT = Path(__file__).parents[3]

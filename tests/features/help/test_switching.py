@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.support.routes import ROUTES as ROUTES  # its import fills the menus
+from tests.support.website.routes import ROUTES as ROUTES  # its import fills the menus
 from zkdash.features.help.switching import url_for_same_page
 
 

@@ -12,7 +12,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 import zkdash
 from tests.support.deadlines import patience_s
-from tests.support.site import Site, config_of, running_site
+from tests.support.website.site import Site, config_of, running_site
 
 
 @pytest.fixture

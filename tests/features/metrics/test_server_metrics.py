@@ -15,9 +15,9 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from tests.support.deadlines import patience_s
-from tests.support.ensembles import HEALTHY, dead, serving
-from tests.support.site import Site, running_site
-from tests.support.stores import sqlite_store
+from tests.support.fakes.ensembles import HEALTHY, dead, serving
+from tests.support.services.stores import sqlite_store
+from tests.support.website.site import Site, running_site
 from zkdash.common.clock import now_ms
 from zkdash.ensemble.samples import ServerRole
 from zkdash.features.metrics.families import MAX_SAMPLE_AGE_MS, METRIC_KINDS

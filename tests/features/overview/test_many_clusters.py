@@ -10,13 +10,13 @@ from typing import Any
 
 import pytest
 
+from tests.support.builders.models import statuses_of
 from tests.support.deadlines import patience_s
-from tests.support.ensembles import serving
-from tests.support.html import Page
-from tests.support.models import statuses_of
-from tests.support.replay import tree
-from tests.support.site import Site, message, running_site
+from tests.support.fakes.ensembles import serving
+from tests.support.servers.replay import tree
 from tests.support.until import until
+from tests.support.website.html import Page
+from tests.support.website.site import Site, message, running_site
 from zkdash.access.permissions import Grant, Permissions, Role
 from zkdash.apps.application import ClusterApplications
 from zkdash.common.clock import now_ms

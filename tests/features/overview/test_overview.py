@@ -15,15 +15,15 @@ import pytest
 from kazoo.security import make_digest_acl
 from sqlalchemy import text as sql
 
-from tests.conftest import Tree
-from tests.support.ensembles import serving
-from tests.support.models import statuses_of
-from tests.support.observations import connected, lost
-from tests.support.replay import tree
-from tests.support.signed import GRANTS, LOOPBACK
-from tests.support.site import Site, config_of, message, message_with, running_site
+from tests.support.builders.models import statuses_of
+from tests.support.builders.observations import connected, lost
+from tests.support.fakes.ensembles import serving
+from tests.support.servers.replay import tree
+from tests.support.servers.trees import Tree
 from tests.support.until import until
-from tests.support.watching import watched
+from tests.support.website.signed import GRANTS, LOOPBACK
+from tests.support.website.site import Site, config_of, message, message_with, running_site
+from tests.support.website.watching import watched
 from zkdash.access.permissions import OPERATOR_OF_ALL, Grant, Permissions, Role
 from zkdash.apps.application import ClusterApplications
 from zkdash.common.clock import format_iso_time, now_ms

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.ensembles import HEALTHY, serving
-from tests.support.site import Site, message, message_with, running_site
+from tests.support.fakes.ensembles import HEALTHY, serving
 from tests.support.until import until
+from tests.support.website.site import Site, message, message_with, running_site
 from zkdash.common.clock import format_iso_time, now_ms
 from zkdash.common.events import Cause, EventKind, Observation, Severity
 from zkdash.ensemble.verdict import NOT_PROBED, Health, Verdict

@@ -12,11 +12,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.changes import NOW, change, record
-from tests.support.fake_access import FakeAccess
-from tests.support.models import statuses_of
-from tests.support.replay import tree
-from tests.support.site import Site, config_of, message_with, running_site
+from tests.support.builders.changes import NOW, change, record
+from tests.support.builders.models import statuses_of
+from tests.support.fakes.access import FakeAccess
+from tests.support.servers.replay import tree
+from tests.support.website.site import Site, config_of, message_with, running_site
 from zkdash.access.permissions import OPERATOR_OF_ALL, Grant, Permissions, Person, Role
 from zkdash.apps.application import ClusterApplications
 from zkdash.common.clock import format_iso_time, now_ms

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.support.models import statuses_of
-from tests.support.replay import tree
-from tests.support.site import running_site
+from tests.support.builders.models import statuses_of
+from tests.support.servers.replay import tree
+from tests.support.website.site import running_site
 from zkdash.apps.application import ClusterApplications
 
 

@@ -12,12 +12,12 @@ from typing import Any
 import orjson
 import pytest
 
-from tests.support.connections import cons, taken
-from tests.support.ensembles import HEALTHY
-from tests.support.fake_access import FakeAccess, someone
-from tests.support.html import Page
-from tests.support.share_links import share
-from tests.support.site import Site, config_of, running_site
+from tests.support.builders.client_lists import cons, taken
+from tests.support.fakes.access import FakeAccess, someone
+from tests.support.fakes.ensembles import HEALTHY
+from tests.support.website.html import Page
+from tests.support.website.share_links import share
+from tests.support.website.site import Site, config_of, running_site
 from zkdash.access.permissions import Role
 from zkdash.common.clock import format_iso_time, now_ms
 from zkdash.common.events import Cause, EventKind, Observation, State

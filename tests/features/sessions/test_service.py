@@ -12,11 +12,11 @@ from typing import Any
 
 import pytest
 
-from tests.support.admin_servers import word
-from tests.support.clock import Clock
-from tests.support.followed_sessions import T0, Ensemble, following
-from tests.support.scripted_server import scripted_server
-from tests.support.session_answers import ID, cons, dump, end_unclearly, mntr
+from tests.support.builders.ending_sessions import ID, cons, dump, end_unclearly, mntr
+from tests.support.fakes.admin_servers import word
+from tests.support.fakes.clock import Clock
+from tests.support.fakes.scripted_server import scripted_server
+from tests.support.services.followed_sessions import T0, Ensemble, following
 from tests.support.until import until
 from zkdash.common.events import Cause, Severity
 from zkdash.config.access import AccessConfig, GrantConfig

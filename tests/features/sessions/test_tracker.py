@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from tests.support.session_answers import ID, T0, cons, dump, end_unclearly, mntr
+from tests.support.builders.ending_sessions import ID, T0, cons, dump, end_unclearly, mntr
 from zkdash.features.sessions.service import EXPLANATION_DELAYS_MS, MAX_ANNOUNCEMENT_DELAY_MS
 from zkdash.features.sessions.tracker import ANY_LEADER_KEY, SESSION_RETENTION_MS, SessionTracker
 from zkdash.zookeeper.admin import CommandAnswer, Transport

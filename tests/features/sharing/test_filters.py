@@ -7,13 +7,13 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.alerting import route
-from tests.support.fleet import acknowledge, add_connected, lose
-from tests.support.html import Page
-from tests.support.receiver import receiver
-from tests.support.share_links import date_back_links, share
-from tests.support.site import Site, message, message_with, running_site
+from tests.support.fakes.webhook import receiver
+from tests.support.services.alerting import route
 from tests.support.until import until
+from tests.support.website.fleet import acknowledge, add_connected, lose
+from tests.support.website.html import Page
+from tests.support.website.share_links import date_back_links, share
+from tests.support.website.site import Site, message, message_with, running_site
 
 
 @pytest.fixture

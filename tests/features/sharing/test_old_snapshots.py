@@ -10,11 +10,11 @@ from pathlib import Path
 import pytest
 from sqlalchemy import update
 
-from tests.support.alerting import route
-from tests.support.html import Page
-from tests.support.receiver import receiver
-from tests.support.share_links import share
-from tests.support.site import READS, Site, running_site
+from tests.support.fakes.webhook import receiver
+from tests.support.services.alerting import route
+from tests.support.website.html import Page
+from tests.support.website.share_links import share
+from tests.support.website.site import READS, Site, running_site
 from zkdash.store.schema import shares
 
 pytestmark = READS

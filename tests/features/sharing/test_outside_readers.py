@@ -8,12 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.broken_store import away
-from tests.support.ensembles import serving
-from tests.support.people import Door, person
-from tests.support.share_links import share
-from tests.support.signed import OURS, by_password, sign_in, user
-from tests.support.site import Site, message, message_with, running_site
+from tests.support.fakes.broken_store import away
+from tests.support.fakes.ensembles import serving
+from tests.support.website.people import Door, person
+from tests.support.website.share_links import share
+from tests.support.website.signed import OURS, by_password, sign_in, user
+from tests.support.website.site import Site, message, message_with, running_site
 from zkdash.access.permissions import Role
 from zkdash.config.web import SharingConfig, StatusConfig
 

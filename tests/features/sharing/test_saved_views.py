@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from tests.support.fake_access import FakeAccess, someone
-from tests.support.site import Site, config_of, running_site
+from tests.support.fakes.access import FakeAccess, someone
+from tests.support.website.site import Site, config_of, running_site
 from zkdash.access import sharing
 from zkdash.access.permissions import Grant, Permissions, Person, Role
 from zkdash.features.sharing import rail

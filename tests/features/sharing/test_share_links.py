@@ -15,13 +15,13 @@ from aiohttp.test_utils import make_mocked_request
 from markupsafe import Markup
 from sqlalchemy import text as sql
 
-from tests.support.clock import skip_ahead
 from tests.support.deadlines import patience_s
-from tests.support.fake_access import FakeAccess, someone
-from tests.support.routes import ROUTES
-from tests.support.share_links import share
-from tests.support.signed import quick_hash
-from tests.support.site import READS, Site, close_code, config_of, message, message_with, running_site
+from tests.support.fakes.access import FakeAccess, someone
+from tests.support.fakes.clock import skip_ahead
+from tests.support.website.routes import ROUTES
+from tests.support.website.share_links import share
+from tests.support.website.signed import quick_hash
+from tests.support.website.site import READS, Site, close_code, config_of, message, message_with, running_site
 from zkdash.access import sharing
 from zkdash.access.permissions import NO_PERMISSIONS, Grant, Permissions, Person, RequiredRole, Role, Scope
 from zkdash.access.throttle import GuessThrottle

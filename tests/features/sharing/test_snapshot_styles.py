@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.released_snapshots import list_released_snapshots
-from tests.support.share_links import share
-from tests.support.signed import OURS
-from tests.support.site import Site, running_site
+from tests.support.builders.released_snapshots import list_released_snapshots
+from tests.support.website.share_links import share
+from tests.support.website.signed import OURS
+from tests.support.website.site import Site, running_site
 from zkdash.features.sharing.snapshot_styles import SHARED_STYLESHEETS, drop_unused_rules, find_release, read_styles
 from zkdash.web.core.assets import Asset, get_assets
 

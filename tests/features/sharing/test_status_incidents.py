@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.site import Site, running_site
-from tests.support.trouble import block_writes_briefly, report_rule
 from tests.support.until import until
+from tests.support.website.site import Site, running_site
+from tests.support.website.trouble import block_writes_briefly, report_rule
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Cause
 from zkdash.common.spans import DAY_MS, HOUR_MS, MINUTE_MS

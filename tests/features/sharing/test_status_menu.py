@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.fake_access import someone
-from tests.support.site import Site, running_site
+from tests.support.fakes.access import someone
+from tests.support.website.site import Site, running_site
 from zkdash.access.permissions import Permissions, Role
 from zkdash.config.web import SharingConfig, StatusConfig
 from zkdash.web.core.menus import list_status_pages

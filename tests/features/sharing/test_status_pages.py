@@ -11,15 +11,15 @@ from xml.etree import ElementTree as Xml
 
 import pytest
 
-from tests.support.config import Configured
-from tests.support.fake_access import FakeAccess, someone
-from tests.support.incidents import incident
-from tests.support.models import statuses_of
-from tests.support.observations import T0
-from tests.support.replay import tree
-from tests.support.site import SERVER, Site, config_of, running_site
-from tests.support.trouble import block_writes_briefly, deny_access, report_rule
+from tests.support.builders.config import Configured
+from tests.support.builders.incidents import incident
+from tests.support.builders.models import statuses_of
+from tests.support.builders.observations import T0
+from tests.support.fakes.access import FakeAccess, someone
+from tests.support.servers.replay import tree
 from tests.support.until import until
+from tests.support.website.site import SERVER, Site, config_of, running_site
+from tests.support.website.trouble import block_writes_briefly, deny_access, report_rule
 from zkdash.access.permissions import Role
 from zkdash.apps.application import ClusterApplications
 from zkdash.common.clock import now_ms

@@ -8,14 +8,14 @@ from dataclasses import replace
 import pytest
 from aiohttp import WSCloseCode, WSServerHandshakeError
 
-from tests.support.broken_store import away
-from tests.support.fleet import acknowledge, add_connected, lose
-from tests.support.html import Page
-from tests.support.signed import OURS, actions, by_password, quick_hash, user
-from tests.support.site import close_code, message, message_with, running_site
-from tests.support.team_views import LINK, find_urls, share_team_view, team_form
+from tests.support.fakes.broken_store import away
 from tests.support.until import until
-from tests.support.visitors import browser, share, sockets_of
+from tests.support.website.fleet import acknowledge, add_connected, lose
+from tests.support.website.html import Page
+from tests.support.website.signed import OURS, actions, by_password, quick_hash, user
+from tests.support.website.site import close_code, message, message_with, running_site
+from tests.support.website.team_views import LINK, find_urls, share_team_view, team_form
+from tests.support.website.visitors import browser, share, sockets_of
 from zkdash.access import sharing
 from zkdash.access.throttle import GuessThrottle
 from zkdash.common.clock import now_ms

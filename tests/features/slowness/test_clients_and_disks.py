@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from tests.support.samples import sample
+from tests.support.builders.samples import sample
 from zkdash.common.checks import Outcome
 from zkdash.common.events import Severity
 from zkdash.common.sentences import Sentence, to_full_text

@@ -10,12 +10,12 @@ from typing import Any
 
 import pytest
 
-from tests.support.api import fits_document
-from tests.support.html import Page
-from tests.support.probe_rounds import EVERY_MS, SERVERS, rounds
-from tests.support.scripted_server import Wire, scripted_server
-from tests.support.site import Site, running_site
+from tests.support.builders.probe_rounds import EVERY_MS, SERVERS, rounds
+from tests.support.fakes.scripted_server import Wire, scripted_server
 from tests.support.until import until
+from tests.support.website.api import fits_document
+from tests.support.website.html import Page
+from tests.support.website.site import Site, running_site
 from zkdash.alerts.wording import build_wording_from_rule
 from zkdash.common.clock import now_ms
 from zkdash.config.rules import RuleConfig, RulesConfig

@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 from jsonschema import Draft202012Validator
 
-from tests.support.broken_store import lose_tables
-from tests.support.routes import api_document
-from tests.support.site import READS, Site, running_site
+from tests.support.fakes.broken_store import lose_tables
+from tests.support.website.routes import api_document
+from tests.support.website.site import READS, Site, running_site
 
 
 @pytest.fixture(scope="module")

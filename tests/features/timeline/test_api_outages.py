@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from tests.support.fake_access import FakeAccess, someone
-from tests.support.site import running_site
-from tests.support.trouble import block_writes_briefly, disconnect_briefly, report_rule
+from tests.support.fakes.access import FakeAccess, someone
+from tests.support.website.site import running_site
+from tests.support.website.trouble import block_writes_briefly, disconnect_briefly, report_rule
 from zkdash.access.permissions import Role
 from zkdash.common.clock import now_ms
 

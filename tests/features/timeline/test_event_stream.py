@@ -12,8 +12,8 @@ import pytest
 from aiohttp import WSMsgType, WSServerHandshakeError
 
 from tests.support.deadlines import SESSION_TIMEOUT_S, patience_s
-from tests.support.site import Site, running_site
 from tests.support.until import until
+from tests.support.website.site import Site, running_site
 from zkdash.features.timeline import api
 from zkdash.features.timeline import api as api_events
 from zkdash.features.timeline.api import STREAMS

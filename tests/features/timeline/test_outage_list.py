@@ -10,12 +10,12 @@ from pathlib import Path
 import pytest
 from yarl import URL
 
-from tests.support.changes import change, record
-from tests.support.http import OUR_FORM
-from tests.support.people import Door, grant, may
-from tests.support.site import Site, config_of, message, message_with, running_site
-from tests.support.trouble import block_writes_briefly, deny_access, disconnect_briefly, report_rule
+from tests.support.builders.changes import change, record
+from tests.support.network.http import OUR_FORM
 from tests.support.until import until
+from tests.support.website.people import Door, grant, may
+from tests.support.website.site import Site, config_of, message, message_with, running_site
+from tests.support.website.trouble import block_writes_briefly, deny_access, disconnect_briefly, report_rule
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Cause, EventKind, Observation, Severity
 from zkdash.common.spans import HOUR_MS, MINUTE_MS

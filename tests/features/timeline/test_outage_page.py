@@ -10,15 +10,15 @@ from unittest import mock
 
 import pytest
 
-from tests.support.alerting import route
-from tests.support.html import Page
-from tests.support.http import OUR_FORM
-from tests.support.past_outage import record_past_outage
-from tests.support.people import Door, grant, may, person
-from tests.support.receiver import receiver
-from tests.support.share_links import date_back_links
-from tests.support.site import Site, running_site
+from tests.support.builders.past_outage import record_past_outage
+from tests.support.fakes.webhook import receiver
+from tests.support.network.http import OUR_FORM
+from tests.support.services.alerting import route
 from tests.support.until import until
+from tests.support.website.html import Page
+from tests.support.website.people import Door, grant, may, person
+from tests.support.website.share_links import date_back_links
+from tests.support.website.site import Site, running_site
 from zkdash.access.permissions import Role
 from zkdash.alerts.incidents import Incident
 from zkdash.common.clock import now_ms

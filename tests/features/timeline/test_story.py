@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.support.stories import BACK, LEADING, LOST, SUSPENDED, T0, change, evidence, moved
+from tests.support.builders.stories import BACK, LEADING, LOST, SUSPENDED, T0, change, evidence, moved
 from zkdash.common.events import Cause, Diagnosis, State
 from zkdash.ensemble.server_states import ServerState, ServerStateChange
 from zkdash.status.evidence import Evidence

@@ -11,10 +11,10 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from tests.support.ensembles import serving
-from tests.support.outages import outage, told
-from tests.support.site import running_site
-from tests.support.stories import BACK, LOST, SUSPENDED, T0, change, evidence, moved
+from tests.support.builders.outages import outage, told
+from tests.support.builders.stories import BACK, LOST, SUSPENDED, T0, change, evidence, moved
+from tests.support.fakes.ensembles import serving
+from tests.support.website.site import running_site
 from zkdash.alerts.deliveries import DeliveryKind
 from zkdash.common.events import Cause, EventKind, State
 from zkdash.ensemble.server_states import ServerState

@@ -14,7 +14,7 @@ import pytest
 from multidict import MultiDict
 from yarl import URL
 
-from tests.support.site import Site, message, message_with, running_site
+from tests.support.website.site import Site, message, message_with, running_site
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Cause, EventKind, Observation, State
 from zkdash.features.timeline import views

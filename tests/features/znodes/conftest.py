@@ -9,10 +9,10 @@ from kazoo.client import KazooClient
 from kazoo.security import OPEN_ACL_UNSAFE, READ_ACL_UNSAFE, make_acl, make_digest_acl
 
 from tests.support.deadlines import patience_s
-from tests.support.trees import delete_tree
-from tests.support.zkdash_process import ZkDashProcess
-from tests.support.znode_pages import HOSTILE, ROOT, SCRIPT
-from tests.support.zookeeper import ZooKeeperServer
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.trees import delete_tree
+from tests.support.servers.zookeeper import ZooKeeperServer
+from tests.support.website.znode_pages import HOSTILE, ROOT, SCRIPT
 from zkdash.demo import free_port
 
 

@@ -8,9 +8,9 @@ import re
 import pytest
 from kazoo.client import KazooClient
 
+from tests.support.processes.zkdash_process import ZkDashProcess
 from tests.support.stopwatch import Stopwatch
-from tests.support.zkdash_process import ZkDashProcess
-from tests.support.znode_pages import ROOT, links, page, shown_path, value
+from tests.support.website.znode_pages import ROOT, links, page, shown_path, value
 
 # Children and tree
 

@@ -9,8 +9,8 @@ import pytest
 from kazoo.client import KazooClient
 from kazoo.security import make_digest_acl
 
-from tests.support.zkdash_process import ZkDashProcess
-from tests.support.znode_pages import HOSTILE, SCRIPT, links, page, value
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.website.znode_pages import HOSTILE, SCRIPT, links, page, value
 
 # Data
 

@@ -8,8 +8,8 @@ import re
 import pytest
 from kazoo.client import KazooClient
 
-from tests.support.zkdash_process import ZkDashProcess
-from tests.support.znode_pages import ROOT, SCRIPT, links, page, value
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.website.znode_pages import ROOT, SCRIPT, links, page, value
 
 SCRIPT_IN_JSON = b'{"a":"<script>"}'
 LINES = b"".join(b"line %d\n" % number for number in range(1, 5001))

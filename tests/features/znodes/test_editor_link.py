@@ -8,7 +8,7 @@ from unittest.mock import AsyncMock
 import pytest
 from kazoo.protocol.states import ZnodeStat
 
-from tests.support.site import running_site
+from tests.support.website.site import running_site
 from zkdash.config.web import WebConfig
 
 WITHOUT_TREE = {"HX-Request": "true", "HX-Target": "div#node"}

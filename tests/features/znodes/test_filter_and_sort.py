@@ -8,9 +8,9 @@ import re
 import pytest
 from kazoo.client import KazooClient
 
-from tests.support.zkdash_process import ZkDashProcess
-from tests.support.znode_pages import ROOT, links, page
-from tests.support.zookeeper import ZooKeeperServer
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.zookeeper import ZooKeeperServer
+from tests.support.website.znode_pages import ROOT, links, page
 from zkdash.zookeeper.admin.stats import find_zookeeper_version
 
 NAMES = re.compile(r'<th scope="row"[^>]*><a[^>]*>([^<]*)</a>')

@@ -13,7 +13,7 @@ from aiohttp import WSServerHandshakeError
 from kazoo.protocol.states import ZnodeStat
 
 from tests.support.deadlines import patience_s
-from tests.support.site import running_site
+from tests.support.website.site import running_site
 from zkdash.common.events import State
 from zkdash.features.znodes.watched import WatchedZnode
 from zkdash.zookeeper import ClusterUnavailable

@@ -7,8 +7,8 @@ from urllib.parse import quote
 
 import pytest
 
-from tests.support.zkdash_process import ZkDashProcess
-from tests.support.znode_pages import HOSTILE, links, page, shown_path, value
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.website.znode_pages import HOSTILE, links, page, shown_path, value
 
 # Names
 

@@ -14,8 +14,8 @@ import lz4.frame
 import pytest
 from kazoo.protocol.states import ZnodeStat
 
-from tests.support.limited import get_killed
-from tests.support.site import running_site
+from tests.support.processes.limited import get_killed
+from tests.support.website.site import running_site
 from zkdash.common import parsing
 from zkdash.features.znodes.crawls_api import summarize_search
 from zkdash.features.znodes.search import SearchQuery

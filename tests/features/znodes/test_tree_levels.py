@@ -7,7 +7,7 @@ from unittest.mock import AsyncMock
 
 from kazoo.exceptions import NoAuthError, NoNodeError
 
-from tests.support.site import running_site
+from tests.support.website.site import running_site
 from zkdash.common.events import State
 from zkdash.zookeeper import ClusterUnavailable, InvalidPath, ReplyTooLarge
 

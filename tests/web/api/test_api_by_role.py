@@ -12,9 +12,9 @@ import pytest
 from hypothesis import HealthCheck, Phase, given, settings
 
 from tests.support.deadlines import patience_s
-from tests.support.routes import api_document
-from tests.support.zkdash_process import ZkDashProcess
-from tests.support.zookeeper import ZooKeeperServer
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.zookeeper import ZooKeeperServer
+from tests.support.website.routes import api_document
 
 ROLES = ("viewer", "operator", "admin")
 CONFIG = (

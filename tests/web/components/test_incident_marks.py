@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from tests.support.incidents import incident
-from tests.support.observations import T0
+from tests.support.builders.incidents import incident
+from tests.support.builders.observations import T0
 from zkdash.common.events import Severity
 from zkdash.web.components.lanes import place_incident_marks
 

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.alerting import route
-from tests.support.incidents import incident
-from tests.support.people import grant, may
-from tests.support.site import running_site
+from tests.support.builders.incidents import incident
+from tests.support.services.alerting import route
+from tests.support.website.people import grant, may
+from tests.support.website.site import running_site
 from zkdash.access.permissions import Role
 from zkdash.alerts.causes import IncidentGroup
 from zkdash.alerts.current import ClusterAlerts

@@ -8,7 +8,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from tests.support.verdicts import view_of
+from tests.support.builders.verdicts import view_of
 from zkdash.ensemble.failures import choose_first_step
 from zkdash.ensemble.server_states import ServerState, ServerStateChange
 from zkdash.history import HistoryService

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from markupsafe import Markup
 
-from tests.support.site import message, message_with, running_site
+from tests.support.website.site import message, message_with, running_site
 from zkdash.common.bus import Topic
 from zkdash.features.slowness import wiring
 from zkdash.store.errors import StoreUnavailable

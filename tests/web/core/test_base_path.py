@@ -9,9 +9,9 @@ from urllib.parse import urldefrag, urljoin, urlsplit
 
 import pytest
 
-from tests.support.config import Configured
-from tests.support.html import Page
-from tests.support.site import Site, message, running_site
+from tests.support.builders.config import Configured
+from tests.support.website.html import Page
+from tests.support.website.site import Site, message, running_site
 from zkdash.config.web import WebConfig
 from zkdash.features.help.manual import load_manual_pages
 from zkdash.web.core.assets import find_assets_root

@@ -12,7 +12,7 @@ import pytest
 from aiohttp import ClientSession
 from aiohttp.test_utils import make_mocked_request
 
-from tests.support.site import running_site
+from tests.support.website.site import running_site
 from zkdash.web.core import middleware
 from zkdash.web.core.assets import choose_encoding, compress
 

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given, settings
 from markupsafe import Markup
 
-from tests.support.live_elements import Part, pages
+from tests.support.browser.live_elements import Part, pages
 from zkdash.web.core.elements import (
     LiveElements,
     build_stamp,

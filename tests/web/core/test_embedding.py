@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.config import Configured
-from tests.support.site import running_site
+from tests.support.builders.config import Configured
+from tests.support.website.site import running_site
 from zkdash.config.web import SharingConfig, StatusConfig, WebConfig
 
 WIKI = "https://wiki.example.com"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.support.site import running_site
+from tests.support.website.site import running_site
 
 PAGES = ("/timeline", "/clusters/prod/charts", "/clusters/prod/changes")
 

@@ -10,17 +10,17 @@ from pathlib import Path
 
 import pytest
 
-from tests.conftest import Tree
-from tests.support.alerting import route
-from tests.support.changes import change, record
-from tests.support.models import statuses_of
-from tests.support.people import Door
-from tests.support.receiver import receiver, status
-from tests.support.replay import tree as captured
-from tests.support.routes import EXAMPLES, ROUTES
-from tests.support.site import Site, running_site
+from tests.support.builders.changes import change, record
+from tests.support.builders.models import statuses_of
+from tests.support.fakes.webhook import receiver, status
+from tests.support.servers.replay import tree as captured
+from tests.support.servers.trees import Tree
+from tests.support.services.alerting import route
 from tests.support.until import until
-from tests.support.watching import watched
+from tests.support.website.people import Door
+from tests.support.website.routes import EXAMPLES, ROUTES
+from tests.support.website.site import Site, running_site
+from tests.support.website.watching import watched
 from zkdash.access.permissions import OPERATOR_OF_ALL, Grant, Permissions, Person, Role
 from zkdash.alerts.silences import Matchers, SilenceDraft
 from zkdash.apps.application import ClusterApplications

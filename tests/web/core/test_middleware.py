@@ -14,9 +14,9 @@ import pytest
 from aiohttp import WSServerHandshakeError
 from kazoo.exceptions import NoAuthError, NoNodeError
 
-from tests.support.answers import extend_timeouts
-from tests.support.broken_store import away
-from tests.support.site import READS, Site, config_of, running_site
+from tests.support.fakes.broken_store import away
+from tests.support.servers.timeouts import extend_timeouts
+from tests.support.website.site import READS, Site, config_of, running_site
 from zkdash.common.events import State
 from zkdash.config.access import AccessConfig
 from zkdash.config.web import SharingConfig, StatusConfig, WebConfig

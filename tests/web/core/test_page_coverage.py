@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from tests import lighthouse
-from tests.support.pages import CRAWL_PAGES, ENSEMBLE_PAGES, PLAIN_PAGES, SIGNED_IN_PAGES
-from tests.support.routes import pages_without
+from tests.support.browser.pages import CRAWL_PAGES, ENSEMBLE_PAGES, PLAIN_PAGES, SIGNED_IN_PAGES
+from tests.support.website.routes import pages_without
 
 ALONE = {"/components"}
 """Only tests/browser/test_components.py checks this page."""
@@ -20,13 +20,13 @@ LOOKED_AT = {
     ),
     "lighthouse": lighthouse.PAGES,
 }
-ADD_TO = {"axe, at all widths": "tests/support/pages.py", "lighthouse": "tests/lighthouse.py"}
+ADD_TO = {"axe, at all widths": "tests/support/browser/pages.py", "lighthouse": "tests/lighthouse.py"}
 
 
 @pytest.mark.parametrize("who", LOOKED_AT)
 def test_every_page_has_a_browser_test(who: str) -> None:
     assert pages_without(LOOKED_AT[who]) == [], (
-        f"add their parameters to EXAMPLES in tests/support/routes.py, or a URL of each to {ADD_TO[who]}"
+        f"add their parameters to EXAMPLES in tests/support/website/routes.py, or a URL of each to {ADD_TO[who]}"
     )
 
 

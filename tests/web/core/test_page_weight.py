@@ -8,7 +8,7 @@ from urllib.parse import urljoin
 
 from aiohttp.test_utils import TestClient
 
-from tests.support.site import running_site
+from tests.support.website.site import running_site
 
 LIMIT_BYTES = 60_000
 GZIP = {"Accept-Encoding": "gzip"}

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.broken_store import away
-from tests.support.site import Site, message_with, running_site
+from tests.support.fakes.broken_store import away
 from tests.support.until import until
+from tests.support.website.site import Site, message_with, running_site
 
 
 @pytest.fixture

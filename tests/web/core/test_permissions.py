@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from tests.support.fake_access import FakeAccess, someone
-from tests.support.routes import ROLES_OF_ROUTES
-from tests.support.site import READS, Site, running_site
+from tests.support.fakes.access import FakeAccess, someone
+from tests.support.website.routes import ROLES_OF_ROUTES
+from tests.support.website.site import READS, Site, running_site
 from zkdash.access.permissions import Grant, Permissions, Person, Role
 from zkdash.web.core import REQUIRED_ROLES
 from zkdash.web.core.actions import build_actions_stylesheet, can_operate

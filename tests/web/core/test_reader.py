@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.people import Door, grant, may
-from tests.support.probe_rounds import SERVERS, rounds
-from tests.support.site import Site, running_site
+from tests.support.builders.probe_rounds import SERVERS, rounds
 from tests.support.until import until
+from tests.support.website.people import Door, grant, may
+from tests.support.website.site import Site, running_site
 from zkdash.access.permissions import Grant, Person, Role
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Cause, EventKind, Observation, Severity

@@ -13,7 +13,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.support.site import READS, Site, running_site
+from tests.support.website.site import READS, Site, running_site
 from zkdash.common import StartError
 from zkdash.common.clock import format_iso_time
 from zkdash.web.core import formatting, urls

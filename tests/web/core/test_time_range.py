@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from multidict import MultiDict
 
-from tests.support.site import Site, running_site
+from tests.support.website.site import Site, running_site
 from zkdash.web.core.time_range import OptionalRange, parse_optional_range
 
 

@@ -14,17 +14,17 @@ from unittest import mock
 import asyncpg
 import pytest
 
-from tests.conftest import Tree
-from tests.support.alerting import route
 from tests.support.deadlines import patience_s
-from tests.support.receiver import receiver
-from tests.support.routes import EXAMPLES, ROUTES
-from tests.support.share_links import share
-from tests.support.signed import GRANTS, LOOPBACK, OURS, actions, by_password, sign_in, user
-from tests.support.site import SERVER, Site, close_code, message_with, running_site
-from tests.support.stores import ONE_ENGINE
+from tests.support.fakes.webhook import receiver
+from tests.support.servers.trees import Tree
+from tests.support.services.alerting import route
+from tests.support.services.stores import ONE_ENGINE
 from tests.support.until import until
-from tests.support.watching import watched
+from tests.support.website.routes import EXAMPLES, ROUTES
+from tests.support.website.share_links import share
+from tests.support.website.signed import GRANTS, LOOPBACK, OURS, actions, by_password, sign_in, user
+from tests.support.website.site import SERVER, Site, close_code, message_with, running_site
+from tests.support.website.watching import watched
 from zkdash.access import audit, saver
 from zkdash.access.sessions import Sessions, Tokens
 from zkdash.access.sharing import ShareLinks

@@ -18,13 +18,13 @@ import pytest
 from aiohttp import WSServerHandshakeError
 
 import zkdash
-from tests.support.alerting import route
 from tests.support.deadlines import patience_s
-from tests.support.people import Door, person
-from tests.support.receiver import Receiver, receiver
-from tests.support.routes import EXAMPLES, ROLES_OF_ROUTES
-from tests.support.site import READS, Site, config_of, running_site
+from tests.support.fakes.webhook import Receiver, receiver
+from tests.support.services.alerting import route
 from tests.support.until import until
+from tests.support.website.people import Door, person
+from tests.support.website.routes import EXAMPLES, ROLES_OF_ROUTES
+from tests.support.website.site import READS, Site, config_of, running_site
 from zkdash.access.permissions import (
     Decision,
     Grant,

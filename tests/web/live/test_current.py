@@ -12,13 +12,13 @@ from typing import Any
 import pytest
 from aiohttp import ClientWebSocketResponse, WSMsgType
 
-from tests.conftest import Tree
 from tests.support.deadlines import patience_s
-from tests.support.html import Page
-from tests.support.people import Door, grant, may
-from tests.support.site import Site, close_code, message, message_with, running_site
+from tests.support.servers.trees import Tree
 from tests.support.until import until
-from tests.support.watching import looking_at
+from tests.support.website.html import Page
+from tests.support.website.people import Door, grant, may
+from tests.support.website.site import Site, close_code, message, message_with, running_site
+from tests.support.website.watching import looking_at
 from zkdash.access.permissions import Role
 from zkdash.features.timeline.views import TimelineViews
 from zkdash.features.znodes.crawls import CRAWLS

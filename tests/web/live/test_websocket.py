@@ -12,11 +12,11 @@ from typing import Any
 import pytest
 from aiohttp import WSMsgType, WSServerHandshakeError
 
-from tests.support.answers import extend_timeouts
 from tests.support.deadlines import patience_s
-from tests.support.html import Page as Markup
-from tests.support.site import Site, config_of, message, message_with, running_site
+from tests.support.servers.timeouts import extend_timeouts
 from tests.support.stopwatch import Stopwatch
+from tests.support.website.html import Page as Markup
+from tests.support.website.site import Site, config_of, message, message_with, running_site
 from zkdash.web.live import broadcaster, viewers
 from zkdash.web.live.service import LIVE_PAGES
 from zkdash.web.live.viewers import to_text_frame

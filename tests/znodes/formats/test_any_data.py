@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from tests.support.znode_data import HBASE, JAVA, text_of, views
+from tests.support.builders.znode_data import HBASE, JAVA, text_of, views
 from zkdash.znodes.formats import LIMITS, Dump, Facts, Lines
 from zkdash.znodes.formats.registry import detect, render_body
 

@@ -8,8 +8,8 @@ import struct
 
 import pytest
 
-from tests.support.replay import tree
-from tests.support.znode_data import HBASE, JAVA, text_of, views
+from tests.support.builders.znode_data import HBASE, JAVA, text_of, views
+from tests.support.servers.replay import tree
 from zkdash.znodes.data_view import find_page
 from zkdash.znodes.formats import Confidence, Facts, Lines, java
 from zkdash.znodes.formats.json import indent_json

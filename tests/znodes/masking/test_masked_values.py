@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.deadlines import patience_s
-from tests.support.limited import get_killed, mask_slowly
+from tests.support.processes.limited import get_killed, mask_slowly
 from tests.support.until import until
 from zkdash.common.worker import PROCESSES, SLOW_PROCESSES, run_limited_async
 from zkdash.config.masking import MaskingConfig

@@ -33,8 +33,8 @@ from cryptography.hazmat.primitives.serialization.pkcs12 import serialize_key_an
 from hypothesis import example, given, settings
 from hypothesis import strategies as some
 
-from tests.support.config import Configured
-from tests.support.systems import SECRETS, YARN_KEY, znodes_of_systems
+from tests.support.builders.config import Configured
+from tests.support.builders.systems import SECRETS, YARN_KEY, znodes_of_systems
 from zkdash.config.masking import MaskingConfig
 from zkdash.znodes import masking
 from zkdash.znodes.masking import TOO_MANY_CANDIDATES, list_applied_rules, mask

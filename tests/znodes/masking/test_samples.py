@@ -7,7 +7,7 @@ from xml.sax.saxutils import quoteattr
 
 import pytest
 
-from tests.support.masking_samples import samples
+from tests.support.builders.masking_samples import samples
 from zkdash.config.masking import MaskingConfig
 from zkdash.znodes.masking import mask
 from zkdash.znodes.masking.rules import MaskingRules

@@ -30,7 +30,7 @@ export function formatValue(value, unit, isShort = false) {
   if (unit === "ms") return formatMilliseconds(value);
 
   const number = isShort ? abbreviateNumber(value) : FOUR_DIGITS.format(value);
-  return unit ? `${number} ${unit}` : number;
+  return unit === "" || unit === "/s" ? `${number}${unit}` : `${number} ${unit}`;
 }
 
 function formatBytes(bytes, isShort) {

@@ -393,7 +393,7 @@ async def test_own_problems_are_shown_on_every_page(own_site: Site) -> None:
 async def test_summary_has_five_numbers_and_no_box_until_there_is_trouble(own_site: Site) -> None:
     text = await own_site.text("/clusters/a")
     vitals = " ".join(Page(text.partition('id="vitals"')[2].partition("</ul>")[0]).text.split())
-    for words in ("Latency 1.2 ms", "Requests – No data", "Connections 36", "Znodes 1,204", "Data size 2"):
+    for words in ("Latency 1.2 ms", "Requests No data", "Connections 36", "Znodes 1,204", "Data size 2"):
         assert words in vitals
     assert "verdict--calm" in text
     assert 'id="lane-server-zk1_3a_2181"' in text.partition('id="servers"')[2].partition("</tbody>")[0]

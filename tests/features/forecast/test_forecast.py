@@ -315,7 +315,7 @@ def client(address: str, *servers: str) -> Client:
 
 
 def test_advice_leads_to_the_setting_that_follows_it() -> None:
-    assert all(FIX_BY_CHECK[check].endswith(":") for check in ("disk", "files", "heap", "list", "rejoin"))
+    assert all(FIX_BY_CHECK[check].details.endswith(":") for check in ("disk", "files", "heap", "list", "rejoin"))
 
 
 def test_what_happens_if_servers_fail() -> None:

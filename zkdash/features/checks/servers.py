@@ -14,7 +14,7 @@ from zkdash.zookeeper.admin import ADMIN_SERVER, Command, FailureReason, find_re
 STATES_CHECK = CheckResult(check="server-states", title="Server states", outcome=Outcome.NOT_CHECKED)
 BASIC_METRICS_CHECK = CheckResult(check="basic-metrics", title="Requests and connections", outcome=Outcome.NOT_CHECKED)
 METRICS_CHECK = CheckResult(check="metrics", title="Detailed metrics and alerts", outcome=Outcome.NOT_CHECKED)
-RESTARTS_CHECK = CheckResult(check="restarts", title="Restarts between probes", outcome=Outcome.NOT_CHECKED)
+RESTARTS_CHECK = CheckResult(check="restarts", title="Restart detection", outcome=Outcome.NOT_CHECKED)
 SETTINGS_CHECK = CheckResult(check="settings", title="Server settings", outcome=Outcome.NOT_CHECKED)
 DIGESTS_CHECK = CheckResult(check="digests", title="Digests and last snapshot", outcome=Outcome.NOT_CHECKED)
 CHECKS_NEEDING_SERVING_SERVERS = (BASIC_METRICS_CHECK, METRICS_CHECK, RESTARTS_CHECK, SETTINGS_CHECK, DIGESTS_CHECK)

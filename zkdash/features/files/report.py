@@ -211,7 +211,7 @@ def _describe_loss(result: CheckResult, finding: Finding) -> str:
     if moment.is_unused and not result.has_everything:
         return "No exact state contains any of your znodes."
     if result.has_everything and finding.kind in ("empty-log", "wrong-log-header") and finding.remedy:
-        return "Nothing is lost without it."
+        return "Removing it loses nothing."
     if result.has_everything:
         return "Nothing is lost." if finding.effect is Effect.REFUSES else "Its files also have an exact final state."
     if moment.zxid >= result.newest_zxid:

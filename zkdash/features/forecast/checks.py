@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from itertools import accumulate, chain, pairwise
 from statistics import fmean, median
 from types import MappingProxyType
+from typing import NamedTuple
 
 from zkdash.common.clock import format_duration
 from zkdash.common.spans import DAY_MS, HOUR_MS, MINUTE_MS
@@ -56,30 +57,39 @@ INIT_LIMIT_HEADROOM_FACTOR = 3
 MAX_BUFFER_HEADROOM_FACTOR = 4
 """Suggested settings allow this many times as much as is needed today."""
 
+
+class Fix(NamedTuple):
+    """A mitigation. The `action` stands alone, and has no full stop. A setting or version may follow the last part."""
+
+    action: str
+    details: str = ""
+
+
 FIX_BY_CHECK = {
-    "election": "Restart the leader off-peak. A new epoch resets the counter.",
-    "sequence": (
-        "Move its clients to a new path. Or stop them and, once its children are no longer needed, recreate the znode "
-        "with the same data and ACL to reset the counter."
+    "election": Fix("Restart the leader off-peak", "A new epoch resets the counter."),
+    "sequence": Fix(
+        "Move its clients to a new path",
+        "Or stop them and, once its children are no longer needed, recreate the znode with the same data and ACL to "
+        "reset the counter.",
     ),
-    "certificate": "Renew the certificate. Then restart the server.",
-    "certificate between servers": (
-        "Renew the certificate on all servers. Do a rolling restart before it expires; after that, restart a majority "
-        "at once."
+    "certificate": Fix("Renew the certificate", "Then restart the server."),
+    "certificate between servers": Fix(
+        "Renew the certificate on all servers",
+        "Do a rolling restart before it expires; after that, restart a majority at once.",
     ),
-    "rejoin": "Raise initLimit or use a faster disk. Do a rolling restart, leader last, with:",
-    "list": "Delete stale children. Until then, start Java clients with:",
-    "znode": "Store less data in the znode. Until then, start Java clients with:",
-    "disk": (
-        "Purge old snapshots and logs. If the disk has room, raise the disk-use threshold instead. If autopurge is "
-        "off, this line in zoo.cfg keeps the 3 newest snapshots:"
+    "rejoin": Fix("Raise initLimit or use a faster disk", "Do a rolling restart, leader last, with:"),
+    "list": Fix("Delete stale children", "Until then, start Java clients with:"),
+    "znode": Fix("Store less data in the znode", "Until then, start Java clients with:"),
+    "disk": Fix(
+        "Purge old snapshots and logs",
+        "If the disk has room, raise the disk-use threshold instead. If autopurge is off, this line in zoo.cfg keeps "
+        "the 3 newest snapshots:",
     ),
-    "heap": "Increase the heap. Raise container memory limits too, and do a rolling restart with:",
-    "files": "Raise the open file limit. Do a rolling restart; with systemd, set:",
-    "quorum": "Move a server to another host.",
-    "version": "Do a rolling upgrade to",
+    "heap": Fix("Increase the heap", "Raise container memory limits too, and do a rolling restart with:"),
+    "files": Fix("Raise the open file limit", "Do a rolling restart; with systemd, set:"),
+    "quorum": Fix("Move a server to another host"),
+    "version": Fix("Do a rolling upgrade to"),
 }
-"""The mitigation for what each check finds. Its first sentence stands alone. A setting or version may follow."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,8 +122,11 @@ class Forecast:
 
     @property
     def fix(self) -> str:
-        """What prevents it."""
-        return FIX_BY_CHECK[self.check]
+        """What prevents it, in sentences that `setting` continues."""
+        action, details = FIX_BY_CHECK[self.check]
+        if self.setting and not details:
+            return action
+        return f"{action}. {details}".rstrip()
 
     @property
     def rank(self) -> tuple[bool, int]:

@@ -79,7 +79,7 @@ class Risk:
     @property
     def when(self) -> str:
         if self.due_in_ms is None:
-            return "Any time" if self.urgency is Urgency.ANY_TIME else "Ongoing"
+            return "At any time" if self.urgency is Urgency.ANY_TIME else "Ongoing"
         if self.due_in_ms <= 0:
             return "Now"
         if self.due_in_ms < HOUR_MS:
@@ -118,7 +118,7 @@ def describe_forecast(forecast: Forecast, clusters: Sequence[str], now: int) -> 
         urgency, severity = Urgency.DUE, Severity.CRITICAL if due_in_ms < CRITICAL_WITHIN_MS else Severity.WARNING
 
     title, category = TITLE_AND_CATEGORY_BY_CHECK[forecast.check]
-    mitigation, _, mitigation_details = forecast.fix.partition(". ")
+    fix = FIX_BY_CHECK[forecast.check]
     return Risk(
         title=title,
         description=forecast.text,
@@ -127,8 +127,8 @@ def describe_forecast(forecast: Forecast, clusters: Sequence[str], now: int) -> 
         severity=severity,
         due_in_ms=due_in_ms,
         clusters=clusters,
-        mitigation=mitigation.removesuffix("."),
-        mitigation_details=mitigation_details,
+        mitigation=fix.action,
+        mitigation_details=fix.details,
         forecast=forecast,
     )
 
@@ -138,16 +138,17 @@ def describe_release(release: ReleaseStatus, clusters: Sequence[str], *, can_los
     ended = release.branch.ended if release.branch else None
     description = f"No fixes since {ended}." if ended else ""
     if can_lose_data:
-        title, urgency = "can lose data", Urgency.ANY_TIME
+        title, urgency = "has a known data loss bug", Urgency.ANY_TIME
         description = f"{release.data_loss[0].id}: {release.data_loss[0].summary} {description}".rstrip()
     elif ended:
         title, urgency = "is end of life", Urgency.UNSUPPORTED
     elif release.vulnerabilities:
-        title, urgency = "has known vulnerabilities", Urgency.UNSUPPORTED
+        title, urgency = "has known CVEs", Urgency.UNSUPPORTED
     else:
         title, urgency, description = "is outdated", Urgency.OUTDATED, "No known CVEs."
 
-    upgrade = FIX_BY_CHECK["version"] if can_lose_data else "Upgrade to"  # a standalone server has no rolling upgrade
+    # A standalone server has no rolling upgrade.
+    upgrade = FIX_BY_CHECK["version"].action if can_lose_data else "Upgrade to"
     return Risk(
         title=f"{release.version} {title}",
         description=description,

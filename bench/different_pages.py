@@ -59,7 +59,7 @@ async def running() -> AsyncIterator[Site]:
             site["c9"].time_out()
             await until(lambda: site.platform.alerts.incident(1), what="an incident")
             silence = SilenceDraft(Matchers(clusters=("c8",)), "maintenance", "ada", None, now_ms() + 3_600_000)
-            await site.platform.alerts.add_silence(silence)
+            await site.platform.alerts.actions.add_silence(silence)
             for page in (*OVERVIEWS, *OTHERS):
                 await site.text(page)  # fails if it doesn't exist
             yield site

@@ -60,26 +60,26 @@ async def test_acknowledgement_is_recorded_and_stops_repeats(store: Store, clock
     async with alerting(store, clock, route(there)) as here:
         await here.record(lost("a"))
         await here.tried(1)
-        incident = await here.alerts.acknowledge(1, "ada", "on it")
+        incident = await here.alerts.actions.acknowledge(1, "ada", "on it")
         assert (incident.acknowledged_at, incident.acknowledged_by, incident.acknowledged_note) == (T0, "ada", "on it")
         await until_asleep(here)
         clock.advance(5 * HOUR_S)
         await until_asleep(here)
         assert (await told(here))["ops"].why == "acknowledged by ada"
         assert len(there.hits) == 1
-        await here.alerts.unacknowledge(1, "ada")
+        await here.alerts.actions.unacknowledge(1, "ada")
         await here.tried(2)
         assert there.hits[1].json()["data"]["kind"] == "repeat"
         for incident_id, by in ((99, "ada"), (1, "")):
             with pytest.raises((LookupError, ValueError)):
-                await here.alerts.acknowledge(incident_id, by)
+                await here.alerts.actions.acknowledge(incident_id, by)
 
 
 @pytest.mark.slow
 async def test_silence_lists_the_notifications_it_held_back(store: Store, clock: Clock, there: Receiver) -> None:
     async with alerting(store, clock, route(there)) as here:
         draft = SilenceDraft(Matchers(clusters=("a*",)), "upgrade", "ada", ends_at=T0 + 600_000)
-        silence = await here.alerts.add_silence(draft)
+        silence = await here.alerts.actions.add_silence(draft)
         assert await here.alerts.silences() == [silence]
         await here.record(lost("a"))
         await until(lambda: here.bus.heard["Incident.changed!"])
@@ -89,11 +89,11 @@ async def test_silence_lists_the_notifications_it_held_back(store: Store, clock:
         assert (one.state, one.muted, one.why) == (NotificationState.WAITING, "silenced", "silenced by ada")
         assert there.hits == []
         clock.at += 1000
-        ended = await here.alerts.end_silence(silence.id, "bob")
+        ended = await here.alerts.actions.end_silence(silence.id, "bob")
         assert (ended.ended_at, ended.ended_by) == (T0 + 1000, "bob")
         await here.tried(1)
         with pytest.raises(LookupError):
-            await here.alerts.end_silence(silence.id, "bob")
+            await here.alerts.actions.end_silence(silence.id, "bob")
 
 
 @ONE_ENGINE
@@ -115,7 +115,7 @@ async def test_invalid_silence_is_rejected_with_the_reason(store: Store, clock: 
         draft = SilenceDraft(Matchers(clusters=("a",)), "upgrade", "ada", ends_at=T0 + 600_000)
         for change, words in invalid:
             with pytest.raises(ValueError, match=words):
-                await here.alerts.add_silence(replace(draft, **change))
+                await here.alerts.actions.add_silence(replace(draft, **change))
             assert await here.alerts.silences() == [], change
 
 
@@ -143,7 +143,7 @@ async def test_silences_follow_the_configuration(store: Store, clock: Clock, the
 @ONE_ENGINE
 async def test_test_message_is_sent_like_any_other(store: Store, clock: Clock, there: Receiver) -> None:
     async with alerting(store, clock, route(there, secret=b"key")) as here:
-        made = await here.alerts.send_test("ops", "ada")
+        made = await here.alerts.actions.send_test("ops", "ada")
         assert (made.kind, made.incident_id) == (DeliveryKind.TEST, None)
         assert (await here.tried(1)).state is DeliveryState.SENT
         assert there.hits[0].json()["type"] == "test"
@@ -151,7 +151,7 @@ async def test_test_message_is_sent_like_any_other(store: Store, clock: Clock, t
         (attempt,) = await here.alerts.attempts(made.id)
         assert (attempt.n, attempt.status, attempt.error) == (1, 200, "")
         with pytest.raises(LookupError):
-            await here.alerts.send_test("nobody", "ada")
+            await here.alerts.actions.send_test("nobody", "ada")
 
 
 @ONE_ENGINE
@@ -261,7 +261,7 @@ async def test_silence_by_label_holds_while_zkdash_starts(store: Store, clock: C
     silence = SilenceDraft(Matchers(labels=("Orders",)), "upgrade", "ada", ends_at=T0 + HOUR_S * 1000)
     async with alerting(store, clock, route(there)) as here:
         here.bus.config = replace(here.bus.config, clusters=(orders,))  # not watched yet
-        await here.alerts.add_silence(silence)
+        await here.alerts.actions.add_silence(silence)
         await here.record(lost("a"))
         await until_asleep(here)
         assert await here.alerts.deliveries() == []
@@ -287,9 +287,9 @@ async def test_restart_in_any_state_does_not_change_notifications(
         lambda here: here.record(lost("a")),  # waits for the group wait to end
         lambda here: passes(here, 31),  # notified
         lambda here: passes(here, 601),  # escalated
-        lambda here: here.alerts.acknowledge(1, "ada"),
+        lambda here: here.alerts.actions.acknowledge(1, "ada"),
         lambda here: passes(here, 5 * HOUR_S),  # acknowledged: no repeat
-        lambda here: here.alerts.add_silence(quiet),
+        lambda here: here.alerts.actions.add_silence(quiet),
         lambda here: here.record(lost("s", clock.at)),  # silenced
         lambda here: passes(here, 2 * HOUR_S),  # notified when the silence ends
         flap,  # notified once as flapping

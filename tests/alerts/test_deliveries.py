@@ -75,7 +75,7 @@ async def test_loss_and_recovery_are_each_sent_once(store: Store, clock: Clock, 
         assert await here.alerts.deliveries(DeliveryFilter(event=6)) == [recovered]
         assert len(await here.alerts.deliveries(DeliveryFilter(incidents=[incident.id]))) == 2
         assert await here.alerts.deliveries(DeliveryFilter(incidents=[99])) == []
-        assert here.alerts.count_deliveries() == {"owed": 0, "sent": 2, "failed": 0, "dropped": 0}
+        assert here.alerts.delivery_stats.count_deliveries() == {"owed": 0, "sent": 2, "failed": 0, "dropped": 0}
         assert here.changes()[:2] == [
             (MessageType.LOST, DeliveryState.PENDING, 0),
             (MessageType.LOST, DeliveryState.SENT, 1),
@@ -154,7 +154,7 @@ async def test_slow_receiver_does_not_delay_others(store: Store, clock: Clock, t
                 await until(lambda number=number: len(there.hits) == number + 1)
                 clock.advance(5)
             await until(lambda: len(sick.hits) == MAX_CONCURRENT_PER_ROUTE)
-            assert here.alerts.count_deliveries()["owed"] >= 40 - MAX_CONCURRENT_PER_ROUTE
+            assert here.alerts.delivery_stats.count_deliveries()["owed"] >= 40 - MAX_CONCURRENT_PER_ROUTE
             never.set()
             await until(lambda: len(sick.hits) == 40)
             await here.tried(80)
@@ -172,7 +172,7 @@ async def test_incidents_of_removed_clusters_are_closed(store: Store, clock: Clo
         assert [incident.cluster for incident in await here.alerts.incidents(IncidentFilter(is_open=True))] == ["kept"]
         (closed,) = [one for one in await here.alerts.incidents() if one.cluster == "gone"]
         assert (closed.resolved_at, closed.resolved_event_id) == (clock.now(), None)
-        assert here.alerts.count_deliveries()["owed"] == 0
+        assert here.alerts.delivery_stats.count_deliveries()["owed"] == 0
 
 
 @ONE_ENGINE
@@ -295,7 +295,7 @@ async def test_old_deliveries_are_deleted_unless_pending_or_open(store: Store, c
         await here.alerts._on_housekeeping("Application.housekeeping!")
         (kept,) = await here.alerts.deliveries()
         assert kept.cluster == "failing"
-        assert here.alerts.count_deliveries() == {"owed": 1, "sent": 0, "failed": 0, "dropped": 0}
+        assert here.alerts.delivery_stats.count_deliveries() == {"owed": 1, "sent": 0, "failed": 0, "dropped": 0}
         assert len(await here.alerts.incidents()) == 3
         clock.at += 2 * DAY_MS
         await here.alerts._on_housekeeping("Application.housekeeping!")

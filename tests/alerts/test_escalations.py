@@ -51,7 +51,7 @@ async def test_escalation_is_dropped_when_somebody_acknowledges(here: AlertingSe
     attempts = len(boss.hits)
     boss.otherwise = status(200)
     for incident in (1, 2):
-        await here.alerts.acknowledge(incident, "ada")
+        await here.alerts.actions.acknowledge(incident, "ada")
     await pass_s(here, 3600)
     await here.record(connected("a", here.clock.at), connected("b", here.clock.at))
     await pass_s(here, 3600)
@@ -71,10 +71,10 @@ async def test_escalation_is_dropped_when_the_clusters_recover(here: AlertingSer
 async def test_incidents_that_nobody_acknowledged_are_escalated_again(here: AlertingServices, boss: Receiver) -> None:
     attempts = len(boss.hits)
     boss.otherwise = status(200)
-    await here.alerts.acknowledge(1, "ada")
+    await here.alerts.actions.acknowledge(1, "ada")
     await pass_s(here, 10)
     assert clusters(boss)[attempts:] == [("escalation", ["b"])]
-    await here.alerts.unacknowledge(1, "ada")
+    await here.alerts.actions.unacknowledge(1, "ada")
     await pass_s(here, 10)
     await here.record(connected("b", here.clock.at))
     await pass_s(here, 10)

@@ -173,11 +173,11 @@ class Alerting(RuleBasedStateMachine):
     def silence_begins_or_ends(self, cluster):
         alerts = self.services.alerts
         if cluster in self.silence_by_cluster:
-            self.run(alerts.end_silence(self.silence_by_cluster.pop(cluster).id, "ada"))
+            self.run(alerts.actions.end_silence(self.silence_by_cluster.pop(cluster).id, "ada"))
         else:
             ends_at = self.clock.at + 7 * 86_400_000
             draft = SilenceDraft(matchers=Matchers(clusters=(cluster,)), reason="work", author="ada", ends_at=ends_at)
-            self.silence_by_cluster[cluster] = self.run(alerts.add_silence(draft))
+            self.silence_by_cluster[cluster] = self.run(alerts.actions.add_silence(draft))
         self.pass_time()
 
     @rule(name=INBOXES, status=st.sampled_from([404, 500]))
@@ -192,7 +192,7 @@ class Alerting(RuleBasedStateMachine):
         inbox.status = 200
         for route in self.routes:
             if route.settings is inbox:
-                test = self.run(self.services.alerts.send_test(route.name, "ada"))
+                test = self.run(self.services.alerts.actions.send_test(route.name, "ada"))
                 self.pass_time()
                 inbox.open_alerts.pop(test.id, None)  # whoever sends a test to a pager closes it there
 
@@ -282,6 +282,6 @@ class Alerting(RuleBasedStateMachine):
 def test_receivers_know_the_truth_whatever_fails_or_changes(monkeypatch):
     monkeypatch.setattr("zkdash.timeline.service.BATCH_WINDOW_S", 0)
     monkeypatch.setattr("zkdash.alerts.dispatcher._BATCH_WINDOW_S", 0)
-    monkeypatch.setattr("zkdash.alerts.service._RELOAD_MIN_INTERVAL_S", 0.05)
+    monkeypatch.setattr("zkdash.alerts.current_alerts._RELOAD_MIN_INTERVAL_S", 0.05)
     example_count = settings().max_examples // 2
     run_state_machine_as_test(Alerting, settings=settings(max_examples=example_count, stateful_step_count=20))

@@ -19,7 +19,7 @@ from zkdash.config.alerts import AlertConfig
 async def repair(here, inbox, how):
     inbox.status = 200
     if how == "test":
-        await here.alerts.send_test("ops", "ada")
+        await here.alerts.actions.send_test("ops", "ada")
     elif how == "reload":
         here.alerts.reload((inbox.route(group_interval_s=1),))
     else:
@@ -63,11 +63,11 @@ async def test_what_was_given_up_is_sent_after_a_repair_if_it_still_matters(stor
             await here.observe(observation)
         for seconds in (10, 60, 600, 3600) * 2:
             await here.wait(seconds)
-        assert here.alerts.count_deliveries() == {"owed": 0, "sent": 1, "failed": 4, "dropped": 0}
+        assert here.alerts.delivery_stats.count_deliveries() == {"owed": 0, "sent": 1, "failed": 4, "dropped": 0}
 
         await repair(here, inbox, how)
         assert inbox.open_clusters == {"ongoing"}
-        assert here.alerts.count_deliveries()["failed"] == 3
+        assert here.alerts.delivery_stats.count_deliveries()["failed"] == 3
 
 
 @ONE_ENGINE
@@ -103,7 +103,7 @@ async def test_late_recovery_does_not_end_the_next_alert_at_alertmanager(store):
             await here.observe(connected("a"))
             await here.observe(lost("a"))
             await here.wait(11)
-            assert here.alerts.count_deliveries()["sent"] == 3
+            assert here.alerts.delivery_stats.count_deliveries()["sent"] == 3
             await here.wait(60)  # a refresh
 
     ends = [alert["endsAt"] for hit in there.hits[-2:] for alert in hit.json()]

@@ -53,7 +53,7 @@ async def test_delivery_is_retried_with_the_same_id_and_body(store: Store, clock
             assert delivery.last_error.startswith(f"HTTP {code} ")
             assert delivery.next_try_at - clock.now() == wait_ms
             assert here.alerts.list_failing_routes() == ["ops"]
-            assert here.alerts.count_deliveries() == {"owed": 1, "sent": 0, "failed": 0, "dropped": 0}
+            assert here.alerts.delivery_stats.count_deliveries() == {"owed": 1, "sent": 0, "failed": 0, "dropped": 0}
             await here.rests()
             clock.advance(wait_ms / 1000)
         delivery = await here.tried(5)
@@ -86,20 +86,20 @@ async def test_permanently_refused_delivery_is_retried_slowly_and_abandoned(
         delivery = await here.tried(5)
         assert (delivery.state, delivery.last_status) == (DeliveryState.FAILED, 410)
         assert here.alerts.list_failing_routes() == ["ops"]
-        assert here.alerts.count_deliveries() == {"owed": 0, "sent": 0, "failed": 1, "dropped": 0}
+        assert here.alerts.delivery_stats.count_deliveries() == {"owed": 0, "sent": 0, "failed": 1, "dropped": 0}
         tries = await here.alerts.attempts(delivery.id)
         assert [(each.n, each.status) for each in tries] == [(n, 410) for n in range(1, 6)]
 
         there.otherwise = status(200)
-        again = await here.alerts.resend(delivery.id, "me")
+        again = await here.alerts.actions.resend(delivery.id, "me")
         assert again.id == delivery.id
-        await until(lambda: here.alerts.count_deliveries()["sent"] == 1)
+        await until(lambda: here.alerts.delivery_stats.count_deliveries()["sent"] == 1)
         assert here.alerts.list_failing_routes() == []
-        once_more = await here.alerts.resend(delivery.id, "me")
+        once_more = await here.alerts.actions.resend(delivery.id, "me")
         assert once_more.id != delivery.id
-        await until(lambda: here.alerts.count_deliveries()["sent"] == 2)
+        await until(lambda: here.alerts.delivery_stats.count_deliveries()["sent"] == 2)
         assert there.hits[-1].id == once_more.id
-        assert here.alerts.count_deliveries() == {"owed": 0, "sent": 2, "failed": 0, "dropped": 0}
+        assert here.alerts.delivery_stats.count_deliveries() == {"owed": 0, "sent": 2, "failed": 0, "dropped": 0}
 
 
 async def test_delivery_is_abandoned_after_a_day(store: Store, clock: Clock, there: Receiver) -> None:
@@ -232,7 +232,7 @@ async def test_recovered_receiver_gets_all_pending_messages_immediately(
         await tried_once(here)
         clock.at += 500
         for _ in range(2):
-            await here.alerts.send_test("ops", "me")
+            await here.alerts.actions.send_test("ops", "me")
         await here.tried(3)
         await until(lambda: 0.5 in clock.waits_s())
         clock.advance(0.5)
@@ -249,7 +249,7 @@ async def test_receiver_answering_429_is_retried_only_after_its_delay(
     async with alerting(store, clock, route(there)) as here:
         await tried_once(here)
         clock.at += 500
-        await here.alerts.send_test("ops", "me")
+        await here.alerts.actions.send_test("ops", "me")
         await here.tried(2)
         await until(lambda: 0.5 in clock.waits_s())
         clock.advance(0.5)
@@ -270,7 +270,7 @@ async def test_pending_deliveries_survive_a_crash(store: Store, clock: Clock) ->
         )
     clock.at += 3_600_000
     async with receiver(port) as there, alerting(store, clock, route(there)) as here:
-        assert here.alerts.count_deliveries() == {"owed": 1, "sent": 0, "failed": 0, "dropped": 0}
+        assert here.alerts.delivery_stats.count_deliveries() == {"owed": 1, "sent": 0, "failed": 0, "dropped": 0}
         assert here.alerts.list_failing_routes() == ["ops"]
         assert (await here.tried(1)).tries == 2
         assert [hit.id for hit in there.hits] == [delivery.id]
@@ -296,12 +296,12 @@ async def test_pending_deliveries_of_removed_routes_are_dropped_with_a_reason(
         await here.record(lost("a"))
         await here.tried(2)
         here.alerts.reload((route(there, "other"),))
-        await until(lambda: here.alerts.count_deliveries()["dropped"] == 1)
+        await until(lambda: here.alerts.delivery_stats.count_deliveries()["dropped"] == 1)
         dropped = here.bus.heard["Delivery.changed!"][-1]
         assert (dropped.route, dropped.state) == ("ops", DeliveryState.DROPPED)
         assert dropped.last_error == "its route is no longer configured"
         assert here.alerts.list_failing_routes() == ["other"]
-        assert here.alerts.count_deliveries() == {"owed": 1, "sent": 0, "failed": 0, "dropped": 1}
+        assert here.alerts.delivery_stats.count_deliveries() == {"owed": 1, "sent": 0, "failed": 0, "dropped": 1}
 
 
 @pytest.mark.slow

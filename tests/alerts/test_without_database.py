@@ -37,7 +37,7 @@ async def test_each_message_is_sent_once_and_recorded_with_its_ids(store, fault)
             ]
             assert here.events.trouble.endswith("Waiting in memory: 2.")
             assert here.alerts.is_sending
-            await until(lambda: here.alerts.current("b").groups and not here.alerts.current("a").groups)
+            await until(lambda: here.alerts.current.get("b").groups and not here.alerts.current.get("a").groups)
 
         await here.wait(10)
         assert not here.events.trouble
@@ -56,7 +56,7 @@ async def test_silences_delays_and_retries_of_an_earlier_process_apply(store):
     clock, inbox = Clock(), Inbox(status=429)
     async with alerting(store, clock, inbox.route()) as here:
         draft = SilenceDraft(matchers=Matchers(clusters=("quiet",)), reason="work", author="ada", ends_at=T0 + 10**7)
-        await here.alerts.add_silence(draft)
+        await here.alerts.actions.add_silence(draft)
         await here.observe(lost("earlier"))
 
     inbox.status = 200
@@ -78,7 +78,7 @@ async def test_incident_in_memory_is_listed_and_can_be_acknowledged(store):
         with failing_commits(store):
             await here.observe(connected("a"), lost("b"))
             (incident,) = await here.alerts.incidents(IncidentFilter(is_open=True))
-            await here.alerts.acknowledge(incident.id, "ada")
+            await here.alerts.actions.acknowledge(incident.id, "ada")
             await here.rests()
             assert inbox.titles[-1] == "Acknowledged by ada: b is unreachable"
             assert len(await here.alerts.attempts(inbox.ids[-1])) == 1

@@ -57,7 +57,7 @@ async def lose(site: Site, name: str) -> None:
     """Let a cluster be lost, and wait for its incident."""
     site[name].drop()
     site[name].time_out()
-    await until(lambda: bool(site.platform.alerts.current(name).groups))
+    await until(lambda: bool(site.platform.alerts.current.get(name).groups))
 
 
 async def test_keys_silence_acknowledge_and_copy_the_selected_row(async_browser: Browser, tmp_path: Path) -> None:
@@ -88,7 +88,7 @@ async def test_keys_silence_acknowledge_and_copy_the_selected_row(async_browser:
         await page.get_by_label("Reason").fill("new disks")
         await page.get_by_role("button", name="2 h").click()
         await expect(page).to_have_url(re.compile("/clusters/b$"))
-        await until(lambda: site.platform.alerts.current("b").silence is not None)
+        await until(lambda: site.platform.alerts.current.get("b").silence is not None)
 
 
 async def test_keys_act_on_the_incident_of_an_application(async_browser: Browser, tmp_path: Path) -> None:
@@ -98,8 +98,8 @@ async def test_keys_act_on_the_incident_of_an_application(async_browser: Browser
         site.platform.events.record(
             Observation("a", now_ms(), *fired, rule="app-unavailable", severity=Severity.CRITICAL, subject="kafka /")
         )
-        await until(lambda: bool(site.platform.alerts.current("a").groups))
-        incident = site.platform.alerts.current("a").groups[0].first
+        await until(lambda: bool(site.platform.alerts.current.get("a").groups))
+        incident = site.platform.alerts.current.get("a").groups[0].first
         await page.goto(str(site.client.make_url(f"/alerts/incidents/{incident.id}")))
         await page.keyboard.press("s")
         await expect(page.get_by_role("dialog", name="Silence a").get_by_label("Reason")).to_be_focused()
@@ -118,7 +118,7 @@ async def test_open_outage_equals_a_reload_after_the_recovery(
 ) -> None:
     async with site_with_page(async_browser, tmp_path, "a") as (site, page):
         await lose(site, "a")
-        alert = site.platform.alerts.current("a").groups[0].first
+        alert = site.platform.alerts.current.get("a").groups[0].first
         await open_live(page, site, path.format(event=alert.opened_event_id, alert=alert.id))
         await expect(page.locator("#story")).to_contain_text("Ongoing")
         notes = page.get_by_label("Note for your team"), page.get_by_label("Internal note")

@@ -242,7 +242,7 @@ async def write_free_text(site: Site, root: ClientSession) -> None:
     texts = (f"moving {HIDDEN}/zqchild", f"blocking {ADDRESS}", f"the znode {HIDDEN[1:]} again")
     incidents = [incident for incident in await site.platform.alerts.incidents() if incident.is_open]
     for number, incident in enumerate(incidents):
-        await site.platform.alerts.acknowledge(incident.id, "root", texts[number % len(texts)])
+        await site.platform.alerts.actions.acknowledge(incident.id, "root", texts[number % len(texts)])
 
     for text in texts:
         draft = {"matchers": {"clusters": [CLUSTER]}, "lasts": "1h", "reason": text}

@@ -86,7 +86,7 @@ async def fetch(session, url, method="GET"):
 async def write_notes(site, root):
     for incident in await site.platform.alerts.incidents():
         if incident.is_open:
-            await site.platform.alerts.acknowledge(incident.id, "root", "zqnote")
+            await site.platform.alerts.actions.acknowledge(incident.id, "root", "zqnote")
 
     (outage,) = (await (await root.get("/api/v1/outages?cluster=shop")).json())["outages"]
     await root.post(

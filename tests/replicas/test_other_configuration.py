@@ -21,7 +21,7 @@ async def test_messages_of_a_route_that_only_other_replicas_have_are_kept(store:
         here.bus.replicas.config_differed_recently = True
         here.alerts.reload((route(there, "slow"),))
         await until(lambda: here.alerts._dispatcher.worker.resting)
-        assert here.alerts.count_deliveries()["dropped"] == 0
+        assert here.alerts.delivery_stats.count_deliveries()["dropped"] == 0
         here.bus.replicas.config_differed_recently = False
         here.alerts.reload((route(there, "slow"),))
-        await until(lambda: here.alerts.count_deliveries()["dropped"] == 1)
+        await until(lambda: here.alerts.delivery_stats.count_deliveries()["dropped"] == 1)

@@ -77,14 +77,14 @@ async def test_changes_reach_other_replicas_immediately(
     await until(lambda: all(dash.relay._channel._connection and dash.relay._wakeup.resting for dash in pair))
     first.bus.observe(lost("a"))
     await until(lambda: other.bus.heard["Event.recorded!"] == first.bus.heard["Event.recorded!"] != [])
-    await until(lambda: other.alerts.current("a").groups and other.bus.heard["Incident.changed!"])
+    await until(lambda: other.alerts.current.get("a").groups and other.bus.heard["Incident.changed!"])
     (incident,) = other.bus.heard["Incident.changed!"][:1]
 
-    await other.alerts.acknowledge(incident.id, "Ada")
-    await until(lambda: [group.first.acknowledged_by for group in first.alerts.current("a").groups] == ["Ada"])
+    await other.alerts.actions.acknowledge(incident.id, "Ada")
+    await until(lambda: [group.first.acknowledged_by for group in first.alerts.current.get("a").groups] == ["Ada"])
     silence = SilenceDraft(Matchers(clusters=("a",)), "maintenance", "Ada", ends_at=now_ms() + 3_600_000)
-    await other.alerts.add_silence(silence)
-    await until(lambda: first.alerts.current("a").silence is not None)
+    await other.alerts.actions.add_silence(silence)
+    await until(lambda: first.alerts.current.get("a").silence is not None)
 
     session, secret = await first.access.sessions.begin("ada", (), "none", lifetime_s=3600.0)
     await other.access.sessions.cache_from_store(secret)
@@ -99,12 +99,12 @@ async def test_acknowledgements_and_silences_are_read_again_after_listening_was_
     first, other = pair
     monkeypatch.setattr(relay, "POLL_INTERVAL_S", 0.1)
     first.bus.observe(lost("a"))
-    await until(lambda: first.alerts.current("a").groups and other.alerts.current("a").groups)
+    await until(lambda: first.alerts.current.get("a").groups and other.alerts.current.get("a").groups)
     await other.relay.stop()
-    incident = first.alerts.current("a").groups[0].first
-    await first.alerts.acknowledge(incident.id, "Ada")
+    incident = first.alerts.current.get("a").groups[0].first
+    await first.alerts.actions.acknowledge(incident.id, "Ada")
     await other.relay.start()
-    await until(lambda: other.alerts.current("a").groups[0].first.acknowledged_by == "Ada")
+    await until(lambda: other.alerts.current.get("a").groups[0].first.acknowledged_by == "Ada")
 
 
 async def test_events_are_published_once_even_if_a_notice_was_missed(
@@ -131,7 +131,7 @@ async def test_silence_is_announced_although_it_changes_no_incident(
     await dash.start(sqlite_store(tmp_path), "one", records=True)
     try:
         silence = SilenceDraft(Matchers(clusters=("a",)), "maintenance", "Ada", ends_at=now_ms() + 3_600_000)
-        await dash.alerts.add_silence(silence)
+        await dash.alerts.actions.add_silence(silence)
         await until(lambda: call("one Silence.changed!") in channel.send.await_args_list)
     finally:
         await dash.stop()

@@ -131,7 +131,7 @@ class StatusService(Service):
             session=cluster.status,
             ensemble=sources.ensemble.latest(name) or EnsembleStatus(name),
             rules=sources.config.rules.for_cluster(name),
-            alerts=sources.alerts.current(name),
+            alerts=sources.alerts.current.get(name),
             applications=sources.apps.latest(name).statuses,
             ongoing_outages=() if sources.outages.is_incomplete else self._ongoing_outages.get(name, ()),
             has_worked=cluster.has_worked,

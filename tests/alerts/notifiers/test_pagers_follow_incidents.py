@@ -37,11 +37,11 @@ async def test_large_outage_is_one_incident_until_the_last_cluster_is_back(store
         clock.advance(6)
         await until(lambda: states(services) == ["open"], what="one incident")
         first, *others = [row["id"] for row in await store.read(find_open)]
-        await here.alerts.acknowledge(first, "Ann")
+        await here.alerts.actions.acknowledge(first, "Ann")
         await here.rests()
         assert states(services) == ["open"]
         for incident in others:
-            await here.alerts.acknowledge(incident, "Ann")
+            await here.alerts.actions.acknowledge(incident, "Ann")
         await until(lambda: states(services) == ["acknowledged"], what="all to be acknowledged")
         await here.record(*(connected(name, clock.now()) for name in MANY[1:]))
         await here.rests()
@@ -64,7 +64,7 @@ async def test_loss_after_an_acknowledged_warning_is_a_new_incident(store: Store
         await here.record(rule("orders", "server-down"))
         await until(lambda: states(services) == ["open"], what="the warning")
         (warning,) = [row["id"] for row in await store.read(find_open)]
-        await here.alerts.acknowledge(warning, "Ann")
+        await here.alerts.actions.acknowledge(warning, "Ann")
         await until(lambda: states(services) == ["acknowledged"], what="the warning to be acknowledged")
         clock.advance(2)
         await here.record(rule("orders", "no-leader", subject="", severity=Severity.CRITICAL))
@@ -94,7 +94,7 @@ async def test_loss_is_a_new_incident_while_the_acknowledgement_is_being_saved(
 
         sender._attempt_writer.write = save_when_allowed
         (warning,) = [row["id"] for row in await store.read(find_open)]
-        await here.alerts.acknowledge(warning, "Ann")
+        await here.alerts.actions.acknowledge(warning, "Ann")
         await until(lambda: states(services) == ["acknowledged"], what="the warning to be acknowledged")
 
         def is_loss_queued() -> bool:

@@ -96,7 +96,7 @@ async def test_badge_and_heading_count_clusters_lost_at_once_as_one(site: Site) 
     for name in "abc":
         site[name].drop()
         site[name].time_out()
-    current = site.platform.alerts.current
+    current = site.platform.alerts.current.get
     await until(lambda: all([group.first.rule for group in current(name).groups] == ["lost"] for name in "abc"))
 
     page = await site.text("/alerts")

@@ -149,7 +149,7 @@ async def test_clusters_that_were_lost_together_are_one_entry(tmp_path: Path) ->
         for name in names[4:]:
             site[name].drop()
             site[name].time_out()
-        await until(lambda: all(site.platform.alerts.current(name).groups for name in names[4:]))
+        await until(lambda: all(site.platform.alerts.current.get(name).groups for name in names[4:]))
         text = await site.text("/alerts")
         assert text.count('class="incident incident--open"') == 1
         assert "Unreachable 4 clusters at once, all in ap" in Page(text).text
@@ -168,7 +168,7 @@ async def test_entry_of_clusters_lost_together_says_whose_reason_it_gives(tmp_pa
         for name in "abc":
             site[name].drop()
             site[name].signal(Expired(f"zk-{name}:2181"))
-        await until(lambda: all(site.platform.alerts.current(name).groups for name in "abc"))
+        await until(lambda: all(site.platform.alerts.current.get(name).groups for name in "abc"))
         assert re.search(r'class="incident__why">.*\. ([abc]): .*zk-\1', await site.text("/alerts"))
 
 
@@ -178,11 +178,11 @@ async def test_lost_clusters_are_not_hidden_behind_one_that_never_worked(tmp_pat
         for name in ("orders", "search"):
             site[name].drop()
             site[name].time_out()
-        await until(lambda: all(site.platform.alerts.current(name).groups for name in ("lab", "orders", "search")))
+        await until(lambda: all(site.platform.alerts.current.get(name).groups for name in ("lab", "orders", "search")))
         text = await site.text("/alerts")
         assert "clusters at once" not in text
         assert text.count('class="incident incident--open"') == 3
-        incident = site.platform.alerts.current("lab").groups[0].first
+        incident = site.platform.alerts.current.get("lab").groups[0].first
         for page in (
             "/alerts",
             f"/alerts/incidents/{incident.id}",
@@ -200,13 +200,13 @@ async def test_an_incident_of_several_clusters_silences_all_of_them(site: Site) 
 async def test_silence_of_one_cluster_does_not_cover_an_incident_that_it_shares(site: Site) -> None:
     site.platform.clusters.paths = ["a", "b"]
     await incident(site)
-    await until(lambda: site.platform.alerts.current("a").groups)
+    await until(lambda: site.platform.alerts.current.get("a").groups)
     preview = await site.text("/alerts/silences/preview?clusters=a&reason=x")
     assert preview.startswith("Silences 1 cluster, 0 active alerts. Alerts that also affect other clusters")
     assert "on the same servers" not in await site.text("/alerts/silences/preview?clusters=a,b&reason=x")
     whole = {("a",): False, ("a", "b"): True}
     for clusters, is_silenced in whole.items():
-        await site.platform.alerts.add_silence(
+        await site.platform.alerts.actions.add_silence(
             SilenceDraft(Matchers(clusters), "x", "Ada", ends_at=now_ms() + 3_600_000)
         )
         word = "Silenced" if is_silenced else "Partly silenced"
@@ -396,7 +396,7 @@ async def test_test_message_is_sent_and_its_result_shown(site: Site, there: Rece
 
 async def test_retry_that_failed_as_before_says_why_it_has_no_request(site: Site, there: Receiver) -> None:
     there.script += [status(503)] * 9
-    await site.platform.alerts.send_test("ops", "Ada")
+    await site.platform.alerts.actions.send_test("ops", "Ada")
     url = f"/alerts/deliveries/{(await delivered(site)).id}"
 
     async def has_retry() -> bool:
@@ -409,13 +409,13 @@ async def test_retry_that_failed_as_before_says_why_it_has_no_request(site: Site
 
 
 async def test_last_answer_of_a_sent_message_is_that_it_was_accepted(site: Site) -> None:
-    await site.platform.alerts.send_test("ops", "Ada")
+    await site.platform.alerts.actions.send_test("ops", "Ada")
     await delivered(site)
     assert ">Accepted</td>" in await site.text("/alerts/routes/ops")
 
 
 async def test_delivery_can_be_sent_again(site: Site, there: Receiver) -> None:
-    await site.platform.alerts.send_test("ops", "Ada")
+    await site.platform.alerts.actions.send_test("ops", "Ada")
     one = await delivered(site)
     await until(lambda: len(there.hits) == 1)
     code, where, _ = await post(site, f"/alerts/deliveries/{one.id}/resend", "by=Ada")
@@ -481,7 +481,7 @@ async def test_the_pages_of_alerts_are_live(site: Site) -> None:
     fired_incident = await incident(site)
     async with await site.listen(f"/alerts/incidents/{fired_incident.id}") as viewer:
         assert "server-down" in await message(viewer)
-        await site.platform.alerts.acknowledge(fired_incident.id, "Ada", "on it")
+        await site.platform.alerts.actions.acknowledge(fired_incident.id, "Ada", "on it")
         await message_with(viewer, "by Ada")
 
 
@@ -560,7 +560,7 @@ async def test_an_outage_of_several_clusters_names_the_applications_of_all(site:
     for name in ("a", "b"):
         site[name].time_out()
     lost = await opened(site, "")
-    await until(lambda: site.platform.alerts.current("a").groups)
+    await until(lambda: site.platform.alerts.current.get("a").groups)
     page = f"/alerts/incidents/{lost.id}"
     affected = (await site.text(page)).partition("<dt>Impact")[2]
     assert ">Kafka</a>" in affected
@@ -571,7 +571,7 @@ async def test_an_outage_of_several_clusters_names_the_applications_of_all(site:
     assert "Kafka: " not in (await site.text("/clusters/a")).partition("<dt>Impact")[2]
     for name in ("a", "b"):
         site[name].connect(2)
-    await until(lambda: not site.platform.alerts.current("a").groups)
+    await until(lambda: not site.platform.alerts.current.get("a").groups)
     text = await site.text(page)
     assert "<dt>Resolved" in text
     assert "Next step" not in text
@@ -579,7 +579,7 @@ async def test_an_outage_of_several_clusters_names_the_applications_of_all(site:
         site[name].drop()
     for name in ("a", "b"):
         site[name].time_out()
-    await until(lambda: site.platform.alerts.current("a").groups)
+    await until(lambda: site.platform.alerts.current.get("a").groups)
     (again,) = await site.platform.outages.find(OutageFilter((lost.cluster,)), 1)
     assert f'href="/timeline/outages/{again.id}"' in (await site.text(page)).partition("Another outage is ongoing")[2]
 
@@ -594,20 +594,20 @@ async def test_pages_say_who_will_be_notified_when_only_a_later_incident_matches
     async with running_site(tmp_path, "a", "b", routes=(route(there, "oncall"),)) as site:
         site.platform.events.record(at_risk(site))
         lost = await opened(site, "")
-        await until(lambda: site.platform.alerts.current("a").groups)
+        await until(lambda: site.platform.alerts.current.get("a").groups)
         assert "No notification sent" in await site.text("/")
         down = PendingRule("server-down", "zk3:2181", Severity.CRITICAL, now_ms() + 3_600_000)
-        site.platform.alerts.set_pending_rules("a", "RuleService", (down,))
-        await until(lambda: site.platform.alerts.current("a").expected)
+        site.platform.alerts.current.set_pending_rules("a", "RuleService", (down,))
+        await until(lambda: site.platform.alerts.current.get("a").expected)
         for path in ("/", "/clusters/a", "/alerts", f"/alerts/incidents/{lost.id}"):
             page = await site.text(path)
             assert "If this continues, oncall will be notified of “server down” at about" in page, path
             assert "No notification sent" not in page
             assert "No receivers configured" not in page
-        site.platform.alerts.set_pending_rules("a", "RuleService", ())
-        await until(lambda: not site.platform.alerts.current("a").expected)
+        site.platform.alerts.current.set_pending_rules("a", "RuleService", ())
+        await until(lambda: not site.platform.alerts.current.get("a").expected)
         site["a"].drop()
-        await until(lambda: site.platform.alerts.current("a").expected, what="the notification of the loss")
+        await until(lambda: site.platform.alerts.current.get("a").expected, what="the notification of the loss")
         assert "If this continues, oncall will be notified" in await site.text("/clusters/a")
 
 
@@ -626,7 +626,7 @@ async def test_accepted_message_with_a_note_is_not_marked_as_failed(tmp_path: Pa
     settings = WebhookSettings(there.url, template="{{ nothing.here }}")
     ops = replace(route(there, "ops"), settings=settings, hours=parse_windows("Mon-Sun 00:00-24:00 UTC"))
     async with running_site(tmp_path, "a", routes=(ops,)) as site:
-        await site.platform.alerts.send_test("ops", "Ada")
+        await site.platform.alerts.actions.send_test("ops", "Ada")
         page = await site.text(f"/alerts/deliveries/{(await delivered(site)).id}")
         assert "The template failed".lower() in page.replace("&#39;", "'").lower()
         assert "tag--failed" not in page

@@ -33,7 +33,7 @@ async def site(tmp_path: Path) -> AsyncIterator[Site]:
 
 async def add_silence(site: Site, *clusters: str, **changes: object) -> Silence:
     draft = SilenceDraft(Matchers(clusters or ("a",)), "upgrade", "Ada", ends_at=now_ms() + HOUR_MS)
-    return await site.platform.alerts.add_silence(replace(draft, **changes))
+    return await site.platform.alerts.actions.add_silence(replace(draft, **changes))
 
 
 async def extend(site: Site, silence: Silence, lasts: object) -> list[int]:
@@ -59,7 +59,7 @@ async def test_extension_is_added_to_the_end_and_audited(site: Site) -> None:
     assert await read_end(site, silence) == silence.ends_at + 4 * HOUR_MS
     entries = await site.platform.audit.entries(AuditFilter(), 10)
     assert [(entry.who, entry.action) for entry in entries] == [("ada", "silence-extend")] * 2
-    await until(lambda: getattr(site.platform.alerts.current("a").silence, "ends_at", 0) > silence.ends_at)
+    await until(lambda: getattr(site.platform.alerts.current.get("a").silence, "ends_at", 0) > silence.ends_at)
 
 
 async def test_extension_is_confirmed(site: Site) -> None:
@@ -76,7 +76,7 @@ async def test_extension_is_published_for_open_pages_and_other_replicas(site: Si
         published.set()
 
     SILENCE_CHANGED.subscribe(site.bus, on_change)
-    await site.platform.alerts.extend_silence(silence.id, HOUR_MS)
+    await site.platform.alerts.actions.extend_silence(silence.id, HOUR_MS)
     await until(published.is_set)
 
 
@@ -92,7 +92,7 @@ async def test_invalid_durations_change_nothing(site: Site) -> None:
 
 async def test_ended_endless_and_configured_silences_cannot_be_extended(site: Site) -> None:
     ended = await add_silence(site)
-    await site.platform.alerts.end_silence(ended.id, "Ada")
+    await site.platform.alerts.actions.end_silence(ended.id, "Ada")
     expired = await add_silence(site, ends_at=now_ms() + 200)
     endless = await add_silence(site, ends_at=None, window="02:00-04:00 UTC")
     await until(lambda: expired.is_over(now_ms()))
@@ -109,7 +109,7 @@ async def test_ended_endless_and_configured_silences_cannot_be_extended(site: Si
 
 async def test_extension_does_not_overwrite_that_of_another_replica(site: Site) -> None:
     silence = await add_silence(site)
-    await site.platform.alerts.extend_silence(silence.id, DAY_MS)
+    await site.platform.alerts.actions.extend_silence(silence.id, DAY_MS)
 
     outdated = {"old_end": silence.ends_at, "new_end": silence.ends_at + HOUR_MS}
     assert await site.platform.store.write(silence_rows.move_end, silence.id, **outdated) is None
@@ -136,7 +136,7 @@ async def test_problem_with_a_silence_for_its_rule_needs_no_acknowledgement(site
     site.platform.events.record(
         Observation("a", now_ms(), EventKind.RULE, Cause.FIRING, rule="heap", severity=Severity.WARNING)
     )
-    await until(lambda: site.platform.alerts.current("a").groups)
+    await until(lambda: site.platform.alerts.current.get("a").groups)
 
     page = await site.text("/alerts")
 

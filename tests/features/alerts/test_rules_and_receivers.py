@@ -52,7 +52,7 @@ async def fire(site: Site, cluster: str, rule: str, severity: Severity) -> None:
     site.platform.events.record(
         Observation(cluster, now_ms(), EventKind.RULE, Cause.FIRING, rule=rule, severity=severity, reason="Trouble")
     )
-    await until(lambda: site.platform.alerts.current(cluster).groups)
+    await until(lambda: site.platform.alerts.current.get(cluster).groups)
 
 
 def limit_to(site: Site, cluster: str, path: str = "/") -> None:
@@ -125,11 +125,11 @@ async def test_receiver_is_untested_then_failing_then_healthy(site: Site, there:
     await wait_for_health("Untested")
 
     there.otherwise = status(503)
-    delivery = await site.platform.alerts.send_test("pager", "Ada")
+    delivery = await site.platform.alerts.actions.send_test("pager", "Ada")
     assert re.search("503.* 1 pending .*Retry now", await wait_for_health("Failing"))
     assert "1 of 2 receivers is failing" in Page(await site.text("/alerts/receivers")).text
     assert "(failing)" in await site.text("/alerts/history")
 
     there.otherwise = status(200)
-    await site.platform.alerts.resend(delivery.id, "Ada")
+    await site.platform.alerts.actions.resend(delivery.id, "Ada")
     assert "waiting" not in await wait_for_health("OK")

@@ -92,7 +92,7 @@ def recover(site: Site) -> None:
 
 
 def open_rules(site: Site) -> set[str]:
-    return {one.rule for group in site.platform.alerts.current("a").groups for one in group.incidents}
+    return {one.rule for group in site.platform.alerts.current.get("a").groups for one in group.incidents}
 
 
 async def becomes(site: Site, condition: Callable[[str], bool], path: str = "/clusters/a") -> str:
@@ -129,7 +129,7 @@ async def test_page_explains_the_problem_its_effect_and_who_is_notified_next(sit
 
 
 async def test_outage_that_probes_prove_has_the_same_name_on_the_alert_pages(site: Site) -> None:
-    lost = next(one for one in site.platform.alerts.current("a").groups[0].incidents if one.rule == "lost")
+    lost = next(one for one in site.platform.alerts.current.get("a").groups[0].incidents if one.rule == "lost")
     alerts = await site.text("/alerts")
 
     assert "<strong>No quorum</strong>" in alerts
@@ -138,7 +138,7 @@ async def test_outage_that_probes_prove_has_the_same_name_on_the_alert_pages(sit
 
 
 async def test_the_page_that_a_notification_links_to_answers_the_same_questions(site: Site) -> None:
-    lost = next(one for one in site.platform.alerts.current("a").groups[0].incidents if one.rule == "lost")
+    lost = next(one for one in site.platform.alerts.current.get("a").groups[0].incidents if one.rule == "lost")
     text = await site.text(f"/alerts/incidents/{lost.id}")
     for words in ("No quorum: 1 of 3", "there were 36 connections", "Next step", "Ongoing", "Previous outages"):
         assert words in text, words
@@ -360,7 +360,7 @@ async def test_the_silence_of_a_rolling_restart_is_shown_and_ends_after_it(tmp_p
     async with running_site(tmp_path, "a", "b") as site:
         began = now_ms() - HOUR_MS
         draft = SilenceDraft(Matchers(("a",), RULES), REASON, "Ada", starts_at=began, ends_at=now_ms() + HOUR_MS)
-        silence = await site.platform.alerts.add_silence(draft)
+        silence = await site.platform.alerts.actions.add_silence(draft)
         link = f'<a href="/alerts/silences/{silence.id}">Partly silenced until'
         for path in ("/", "/clusters/a"):
             await becomes(site, lambda text: link in text and "Rolling restart</span> (Ada)" in text, path)

@@ -290,11 +290,19 @@ async def test_one_message_a_week_lists_what_breaks_in_all_clusters(tmp_path: Pa
             text = there.hits[0].json()["data"]["text"].splitlines()
             assert [line.partition(":")[0] for line in text] == ["a", "b"]
             site.platform.access = Door(site.platform.access)
-            await until(lambda: site.platform.alerts.count_deliveries()["sent"] == 1, what="the receiver's answer")
-            await site.platform.alerts.send_weekly("dev", now_ms(), title="Reworded", text="a: It breaks.", path="/")
-            await until(lambda: site.platform.alerts.count_deliveries()["sent"] == 2, what="the receiver's answer")
+            await until(
+                lambda: site.platform.alerts.delivery_stats.count_deliveries()["sent"] == 1,
+                what="the receiver's answer",
+            )
+            await site.platform.alerts.actions.send_weekly(
+                "dev", now_ms(), title="Reworded", text="a: It breaks.", path="/"
+            )
+            await until(
+                lambda: site.platform.alerts.delivery_stats.count_deliveries()["sent"] == 2,
+                what="the receiver's answer",
+            )
             (reworded,) = (one for one in await site.platform.alerts.deliveries() if one.route == "dev")
-            again = await site.platform.alerts.resend(reworded.id, "ada")
+            again = await site.platform.alerts.actions.resend(reworded.id, "ada")
             ids = sent[0].id, reworded.id, again.id
             for path in (f"{page}/{id}" for page in ("/alerts/deliveries", "/api/v1/deliveries") for id in ids):
                 site.platform.access.person = person(Role.VIEWER)

@@ -269,8 +269,8 @@ async def test_wall_begins_with_the_worst_problem_even_if_somebody_is_on_it(site
     site["maps-prod"].time_out()
     critical = {"rule": "fsync", "severity": Severity.CRITICAL}
     site.platform.events.record(Observation("ads-prod", now_ms(), EventKind.RULE, Cause.FIRING, **critical))
-    await until(lambda: alerts.current("maps-prod").groups and alerts.current("ads-prod").groups)
-    await alerts.acknowledge(alerts.current("maps-prod").groups[0].first.id, "Ada")
+    await until(lambda: alerts.current.get("maps-prod").groups and alerts.current.get("ads-prod").groups)
+    await alerts.actions.acknowledge(alerts.current.get("maps-prod").groups[0].first.id, "Ada")
 
     async def is_second_on_the_overview() -> bool:
         return rows(await site.text("/")) == ["ads-prod", "maps-prod"]

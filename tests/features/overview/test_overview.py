@@ -105,8 +105,10 @@ async def test_parts_are_ordered_by_who_has_to_act(tmp_path: Path) -> None:
             site[name].drop()
             site[name].time_out()
         site["a-new-prod"].time_out()
-        await until(lambda: all(site.platform.alerts.current(name).groups for name in ("a-prod", "a-new-prod")))
-        await site.platform.alerts.acknowledge(site.platform.alerts.current("a-prod").groups[0].first.id, "Ada")
+        await until(lambda: all(site.platform.alerts.current.get(name).groups for name in ("a-prod", "a-new-prod")))
+        await site.platform.alerts.actions.acknowledge(
+            site.platform.alerts.current.get("a-prod").groups[0].first.id, "Ada"
+        )
         expected = ["a-new-prod", "c-prod", "b-test", "a-prod", "slow-prod", "fine"]
 
         async def ordered() -> bool:
@@ -120,7 +122,7 @@ async def test_parts_are_ordered_by_who_has_to_act(tmp_path: Path) -> None:
 async def test_cluster_that_was_never_connected_cannot_wait_and_is_lost_if_it_served_before(site: Site) -> None:
     site.add(config_of("new"))
     site["new"].time_out()
-    await until(lambda: site.platform.alerts.current("new").groups)
+    await until(lambda: site.platform.alerts.current.get("new").groups)
     page = await site.text("/")
     assert ">Unacknowledged <" in page
     assert 'state__word">never connected<' in card(page, "new")
@@ -145,9 +147,9 @@ async def test_cluster_cannot_wait_if_it_will_have_a_critical_incident(site: Sit
     site.platform.ensemble.judged("a", at_risk)
     await until(lambda: part_is("Low priority"), what="a cluster without an expected incident")
     coming = PendingRule("server-down", "zk3:2181", Severity.CRITICAL, now_ms() + 3_600_000)
-    alerts.set_pending_rules("a", "RuleService", (coming,))
+    alerts.current.set_pending_rules("a", "RuleService", (coming,))
     await until(lambda: part_is("Unacknowledged"), what="a cluster about which somebody will be notified")
-    alerts.set_pending_rules("a", "RuleService", (replace(coming, severity=Severity.WARNING),))
+    alerts.current.set_pending_rules("a", "RuleService", (replace(coming, severity=Severity.WARNING),))
     await until(lambda: part_is("Low priority"), what="a cluster that only gets a warning")
 
 
@@ -157,12 +159,12 @@ async def test_somebody_is_on_an_acknowledged_cluster_until_another_critical_inc
     site.platform.events.record(
         Observation("a", now_ms(), *down, rule="server-down", subject="zk3:2181", severity=Severity.CRITICAL)
     )
-    await until(lambda: alerts.current("a").groups)
-    await alerts.acknowledge(alerts.current("a").groups[0].first.id, "Ada")
-    alerts.set_pending_rules(
+    await until(lambda: alerts.current.get("a").groups)
+    await alerts.actions.acknowledge(alerts.current.get("a").groups[0].first.id, "Ada")
+    alerts.current.set_pending_rules(
         "a", "RuleService", (PendingRule("disk-use", "", Severity.CRITICAL, now_ms() + 3_600_000),)
     )
-    await until(lambda: alerts.current("a").is_about_to_worsen)
+    await until(lambda: alerts.current.get("a").is_about_to_worsen)
     page = await site.text("/")
     assert "Acknowledged by Ada" in page
     assert ">Acknowledged <" in page
@@ -196,7 +198,7 @@ async def test_clusters_on_the_same_servers_count_once(site: Site) -> None:
         site[name].drop()
     for name in ("a", "b"):
         site[name].time_out()
-    await until(lambda: site.platform.alerts.current("b").groups)
+    await until(lambda: site.platform.alerts.current.get("b").groups)
 
     async def shown() -> bool:
         return "1 unacknowledged" in re.sub(r"<[^>]+>", "", (await site.text("/")).partition('id="badge"')[2][:120])
@@ -285,7 +287,7 @@ async def test_trouble_of_an_application_lasts_since_its_incident_and_not_since_
             subject="kafka /",
         )
     )
-    await until(lambda: bool(site.platform.alerts.current("a").groups))
+    await until(lambda: bool(site.platform.alerts.current.get("a").groups))
     site.bus.PubSub.publish("Applications.changed!", "a")
     since = re.compile(rf'verdict__for[^>]*>.{{0,60}}<time datetime="{format_iso_time(earlier)[:19]}')
 

@@ -48,7 +48,7 @@ async def lose(site: Site, *names: str) -> None:
         site[name].drop("the cable")
         site[name].time_out()
     await site.recorded(STARTED + 2 * len(names))
-    await until(lambda: all(site.platform.alerts.current(name).groups for name in names))
+    await until(lambda: all(site.platform.alerts.current.get(name).groups for name in names))
 
 
 async def shared(site: Site, address: str) -> str:

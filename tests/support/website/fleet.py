@@ -27,11 +27,11 @@ async def lose(site: Site, *names: str) -> None:
 
 async def acknowledge(site: Site, name: str, note: str) -> Incident:
     """Acknowledge the loss of a cluster, and wait until pages know it."""
-    incident = await site.platform.alerts.acknowledge(_find_loss(site, name).id, "ada", note)
+    incident = await site.platform.alerts.actions.acknowledge(_find_loss(site, name).id, "ada", note)
     await until(lambda: _find_loss(site, name).is_acknowledged, what="the acknowledgement")
     return incident
 
 
 def _find_loss(site: Site, name: str) -> Incident | None:
-    groups = site.platform.alerts.current(name).groups
+    groups = site.platform.alerts.current.get(name).groups
     return next((group.first for group in groups if group.first.rule == LOST), None)

@@ -87,11 +87,11 @@ async def fill(site: Site) -> None:
         lambda: any(delivery.tries for delivery in site.bus.heard["Delivery.changed!"]), what="a refused message"
     )
     incidents = await site.platform.alerts.incidents(IncidentFilter(is_open=True))
-    await site.platform.alerts.acknowledge(incidents[0].id, "Bob", "I repair /zqvault/deep")
+    await site.platform.alerts.actions.acknowledge(incidents[0].id, "Bob", "I repair /zqvault/deep")
     draft = SilenceDraft(
         Matchers(subjects=("kafka /zqkafka",)), "move of /zqkafka", "Bob", ends_at=now_ms() + 3_600_000
     )
-    await site.platform.alerts.add_silence(draft)
+    await site.platform.alerts.actions.add_silence(draft)
     await record(site, change("/zqvault/deep", Operation.SET, b"zqvault"), change("/apps/zqvault", Operation.DELETE))
     for of in ("/clusters/prod/znodes/zqvault", "/search?data=x&root=/zqvault"):
         form = {"of": of, "name": "zqvault", "for": "team"}

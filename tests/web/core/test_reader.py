@@ -120,7 +120,7 @@ async def test_free_text_is_hidden_if_it_may_name_what_is_denied(site: Site, tex
     site.platform.events.record(down)
     await until(site.platform.alerts.incidents, what="an incident")
     (incident,) = await site.platform.alerts.incidents()
-    await site.platform.alerts.acknowledge(incident.id, "bob", text)
+    await site.platform.alerts.actions.acknowledge(incident.id, "bob", text)
     await site.client.post("/api/v1/silences", json={"matchers": {"clusters": ["a"]}, "lasts": "1h", "reason": text})
 
     for path in ("/api/v1/incidents", "/api/v1/silences", "/api/v1/audit"):

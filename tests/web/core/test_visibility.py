@@ -102,13 +102,13 @@ async def two_clusters(folder: Path, there: Receiver) -> AsyncIterator[Site]:
                     reason="it is down" if name == SEEN else "zqreason",
                 )
             )
-        await until(lambda: running.platform.alerts.count_deliveries()["sent"] >= 3, what="what is sent")
+        await until(lambda: running.platform.alerts.delivery_stats.count_deliveries()["sent"] >= 3, what="what is sent")
         for name in (SEEN, HIDDEN):
             matchers = Matchers(clusters=(name,))
-            await running.platform.alerts.add_silence(
+            await running.platform.alerts.actions.add_silence(
                 SilenceDraft(matchers, f"because {name}", "bob", None, now_ms() + 3_600_000)
             )
-        await running.platform.alerts.add_silence(
+        await running.platform.alerts.actions.add_silence(
             SilenceDraft(Matchers(clusters=(SEEN, HIDDEN)), "both", "bob", None, now_ms() + 3_600_000)
         )
         alerts = running.client.app[BOARD].alert_cache  # type: ignore[union-attr]  # a running site has one
@@ -282,9 +282,11 @@ async def limited(tmp_path: Path, there: Receiver) -> AsyncIterator[Site]:
     ops = route(there, "ops", group_wait_s=0.0, on=frozenset({"*"}), clusters=(SEEN,))
     async with running_site(tmp_path, SEEN, routes=(ops,), access=AccessConfig(grants=(some,))) as running:
         report(running, "app-behind")
-        await until(lambda: running.platform.alerts.count_deliveries()["sent"] >= 1, what="what is sent")
+        await until(lambda: running.platform.alerts.delivery_stats.count_deliveries()["sent"] >= 1, what="what is sent")
         matchers = Matchers(clusters=(SEEN,), subjects=("kafka /zqpath",), severities=("info",))
-        await running.platform.alerts.add_silence(SilenceDraft(matchers, "known", "bob", None, now_ms() + 3_600_000))
+        await running.platform.alerts.actions.add_silence(
+            SilenceDraft(matchers, "known", "bob", None, now_ms() + 3_600_000)
+        )
         running.platform.access = Door(running.platform.access)
         yield running
 
@@ -310,7 +312,7 @@ async def test_paths_in_old_events_are_hidden_from_people_who_may_see_only_other
     (incident,) = await limited.platform.alerts.incidents()
     (delivery,) = await limited.platform.alerts.deliveries()
     (silence,) = await limited.platform.alerts.silences()
-    await limited.platform.alerts.acknowledge(incident.id, "bob", "moving /zqpath/db")
+    await limited.platform.alerts.actions.acknowledge(incident.id, "bob", "moving /zqpath/db")
     leaks: dict[str, set[str]] = {}
     for who, someone in {"all": person(Role.ADMIN), "some": person(Role.ADMIN, paths=("/apps",))}.items():
         limited.platform.access.person = someone
@@ -345,7 +347,9 @@ async def test_texts_of_global_silences_require_permission_for_all_clusters(own_
     pages, alerts, critical = ["silences"], own_site.platform.alerts, Severity.CRITICAL
     for clusters, server in (((), "zk8"), (("*",), "zk9")):
         matchers = Matchers(clusters=clusters, subjects=(server, "zqserver /zqpath"))
-        silence = await alerts.add_silence(SilenceDraft(matchers, "zqreason", "bob", None, now_ms() + 3_600_000))
+        silence = await alerts.actions.add_silence(
+            SilenceDraft(matchers, "zqreason", "bob", None, now_ms() + 3_600_000)
+        )
         at = own_site[SEEN].status.since + 2
         fired = Observation(
             SEEN, at, EventKind.RULE, Cause.FIRING, rule="server-down", subject=server, severity=critical

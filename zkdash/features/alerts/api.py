@@ -460,7 +460,8 @@ async def acknowledge_incident(request: web.Request) -> IncidentDetails:
 
     alerts = request.app[ZKDASH].alerts
     await _run_action(
-        alerts.acknowledge(incident.id, by, note, can_operate=person.permissions.can_operate), error_field="note"
+        alerts.actions.acknowledge(incident.id, by, note, can_operate=person.permissions.can_operate),
+        error_field="note",
     )
     await incident_pages.audit_incident(request, "incident-acknowledge", incident, by)
     return await _read_incident_details(request)
@@ -474,7 +475,7 @@ async def unacknowledge_incident(request: web.Request) -> IncidentDetails:
 
     alerts = request.app[ZKDASH].alerts
     await _run_action(
-        alerts.unacknowledge(incident.id, by, can_operate=person.permissions.can_operate), error_field="by"
+        alerts.actions.unacknowledge(incident.id, by, can_operate=person.permissions.can_operate), error_field="by"
     )
     await incident_pages.audit_incident(request, "incident-unacknowledge", incident, by)
     return await _read_incident_details(request)
@@ -535,7 +536,7 @@ async def resend_delivery(request: web.Request) -> DeliveryJson:
     delivery = await deliveries.find_delivery(request)
     await deliveries.require_right_to_resend(request, delivery)
     by = _read_optional_actor(request, await read_json(request, ("by",)))
-    queued = await _run_action(request.app[ZKDASH].alerts.resend(delivery.id, by), error_field="by")
+    queued = await _run_action(request.app[ZKDASH].alerts.actions.resend(delivery.id, by), error_field="by")
     await deliveries.audit_resend(request, delivery, by)
     return _delivery_to_json(queued)
 
@@ -570,7 +571,7 @@ async def add_silence(request: web.Request) -> web.Response:
     if draft is None:
         raise InvalidFields(errors)
 
-    silence = await _run_action(request.app[ZKDASH].alerts.add_silence(draft), error_field="silence")
+    silence = await _run_action(request.app[ZKDASH].alerts.actions.add_silence(draft), error_field="silence")
     await silences.audit_silence(request, "silence-create", silence, silence.author)
     response = json_response(_silence_to_json(silence), status=201)
     response.headers["Location"] = url_for(f"/api/v1/silences/{silence.id}")
@@ -604,7 +605,7 @@ async def end_silence(request: web.Request) -> SilenceDetails:
     silence = await silences.find_silence(request)
     silences.require_right_to_change(require_person(request), silence)
     by = _read_optional_actor(request, {"by": Query(request).text("by")})
-    ended = await _run_action(request.app[ZKDASH].alerts.end_silence(silence.id, by), error_field="id")
+    ended = await _run_action(request.app[ZKDASH].alerts.actions.end_silence(silence.id, by), error_field="id")
     await silences.audit_silence(request, "silence-end", ended, by)
     return await _read_silence_details(request, await silences.find_silence(request))
 
@@ -626,7 +627,7 @@ async def test_alert_route(request: web.Request) -> DeliveryJson:
     route = route_pages.require_route(request)
     require_operator_somewhere(require_person(request))
     by = _read_optional_actor(request, await read_json(request, ("by",)))
-    queued = await _run_action(request.app[ZKDASH].alerts.send_test(route.name, by), error_field="by")
+    queued = await _run_action(request.app[ZKDASH].alerts.actions.send_test(route.name, by), error_field="by")
     await write_audit_entry(request, "route-test", f"route {route.name}", by=by)
     return _delivery_to_json(queued)
 

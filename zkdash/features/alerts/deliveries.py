@@ -76,7 +76,7 @@ async def resend(request: web.Request) -> web.Response:
     await require_right_to_resend(request, delivery)
 
     async def queue_again(by: str) -> str:
-        queued = await request.app[ZKDASH].alerts.resend(delivery.id, by)
+        queued = await request.app[ZKDASH].alerts.actions.resend(delivery.id, by)
         await audit_resend(request, delivery, by)
         return url_for_delivery(queued.id)
 

@@ -175,7 +175,9 @@ async def acknowledge(request: web.Request) -> web.Response:
         return await _render_page(request, incident, errors=errors, status=400)
 
     try:
-        await request.app[ZKDASH].alerts.acknowledge(incident.id, by, note, can_operate=person.permissions.can_operate)
+        await request.app[ZKDASH].alerts.actions.acknowledge(
+            incident.id, by, note, can_operate=person.permissions.can_operate
+        )
     except ValueError as error:
         return await _render_page(request, incident, errors={"note": str(error)}, status=400)
     except LookupError:
@@ -197,7 +199,9 @@ async def unacknowledge(request: web.Request) -> web.Response:
     person, incident = await find_incident_as_operator(request)
 
     async def remove_acknowledgement(by: str) -> str:
-        await request.app[ZKDASH].alerts.unacknowledge(incident.id, by, can_operate=person.permissions.can_operate)
+        await request.app[ZKDASH].alerts.actions.unacknowledge(
+            incident.id, by, can_operate=person.permissions.can_operate
+        )
         await audit_incident(request, "incident-unacknowledge", incident, by)
         return url_for_incident(incident.id)
 

@@ -77,7 +77,7 @@ async def send_test(request: web.Request) -> web.Response:
     require_operator_somewhere(require_person(request))
 
     async def queue_test(by: str) -> str:
-        await request.app[ZKDASH].alerts.send_test(route.name, by)
+        await request.app[ZKDASH].alerts.actions.send_test(route.name, by)
         await write_audit_entry(request, "route-test", f"route {route.name}", by=by)
         return url_for_route(route.name)
 

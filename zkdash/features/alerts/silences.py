@@ -146,7 +146,7 @@ async def create_silence(request: web.Request) -> web.Response:
         return await _render_form(request, form)
 
     try:
-        silence = await request.app[ZKDASH].alerts.add_silence(draft)
+        silence = await request.app[ZKDASH].alerts.actions.add_silence(draft)
     except ValueError as error:
         form.problems["form"] = f"{capitalise(str(error))}."
         return await _render_form(request, form)
@@ -200,7 +200,7 @@ async def extend_silence(request: web.Request) -> web.Response:
 async def extend_and_audit(request: web.Request, silence: Silence, duration_ms: int, by: str) -> None:
     """Postpone the end of a silence. Raises 400, and 409 if this silence can't be extended."""
     try:
-        extended = await request.app[ZKDASH].alerts.extend_silence(silence.id, duration_ms)
+        extended = await request.app[ZKDASH].alerts.actions.extend_silence(silence.id, duration_ms)
     except ValueError as error:
         raise InvalidFields({"lasts": f"{capitalise(str(error))}."}) from None
     except LookupError as error:
@@ -215,7 +215,7 @@ async def end_silence(request: web.Request) -> web.Response:
     require_right_to_change(person, silence)
 
     async def end_now(by: str) -> str:
-        ended = await request.app[ZKDASH].alerts.end_silence(silence.id, by)
+        ended = await request.app[ZKDASH].alerts.actions.end_silence(silence.id, by)
         await audit_silence(request, "silence-end", ended, by)
         return url_for_silence(silence.id)
 

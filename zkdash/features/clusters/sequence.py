@@ -50,7 +50,7 @@ async def render_recent_events(
     """Render a cluster's latest events, with its servers' changes and its outages. Raises StoreUnavailable."""
     since = now_ms() - RECENT_EVENTS_PERIOD_MS
     events = await visible.events.find(clusters=[cluster], since=since, limit=MAX_READ_EVENTS)
-    alerts = visible.unfiltered.alerts.current(cluster)
+    alerts = visible.unfiltered.alerts.current.get(cluster)
 
     lines = [
         *describe_outages(outages),

@@ -65,7 +65,7 @@ class DataLossService(Service):
 
     def get_status(self, cluster: str) -> LossStatus:
         """Return whether a cluster has lost data, and whether that has been acknowledged."""
-        for group in self._alerts.current(cluster).groups:
+        for group in self._alerts.current.get(cluster).groups:
             # The acknowledgement may be older than this process.
             if group.first.rule == DATA_LOST.name and group.first.acknowledged_at is not None:
                 return LossStatus(is_acknowledged=True)

@@ -81,7 +81,7 @@ async def begin_restart(request: web.Request) -> web.Response:
     async def create_silence(by: str) -> str:
         matchers = Matchers(clusters=tuple(silenced_clusters), rules=RULES)
         draft = SilenceDraft(matchers, REASON, by, ends_at=now_ms() + MAX_RESTART_DURATION_MS)
-        silence = await request.app[ZKDASH].alerts.add_silence(draft)
+        silence = await request.app[ZKDASH].alerts.actions.add_silence(draft)
         await write_audit_entry(request, "silence-create", f"silence {silence.id}: {silence.reason}", by=by)
         return f"{url_for_cluster(cluster.name)}/restart"
 

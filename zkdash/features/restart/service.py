@@ -41,7 +41,7 @@ class RestartSilences(Service):
 
     def _on_servers_sampled(self, _message: str, clusters: Iterable[str], *_: object) -> None:
         for cluster in clusters:
-            for silence in self._alerts.current(cluster).partial_silences:
+            for silence in self._alerts.current.get(cluster).partial_silences:
                 if silence.id in self._ending_tasks or not is_for_restart(silence, cluster):
                     continue
                 status = self._ensemble.latest(cluster)
@@ -50,7 +50,7 @@ class RestartSilences(Service):
 
     async def _end_silence(self, silence: Silence) -> None:
         try:
-            await self._alerts.end_silence(silence.id, by="zkdash")
+            await self._alerts.actions.end_silence(silence.id, by="zkdash")
         except (LookupError, StoreUnavailable):
             pass  # somebody else has ended it, or the next round tries again
         finally:

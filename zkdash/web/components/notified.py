@@ -230,7 +230,7 @@ class AlertSummary:
 
 def summarize_alerts(dashboard: Dashboard, cluster: str, now: int) -> AlertSummary:
     """Return a cluster's alerts, without informational incidents. Pages must call `redact_alert_summary`."""
-    alerts = dashboard.alerts.current(cluster)
+    alerts = dashboard.alerts.current.get(cluster)
     partial_silence = None if alerts.silence else next(iter(alerts.partial_silences), None)
     silence = alerts.silence or partial_silence
     without_incidents = AlertSummary(
@@ -357,7 +357,7 @@ def preview_silence(matchers: Matchers, clusters: Iterable[ClusterFacts], dashbo
     lookup = ClusterLookup(lambda name: label_by_cluster.get(name, name), dashboard.clusters.on_same_ensemble)
     incident_ids: set[int] = set()
     for name in covered_clusters:
-        for group in dashboard.alerts.current(name).groups:
+        for group in dashboard.alerts.current.get(name).groups:
             incident_ids.update(
                 incident.id for incident in group.incidents if matchers.matches_incident(incident, lookup)
             )

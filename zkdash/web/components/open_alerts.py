@@ -15,7 +15,7 @@ def list_open_alerts(visible: Visible) -> list[Incident]:
     """Return the open alerts of visible clusters, from memory. Their texts aren't redacted yet."""
     alerts_by_id: dict[int, Incident] = {}  # paths of one ensemble share alerts
     for cluster in visible.clusters.names():
-        for group in visible.unfiltered.alerts.current(cluster).groups:
+        for group in visible.unfiltered.alerts.current.get(cluster).groups:
             for alert in group.incidents:
                 alerts_by_id.setdefault(alert.id, alert)
     return list(alerts_by_id.values())
@@ -51,7 +51,7 @@ def needs_acknowledgement(entry: IncidentGroup, visible: Visible) -> bool:
 
 def is_silenced(alert: Incident, visible: Visible) -> bool:
     """Return whether a silence of its cluster covers an open alert."""
-    current = visible.unfiltered.alerts.current(alert.cluster)
+    current = visible.unfiltered.alerts.current.get(alert.cluster)
     lookup = visible.alerts.names_of_clusters
     return current.silence is not None or any(
         silence.matchers.matches_incident(alert, lookup) for silence in current.partial_silences

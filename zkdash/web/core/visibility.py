@@ -372,7 +372,7 @@ class VisibleAlerts:
 
     def list_expected_notifications(self, group: IncidentGroup) -> tuple[ExpectedNotification, ...]:
         """Return the notifications that will be sent if these incidents stay open."""
-        return self._alerts.current(group.first.cluster).get_expected_notifications(group)
+        return self._alerts.current.get(group.first.cluster).get_expected_notifications(group)
 
     async def read_delivery_progress(self, incident_ids: Collection[int]) -> dict[tuple[int, str], DeliveryProgress]:
         """Return the delivery state of the newest message for each incident and route."""

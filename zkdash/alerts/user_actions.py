@@ -1,0 +1,148 @@
+"""What users do with alerts, silences and deliveries. `actions.py` and `silences.py` store it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from zkdash.alerts.actions import (
+    Acknowledgement,
+    queue_test_message,
+    queue_weekly_message,
+    resend_delivery,
+    set_acknowledgement,
+)
+from zkdash.alerts.deliveries import Delivery
+from zkdash.alerts.delivery_stats import DeliveryStats
+from zkdash.alerts.dispatcher import Dispatcher
+from zkdash.alerts.incidents import Incident
+from zkdash.alerts.message import build_announcement
+from zkdash.alerts.silences import Silence, SilenceDraft, clean_line, create_silence, extend_silence
+from zkdash.common.log import NOTICE, get_logger
+from zkdash.store import Store
+from zkdash.store import silences as silence_rows
+from zkdash.store.fallback import FallbackStore
+
+L = get_logger(__name__)
+
+
+class AlertActions:
+    """Every coroutine raises StoreUnavailable; actions on something that doesn't exist raise LookupError."""
+
+    def __init__(
+        self,
+        store: Store,
+        live_store: FallbackStore,
+        dispatcher: Dispatcher,
+        delivery_stats: DeliveryStats,
+        *,
+        on_incidents_changed: Callable[[list[Incident]], None],
+        on_silences_changed: Callable[[], None],
+        on_delivery_created: Callable[[Delivery], None],
+        now: Callable[[], int],
+    ) -> None:
+        self._store = store
+        self._live_store = live_store
+        self._dispatcher = dispatcher
+        self._delivery_stats = delivery_stats
+        self._on_incidents_changed = on_incidents_changed
+        self._on_silences_changed = on_silences_changed
+        self._on_delivery_created = on_delivery_created
+        self._now = now
+
+    async def acknowledge(
+        self, incident_id: int, by: str, note: str = "", *, can_operate: Callable[[str], bool] = lambda _: True
+    ) -> Incident:
+        """Acknowledge an open incident, which stops repeats and escalation.
+
+        This includes incidents with the same cause that aren't more severe. `can_operate` returns whether the person is
+        an operator of a cluster. Raises LookupError, ValueError.
+        """
+        acknowledgement = Acknowledgement(
+            at=self._now(),
+            by=clean_line(by, description="your name"),
+            note=clean_line(note, description="a note") if note.strip() else "",
+        )
+        return await self._set_acknowledgement(incident_id, acknowledgement, can_operate)
+
+    async def unacknowledge(
+        self, incident_id: int, by: str, *, can_operate: Callable[[str], bool] = lambda _: True
+    ) -> Incident:
+        """Remove the acknowledgement of an incident and of those with the same cause. Raises LookupError."""
+        L.log(NOTICE, "Acknowledgement removed.", struct_data={"incident": incident_id, "by": by})
+        return await self._set_acknowledgement(incident_id, None, can_operate)
+
+    async def _set_acknowledgement(
+        self, incident_id: int, acknowledgement: Acknowledgement | None, may_operate: Callable[[str], bool]
+    ) -> Incident:
+        changed_incidents = await self._live_store.write(
+            set_acknowledgement,
+            incident_id,
+            acknowledgement,
+            cluster_lookup=self._dispatcher.settings.cluster_lookup,
+            may_operate=may_operate,
+        )
+        self._dispatcher.wake()
+        self._on_incidents_changed(changed_incidents)
+        return changed_incidents[0]
+
+    async def add_silence(self, draft: SilenceDraft) -> Silence:
+        """Create a silence. Raises ValueError with a readable message."""
+        silence = await self._live_store.write(create_silence, draft, self._now())
+        self._on_silences_changed()
+        return silence
+
+    async def extend_silence(self, silence_id: int, duration_ms: int) -> Silence:
+        """Postpone the end of a silence. Raises ValueError, and LookupError if this silence can't be extended."""
+        silence = await self._live_store.write(extend_silence, silence_id, duration_ms, self._now())
+        self._on_silences_changed()
+        return silence
+
+    async def end_silence(self, silence_id: int, by: str) -> Silence:
+        """End a silence. Raises LookupError if there is no active one."""
+        row = await self._live_store.write(
+            silence_rows.end, silence_id, at=self._now(), by=clean_line(by, description="your name")
+        )
+        if row is None:
+            raise LookupError(f"silence {silence_id} has already ended")
+
+        self._on_silences_changed()
+        return Silence.from_row(row)
+
+    async def send_test(self, route: str, by: str) -> Delivery:
+        """Queue a test message for a route. Raises LookupError."""
+        if route not in self._dispatcher.settings.route_names:
+            raise LookupError(f"route {route} not found")
+
+        delivery = await self._live_store.write(
+            queue_test_message, route, by=by, now=self._now(), public_url=self._dispatcher.settings.public_url
+        )
+        self._on_delivery_created(delivery)
+        return delivery
+
+    async def send_weekly(self, route: str, at: int, *, title: str, text: str, path: str) -> None:
+        """Queue a message about all clusters, unless the route has got one in the calendar week of `at` (UTC ms).
+
+        `path` is the page that it links to.
+        """
+        public_url = self._dispatcher.settings.public_url
+        payload = build_announcement(route, at, title=title, text=text, public_url=public_url, path=path)
+        delivery = await self._store.write(queue_weekly_message, route, payload, now=at)
+        if delivery is not None:
+            self._live_store.request_refresh()
+            self._on_delivery_created(delivery)
+
+    async def resend(self, delivery_id: str, by: str) -> Delivery:
+        """Retry a pending or failed delivery now, or send an accepted one again with a new id.
+
+        Raises LookupError if there is no such delivery or its route has been removed.
+        """
+        original, queued = await self._store.write(
+            resend_delivery, delivery_id, routes=self._dispatcher.settings.route_names, now=self._now()
+        )
+        self._live_store.request_refresh()
+        L.log(NOTICE, "Delivery resent.", struct_data={"delivery": delivery_id, "by": by})
+
+        if queued.id == original.id:
+            self._delivery_stats.remove(original.state)
+        self._on_delivery_created(queued)
+        return queued

@@ -37,7 +37,7 @@ class Reloading:
         self.platform: Any = SimpleNamespace(
             bus=self.bus, config=CONFIG, reload_trouble="", clusters=self.clusters,
             access=mock.Mock(), server_rules=mock.Mock(), alerts=mock.Mock(),
-            replicas=mock.Mock(is_active=True, is_another_active=False, what_differs="", running_replicas=()),
+            replicas=mock.Mock(is_active=True, is_another_active=False, peers=mock.Mock(what_differs="", running_replicas=())),
             store=mock.Mock(is_file=True),
         )  # fmt: skip
         for name in ("apply", "_close_incidents_of_unwatched_clusters"):
@@ -190,10 +190,10 @@ async def test_with_postgresql_incidents_are_closed_only_after_replicas_have_agr
     Platform._on_minute(app, "")
     closed.assert_not_called()
     monkeypatch.setattr("zkdash.platform.RESTART_GRACE_S", -1.0)
-    app.replicas.what_differs = "configurations"
+    app.replicas.peers.what_differs = "configurations"
     Platform._on_minute(app, "")
     closed.assert_not_called()
-    app.replicas.what_differs = ""
+    app.replicas.peers.what_differs = ""
     Platform._on_minute(app, "")
     closed.assert_called_once()
 

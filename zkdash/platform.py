@@ -29,9 +29,10 @@ from zkdash.ensemble.service import EnsembleService
 from zkdash.features import FEATURES
 from zkdash.history import HistoryService
 from zkdash.history.state_log import RECENT_RESTARTS_MS, ServerStateLog
+from zkdash.replicas.peers import RESTART_GRACE_S
 from zkdash.replicas.relay import Relay
 from zkdash.replicas.rule_service import ZoneRules
-from zkdash.replicas.service import RESTART_GRACE_S, ReplicaService
+from zkdash.replicas.service import ReplicaService
 from zkdash.replicas.topics import REPLICAS_CHANGED
 from zkdash.replicas.zones import get_local_cluster_state
 from zkdash.rules.engine import FiringRule, RuleEngine, RuleLog
@@ -98,7 +99,7 @@ class Platform:
 
     def _count_own_sessions(self, cluster: str) -> int:
         """Count the sessions that all replicas keep open on a cluster's servers."""
-        replica_count = sum(cluster in replica.watched_clusters for replica in self.replicas.running_replicas)
+        replica_count = sum(cluster in replica.watched_clusters for replica in self.replicas.peers.running_replicas)
         return self.clusters.count_sessions_on_ensemble(cluster) * max(replica_count, 1)
 
     def _build_storage(self) -> None:
@@ -112,8 +113,8 @@ class Platform:
         self.events = EventService(
             self.bus,
             self.store,
-            now=self.replicas.read_event_clock_ms,
-            clock_offset_ms=lambda: self.replicas.event_clock_offset_ms,
+            now=self.replicas.event_clock.read_ms,
+            clock_offset_ms=lambda: self.replicas.event_clock.offset_ms,
             active_replica_error=lambda: self.replicas.active_replica_error,
         )
         self.alerts: AlertService = AlertService(
@@ -128,14 +129,14 @@ class Platform:
             may_send=lambda: self.replicas.may_send(from_memory=self.events.live_store.is_in_memory),
             is_watched=self._is_watched,
             describe_status=self.status.describe_for_message,
-            now=self.replicas.read_event_clock_ms,
+            now=self.replicas.event_clock.read_ms,
         )
         self.server_states = ServerStateLog(self.bus, self.store, self.clusters, self.ensemble)
         self.history = HistoryService(
             self.bus, self.store, self.config.store.samples, count_own_sessions=self._count_own_sessions
         )
 
-        self.retention = Retention(self.bus, self.store, self._get_config, now=self.replicas.read_event_clock_ms)
+        self.retention = Retention(self.bus, self.store, self._get_config, now=self.replicas.event_clock.read_ms)
         self.retention.add(events.prune, events.prune_runs, days=lambda config: config.store.keep_events_days)
         self.retention.add(server_history.prune_state_changes, days=lambda config: config.store.keep_events_days)
         self.retention.add(
@@ -143,7 +144,7 @@ class Platform:
         )
 
     def _build_outages(self) -> None:
-        now = self.replicas.read_event_clock_ms
+        now = self.replicas.event_clock.read_ms
         self.blind_periods = BlindPeriods(self.store, now)
         self.outage_recorder = OutageRecorder(
             self.bus,
@@ -164,7 +165,7 @@ class Platform:
         self.apps = ApplicationService(self.bus, self._get_config, self.clusters)
         self.app_rules = ApplicationRules(self.bus, self.clusters, self.apps, self.rules)
         self.znode_rules = ZnodeRules(self.bus, self.clusters, self.apps, self.rules)
-        self.zone_rules = ZoneRules(self.bus, self._get_config, self.clusters, self.replicas, self.rules)
+        self.zone_rules = ZoneRules(self.bus, self._get_config, self.clusters, self.replicas.zones, self.rules)
 
     def _add_features(self, features: Iterable[str]) -> None:
         self.services = Services()
@@ -258,7 +259,7 @@ class Platform:
         self.clusters.apply(config.clusters)
 
         self._replicas_changed_at = time.monotonic()
-        is_only_replica = len(self.replicas.running_replicas) <= 1
+        is_only_replica = len(self.replicas.peers.running_replicas) <= 1
         self._close_incidents_of_unwatched_clusters(at_once=is_only_replica and bool(removed_clusters))
 
     def _hold_alerts(self, problem: OwnProblem | None) -> None:
@@ -311,7 +312,7 @@ class Platform:
 
     def _close_incidents_of_unwatched_clusters(self, *, at_once: bool = False) -> None:
         """Close the incidents of clusters that no replica watches any more."""
-        if self.replicas.what_differs or not self.config.kubernetes.is_known:
+        if self.replicas.peers.what_differs or not self.config.kubernetes.is_known:
             return
 
         replicas_are_stable = time.monotonic() - self._replicas_changed_at > RESTART_GRACE_S

@@ -13,7 +13,7 @@ from zkdash.config.alerts import notifier_types
 from zkdash.config.clusters import create_tls_context
 from zkdash.config.ini import ConfigError
 from zkdash.features.versions.releases import SHIPPED, follow_releases
-from zkdash.replicas.service import hash_shared_config
+from zkdash.replicas.comparison import hash_shared_config
 
 SECTIONS = "[zookeeper:c]\nservers = zk\nauth_file = auth\n[alert:a]\nurl_file = url\nheaders_file = headers\n"
 URL_BY_TYPE = {

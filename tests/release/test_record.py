@@ -8,7 +8,7 @@ from pathlib import Path
 from sqlalchemy import select
 
 from tests.release.record import RELEASES, upgrade, versions
-from zkdash.replicas.service import replica_from_row
+from zkdash.replicas.replica import replica_from_row
 from zkdash.store import Store, schema
 
 

@@ -23,9 +23,9 @@ from zkdash.common.spans import HOUR_MS
 from zkdash.config import Config
 from zkdash.config.store import StoreConfig
 from zkdash.config.web import WebConfig
-from zkdash.replicas import service
-from zkdash.replicas.comparison import describe_unwatched_clusters
-from zkdash.replicas.service import ReplicaService, hash_shared_config
+from zkdash.replicas import event_clock, peers, service, succession
+from zkdash.replicas.comparison import describe_unwatched_clusters, hash_shared_config
+from zkdash.replicas.service import ReplicaService
 from zkdash.store import Store
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.events import take_event_lock
@@ -82,6 +82,7 @@ class Dash:
 async def make(postgresql: PostgreSQL, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Callable[[str], Dash]]:
     """A function that creates replicas on one database, which renew their lease quickly."""
     monkeypatch.setattr(service, "LEASE_RENEWAL_INTERVAL_S", 0.05)
+    monkeypatch.setattr(succession, "LEASE_RENEWAL_INTERVAL_S", 0.05)
     monkeypatch.setattr(
         service, "MIN_PAUSE_S", patience_s()
     )  # they would change roles if a busy machine paused the test
@@ -104,7 +105,7 @@ async def test_the_first_one_records_until_it_stops_and_the_next_one_continues(m
     await first.write()
     with pytest.raises(LeaseLost):
         await second.write()
-    await until(lambda: [one.name for one in first.replicas.running_replicas] == ["first", "second"])
+    await until(lambda: [one.name for one in first.replicas.peers.running_replicas] == ["first", "second"])
     assert first.replicas.may_send()
     assert not second.replicas.may_send()
     await first.replicas.hand_over()
@@ -148,13 +149,13 @@ async def test_replica_without_connections_gives_up_the_lease(make: Callable[[st
     for dash in (first, second):
         dash.config = replace(CONFIG, clusters=(config_of("a"), config_of("b")))
         await dash.start()
-    await until(lambda: len(first.replicas.running_replicas) == 2)
+    await until(lambda: len(first.replicas.peers.running_replicas) == 2)
 
     def away(of: Dash) -> set[str]:
         return next(
             (
                 set(replica.state_by_disconnected_cluster)
-                for replica in first.replicas.running_replicas
+                for replica in first.replicas.peers.running_replicas
                 if replica.id == of.replicas.id
             ),
             set(),
@@ -168,7 +169,7 @@ async def test_replica_without_connections_gives_up_the_lease(make: Callable[[st
     await until(lambda: second.replicas.is_active)
     assert first.did[-1] == "follow"
     await until(
-        lambda: any("another one reaches them" in one.offline_reason for one in second.replicas.offline_replicas)
+        lambda: any("another one reaches them" in one.offline_reason for one in second.replicas.peers.offline_replicas)
     )
 
 
@@ -179,7 +180,9 @@ async def test_stopping_replica_always_hands_over(
     second.offline_reason = "zkdash was stopped"
     await first.start()
     await second.start()
-    await until(lambda: [one.offline_reason for one in first.replicas.running_replicas] == ["", "zkdash was stopped"])
+    await until(
+        lambda: [one.offline_reason for one in first.replicas.peers.running_replicas] == ["", "zkdash was stopped"]
+    )
     await first.replicas.hand_over()
     assert first.did[-1] == "hand over"
     await until(lambda: second.replicas.is_active)
@@ -214,7 +217,7 @@ async def test_replica_that_stood_still_lets_another_one_record(
     first, second = make("first"), make("second")
     await first.start()
     await second.start()
-    await until(lambda: len(first.replicas.running_replicas) == 2)
+    await until(lambda: len(first.replicas.peers.running_replicas) == 2)
     time.sleep(1.0)  # noqa: ASYNC251  # it blocks the event loop, like a pause of the process
     await until(lambda: "hand over" not in first.did and "follow" in first.did[1:])
     await until(lambda: "begin" in (first.did[-1], second.did[-1]))  # both stood still, so nobody was watching
@@ -226,7 +229,7 @@ async def test_replica_that_is_paused_while_it_takes_the_lease_begins_a_new_run(
     first, second = make("first"), make("second")
     await first.start()
     await second.start()
-    await until(lambda: len(first.replicas.running_replicas) == 2)
+    await until(lambda: len(first.replicas.peers.running_replicas) == 2)
     take = service.rows.take_lease
 
     async def take_with_pause(*arguments: Any) -> Lease | None:
@@ -254,7 +257,7 @@ async def test_replica_keeps_a_lease_that_it_has_taken_without_an_answer(
     first, second = make("first"), make("second")
     await first.start()
     await second.start()
-    await until(lambda: len(first.replicas.running_replicas) == 2)  # it hands over only to one that it knows
+    await until(lambda: len(first.replicas.peers.running_replicas) == 2)  # it hands over only to one that it knows
     take, lost = service.rows.take_lease, list[Lease | None]()
 
     async def lose_answer(*arguments: Any) -> Lease | None:
@@ -292,7 +295,7 @@ async def test_replica_that_waited_for_its_turn_sees_who_has_taken_the_lease_mea
 async def test_replica_that_watches_more_clusters_records(
     make: Callable[[str], Dash], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(service, "MIN_DISAGREEMENT_S", 0.1)
+    monkeypatch.setattr(succession, "MIN_DISAGREEMENT_S", 0.1)
     first, second = make("first"), make("second")
     second.config = replace(CONFIG, clusters=(config_of("a"),))
     await first.start()
@@ -310,13 +313,13 @@ async def test_another_configuration_is_remembered_for_a_while_after_its_replica
     first.config = replace(CONFIG, clusters=(config_of("a"),))
     await first.start()
     await second.start()
-    await until(lambda: second.replicas.what_differs == "configurations")
+    await until(lambda: second.replicas.peers.what_differs == "configurations")
     await first.replicas.hand_over()
     await first.replicas.stop()
-    await until(lambda: second.replicas.may_send() and not second.replicas.what_differs)
-    assert second.replicas.config_differed_recently
-    monkeypatch.setattr(service, "RESTART_GRACE_S", 0.0)
-    assert not second.replicas.config_differed_recently
+    await until(lambda: second.replicas.may_send() and not second.replicas.peers.what_differs)
+    assert second.replicas.peers.config_differed_recently
+    monkeypatch.setattr(peers, "RESTART_GRACE_S", 0.0)
+    assert not second.replicas.peers.config_differed_recently
 
 
 async def test_clusters_that_the_recording_replica_does_not_watch_are_named(make: Callable[[str], Dash]) -> None:
@@ -339,7 +342,7 @@ async def test_clusters_that_the_recording_replica_does_not_watch_are_named(make
     )
     second.state = "LOST"
     await until(
-        lambda: any("b" in replica.state_by_disconnected_cluster for replica in first.replicas.running_replicas)
+        lambda: any("b" in replica.state_by_disconnected_cluster for replica in first.replicas.peers.running_replicas)
     )
     assert first.replicas.unrecorded_clusters == ["b"]
 
@@ -352,11 +355,12 @@ async def test_the_log_keeps_its_time_when_a_replica_with_another_clock_takes_ov
     await first.start()
     first.replicas._background_tasks[0].cancel()  # it shares the clock of this process
     monkeypatch.setattr(service, "now_ms", lambda: now_ms() + HOUR_MS)
+    monkeypatch.setattr(event_clock, "now_ms", lambda: now_ms() + HOUR_MS)
     await second.start()
     assert (
-        abs(second.replicas.read_event_clock_ms() - now_ms()) <= now_ms() - began
+        abs(second.replicas.event_clock.read_ms() - now_ms()) <= now_ms() - began
     )  # clocks are compared during the starts
-    assert abs(second.replicas.event_clock_offset_ms + HOUR_MS) <= now_ms() - began
+    assert abs(second.replicas.event_clock.offset_ms + HOUR_MS) <= now_ms() - began
 
 
 def test_configuration_fingerprint_excludes_options_of_single_replicas() -> None:

@@ -58,9 +58,9 @@ async def test_the_rule_fires_while_zones_disagree_and_resolves_once_every_zone_
     bus = Bus()
     bus.config = replace(bus.config, alerting=AlertingConfig(lost_from="all"))
     clusters = SimpleNamespace(get=str, on_same_ensemble=lambda name: (name,))
-    replicas = SimpleNamespace(zone_disagreements=divided, get_zone_states=zones.__getitem__)
+    comparison = SimpleNamespace(disagreements=divided, get_zone_states=zones.__getitem__)
     engine = bus.rule_engine(RuleLog(recorded.append, now=clock.now))
-    rules = ZoneRules(bus, lambda: bus.config, clusters, replicas, engine)
+    rules = ZoneRules(bus, lambda: bus.config, clusters, comparison, engine)
     for _ in range(7):
         rules._on_tick("")
         clock.advance(10)

@@ -1,10 +1,16 @@
-"""Compare a configuration with the running replicas, for `zkdash check`."""
+"""Compare a configuration with the running replicas: by its hash, and for `zkdash check`."""
 
 from __future__ import annotations
 
+import hashlib
+from collections.abc import Mapping
+from dataclasses import fields, replace
+
+import orjson
+
 from zkdash.common import StartError
 from zkdash.config import Config
-from zkdash.replicas.service import Replica, hash_shared_config, replica_from_row
+from zkdash.replicas.replica import Replica, replica_from_row
 from zkdash.store import Store
 from zkdash.store import replicas as rows
 from zkdash.store.errors import StoreUnavailable
@@ -47,3 +53,41 @@ async def _read_active_replica(store_url: str) -> Replica | None:
         if row["id"] == lease.holder and is_alive:
             return replica_from_row(row)
     return None
+
+
+def hash_shared_config(config: Config) -> str:
+    """Return a short hash of the settings that must be the same in all replicas."""
+    per_replica_sections = {
+        "web",
+        "store",
+        "files",
+        "includes",
+        "warnings",
+        "warning_places",
+        "asab",
+        "replicas",
+        "kubernetes",
+        "origin",
+    }
+    shared_settings = {
+        setting.name: getattr(config, setting.name)
+        for setting in fields(config)
+        if setting.name not in per_replica_sections
+    }
+    shared_settings["samples"] = config.store.samples  # the only option of [store] that must be the same
+    # Leave out servers from DNS (SRV records), because replicas may see a change at different times.
+    shared_settings["clusters"] = [
+        replace(cluster, servers=()) if cluster.srv else cluster for cluster in config.clusters
+    ]
+
+    text = orjson.dumps(shared_settings, default=_to_json_value, option=orjson.OPT_SORT_KEYS | orjson.OPT_NON_STR_KEYS)
+    return hashlib.sha256(text).hexdigest()[:8]
+
+
+def _to_json_value(value: object) -> object:
+    """Convert a value that orjson doesn't support to one that is the same in every process."""
+    if isinstance(value, Mapping):
+        return dict(value)
+    if isinstance(value, (set, frozenset)):
+        return sorted(map(str, value))  # the order of a set differs between processes
+    return str(value)

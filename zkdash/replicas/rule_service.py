@@ -8,7 +8,7 @@ from zkdash.common.bus import TICK, Bus, Subscriber
 from zkdash.common.services import Service
 from zkdash.config import Config
 from zkdash.replicas.rules import RULES, ZoneComparison
-from zkdash.replicas.service import ReplicaService
+from zkdash.replicas.zones import Zones
 from zkdash.rules.engine import RuleEngine
 from zkdash.zookeeper.facts import Clusters
 
@@ -17,12 +17,12 @@ class ZoneRules(Service):
     """Fires a rule while zones disagree about a cluster, once for all clusters on the same ensemble."""
 
     def __init__(
-        self, bus: Bus, config: Callable[[], Config], clusters: Clusters, replicas: ReplicaService, engine: RuleEngine
+        self, bus: Bus, config: Callable[[], Config], clusters: Clusters, zones: Zones, engine: RuleEngine
     ) -> None:
         self._bus = bus
         self._get_config = config
         self._clusters = clusters
-        self._replicas = replicas
+        self._zones = zones
         self._rule_tracker = engine.track(RULES)
 
     def subscribers(self) -> Iterable[Subscriber]:
@@ -35,7 +35,7 @@ class ZoneRules(Service):
         # Clusters on the same ensemble share one alert, which is filed under the first of them. The zones may disagree
         # about any of them.
         disputed_cluster_by_first_cluster = {}
-        for disputed_cluster in self._replicas.zone_disagreements:
+        for disputed_cluster in self._zones.disagreements:
             first_cluster = self._clusters.on_same_ensemble(disputed_cluster)[0]
             disputed_cluster_by_first_cluster[first_cluster] = disputed_cluster
 
@@ -51,10 +51,10 @@ class ZoneRules(Service):
             self._rule_tracker.evaluate(cluster, self._compare_zones(compared_cluster))
 
     def _compare_zones(self, cluster: str) -> ZoneComparison:
-        zone_states = self._replicas.get_zone_states(cluster)
+        zone_states = self._zones.get_zone_states(cluster)
         zone_requirement = self._get_config().alerting.lost_from  # "any", "majority" or "all"
         return ZoneComparison(
-            lasting_disagreement=self._replicas.zone_disagreements.get(cluster),
+            lasting_disagreement=self._zones.disagreements.get(cluster),
             may_disagree_now=zone_states.has_disagreement or bool(zone_states.unknown),
             counts_as_lost=zone_states.is_lost_in_enough_zones(zone_requirement),
         )

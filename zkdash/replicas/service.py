@@ -8,44 +8,37 @@ transactions.
 Whoever takes the lease compares the log with the present, and so does its holder after PostgreSQL was restarted.
 
 Standby replicas publish the active one's changes on their own bus (relay.py), so that their pages stay up to date.
-
-Events get their times from the *event clock*, which is the same in all replicas: the machine's clock plus an offset.
-A standby replica chooses the offset to match the active one, and the active one slowly reduces its offset to 0. The
-timeline calls this "the log's time".
 """
 
 from __future__ import annotations
 
 import asyncio
-import hashlib
 import math
 import time
 import uuid
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, fields, replace
-from typing import Protocol
-
-import orjson
+from dataclasses import dataclass, replace
 
 import zkdash
 from zkdash.common import StartError
 from zkdash.common.clock import now_ms
-from zkdash.common.events import State
 from zkdash.common.log import NOTICE, get_logger
 from zkdash.common.services import Service
 from zkdash.common.tasks import GRACE_S, cancel
-from zkdash.config import Config
+from zkdash.replicas.comparison import hash_shared_config
+from zkdash.replicas.event_clock import EventClock
 from zkdash.replicas.lease import (
     LEASE_RENEWAL_INTERVAL_S,
     LEASE_S,
     LEASE_TRUST_S,
     SignOfLife,
     SignsOfLife,
-    choose_clock_offset_ms,
-    step_offset_towards_zero,
     update_signs_of_life,
 )
-from zkdash.replicas.zones import ZoneStates, group_zones_by_state
+from zkdash.replicas.peers import Peers
+from zkdash.replicas.replica import Replica, ReplicaHost, encode_cluster_states, replica_from_row
+from zkdash.replicas.succession import Succession
+from zkdash.replicas.zones import Zones
 from zkdash.store import Store
 from zkdash.store import replicas as rows
 from zkdash.store.errors import StoreUnavailable
@@ -53,24 +46,12 @@ from zkdash.store.replicas import NO_LEASE, Lease
 from zkdash.store.rows import Row
 
 L = get_logger(__name__)
-RESTART_GRACE_S = 600.0
-"""How long replicas must be unchanged until what only others know, such as their clusters and routes, is dropped: one
-may be restarting."""
 RECONNECT_AFTER_PAUSE_MS = 10_000
 """How long after a pause a replica needs to connect again."""
 MIN_PAUSE_S = 3.0
 """A replica that stood still for this long may have missed changes and lost its sessions."""
-MIN_DISAGREEMENT_S = 10.0
-"""How long zones must disagree about a cluster before it's reported: they don't notice an outage at the same time."""
-MAX_COMPARED_OUTAGE_AGE_MS = 15_000
-"""For an outage that is older than this, the current states in other replicas are ignored."""
-CUT_OFF_REASON = "zkdash reaches none of its clusters, and another one reaches them"
-PAUSED_REASON = "zkdash was paused"
-WATCHES_FEWER_REASON = "another zkdash watches more clusters"
 _LEASE_KEY = "the lease"
 """Stands beside the replicas' ids in the signs of life."""
-_CONNECTED_CLUSTERS_KEY = ""
-"""In the column `away`, the connected clusters are listed under this name, which no cluster has."""
 _UNKNOWN_UNTIL_HEARTBEAT = 0
 """Stands for the time since which a replica has been running, until its next heartbeat sets that again."""
 _NO_TERM = 0
@@ -79,67 +60,6 @@ _ALREADY_EXPIRED = 0.0
 _EXPIRY_MARGIN_S = 0.05
 _STABLE_ERROR_PREFIX_LENGTH = 40
 """The start of an error stays the same; the counts at its end change all the time."""
-
-
-@dataclass(frozen=True, slots=True)
-class Replica:
-    """A running zkdash on the same database."""
-
-    id: str
-    name: str
-    version: str
-    config_hash: str
-    offline_reason: str
-    """Why it can't check the clusters; empty if it can."""
-    clock_minus_database_ms: int
-    """How far its machine's clock is ahead of PostgreSQL's."""
-    started_at: int
-    """When it started or was last paused, UTC ms by PostgreSQL's clock."""
-    zone: str = ""
-    state_by_disconnected_cluster: Mapping[str, str] = field(default_factory=dict)
-    event_clock_offset_ms: int = 0
-    """How far the time that it gives to events is ahead of its machine's clock."""
-    watched_clusters: frozenset[str] = frozenset()
-    """Empty for version 1.0."""
-    recording_error: str = ""
-    """Why it can't save events; empty if it can."""
-
-    @property
-    def is_offline(self) -> bool:
-        return bool(self.offline_reason)
-
-    def is_connected_to(self, cluster: str) -> bool:
-        return cluster not in self.state_by_disconnected_cluster
-
-    @property
-    def event_clock_minus_database_ms(self) -> int:
-        """How far the time that it gives to events is ahead of PostgreSQL's clock."""
-        return self.clock_minus_database_ms + self.event_clock_offset_ms
-
-
-def replica_from_row(row: Row) -> Replica:
-    """Return a database row as a replica."""
-    # The column `away` is a JSON object: the state of each disconnected cluster, and one list of the connected ones.
-    state_by_disconnected_cluster = orjson.loads(row["away"])
-    connected_clusters = state_by_disconnected_cluster.pop(_CONNECTED_CLUSTERS_KEY, None)
-    watched_clusters = []
-    if connected_clusters is not None:  # version 1.0 doesn't list them
-        watched_clusters = [*state_by_disconnected_cluster, *connected_clusters]
-
-    return Replica(
-        id=row["id"],
-        name=row["name"],
-        version=row["version"],
-        config_hash=row["config"],
-        offline_reason=row["offline"],
-        clock_minus_database_ms=row["clock_ms"],
-        started_at=row["started_at"],
-        zone=row["zone"],
-        state_by_disconnected_cluster=state_by_disconnected_cluster,
-        event_clock_offset_ms=row["ahead_ms"],
-        watched_clusters=frozenset(watched_clusters),
-        recording_error=row["trouble"],
-    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -165,54 +85,19 @@ class _PageSnapshot:
     replicas: Sequence[Replica]
 
 
-class ReplicaHost(Protocol):
-    """The process that a replica runs in: it records events and sends alerts when the replica holds the lease."""
-
-    @property
-    def config(self) -> Config: ...
-
-    @property
-    def offline_reason(self) -> str:
-        """Why this process can't check the clusters; "" if it can. Others are preferred then."""
-
-    @property
-    def recording_error(self) -> str:
-        """Why this process can't save events; "" if it can."""
-
-    def get_cluster_state(self, cluster: str) -> str:
-        """Return a cluster's state as seen by this process."""
-
-    async def become_active(self, was_standby: bool, /) -> None:
-        """Start recording. `was_standby`: this process was already watching when the previous one last recorded."""
-
-    async def become_standby(self, flush_pending: bool, /) -> None:
-        """Stop recording, because another replica is active. If `flush_pending`, also write the waiting events."""
-
-    async def has_savable_memory(self) -> bool:
-        """Return whether this process sends alerts from memory, and the database is still as it was before."""
-
-    async def forget_stored_observations(self) -> None:
-        """Drop from memory the events that have been recorded. Called every 2 s."""
-
-    async def on_replicas_changed(self) -> None:
-        """Called when replicas start, stop or change, or when another one becomes active."""
-
-
 class ReplicaService(Service):
     """Decides whether this replica records events and sends alerts, and tells its `host`."""
 
     def __init__(self, store: Store, name: str, host: ReplicaHost) -> None:
         self.id = uuid.uuid4().hex
         self.name = name
-        self.running_replicas: tuple[Replica, ...] = ()
-        """All running replicas, longest running first. Empty with SQLite."""
         self.active_id = ""
         """The id of the active replica; empty if it isn't known."""
-        self.event_clock_offset_ms = 0
-        """How far the event clock, which is the same for all replicas, is ahead of this machine's clock."""
-        self.zone_disagreements: Mapping[str, str] = {}
-        """Clusters that some zones have lost while others are connected -> a description of which zones."""
+        self.peers = Peers(self.id)
+        self.event_clock = EventClock(self.peers)
+        self.zones = Zones(self.peers, host, self.event_clock)
 
+        self._succession = Succession(self.peers, host)
         self._store = store
         self._host = host
         self._background_tasks: list[asyncio.Task[None]] = []
@@ -227,19 +112,8 @@ class ReplicaService(Service):
         """Whether the last lease cycle has failed, and not because this replica was paused."""
         self._next_cycle_delay_s = LEASE_RENEWAL_INTERVAL_S
         self._sign_of_life_by_replica_or_lease: SignsOfLife = {}
-
-        self._clock_minus_database_ms = 0
-        """How far this machine's clock is ahead of PostgreSQL's."""
-        self._last_measured_clock_offset_ms: int | None = None
         self._unpaused_since_ms = _UNKNOWN_UNTIL_HEARTBEAT
         """Since when this replica has been running without a pause, by PostgreSQL's clock."""
-
-        self._cut_off_cycle_count = 0
-        """For how many lease cycles in a row only this replica has lost all of its clusters."""
-        self._fewer_clusters_cycle_count = 0
-        """For how many lease cycles in a row another replica has watched more clusters."""
-        self._setup_last_differed_at = -RESTART_GRACE_S  # monotonic, and long enough ago not to count
-        self._disagree_since_by_cluster: dict[str, float] = {}
 
     @property
     def is_active(self) -> bool:
@@ -255,10 +129,6 @@ class ReplicaService(Service):
         """Whether no lease cycle has run since this replica stood still."""
         return self._unpaused_since_ms == _UNKNOWN_UNTIL_HEARTBEAT
 
-    def read_event_clock_ms(self) -> int:
-        """Return the time that an event would get now (UTC ms)."""
-        return now_ms() + self.event_clock_offset_ms
-
     @property
     def active_replica_error(self) -> str:
         """On a standby replica: why the active one can't save events; empty if it can."""
@@ -266,7 +136,7 @@ class ReplicaService(Service):
             return ""  # this replica reports its own errors directly
         if self._is_database_failing:
             return f"{self._store.where} can't be written."
-        active = self._find_replica(self.active_id)
+        active = self.peers.find_replica(self.active_id)
         if active is None or not active.recording_error:
             return ""
         return f"{active.name}: {active.recording_error}"
@@ -274,35 +144,14 @@ class ReplicaService(Service):
     @property
     def unrecorded_clusters(self) -> list[str]:
         """The clusters that the active replica doesn't watch, so that nobody is notified about them."""
-        active = self._find_replica(self.active_id)
+        active = self.peers.find_replica(self.active_id)
         if active is None or not active.watched_clusters:
             return []  # it isn't known what the active replica watches
 
         all_clusters: set[str] = set()
-        for replica in self.running_replicas:
+        for replica in self.peers.running_replicas:
             all_clusters |= replica.watched_clusters
         return sorted(all_clusters - active.watched_clusters)
-
-    @property
-    def what_differs(self) -> str:
-        """How the replicas differ: "versions" or "configurations"; empty if they are the same."""
-        if len({replica.version for replica in self.running_replicas}) > 1:
-            return "versions"
-        if len({replica.config_hash for replica in self.running_replicas}) > 1:
-            return "configurations"
-        return ""
-
-    @property
-    def config_differed_recently(self) -> bool:
-        """Whether another replica has or recently had a different configuration, with routes that this one lacks."""
-        replicas_differ_now = bool(self.what_differs)  # in their versions or configurations
-        seconds_since_difference = time.monotonic() - self._setup_last_differed_at
-        return replicas_differ_now or seconds_since_difference < RESTART_GRACE_S
-
-    @property
-    def offline_replicas(self) -> list[Replica]:
-        """The other replicas that can't check the clusters at the moment."""
-        return [replica for replica in self.running_replicas if replica.is_offline and replica.id != self.id]
 
     @property
     def is_another_active(self) -> bool:
@@ -315,81 +164,29 @@ class ReplicaService(Service):
         """
         return self.is_active or (from_memory and self._holds_lease and self._is_database_failing)
 
-    def _find_replica(self, replica_id: str) -> Replica | None:
-        return next((replica for replica in self.running_replicas if replica.id == replica_id), None)
+    # For callers that don't use the parts yet
 
-    def _list_other_online_replicas(self) -> list[Replica]:
-        """Return the other replicas that can check the clusters."""
-        return [replica for replica in self.running_replicas if replica.id != self.id and not replica.is_offline]
+    @property
+    def zone_disagreements(self) -> Mapping[str, str]:
+        return self.zones.disagreements
 
-    # Zones
+    @property
+    def what_differs(self) -> str:
+        return self.peers.what_differs
 
-    def describe_disagreement(self, cluster: str) -> str:
-        """Say from which zones a cluster is lost and from which it's connected; "" if they agree."""
-        zone_states = self.get_zone_states(cluster)
-        return str(zone_states) if zone_states.has_disagreement else ""
+    @property
+    def offline_replicas(self) -> list[Replica]:
+        return self.peers.offline_replicas
 
-    def get_zone_states(self, cluster: str, assumed_own_state: str | None = None) -> ZoneStates:
-        """Return the zones by the cluster's state there. `assumed_own_state` replaces what this replica sees."""
-        zone_state_pairs = []
-        for replica in self._list_replicas_for_zone_comparison():
-            if replica.id == self.id:
-                state = assumed_own_state or self._host.get_cluster_state(cluster)
-            else:
-                state = replica.state_by_disconnected_cluster.get(cluster, State.CONNECTED)
-            zone_state_pairs.append((f"zone {replica.zone}", state))
-        return group_zones_by_state(zone_state_pairs)
+    @property
+    def config_differed_recently(self) -> bool:
+        return self.peers.config_differed_recently
 
     def counts_as_lost(self, cluster: str, lost_at_ms: int) -> bool:
-        """Return whether enough zones have lost a cluster that this replica lost at `lost_at_ms` (UTC)."""
-        zone_requirement = self._host.config.alerting.lost_from  # "any", "majority" or "all"
-        if zone_requirement == "any":
-            return True  # this replica's own zone is enough
+        return self.zones.counts_as_lost(cluster, lost_at_ms)
 
-        outage_age_ms = self.read_event_clock_ms() - lost_at_ms
-        if outage_age_ms > MAX_COMPARED_OUTAGE_AGE_MS:
-            return True  # what other zones see now says nothing about that time
-
-        zone_states = self.get_zone_states(cluster, assumed_own_state=State.LOST)
-        return zone_states.is_lost_in_enough_zones(zone_requirement)
-
-    def _list_replicas_for_zone_comparison(self) -> list[Replica]:
-        """Return the replicas with a zone that have the same configuration and can check the clusters.
-
-        The list is empty if this replica has no zone.
-        """
-        own_replica = self._find_replica(self.id)
-        if own_replica is None or not own_replica.zone:
-            return []
-
-        comparable = []
-        for replica in self.running_replicas:
-            has_same_config_and_version = (
-                replica.config_hash == own_replica.config_hash and replica.version == own_replica.version
-            )
-            if has_same_config_and_version and replica.zone and not replica.is_offline:
-                comparable.append(replica)
-        return comparable
-
-    def _update_zone_disagreements(self) -> None:
-        """Note the clusters about which zones have disagreed for MIN_DISAGREEMENT_S seconds."""
-        clusters_disconnected_somewhere: set[str] = set()
-        for replica in self._list_replicas_for_zone_comparison():
-            clusters_disconnected_somewhere.update(replica.state_by_disconnected_cluster)
-
-        now = time.monotonic()
-        disagree_since_by_cluster = {}
-        lasting_disagreements = {}
-        for cluster in clusters_disconnected_somewhere:
-            zone_states = self.get_zone_states(cluster)
-            if not zone_states.has_disagreement:
-                continue
-            disagree_since_by_cluster[cluster] = self._disagree_since_by_cluster.get(cluster, now)
-            if now - disagree_since_by_cluster[cluster] >= MIN_DISAGREEMENT_S:
-                lasting_disagreements[cluster] = str(zone_states)
-
-        self._disagree_since_by_cluster = disagree_since_by_cluster
-        self.zone_disagreements = lasting_disagreements
+    def describe_disagreement(self, cluster: str) -> str:
+        return self.zones.describe_disagreement(cluster)
 
     # Starting and stopping
 
@@ -407,7 +204,7 @@ class ReplicaService(Service):
                 await rows.delete_stale_replicas(connection)
                 database_now_ms = await rows.read_clock(connection)
             self._unpaused_since_ms = database_now_ms
-            self._clock_minus_database_ms = now_ms() - database_now_ms
+            self.event_clock.clock_minus_database_ms = now_ms() - database_now_ms
             await self._run_lease_cycle()
         except (StoreUnavailable, TimeoutError) as error:
             raise StartError(f"can't find out which zkdash records events: {error or 'timed out'}") from error
@@ -434,7 +231,7 @@ class ReplicaService(Service):
         self._background_tasks = []
         await cancel(*tasks, at_most_s=GRACE_S)
 
-        has_successor = len(self.running_replicas) > 1  # this replica is one of them
+        has_successor = len(self.peers.running_replicas) > 1  # this replica is one of them
         if was_running and self._holds_lease and has_successor:
             # Even a replica that can't check the clusters now is a better successor than none.
             await self._step_down(flush_pending=True)
@@ -488,8 +285,8 @@ class ReplicaService(Service):
         return _PageSnapshot(
             is_store_unavailable=self._store.is_unavailable or self._is_database_failing,
             active_id=self.active_id,
-            zone_disagreements=self.zone_disagreements,
-            replicas=[_blank_volatile_fields(replica) for replica in self.running_replicas],
+            zone_disagreements=self.zones.disagreements,
+            replicas=[_blank_volatile_fields(replica) for replica in self.peers.running_replicas],
         )
 
     async def _watch_for_process_pauses(self) -> None:
@@ -509,7 +306,7 @@ class ReplicaService(Service):
         self._unpaused_since_ms = _UNKNOWN_UNTIL_HEARTBEAT
         self._lease_trusted_until = _ALREADY_EXPIRED
         self._is_database_failing = False
-        if self._holds_lease and self._list_other_online_replicas():
+        if self._holds_lease and self.peers.list_other_online_replicas():
             # Write no more events. The replica that takes over compares what it has seen with the recorded ones.
             self._store.lease = NO_LEASE
 
@@ -524,7 +321,7 @@ class ReplicaService(Service):
         """
         await self._release_lease_if_takeover_failed()
 
-        offline_reason = self._host.offline_reason or self._get_cut_off_reason()
+        offline_reason = self._host.offline_reason or self._succession.get_cut_off_reason()
         was_paused = self._was_just_paused
         heartbeat = await self._send_heartbeat(offline_reason)
         has_database_returned = self._is_database_failing
@@ -532,16 +329,17 @@ class ReplicaService(Service):
         if has_database_returned:
             self._give_holder_time_to_return(heartbeat)
         self._update_running_replicas(heartbeat)
-        self._compare_with_other_replicas()
+        self._succession.compare_with_other_replicas()
+        self.zones.update_disagreements()
 
         # Both may have changed while it waited for the database.
-        offline_reason = offline_reason or self._get_cut_off_reason()
+        offline_reason = offline_reason or self._succession.get_cut_off_reason()
         was_paused = was_paused or self._was_just_paused
 
         if heartbeat.has_renewed_lease and has_database_returned:
             await self._stay_active_or_resign(heartbeat, reason_to_resign="")  # first, it saves what is in memory
         elif heartbeat.has_renewed_lease:
-            reason_to_resign = self._find_reason_to_resign(offline_reason, was_paused=was_paused)
+            reason_to_resign = self._succession.find_reason_to_resign(offline_reason, was_paused=was_paused)
             await self._stay_active_or_resign(heartbeat, reason_to_resign)
         else:
             await self._stand_by_or_take_lease(heartbeat, is_offline=bool(offline_reason))
@@ -573,7 +371,7 @@ class ReplicaService(Service):
 
         # PostgreSQL has read its clock about halfway between the request and the answer.
         halfway_ms = (asked_at_ms + answered_at_ms) // 2
-        self._clock_minus_database_ms = halfway_ms - database_now_ms
+        self.event_clock.clock_minus_database_ms = halfway_ms - database_now_ms
         return _Heartbeat(
             sent_at_monotonic=sent_at_monotonic,
             database_now_ms=database_now_ms,
@@ -603,24 +401,7 @@ class ReplicaService(Service):
             for row in heartbeat.replica_rows
             if self._get_seconds_since_sign_of_life(row["id"], heartbeat) < LEASE_S
         ]
-        self.running_replicas = tuple(replica_from_row(row) for row in alive_rows)
-
-    def _compare_with_other_replicas(self) -> None:
-        """Note in what, and for how long, this replica has differed from the others."""
-        if self.what_differs:
-            self._setup_last_differed_at = time.monotonic()
-
-        if self._has_lost_all_clusters_alone():
-            self._cut_off_cycle_count += 1
-        else:
-            self._cut_off_cycle_count = 0
-
-        if self._watches_fewer_clusters():
-            self._fewer_clusters_cycle_count += 1
-        else:
-            self._fewer_clusters_cycle_count = 0
-
-        self._update_zone_disagreements()
+        self.peers.update(tuple(replica_from_row(row) for row in alive_rows))
 
     def _get_seconds_since_sign_of_life(self, replica_id_or_lease_key: str, heartbeat: _Heartbeat) -> float:
         """Return the time since the last sign of life of a replica, or of the lease."""
@@ -630,24 +411,10 @@ class ReplicaService(Service):
     def _get_lease_age_s(self, heartbeat: _Heartbeat) -> float:
         return self._get_seconds_since_sign_of_life(_LEASE_KEY, heartbeat)
 
-    def _find_reason_to_resign(self, offline_reason: str, *, was_paused: bool) -> str:
-        """Return why another replica should be active instead of this one; "" if none should."""
-        if not self._list_other_online_replicas():
-            return ""  # nobody could take over
-        if offline_reason:
-            return offline_reason
-        if was_paused:
-            return PAUSED_REASON
-        watching_fewer_for_s = self._fewer_clusters_cycle_count * LEASE_RENEWAL_INTERVAL_S
-        if watching_fewer_for_s > MIN_DISAGREEMENT_S:  # replicas don't reload their configurations at the same time
-            return WATCHES_FEWER_REASON
-        return ""
-
     async def _stay_active_or_resign(self, heartbeat: _Heartbeat, reason_to_resign: str) -> None:
         self._held_lease = heartbeat.lease
         self._lease_trusted_until = heartbeat.sent_at_monotonic + LEASE_TRUST_S
-        # An offset that was adopted from the previous active replica shrinks slowly, so that event times don't jump.
-        self.event_clock_offset_ms = step_offset_towards_zero(self.event_clock_offset_ms)
+        self.event_clock.approach_own_clock()
 
         if reason_to_resign:
             L.log(NOTICE, "Another replica is taking over.", struct_data={"why": reason_to_resign})
@@ -660,7 +427,7 @@ class ReplicaService(Service):
     async def _stand_by_or_take_lease(self, heartbeat: _Heartbeat, *, is_offline: bool) -> None:
         """Stop being active if this replica was, and take the lease if it's its turn."""
         stored_lease = heartbeat.lease
-        self._adopt_event_clock_of_active_replica(stored_lease.holder)
+        self.event_clock.follow_active_replica(stored_lease.holder)
 
         is_still_ours = self._is_lease_still_ours(stored_lease)
         if self._holds_lease and is_still_ours and await self._host.has_savable_memory():
@@ -682,7 +449,7 @@ class ReplicaService(Service):
 
         self.active_id = ""
         is_abandoned = lease_age_s >= 2 * LEASE_S  # those who come first may be unable to take it
-        if is_still_ours or self._has_priority_for_lease(is_offline=is_offline) or is_abandoned:
+        if is_still_ours or self._succession.has_priority_for_lease(is_offline=is_offline) or is_abandoned:
             await self._take_lease(stored_lease)
 
     async def _stay_active_until_saved(self, heartbeat: _Heartbeat) -> None:
@@ -707,68 +474,6 @@ class ReplicaService(Service):
 
         # Nobody can have taken over this early, so the other holder comes from a restored database.
         return time.monotonic() < self._lease_trusted_until
-
-    def _adopt_event_clock_of_active_replica(self, active_id: str) -> None:
-        """Give events the same times as the active replica does, even if the machines' clocks differ."""
-        active = self._find_replica(active_id)
-        if active is None or active.id == self.id:
-            return
-
-        # Both replicas know how their clocks differ from PostgreSQL's, which tells how they differ from each other.
-        measured_offset_ms = active.event_clock_minus_database_ms - self._clock_minus_database_ms
-        if self._last_measured_clock_offset_ms is None:
-            self._last_measured_clock_offset_ms = measured_offset_ms  # the first measurement needs no confirmation
-
-        self.event_clock_offset_ms = choose_clock_offset_ms(
-            current_offset_ms=self.event_clock_offset_ms,
-            previous_measurement_ms=self._last_measured_clock_offset_ms,
-            latest_measurement_ms=measured_offset_ms,
-        )
-        self._last_measured_clock_offset_ms = measured_offset_ms
-
-    def _has_lost_all_clusters_alone(self) -> bool:
-        """Return whether this replica has lost all of its clusters (at least two) while another one reaches some."""
-        clusters = [cluster.name for cluster in self._host.config.clusters]
-        if len(clusters) < 2:
-            return False  # the loss of a single cluster doesn't show that this replica is the problem
-
-        has_lost_all = all(
-            self._host.get_cluster_state(cluster) in (State.SUSPENDED, State.LOST) for cluster in clusters
-        )
-        own_replica = self._find_replica(self.id)
-        if not has_lost_all or own_replica is None:
-            return False
-
-        for replica in self._list_other_online_replicas():
-            watches_same_clusters = replica.config_hash == own_replica.config_hash
-            if watches_same_clusters and any(replica.is_connected_to(cluster) for cluster in clusters):
-                return True
-        return False
-
-    def _get_cut_off_reason(self) -> str:
-        """Return CUT_OFF_REASON if only this replica keeps losing all of its clusters; otherwise ""."""
-        # One cycle isn't enough, because replicas report their states at different times.
-        is_confirmed = self._cut_off_cycle_count > 1
-        return CUT_OFF_REASON if is_confirmed else ""
-
-    def _watches_fewer_clusters(self) -> bool:
-        """Return whether another replica watches more clusters, for example during a change of the configuration."""
-        own_cluster_count = len(self._host.config.clusters)
-        return any(len(replica.watched_clusters) > own_cluster_count for replica in self._list_other_online_replicas())
-
-    def _has_priority_for_lease(self, *, is_offline: bool) -> bool:
-        """Return whether this replica should take a free lease.
-
-        Replicas that watch more clusters come first, then those that have run for longer.
-        """
-        others = self._list_other_online_replicas()
-        if is_offline and others:
-            return False
-
-        # The sort is stable, so among those with as many clusters, the longest running one stays first.
-        by_priority = sorted(self.running_replicas, key=lambda replica: len(replica.watched_clusters), reverse=True)
-        position_by_id = {replica.id: position for position, replica in enumerate(by_priority)}
-        return all(position_by_id[self.id] < position_by_id[other.id] for other in others)
 
     async def _take_lease(self, previous_lease: Lease) -> None:
         # If the answer gets lost, the next cycle recognises the lease as ours by this term.
@@ -828,21 +533,13 @@ class ReplicaService(Service):
             "version": zkdash.__version__,
             "config": hash_shared_config(config),
             "offline": offline_reason,
-            "clock_ms": self._clock_minus_database_ms,
-            "ahead_ms": self.event_clock_offset_ms,
+            "clock_ms": self.event_clock.clock_minus_database_ms,
+            "ahead_ms": self.event_clock.offset_ms,
             "started_at": self._unpaused_since_ms,
             "zone": config.replicas.zone,
-            "away": self._encode_cluster_states(),
+            "away": encode_cluster_states(self._host),
             "trouble": self._host.recording_error,
         }
-
-    def _encode_cluster_states(self) -> str:
-        clusters = [cluster.name for cluster in self._host.config.clusters]
-        state_by_cluster = {cluster: self._host.get_cluster_state(cluster) for cluster in clusters}
-        disconnected = {cluster: state for cluster, state in state_by_cluster.items() if state != State.CONNECTED}
-        connected = sorted(state_by_cluster.keys() - disconnected.keys())
-        # The list of connected clusters shares the JSON object, under a key that no cluster has as its name.
-        return orjson.dumps({**disconnected, _CONNECTED_CLUSTERS_KEY: connected}).decode()
 
 
 def _blank_volatile_fields(replica: Replica) -> Replica:
@@ -861,41 +558,3 @@ def _log_lost_lease(*, was_lost_by_database: bool) -> None:
         L.log(NOTICE, "PostgreSQL was restarted or restored.")
     else:
         L.log(NOTICE, "Another replica is now active: it records events and sends alerts.")
-
-
-def hash_shared_config(config: Config) -> str:
-    """Return a short hash of the settings that must be the same in all replicas."""
-    per_replica_sections = {
-        "web",
-        "store",
-        "files",
-        "includes",
-        "warnings",
-        "warning_places",
-        "asab",
-        "replicas",
-        "kubernetes",
-        "origin",
-    }
-    shared_settings = {
-        setting.name: getattr(config, setting.name)
-        for setting in fields(config)
-        if setting.name not in per_replica_sections
-    }
-    shared_settings["samples"] = config.store.samples  # the only option of [store] that must be the same
-    # Leave out servers from DNS (SRV records), because replicas may see a change at different times.
-    shared_settings["clusters"] = [
-        replace(cluster, servers=()) if cluster.srv else cluster for cluster in config.clusters
-    ]
-
-    text = orjson.dumps(shared_settings, default=_to_json_value, option=orjson.OPT_SORT_KEYS | orjson.OPT_NON_STR_KEYS)
-    return hashlib.sha256(text).hexdigest()[:8]
-
-
-def _to_json_value(value: object) -> object:
-    """Convert a value that orjson doesn't support to one that is the same in every process."""
-    if isinstance(value, Mapping):
-        return dict(value)
-    if isinstance(value, (set, frozenset)):
-        return sorted(map(str, value))  # the order of a set differs between processes
-    return str(value)

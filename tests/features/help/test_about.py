@@ -12,7 +12,7 @@ import pytest
 import zkdash
 from tests.support.website.site import Site, running_site
 from zkdash.common.clock import now_ms
-from zkdash.replicas.service import Replica
+from zkdash.replicas.replica import Replica
 
 
 @pytest.fixture
@@ -48,7 +48,7 @@ async def test_warnings_about_the_configuration_are_listed(site: Site) -> None:
 async def test_several_zkdash_are_listed_with_what_they_do_and_how_they_differ(site: Site) -> None:
     replica = Replica(site.platform.replicas.id, "east:2180", "0.1.0", "11aa22bb", "", 3, now_ms())
     other = replace(replica, id="other", name="west:2180", zone="west", clock_minus_database_ms=-90_000)
-    site.platform.replicas.running_replicas = (replica, other)
+    site.platform.replicas.peers.running_replicas = (replica, other)
     recording, ready = rows(await site.text("/about"))
     assert "east:2180" in recording
     assert "(this one)" in recording
@@ -58,20 +58,20 @@ async def test_several_zkdash_are_listed_with_what_they_do_and_how_they_differ(s
     site.bus.PubSub.publish("Replicas.changed!")
     assert "banner-replicas" not in await site.text("/")
 
-    site.platform.replicas.running_replicas = (
+    site.platform.replicas.peers.running_replicas = (
         replica,
         replace(other, offline_reason="zkdash is offline: all clusters are silent"),
     )
     site.bus.PubSub.publish("Replicas.changed!")
     assert "zone west: zkdash can't see the clusters from there." in await site.text("/")
 
-    site.platform.replicas.running_replicas = (replica, replace(other, config_hash="33cc44dd"))
+    site.platform.replicas.peers.running_replicas = (replica, replace(other, config_hash="33cc44dd"))
     site.bus.PubSub.publish("Replicas.changed!")
     assert "The replicas on this database have different configurations." in await site.text("/")
     assert "Nobody is notified about clusters that it doesn't watch." in await site.text("/")
 
     known = frozenset({"prod"})
-    site.platform.replicas.running_replicas = (
+    site.platform.replicas.peers.running_replicas = (
         replace(replica, watched_clusters=known),
         replace(other, config_hash="33cc44dd", watched_clusters=known | {"new"}),
     )

@@ -71,7 +71,7 @@ async def show_about(request: web.Request) -> web.Response:
         warning_places=dashboard.config.warning_places if person and person.is_admin else (),
         plugins=await asyncio.to_thread(list_added_plugins),
         sees_everything=sees_everything,
-        replicas=dashboard.replicas.running_replicas if sees_everything else (),
+        replicas=dashboard.replicas.peers.running_replicas if sees_everything else (),
         active_replica_id=dashboard.replicas.active_id,
         own_replica_id=dashboard.replicas.id,
         is_store_unavailable=dashboard.store.is_unavailable,

@@ -136,7 +136,7 @@ class Metrics(SitePart, Collector):
         delivery_counts = dashboard.alerts.count_deliveries()
         yield build_family("zkdash_deliveries", {(state,): delivery_counts.get(state, 0) for state in DeliveryState})
 
-        replicas = dashboard.replicas.running_replicas
+        replicas = dashboard.replicas.peers.running_replicas
         if replicas:
             replica_info = {
                 (replica.name, replica.zone, replica.version, replica.config_hash): 1 for replica in replicas

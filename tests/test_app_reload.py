@@ -34,10 +34,11 @@ class Reloading:
         self.bus = Bus("Clusters.changed!")
         self.disk: Config | Exception = CONFIG
         self.clusters = mock.Mock(names=list)
+        peers = mock.Mock(what_differs="", running_replicas=())
         self.platform: Any = SimpleNamespace(
             bus=self.bus, config=CONFIG, reload_trouble="", clusters=self.clusters,
             access=mock.Mock(), server_rules=mock.Mock(), alerts=mock.Mock(),
-            replicas=mock.Mock(is_active=True, is_another_active=False, peers=mock.Mock(what_differs="", running_replicas=())),
+            replicas=mock.Mock(is_active=True, is_another_active=False, peers=peers),
             store=mock.Mock(is_file=True),
         )  # fmt: skip
         for name in ("apply", "_close_incidents_of_unwatched_clusters"):

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from cachetools import LRUCache
+
 from zkdash.access.topics import MISSING_GROUPS_CHANGED
 from zkdash.common.bus import Bus
 from zkdash.common.clock import now_ms
@@ -21,7 +23,7 @@ class MissingGroups:
         self.config = config
         self._bus = bus
         self._store = store
-        self._were_sent_by_user: dict[str, bool] = {}
+        self._were_sent_by_user: LRUCache[str, bool] = LRUCache(MAX_REMEMBERED_USERS)
         self._previous_candidates: set[str] = set()
         self.users: set[str] = set()
 
@@ -51,8 +53,6 @@ class MissingGroups:
         An empty claim counts: the user is in no group. An empty header doesn't, because proxies also send one when they
         have received no groups themselves.
         """
-        if len(self._were_sent_by_user) >= MAX_REMEMBERED_USERS:
-            self._were_sent_by_user.clear()
         self._were_sent_by_user[user] = were_sent
 
         if were_sent:

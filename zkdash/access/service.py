@@ -10,6 +10,7 @@ from contextlib import suppress
 from functools import lru_cache
 
 from aiohttp import web
+from cachetools import LRUCache
 
 from zkdash.access.audit import AuditLog
 from zkdash.access.group_readings import GroupReadings
@@ -192,7 +193,7 @@ class AccessService(Service):
         self._config = config
         self.audit = audit
         self._store = store
-        self._proxy_groups_by_user: dict[str, tuple[str, ...]] = {}
+        self._proxy_groups_by_user: LRUCache[str, tuple[str, ...]] = LRUCache(MAX_CACHED_PEOPLE)
         self._stored_groups = StoredGroups(store, self.normalize)
 
         self.sessions = Sessions(store)
@@ -367,8 +368,6 @@ class AccessService(Service):
         self.missing_groups.record(name, were_sent=has_any_group(groups))
 
         if self._proxy_groups_by_user.get(name) != groups:
-            if len(self._proxy_groups_by_user) >= MAX_CACHED_PEOPLE:
-                self._proxy_groups_by_user.clear()
             self._proxy_groups_by_user[name] = groups
             await self.update_groups(name, "proxy", groups)
         return Person(self.permissions(name, groups), name, groups, "proxy")

@@ -6,14 +6,14 @@ import asyncio
 import ipaddress
 import math
 import time
-from collections import Counter, OrderedDict
+from collections import Counter
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
-K = TypeVar("K")
-V = TypeVar("V")
+from cachetools import FIFOCache
+
 MAX_WAITING_GUESSES = 10
 """The maximum number of guesses from one source that wait for an answer. Further ones are rejected."""
 FAILURES_WITHOUT_DELAY = 3
@@ -54,20 +54,12 @@ class Failures:
     last_at: float
 
 
-def _store_with_size_limit(entries: OrderedDict[K, V], key: K, value: V) -> None:
-    """Store a value as the newest entry, and remove the oldest one if there are more than MAX_REMEMBERED."""
-    entries[key] = value
-    entries.move_to_end(key)
-    if len(entries) > MAX_REMEMBERED:
-        entries.popitem(last=False)
-
-
 class FailureCounter:
     """Counts failed attempts. `clock` returns monotonic seconds."""
 
     def __init__(self, clock: Callable[[], float]) -> None:
         self._clock = clock
-        self._failures_by_key: OrderedDict[FailureKey, Failures] = OrderedDict()
+        self._failures_by_key: FIFOCache[FailureKey, Failures] = FIFOCache(MAX_REMEMBERED)
 
     def __len__(self) -> int:
         return len(self._failures_by_key)
@@ -75,7 +67,7 @@ class FailureCounter:
     def add(self, key: FailureKey) -> None:
         """Count a failure."""
         count = self._get_recent_failures(key).count + 1
-        _store_with_size_limit(self._failures_by_key, key, Failures(count, last_at=self._clock()))
+        self._failures_by_key[key] = Failures(count, last_at=self._clock())
 
     def take_back(self, key: FailureKey) -> None:
         """Subtract one failure."""
@@ -154,11 +146,11 @@ class Throttle:
 
     def __init__(self, clock: Callable[[], float]) -> None:
         self._failures = FailureCounter(clock)
-        self._trusted_user_networks: OrderedDict[tuple[str, str], None] = OrderedDict()
+        self._trusted_user_networks: FIFOCache[tuple[str, str], None] = FIFOCache(MAX_REMEMBERED)
 
     def trust(self, user: str, address: str) -> None:
         """Remember that this user has signed in from this address."""
-        _store_with_size_limit(self._trusted_user_networks, (user[:MAX_NAME_CHARS], to_network_key(address)), None)
+        self._trusted_user_networks[user[:MAX_NAME_CHARS], to_network_key(address)] = None
 
     def trusts(self, user: str, address: str) -> bool:
         """Return whether this user has signed in from this address before."""

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import enum
 from bisect import bisect_left, bisect_right
-from collections import OrderedDict
 from collections.abc import Callable, Hashable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from time import monotonic
 
+from cachetools import TTLCache
 from kazoo.protocol.states import ZnodeStat
 
 from zkdash.znodes import patterns
@@ -210,22 +210,19 @@ class Version:
 class _CachedListing:
     version: Version
     names: tuple[str, ...]
-    expires_at: float
 
 
-@dataclass(slots=True)
 class ListingCache:
     """A cache of sorted names of children, limited in age (seconds) and number of names."""
 
-    ttl_s: float = 60.0
-    max_names: int = 1_500_000
-    clock: Callable[[], float] = monotonic
-    _listing_by_key: OrderedDict[Hashable, _CachedListing] = field(default_factory=OrderedDict)
-    _name_count: int = 0
+    def __init__(self, ttl_s: float = 60.0, max_names: int = 1_500_000, clock: Callable[[], float] = monotonic) -> None:
+        self._listing_by_key: TTLCache[Hashable, _CachedListing] = TTLCache(
+            max_names, ttl_s, timer=clock, getsizeof=lambda listing: len(listing.names)
+        )
 
     def get(self, key: Hashable, version: Version) -> tuple[str, ...] | None:
         """Return the names cached for `key`, if the version still matches; else None."""
-        self._drop_expired()
+        self._listing_by_key.expire()  # frees their memory
         listing = self._listing_by_key.get(key)
         if listing is None or listing.version != version:
             return None
@@ -233,34 +230,15 @@ class ListingCache:
 
     def __contains__(self, key: Hashable) -> bool:
         """Return whether there is an entry for `key`, which may be outdated."""
-        self._drop_expired()
+        self._listing_by_key.expire()
         return key in self._listing_by_key
 
     def put(self, key: Hashable, version: Version, names: tuple[str, ...]) -> None:
-        """Cache `names` (sorted). The oldest entries are removed if there are too many."""
-        self._drop(key)
-        self._drop_expired()
-        if len(names) > self.max_names:
-            return
-        self._listing_by_key[key] = _CachedListing(version, names, self.clock() + self.ttl_s)
-        self._name_count += len(names)
-        while self._name_count > self.max_names:
-            oldest_key = next(iter(self._listing_by_key))
-            self._drop(oldest_key)
+        """Cache `names` (sorted). The least recently used entries are removed if there are too many."""
+        self._listing_by_key.pop(key, None)
+        if len(names) <= self._listing_by_key.maxsize:
+            self._listing_by_key[key] = _CachedListing(version, names)
 
     def __len__(self) -> int:
         """Return the number of cached names."""
-        return self._name_count
-
-    def _drop_expired(self) -> None:
-        now = self.clock()
-        while self._listing_by_key:
-            oldest_key, oldest = next(iter(self._listing_by_key.items()))
-            if oldest.expires_at > now:
-                return
-            self._drop(oldest_key)
-
-    def _drop(self, key: Hashable) -> None:
-        listing = self._listing_by_key.pop(key, None)
-        if listing is not None:
-            self._name_count -= len(listing.names)
+        return int(self._listing_by_key.currsize)

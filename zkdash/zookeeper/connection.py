@@ -20,6 +20,7 @@ from dataclasses import dataclass, field, replace
 from types import SimpleNamespace
 from typing import Any
 
+from cachetools import TLRUCache
 from kazoo.exceptions import AuthFailedError, ConnectionLoss, SessionExpiredError
 from kazoo.protocol.connection import PING_XID, WATCH_XID, ConnectionHandler
 from kazoo.protocol.serialization import CloseInstance, PingInstance, ReplyHeader, Watch
@@ -77,10 +78,8 @@ Failures = dict[str, Failure]
 """The failure of each server, by its name."""
 
 
-@dataclass(frozen=True, slots=True)
-class _CachedExplanation:
-    explanation: Explanation | None
-    expires_at: float
+def _get_explanation_expiry(_key: object, explanation: Explanation | None, now: float) -> float:
+    return now + (EXPLANATION_TTL_S if explanation else NO_EXPLANATION_TTL_S)
 
 
 MAX_XID = 0x7FFFFFFF
@@ -149,7 +148,9 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
         """Members of the ensemble that aren't in the configuration. They are tried after all configured servers."""
         self.private_address: Address | None = None
         """If set, the client talks only through its private socket, and never looks for servers."""
-        self._explanation_cache: dict[tuple[Address, bool], _CachedExplanation] = {}
+        self._explanation_cache: TLRUCache[tuple[Address, bool], Explanation | None] = TLRUCache(
+            math.inf, _get_explanation_expiry
+        )
         """The results of investigating failures, by address and whether the server had hung up."""
 
     @property
@@ -436,16 +437,14 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
         if not error.hung_up and not may_be_other_service:
             return None
 
-        cached = self._explanation_cache.get((address, error.hung_up))
-        if cached is not None and time.monotonic() < cached.expires_at:
-            return cached.explanation
+        with contextlib.suppress(KeyError):
+            return self._explanation_cache[address, error.hung_up]
 
         if error.hung_up:
             explanation = await self._explain_hang_up(address, error)
         else:
             explanation = await identify_other_service(address)
-        ttl_s = EXPLANATION_TTL_S if explanation else NO_EXPLANATION_TTL_S
-        self._explanation_cache[address, error.hung_up] = _CachedExplanation(explanation, time.monotonic() + ttl_s)
+        self._explanation_cache[address, error.hung_up] = explanation
         return explanation
 
     async def _explain_hang_up(self, address: Address, error: ConnectFailed) -> Explanation | None:
@@ -493,7 +492,7 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
 
         self._left_other_ensemble = False
         self._addresses_needing_new_session = set()
-        self._explanation_cache = {}
+        self._explanation_cache.clear()
         self._last_server_fell_silent = False
         self.is_session_overdue = False
 

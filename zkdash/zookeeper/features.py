@@ -9,11 +9,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
 import struct
-import time
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any
 
+from cachetools import TLRUCache
 from kazoo.exceptions import UnimplementedError
 from kazoo.protocol.serialization import CloseInstance, Connect, ReplyHeader
 
@@ -63,10 +64,8 @@ NO_FEATURES = Features(multi_read=False, all_children_number=False, persistent_w
 UNKNOWN_FEATURES = replace(NO_FEATURES, is_known=False)
 
 
-@dataclass(frozen=True, slots=True)
-class _CachedFeatures:
-    features: Features
-    expires_at: float
+def _get_expiry(_server: str, features: Features, now: float) -> float:
+    return now + (TEST_RESULT_TTL_S if features.is_known else UNKNOWN_RESULT_TTL_S)
 
 
 class FeatureFinder:
@@ -78,7 +77,7 @@ class FeatureFinder:
         self._features = NO_FEATURES
         self._detected_connection_number = 0
         """The connection to which `_features` belong."""
-        self._cache_by_server: dict[str, _CachedFeatures] = {}
+        self._cache_by_server: TLRUCache[str, Features] = TLRUCache(math.inf, _get_expiry)
 
     async def get(self) -> Features:
         """Return the features of the connected server; UNKNOWN without a connection."""
@@ -100,7 +99,7 @@ class FeatureFinder:
     def note_unimplemented(self) -> None:
         """Remember for TEST_RESULT_TTL_S that the connected server answered Unimplemented."""
         if self._connection.address is not None:
-            self._cache_features(self._connection.address.server, NO_FEATURES, TEST_RESULT_TTL_S)
+            self._cache_by_server[self._connection.address.server] = NO_FEATURES
         self._detected_connection_number = 0
 
     def note_persistent_watches_refused(self) -> None:
@@ -112,8 +111,8 @@ class FeatureFinder:
             return Features(multi_read=True, all_children_number=True, persistent_watches=True, is_apache=True)
 
         cached = self._cache_by_server.get(address.server)
-        if cached is not None and time.monotonic() < cached.expires_at:
-            return cached.features
+        if cached is not None:
+            return cached
 
         version = await self._ask_version(address)
         if version is not None:
@@ -131,10 +130,10 @@ class FeatureFinder:
                 features = await _try_requests(address, tls)
         except (OSError, EOFError, TimeoutError, struct.error, ValueError) as error:
             L.info("A server's version is unknown.", struct_data={"server": address.server, "error": repr(error)})
-            self._cache_features(address.server, UNKNOWN_FEATURES, UNKNOWN_RESULT_TTL_S)
+            self._cache_by_server[address.server] = UNKNOWN_FEATURES
             return UNKNOWN_FEATURES
 
-        self._cache_features(address.server, features, TEST_RESULT_TTL_S)
+        self._cache_by_server[address.server] = features
         return features
 
     async def _ask_version(self, address: Address) -> tuple[int, int, int] | None:
@@ -149,9 +148,6 @@ class FeatureFinder:
             if version := find_zookeeper_version(answer.decode(errors="replace")):
                 return version
         return None
-
-    def _cache_features(self, server: str, features: Features, ttl_s: float) -> None:
-        self._cache_by_server[server] = _CachedFeatures(features, expires_at=time.monotonic() + ttl_s)
 
 
 async def _try_requests(address: Address, tls: ssl.SSLContext | None) -> Features:

@@ -6,12 +6,13 @@ import asyncio
 import contextlib
 import hashlib
 import time
-from collections import OrderedDict
 from collections.abc import Callable, Hashable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from threading import Lock
 from typing import TypeVar
+
+from cachetools import LRUCache
 
 from zkdash.common.worker import Failed, Unavailable, run_limited_async
 from zkdash.znodes.masking import MARK_BYTES, NOT_CHECKED, TOO_MANY_CANDIDATES, MaskedValue, mask, mask_within_budget
@@ -57,9 +58,7 @@ class MaskedValues:
     """
 
     def __init__(self, max_bytes: int = MAX_CACHE_BYTES) -> None:
-        self._max_bytes = max_bytes
-        self._cached_bytes = 0
-        self._masked_by_key: OrderedDict[Hashable, bytes | None] = OrderedDict()
+        self._masked_by_key: LRUCache[Hashable, bytes | None] = LRUCache(max_bytes, getsizeof=_count_cached_bytes)
         """None for a value without secrets."""
         self._lock = Lock()
         self._task_by_key: dict[Hashable, asyncio.Task[bytes]] = {}
@@ -170,20 +169,18 @@ class MaskedValues:
         with self._lock:
             if unmasked.key not in self._masked_by_key:
                 return None
-            self._masked_by_key.move_to_end(unmasked.key)
             return self._masked_by_key[unmasked.key] or unmasked.value
 
     def _add_to_cache(self, unmasked: _Unmasked, masked: bytes) -> bytes:
         """Remember a masked value, and return it, or the value itself if it has no secrets."""
-        with self._lock:
-            if unmasked.key not in self._masked_by_key:
-                self._masked_by_key[unmasked.key] = masked if isinstance(masked, MaskedValue) else None
-                self._cached_bytes += len(self._masked_by_key[unmasked.key] or b"")
-            max_entries = self._max_bytes // MIN_CACHED_BYTES
-            while self._cached_bytes > self._max_bytes or len(self._masked_by_key) > max_entries:
-                _, evicted = self._masked_by_key.popitem(last=False)
-                self._cached_bytes -= len(evicted or b"")
+        with self._lock, contextlib.suppress(ValueError):  # if it's larger than the whole cache
+            self._masked_by_key[unmasked.key] = masked if isinstance(masked, MaskedValue) else None
         return masked if isinstance(masked, MaskedValue) else unmasked.value
+
+
+def _count_cached_bytes(masked: bytes | None) -> int:
+    """Return an entry's size. The minimum limits the number of entries."""
+    return max(len(masked or b""), MIN_CACHED_BYTES)
 
 
 def _mask_each(paths_and_values: Sequence[tuple[str, bytes]], rules: MaskingRules) -> list[bytes]:

@@ -91,7 +91,7 @@ def test_open_pages_show_an_outage_within_a_second_and_title_and_favicon_follow(
     expect(card).to_have_attribute("data-state", "SUSPENDED", timeout=left_ms(since, 1000))
     expect(first).to_contain_text("SUSPENDED", timeout=left_ms(since, 1500))
     expect(cluster.get_by_role("main")).to_contain_text("SUSPENDED", timeout=left_ms(since, 1500))
-    expect(page).to_have_title("1 degraded · zkdash", timeout=left_ms(since, 1500))
+    expect(page).to_have_title("1 warning · zkdash", timeout=left_ms(since, 1500))
 
     dash.wait_cause("prod", "session-timeout", 5)
     since = time.monotonic()

@@ -22,6 +22,7 @@ from zkdash.common.events import Cause, EventKind, Observation, Severity
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 ROWS = "rows => rows.map(row => row.id)"
+WIDTHS = "tiles => tiles.map(tile => tile.offsetWidth)"
 IS_UNCOVERED = """element => {
     const box = element.getBoundingClientRect();
     return document.elementFromPoint(box.x + 2, box.y + 2) === element;
@@ -179,6 +180,28 @@ async def test_names_of_groups_stay_in_one_line_on_a_4k_screen(async_browser: Br
         groups = page.locator("[data-density=marks] .group__name")
         await expect(groups).to_have_text(["clickhouse", "kafka"])
         assert await groups.evaluate_all(BROKEN) == []
+
+
+async def test_each_failed_cluster_has_a_large_tile_on_the_wall(async_browser: Browser, tmp_path: Path) -> None:
+    async with site_with_page(async_browser, tmp_path, *"abcdef") as (site, page):
+        await lose(site, "a")
+        await lose(site, "b")
+
+        await page.goto(str(site.client.make_url("/?view=wall")))
+        first, second, healthy, *_ = await page.locator(".cluster").evaluate_all(WIDTHS)
+
+        assert second == first
+        assert second > 2 * healthy
+
+
+async def test_lane_of_a_new_outage_ends_in_red(async_browser: Browser, tmp_path: Path) -> None:
+    async with site_with_page(async_browser, tmp_path, "a", "b") as (site, page):
+        await lose(site, "a")
+
+        await open_live(page, site, "/")
+
+        await expect(page.locator("#lane-a")).to_have_css("border-right-width", "10px")
+        await expect(page.locator("#lane-b")).to_have_css("border-right-width", "0px")
 
 
 @pytest.mark.parametrize("width", [1200, 1280, 1440])

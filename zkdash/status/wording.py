@@ -41,7 +41,7 @@ _RELEASED_WORDS = {
     "data loss": "data lost",
 }
 """What earlier versions called each problem. Saved filters and shared links may still contain these words."""
-_WORD_BY_LEVEL = {Level.WARNING: "degraded", Level.OK: "fine"}
+_WORD_BY_LEVEL = {Level.OK: "fine"}
 _NOT_MONITORED = Description("zkdash can't monitor this cluster right now.", "The impact on clients is unknown.")
 
 

@@ -226,11 +226,16 @@ async def test_open_incident_of_connected_cluster_needs_attention(site: Site) ->
     page = await site.text("/")
     assert rows(page) == ["ads-dev"]
     assert "warning alert" in page
-    assert 'data-summary="1 degraded, ' in page
+    assert 'data-summary="1 warning, ' in page
     assert 'data-display-state="suspended"' in page
-    for state in ("degraded", "at-risk"):  # old saved links use "at-risk"
+    for state in ("warning", "degraded", "at-risk"):  # saved links use the last two
         assert rows(await site.text(f"/?state={state}")) == ["ads-dev"]
     assert "zk2:2181 writes slowly." in page
+
+
+async def test_filter_offers_a_former_state_only_while_it_is_chosen(site: Site) -> None:
+    assert 'value="degraded"' not in await site.text("/")
+    assert 'value="degraded"' in await site.text("/?state=degraded")
 
 
 async def test_flapping_incident_without_its_condition_is_not_an_alert(site: Site) -> None:

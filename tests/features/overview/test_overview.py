@@ -8,8 +8,6 @@ from collections.abc import AsyncIterator
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from types import SimpleNamespace
-from typing import Any
 
 import pytest
 from kazoo.security import make_digest_acl
@@ -17,7 +15,6 @@ from sqlalchemy import text as sql
 
 from tests.support.builders.models import statuses_of
 from tests.support.builders.observations import connected, lost
-from tests.support.fakes.ensembles import serving
 from tests.support.servers.replay import tree
 from tests.support.servers.trees import Tree
 from tests.support.until import until
@@ -31,12 +28,11 @@ from zkdash.common.events import Cause, Diagnosis, EventKind, Observation, Sever
 from zkdash.config.access import AccessConfig
 from zkdash.config.rules import RulesConfig, default_rule_settings
 from zkdash.config.web import WebConfig
-from zkdash.ensemble.verdict import Health, Verdict
-from zkdash.features.overview.board import BOARD, ClusterSummary
+from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict
+from zkdash.features.overview.board import BOARD
 from zkdash.features.overview.table import DEFAULT_ORDER
 from zkdash.rules.firing import PendingRule
 from zkdash.web.components.applications import summarize_problems
-from zkdash.web.core.rendering import fragment
 from zkdash.web.core.words import (
     COUNT_LABELS,
     DisplayState,
@@ -45,6 +41,7 @@ from zkdash.web.core.words import (
     summarize_counts,
 )
 from zkdash.zookeeper import container
+from zkdash.zookeeper.admin import Command, CommandFailure, FailureReason
 from zkdash.zookeeper.handshake import EXPECTS_TLS
 from zkdash.zookeeper.states import AuthFailed, Unreachable
 
@@ -175,8 +172,8 @@ async def test_summary_is_on_the_page_in_the_title_and_in_the_icon(site: Site) -
     site["b"].time_out()
     site["c"].drop()
     page = await site.text("/")
-    assert "<title>1 unavailable, 1 degraded, 1 healthy · zkdash</title>" in page
-    assert 'data-summary="1 unavailable, 1 degraded, 1 healthy"' in page
+    assert "<title>1 unavailable, 1 warning, 1 healthy · zkdash</title>" in page
+    assert 'data-summary="1 unavailable, 1 warning, 1 healthy"' in page
     assert 'href="/favicon.svg?state=lost"' in page
     assert "<svg" in await site.text("/favicon.svg?state=lost")
     assert await site.text("/favicon.svg?state=../secret") == await site.text("/favicon.svg")
@@ -237,8 +234,8 @@ async def test_a_cluster_is_not_called_fine_beside_an_application_with_a_problem
     assert "glyph--lost" in page.partition('id="side-a"')[2].partition("</li>")[0]
     assert "/favicon.svg?state=lost" in page
     assert 'headline__count--lost" title="1 critical"' in page
-    assert "degraded" not in page.partition('id="headline"')[2].partition("</a>")[0]
-    for state, is_found in (("critical", True), ("degraded", True), ("lost", False)):
+    assert "warning" not in page.partition('id="headline"')[2].partition("</a>")[0]
+    for state, is_found in (("critical", True), ("degraded", True), ("warning", False), ("lost", False)):
         row = re.search(r'<article[^>]*id="cluster-a"[^>]*>', await site.text(f"/?state={state}"))
         assert (" hidden" not in row[0]) == is_found, state
     verdict = re.search(r'verdict--lost".*?"verdict__sentence">(.*?)</p>', await site.text("/clusters/a"), re.DOTALL)
@@ -419,7 +416,7 @@ def test_the_summary_counts_worst_first() -> None:
     assert summarize_counts(["fine", "lost", "fine"]) == "1 unavailable, 2 healthy"
     assert (
         summarize_counts(sorted(COUNT_LABELS))
-        == "1 unavailable, 1 critical, 1 degraded, 1 connecting, 1 unknown, 1 healthy"
+        == "1 unavailable, 1 critical, 1 warning, 1 connecting, 1 unknown, 1 healthy"
     )
 
 
@@ -454,13 +451,11 @@ async def test_rendering_many_cards_does_not_block_other_requests(tmp_path: Path
         assert len(set(turns)) >= 3
 
 
-async def test_first_day_shows_findings_and_next_steps(site: Site) -> None:
+async def test_first_day_shows_next_steps(site: Site) -> None:
     page = await site.text("/")
     assert "Getting started" in page
     assert "No receivers configured." in page
-    site.platform.ensemble.told(serving("zk1:2181"), serving("zk2:2181"))
-    text = re.sub(r"<[^>]+>", "", await site.text("/?q=+a"))
-    assert "a ZooKeeper 3.9.3, 2 servers, 24 connections, 1,204 znodes." in text
+
     await site.text("/?start=hide")
     assert "Getting started" not in await site.text("/")
 
@@ -493,17 +488,30 @@ async def test_visitors_are_only_offered_to_add_a_cluster_if_they_can(
         await site.text("/add-cluster", 200 if may_add else 403)
 
 
-def test_clusters_whose_servers_refuse_commands_link_to_what_zkdash_can_see() -> None:
-    settings = ("admin.enableServer=true",)
-    found = [(name, settings if name != "c" else ()) for name in "abc"]
-    connected = SimpleNamespace(state=State.CONNECTED)
-    summaries = []
-    for name, needed in found:
-        cluster: Any = SimpleNamespace(name=name, label=name, status=connected)
-        summaries.append(ClusterSummary(cluster, ensemble="", applications="", missing_settings=needed))
-    text = fragment("overview/_found.html", summaries=summaries)
-    assert [name for name in "abc" if f"/clusters/{name}#checks" in text] == ["a", "b"]
-    assert text.count("four-letter commands are disabled") == 1
+async def test_getting_started_names_only_clusters_whose_servers_refuse_commands(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    refusal = CommandFailure(
+        "zk1:2181", Command.MONITOR, FailureReason.NO_ADMIN_SERVER, "refused", ("admin.enableServer=true",)
+    )
+    statuses = {name: EnsembleStatus(name, refusals={"zk1:2181": (refusal,)}) for name in "ab"}
+    monkeypatch.setattr(site.platform.ensemble, "latest", statuses.get)
+
+    steps = (await site.text("/")).partition('id="found"')[2].partition("</ul>")[0]
+
+    assert [name for name in "abc" if f"/clusters/{name}#checks" in steps] == ["a", "b"]
+    assert steps.count("<li") == 1
+    assert "four-letter commands are disabled" in steps
+
+
+async def test_wall_says_how_long_a_cluster_has_been_healthy_only_after_a_problem(site: Site) -> None:
+    site["a"].drop()
+    site["a"].connect()
+
+    wall = await site.text("/?view=wall")
+
+    assert "cluster__since" in card(wall, "a")
+    assert "cluster__since" not in card(wall, "b")
 
 
 async def test_overview_of_a_single_cluster_shows_its_page(tmp_path: Path) -> None:

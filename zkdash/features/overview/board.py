@@ -6,6 +6,7 @@ import asyncio
 from collections import Counter, deque
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
+from itertools import chain
 
 from aiohttp import web
 from markupsafe import Markup
@@ -23,14 +24,13 @@ from zkdash.common.spans import MINUTE_MS
 from zkdash.common.tasks import Version, Work
 from zkdash.config.releases import Releases
 from zkdash.ensemble.topics import OFFLINE_CHANGED, SERVERS_SAMPLED, VERDICT_CHANGED
+from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.features.overview.cards import (
     LANE_SPAN_MS,
     Cards,
     Element,
     Section,
     TableRow,
-    list_missing_settings,
-    summarize_ensemble,
 )
 from zkdash.features.overview.groups import (
     MAX_CACHE_ENTRIES,
@@ -115,16 +115,6 @@ class Frame:
     headline: Markup
     banners: Markup
     badge: Markup
-
-
-@dataclass(frozen=True, slots=True)
-class ClusterSummary:
-    """What the getting-started section says about a cluster."""
-
-    cluster: ClusterFacts
-    ensemble: str
-    applications: str
-    missing_settings: tuple[str, ...]
 
 
 class Board(SitePart):
@@ -328,22 +318,12 @@ class Board(SitePart):
         """Whether zkdash was installed less than a day ago."""
         return now_ms() - self._installed_at < GETTING_STARTED_MS
 
-    def render_cluster_summaries(self, viewer: Permissions) -> Markup:
-        """Summarise each cluster, with the server settings that would let zkdash show more."""
-        summaries = []
-        if not self.has_many_clusters(viewer):
-            for card in self._cards.list_visible(viewer):
-                name = card.cluster.name
-                ensemble_status = self._dashboard.ensemble.latest(name)
-                summaries.append(
-                    ClusterSummary(
-                        cluster=card.cluster,
-                        ensemble=summarize_ensemble(ensemble_status),
-                        applications=self._cards.format_application_titles(name, viewer),
-                        missing_settings=list_missing_settings(ensemble_status),
-                    )
-                )
-        return fragment("overview/_found.html", summaries=summaries)
+    def list_with_disabled_commands(self, viewer: Permissions) -> list[ClusterFacts]:
+        """Return the clusters whose server settings prevent checks; none if there are too many clusters to list."""
+        if self.has_many_clusters(viewer):
+            return []
+        clusters = [card.cluster for card in self._cards.list_visible(viewer)]
+        return [cluster for cluster in clusters if _lacks_settings(self._dashboard.ensemble.latest(cluster.name))]
 
     def side(self, viewer: Permissions, current_cluster: str = "") -> Markup:
         """Return the list of clusters in the rail, in which the cluster of the current page is marked.
@@ -557,6 +537,12 @@ class Board(SitePart):
     def _record_numbers_and_refresh(self, name: str) -> None:
         self._cards.record_minute_numbers(name)
         self._refresh_cluster(name)
+
+
+def _lacks_settings(ensemble_status: EnsembleStatus | None) -> bool:
+    if ensemble_status is None:
+        return False
+    return any(refusal.settings for refusal in chain.from_iterable(ensemble_status.refusals.values()))
 
 
 def _url_for_order(query: Mapping[str, object], order: SortOrder) -> str:

@@ -52,7 +52,6 @@ from zkdash.web.core.reader import Reader
 from zkdash.web.core.rendering import fragment
 from zkdash.web.core.urls import get_base_path
 from zkdash.web.core.words import COUNT_LABELS, LEVEL_SYMBOLS
-from zkdash.zookeeper.admin import merge_settings
 from zkdash.zookeeper.facts import ClusterFacts
 
 LANE_SPAN_MS = DAY_MS
@@ -110,6 +109,8 @@ class Card:
     cluster: ClusterFacts
     condition: ClusterCondition
     section: Section
+    had_problem: bool
+    """Whether it has needed attention. If not, it's only healthy since zkdash began to watch it."""
     row_cache: dict[Permissions, Markup] = field(default_factory=dict)
     """The row for each kind of reader. See `Cards._simplify_permissions`."""
     cell_cache: dict[tuple[str, Grouping], Markup] = field(default_factory=dict)
@@ -133,9 +134,9 @@ class Card:
 
     @property
     def filter_states(self) -> tuple[str, ...]:
-        """The states by which the filter finds it. Saved links to the degraded clusters must not miss critical ones."""
-        if self.counted_as == "critical":
-            return "critical", "degraded"
+        """The states by which the filter finds it. In saved links, "degraded" means warning or critical."""
+        if self.counted_as in ("critical", "warning"):
+            return self.counted_as, "degraded"
         return (self.counted_as,)
 
     @property
@@ -206,7 +207,9 @@ class Cards(dict[str, Card]):
 
     def _build_card(self, cluster: ClusterFacts) -> Card:
         condition = self._dashboard.status.get(cluster.name)
-        return Card(cluster, condition, _choose_section(condition, self._alerts.get(cluster.name)))
+        previous = self.get(cluster.name)
+        had_problem = condition.needs_attention or (previous is not None and previous.had_problem)
+        return Card(cluster, condition, _choose_section(condition, self._alerts.get(cluster.name)), had_problem)
 
     async def read_outage_impacts(self, names: Iterable[str]) -> None:
         """Read what these clusters had before they were lost. Raises StoreUnavailable."""
@@ -416,10 +419,6 @@ class Cards(dict[str, Card]):
     def _list_applications(self, card: Card, sees_all_paths: bool) -> tuple[ApplicationStatus, ...]:
         return self._dashboard.apps.latest(card.cluster.name).statuses if sees_all_paths else ()
 
-    def format_application_titles(self, name: str, viewer: Permissions) -> str:
-        """Return the names of the applications on a cluster that the user can see: "Kafka, SolrCloud"."""
-        return ", ".join(self._list_application_titles(self[name], self._sees_all_paths(viewer, name)))
-
     def _list_application_titles(self, card: Card, sees_all_paths: bool) -> list[str]:
         return _list_distinct_titles(self._list_applications(card, sees_all_paths))
 
@@ -455,6 +454,7 @@ class Cards(dict[str, Card]):
             # Their state
             condition=condition,
             status=status,
+            shows_duration=card.had_problem or card.section is not Section.HEALTHY,
             is_healthy=condition.level is Level.OK and condition.ensemble.verdict.health is Health.HEALTHY,
             reason=None if is_only_problem_elsewhere else explain_zookeeper(condition),
             latency_and_connections=_format_latency_and_connections(condition.ensemble) if condition.is_serving else "",
@@ -680,21 +680,17 @@ def _has_unacknowledged_critical_incident(alerts: AlertSummary, *, is_lost: bool
 
 
 def _rank_tile(group: Sequence[Card]) -> tuple[bool, int, int, int]:
-    """Return a tile's sort key: what can't wait, then lost before critical before degraded, then the most clusters."""
+    """Return a tile's sort key: what can't wait, then lost before critical before warning, then the most clusters."""
     condition = group[0].condition
     return not condition.is_urgent, condition.level.rank, not condition.is_lost, -len(group)
 
 
-def _list_successful_samples(
-    ensemble_status: EnsembleStatus | None, *, include_full_probes: bool = False
-) -> list[Sample]:
-    """Return the latest answers of the ensemble's own servers, including those to full probes if asked."""
+def _list_successful_samples(ensemble_status: EnsembleStatus | None) -> list[Sample]:
+    """Return the latest answers of the ensemble's own servers."""
     if ensemble_status is None:
         return []
 
-    samples = list(ensemble_status.samples.values())
-    if include_full_probes:
-        samples.extend(ensemble_status.full_samples.values())
+    samples = ensemble_status.samples.values()
     return [sample for sample in samples if sample.ok and sample.server not in ensemble_status.verdict.foreign]
 
 
@@ -718,29 +714,3 @@ def _format_latency_and_connections(ensemble_status: EnsembleStatus | None) -> s
 def _format_connections(ensemble_status: EnsembleStatus | None) -> str:
     counts = _list_metric_values(ensemble_status, "num_alive_connections")
     return count(int(sum(counts)), "connection") if counts else ""
-
-
-def summarize_ensemble(ensemble_status: EnsembleStatus | None) -> str:
-    """Summarise an ensemble: "ZooKeeper 3.8.4, 3 servers, 311 connections, 1,204 znodes."; empty if there's no data."""
-    samples = _list_successful_samples(ensemble_status, include_full_probes=True)
-    if ensemble_status is None or not samples:
-        return ""
-
-    versions = sorted({sample.version for sample in samples if sample.version})
-    server_count = len(ensemble_status.servers) - len(ensemble_status.verdict.foreign)
-    phrases = [f"ZooKeeper {' and '.join(versions)}".strip(), count(server_count, "server")]
-
-    if connections := _format_connections(ensemble_status):
-        phrases.append(connections)
-    if znode_count := max(int(sample.metrics.get("znode_count", 0)) for sample in samples):
-        phrases.append(count(znode_count, "znode"))
-    return f"{', '.join(phrases)}."
-
-
-def list_missing_settings(ensemble_status: EnsembleStatus | None) -> tuple[str, ...]:
-    """Return the server settings that would let zkdash show more about the cluster."""
-    settings: list[str] = []
-    if ensemble_status is not None:
-        for refusal in chain.from_iterable(ensemble_status.refusals.values()):
-            settings.extend(refusal.settings)
-    return merge_settings(settings)

@@ -46,7 +46,8 @@ STATE_LABELS = {
     ANY_STATE: "All",
     "lost": "Unavailable",
     "critical": "Critical",
-    "degraded": "Degraded",
+    "warning": "Warning",
+    "degraded": "Critical or warning",
     "unknown": "Unknown",
     "silenced": "Silenced",
     "fine": "Healthy",
@@ -54,6 +55,8 @@ STATE_LABELS = {
 """The states to filter by, as in URLs."""
 RARE_STATES = ("critical", "unknown")
 """The states that are only offered while a cluster has them."""
+FORMER_STATES = ("degraded",)
+"""The states that only saved links filter by."""
 RENAMED_STATES = {"at-risk": "degraded"}
 """Former names of states, which saved links may still contain."""
 FILTERABLE_TAG = re.compile(r'(?<=<)(?P<tag>tr|article)(?P<attributes> [^>]*?data-find="(?P<filter_text>[^"]*)")')
@@ -280,8 +283,9 @@ def _build_template_variables(
         "cluster_counts": board.count_by_state(viewer),
         "state_labels": STATE_LABELS,
         "rare_states": RARE_STATES,
+        "former_states": FORMER_STATES,
         "filter_text": filter_text,
-        "cluster_summaries": board.render_cluster_summaries(viewer) if shows_getting_started else "",
+        "limited_clusters": board.list_with_disabled_commands(viewer) if shows_getting_started else [],
         "shows_getting_started": shows_getting_started,
         "alert_routes": config.alerts,
         "may_add_clusters": _may_add_clusters(request),

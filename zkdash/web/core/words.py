@@ -71,7 +71,7 @@ LEVEL_SYMBOLS = {
 COUNT_LABELS = {
     "lost": "unavailable",
     "critical": "critical",
-    "degraded": "degraded",
+    "warning": "warning",
     "connecting": "connecting",
     "unknown": "unknown",
     "fine": "healthy",
@@ -80,7 +80,7 @@ COUNT_LABELS = {
 COUNT_SYMBOLS = {
     "unavailable": "lost",
     "critical": "lost",
-    "degraded": "suspended",
+    "warning": "suspended",
     "connecting": "connecting",
     "unknown": "unknown",
     "healthy": "connected",
@@ -130,7 +130,7 @@ def count_clusters(words: Iterable[str]) -> dict[str, int]:
 
 
 def summarize_counts(words: Iterable[str]) -> str:
-    """Summarise values of `name_level`: "1 degraded, 3 healthy"; "no clusters" if there are none."""
+    """Summarise values of `name_level`: "1 critical, 3 healthy"; "no clusters" if there are none."""
     return ", ".join(f"{number} {word}" for word, number in count_clusters(words).items()) or "no clusters"
 
 

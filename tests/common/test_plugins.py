@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from dataclasses import replace
 
 import pytest
 
@@ -44,6 +45,22 @@ def test_plugin_that_cannot_be_loaded_fails_alone_and_says_why(tmp_path, name, s
         assert (failed.name, failed.source) == (name, "own-plugin 2.0")
         assert re.fullmatch(error, failed.error)
         assert plugins.get_loaded(NOTIFIERS) == built_in
+
+
+@pytest.mark.parametrize(
+    ("kind", "group"),
+    [(NOTIFIERS, "zkdash.notifier"), (NOTIFIERS, "zkdahs.notifiers"), (APPLICATIONS, "zkdash.apps")],
+)
+def test_plugin_in_a_misspelt_group_fails_and_names_the_right_one(tmp_path, kind, group):
+    with installed_plugin(tmp_path, replace(kind, entry_point_group=group), "pigeon = own_plugin", ""):
+        (failed,) = plugins.list_failed_plugins()
+
+    assert failed.error == f"its entry point group {group} is unknown (did you mean {kind.entry_point_group}?)"
+
+
+def test_plugin_of_another_program_is_ignored(tmp_path):
+    with installed_plugin(tmp_path, replace(NOTIFIERS, entry_point_group="other.notifiers"), "pigeon = own_plugin", ""):
+        assert plugins.list_added_plugins() == []
 
 
 def test_module_that_was_copied_into_zkdash_fails_with_its_file(tmp_path, monkeypatch):

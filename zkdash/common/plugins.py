@@ -13,8 +13,9 @@ import pkgutil
 import traceback
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, replace
+from difflib import get_close_matches
 from functools import cache, partial
-from importlib.metadata import entry_points
+from importlib.metadata import EntryPoint, entry_points
 from pathlib import Path
 from types import ModuleType
 from typing import Any
@@ -95,7 +96,21 @@ def list_added_plugins() -> list[Plugin]:
 @cache
 def _has_added_plugins(kind: PluginKind) -> bool:
     has_copied_module = any(not _is_built_in(kind, module) for module in _list_modules(kind))
-    return has_copied_module or bool(entry_points(group=kind.entry_point_group))
+    return has_copied_module or bool(_find_entry_points(kind))
+
+
+def _find_entry_points(kind: PluginKind) -> list[EntryPoint]:
+    """Return the entry points in a kind's group, and in groups whose names look like a misspelling of it."""
+    installed = entry_points()
+    groups = [group for group in installed.groups if _guess_group(group) == kind.entry_point_group]
+    return [entry_point for group in groups for entry_point in installed.select(group=group)]
+
+
+def _guess_group(group: str) -> str:
+    """Return the one of zkdash's groups that is or resembles `group`; "" if none does."""
+    known_groups = [NOTIFIERS.entry_point_group, APPLICATIONS.entry_point_group]
+    min_similarity = 0.0 if group.startswith("zkdash.") else 0.9  # others mostly belong to other programs
+    return next(iter(get_close_matches(group.lower(), known_groups, cutoff=min_similarity)), "")
 
 
 def _list_modules(kind: PluginKind) -> Iterator[pkgutil.ModuleInfo]:
@@ -146,9 +161,14 @@ def _load_from_package(kind: PluginKind) -> Iterator[Plugin]:
 
 
 def _load_from_entry_points(kind: PluginKind) -> Iterator[Plugin]:
-    for entry_point in sorted(entry_points(group=kind.entry_point_group), key=lambda entry: (entry.name, entry.value)):
+    for entry_point in sorted(_find_entry_points(kind), key=lambda entry: (entry.name, entry.value)):
         distribution = entry_point.dist
         source = f"{distribution.name} {distribution.version}" if distribution else entry_point.value
+        if entry_point.group != kind.entry_point_group:
+            error = f"its entry point group {entry_point.group} is unknown (did you mean {kind.entry_point_group}?)"
+            yield Plugin(kind, entry_point.name, source=source, error=error)
+            continue
+
         plugin = _load(Plugin(kind, entry_point.name, source=source), entry_point.load)
         if plugin.error:
             yield plugin

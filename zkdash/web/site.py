@@ -27,6 +27,7 @@ from zkdash.web.core import (
     Live,
     ShareMode,
 )
+from zkdash.web.core.page_address import COMMON_PARAMETERS_WITHOUT_NAMES, PARAMETERS_WITHOUT_NAMES
 from zkdash.web.core.team_view import TEAM_VIEW_PARTS, TeamViewPart
 from zkdash.web.core.urls import get_base_path, url_for
 
@@ -68,6 +69,7 @@ class Site:
         self._share_mode_by_route: dict[str, ShareMode] = {}
         self._cluster_filter_by_route: dict[str, ClusterFilter] = {}
         self._team_view_part_by_route: dict[str, TeamViewPart] = {}
+        self._parameters_without_names: set[str] = set(COMMON_PARAMETERS_WITHOUT_NAMES)
 
         app[ZKDASH] = dashboard
         app[REQUIRED_ROLES] = self._role_by_route
@@ -76,6 +78,7 @@ class Site:
         app[SHARE_MODES] = self._share_mode_by_route
         app[CLUSTER_FILTERS] = self._cluster_filter_by_route
         app[TEAM_VIEW_PARTS] = self._team_view_part_by_route
+        app[PARAMETERS_WITHOUT_NAMES] = self._parameters_without_names
         app[SECTIONS] = self._sections_by_slot
         app[CHECKS] = self._checks
 
@@ -132,6 +135,13 @@ class Site:
     def add_to_team_views(self, part: TeamViewPart, *routes: str) -> None:
         """Let the readers of team views open these pages and resources. Routes have no patterns: "/znodes/{path}"."""
         self._team_view_part_by_route.update(dict.fromkeys(routes, part))
+
+    def add_parameters_without_names(self, *parameters: str) -> None:
+        """Declare query parameters that never name a cluster or a znode, on any page.
+
+        Others count as free text: a saved view or a link with one is only listed for users who see all that it's about.
+        """
+        self._parameters_without_names.update(parameters)
 
     def add_api(self, module: ModuleType) -> None:
         """Add all operations in a module. Of two whose paths fit a request, the one that was added first serves it."""

@@ -51,6 +51,7 @@ def setup(app: App) -> None:
 
     site.add_page("/alerts/routes/{route}", routes.show_route, live=_LIVE_UPDATES)
     site.add_action("/alerts/routes/{route}/test", routes.send_test)
+    site.add_parameters_without_names("severity")
     site.add_api(api)
 
     menus.add(

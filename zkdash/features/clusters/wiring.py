@@ -40,6 +40,7 @@ def setup(app: App) -> None:
     )
     site.add_page("/add-cluster", add.show_form, RequiredRole.OPERATOR)
     site.add_action("/add-cluster", add.submit_form)
+    site.add_parameters_without_names("as", "watches", "window")
     site.add_api(api)
     site.add_api(availability_api)
     site.add_api(clients_api)

@@ -24,6 +24,7 @@ def setup(app: App) -> None:
     site.add_section(CLUSTER_WARNINGS, section)
     site.add_page("/clusters/{name}/changes", pages.show_changes, live=LIVE, share_link=ShareMode.LIVE_PAGE)
     site.add_page("/clusters/{name}/restore", restore_page.show_restore, share_link=ShareMode.SNAPSHOT)
+    site.add_parameters_without_names("operation")
     site.add_api(api)
 
     changes_item = MenuItem(

@@ -47,6 +47,12 @@ def setup(app: App) -> None:
     site.add_to_team_views(
         TeamViewPart.ZNODES, "/clusters/{name}/znodes", "/clusters/{name}/znodes/{path}", "/clusters/{name}/tree"
     )
+    site.add_parameters_without_names(
+        "acl", "charset", "ephemerals", "line", "offset", "raw", "skip", "tab", "tree", "wrap"
+    )
+    site.add_parameters_without_names(
+        "age", "case", "data_as", "hit", "larger", "match", "name_as", "newer", "older", "run", "smaller"
+    )
     site.add_api(api)
     site.add_api(crawls_api)
 

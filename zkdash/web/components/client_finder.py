@@ -1,4 +1,4 @@
-"""How "Go to" asks the feature that follows sessions where a client connects."""
+"""Where a client connects. One feature may provide CLIENT_FINDER, and others use it without importing that one."""
 
 from __future__ import annotations
 

@@ -21,15 +21,13 @@ PATH_PARAMETERS = ("path", "root")
 COMPARISON_SIDES = ("left", "right")
 PARAMETERS_WITH_NAMES = frozenset((*CLUSTER_PARAMETERS, *PATH_PARAMETERS, *COMPARISON_SIDES, "left_in", "right_in"))
 """The query parameters that name a cluster, a znode, or both."""
-PARAMETERS_WITHOUT_NAMES = frozenset(
-    (
-        "acl", "age", "as", "before", "by", "case", "charset", "data_as", "ephemerals", "from", "group", "hit",
-        "larger", "limit", "line", "match", "metric", "name_as", "newer", "offset", "older", "only", "operation",
-        "page", "range", "raw", "run", "server", "severity", "skip", "smaller", "sort", "start", "state", "tab",
-        "text", "to", "tree", "view", "watches", "window", "wrap",
-    )
+COMMON_PARAMETERS_WITHOUT_NAMES = (
+    "before", "by", "from", "group", "limit", "metric", "only", "page", "range", "server", "sort", "start", "state",
+    "text", "to", "view",
 )  # fmt: skip
-"""The query parameters that never contain names of clusters or znodes. All others are free text."""
+PARAMETERS_WITHOUT_NAMES: web.AppKey[Collection[str]] = web.AppKey("parameters without names")
+"""The query parameters that never contain names of clusters or znodes: the common ones, and those that features add.
+All others are free text."""
 CLUSTER_PAGE_FIELDS = ("name", "path", "server", "app")
 """The placeholders in the URLs of a cluster's pages. Others are the id of a record, such as an incident."""
 NON_PAGE_PREFIXES = ("/api/", "/s/", "/live", "/static/", "/metrics", "/healthz", "/readyz", "/favicon")
@@ -41,6 +39,7 @@ class PageAddress:
 
     fields: Mapping[str, str]
     query: Mapping[str, list[str]]
+    parameters_without_names: Collection[str] = ()
 
     def is_visible_to(
         self, permissions: Permissions, clusters: Collection[str], *, typed_by_them: bool = False
@@ -63,7 +62,7 @@ class PageAddress:
         except InvalidPath:
             return False
 
-        has_free_text = not self.query.keys() <= PARAMETERS_WITH_NAMES | PARAMETERS_WITHOUT_NAMES
+        has_free_text = not self.query.keys() <= PARAMETERS_WITH_NAMES.union(self.parameters_without_names)
         if has_free_text and not typed_by_them:
             return bool(znodes) and all(permissions.sees_whole(cluster, path) for cluster, path in znodes)
 
@@ -123,7 +122,8 @@ async def resolve_page(request: web.Request, address: str) -> PageAddress | None
         return None
     if match.http_exception is not None:
         return None
-    return PageAddress(dict(match), {name: url.query.getall(name) for name in url.query})
+    query = {name: url.query.getall(name) for name in url.query}
+    return PageAddress(dict(match), query, request.app[PARAMETERS_WITHOUT_NAMES])
 
 
 async def is_page_visible(

@@ -1,4 +1,4 @@
-"""Read facts from sentences that versions up to 1.1 have stored without them. No other code looks into a sentence.
+"""Read facts from sentences that versions up to 1.1 have stored without them.
 
 The words here are those of these versions. Never change them when you reword something.
 """

@@ -25,7 +25,7 @@ from zkdash.ensemble.facts import ServerConfig, parse_conf_settings
 from zkdash.ensemble.samples import Sample, ServerRole
 from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.features.sessions.counter import Expiries
-from zkdash.features.sessions.service import MAX_POLL_INTERVAL_S
+from zkdash.features.sessions.tracked_ensemble import MAX_POLL_INTERVAL_S
 from zkdash.features.sessions.views import describe_losses_check
 from zkdash.store import Store
 from zkdash.zookeeper.admin import (
@@ -80,14 +80,14 @@ async def test_loss_while_zkdash_was_down_for_long_is_listed_once(store: Store) 
 async def test_sessions_of_zkdash_itself_are_not_reported(store: Store) -> None:
     async with following(store) as ensemble:
         followed = ensemble.service._ensemble_by_cluster["prod"]
-        await ensemble.service._poll_servers(followed, ())
+        await ensemble.service._poller._poll_servers(followed, ())
         ensemble.expire(99)
         await ensemble.tick()
         assert await ensemble.losses() == []
 
 
 async def test_busy_machine_does_not_delay_explanations(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("zkdash.features.sessions.service.explain_as_rows", lambda *_: time.sleep(0.1) or [])
+    monkeypatch.setattr("zkdash.features.sessions.loss_log.explain_as_rows", lambda *_: time.sleep(0.1) or [])
     async with following(store) as ensemble:
         ensemble.expire(7)
         await ensemble.tick()
@@ -97,7 +97,7 @@ async def test_busy_machine_does_not_delay_explanations(store: Store, monkeypatc
 
 
 async def test_many_losses_do_not_delay_the_next_for_long(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("zkdash.features.sessions.service._explain_and_measure_cpu_time", lambda *_: ([], 0.2))
+    monkeypatch.setattr("zkdash.features.sessions.loss_log._explain_and_measure_cpu_time", lambda *_: ([], 0.2))
     async with following(store) as ensemble:
         ensemble.expire(7)
         await ensemble.tick()
@@ -107,7 +107,7 @@ async def test_many_losses_do_not_delay_the_next_for_long(store: Store, monkeypa
 async def test_losses_are_explained_as_often_as_servers_are_asked(
     store: Store, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("zkdash.features.sessions.service._explain_and_measure_cpu_time", lambda *_: ([], 0.2))
+    monkeypatch.setattr("zkdash.features.sessions.loss_log._explain_and_measure_cpu_time", lambda *_: ([], 0.2))
     async with following(store) as ensemble:
         followed = ensemble.service._ensemble_by_cluster["prod"]
         await until(lambda: followed.poll_interval_s < MAX_POLL_INTERVAL_S, what="the servers to be asked")
@@ -135,7 +135,7 @@ async def test_reason_is_final_after_two_minutes(store: Store, monkeypatch: pyte
         assert len(before) == 2
         row = {**before[0], "sentence": "A network was cut off"}
         del row["id"], row["announced"], row["number"]
-        monkeypatch.setattr("zkdash.features.sessions.service.explain_as_rows", lambda *_: [(row, {7, 8})])
+        monkeypatch.setattr("zkdash.features.sessions.loss_log.explain_as_rows", lambda *_: [(row, {7, 8})])
         ensemble.clock.advance(200)
         ensemble.service._ensemble_by_cluster["prod"].tracker.last_loss_noticed_at = ensemble.clock.now()
         await ensemble.tick()
@@ -157,7 +157,7 @@ async def test_loss_that_is_split_when_its_reason_becomes_final_keeps_all_sessio
         row = {name: together[name] for name in together.keys() - {"id", "announced", "number"}}
         rows = [({**row, "sentence": f"client {id} ended"}, {id}) for id in (7, 8)]
         monkeypatch.setattr(
-            "zkdash.features.sessions.service.explain_as_rows", lambda *_: [(dict(row), ids) for row, ids in rows]
+            "zkdash.features.sessions.loss_log.explain_as_rows", lambda *_: [(dict(row), ids) for row, ids in rows]
         )
         await ensemble.tick(66)
         losses = await ensemble.losses()
@@ -189,7 +189,7 @@ async def test_another_cause_is_announced_as_a_correction(store: Store, monkeypa
         (before,) = await ensemble.losses()
         row = {name: before[name] for name in before.keys() - {"id", "announced", "number"}}
         rows = [({**row, "kind": "server", "sentence": "zk2 was down", "evidence": "[]"}, {7})]
-        monkeypatch.setattr("zkdash.features.sessions.service.explain_as_rows", lambda *_: rows)
+        monkeypatch.setattr("zkdash.features.sessions.loss_log.explain_as_rows", lambda *_: rows)
         await ensemble.tick(5)
         first, second = (event.reason for event in ensemble.recorded if event.subject == "sessions")
         assert (first.startswith(before["sentence"]), second) == (True, "Correction: zk2 was down")
@@ -203,7 +203,7 @@ async def test_reason_is_final_after_the_first_minute(store: Store, monkeypatch:
         (before,) = await ensemble.losses()
         row = {name: before[name] for name in before.keys() - {"id", "announced", "number"}}
         rows = [({**row, "evidence": '["1 other session was affected."]'}, {7})]
-        monkeypatch.setattr("zkdash.features.sessions.service.explain_as_rows", lambda *_: rows)
+        monkeypatch.setattr("zkdash.features.sessions.loss_log.explain_as_rows", lambda *_: rows)
         ensemble.service._ensemble_by_cluster["prod"].tracker.last_loss_noticed_at = ensemble.clock.now()
         await ensemble.tick(3)
         assert [loss["evidence"] for loss in await ensemble.losses()] == [before["evidence"]]
@@ -247,7 +247,7 @@ async def test_leader_is_asked_at_once_whether_a_session_has_expired(
         nobody = replace(cons(4, target.name), body=b"\n\n")
         return {Command.CONS: nobody, Command.DUMP: dump(3, None), Command.MNTR: mntr(3.1, 8)}[command]
 
-    monkeypatch.setattr("zkdash.features.sessions.service.ask", ask)
+    monkeypatch.setattr("zkdash.features.sessions.poller.ask", ask)
     async with following(store) as ensemble:
         followed = ensemble.service._ensemble_by_cluster["prod"]
         followed.container.members = Members((CommandTarget("zk1:2181", "127.0.0.1", 2181, "127.0.0.1"),))
@@ -259,7 +259,7 @@ async def test_leader_is_asked_at_once_whether_a_session_has_expired(
         followed.tracker.note_expiry_counter("zk1:2181", 7, T0)
         end_unclearly(followed.tracker, ID, 0)
         for _ in range(2):
-            await ensemble.service._poll_servers(followed, ())
+            await ensemble.service._poller._poll_servers(followed, ())
         assert followed.tracker.session_by_id[ID].has_expired is expired
         assert asked.count(Command.MNTR) == len(metrics)
 
@@ -271,7 +271,7 @@ async def test_session_that_ends_while_no_server_is_serving_may_have_been_closed
         followed.tracker.add_answers([cons(4), dump(0, 6)], T0)
         samples = {"zk1:2181": Sample("prod", "zk1:2181", T0, ok=False, role=ServerRole.LOOKING)}
         ensemble.bus.ensemble.latest = lambda _: SimpleNamespace(samples=samples, full_samples={}, server_configs={})
-        await ensemble.service._poll_servers(followed, ())
+        await ensemble.service._poller._poll_servers(followed, ())
         followed.tracker.add_answers([dump(9, None), dump(10, None)], T0)
         assert followed.tracker.session_by_id[ID].ended_at is not None
         assert followed.tracker.session_by_id[ID].has_expired is None
@@ -284,7 +284,7 @@ async def test_only_the_leader_of_the_newest_epoch_is_asked(store: Store, monkey
         asked.extend([target.name] if command is Command.DUMP else [])
         return cons(4, target.name) if command is Command.CONS else dump(len(asked), 8 + len(asked))
 
-    monkeypatch.setattr("zkdash.features.sessions.service.ask", ask)
+    monkeypatch.setattr("zkdash.features.sessions.poller.ask", ask)
     async with following(store) as ensemble:
         followed = ensemble.service._ensemble_by_cluster["prod"]
         followed.container.members = Members(
@@ -295,7 +295,7 @@ async def test_only_the_leader_of_the_newest_epoch_is_asked(store: Store, monkey
             for name, epoch in (("zk2", 6), ("zk1", 5))  # zk1 was frozen, and doesn't know about the election yet
         }
         ensemble.bus.ensemble.latest = lambda _: SimpleNamespace(samples=samples, full_samples={}, server_configs={})
-        await ensemble.service._poll_servers(followed, ())
+        await ensemble.service._poller._poll_servers(followed, ())
         assert asked == ["zk2"]
 
 
@@ -315,7 +315,7 @@ async def test_leader_behind_a_load_balancer_is_found(store: Store, monkeypatch:
             else replace(dump(0, None), body=b"")
         )
 
-    monkeypatch.setattr("zkdash.features.sessions.service.ask", ask)
+    monkeypatch.setattr("zkdash.features.sessions.poller.ask", ask)
     async with following(store) as ensemble:
         followed = ensemble.service._ensemble_by_cluster["prod"]
         followed.container.members = Members((CommandTarget("lb", "127.0.0.1", 2181, "127.0.0.1"),))
@@ -324,7 +324,7 @@ async def test_leader_behind_a_load_balancer_is_found(store: Store, monkeypatch:
             samples={"lb": sample}, full_samples={}, server_configs={}
         )
         for _ in range(6):
-            await ensemble.service._poll_servers(followed, ())
+            await ensemble.service._poller._poll_servers(followed, ())
         assert followed.tracker.session_by_id[ID].has_expired
 
 
@@ -455,7 +455,7 @@ async def test_servers_list_their_connections_only_if_these_may_have_changed(
         asked.append(command)
         return cons(4, "zk1") if command is Command.CONS else dump(len(asked), 8 + len(asked))
 
-    monkeypatch.setattr("zkdash.features.sessions.service.ask", ask)
+    monkeypatch.setattr("zkdash.features.sessions.poller.ask", ask)
     async with following(store) as ensemble:
         service, followed = ensemble.service, ensemble.service._ensemble_by_cluster["prod"]
         followed.container.members = Members((CommandTarget("zk1", "127.0.0.1", 2181, "127.0.0.1"),))
@@ -467,16 +467,16 @@ async def test_servers_list_their_connections_only_if_these_may_have_changed(
                 samples={"zk1": sample}, full_samples={}, server_configs={}
             )
             asked.clear()
-            await service._poll_servers(followed, ())
+            await service._poller._poll_servers(followed, ())
             assert asked == [*([Command.CONS] if expected else []), Command.DUMP]
         for timeout, expected in ((3000, True), (4000, False)):  # probes are too rare for the first one
             followed.tracker.session_by_id[ID].timeout_ms = timeout
             asked.clear()
-            await service._poll_servers(followed, ())
+            await service._poller._poll_servers(followed, ())
             assert (Command.CONS in asked) is expected
         followed.tracker.note_no_leader(are_others_serving=True)
         asked.clear()
-        await service._poll_servers(followed, ())
+        await service._poller._poll_servers(followed, ())
         assert asked == [Command.CONS, Command.DUMP]
 
 
@@ -490,7 +490,7 @@ async def test_clients_can_close_sessions_while_the_leader_is_only_slow_to_list_
     async def ask(_: object, command: Command) -> CommandAnswer | CommandFailure:
         return cons(4, "zk1") if command is Command.CONS else next(answers)
 
-    monkeypatch.setattr("zkdash.features.sessions.service.ask", ask)
+    monkeypatch.setattr("zkdash.features.sessions.poller.ask", ask)
     async with following(store) as ensemble:
         service, followed = ensemble.service, ensemble.service._ensemble_by_cluster["prod"]
         followed.container.members = Members((CommandTarget("zk1", "127.0.0.1", 2181, "127.0.0.1"),))
@@ -499,7 +499,7 @@ async def test_clients_can_close_sessions_while_the_leader_is_only_slow_to_list_
             samples={"zk1": sample}, full_samples={}, server_configs={}
         )
         for _ in range(4):
-            await service._poll_servers(followed, ())
+            await service._poller._poll_servers(followed, ())
         assert followed.tracker.session_by_id[ID].ended_at is not None
         assert followed.tracker.session_by_id[ID].has_expired is expired
 
@@ -521,7 +521,7 @@ class Leader:
         self.followed.tasks = {asyncio.create_task(asyncio.sleep(3600))}
         self.asked: list[Command] = []
         self.reply: Callable[[Command], CommandAnswer | CommandFailure] = refuse
-        monkeypatch.setattr("zkdash.features.sessions.service.ask", self._ask)
+        monkeypatch.setattr("zkdash.features.sessions.poller.ask", self._ask)
 
     async def _ask(self, _: object, command: Command) -> CommandAnswer | CommandFailure:
         self.asked.append(command)
@@ -537,7 +537,7 @@ class Leader:
         ensemble.bus.ensemble.latest = lambda _: SimpleNamespace(
             samples=samples, full_samples=samples, server_configs={}
         )
-        await ensemble.service._poll_servers(self.followed, ())
+        await ensemble.service._poller._poll_servers(self.followed, ())
         await ensemble.tick()
 
 
@@ -564,7 +564,7 @@ async def test_only_servers_that_refuse_to_list_connections_are_asked_less_often
             followed.container.members = Members((CommandTarget("zk1", "127.0.0.1", port, "127.0.0.1"),))
             for _ in range(2):
                 ensemble.clock.advance(120)
-                await ensemble.service._poll_servers(followed, ())
+                await ensemble.service._poller._poll_servers(followed, ())
             assert followed.coverage.may_send("zk1", Command.CONS, ensemble.clock.now() + 59_000) is may_send
 
 
@@ -730,7 +730,7 @@ async def test_longest_timeout_and_the_start_of_each_server_are_among_the_facts(
             full = {"zk1": Sample("prod", "zk1", at, ok=True, uptime_ms=9000)}
             ensemble.bus.ensemble.latest = lambda _, full=full: EnsembleStatus("prod", full_samples=full)
             await ensemble.tick()
-        facts = await ensemble.service._gather_facts(followed, T0)
+        facts = await ensemble.service._loss_log._gather_facts(followed, T0)
         assert facts.start_times_by_server == {"zk1": [T0 - 9000]}
         assert (facts.tick_ms, facts.max_timeout_ms_by_server) == (500, {"zk1": 10_000})
 

@@ -7,7 +7,8 @@ from dataclasses import replace
 import pytest
 
 from tests.support.builders.ending_sessions import ID, T0, cons, dump, end_unclearly, mntr
-from zkdash.features.sessions.service import EXPLANATION_DELAYS_MS, MAX_ANNOUNCEMENT_DELAY_MS
+from zkdash.features.sessions.loss_log import MAX_ANNOUNCEMENT_DELAY_MS
+from zkdash.features.sessions.tracked_ensemble import EXPLANATION_DELAYS_MS
 from zkdash.features.sessions.tracker import ANY_LEADER_KEY, SESSION_RETENTION_MS, SessionTracker
 from zkdash.zookeeper.admin import CommandAnswer, Transport
 from zkdash.zookeeper.observer import Transaction, WriteKind, ZnodeWrite

@@ -27,6 +27,7 @@ from zkdash.features.data_loss.positions import DataLoss, Position
 from zkdash.features.data_loss.rules import DATA_LOST, LossStatus
 from zkdash.features.forecast.checks import Forecast
 from zkdash.features.forecast.rules import BREAKS_SOON, Outlook
+from zkdash.features.sessions.client_counts import count_clients
 from zkdash.features.slowness.causes import Slowness
 from zkdash.features.slowness.rules import DISK_STALL, EXPLAINED, SLOW, LastStalls
 from zkdash.features.slowness.stalls import Stall
@@ -165,7 +166,7 @@ class Planter:
             await ensemble.tick()
             await ensemble.tick(130)
             tracker = ensemble.service._rules
-            by_key = tracker.check_conditions(CLUSTER, ensemble.service._count_clients(followed, ensemble.clock.now()))
+            by_key = tracker.check_conditions(CLUSTER, count_clients(followed, ensemble.clock.now()))
             self._fire(tracker, by_key)
             self._fire(tracker, by_key, true=False)
             self._fire(tracker, by_key)

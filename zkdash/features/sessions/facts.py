@@ -8,6 +8,9 @@ from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from itertools import accumulate, pairwise
+from operator import attrgetter
+
+from cachetools import cachedmethod
 
 from zkdash.ensemble.networks import guess_network
 from zkdash.ensemble.server_states import (
@@ -300,12 +303,12 @@ class LossFacts:
         if session.had_open_connection:
             return False  # it needed no new connection
 
-        silent_since_s = session.silent_since // 1000  # one answer for all sessions of that second
-        key = (session.address, silent_since_s)
-        if key not in self._connection_limit_cache:
-            self._connection_limit_cache[key] = self._was_address_at_connection_limit(session)
-        return self._connection_limit_cache[key]
+        return self._was_address_at_connection_limit(session)
 
+    @cachedmethod(
+        attrgetter("_connection_limit_cache"),
+        key=lambda _self, session: (session.address, session.silent_since // 1000),  # one result for each second
+    )
     def _was_address_at_connection_limit(self, session: Session) -> bool:
         expired_at = session.expired_at
         connections_by_server: Counter[str] = Counter()
@@ -348,9 +351,7 @@ class LossFacts:
 
     def find_client_return_time(self, session: Session) -> int | None:
         """Return when the client of a lost session opened a new one; None if it didn't, or that isn't known."""
-        if session.address not in self._return_times_by_address:
-            self._return_times_by_address[session.address] = self._find_client_return_times(session.address)
-        return self._return_times_by_address[session.address].get(session)
+        return self._find_client_return_times(session.address).get(session)
 
     def was_replaced_by_new_session(self, session: Session) -> bool:
         """Return whether the client opened a new session while it could still have resumed this one."""
@@ -360,6 +361,7 @@ class LossFacts:
         # The client opened the new one while it could still have resumed this one.
         return returned_at < session.expired_at - self.tick_ms
 
+    @cachedmethod(attrgetter("_return_times_by_address"), key=lambda _self, address: address)
     def _find_client_return_times(self, address: str) -> dict[Session, int]:
         """Return when the clients of an address came back. A new session is the return of only one of them."""
         sessions = self.sessions_by_address[address]

@@ -9,6 +9,8 @@ from typing import Any, NamedTuple
 import orjson
 
 from zkdash.common import released_texts
+from zkdash.common.sentences import Phrase
+from zkdash.common.words import count
 from zkdash.features.sessions import queries
 from zkdash.features.sessions.facts import LossFacts
 from zkdash.features.sessions.session import Session
@@ -71,6 +73,15 @@ def _to_loss(row: Row) -> Loss:
     if finding is None:  # earlier releases didn't store it
         finding = released_texts.find_loss_finding(row["sentence"], evidence)
     return from_row(Loss, row, evidence=evidence, sessions=sessions, finding=Finding(finding))
+
+
+def describe_loss(loss_row: dict[str, Any], max_evidence_sentences: int = 0) -> Phrase:
+    """Return what happened, with some evidence."""
+    evidence = orjson.loads(loss_row["evidence"])[:max_evidence_sentences]
+    full_text = ". ".join([loss_row["sentence"], *evidence])
+    # People who may not see clients only read how many were hit.
+    text_without_clients = f"{count(loss_row['number'], 'session')} expired"
+    return Phrase.about_clients(full_text, instead=text_without_clients)
 
 
 class ExplainedLoss(NamedTuple):

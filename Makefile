@@ -15,7 +15,7 @@ WORKERS ?= 3
 # Python keeps what it has compiled: the tests start zkdash hundreds of times.
 export PYTHONDONTWRITEBYTECODE :=
 
-.PHONY: help setup lock run demo test test-fast test-long test-all test-limits test-apps test-matrix releases lint fmt types bench bench-quick chaos fuzz pictures screenshots manual lighthouse clean
+.PHONY: help setup lock run demo test test-fast test-long test-all test-limits test-apps test-matrix releases lint fmt types bench bench-quick chaos fuzz mutants pictures screenshots manual lighthouse clean
 .DEFAULT_GOAL := help
 
 help: ## this list
@@ -139,6 +139,13 @@ fuzz: setup ## everything that reads what others send, with atheris, each for FU
 
 fuzz-%:
 	@$(BIN)/python -m tests.fuzz $* $(FUZZ_SECONDS)
+
+# The version is exact, because mutmut has no public interface for its mutations.
+mutants: setup ## which small faults in the core the tests miss, with mutmut (ARGS="--seed 1 --size 100")
+	@.ci/ensure zookeeper chromium
+	@.ci/install $(VENV) mutmut==3.10.0
+	@$(MAKE) --silent $(WARM)
+	@exec $(BIN)/python -m tests.mutants $(ARGS)
 
 pictures: setup ## make the pictures of README.md again
 	@.ci/ensure zookeeper chromium

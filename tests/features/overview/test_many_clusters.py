@@ -116,7 +116,7 @@ async def test_clusters_on_the_same_servers_have_one_row_that_names_them(site: S
 
 
 async def test_clusters_with_the_same_problem_have_one_row(site: Site) -> None:
-    alerts = site.find(BOARD).alert_cache
+    alerts = site.find(BOARD).cards.alerts
     reasons = dict.fromkeys(("ads-dev", "maps-dev", "video-dev"), "zk2 writes slowly.") | {"ads-qa": "zk3 is slow."}
     for name, reason in reasons.items():
         slow = {"rule": "fsync", "severity": Severity.WARNING, "reason": reason}
@@ -134,7 +134,7 @@ async def test_rail_lists_red_clusters_first_even_if_they_can_wait(site: Site) -
     site["video-dev"].time_out()
     form = {"clusters": "video-dev", "lasts": "1h", "reason": "maintenance", "by": "ada"}
     await site.client.post("/alerts/silences", data=form, headers=OURS)
-    await until(lambda: site.find(BOARD).alert_cache.get("video-dev").is_silenced)
+    await until(lambda: site.find(BOARD).cards.alerts.get("video-dev").is_silenced)
     assert re.findall(r'<li id="side-([^"]+)"', await site.text("/alerts")) == ["video-dev", "ads-prod"]
 
 
@@ -178,7 +178,7 @@ async def test_open_page_is_updated(site: Site) -> None:
 
 
 async def test_alerts_of_several_clusters_can_be_acknowledged_together(site: Site) -> None:
-    alerts = site.client.app[BOARD].alert_cache  # type: ignore[union-attr]  # a running site has one
+    alerts = site.client.app[BOARD].cards.alerts  # type: ignore[union-attr]  # a running site has one
     for name in ("ads-prod", "maps-prod"):
         site[name].drop()
         site[name].time_out()
@@ -208,17 +208,17 @@ async def test_applications_are_found_and_their_problems_shown(site: Site) -> No
     at = site["maps-qa"].status.since + 1
     slow = {"rule": "fsync", "subject": "zk2:2181", "severity": Severity.WARNING, "reason": "zk2:2181 writes slowly."}
     site.platform.events.record(Observation("maps-qa", at, EventKind.RULE, Cause.FIRING, **slow))  # type: ignore[arg-type]  # as named
-    await until(lambda: board.alert_cache.get("maps-qa").waits)  # which gives the cluster a row
+    await until(lambda: board.cards.alerts.get("maps-qa").waits)  # which gives the cluster a row
     page = await site.text("/?q=Kafka")
     assert (rows(page), healthy(page)) == (["maps-qa"], [])
     assert summarize_problems(statuses[0])[:20] in page
     part = Permissions(frozenset({Grant("part", Role.VIEWER, paths=("/other",))}))
-    assert "maps-qa" in board.render_content(part)
-    assert "kafka" not in board.render_content(part).lower()
+    assert "maps-qa" in board.content.render_content(part)
+    assert "kafka" not in board.content.render_content(part).lower()
 
 
 async def test_open_incident_of_connected_cluster_needs_attention(site: Site) -> None:
-    alerts = site.client.app[BOARD].alert_cache  # type: ignore[union-attr]  # a running site has one
+    alerts = site.client.app[BOARD].cards.alerts  # type: ignore[union-attr]  # a running site has one
     at = site["ads-dev"].status.since + 1
     slow = {"rule": "fsync", "subject": "zk2:2181", "severity": Severity.WARNING, "reason": "zk2:2181 writes slowly."}
     site.platform.events.record(Observation("ads-dev", at, EventKind.RULE, Cause.FIRING, **slow))  # type: ignore[arg-type]  # as named
@@ -298,7 +298,7 @@ async def test_a_minute_of_60_busy_clusters_needs_less_than_300_kb(tmp_path: Pat
         probe(0)
         probe(1)
         for name in names:
-            board._cards.meters[name].request_rates.extend(100.0 + minute % 7 for minute in range(30))
+            board.table_rows.meters[name].request_rates.extend(100.0 + minute % 7 for minute in range(30))
         async with await site.listen("/?sort=-requests") as viewer:
             await message(viewer)
             before = board.change_counter.number

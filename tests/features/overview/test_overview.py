@@ -370,7 +370,7 @@ async def test_lane_shows_recorded_states_and_unwatched_time(site: Site) -> None
     site.add(config_of("late"))
     site["late"].connect()
     site["late"].drop()
-    await until(lambda: 'lane__bar--unknown"' in card(board.render_content(EVERYTHING), "late"))
+    await until(lambda: 'lane__bar--unknown"' in card(board.content.render_content(EVERYTHING), "late"))
     row = card(await site.text("/"), "late")
     assert "lane__bar--suspended" in row
     assert 'lane__bar--unknown"' in row
@@ -435,7 +435,7 @@ async def test_rendering_many_cards_does_not_block_other_requests(tmp_path: Path
         for number in range(35):
             site[f"c{number}"].drop()
         await board.stop()  # else it renders rows by itself, and outdates those that were just rendered
-        missing = partial(board._cards.list_unrendered_names, OPERATOR_OF_ALL, DEFAULT_ORDER)
+        missing = partial(board.content.list_unrendered_names, OPERATOR_OF_ALL, DEFAULT_ORDER)
         assert len(missing()) == 35
         turns: list[int] = []
 
@@ -445,7 +445,7 @@ async def test_rendering_many_cards_does_not_block_other_requests(tmp_path: Path
                 await asyncio.sleep(0)
 
         watching = asyncio.create_task(other())
-        await board.render_uncached_rows(OPERATOR_OF_ALL)
+        await board.content.render_uncached_rows(OPERATOR_OF_ALL)
         watching.cancel()
         assert missing() == []
         assert len(set(turns)) >= 3
@@ -492,7 +492,7 @@ async def test_getting_started_names_only_clusters_whose_servers_refuse_commands
     site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     refusal = CommandFailure(
-        "zk1:2181", Command.MONITOR, FailureReason.NO_ADMIN_SERVER, "refused", ("admin.enableServer=true",)
+        "zk1:2181", Command.MNTR, FailureReason.NO_ADMIN_SERVER, "refused", ("admin.enableServer=true",)
     )
     statuses = {name: EnsembleStatus(name, refusals={"zk1:2181": (refusal,)}) for name in "ab"}
     monkeypatch.setattr(site.platform.ensemble, "latest", statuses.get)

@@ -111,7 +111,7 @@ async def two_clusters(folder: Path, there: Receiver) -> AsyncIterator[Site]:
         await running.platform.alerts.actions.add_silence(
             SilenceDraft(Matchers(clusters=(SEEN, HIDDEN)), "both", "bob", None, now_ms() + 3_600_000)
         )
-        alerts = running.client.app[BOARD].alert_cache  # type: ignore[union-attr]  # a running site has one
+        alerts = running.client.app[BOARD].cards.alerts  # type: ignore[union-attr]  # a running site has one
         await until(lambda: all(alerts.get(name).silence for name in (SEEN, HIDDEN)), what="pages to know the silences")
         running.platform.access = Door(running.platform.access)
         yield running

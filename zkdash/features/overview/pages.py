@@ -14,7 +14,8 @@ from markupsafe import Markup
 from zkdash.access.permissions import OPERATOR_OF_ALL, Permissions, Person, restrict_to_clusters
 from zkdash.alerts.incidents import Incident
 from zkdash.common.clock import now_ms
-from zkdash.features.overview.board import ANY_STATE, BOARD, Board
+from zkdash.features.overview.board import BOARD, Board
+from zkdash.features.overview.cards import ANY_STATE
 from zkdash.features.overview.groups import Grouping, parse_grouping
 from zkdash.features.overview.table import COLUMN_TITLES, DEFAULT_ORDER, SortOrder, parse_order
 from zkdash.web.components.notified import AlertSummary
@@ -97,7 +98,7 @@ async def show_overview(request: web.Request) -> web.Response:
     order = _read_order(request)
     _redirect_if_needed(request, viewer)
     if request.query.get("view") == "wall" and not is_for_share_link(request):  # its snapshot is the overview
-        await board.render_uncached_rows(viewer, order)
+        await board.content.render_uncached_rows(viewer, order)
         return _render_wall(request, viewer)
 
     grouping, state = _read_grouping_and_state(request)
@@ -105,7 +106,7 @@ async def show_overview(request: web.Request) -> web.Response:
     if is_cacheable:
         return await _respond_from_cache(request, viewer, grouping)
 
-    await board.render_uncached_rows(viewer, order)
+    await board.content.render_uncached_rows(viewer, order)
     variables = _build_template_variables(
         request, viewer, grouping, filter_text=request.query.get("q", ""), state_filter=state, order=order
     )
@@ -126,8 +127,8 @@ def _render_wall(request: web.Request, viewer: Permissions) -> web.Response:
     return render(
         request,
         "overview/wall.html",
-        frame=board.frame(viewer),
-        content="" if has_no_matches else board.render_wall(viewer),
+        frame=board.frames.frame(viewer),
+        content="" if has_no_matches else board.content.render_wall(viewer),
         has_no_matches=has_no_matches,
         filter_query={name: request.query.get(name) for name in ("q", "state")},
     )
@@ -139,7 +140,7 @@ def filter_clusters(request: web.Request) -> list[str] | None:
     filter_terms = _to_filter_terms(request.query.get("q", ""), state)
     if not filter_terms:
         return None
-    return request.app[BOARD].list_matching_names(get_permissions_key(request), filter_terms)
+    return request.app[BOARD].cards.list_matching_names(get_permissions_key(request), filter_terms)
 
 
 def _to_filter_terms(filter_text: str, state_filter: str) -> list[str]:
@@ -186,7 +187,7 @@ async def _respond_from_cache(request: web.Request, viewer: Permissions, groupin
     board, cache = request.app[BOARD], request.app[PAGE_CACHE]
     body = cache.get_current_pages(board).get(key)
     if body is None:
-        await board.render_uncached_rows(viewer)
+        await board.content.render_uncached_rows(viewer)
         html = render_page(request, "overview/page.html", **_build_template_variables(request, viewer, grouping))
         body = cache.get_current_pages(board)[key] = compress(html.encode(), encoding)
 
@@ -229,7 +230,7 @@ def _redirect_if_needed(request: web.Request, viewer: Permissions) -> None:
         raise response
 
     is_plain_visit = not (request.query or is_partial(request) or is_for_share_link(request))
-    cluster_names = list(request.app[BOARD].get_visible_names(viewer))
+    cluster_names = list(request.app[BOARD].cards.get_visible_names(viewer))
     if len(cluster_names) == 1 and is_plain_visit and not _shows_getting_started(request, viewer):
         raise web.HTTPFound(url_for_cluster(cluster_names[0]))
 
@@ -238,7 +239,7 @@ def _shows_getting_started(request: web.Request, viewer: Permissions) -> bool:
     """Return whether the overview should show the getting-started section."""
     choice = request.query.get("start") or request.cookies.get(GETTING_STARTED_COOKIE)  # live updates have no cookies
     is_hidden = choice == "hidden" or is_for_share_link(request)
-    return request.app[BOARD].is_newly_installed and viewer.sees_every_cluster and not is_hidden
+    return request.app[BOARD].getting_started.is_newly_installed and viewer.sees_every_cluster and not is_hidden
 
 
 def _may_add_clusters(request: web.Request) -> bool:
@@ -256,13 +257,15 @@ def _build_template_variables(
     """Return the template variables for the overview page."""
     board = request.app[BOARD]
     config = request.app[ZKDASH].config
-    shows_getting_started = bool(board.get_visible_names(viewer)) and _shows_getting_started(request, viewer)
+    shows_getting_started = bool(board.cards.get_visible_names(viewer)) and _shows_getting_started(request, viewer)
 
     filter_terms = _to_filter_terms(filter_text, state_filter)
     if filter_terms and is_for_share_link(request):
         content = _render_for_filtered_link(board, viewer, grouping, order)
     else:
-        all_rows = board.render_content(viewer, grouping, order, query={"q": filter_text, "state": state_filter})
+        all_rows = board.content.render_content(
+            viewer, grouping, order, query={"q": filter_text, "state": state_filter}
+        )
         content = _hide_unmatched(all_rows, filter_terms)
 
     live_query = {
@@ -271,21 +274,21 @@ def _build_template_variables(
         "group": grouping.query_value if grouping else None,
         "sort": order.query_value,
     }
-    if board.is_newly_installed and not _shows_getting_started(request, viewer):
+    if board.getting_started.is_newly_installed and not _shows_getting_started(request, viewer):
         live_query["start"] = "hidden"
 
     return {
         "content": content,
-        "night_outages": board.render_night_outages(viewer),
+        "night_outages": board.history.render_night_outages(viewer),
         "sort": order.query_value,
         "live_page": with_query("/", live_query),
-        "has_many_clusters": board.has_many_clusters(viewer),
-        "cluster_counts": board.count_by_state(viewer),
+        "has_many_clusters": board.cards.has_many_clusters(viewer),
+        "cluster_counts": board.cards.count_by_state(viewer),
         "state_labels": STATE_LABELS,
         "rare_states": RARE_STATES,
         "former_states": FORMER_STATES,
         "filter_text": filter_text,
-        "limited_clusters": board.list_with_disabled_commands(viewer) if shows_getting_started else [],
+        "limited_clusters": board.getting_started.list_with_disabled_commands(viewer) if shows_getting_started else [],
         "shows_getting_started": shows_getting_started,
         "alert_routes": config.alerts,
         "may_add_clusters": _may_add_clusters(request),
@@ -296,12 +299,12 @@ def _build_template_variables(
 
 def _render_for_filtered_link(board: Board, viewer: Permissions, grouping: Grouping | None, order: SortOrder) -> Markup:
     """Render the board for a share link, whose reader has permissions for only the matching clusters."""
-    if not board.get_visible_names(viewer):
+    if not board.cards.get_visible_names(viewer):
         return fragment("overview/_no_matches.html")
 
     # The overview of a large fleet has no events, so the link's creator didn't choose to share any.
-    is_fleet_large = board.has_many_clusters(OPERATOR_OF_ALL)
-    return board.render_content(viewer, grouping, order, lists_events=not is_fleet_large)
+    is_fleet_large = board.cards.has_many_clusters(OPERATOR_OF_ALL)
+    return board.content.render_content(viewer, grouping, order, lists_events=not is_fleet_large)
 
 
 def _hide_unmatched(content: Markup, filter_terms: Sequence[str]) -> Markup:
@@ -375,7 +378,7 @@ def _select_operated_clusters(request: web.Request, person: Person, comma_separa
 
 async def _change_acknowledgements(request: web.Request, cluster: str, actor: str, *, undo: bool) -> None:
     alert_service = request.app[ZKDASH].alerts
-    alert_summary = request.app[BOARD].alert_cache.get(cluster)
+    alert_summary = request.app[BOARD].cards.alerts.get(cluster)
     can_operate = require_person(request).permissions.can_operate
 
     incidents: Sequence[Incident]

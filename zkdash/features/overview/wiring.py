@@ -18,7 +18,7 @@ def setup(app: App) -> None:
     site = app.site
     board = app.services.add(Board(site.dashboard, follow_releases(app.config)))
     site.provide(BOARD, board)
-    site.provide(FRAME_RENDERER, board)
+    site.provide(FRAME_RENDERER, board.frames)
     site.provide(PAGE_CACHE, PageCache())
 
     site.add_page(

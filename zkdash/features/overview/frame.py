@@ -1,0 +1,187 @@
+"""What the frame around every page shows: the summary of all clusters, the sidebar, and zkdash's own problems."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from markupsafe import Markup
+
+from zkdash.access.permissions import Permissions
+from zkdash.features.overview.cards import Card, Cards
+from zkdash.features.overview.groups import MAX_CACHE_ENTRIES
+from zkdash.web.components.open_alerts import count_alerts_to_acknowledge
+from zkdash.web.core import Dashboard
+from zkdash.web.core.elements import live_part
+from zkdash.web.core.failures import GENERIC_STORE_ERROR
+from zkdash.web.core.rendering import cache_markup, fragment
+from zkdash.web.core.urls import site_url_for
+from zkdash.web.core.visibility import Visible
+from zkdash.web.core.words import COUNT_SYMBOLS, count_clusters, summarize_counts
+
+GENERIC_HOLD_REASON = "zkdash is offline or overloaded."
+GENERIC_OFFLINE_REASON = "Cluster states are unknown."
+MAX_CLUSTERS_IN_RAIL = 8
+"""How many of the clusters that need attention the rail lists."""
+MAIN_RAIL_LIST = "side"
+PERSONAL_RAIL_LIST = "own"
+MAX_CACHED_FRAGMENTS = 500
+MAX_ANNOUNCEMENTS = 200
+
+
+@dataclass(frozen=True, slots=True)
+class Frame:
+    """The summary of all clusters that every page shows."""
+
+    summary: str
+    worst_state: str
+    """The worst colour, one of LEVEL_SYMBOLS; "none" without clusters."""
+    favicon: str
+    headline: Markup
+    banners: Markup
+    badge: Markup
+
+
+class FrameRenderer:
+    """Renders the frame and the sidebar. Templates know it as `board`."""
+
+    def __init__(self, dashboard: Dashboard, cards: Cards) -> None:
+        self._dashboard = dashboard
+        self._cards = cards
+        self._frame_cache: dict[Permissions, Frame] = {}
+        self._render_cached_fragment = cache_markup(MAX_CACHED_FRAGMENTS, fragment)
+        """Renders small templates that depend only on their arguments. Most are the same after a change."""
+        self._announcements: deque[tuple[str, str]] = deque(maxlen=MAX_ANNOUNCEMENTS)
+        """The latest changes of states, as clusters with sentences for screen readers, newest first."""
+
+    def forget_frames(self) -> None:
+        self._frame_cache = {}
+
+    def announce_state(self, card: Card) -> None:
+        self._announcements.appendleft((card.cluster.name, f"{card.label}: {card.word}."))
+
+    def has_many_clusters(self, viewer: Permissions) -> bool:
+        """Return whether the sidebar lists only some of the clusters."""
+        return self._cards.has_many_clusters(viewer)
+
+    def side(self, viewer: Permissions, current_cluster: str = "") -> Markup:
+        """Return the list of clusters in the rail, in which the cluster of the current page is marked.
+
+        If there are many clusters, it has only those that need attention.
+        """
+        names = self._cards.get_visible_names(viewer)
+        if self._cards.has_many_clusters(viewer):
+            names = self._list_needing_attention(viewer)[:MAX_CLUSTERS_IN_RAIL]
+        return self._render_rail_entries(names, current_cluster, list_id=MAIN_RAIL_LIST)
+
+    def more_needing_attention(self, viewer: Permissions) -> int:
+        """Count the clusters that need attention, but don't fit into the rail."""
+        return len(self._list_needing_attention(viewer)[MAX_CLUSTERS_IN_RAIL:])
+
+    def _list_needing_attention(self, viewer: Permissions) -> list[str]:
+        """Return the red clusters, then the amber ones, each in the order of the overview."""
+        cards = [card for card in self._cards.list_visible(viewer) if card.condition.needs_attention]
+        cards.sort(key=lambda card: (card.condition.level.rank, card.sort_key))
+        return [card.cluster.name for card in cards]
+
+    def own(self, viewer: Permissions, names: Iterable[str], current_cluster: str = "") -> Markup:
+        """Return the rail's entries for clusters that the user has pinned or visited."""
+        visible_names = self._cards.get_visible_names(viewer)
+        listed_names = [name for name in names if name in visible_names]
+        return self._render_rail_entries(listed_names, current_cluster, list_id=PERSONAL_RAIL_LIST)
+
+    def _render_rail_entries(self, names: Iterable[str], current_cluster: str, *, list_id: str) -> Markup:
+        entries = []
+        for name in names:
+            card = self._cards[name]
+            entry = self._render_cached_fragment(
+                "components/_side.html",
+                list=list_id,
+                name=name,
+                label=card.label,
+                display_state=card.symbol,
+                word=card.level_label,
+                is_silenced=self._cards.alerts.get(name).is_silenced,
+                is_current=name == current_cluster,
+            )
+            entries.append(live_part(f"{list_id}-{name}", entry))
+        return Markup("\n").join(entries)
+
+    def news(self, viewer: Permissions) -> str:
+        """Return the latest change of a visible cluster's state, for screen readers."""
+        visible_names = self._cards.get_visible_names(viewer)
+        for cluster_name, announcement in self._announcements:
+            if cluster_name in visible_names:
+                return announcement
+        return ""
+
+    def frame(self, viewer: Permissions) -> Frame:
+        """Return the frame, rendered on demand and cached until something changes."""
+        frame = self._frame_cache.get(viewer)
+        if frame is None:
+            if len(self._frame_cache) >= MAX_CACHE_ENTRIES:
+                self._frame_cache.clear()
+            frame = self._frame_cache[viewer] = self._render_frame(viewer)
+        return frame
+
+    def _render_frame(self, viewer: Permissions) -> Frame:
+        cards = self._cards.list_visible(viewer)
+        states = [card.counted_as for card in cards]
+        state_counts = [(COUNT_SYMBOLS[state], count, state) for state, count in count_clusters(states).items()]
+        summary_text = summarize_counts(states)
+        worst_state = min(cards, key=lambda card: card.condition.level.rank).symbol if cards else "none"
+        favicon = site_url_for(f"/favicon.svg?state={worst_state}")
+
+        return Frame(
+            summary=summary_text,
+            worst_state=worst_state,
+            favicon=favicon,
+            headline=fragment("components/_headline.html", counts=state_counts, summary=summary_text, favicon=favicon),
+            banners=fragment("components/_banners.html", **_collect_own_problems(self._dashboard, viewer)),
+            badge=fragment(
+                "components/_badge.html", number=count_alerts_to_acknowledge(Visible(self._dashboard, viewer))
+            ),
+        )
+
+
+def _collect_own_problems(dashboard: Dashboard, viewer: Permissions) -> dict[str, object]:
+    """Return zkdash's own problems. Details are only included for users who can see everything."""
+    replicas = dashboard.replicas
+    failing_routes = dashboard.alerts.failing_since
+    hold_reason = dashboard.alerts.hold_reason if replicas.is_active else ""
+    offline_reason = dashboard.ensemble.offline
+
+    for_everybody: dict[str, object] = {
+        "alerts_are_in_memory": dashboard.events.live_store.is_in_memory,
+        "others_delivered": len(failing_routes) < len(dashboard.config.alerts),
+    }
+    if not viewer.sees_everything:
+        return for_everybody | {
+            "history_trouble": GENERIC_STORE_ERROR if dashboard.events.trouble else "",
+            "reload_trouble": "",
+            "kubernetes": None,
+            "replicas_differ": "",
+            "unrecorded": (),
+            "blind": (),
+            "held": GENERIC_HOLD_REASON if hold_reason else "",
+            "failing": {},
+            "heartbeat_error": "",
+            "crowded": "",
+            "offline": GENERIC_OFFLINE_REASON if offline_reason else "",
+        }
+
+    reload_errors = (dashboard.reload_trouble, dashboard.access.users.trouble)
+    return for_everybody | {
+        "history_trouble": dashboard.events.trouble,
+        "reload_trouble": "\n".join(error for error in reload_errors if error),
+        "kubernetes": dashboard.config.kubernetes,
+        "replicas_differ": replicas.what_differs,
+        "unrecorded": replicas.unrecorded_clusters,
+        "blind": replicas.offline_replicas,
+        "held": hold_reason,
+        "failing": failing_routes,
+        "heartbeat_error": dashboard.heartbeat.error,
+        "crowded": dashboard.access.crowded,
+        "offline": offline_reason,
+    }

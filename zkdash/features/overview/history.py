@@ -1,0 +1,157 @@
+"""What the overview shows of the past: lanes, the outages of the last night, and their impact."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from itertools import chain
+
+from markupsafe import Markup
+
+from zkdash.access.permissions import Permissions
+from zkdash.common.clock import now_ms
+from zkdash.common.log import get_logger
+from zkdash.common.priority import in_slices
+from zkdash.common.spans import DAY_MS
+from zkdash.features.overview.cards import Cards
+from zkdash.features.overview.night import compute_night_start, summarize_night
+from zkdash.status.outages import Outage
+from zkdash.store.outages import OutageFilter, OutageKind
+from zkdash.timeline.events import LaneSegment
+from zkdash.web.components.lanes import MIN_LANE_SPAN_MS, build_lane, overlay_outages, render_swimlane
+from zkdash.web.components.outage import AffectedClients, read_impact
+from zkdash.web.core import Dashboard
+from zkdash.web.core.query import format_datetime_local
+from zkdash.web.core.rendering import fragment
+from zkdash.zookeeper.facts import ClusterFacts
+
+LANE_SPAN_MS = DAY_MS
+LANE_RENDER_INTERVAL_MS = 300_000
+"""How often an unchanged lane is rendered again."""
+MAX_READ_RECORDS = 10_000
+LANES_MIN_INTERVAL_S = 1.0
+"""The minimum delay between two reads of the lanes. Rows always show the current state."""
+LANES_RETRY_DELAY_S = 5.0
+L = get_logger("zkdash.web.overview.board")  # its name in released versions
+
+
+@dataclass(frozen=True, slots=True)
+class _RenderedLane:
+    fingerprint: object
+    """Changes when the lane has to be rendered again."""
+    html: Markup
+
+
+class RecentHistory:
+    """Each cluster's recorded states and outages. They are read in the background, so that no page waits for them."""
+
+    def __init__(self, dashboard: Dashboard, cards: Cards, announce_change: Callable[[], None]) -> None:
+        self._dashboard = dashboard
+        self._cards = cards
+        self._announce_change = announce_change
+        self._clusters_with_outdated_lane: set[str] = set()
+        self._lanes_outdated = asyncio.Event()
+        self._lane_segments: dict[str, tuple[LaneSegment, ...]] = {}
+        self._lane_html_cache: dict[str, _RenderedLane] = {}
+        self._records: dict[str, list[Outage]] = {}
+        """The records of all kinds, for the lanes and for the last night."""
+        self._watched_since: int | None = None
+        self.outage_impacts: dict[str, AffectedClients] = {}
+        """What the clusters that are lost had right before."""
+
+    def reset(self) -> None:
+        """Forget the clusters that no longer have a card, and read the others again."""
+        self._lane_html_cache = {}
+        self._lane_segments = {name: self._lane_segments.get(name, ()) for name in self._cards}
+        self._records = {name: self._records.get(name, []) for name in self._cards}
+        for name in self._cards:
+            self.schedule_lane_read(name)
+
+    def schedule_lane_read(self, name: str) -> None:
+        """Schedule reading a cluster's lane."""
+        self._clusters_with_outdated_lane.add(name)
+        self._lanes_outdated.set()
+
+    async def keep_lanes_current(self) -> None:
+        while True:
+            await self._lanes_outdated.wait()
+            await self._dashboard.outages.wait_until_current()  # one read for an event and for its outage
+            self._lanes_outdated.clear()
+            names = [name for name in self._clusters_with_outdated_lane if name in self._cards]
+            self._clusters_with_outdated_lane = set()
+
+            now = now_ms()
+            since = min(compute_night_start(now), now - LANE_SPAN_MS)
+            try:
+                lanes = await self._dashboard.events.lanes(names, since, now)
+                filters = OutageFilter(names, since=since, kinds=tuple(OutageKind))
+                records = await self._dashboard.outages.find(filters, MAX_READ_RECORDS)
+                await self._read_outage_impacts(names)
+            except Exception as error:
+                L.warning("Failed to read state history.", struct_data={"error": str(error)})
+                self._clusters_with_outdated_lane.update(names)
+                self._lanes_outdated.set()
+                await asyncio.sleep(LANES_RETRY_DELAY_S)
+                continue
+
+            self._set_lanes(lanes, records)
+            self._announce_change()
+            await asyncio.sleep(LANES_MIN_INTERVAL_S)
+
+    async def _read_outage_impacts(self, names: Iterable[str]) -> None:
+        """Read what these clusters had before they were lost. Raises StoreUnavailable."""
+        async for name in in_slices(names):
+            card = self._cards.get(name)
+            if card is None or not card.condition.is_lost:
+                self.outage_impacts.pop(name, None)
+            elif name not in self.outage_impacts or self.outage_impacts[name].at != card.condition.since:
+                impact = await read_impact(self._dashboard.history, name, card.condition.since, card.condition.ensemble)
+                if impact:
+                    self.outage_impacts[name] = impact
+
+    def _set_lanes(self, lanes: dict[str, tuple[LaneSegment, ...]], records: Iterable[Outage]) -> None:
+        """Update the recorded states and outages of these clusters, and render their rows again."""
+        for name in self._cards.keys() & lanes.keys():
+            self._lane_segments[name] = lanes[name]
+            self._records[name] = []
+            self._cards[name].row_cache.clear()
+            self._cards[name].table_row_cache.clear()
+        for record in records:
+            if record.cluster in self._cards:
+                self._records[record.cluster].append(record)
+
+        segments = chain.from_iterable(self._lane_segments.values())
+        self._watched_since = min((segment.start for segment in segments if segment.state is not None), default=None)
+
+    def get_recent_watch_start(self, now: int) -> int | None:
+        """Return when zkdash began to watch (UTC ms); None if that's longer ago than a lane shows."""
+        watched_since = self._watched_since or now
+        is_within_lane = watched_since > now - LANE_SPAN_MS
+        return watched_since if is_within_lane else None
+
+    def render_lane(self, cluster: ClusterFacts, now: int) -> Markup:
+        """Return a cluster's lane. Without a change, it stays the same for a while, because browsers move it."""
+        lane = build_lane(cluster, self._lane_segments.get(cluster.name, ()), now)
+        lane = overlay_outages(lane, self._records.get(cluster.name, ()))
+        state_changes = [(span.state, span.start) for span in lane]
+        fingerprint = (state_changes, now // LANE_RENDER_INTERVAL_MS)
+        cached = self._lane_html_cache.get(cluster.name)
+        if cached is not None and cached.fingerprint == fingerprint:
+            return cached.html
+
+        start = self.get_recent_watch_start(now) or now - LANE_SPAN_MS
+        start = min(start, now - 1)  # or the present state has no width
+        end = max(now, start + MIN_LANE_SPAN_MS)
+        html = render_swimlane(cluster.name, lane, start, end, live=LANE_SPAN_MS)
+        self._lane_html_cache[cluster.name] = _RenderedLane(fingerprint, html)
+        return html
+
+    def render_night_outages(self, viewer: Permissions) -> Markup:
+        """Render the number of outages since yesterday evening, with a link to them."""
+        records = [record for name in self._cards.get_visible_names(viewer) for record in self._records.get(name, ())]
+        night = summarize_night(records, self._dashboard.clusters.on_same_ensemble, now_ms())
+        known_since = night.get_known_since(self.get_recent_watch_start(now_ms()))
+        return fragment(
+            "overview/_night.html", night=night, known_since=known_since, since=format_datetime_local(night.since)
+        )

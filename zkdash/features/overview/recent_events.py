@@ -1,0 +1,62 @@
+"""The overview's recent activity."""
+
+from __future__ import annotations
+
+from collections import deque
+
+from markupsafe import Markup
+
+from zkdash.access.permissions import Permissions
+from zkdash.common.events import Cause
+from zkdash.features.overview.cards import Cards
+from zkdash.timeline.events import Event
+from zkdash.timeline.wording import describe_event, is_worth_listing
+from zkdash.web.core import Dashboard
+from zkdash.web.core.elements import live_part
+from zkdash.web.core.reader import Reader
+from zkdash.web.core.rendering import cache_markup, fragment
+from zkdash.web.core.words import choose_event_symbol
+
+MAX_RECENT_EVENTS = 8
+MAX_CACHED_EVENTS = 200
+
+
+class RecentEvents:
+    """The latest events, which are kept in memory."""
+
+    def __init__(self, dashboard: Dashboard, cards: Cards) -> None:
+        self._dashboard = dashboard
+        self._cards = cards
+        self._recent_events: deque[Event] = deque(maxlen=MAX_CACHED_EVENTS)
+        self._render_cached_fragment = cache_markup(MAX_CACHED_EVENTS, fragment)
+
+    async def load(self) -> None:
+        self._recent_events.extend(await self._dashboard.events.find(limit=MAX_CACHED_EVENTS))
+
+    def add(self, event: Event) -> None:
+        self._recent_events.appendleft(event)
+
+    def render(self, viewer: Permissions) -> Markup:
+        """Render the latest events of visible clusters."""
+        visible_names = self._cards.get_visible_names(viewer)
+        events = [
+            event
+            for event in self._recent_events
+            if event.cluster in visible_names and event.cause is not Cause.STOPPED and is_worth_listing(event)
+        ]
+        events.sort(key=lambda event: event.at, reverse=True)
+
+        reader = Reader(self._dashboard, viewer)
+        rows = [self._render_recent_event(reader.redact_event(event)) for event in events[:MAX_RECENT_EVENTS]]
+        return Markup("\n").join(rows)
+
+    def _render_recent_event(self, event: Event) -> Markup:
+        card = self._cards.get(event.cluster)
+        row = self._render_cached_fragment(
+            "overview/_recent.html",
+            event=event,
+            label=card.label if card else event.cluster,
+            symbol=choose_event_symbol(event),
+            description=describe_event(event),
+        )
+        return live_part(f"recent-{event.id}", row)

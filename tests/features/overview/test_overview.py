@@ -547,10 +547,9 @@ async def test_a_configured_path_that_does_not_exist_is_named(
 
 
 async def test_a_visitor_does_not_see_what_another_one_has_typed_into_the_url(
-    site: Site, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("zkdash.features.overview.pages.PAGE_TTL_S", 1e9)
-    await site.text("/")
-    site.client.app[BOARD].change_counter.increase()  # forget the kept page
-    assert "zqtyped" in await site.text("/?next=zqtyped")
-    assert "zqtyped" not in await site.text("/")
+    async with running_site(tmp_path, "a", "b") as site:
+        assert "zqtyped" in await site.text("/?next=zqtyped")
+        assert "zqtyped" not in await site.text("/")

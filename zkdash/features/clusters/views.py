@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from aiohttp import web
+from cachetools import TLRUCache
 
 from zkdash.common.bus import Subscriber
 from zkdash.common.clock import now_ms
@@ -24,6 +25,7 @@ from zkdash.zookeeper.topics import CLUSTERS_CHANGED
 START_TIME_TOLERANCE_MS = 5_000
 """Smaller changes of a server's start time are ignored, because some versions round the uptime to seconds."""
 MIN_HISTORY_TTL_S = 3.0
+MAX_CACHED_HISTORIES = 1000
 CLUSTER_VIEWS: web.AppKey[ClusterViews] = web.AppKey("cluster_views")
 
 
@@ -40,7 +42,10 @@ class ClusterViews(SitePart):
 
     def __init__(self, dashboard: Dashboard) -> None:
         super().__init__(dashboard)
-        self._history_by_cluster: dict[str, CachedHistory] = {}
+        # The margin covers the time between a refresh and the rendering. Beyond it, show no outdated lines.
+        self._history_by_cluster: TLRUCache[str, CachedHistory] = TLRUCache(
+            MAX_CACHED_HISTORIES, ttu=lambda _name, history, _now: history.expires_at + MIN_HISTORY_TTL_S
+        )
         self._serving_since_by_server: dict[tuple[str, str], int] = {}
         """By (cluster, server)."""
 
@@ -68,12 +73,7 @@ class ClusterViews(SitePart):
     def get_sparkline_history(self, cluster: str) -> Series | None:
         """Return what `refresh_sparkline_history` has read last; None if that's out of date."""
         cached = self._history_by_cluster.get(cluster)
-        if cached is None:
-            return None
-        # The margin covers the time between a refresh and the rendering. Beyond it, show no outdated lines.
-        if time.monotonic() >= cached.expires_at + MIN_HISTORY_TTL_S:
-            return None
-        return cached.series
+        return cached.series if cached else None
 
     # Rendering
 
@@ -108,9 +108,6 @@ class ClusterViews(SitePart):
     def _on_clusters_changed(self, _message: str) -> None:
         # Forget the clusters that were removed.
         watched_names = set(self._dashboard.clusters.names())
-        self._history_by_cluster = {
-            name: history for name, history in self._history_by_cluster.items() if name in watched_names
-        }
         self._serving_since_by_server = {
             (name, server): at for (name, server), at in self._serving_since_by_server.items() if name in watched_names
         }

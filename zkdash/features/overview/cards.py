@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from functools import cached_property, lru_cache
 from typing import NamedTuple
 
+from cachetools import LRUCache
 from markupsafe import Markup
 
 from zkdash.access.permissions import OPERATOR_OF_ALL, Permissions
@@ -133,12 +134,12 @@ class Cards(dict[str, Card]):
         super().__init__()
         self._dashboard = dashboard
         self.alerts = AlertSummaryCache(dashboard)
-        self._full_access_cache: dict[Permissions, dict[str, bool]] = {}
+        self._full_access_cache: LRUCache[Permissions, dict[str, bool]] = LRUCache(MAX_CACHE_ENTRIES)
 
     def reset(self, clusters: Iterable[ClusterFacts]) -> None:
         """Replace all cached clusters with these. Their markup is rendered again."""
         self.clear()
-        self._full_access_cache = {}
+        self._full_access_cache.clear()
         for cluster in clusters:
             self[cluster.name] = self._build_card(cluster)
 
@@ -171,8 +172,6 @@ class Cards(dict[str, Card]):
         if full_access_by_cluster is not None:
             return full_access_by_cluster
 
-        if len(self._full_access_cache) >= MAX_CACHE_ENTRIES:
-            self._full_access_cache.clear()
         visible_names = self.keys() if viewer.sees_every_cluster else filter(viewer.sees_cluster, self)
         self._full_access_cache[viewer] = {name: viewer.sees_whole(name) for name in visible_names}
         return self._full_access_cache[viewer]

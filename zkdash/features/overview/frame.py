@@ -6,6 +6,7 @@ from collections import deque
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+from cachetools import LRUCache
 from markupsafe import Markup
 
 from zkdash.access.permissions import Permissions
@@ -49,14 +50,14 @@ class FrameRenderer:
     def __init__(self, dashboard: Dashboard, cards: Cards) -> None:
         self._dashboard = dashboard
         self._cards = cards
-        self._frame_cache: dict[Permissions, Frame] = {}
+        self._frame_cache: LRUCache[Permissions, Frame] = LRUCache(MAX_CACHE_ENTRIES)
         self._render_cached_fragment = cache_markup(MAX_CACHED_FRAGMENTS, fragment)
         """Renders small templates that depend only on their arguments. Most are the same after a change."""
         self._announcements: deque[tuple[str, str]] = deque(maxlen=MAX_ANNOUNCEMENTS)
         """The latest changes of states, as clusters with sentences for screen readers, newest first."""
 
     def forget_frames(self) -> None:
-        self._frame_cache = {}
+        self._frame_cache.clear()
 
     def announce_state(self, card: Card) -> None:
         self._announcements.appendleft((card.cluster.name, f"{card.label}: {card.word}."))
@@ -120,8 +121,6 @@ class FrameRenderer:
         """Return the frame, rendered on demand and cached until something changes."""
         frame = self._frame_cache.get(viewer)
         if frame is None:
-            if len(self._frame_cache) >= MAX_CACHE_ENTRIES:
-                self._frame_cache.clear()
             frame = self._frame_cache[viewer] = self._render_frame(viewer)
         return frame
 

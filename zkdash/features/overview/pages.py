@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import re
-import time
 from collections.abc import AsyncGenerator, Awaitable, Callable, Hashable, Sequence
 from contextlib import suppress
 from typing import Any, NamedTuple
 
 from aiohttp import web
+from cachetools import TTLCache
 from markupsafe import Markup
 
 from zkdash.access.permissions import OPERATOR_OF_ALL, Permissions, Person, restrict_to_clusters
@@ -39,7 +39,8 @@ from zkdash.web.core.visibility import get_permissions_key, visible_to
 
 PAGE_TTL_S = 1.0
 """How long a page is cached if nothing changes."""
-PAGE_CACHE: web.AppKey[PageCache] = web.AppKey("kept pages")
+PAGE_CACHE: web.AppKey[TTLCache[tuple[PageKey, int], bytes]] = web.AppKey("kept pages")
+"""Whole pages, already compressed, by their key and the number of the board's latest change."""
 GROUP_COOKIE = "zkdash-group"
 GETTING_STARTED_COOKIE = "zkdash-start"
 COOKIE_MAX_AGE_S = 365 * 86_400
@@ -73,22 +74,6 @@ class PageKey(NamedTuple):
     shows_getting_started: bool
     may_add_clusters: bool
     encoding: str
-
-
-class PageCache:
-    """A cache of whole pages, already compressed, which is cleared after every change."""
-
-    def __init__(self) -> None:
-        self._cache_generation: object = None
-        self._pages: dict[PageKey, bytes] = {}
-
-    def get_current_pages(self, board: Board) -> dict[PageKey, bytes]:
-        """Return the pages that are at most `PAGE_TTL_S` old, if the board hasn't changed since."""
-        generation = (board.change_counter.number, time.monotonic() // PAGE_TTL_S)
-        if generation != self._cache_generation:
-            self._cache_generation = generation
-            self._pages = {}
-        return self._pages
 
 
 async def show_overview(request: web.Request) -> web.Response:
@@ -185,11 +170,11 @@ async def _respond_from_cache(request: web.Request, viewer: Permissions, groupin
     )
 
     board, cache = request.app[BOARD], request.app[PAGE_CACHE]
-    body = cache.get_current_pages(board).get(key)
+    body = cache.get((key, board.change_counter.number))
     if body is None:
         await board.content.render_uncached_rows(viewer)
         html = render_page(request, "overview/page.html", **_build_template_variables(request, viewer, grouping))
-        body = cache.get_current_pages(board)[key] = compress(html.encode(), encoding)
+        body = cache[key, board.change_counter.number] = compress(html.encode(), encoding)
 
     headers = {"Vary": "HX-Request, Accept-Encoding, Cookie"}
     if encoding:

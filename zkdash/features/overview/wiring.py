@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from cachetools import TTLCache
+
 from zkdash.access.permissions import RequiredRole
 from zkdash.context import App
 from zkdash.features.overview import pages
 from zkdash.features.overview.board import BOARD, Board
-from zkdash.features.overview.pages import PAGE_CACHE, PageCache
+from zkdash.features.overview.groups import MAX_CACHE_ENTRIES
 from zkdash.features.versions.releases import follow_releases
 from zkdash.web.core import Live, ShareMode, menus
 from zkdash.web.core.menus import Menu, MenuItem
@@ -19,7 +21,7 @@ def setup(app: App) -> None:
     board = app.services.add(Board(site.dashboard, follow_releases(app.config)))
     site.provide(BOARD, board)
     site.provide(FRAME_RENDERER, board.frames)
-    site.provide(PAGE_CACHE, PageCache())
+    site.provide(pages.PAGE_CACHE, TTLCache(MAX_CACHE_ENTRIES, pages.PAGE_TTL_S))
 
     site.add_page(
         "/",

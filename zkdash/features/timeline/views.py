@@ -7,6 +7,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 
 from aiohttp import web
+from cachetools import LRUCache
 from markupsafe import Markup
 
 from zkdash.access.permissions import Permissions
@@ -131,8 +132,8 @@ class TimelineViews(SitePart):
         super().__init__(dashboard)
         self._recorder = recorder
         self._render_event_row = cache_markup(MAX_CACHED_ROWS, _render_event_row)
-        self._lane_cache: dict[object, _CachedLane] = {}
-        self._view_cache: dict[tuple[TimelineAddress, Permissions], TimelineView] = {}
+        self._lane_cache: LRUCache[object, _CachedLane] = LRUCache(MAX_CACHED_LANES)
+        self._view_cache: LRUCache[tuple[TimelineAddress, Permissions], TimelineView] = LRUCache(MAX_CACHED_VIEWS)
         """What open pages have read since the last record, so that a new state doesn't wait for the database."""
 
     def subscribers(self) -> Iterable[Subscriber]:
@@ -140,7 +141,7 @@ class TimelineViews(SitePart):
             yield topic.subscriber(self._bus, self._forget_views)
 
     def _forget_views(self, *_: object) -> None:
-        self._view_cache = {}  # a read that is in progress fills the old one
+        self._view_cache = LRUCache(MAX_CACHED_VIEWS)  # a read that is in progress fills the old one
 
     # Reading
 
@@ -160,8 +161,6 @@ class TimelineViews(SitePart):
         if view.is_polled:
             render_again(POLL_INTERVAL_MS / 1000)
 
-        if len(cache) >= MAX_CACHED_VIEWS:
-            cache.clear()
         cache[address, permissions] = view
         return view
 
@@ -310,8 +309,6 @@ class TimelineViews(SitePart):
         markup = render_swimlane(
             name, spans, since, filters.until(now), live=filters.live, incidents=incidents, title=title
         )
-        if len(self._lane_cache) >= MAX_CACHED_LANES:
-            self._lane_cache.clear()
         self._lane_cache[key] = _CachedLane(fingerprint, markup)
         return markup
 

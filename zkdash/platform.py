@@ -158,7 +158,7 @@ class Platform:
 
     def _build_rules(self) -> None:
         log = RuleLog(
-            self.events.record, offline=lambda: self.ensemble.offline, set_pending=self.alerts.set_pending_rules
+            self.events.record, offline=lambda: self.ensemble.offline, set_pending=self.alerts.current.set_pending_rules
         )
         self.rules = RuleEngine(self.bus, self._get_config, self.clusters, log)
         self.server_rules = ServerRules(self.bus, self.clusters, self.ensemble, self.rules)

@@ -135,7 +135,7 @@ def test_a_message_describes_a_cause_once() -> None:
         incident(3, "znodes", Severity.WARNING, cluster="other"),
     ]
     message = json.loads(build_message(DeliveryKind.FIRING, texts, "ops", T0, MessageContext()))["data"]
-    assert message["title"] == "Critical: prod isn't serving (+1 problem in other)"
+    assert message["title"] == "Critical: prod isn't serving (+1 warning in other)"
     assert message["text"].startswith("Critical: prod isn't serving\n")
     assert "Related: zk1:2181 is down." in message["text"]
     assert [one["group"] for one in message["incidents"]] == ["prod/outage", "prod/outage", "other/znodes"]

@@ -18,6 +18,7 @@ from zkdash.alerts.cluster_status import ClusterStatuses
 from zkdash.alerts.incidents import ClusterLookup
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Cause, EventKind, Observation, Severity
+from zkdash.common.sentences import Sentence, to_phrases
 
 
 @pytest.fixture
@@ -70,6 +71,34 @@ async def test_recovery_reports_only_what_a_session_does_not_disprove(
 
     assert lost["impact"] == lost["cluster_status"]["impact"] == "unavailable"
     assert recovered["cluster_status"]["impact"] == remaining_impact
+
+
+@pytest.mark.parametrize(
+    ("name", "recovery"), [("no quorum", "has quorum again"), ("down", "is back up"), ("", "is connected again")]
+)
+async def test_recovery_names_the_outage_that_was_proven(
+    site: Site, webhook: Receiver, name: str, recovery: str
+) -> None:
+    phrases = Sentence(to_phrases("no leader"), "a", outage=name).to_json()
+    site["a"].drop()
+    site.platform.events.record(
+        Observation(
+            "a",
+            now_ms(),
+            EventKind.RULE,
+            Cause.FIRING,
+            rule="no-leader",
+            severity=Severity.CRITICAL,
+            reason_phrases=phrases,
+        )
+    )
+    site["a"].time_out()
+    await receive(webhook, "cluster.lost")
+
+    site["a"].connect(2)
+
+    assert (await receive(webhook, "cluster.recovered"))["title"] == f"Resolved: a {recovery}"
+    assert f"<strong>{name.capitalize() or 'No quorum or down'}</strong>" in await site.text("/alerts/history")
 
 
 def test_error_in_the_status_does_not_keep_an_alert_back() -> None:

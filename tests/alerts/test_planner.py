@@ -120,6 +120,15 @@ def test_partly_resolved_group_waits_and_fully_resolved_group_is_sent_immediatel
     assert story.told[3:] == [(400, "ops", "resolved", ["d lost"])]
 
 
+def test_end_of_an_outage_does_not_wait_when_the_end_of_its_warning_is_sent() -> None:
+    story = Story(to(on=EVERYTHING, group_wait_s=0.0)).regain("a").at(10).suspend("a").at(100).lose("a", "b").at(200)
+    assert [what for _, _, _, what in story.told] == [["a suspended"], ["a lost", "b lost"]]
+
+    story.regain("a").at(HOUR)
+
+    assert [(at, sorted(what)) for at, _, _, what in story.told[2:]] == [(200, ["a lost", "a suspended"])]
+
+
 def test_resolved_notice_is_sent_before_the_next_incident_of_the_same_rule() -> None:
     story = Story().lose("a").at(0.1).lose("b", "c").at(10).regain("b").at(20).lose("b").at(30)
     assert story.told[2:] == [(20, "ops", "resolved", ["b lost"]), (20, "ops", "firing", ["b lost"])]

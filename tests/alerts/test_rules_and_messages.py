@@ -291,6 +291,15 @@ def test_title_says_no_more_and_no_less_than_probes_prove(servers: list[str], ex
     message = build_message(DeliveryKind.FIRING, losses, "ops", T0, MessageContext(cluster_lookup=lookup))
 
     assert json.loads(message)["data"]["title"] == f"Critical: {expected}"
+    assert json.loads(message)["data"]["text"].startswith("Outage in") == ("unreachable" not in expected)
+
+
+def test_titles_about_a_disconnect_say_that_it_is_zkdashs_own() -> None:
+    firing = incident(rule="suspended")
+    resolved = incident(rule="suspended", resolved_at=T0, resolved_event_id=2)
+
+    assert format_headline(firing, ClusterLookup()) == "zkdash is disconnected from orders"
+    assert format_headline(resolved, ClusterLookup()) == "zkdash has reconnected to orders"
 
 
 def test_every_rule_has_a_title_of_its_own() -> None:

@@ -430,11 +430,11 @@ VIEWS = {
     ),
     "/alerts/routes/{route}": plain(
         "/alerts/routes/nobody",
-        first=("/alerts/routes/nobody", "Route not found"),
+        first=("/alerts/routes/nobody", "Receiver not found"),
         empty="where nothing was to be told, as for who sees a part",
         partly=("/alerts/routes/nobody", "The failed deliveries are for clusters that you can't see"),
         lost=("/alerts/routes/nobody", "Firing: gone"),
-        error=("/alerts/routes/none", "Route not found"),
+        error=("/alerts/routes/none", "Receiver not found"),
     ),
     "/views": plain("/views", empty=("/views", "No saved views yet")),
     "/shares": plain(

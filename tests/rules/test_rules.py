@@ -18,12 +18,14 @@ from zkdash.common.events import Cause, EventKind, Observation, Severity
 from zkdash.common.spans import DAY_MS
 from zkdash.config.ini import read
 from zkdash.config.rules import RuleConfig, RulesConfig, default_rule_settings, parse, read_rules, rule_options
+from zkdash.ensemble.failures import ProvenOutage
 from zkdash.ensemble.samples import Counters, MemberType, Server, ServerRole
 from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict
 from zkdash.features.forecast.checks import Forecast
 from zkdash.rules.firing import MAX_UNKNOWN_MS, PendingRule, RuleState, apply_evaluations
 from zkdash.rules.probes import ELECTION_COUNTERS
 from zkdash.rules.rule import Evaluation
+from zkdash.timeline.events import read_proven_outage
 
 KEY = ("outstanding-requests", NAMES[0])
 READINGS = st.sampled_from([Evaluation(True), Evaluation(False), Evaluation(None), Evaluation(True, Severity.CRITICAL)])
@@ -376,6 +378,18 @@ async def test_missing_leader_is_critical_but_unknown_leader_is_not() -> None:
         desk.see(verdict=lost)
     assert ("no-leader", "", Cause.FIRING) in desk.said()
     assert next(one for one in desk.recorded if one.rule == "no-leader").severity is Severity.CRITICAL
+
+
+@pytest.mark.parametrize(("servers", "outage"), [(3, ProvenOutage.NO_QUORUM), (1, ProvenOutage.DOWN)])
+async def test_start_and_end_of_an_outage_are_recorded_with_its_name(servers: int, outage: ProvenOutage) -> None:
+    desk = await Desk().start()
+
+    for _ in range(2):
+        desk.see(verdict=Verdict(Health.NO_QUORUM, "", quorum=False, down=NAMES[:servers], servers=servers))
+    desk.see(verdict=WELL)
+
+    names = [read_proven_outage(event.reason_phrases) for event in desk.recorded if event.rule == "no-leader"]
+    assert names == [outage, outage]
 
 
 async def test_quorum_loss_alerts_without_extra_delay_once_it_is_certain() -> None:

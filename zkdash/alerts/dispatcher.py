@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from collections import defaultdict
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -10,7 +11,7 @@ from functools import partial
 from zkdash.alerts import processing
 from zkdash.alerts.cluster_status import ClusterStatuses
 from zkdash.alerts.deliveries import Delivery, Notification, new_delivery_id
-from zkdash.alerts.incidents import Incident
+from zkdash.alerts.incidents import CLUSTER_IS_GONE, NO_LEADER, ClusterLookup, Incident
 from zkdash.alerts.message import MessageContext, build_message, find_single_outage, get_reported_event_id
 from zkdash.alerts.muting import MAX_HOLD_MS
 from zkdash.alerts.planner import (
@@ -31,11 +32,13 @@ from zkdash.alerts.silences import sync_configured_silences
 from zkdash.common import crashpoints, priority
 from zkdash.common.tasks import Later
 from zkdash.config.alerts import AlertConfig
+from zkdash.ensemble.failures import ProvenOutage
 from zkdash.store import deliveries as delivery_rows
 from zkdash.store import incidents as incident_rows
 from zkdash.store import silences as silence_rows
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.fallback import FallbackStore
+from zkdash.store.periods import ClusterPeriod
 from zkdash.store.queries import save
 from zkdash.store.rows import Row, from_row
 from zkdash.store.schema import Connection
@@ -369,10 +372,11 @@ class Dispatcher:
         if settings.hold is not None and now >= settings.hold.since + MAX_HOLD_MS:
             own_problem = settings.hold.reason
         open_incidents = [from_row(Incident, row) for row in rows.open_incidents]
+        outage_by_loss_id = await _read_outages_during_losses(connection, messages, lookup)
         context = MessageContext(
             events={row["id"]: event_from_row(row) for row in rows.events},
             histories=history_by_incident_id,
-            cluster_lookup=settings.cluster_lookup,
+            cluster_lookup=replace(lookup, outage_during_loss=outage_by_loss_id.get),
             public_url=settings.public_url,
             own_problem=own_problem,
             describe_cluster_status=ClusterStatuses(
@@ -408,6 +412,35 @@ class Dispatcher:
             event_id=get_reported_event_id(message.kind, first_incident),
             cluster=first_incident.cluster if len(affected_clusters) == 1 else "",
         )
+
+
+async def _read_outages_during_losses(
+    connection: Connection, messages: Sequence[RoutedMessage], lookup: ClusterLookup
+) -> dict[int, ProvenOutage | None]:
+    """Return the outage that probes confirmed during each resolved loss in these messages, by the loss's id."""
+    loss_by_period = {}
+    for routed in messages:
+        for loss in routed.message.incidents:
+            if loss.rule in CLUSTER_IS_GONE and loss.resolved_at is not None:
+                loss_by_period[ClusterPeriod(loss.cluster, loss.opened_at, loss.resolved_at)] = loss
+
+    # Any path of an ensemble may have the incident about its servers.
+    periods = [
+        period._replace(cluster=path)
+        for period in loss_by_period
+        for path in lookup.clusters_on_same_ensemble(period.cluster)
+    ]
+    alerts_by_cluster: dict[str, list[Incident]] = defaultdict(list)
+    for row in await incident_rows.find_during(connection, periods, rule=NO_LEADER):
+        for path in lookup.clusters_on_same_ensemble(row["cluster"]):
+            alerts_by_cluster[path].append(from_row(Incident, row))
+
+    return {
+        loss.id: alert.proven_outage
+        for period, loss in loss_by_period.items()
+        for alert in alerts_by_cluster[loss.cluster]
+        if alert.opened_at <= period.until and (alert.resolved_at is None or alert.resolved_at >= period.since)
+    }
 
 
 async def _reconcile(connection: Connection, run: _DispatchRun) -> None:

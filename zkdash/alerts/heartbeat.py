@@ -41,6 +41,8 @@ class Heartbeat(Service):
         self._next_call_at = 0.0
         self.error = ""
         """Why the last call failed, without secrets. Empty if it didn't, or if no calls are being made."""
+        self.accepted_at: int | None = None
+        """When a call was last accepted (UTC ms). None if none was, or if no calls are being made."""
 
     def background(self) -> Iterable[Work]:
         return (self._call_regularly,)
@@ -55,6 +57,7 @@ class Heartbeat(Service):
         """Call the URL if it's new, or if the interval has passed. `now_s` is monotonic."""
         url = self._config().alerting.heartbeat_url
         if not url or not self._is_watching() or not self._is_sending():
+            self.accepted_at = None
             self._set_error("")
             return
         if url == self._last_url and now_s < self._next_call_at:
@@ -63,6 +66,8 @@ class Heartbeat(Service):
         self._last_url = url
         self._next_call_at = now_s + INTERVAL_S
         error = await _call(url)
+        if not error:
+            self.accepted_at = now_ms()
         if error and not self.error:
             L.warning("The heartbeat is failing. Check [alerts] heartbeat_url.", struct_data={"why": error})
         elif self.error and not error:

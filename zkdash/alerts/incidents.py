@@ -13,11 +13,13 @@ from zkdash.common.words import listed
 from zkdash.ensemble.failures import ProvenOutage, QuorumLoss
 from zkdash.rules.catalog import get_impact, is_about_data
 from zkdash.rules.rule import Impact
+from zkdash.timeline.events import read_proven_outage
 from zkdash.timeline.wording import drop_advice, find_condition_start
 
 LOST = "lost"
 NO_ANSWER = "no-answer"
 NEVER_CONNECTED = "never-connected"
+NO_LEADER = "no-leader"
 SUSPENDED = "suspended"
 SESSION_REPLACED = "session-replaced"
 CLUSTER_IS_GONE = (LOST, NO_ANSWER, NEVER_CONNECTED)
@@ -121,6 +123,11 @@ class Incident:
         """The time (UTC ms) when the condition began. If the rule has a delay, the incident opened later."""
         return find_condition_start(self.reason, self.reason_phrases, fired_at=self.opened_at)
 
+    @property
+    def proven_outage(self) -> ProvenOutage | None:
+        """The outage that probes had proven when its rule fired."""
+        return read_proven_outage(self.reason_phrases)
+
     def split_reason(self) -> tuple[str, str]:
         """Return what was seen, and what the rule says to check; that's "" if it says nothing."""
         if not self.reason_phrases:
@@ -143,7 +150,7 @@ def is_about_one_cluster(rule: str) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class ClusterLookup:
-    """What alerts need to know about clusters. Each field is a function of a cluster's name."""
+    """What alerts need to know about clusters. Each field but the last is a function of a cluster's name."""
 
     label: Callable[[str], str] = str
     clusters_on_same_ensemble: Callable[[str], Sequence[str]] = lambda cluster: (cluster,)
@@ -163,6 +170,8 @@ class ClusterLookup:
     """What probes know now, if it has no quorum."""
     proven_outage: Callable[[str], ProvenOutage | None] = lambda _cluster: None
     """The name of its current outage, if probes confirm one."""
+    outage_during_loss: Callable[[int], ProvenOutage | None] = lambda _incident_id: None
+    """The outage that probes confirmed during a resolved incident of CLUSTER_IS_GONE. Only messages know it."""
 
     def affected_clusters(self, incident: Incident) -> Sequence[str]:
         """Return the clusters that an incident affects. A problem with servers affects all paths to them."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Hashable, Iterable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from itertools import chain
 
 from zkdash.alerts import wording
@@ -28,7 +28,7 @@ from zkdash.common.events import Cause, Severity, explain
 from zkdash.common.words import as_sentence, count
 from zkdash.ensemble.failures import ProvenOutage
 from zkdash.timeline.events import Event
-from zkdash.timeline.wording import drop_timing, format_rule_statement
+from zkdash.timeline.wording import drop_timing, format_outage_statement, format_rule_statement
 
 _MAX_FULL_PARAGRAPHS = 20
 """Further paragraphs of a message only have their heading."""
@@ -52,6 +52,12 @@ _PLURAL_PREDICATE_BY_OUTAGE = {
     ProvenOutage.NO_QUORUM: "have no quorum",
     ProvenOutage.DOWN: "are down",
     ProvenOutage.NOT_SERVING: "aren't serving",
+}
+_PLURAL_RECOVERY_BY_OUTAGE = {
+    None: "are connected again",
+    ProvenOutage.NO_QUORUM: "have quorum again",
+    ProvenOutage.DOWN: "are back up",
+    ProvenOutage.NOT_SERVING: "are serving again",
 }
 _CONNECTION_RULES = (*CLUSTER_IS_GONE, SUSPENDED)
 
@@ -100,7 +106,8 @@ class MessageWriter:
 
         others = list(chain.from_iterable(other_groups))
         heading = self._write_heading(most_important)
-        return f"{heading} (+{count(len(others), 'problem')} in {self._format_affected_clusters(others)})"
+        noun = "warning" if all(other.incident.severity is Severity.WARNING for other in others) else "problem"
+        return f"{heading} (+{count(len(others), noun)} in {self._format_affected_clusters(others)})"
 
     def write_text(self, problems: Sequence[Problem]) -> str:
         """Return the paragraphs of a message. If there are several, each has a heading."""
@@ -141,12 +148,11 @@ class MessageWriter:
     def _write_headline(self, similar_problems: Sequence[Problem]) -> str:
         problem = similar_problems[0]
         incident = problem.incident
-        outages = {wording.find_proven_outage(each.incident, self.cluster_lookup) for each in similar_problems}
+        outages = self._find_proven_outages(similar_problems)
         # What is proven of only some clusters mustn't be said of all.
-        lookup = (
-            self.cluster_lookup if len(outages) == 1 else replace(self.cluster_lookup, proven_outage=lambda _: None)
+        headline = wording.format_headline(
+            incident, self.cluster_lookup, has_recurred=problem.has_recurred, names_outage=len(outages) == 1
         )
-        headline = wording.format_headline(incident, lookup, has_recurred=problem.has_recurred)
 
         clusters = self._find_affected_clusters(similar_problems)
         own_clusters = set(self.cluster_lookup.affected_clusters(incident))
@@ -160,12 +166,15 @@ class MessageWriter:
 
         cluster_names = ClusterLookup().join_labels(clusters, _MAX_CLUSTERS_IN_TITLE)
         if not incident.is_open:
-            return f"{len(clusters)} clusters are connected again ({cluster_names})"
-        if len(outages) == 1:
+            predicate = _PLURAL_RECOVERY_BY_OUTAGE[outages.pop() if len(outages) == 1 else None]
+        elif len(outages) == 1:
             predicate = _PLURAL_PREDICATE_BY_OUTAGE[outages.pop()]
         else:
             predicate = "are down or unreachable" if None in outages else "are down"
         return f"{len(clusters)} clusters {predicate} ({cluster_names})"
+
+    def _find_proven_outages(self, problems: Iterable[Problem]) -> set[ProvenOutage | None]:
+        return {wording.find_proven_outage(problem.incident, self.cluster_lookup) for problem in problems}
 
     # The first sentences
 
@@ -190,7 +199,7 @@ class MessageWriter:
         since_clause = f" since {start_time}" if is_simultaneous else ""
         if first.is_flapping:
             return f"The problem in {labels} has been flapping{since_clause}."
-        if first.rule in _CONNECTION_RULES:
+        if first.rule in _CONNECTION_RULES and None in self._find_proven_outages(similar_problems):
             return f"zkdash has had no connection to {labels}{since_clause}."
         if first.has_impact:
             return f"Outage in {labels}{since_clause}."
@@ -420,9 +429,15 @@ def _describe_related_incidents(problem: Problem) -> str:
     if not related:
         return ""
 
-    clauses = [format_rule_statement(incident.rule, incident.subject, is_open=incident.is_open) for incident in related]
+    clauses = [_state_incident(incident) for incident in related]
     unique_clauses = dict.fromkeys(clauses)
     return f"Related: {'; '.join(unique_clauses)}."
+
+
+def _state_incident(incident: Incident) -> str:
+    if outage := incident.proven_outage:
+        return format_outage_statement(outage, is_open=incident.is_open)
+    return format_rule_statement(incident.rule, incident.subject, is_open=incident.is_open)
 
 
 def _explain_resolution(incident: Incident) -> str:

@@ -198,7 +198,7 @@ def plan_messages(
             if candidate.muting_silence_id is not None:
                 plan.mutes.append((candidate.muting_silence_id, candidate.incident.id))
 
-        candidates = _wait_for_related(candidates, now)
+        candidates = _wait_for_related(candidates, context.cluster_lookup, now)
         candidates, resolved_limit = _apply_rate_limit(candidates, resolved_limit, {DeliveryKind.RESOLVED}, now=now)
         candidates, firing_limit = _apply_rate_limit(candidates, firing_limit, _FIRST_MESSAGE_KINDS, now=now)
         candidates, messages = _create_messages(candidates, route, context, new_message_id=new_message_id)
@@ -462,11 +462,12 @@ def _reset_future_times(notification: Notification, now: int) -> Notification:
 # Stage 2: wait for related incidents
 
 
-def _wait_for_related(candidates: Sequence[_Candidate], now: int) -> list[_Candidate]:
+def _wait_for_related(candidates: Sequence[_Candidate], cluster_lookup: ClusterLookup, now: int) -> list[_Candidate]:
     """Let notifications of related incidents wait for one another.
 
     New ones with the same group_wait are sent as soon as the first of them is due. Resolved ones wait while other
-    incidents of the same message are open, unless their own problem has come back.
+    incidents of the same message are open, unless their own problem has come back. They don't wait if the end of
+    another one with the same cause is sent: the end of a warning must not arrive without the end of its outage.
     """
     due_at_by_batch: dict[str, int] = {}
     for candidate in candidates:
@@ -490,7 +491,16 @@ def _wait_for_related(candidates: Sequence[_Candidate], now: int) -> list[_Candi
             return candidate.postpone_until(due_at, "waiting for related alerts to resolve")
         return candidate
 
-    return [wait_if_early(candidate) for candidate in candidates]
+    def find_resolved_cause(candidate: _Candidate) -> str | None:
+        is_resolved = candidate.kind_to_send is DeliveryKind.RESOLVED
+        return get_group_key(candidate.incident, cluster_lookup) if is_resolved else None
+
+    decided = [wait_if_early(candidate) for candidate in candidates]
+    ending_causes = set(map(find_resolved_cause, decided)) - {None}
+    return [
+        candidate if find_resolved_cause(candidate) in ending_causes else decision
+        for candidate, decision in zip(candidates, decided, strict=True)
+    ]
 
 
 def _find_open_keys(candidates: Iterable[_Candidate]) -> set[IncidentKey]:

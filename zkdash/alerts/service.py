@@ -143,11 +143,8 @@ class AlertService(AlertQueries, Service):
             on_delivery_created=self._on_delivery_created,
             now=now,
         )
-        self.set_pending_rules = self.current.set_pending_rules
-        self.count_deliveries = self.delivery_stats.count_deliveries
         self.acknowledge = self.actions.acknowledge
         self.unacknowledge = self.actions.unacknowledge
-        self.send_weekly = self.actions.send_weekly
         self.reload(routes)
 
         events.consequences.append(self._process_events)

@@ -13,18 +13,13 @@ from zkdash.ensemble.failures import ProvenOutage, QuorumLoss
 from zkdash.rules.catalog import incident_types
 from zkdash.rules.rule import Impact
 from zkdash.timeline.events import Event
-from zkdash.timeline.wording import drop_timing, format_rule_statement
+from zkdash.timeline.wording import drop_timing, format_outage_statement, format_rule_statement
 
 COMES_AND_GOES = "Flapping, currently clear. Last occurrence: "
 """Precedes the reason of a flapping incident while its condition isn't true."""
 _MAX_AGE_OF_RELATED_CHANGE_MS = 600_000
 """How long before a problem a change may have happened to be worth mentioning."""
 _DEFAULT_ADVICE = "Check the servers and their metrics on the cluster's page."
-_PREDICATE_BY_OUTAGE = {
-    ProvenOutage.NO_QUORUM: "has no quorum",
-    ProvenOutage.DOWN: "is down",
-    ProvenOutage.NOT_SERVING: "isn't serving",
-}
 _DEFAULT_EFFECT_BY_IMPACT = {
     Impact.UNAVAILABLE: "Clients can't read or write.",
     Impact.NO_WRITES: "Clients can't write.",
@@ -53,10 +48,12 @@ def find_quorum_loss(incident: Incident, cluster_lookup: ClusterLookup) -> Quoru
 
 
 def find_proven_outage(incident: Incident, cluster_lookup: ClusterLookup) -> ProvenOutage | None:
-    """Return the name of the outage behind an open incident, if probes confirm it. It's preferred to the rule's."""
-    if incident.impact is Impact.UNAVAILABLE and incident.is_open:
-        return cluster_lookup.proven_outage(incident.cluster)
-    return None
+    """Return the name of the outage behind an incident, if probes have confirmed it. It's preferred to the rule's."""
+    if incident.impact is not Impact.UNAVAILABLE:
+        return None
+    if incident.is_open:
+        return cluster_lookup.proven_outage(incident.cluster) or incident.proven_outage
+    return incident.proven_outage or cluster_lookup.outage_during_loss(incident.id)
 
 
 def describe_impact(incident: Incident, cluster_lookup: ClusterLookup) -> str:
@@ -113,8 +110,13 @@ def _decapitalise(text: str) -> str:
     return text[0].lower() + text[1:] if first_word.istitle() else text
 
 
-def format_headline(incident: Incident, cluster_lookup: ClusterLookup, *, has_recurred: bool = False) -> str:
-    """Describe an incident in one line. `has_recurred`: it has resolved, but the problem has already come back."""
+def format_headline(
+    incident: Incident, cluster_lookup: ClusterLookup, *, has_recurred: bool = False, names_outage: bool = True
+) -> str:
+    """Describe an incident in one line. `has_recurred`: it has resolved, but the problem has already come back.
+
+    Without `names_outage`, it only says what the rule says.
+    """
     affected = cluster_lookup.describe_affected(incident)
     if incident.is_unwatched:
         subject = f" for {incident.subject}" if incident.subject else ""
@@ -124,8 +126,8 @@ def format_headline(incident: Incident, cluster_lookup: ClusterLookup, *, has_re
     headline = format_rule_statement(incident.rule, incident.subject, is_open=is_ongoing, where=affected)
     if is_ongoing and incident.cause is Cause.AUTH_FAILED:
         headline = f"{affected} is denying access to zkdash"  # it responds, so it isn't unreachable
-    elif outage := find_proven_outage(incident, cluster_lookup):
-        headline = f"{affected} {_PREDICATE_BY_OUTAGE[outage]}"
+    elif names_outage and not has_recurred and (outage := find_proven_outage(incident, cluster_lookup)):
+        headline = format_outage_statement(outage, is_open=is_ongoing, where=affected)
 
     if incident.is_flapping:
         return f"{headline} (intermittent)"
@@ -190,6 +192,8 @@ def _describe_event(event: Event) -> str:
             return CAUSE_WORDS[event.cause]
         case EventKind.RULE if event.is_unwatched:
             return f"rule {event.rule} is no longer evaluated"
+        case EventKind.RULE if outage := event.proven_outage:
+            return format_outage_statement(outage, is_open=event.cause is Cause.FIRING)
         case EventKind.RULE:
             return format_rule_statement(event.rule, event.subject, is_open=event.cause is Cause.FIRING)
         case EventKind.APPLICATION:

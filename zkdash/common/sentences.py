@@ -77,6 +77,8 @@ class Sentence:
     """What to check, such as "the server's log"."""
     is_unwatched: bool = False
     """Whether it says that zkdash no longer checks a condition, which may still be true."""
+    outage: str = ""
+    """The value of the `ProvenOutage` whose start or end it describes."""
 
     def to_text(self, may_see: MaySee) -> str:
         return to_full_text(self.for_reader(may_see).phrases)
@@ -109,4 +111,5 @@ class Sentence:
             since=fields.get("since"),
             advice=fields.get("advice", ""),
             is_unwatched=fields.get("is_unwatched", False),
+            outage=fields.get("outage", ""),
         )

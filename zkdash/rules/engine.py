@@ -111,10 +111,16 @@ class RuleEngine(Service):
         since: int | None = None,
         advice: str = "",
         is_unwatched: bool = False,
+        outage: str = "",
     ) -> None:
         """Record an observation with its reason: worded for notifications, and as phrases for people who read it."""
         sentence = Sentence(
-            to_phrases(reason), observation.cluster, since=since, advice=advice, is_unwatched=is_unwatched
+            to_phrases(reason),
+            observation.cluster,
+            since=since,
+            advice=advice,
+            is_unwatched=is_unwatched,
+            outage=outage,
         )
         if any(phrase.is_shared for phrase in sentence.phrases):
             sentence = replace(sentence, together=tuple(self._clusters.on_same_ensemble(observation.cluster)))
@@ -218,6 +224,7 @@ class RuleTracker(Generic[E]):
             since=transition.since,
             advice=transition.advice,
             is_unwatched=transition.is_unwatched,
+            outage=transition.outage or "",
         )
 
     def shift_times(self, jump_ms: int) -> None:

@@ -6,6 +6,7 @@ from zkdash.common.events import Severity
 from zkdash.common.spans import MINUTE_MS
 from zkdash.common.words import count, listed
 from zkdash.config.rules import RuleConfig, Unit
+from zkdash.ensemble.failures import name_proven_outage
 from zkdash.ensemble.samples import MemberType, Sample, ServerRole
 from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.rules.interruptions import INTERRUPTION_WINDOW_MS, Interruption, InterruptionKind
@@ -102,7 +103,8 @@ def _check_no_leader(probes: Probes) -> Evaluation:
         advice = f"the ZooKeeper process and {_SERVER_LOG}"
     # A leader without followers keeps serving for up to a tick. If it serves for longer, it has a quorum.
     is_confirmed = verdict.quorum is False
-    return Evaluation(True, Severity.CRITICAL, summary=summary, advice=advice, is_confirmed=is_confirmed)
+    outage = name_proven_outage(probes.status)
+    return Evaluation(True, Severity.CRITICAL, summary, advice=advice, is_confirmed=is_confirmed, outage=outage)
 
 
 def _check_sync_timeout(probes: Probes) -> Evaluation:
@@ -332,7 +334,7 @@ def _check_lag(probes: Probes, server: str, settings: RuleConfig) -> Evaluation:
 RULES: tuple[Rule[Probes], ...] = (
     Rule(
         name="no-leader",
-        title="not serving",  # a standalone server has no leader to lose
+        title="no quorum or down",  # each alert is called by its `ProvenOutage`
         description="An ensemble has no quorum, or a standalone server is down or not serving requests.",
         severity="critical",
         default="for 5s",

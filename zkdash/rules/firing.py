@@ -13,6 +13,7 @@ from zkdash.common.clock import format_duration, format_iso_time
 from zkdash.common.events import Severity
 from zkdash.common.sentences import Phrase, Text, to_phrases
 from zkdash.config.rules import RuleConfig
+from zkdash.ensemble.failures import ProvenOutage
 from zkdash.rules.rule import Evaluation
 
 MAX_UNKNOWN_MS = 60_000
@@ -31,7 +32,7 @@ class RuleState:
 
     `since` is the time (UTC ms) when it became true. `firing_severity` is the severity with which the rule fires, None
     during its delay. `severity` is that of the last evaluation. `reported_count` is how many were affected when it was
-    last recorded; None if the rule doesn't count them.
+    last recorded; None if the rule doesn't count them. `outage` is the name under which it has fired.
     """
 
     since: int
@@ -40,6 +41,7 @@ class RuleState:
     severity: Severity = Severity.WARNING
     reported_count: int | None = None
     count_reported_at: int = 0
+    outage: ProvenOutage | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +56,7 @@ class PendingRule:
 
 @dataclass(frozen=True, slots=True)
 class RuleTransition:
-    """A rule fires (`firing`) or resolves, with the reason. For the last three fields see `Sentence`."""
+    """A rule fires (`firing`) or resolves, with the reason. For the last four fields see `Sentence`."""
 
     rule: str
     subject: str
@@ -64,6 +66,7 @@ class RuleTransition:
     since: int | None = None
     advice: str = ""
     is_unwatched: bool = False
+    outage: ProvenOutage | None = None
 
 
 def apply_evaluations(
@@ -148,7 +151,8 @@ def _apply_false_evaluation(
     if evaluation.is_unwatched:
         return _build_resolution(key, state.firing_severity, to_phrases(evaluation.summary, "."), is_unwatched=True)
     timing = Phrase(f" (resolved after {format_duration(now - state.since)})", is_timing=True)
-    return _build_resolution(key, state.firing_severity, to_phrases(evaluation.summary, timing, "."))
+    resolution = _build_resolution(key, state.firing_severity, to_phrases(evaluation.summary, timing, "."))
+    return replace(resolution, outage=state.outage)
 
 
 def _build_resolution(key: RuleKey, severity: Severity, reason: Text, *, is_unwatched: bool = False) -> RuleTransition:
@@ -184,8 +188,9 @@ def _apply_true_evaluation(
         reason=_explain_firing(evaluation, state.since, delay_s),
         since=state.since,
         advice=evaluation.advice,
+        outage=evaluation.outage,
     )
-    return replace(state, firing_severity=severity), transition
+    return replace(state, firing_severity=severity, outage=evaluation.outage), transition
 
 
 def _choose_severity_to_report(

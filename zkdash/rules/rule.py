@@ -10,6 +10,7 @@ from typing import Generic, TypeVar
 from zkdash.common.events import Severity
 from zkdash.common.sentences import Text
 from zkdash.config.rules import RuleConfig, Unit
+from zkdash.ensemble.failures import ProvenOutage
 
 E = TypeVar("E")
 
@@ -24,6 +25,7 @@ class Evaluation:
     `affected_count` is how many are affected, if `summary` says so: an open incident is updated when it grows.
     `is_unwatched`: it only counts as false because zkdash no longer checks it, so its end is no recovery.
     `since` is when it became true (UTC ms), if that took a while to notice. It doesn't shorten the delay.
+    `outage` is what probes prove, and its alert is called that instead of the rule's title.
     """
 
     is_true: bool | None
@@ -36,6 +38,7 @@ class Evaluation:
     affected_count: int | None = None
     is_unwatched: bool = False
     since: int | None = None
+    outage: ProvenOutage | None = None
 
     @staticmethod
     def unwatched(why: str) -> Evaluation:
@@ -85,11 +88,14 @@ class IncidentType:
     description: str
     """When it fires, for the manual and the configuration file. It may contain Markdown."""
     severity: str
-    """Which severities it can have, for the manual."""
+    """Its severity, such as "warning". If it has several, a text for the manual."""
+    varying_severities: tuple[Severity, ...] = (Severity.WARNING, Severity.CRITICAL)
+    """The severities that it can have if `severity` isn't a single one."""
     firing: str
     """What notifications say after the cluster's name. {subject} is the affected server or application.
 
-    If it begins with {subject}, that is the subject of the sentence: "zk1:2181 in orders is down".
+    If it begins with {subject}, that is the subject of the sentence: "zk1:2181 in orders is down". With {cluster},
+    it's the whole sentence.
     """
     resolved: str
     impact: Impact = Impact.NONE
@@ -106,6 +112,11 @@ class IncidentType:
     """Whether it's about a cluster's znodes, which not everybody may see. Otherwise it's about its servers."""
     is_momentary: bool = False
     """Whether it's about something that has happened, such as a restart, and resolves by itself some minutes later."""
+
+    @property
+    def severities(self) -> tuple[Severity, ...]:
+        """The severities with which it can fire."""
+        return (Severity(self.severity),) if self.severity in list(Severity) else self.varying_severities
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -19,7 +19,7 @@ from zkdash.rules.rule import Impact
 from zkdash.status.outages import Outage
 from zkdash.status.story import FaultLocation
 from zkdash.timeline.events import Event
-from zkdash.timeline.wording import find_condition_start, format_rule_statement
+from zkdash.timeline.wording import find_condition_start, format_event_title
 
 NOT_STORED = 0
 """The id of a new record."""
@@ -223,7 +223,7 @@ class OutageTracker:
         )
         if event.kind is EventKind.RULE:
             # The event's subject and reason may name znodes.
-            cause = f"{as_sentence(format_rule_statement(key.rule, '', is_open=True))}."
+            cause = f"{as_sentence(format_event_title(replace(event, subject='')))}."
             started_at = find_condition_start(event.reason, event.reason_phrases, fired_at=event.at)
             return TrackedOutage(replace(outage, started_at=started_at, cause=cause), {key})
 

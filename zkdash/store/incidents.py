@@ -292,8 +292,11 @@ async def find_open(connection: Connection) -> list[Row]:
     return await fetch(connection, _SELECT_OPEN)
 
 
-async def find_during(connection: Connection, periods: Sequence[ClusterPeriod]) -> list[Row]:
-    return await find_overlapping(connection, periods, start=incidents.c.opened_at, end=incidents.c.resolved_at)
+async def find_during(connection: Connection, periods: Sequence[ClusterPeriod], *, rule: str = "") -> list[Row]:
+    conditions = [incidents.c.rule == rule] if rule else []
+    return await find_overlapping(
+        connection, periods, *conditions, start=incidents.c.opened_at, end=incidents.c.resolved_at
+    )
 
 
 async def find_by_ids(connection: Connection, ids: Collection[int]) -> list[Row]:

@@ -12,6 +12,7 @@ from typing import Any
 
 from zkdash.common.events import Cause, Observation, State
 from zkdash.common.sentences import Sentence
+from zkdash.ensemble.failures import ProvenOutage
 from zkdash.store.rows import Row, from_row, to_row, to_storable_text
 from zkdash.zookeeper.states import signed
 
@@ -32,6 +33,17 @@ class Event(Observation):
         if self.cause is not Cause.RESOLVED or not self.reason_phrases:
             return False
         return Sentence.from_json(self.reason_phrases).is_unwatched
+
+    @property
+    def proven_outage(self) -> ProvenOutage | None:
+        """The outage that a rule has fired for, or whose end it reports."""
+        return read_proven_outage(self.reason_phrases)
+
+
+def read_proven_outage(phrases_json: str) -> ProvenOutage | None:
+    """Return the outage that was stored with a rule's reason. Earlier versions stored none."""
+    name = Sentence.from_json(phrases_json).outage if phrases_json else ""
+    return ProvenOutage(name) if name else None
 
 
 def to_event_row(observation: Observation, run_id: int, seq: int) -> dict[str, Any]:

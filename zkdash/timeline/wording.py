@@ -7,11 +7,18 @@ from zkdash.common.events import CAUSE_WORDS, Cause, EventKind, explain
 from zkdash.common.sentences import Sentence
 from zkdash.common.words import as_sentence
 from zkdash.config.rules import ZNODE_RULE
+from zkdash.ensemble.failures import ProvenOutage
 from zkdash.rules.catalog import incident_types, is_about_data
 from zkdash.rules.rule import CauseGroup
 from zkdash.timeline.events import Event
 
 _SUBJECT_PLACEHOLDER = "{subject} "
+_PREDICATES_BY_OUTAGE = {
+    ProvenOutage.NO_QUORUM: ("has no quorum", "has quorum again"),
+    ProvenOutage.DOWN: ("is down", "is back up"),
+    ProvenOutage.NOT_SERVING: ("isn't serving", "is serving again"),
+}
+"""While it lasts, and when it has ended."""
 
 
 def describe_event(event: Event) -> str:
@@ -53,6 +60,8 @@ def format_event_title(event: Event) -> str:
     """Name an event in a few words, without values: "zk2:2181 restarted", "disconnected"."""
     if event.kind is not EventKind.RULE:
         return CAUSE_WORDS[event.cause]
+    if outage := event.proven_outage:
+        return format_outage_statement(outage, is_open=event.cause is Cause.FIRING)
     if event.cause is Cause.FIRING:
         return format_rule_statement(event.rule, event.subject, is_open=True)
     if event.subject:
@@ -72,6 +81,12 @@ def is_worth_listing(event: Event) -> bool:
     return not is_end_of_momentary_alert
 
 
+def format_outage_statement(outage: ProvenOutage, *, is_open: bool, where: str = "the cluster") -> str:
+    """Say that an outage lasts or has ended: "orders has no quorum", "orders has quorum again"."""
+    ongoing, ended = _PREDICATES_BY_OUTAGE[outage]
+    return f"{where} {ongoing if is_open else ended}"
+
+
 def format_rule_statement(rule: str, subject: str, *, is_open: bool, where: str = "") -> str:
     """Say that a rule fires or has resolved: "zk1:2181 in orders is down", or without `where`, "zk1:2181 is down"."""
     cluster = where or "the cluster"
@@ -81,6 +96,8 @@ def format_rule_statement(rule: str, subject: str, *, is_open: bool, where: str 
 
     template = incident_type.firing if is_open else incident_type.resolved
     affected = _describe_subject(rule, subject)
+    if "{cluster}" in template:
+        return template.format(cluster=cluster, subject=affected)
     if not template.startswith(_SUBJECT_PLACEHOLDER):
         return f"{cluster} {template.format(subject=affected)}"
 

@@ -52,8 +52,8 @@ async def read_titles(site: Site, path: str) -> list[str]:
 async def test_outage_is_led_by_its_critical_alert_while_the_restart_is_open(site: Site) -> None:
     await record_outage_with_restart(site, now_ms())
 
-    assert await read_titles(site, "/alerts/history") == ["a: not serving"]
-    assert await read_titles(site, "/alerts") == ["a: not serving"]
+    assert await read_titles(site, "/alerts/history") == ["a: no quorum or down"]
+    assert await read_titles(site, "/alerts") == ["a: no quorum or down"]
 
 
 async def test_outages_within_minutes_have_an_entry_each(site: Site) -> None:
@@ -63,7 +63,7 @@ async def test_outages_within_minutes_have_an_entry_each(site: Site) -> None:
     await wait_for_alert(site, "sync-timeout", is_open=False)
     await site.platform.outage_recorder.update()
 
-    assert await read_titles(site, "/alerts/history") == ["a: sync timeout", "a: not serving"]
+    assert await read_titles(site, "/alerts/history") == ["a: sync timeout", "a: no quorum or down"]
 
 
 async def test_loss_in_a_pause_of_zkdash_is_not_filed_under_an_earlier_outage(site):
@@ -73,14 +73,14 @@ async def test_loss_in_a_pause_of_zkdash_is_not_filed_under_an_earlier_outage(si
     site["a"].time_out()
     await wait_for_record(site, site["a"].observation)
 
-    assert await read_titles(site, "/alerts/history") == ["a: unreachable", "a: not serving"]
+    assert await read_titles(site, "/alerts/history") == ["a: unreachable", "a: no quorum or down"]
 
 
 async def test_page_does_not_end_within_an_outage(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(incident_lists, "MAX_LISTED", 1)
     await record_outage_with_restart(site, now_ms())
 
-    assert await read_titles(site, "/alerts/history") == ["a: not serving"]
+    assert await read_titles(site, "/alerts/history") == ["a: no quorum or down"]
 
 
 async def test_problem_that_outlasts_an_outage_is_not_hidden(site: Site) -> None:
@@ -89,7 +89,7 @@ async def test_problem_that_outlasts_an_outage_is_not_hidden(site: Site) -> None
     await record_outage_with_restart(site, start)
 
     assert "1 still active" in await site.text("/alerts/history")
-    assert await read_titles(site, "/alerts") == ["a: server down", "a: not serving"]
+    assert await read_titles(site, "/alerts") == ["a: server down", "a: no quorum or down"]
 
 
 async def test_badge_and_heading_count_clusters_lost_at_once_as_one(site: Site) -> None:
@@ -113,7 +113,7 @@ async def test_problem_is_headed_by_the_missing_leader_that_caused_the_loss(site
     site["a"].time_out()
     await wait_for_alert(site, "lost", is_open=True)
 
-    assert await read_titles(site, "/alerts") == ["a: not serving"]
+    assert await read_titles(site, "/alerts") == ["a: no quorum or down"]
     assert "2 related alerts" in Page(await site.text("/alerts")).text
 
 

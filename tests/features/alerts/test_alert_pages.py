@@ -414,6 +414,14 @@ async def test_last_answer_of_a_sent_message_is_that_it_was_accepted(site: Site)
     assert ">Accepted</td>" in await site.text("/alerts/routes/ops")
 
 
+async def test_page_of_a_delivery_shows_its_notification_as_text(site: Site) -> None:
+    await site.platform.alerts.actions.send_test("ops", "Ada")
+
+    page = await site.text(f"/alerts/deliveries/{(await delivered(site)).id}")
+
+    assert ">This is a test, sent by Ada. No action is needed.</p>" in page
+
+
 async def test_delivery_can_be_sent_again(site: Site, there: Receiver) -> None:
     await site.platform.alerts.actions.send_test("ops", "Ada")
     one = await delivered(site)
@@ -428,13 +436,14 @@ async def test_preview_lists_the_messages_that_would_have_been_sent(site: Site, 
     await incident(site)
     await delivered(site)
     first_visit = await site.text("/alerts/routes/ops")
-    assert "Select <strong>Preview</strong>" in first_visit
+    assert "Shows what this receiver would have been sent." in first_visit
     assert "<strong>1 notification</strong>" not in first_visit
     assert "<strong>1 notification</strong>" in await site.text("/alerts/routes/ops?since=7d")
     tuned = await site.text("/alerts/routes/ops?for=1h")
     assert "<strong>0 notifications</strong>" in tuned
     assert "with the current configuration, <strong>1</strong>" in tuned
     assert 'value="1h"' in tuned
+    assert "<code>for = 1h</code>" in tuned
 
 
 async def test_preview_says_if_it_is_incomplete(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -18,6 +18,7 @@ from tests.support.website.site import Site, running_site
 from zkdash.access.permissions import Role
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Cause, EventKind, Observation, Severity
+from zkdash.config.alerts import AlertingConfig
 from zkdash.config.rules import RuleConfig, RulesConfig, ZnodeCondition, ZnodeRuleConfig, default_rule_settings
 
 
@@ -68,6 +69,7 @@ async def test_rule_has_its_thresholds_and_the_routes_that_it_would_notify(site:
     assert "zqrival: > 777 ms" in row
     assert "pager critical only, 2 of 3 clusters" in row
     assert "zqchat warning only, 1 of 3 clusters" in row
+    assert "> 100 ms/s for 1 min" in await read_row(site, "/alerts/rules", "rule-fsync")
     assert "< 21 days" in await read_row(site, "/alerts/rules", "rule-certificate")
     assert "Missing for 30 s Critical pager" in await read_row(site, "/alerts/rules", "rule-znode-lease")
 
@@ -76,10 +78,33 @@ async def test_znode_rule_that_also_applies_to_a_hidden_cluster_is_not_listed(si
     rule = ZnodeRuleConfig("zqsecret", "/zqsecret", ZnodeCondition("missing"), ("*",))
     site.platform.config = replace(site.platform.config, znode_rules=(rule,))
     assert "/zqsecret" in await site.text("/alerts/rules")
+    assert "only listed while they fire" not in await site.text("/alerts/rules")
 
     limit_to(site, "acme")
 
     assert "zqsecret" not in await site.text("/alerts/rules")
+    assert "only listed while they fire" in await site.text("/alerts/rules")
+
+
+async def test_rule_with_several_severities_lists_each(site: Site) -> None:
+    assert "Warning, critical" in await read_row(site, "/alerts/rules", "rule-app-unavailable")
+    assert "Info, warning" in await read_row(site, "/alerts/rules", "rule-disk-stall")
+
+
+async def test_receiver_page_says_in_words_what_it_is_notified_of(site: Site) -> None:
+    assert "Unreachable clusters, critical alerts, recoveries" in await site.text("/alerts/routes/pager")
+
+
+async def test_heartbeat_is_listed_for_users_who_see_everything(site: Site, there: Receiver) -> None:
+    assert 'id="heartbeat"' not in await site.text("/alerts/receivers")
+
+    site["acme"].connect()
+    site.platform.config = replace(site.platform.config, alerting=AlertingConfig(heartbeat_url=there.url))
+    await until(lambda: site.platform.heartbeat.accepted_at)
+    assert (await read_row(site, "/alerts/receivers", "heartbeat")).startswith("OK Heartbeat")
+
+    limit_to(site, "acme")
+    assert 'id="heartbeat"' not in await site.text("/alerts/receivers")
 
 
 async def test_rule_notifies_no_route_of_clusters_in_which_it_is_off(site: Site) -> None:

@@ -64,6 +64,7 @@ async def show_delivery(request: web.Request) -> web.Response:
         incidents=await visible.alerts.find_incident_ids(delivery.id),
         attempts=await visible.alerts.attempts(delivery.id),
         message=_indent_json(delivery.payload),
+        notification=_read_title_and_text(delivery.payload),
         can_resend=visible.alerts.route(delivery.route) is not None,
         may_resend=await _may_resend(request, delivery),
         name=forms.read_remembered_name(request),
@@ -127,6 +128,15 @@ async def find_delivery(request: web.Request) -> Delivery:
     if delivery is None:
         raise web.HTTPNotFound(text=visible_to(request).events.describe_missing("Delivery"))
     return delivery
+
+
+def _read_title_and_text(payload: str) -> dict[str, str] | None:
+    """Return what people read of a message; None if it's hidden from the user, or lacks these fields."""
+    try:
+        data = json.loads(payload)["data"]
+        return {"title": data["title"], "text": data["text"]}
+    except (ValueError, KeyError):
+        return None
 
 
 def _indent_json(payload: str) -> str:

@@ -10,7 +10,7 @@ from aiohttp import web
 
 from zkdash.alerts.causes import IncidentGroup
 from zkdash.alerts.deliveries import Notification
-from zkdash.alerts.incidents import CLUSTER_IS_GONE, Incident
+from zkdash.alerts.incidents import CLUSTER_IS_GONE, NO_LEADER, Incident
 from zkdash.alerts.queries import DeliveryProgress, SilencedIncident
 from zkdash.alerts.silences import Silence, SilenceSource
 from zkdash.common.clock import now_ms
@@ -39,7 +39,6 @@ from zkdash.web.core.words import format_rule_name, name_incident
 
 MAX_LISTED = 100
 """The maximum number of incidents or deliveries on a page of a list."""
-_NO_LEADER = "no-leader"
 
 
 class IncidentState(enum.StrEnum):
@@ -250,7 +249,7 @@ def _choose_head(group: IncidentGroup) -> Incident:
     first = group.first
     if first.rule not in CLUSTER_IS_GONE:
         return first
-    causes = (each for each in group.incidents if each.rule == _NO_LEADER and each.is_open == first.is_open)
+    causes = (each for each in group.incidents if each.rule == NO_LEADER and each.is_open == first.is_open)
     return next(causes, first)
 
 

@@ -46,12 +46,14 @@ async def list_receivers(request: web.Request) -> web.Response:
     """GET /alerts/receivers"""
     check_for_unknown_parameters(request)
     visible = visible_to(request)
+    shows_heartbeat = visible.unfiltered.config.alerting.heartbeat_url and visible.permissions.sees_everything
     return render(
         request,
         "alerts/receivers.html",
         tabs=await read_tabs(visible),
         receivers=await read_receivers(visible.alerts),
         deliveries=await visible.alerts.deliveries(DeliveryFilter(), _MAX_RECENT_DELIVERIES),
+        heartbeat=visible.unfiltered.heartbeat if shows_heartbeat else None,
         has_links=bool(visible.unfiltered.config.web.public_url),
     )
 

@@ -13,6 +13,7 @@ from zkdash.alerts.replay import PastMessage, read_events_since, replay
 from zkdash.common.clock import now_ms
 from zkdash.common.priority import in_thread_slices
 from zkdash.common.spans import format_spans, parse_spans_ms
+from zkdash.common.words import capitalise
 from zkdash.config.alerts import AlertConfig
 from zkdash.features.alerts.receivers import read_receiver
 from zkdash.store.deliveries import DeliveryFilter
@@ -41,6 +42,14 @@ PREVIEW_LOCK: web.AppKey[asyncio.Lock] = web.AppKey("previewing")
 """Held during a preview: only one runs at a time, because it uses a whole CPU core."""
 _BY_SEVERITY = "by severity"
 """Shown in the form if `group_wait` isn't set, because the default depends on the severity."""
+_WORDS_BY_TRIGGER = {
+    "*": "all rules",
+    "LOST": "unreachable clusters",
+    "CRITICAL": "critical alerts",
+    "WARNING": "warnings",
+    "INFO": "info alerts",
+    "RECOVERED": "recoveries",
+}
 
 
 async def show_route(request: web.Request) -> web.Response:
@@ -60,6 +69,7 @@ async def show_route(request: web.Request) -> web.Response:
         "alerts/route.html",
         status=400 if form.problems else 200,
         route=route,
+        triggers=_describe_triggers(route),
         receiver=await read_receiver(visible.alerts, route),
         where=visible.alerts.describe_receiver(route),
         deliveries=await visible.alerts.deliveries(DeliveryFilter(routes=[route.name]), _MAX_RECENT_DELIVERIES),
@@ -84,11 +94,18 @@ async def send_test(request: web.Request) -> web.Response:
     return await submit_action(request, queue_test, "tested")
 
 
+def _describe_triggers(route: AlertConfig) -> str:
+    """Return a route's `on` in words, followed by the rules and patterns that it names."""
+    words = [text for trigger, text in _WORDS_BY_TRIGGER.items() if trigger in route.on]
+    words += [f"rule {pattern}" for pattern in sorted(route.on - _WORDS_BY_TRIGGER.keys())]
+    return capitalise(", ".join(words))
+
+
 def require_route(request: web.Request) -> AlertConfig:
     """Return the route in the URL. Raises 404."""
     route = visible_to(request).alerts.route(request.match_info["route"])
     if route is None:
-        raise web.HTTPNotFound(text="Route not found. Routes are [alert:NAME] sections of the configuration.")
+        raise web.HTTPNotFound(text="Receiver not found. Receivers are [alert:NAME] sections of the configuration.")
     return route
 
 
@@ -112,6 +129,16 @@ class RoutePreviewForm:
     def differs_from_configuration(self) -> bool:
         """Whether any setting differs from the configuration."""
         return self.route != self.configured_route
+
+    @property
+    def changed_settings(self) -> list[str]:
+        """The lines of the configuration that would make the previewed settings permanent."""
+        configured = _format_settings(self.configured_route)
+        return [
+            f"{key} = {'' if text == _BY_SEVERITY else text}".rstrip()
+            for key, text in _format_settings(self.route).items()
+            if text != configured[key]
+        ]
 
     @property
     def span_ms(self) -> int:

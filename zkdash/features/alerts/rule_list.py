@@ -20,8 +20,8 @@ from zkdash.config.alerts import AlertConfig
 from zkdash.config.rules import ZNODE_RULE, RuleConfig, Unit, ZnodeCondition, ZnodeRuleConfig
 from zkdash.features.alerts.tabs import read_tabs
 from zkdash.rules.catalog import incident_types
-from zkdash.rules.metric import format_amount
-from zkdash.rules.rule import Impact, IncidentType, Rule
+from zkdash.rules.metric import MetricAbove, format_amount
+from zkdash.rules.rule import IncidentType, Rule
 from zkdash.web.components.open_alerts import list_open_alerts
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import render
@@ -79,6 +79,7 @@ async def list_rules(request: web.Request) -> web.Response:
         "alerts/rules.html",
         tabs=await read_tabs(visible),
         rules=RuleList(visible).build_rows() if visible.clusters.names() else [],
+        may_hide_rules=not visible.permissions.sees_everything,
         wanted=query.text("q"),
     )
 
@@ -192,15 +193,12 @@ def _list_severities(rule: IncidentType, settings: RuleConfig | None) -> set[Sev
     if settings is None:
         return set()
 
-    declared = {severity for severity in Severity if severity in rule.severity}
-    if rule.impact is Impact.APP_UNAVAILABLE:
-        declared.add(Severity.WARNING)  # such as one consumer without a provider
     if settings.warning is None and settings.critical is None:
-        return declared
+        return set(rule.severities)
 
     severities = set() if settings.critical is None else {Severity.CRITICAL}
     if settings.warning is not None:
-        severities.add(Severity.INFO if Severity.INFO in declared else Severity.WARNING)
+        severities.add(Severity.INFO if Severity.INFO in rule.severities else Severity.WARNING)
     return severities
 
 
@@ -212,8 +210,9 @@ def _describe_threshold(rule: IncidentType, settings: RuleConfig | None) -> str:
     limits = []
     if isinstance(rule, Rule) and rule.unit is not None:
         sign = "<" if rule.is_lower_limit else ">"
+        per = "/s" if isinstance(rule.condition, MetricAbove) and rule.condition.per_second else ""
         limits = [
-            f"{sign} {_format_limit(limit, rule.unit)}"
+            f"{sign} {_format_limit(limit, rule.unit)}{per}"
             for limit in (settings.warning, settings.critical)
             if limit is not None
         ]

@@ -204,7 +204,8 @@ async def _find_incidents(viewer: Visible, typed_text: str, *, is_open: bool) ->
     status_keywords = "alert incident " + ("open active firing" if is_open else "resolved over")
     hits = [
         Hit(
-            f"{viewer.clusters.label(incident.cluster)}: {format_rule_name(incident.rule)} {incident.subject}".rstrip(),
+            f"{viewer.clusters.label(incident.cluster)}: "
+            f"{incident.proven_outage or format_rule_name(incident.rule)} {incident.subject}".rstrip(),
             href=urls.url_for_incident(incident.id),
             note=f"alert {incident.id}",
             keywords=f"#{incident.id} {incident.id} {incident.cluster} {incident.rule} {status_keywords}",

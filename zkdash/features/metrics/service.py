@@ -133,7 +133,7 @@ class Metrics(SitePart, Collector):
         repairs = {(reason,): count for reason, count in self._live_pages.repairs.items()}
         yield build_family("zkdash_page_repairs", repairs)
 
-        delivery_counts = dashboard.alerts.count_deliveries()
+        delivery_counts = dashboard.alerts.delivery_stats.count_deliveries()
         yield build_family("zkdash_deliveries", {(state,): delivery_counts.get(state, 0) for state in DeliveryState})
 
         replicas = dashboard.replicas.peers.running_replicas

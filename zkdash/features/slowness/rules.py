@@ -60,6 +60,7 @@ DISK_STALL = Rule(
     title="disk stall",
     description="A single fsync of a server's transaction log took a second or longer in the last 5 minutes.",
     severity="info, or warning if clients had to wait",
+    varying_severities=(Severity.INFO, Severity.WARNING),
     default="on",
     condition=_evaluate_stalls,
     firing="has disk stalls on {subject}",

@@ -419,7 +419,7 @@ def _to_mark(group: list[Incident], since: int, length_ms: int) -> LaneMark:
 def _describe_incident(incident: Incident) -> str:
     """Describe an incident in one line: "server down zk2:2181, warning, for 3 min"."""
     subject = f" {incident.subject}" if incident.subject else ""
-    summary = f"{format_rule_name(incident.rule)}{subject}, {incident.severity}"
+    summary = f"{incident.proven_outage or format_rule_name(incident.rule)}{subject}, {incident.severity}"
     if incident.resolved_at is None:
         return f"{summary}, firing"
     return f"{summary}, for {format_duration(incident.resolved_at - incident.opened_at)}"

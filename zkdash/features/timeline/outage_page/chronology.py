@@ -138,7 +138,7 @@ def _describe_end(alert: Incident) -> Entry:
 
 def name_alert(alert: Incident) -> str:
     """Return "lost", or "server down (zk2:2181)"."""
-    name = format_rule_name(alert.rule)
+    name = alert.proven_outage or format_rule_name(alert.rule)
     return f"{name} ({alert.subject})" if alert.subject else name
 
 

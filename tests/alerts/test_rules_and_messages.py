@@ -19,7 +19,7 @@ from zkdash.alerts.planner import route_matches_incident
 from zkdash.alerts.sender import compute_retry_delay_s
 from zkdash.alerts.silences import Matchers
 from zkdash.alerts.tracker import evaluate_event
-from zkdash.alerts.wording import COMES_AND_GOES, describe_reason, format_headline
+from zkdash.alerts.wording import COMES_AND_GOES, format_headline
 from zkdash.common.clock import format_duration, format_iso_time
 from zkdash.common.events import Cause, Observation, Severity
 from zkdash.config.alerts import STATE_RULES, AlertConfig
@@ -27,6 +27,7 @@ from zkdash.config.rules import rule_options
 from zkdash.ensemble.failures import describe_quorum_loss, name_proven_outage
 from zkdash.rules.catalog import incident_types
 from zkdash.timeline.events import Event
+from zkdash.web.core.words import explain_incident
 
 GONE: dict[str, bool | None] = {"suspended": None}
 
@@ -377,9 +378,9 @@ def test_flapping_incident_that_is_not_firing_is_described_correctly() -> None:
         story.at(second).see(rule("a", "sync-timeout", fires=second % 2 == 0))
     flapping = next(iter(story.past.tracker.open_incidents.values()))
     assert flapping.flapping_since is not None
-    assert describe_reason(flapping) == f"{COMES_AND_GOES}sync-timeout was seen"
+    assert explain_incident(flapping) == f"{COMES_AND_GOES}sync-timeout was seen."
     story.at(6).see(rule("a", "sync-timeout"))
-    assert describe_reason(next(iter(story.past.tracker.open_incidents.values()))) == "sync-timeout was seen"
+    assert explain_incident(next(iter(story.past.tracker.open_incidents.values()))) == "sync-timeout was seen."
 
 
 def test_message_names_every_affected_cluster_that_the_route_selects() -> None:

@@ -9,7 +9,7 @@ import pytest
 from tests.support.fakes.ensembles import dead
 from tests.support.services.rule_desk import Desk
 from zkdash.alerts.incidents import ClusterLookup, Incident
-from zkdash.alerts.wording import describe_reason, find_advice
+from zkdash.alerts.wording import describe_observation, find_advice
 from zkdash.common.events import Cause, Severity
 from zkdash.common.sentences import Phrase
 from zkdash.ensemble.server_states import ServerState, to_server_state
@@ -37,14 +37,14 @@ async def test_incident_knows_its_beginning_and_advice_in_any_words(monkeypatch:
 
     incident = incident_with(desk.recorded[0].reason, desk.recorded[0].reason_phrases)
     assert incident.began_at == began
-    assert describe_reason(incident) == "Too many. Look at this!"
+    assert describe_observation(incident) == "Too many. Look at this!"
     assert find_advice(incident, ClusterLookup()) == "Check fsync time, CPU and the busiest clients."
 
 
 def test_incident_of_a_released_version_has_its_beginning_and_advice() -> None:
     incident = incident_with("zk1 has 30 outstanding requests, since 1970-01-01T00:00:07.000Z. Look at fsync time.")
     assert incident.began_at == 7_000
-    assert describe_reason(incident) == "zk1 has 30 outstanding requests, since 1970-01-01T00:00:07.000Z."
+    assert describe_observation(incident) == "zk1 has 30 outstanding requests."
     assert find_advice(incident, ClusterLookup()) == "Check fsync time."
 
 

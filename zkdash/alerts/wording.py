@@ -136,18 +136,6 @@ def format_headline(
     return headline
 
 
-def describe_reason(incident: Incident) -> str:
-    """Describe what was seen of an incident and since when, without what to check."""
-    if incident.is_from_rule:
-        description, _advice = incident.split_reason()
-    else:
-        description = explain(incident.cause, incident.reason)
-
-    if incident.is_open and not incident.firing:
-        return COMES_AND_GOES + description
-    return description
-
-
 def describe_observation(incident: Incident) -> str:
     """Describe what was last seen of an incident, without when it began and what to check."""
     if not incident.is_from_rule:

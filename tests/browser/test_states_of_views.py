@@ -54,7 +54,8 @@ def plain(home: str, **more: Case) -> View:
 NOT_THERE = "Cluster “none” not found."
 AWAY = "away is connecting"
 AWAY_TITLE = "Connecting to away"
-GONE = "gone is unreachable"
+GONE = "gone can't be read"
+GONE_TITLE = "Never connected to gone"
 PART = "You can see clients and sessions only if you have access to the whole cluster"
 
 
@@ -65,7 +66,7 @@ def of_cluster(tail: str, **cases: Case) -> View:
 
 def of_znode(tail: str, **cases: Case) -> View:
     """Return the view of a znode's page, which needs a connection."""
-    away, gone = (f"/clusters/away{tail}", AWAY_TITLE), (f"/clusters/gone{tail}", GONE)
+    away, gone = (f"/clusters/away{tail}", AWAY_TITLE), (f"/clusters/gone{tail}", GONE_TITLE)
     return of_cluster(tail, **({"connecting": away, "lost": gone, "large": ONE_THING} | cases))
 
 
@@ -142,7 +143,7 @@ VIEWS = {
         connecting=("/clusters/away/rule?path=/a&when=exists", AWAY_TITLE),
         empty=("/clusters/prod/rule?path=/nothing/*&when=exists", "No matching znodes"),
         partly=("/clusters/prod/rule", "No notifications are sent"),
-        lost=("/clusters/gone/rule?path=/a&when=exists", GONE),
+        lost=("/clusters/gone/rule?path=/a&when=exists", GONE_TITLE),
         large="it looks at 100 znodes",
         error=("/clusters/prod/rule?path=/a&when=zzz", "write missing, exists, changed"),
     ),

@@ -170,7 +170,7 @@ def test_slash_filters_the_tree_and_arrow_keys_show_each_znode(site: ZkDashProce
 
 
 def test_filter_comes_from_the_url_and_panes_scroll_by_themselves(site: ZkDashProcess, page: Page) -> None:
-    page.set_viewport_size({"width": 1440, "height": 300})
+    page.set_viewport_size({"width": 1440, "height": 200})
     page.goto(site.url("/clusters/prod/znodes/apps/shop/config#filter=conf"))
     field, motd = page.get_by_label("Filter or znode path"), page.get_by_role("treeitem", name="motd")
     expect(field).to_have_value("conf")
@@ -189,6 +189,15 @@ def test_filter_comes_from_the_url_and_panes_scroll_by_themselves(site: ZkDashPr
     page.set_viewport_size({"width": 1440, "height": 900})
     page.get_by_role("button", name="More actions").click()
     assert violations(page, "#node-menu") == {}
+
+
+def test_tabs_are_between_the_path_and_the_data_on_a_phone(site: ZkDashProcess, page: Page) -> None:
+    page.set_viewport_size({"width": 390, "height": 800})
+
+    page.goto(site.url("/clusters/prod/znodes/apps/shop/config"))
+
+    tops = [page.locator(selector).bounding_box()["y"] for selector in ("#node .way", "#node-tabs", "#L1")]
+    assert tops == sorted(tops)
 
 
 def test_arrow_keys_work_at_once_and_a_locked_znode_says_so(site: ZkDashProcess, page: Page) -> None:

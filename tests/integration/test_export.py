@@ -101,7 +101,7 @@ def test_command_line_export_reports_errors_in_one_line(zookeeper: ZooKeeperServ
 def test_export_reports_an_unreachable_cluster(tmp_path: Path) -> None:
     done = run_zkdash("export", "prod", f"prod=127.0.0.1:{free_port()}", "-o", str(tmp_path / "x"))
     assert (done.returncode, list(tmp_path.iterdir())) == (1, [])
-    assert "prod is unreachable" in done.stderr
+    assert "prod can't be read" in done.stderr
 
 
 def test_crawl_stops_when_the_client_disconnects(tree: Tree, link: Proxy, zkdash: Callable[..., ZkDashProcess]) -> None:

@@ -33,7 +33,7 @@ from zkdash.common.events import Diagnosis, State
 _PROBLEM_BY_STATE = {
     State.CONNECTED: "isn't responding",
     State.SUSPENDED: "is disconnected",
-    State.LOST: "is unreachable",
+    State.LOST: "can't be read",  # only the cluster's status can tell why: unreachable, down, no quorum
 }
 
 

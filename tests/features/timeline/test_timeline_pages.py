@@ -92,9 +92,16 @@ async def test_invalid_filters_are_named_and_valid_ones_kept(site: Site) -> None
         "&#39;x&#39; isn&#39;t an event ID",
     ):
         assert text in page
-    assert 'name="from" type="text" value="yesterday" aria-invalid="true"' in page
+    assert 'name="from" type="datetime-local" value="" aria-invalid="true"' in page
     assert 'name="cluster" value="a">' in page
     assert "topic=timeline" not in page
+
+
+async def test_invalid_start_is_named_once_above_the_default_range(site: Site) -> None:
+    page = await site.text("/timeline?range=own&from=yesterday", 400)
+
+    assert page.count("&#39;yesterday&#39; is not a time") == 1
+    assert 'id="list-title"' in page
 
 
 async def test_an_event_outside_outages_has_a_page_of_its_own(site: Site) -> None:

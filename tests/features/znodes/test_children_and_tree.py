@@ -143,7 +143,7 @@ def test_lost_cluster_returns_503_quickly_with_time_of_loss(zkdash: ZkDashProces
         took_s.append(watch.seconds)
     assert min(took_s) < 2
     assert answer.status == 503
-    assert "gone is unreachable" in answer.text
+    assert "Never connected to gone" in answer.text
     assert re.search(r'since <time datetime="20', answer.text)
 
 

@@ -17,9 +17,11 @@ from kazoo.exceptions import NoAuthError, NoNodeError
 from tests.support.fakes.broken_store import away
 from tests.support.servers.timeouts import extend_timeouts
 from tests.support.website.site import READS, Site, config_of, running_site
+from zkdash.common.clock import format_iso_time
 from zkdash.common.events import State
 from zkdash.config.access import AccessConfig
 from zkdash.config.web import SharingConfig, StatusConfig, WebConfig
+from zkdash.ensemble.verdict import Health, Verdict
 from zkdash.web.core.middleware import is_known_host, is_same_origin
 from zkdash.zookeeper import ClusterUnavailable, InvalidPath, ReplyTooLarge
 
@@ -84,7 +86,7 @@ async def test_head_is_answered_like_get(site: Site) -> None:
 async def test_missing_page_has_a_link_to_the_overview(site: Site) -> None:
     text = await site.text("/nowhere", 404)
     assert "<!doctype html>" in text
-    assert '<a href="/">All clusters</a>' in text
+    assert '<a class="button" href="/">All clusters</a>' in text
     assert "Check the URL" in text
     assert "Cluster “nobody” not found" in await site.text("/clusters/nobody", 404)
 
@@ -128,6 +130,22 @@ async def test_each_error_page_explains_the_problem(own_site: Site) -> None:
         text = await own_site.text("/timeline?view=events", status)
         for part in message:
             assert part in text
+
+
+async def test_error_page_names_a_proven_outage_like_the_status(own_site: Site) -> None:
+    own_site["a"].drop()
+    no_quorum = Verdict(Health.NO_QUORUM, "", servers=3, voters=3, down=("zk1:2181", "zk2:2181"))
+    own_site.platform.ensemble.judged("a", no_quorum)
+    failing(own_site, ClusterUnavailable("a", State.LOST, SINCE, "connection refused"))
+
+    page = await own_site.text("/timeline?view=events", 503)
+    problem = await own_site.text("/api/v1/events", 503)
+
+    started_at = format_iso_time(own_site.platform.status.get("a").since)
+    assert "a has no quorum</h1>" in page
+    assert f'since <time datetime="{started_at}"' in page
+    assert '"title":"a is unreachable"' in problem
+    assert f'"since":"{format_iso_time(SINCE)}"' in problem
 
 
 async def test_an_error_page_calls_a_cluster_by_its_label_and_the_api_by_its_name(own_site: Site) -> None:

@@ -32,7 +32,6 @@ class RestartStep:
     """A server of the ensemble, and whether it has restarted."""
 
     server: str
-    is_leader: bool
     restarted_at: int | None
     """UTC ms; None if it hasn't restarted, or if that isn't known."""
     is_certain: bool
@@ -107,7 +106,6 @@ def _to_step(status: EnsembleStatus, server: str, rolling_restart_began_at: int)
     has_run_all_along = _is_start_time_known(status, server) and serving_since < rolling_restart_began_at
     return RestartStep(
         server=server,
-        is_leader=server == status.verdict.leader,
         restarted_at=last_started_at if has_restarted else None,
         is_certain=has_restarted or has_run_all_along,
     )

@@ -8,10 +8,14 @@ from zkdash.access.permissions import find_reason_against_silencing
 from zkdash.alerts.silences import Matchers, SilenceDraft
 from zkdash.apps.application import Application
 from zkdash.common.clock import now_ms
+from zkdash.ensemble.verdict import EnsembleStatus
+from zkdash.features.clusters.servers import ServerRow, build_row
 from zkdash.features.forecast.pages import FORECASTS
 from zkdash.features.restart.advice import MAX_RESTART_DURATION_MS, RULES, advise
 from zkdash.features.restart.service import is_for_restart
+from zkdash.status.wording import describe_zookeeper
 from zkdash.web.components.applications import build_application_url, visible_applications
+from zkdash.web.components.sparkline import build_latency_sparkline
 from zkdash.web.core import ZKDASH, forms
 from zkdash.web.core.audit import write_audit_entry
 from zkdash.web.core.forms import submit_action
@@ -43,12 +47,19 @@ async def show_restart(request: web.Request) -> web.Response:
         cluster=cluster,
         silence=silence,
         advice=None if status is None else advise(status, began_at, blocker),
+        row_by_server={} if status is None else _build_server_rows(status),
+        quorum=describe_zookeeper(visible.status.get(cluster.name)).sentence,
         is_standalone=status is not None and bool(status.verdict.standalone),
         is_ensemble_shared=len(visible.clusters.clusters_on_same_ensemble(cluster.name)) > 1,
         name=forms.read_remembered_name(request),
         cautions=_list_cautions(request, cluster),
         url_for_application=build_application_url,
     )
+
+
+def _build_server_rows(status: EnsembleStatus) -> dict[str, ServerRow]:
+    no_sparkline = build_latency_sparkline(())
+    return {server.name: build_row(status, server, no_sparkline, serving_since=None) for server in status.servers}
 
 
 def _list_cautions(request: web.Request, cluster: ClusterReader) -> list[tuple[Application, str]]:

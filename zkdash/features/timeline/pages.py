@@ -26,20 +26,26 @@ async def show_timeline(request: web.Request) -> web.Response:
     visible = visible_to(request)
     views = request.app[TIMELINE]
     address, problems = parse_address(request.query, is_shared=is_for_share_link(request))
-    content = TimelineView(address, visible.permissions) if problems else await views.read(address, visible.permissions)
+    # An invalid start leaves the default range. A link must not show a range that nobody has shared.
+    has_content = not problems or (problems.keys() == {"from"} and not is_for_share_link(request))
+    permissions = visible.permissions
+    content = await views.read(address, permissions) if has_content else TimelineView(address, permissions)
 
     watched_names = visible.clusters.names()
     selected_names = address.filters.clusters
     unwatched_names = [name for name in selected_names if name not in watched_names]
     cluster = visible.clusters.get(selected_names[0]) if len(selected_names) == 1 else None
     lanes = await views.render_lanes(content)
-    lane_rows = {} if problems else await _render_lane_rows(visible, address, lanes, is_of_cluster=cluster is not None)
+    lane_rows = (
+        await _render_lane_rows(visible, address, lanes, is_of_cluster=cluster is not None) if has_content else {}
+    )
     return render(
         request,
         "timeline/page.html",
         status=400 if problems else 200,
         address=address,
         problems=problems,
+        has_content=has_content,
         typed_times={key: request.query.get(key, "") for key in ("from", "to")},
         ranges=RANGE_WORDS,
         view_words=VIEW_WORDS,

@@ -353,7 +353,7 @@ def _list_links_from_missing_znode(cluster: ClusterReader, path: str, nearest_an
         )
     if not shows_past_moment:
         links.append((f"Summary of {cluster.label}", cluster_url))
-    links.append(("Clusters", urls.url_for("/")))
+    links.append(("All clusters", urls.url_for("/")))
     return links
 
 

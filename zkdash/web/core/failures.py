@@ -20,6 +20,10 @@ from zkdash.common.events import State
 from zkdash.common.log import RepeatedWarning, get_logger
 from zkdash.common.words import capitalise
 from zkdash.config.access import ALLOW_SILENCING
+from zkdash.ensemble.failures import ProvenOutage, name_proven_outage
+from zkdash.status.model import ClusterCondition, Problem
+from zkdash.status.service import NOT_WATCHED
+from zkdash.status.wording import describe_zookeeper
 from zkdash.store.errors import StoreUnavailable
 from zkdash.web.core import Dashboard, formatting, urls
 from zkdash.web.core.forms import InvalidFields
@@ -35,7 +39,7 @@ from zkdash.web.core.rendering import is_partial, render
 from zkdash.web.core.team_view import current_team_view
 from zkdash.web.core.urls import loggable_path
 from zkdash.web.core.visibility import visible_to
-from zkdash.web.core.words import STATE_WORDS, DisplayState
+from zkdash.web.core.words import LEVEL_SYMBOLS, STATE_WORDS, DisplayState
 from zkdash.zookeeper import ClusterUnavailable, InvalidPath, ReplyTooLarge, paths
 
 L = get_logger(__name__)
@@ -49,6 +53,17 @@ UNAVAILABLE_TITLES = {
     DisplayState.SUSPENDED: "{} is disconnected",
     DisplayState.LOST: "{} is unreachable",
 }
+TITLES_BY_PROBLEM = {
+    Problem.NOT_MONITORED: "{} isn't being monitored",
+    Problem.DISCONNECTED: "{} is disconnected",
+    Problem.UNREACHABLE: "{} is unreachable",
+    Problem.NEVER_CONNECTED: "Never connected to {}",
+    Problem.ACCESS_DENIED: "Access to {} is denied",
+    Problem.NO_WRITES: "Writes to {} are stalled",
+    Problem.NO_QUORUM: "{} has no quorum",
+}
+"""The problems of a cluster's status that explain why it can't be read."""
+STANDALONE_TITLES = {ProvenOutage.DOWN: "{} is down", ProvenOutage.NOT_SERVING: "{} isn't serving requests"}
 MIN_NAME_SIMILARITY = 0.8
 GENERIC_STORE_ERROR = "An administrator can find the reason in zkdash's log."
 UNSAVED_CHANGE = "Your change wasn't saved. Try again when the database is back."
@@ -82,8 +97,8 @@ class Failure:
     headers: tuple[tuple[str, str], ...] = ()
     errors: tuple[tuple[str, str], ...] = ()
     """Errors in the request: (field, message)."""
-    display_state: DisplayState | None = None
-    """The cluster's state as pages show it."""
+    symbol: str = ""
+    """The shape and colour of the cluster's status."""
 
 
 def to_failure(error: Exception, request: web.Request) -> Failure:
@@ -130,22 +145,42 @@ def redact_store_error(request: web.Request, message: str) -> str:
 
 
 def _describe_unavailable_cluster(error: ClusterUnavailable, request: web.Request) -> Failure:
-    """Describe an unavailable cluster: its state, when that began, and why. Pages show its label, the API its name."""
+    """Describe an unavailable cluster: what is wrong, since when, and why.
+
+    Pages show its label and its status, the API its name and the state of zkdash's session.
+    """
     label = error.cluster if is_for_api(request) else visible_to(request).clusters.label(error.cluster)
     display_state = DisplayState.CONNECTING if error.starting else DisplayState(STATE_WORDS[error.state])
-    title = UNAVAILABLE_TITLES[display_state].format(label)
     detail = capitalise(error.reason) or f"Since {formatting.format_utc(error.since)}"
 
-    return Failure(
+    failure = Failure(
         status=503,
-        title=title,
+        title=UNAVAILABLE_TITLES[display_state].format(label),
         detail=f"{detail.rstrip('.')}.",
         retry=True,
         cluster=error.cluster,
         state=error.state,
         since=error.since,
-        display_state=display_state,
+        symbol=DisplayState.SUSPENDED if error.state is State.CONNECTED else display_state,
     )
+    if is_for_api(request):
+        return failure
+    return _explain_by_status(failure, visible_to(request).status.get(error.cluster), label)
+
+
+def _explain_by_status(failure: Failure, condition: ClusterCondition, label: str) -> Failure:
+    """Return the failure with the name and the start of the cluster's problem, if it has one that explains it."""
+    finding = condition.zookeeper
+    title = TITLES_BY_PROBLEM.get(finding.problem)
+    if title is None or condition is NOT_WATCHED:
+        return failure
+
+    if finding.problem is Problem.NO_QUORUM and (outage := name_proven_outage(condition.ensemble)):
+        title = STANDALONE_TITLES.get(outage, title)
+        description = describe_zookeeper(condition)
+        failure = replace(failure, detail=f"{description.sentence} {description.effect_on_clients}")
+    since = condition.since if condition.problem is finding.problem else finding.since or failure.since
+    return replace(failure, title=title.format(label), since=since, symbol=LEVEL_SYMBOLS[finding.level])
 
 
 def _describe_http_error(error: web.HTTPException, request: web.Request) -> Failure:

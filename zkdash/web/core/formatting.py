@@ -43,10 +43,10 @@ PATH_OR_HOST = re.compile(
 TAG = re.compile(r"(<[^>]*>)")
 
 
-def render_date_attributes(text: str) -> Markup:
-    """Return the type and the value of a field for a time in UTC. Invalid input is kept as typed."""
+def render_date_attributes(text: str, *, keep_invalid: bool = True) -> Markup:
+    """Return the type and the value of a field for a time in UTC. Invalid input is kept as typed, or left out."""
     normalized = format_datetime_local(parse_time(text, key="", problems={}))
-    if text and not normalized:
+    if text and not normalized and keep_invalid:
         return Markup('type="text" value="{}"').format(text)
     return Markup('type="datetime-local" value="{}"').format(normalized)
 

@@ -111,7 +111,7 @@ SHOTS = {
     "charts-tables": Shot(f"{KAFKA}/charts?range=15m&as=tables&metric=avg_latency"),
     "charts-plain": Shot(f"{KAFKA}/charts?range=15m", script=False),
     "clients": Shot(f"{KAFKA}/clients"),
-    "client": Shot(f"{KAFKA}/clients?address=127.0.0.1&watches=1"),
+    "client": Shot(f"{KAFKA}/clients/127.0.0.1?watches=1"),
     "usage": Shot(f"{KAFKA}/usage"),
     "znodes": Shot(f"{KAFKA}/znodes/"),
     "znodes-plain": Shot(f"{KAFKA}/znodes/apps/shop", script=False),

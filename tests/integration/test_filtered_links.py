@@ -92,6 +92,7 @@ def can_be_recorded(tree: Tree) -> bool:
 async def site(tmp_path: Path, tree: Tree, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Site]:
     extend_timeouts(monkeypatch)
     monkeypatch.setattr("zkdash.features.clusters.clients.fetch_clients", fetch_clients)
+    monkeypatch.setattr("zkdash.features.sessions.pages.fetch_clients", fetch_clients)
     for root in ("/open", "/zqout"):
         tree.make(f"{root}/lock/{'a' * 32}__lock__", root.encode(), ephemeral=True, sequence=True)
 

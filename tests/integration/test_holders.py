@@ -179,7 +179,7 @@ def test_clients_page_lists_connections_with_their_ephemerals(scene: Scene) -> N
         [],
         sorted(server.address for server in scene.ensemble.servers),
     )
-    page_with(scene.zkdash, "/clusters/up/clients?address=127.0.0.1", session_of(scene.first))
+    page_with(scene.zkdash, "/clusters/up/clients/127.0.0.1", session_of(scene.first))
     page_with(scene.zkdash, "/clusters/up/clients?find=127&sort=oldest", "127.0.0.1")
     page_with(scene.zkdash, "/clusters/up/clients?find=nobody", "No addresses match")
     assert scene.zkdash.get("/clusters/up/clients?sort=size").status == 400
@@ -241,11 +241,11 @@ admin = http://{{host}}:{free_port()}/commands
             (server.address, command) for server in admin_ensemble.servers for command in ("cons", "dump")
         )
         assert answer["settings"] == [advise_on_whitelist(), "admin.enableServer=true"]
-        advice = "append srvr,mntr,conf,cons,dump to 4lw.commands.whitelist"
+        advice = 'data-copy="srvr,mntr,conf,cons,dump"'
         page_with(process, page, "Client unknown", advice, 'data-copy="admin.enableServer=true"')
         answer = refused(lambda: watchers(process, "shy", "/mine"))
         assert answer["settings"] == [advise_on_whitelist(["wchp"]), "admin.enableServer=true"]
-        page_with(process, "/clusters/shy/watchers?path=/mine", "No server lists its watches.")
+        page_with(process, "/clusters/shy/watchers?path=/mine", "No server lists its watches.", "cons,dump,wchp<")
 
 
 def test_silent_server_delays_the_answer_until_its_deadline_and_is_named(own_ensemble: Ensemble, zkdash: Any) -> None:

@@ -22,6 +22,7 @@ from zkdash.znodes.stat import describe_kind, is_ephemeral
 from zkdash.zookeeper import paths
 from zkdash.zookeeper.addresses import server_name
 from zkdash.zookeeper.admin import (
+    ADMIN_SERVER,
     Command,
     CommandAnswer,
     CommandFailure,
@@ -33,6 +34,7 @@ from zkdash.zookeeper.admin import (
 )
 from zkdash.zookeeper.admin.answers import ClientConnection
 from zkdash.zookeeper.admin.commands import ask
+from zkdash.zookeeper.admin.whitelist import list_commands_to_allow
 from zkdash.zookeeper.protocol import UNSIGNED_64
 
 ANSWER_TTL_S = 5.0
@@ -235,6 +237,12 @@ class ServersReport:
     def settings(self) -> tuple[str, ...]:
         """The ZooKeeper settings that would make the servers report the missing data."""
         return merge_settings(setting for gap in self.gaps for setting in gap.settings)
+
+    @property
+    def commands_to_allow(self) -> str:
+        """What to append to 4lw.commands.whitelist; "" if that wouldn't help."""
+        refused_commands = [gap.command for gap in self.gaps if set(gap.settings) - {ADMIN_SERVER}]
+        return list_commands_to_allow(refused_commands) if refused_commands else ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

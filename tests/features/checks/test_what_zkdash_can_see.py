@@ -137,7 +137,9 @@ async def test_skipped_checks_take_one_line_with_the_fix_to_copy(tmp_path: Path,
     line, _, folded = page.partition('<div class="coverage">')[2].partition("<details>")
     words = " ".join(Page(line).text.split())
     assert re.fullmatch(
-        r"\d+ of \d+ checks ran\. To run more, append to 4lw.commands.whitelist ?: mntr,conf ?Copy.*", words
+        r"\d+ of \d+ checks ran\. To run more, append to 4lw.commands.whitelist in zoo.cfg \(keep existing entries\): "
+        r"mntr,conf ?Copy.*",
+        words,
     )
     assert Page(line).attribute("data-copy") == ["mntr,conf"]
     assert "Not checked:" in folded

@@ -114,9 +114,10 @@ async def test_clients_are_named_by_their_role_in_applications(site: Site, monke
         return clients_known
 
     monkeypatch.setattr("zkdash.features.clusters.clients.fetch_clients", fetch_clients)
+    monkeypatch.setattr("zkdash.features.sessions.pages.fetch_clients", fetch_clients)
     names = re.compile(r'clients__names">([^<]*)<')
     assert names.findall(await site.text("/clusters/a/clients")) == ["Kafka broker 3, Kafka controller"]
-    sessions = await site.text("/clusters/a/clients?address=10.0.0.1")
+    sessions = await site.text("/clusters/a/clients/10.0.0.1")
     assert names.findall(sessions) == ["Kafka broker 3", "Kafka controller"]
 
 

@@ -41,7 +41,7 @@ async def test_a_change_is_shown_with_its_client_and_difference(site: Site) -> N
     await record(site, change("/a", Operation.SEEN, b'{"n": 1}', NOW - 60_000))
     await record(site, change("/a", Operation.SET, b'{"n": 2}', version=3))
     text = await site.text("/clusters/prod/changes")
-    assert all(part in text for part in ("10.0.0.7:4711", "0x7", "version 3", "Nothing recorded for"))
+    assert all(part in text for part in ("10.0.0.7:4711", "0x7", "Version 3", "Nothing recorded for"))
     assert "<del>-   &#34;n&#34;: 1</del>" in text
     assert "set -v 3 /a &#39;{&#34;n&#34;: 1}&#39;" in text
     assert "Initial state" not in text
@@ -120,10 +120,17 @@ async def test_the_option_that_names_every_client_is_suggested_once_where_one_is
         assert ("even if the ACL of its znode" in await site.text(f"/clusters/{name}/changes")) is warns
 
 
+async def test_details_of_a_change_are_folded_except_in_the_history_of_its_znode(site: Site) -> None:
+    await record(site, change("/a", Operation.CREATE, b"1", NOW - 2000), change("/a", Operation.SET, b"2"))
+
+    assert 'id="details-2">' in await site.text("/clusters/prod/changes")
+    assert 'id="details-2" open>' in await site.text("/clusters/prod/changes?path=/a&only=1")
+
+
 async def test_changes_of_access_lists_can_be_chosen(site: Site) -> None:
     await record(site, change("/a", Operation.SET, b"1"), change("/b", Operation.ACL, b"world:anyone:r", version=1))
     page = await site.text("/clusters/prod/changes?operation=acl")
-    assert ('id="difference-2"' in page, 'id="change-1"' in page) == (True, False)
+    assert ('id="details-2"' in page, 'id="change-1"' in page) == (True, False)
     assert re.search(r'value="acl" checked><span>ACL<', page)
     found = json.loads(await site.text("/api/v1/clusters/prod/changes?operation=acl"))["changes"]
     assert [(one["path"], one["operation"]) for one in found] == [("/b", "acl")]

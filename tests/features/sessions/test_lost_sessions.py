@@ -128,6 +128,30 @@ async def test_page_of_a_client_shows_its_connections_and_only_its_losses(site: 
     assert ">Not connected<" in await site.text("/clusters/prod/clients/10.0.3.140")
 
 
+async def test_address_in_the_query_of_the_list_opens_the_page_of_the_client(site: Site) -> None:
+    await lose(site)
+    url = f"/clusters/prod/clients?address={CLIENT}&sort=oldest"
+
+    assert SENTENCE in await site.text(url)
+    assert SENTENCE in await site.text(await share(site, url.partition("&")[0], "fixed"))
+
+
+async def test_watches_are_counted_on_request_but_not_by_updates(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    counted_watches = []
+
+    async def fetch_clients(*_: Any, watches: bool) -> ConnectedClients:
+        counted_watches.append(watches)
+        return taken()
+
+    monkeypatch.setattr("zkdash.features.sessions.pages.fetch_clients", fetch_clients)
+
+    await site.text(f"/clusters/prod/clients/{CLIENT}")
+    await site.text(f"/clusters/prod/clients?address={CLIENT}&watches=1")
+    await site.text(f"/live?page=/clusters/prod/clients/{CLIENT}%3Fwatches=1")
+
+    assert counted_watches == [False, True, False]
+
+
 async def test_short_form_of_an_ipv6_address_finds_the_client(site: Site) -> None:
     await lose(site, "2001:db8:0:0:0:0:0:1e")  # as ZooKeeper writes it
     assert SENTENCE in await site.text("/clusters/prod/clients/2001:db8::1e")
@@ -166,17 +190,23 @@ async def test_pages_say_how_losses_are_noticed(site: Site, monkeypatch: pytest.
 
 @pytest.mark.parametrize("page", ["/clusters/prod/losses", f"/clusters/prod/clients/{CLIENT}"])
 async def test_pages_say_when_zkdash_was_not_watching(site: Site, page: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    assert "Not monitored" not in await site.text(page)
+    assert "Monitoring gap" not in await site.text(page)
     seen, unseen = (LaneSegment(state, NOW - 9000 + start, NOW) for state, start in ((State.CONNECTED, 0), (None, 1)))
 
     async def lanes(*_: object) -> dict[str, tuple[LaneSegment, ...]]:
         return {"prod": (seen, unseen, seen)}
 
     monkeypatch.setattr(site.platform.events, "lanes", lanes)
-    assert "Not monitored from" in await site.text(page)
+    assert re.search(r"Monitoring gap: <time.*</time> to <time", await site.text(page))
 
     unseen = LaneSegment(None, NOW - 20, NOW)
-    assert "Not monitored for less than 1 s at" in await site.text(page)
+    assert "Monitoring gap: under 1 s at" in await site.text(page)
+
+    unseen = LaneSegment(None, NOW - 7_200_000, NOW - 3_600_001)  # before the time that the all-clear covers
+    assert "Monitoring gap" not in await site.text(page)
+
+    await lose(site)
+    assert "Monitoring gap" in await site.text(page)
 
 
 @pytest.mark.parametrize("page", ["losses", f"clients/{CLIENT}"])
@@ -297,7 +327,7 @@ REFUSED = SessionVisibility(
 @pytest.mark.parametrize(
     ("sight", "expected"),
     [
-        (REFUSED, "to 4lw.commands.whitelist, unless already listed"),
+        (REFUSED, 'data-copy="srvr,mntr,conf,cons,dump"'),
         (replace(REFUSED, has_only_counts=True), "zkdash only knows how many sessions expire"),
         (SessionVisibility.not_checked("no server answers"), "Reason: no server answers"),
         (None, "only the active replica"),

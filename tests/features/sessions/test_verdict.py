@@ -91,8 +91,8 @@ def test_frozen_client_is_told_from_a_killed_one_by_its_connection() -> None:
     frozen = only(facts([session(1, 50, 49), *others(61)]))
     assert (frozen.kind, frozen.subject) == (LossKind.CLIENT, "10.0.3.14")
     assert frozen.sentence == (
-        "10.0.3.14 lost its session: it paused or lost connectivity. "
-        "It sent no heartbeat for at least 18 s, with its connection still open"
+        "10.0.3.14 lost its session: it sent no heartbeat for at least 18 s while its connection stayed open. "
+        "Likely cause: client pause or network partition"
     )
     assert "61 other sessions on zk2 weren't affected." in frozen.evidence
     assert not any("new session" in evidence for evidence in frozen.evidence)
@@ -151,10 +151,8 @@ def test_sessions_that_leave_a_server_later_did_not_move_because_it_failed() -> 
 def test_clients_with_a_common_address_are_told_apart() -> None:
     neighbour, frozen = session(9, None, 80), [session(1, 50, 49), session(2, 50, 49)]
     single, both = only(facts([frozen[0], neighbour])), only(facts([*frozen, neighbour]))
-    assert single.sentence.startswith("A client on 10.0.3.14 lost its session: it paused or lost connectivity. It sent")
-    assert both.sentence.startswith(
-        "2 clients on 10.0.3.14 lost their sessions: each paused or lost connectivity. Each"
-    )
+    assert single.sentence.startswith("A client on 10.0.3.14 lost its session: it sent no heartbeat for at least")
+    assert both.sentence.startswith("2 clients on 10.0.3.14 lost their sessions: each sent no heartbeat for at least")
     assert "1 other session from 10.0.3.14 wasn't affected." in single.evidence
 
 

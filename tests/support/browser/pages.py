@@ -40,7 +40,7 @@ PLAIN_PAGES = {
     "applications": "/clusters/prod/apps",
     "kafka": "/clusters/prod/apps/kafka",
     "clients": "/clusters/prod/clients",
-    "one client": "/clusters/prod/clients?address=127.0.0.1&watches=1",
+    "one client": "/clusters/prod/clients/127.0.0.1?watches=1",
     "watchers tab": "/clusters/prod/znodes/apps?tab=holder",
     "holder": "/clusters/prod/holder?path=/apps",
     "watchers": "/clusters/prod/watchers?path=/apps",

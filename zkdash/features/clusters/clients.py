@@ -3,40 +3,40 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Any
+from urllib.parse import quote
 
 from aiohttp import web
 
 from zkdash.apps.application import ClusterApplications
 from zkdash.ensemble.clients import (
     Client,
-    ClientSession,
     ClientSort,
     ConnectedClients,
     fetch_clients,
     sort_clients,
     to_zookeeper_notation,
 )
-from zkdash.web.components.applications import list_owner_roles
+from zkdash.web.components.clients import find_client_roles
 from zkdash.web.core import REQUEST_COUNTS, SERVER_QUERIES, ZKDASH
 from zkdash.web.core.permissions import is_for_share_link
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import render
-from zkdash.web.core.urls import url_for_cluster, with_query
+from zkdash.web.core.urls import url_for, url_for_cluster, with_query
 from zkdash.web.core.visibility import require_whole_cluster
 from zkdash.web.core.words import OPERATIONS
+from zkdash.web.live.endpoint import reroute
 
 MAX_LISTED = 200
-"""The maximum number of clients on a page, and of sessions of one client."""
+"""The maximum number of clients on a page."""
 ASCENDING_SORTS = (ClientSort.ADDRESS, ClientSort.OLDEST)
 PARAMETERS = ("sort", "find", "address", "watches")
 
 
 @dataclass(frozen=True, slots=True)
 class ClientsQuery:
-    """The page's query: `search_text` filters the list, `address` opens one client."""
+    """The page's query: `search_text` filters the list, `address` selects one client."""
 
     cluster: str
     sort: ClientSort = ClientSort.CONNECTIONS
@@ -49,7 +49,6 @@ class ClientsQuery:
         parameters = {
             "sort": self.sort if self.sort is not ClientSort.CONNECTIONS else "",
             "find": self.search_text,
-            "address": self.address,
             "watches": 1 if self.counts_watches else "",
         }
         return with_query(f"{url_for_cluster(self.cluster)}/clients", parameters | overrides)
@@ -78,14 +77,17 @@ class ClientsView:
     application_roles_by_address: dict[str, tuple[str, ...]]
 
 
-async def show_clients(request: web.Request) -> web.Response:
+async def show_clients(request: web.Request) -> web.StreamResponse:
     """GET /clusters/{name}/clients"""
     cluster = require_whole_cluster(request)
     query = read_clients_query(request)
+    if query.address:
+        return await _forward_to_client_page(request, query)
+
     connected = await fetch_clients(
         request.app[SERVER_QUERIES], request.app[REQUEST_COUNTS], cluster, watches=query.counts_watches
     )
-    if is_for_share_link(request) and (query.search_text or query.address):  # totals and warnings follow the filter
+    if is_for_share_link(request) and query.search_text:  # totals and warnings follow the filter
         matching = await asyncio.to_thread(query.filter_and_sort, connected)
         connected = replace(connected, clients=tuple(matching), away={})
 
@@ -98,11 +100,19 @@ async def show_clients(request: web.Request) -> web.Response:
         connected=connected,
         query=query,
         view=view,
-        opened_client=view.clients[0] if query.address and view.clients else None,
         max_listed=MAX_LISTED,
-        find_roles=lambda session: _find_client_roles([session], connected, applications),
         operations=OPERATIONS,
     )
+
+
+async def _forward_to_client_page(request: web.Request, query: ClientsQuery) -> web.StreamResponse:
+    path = f"/clusters/{quote(query.cluster, safe='')}/clients/{quote(query.address, safe=':')}"
+    page_url = f"{path}?watches=1" if query.counts_watches else path
+    if not is_for_share_link(request):
+        raise web.HTTPFound(url_for(page_url))
+
+    page_request = await reroute(request, page_url)  # a snapshot can't follow a redirect
+    return await page_request.match_info.handler(page_request)
 
 
 def _build_view(connected: ConnectedClients, query: ClientsQuery, applications: ClusterApplications) -> ClientsView:
@@ -114,21 +124,9 @@ def _build_view(connected: ConnectedClients, query: ClientsQuery, applications: 
         near_connection_limit=connected.clients_near_limit,
         idle_count=sum(client.only_pings for client in connected.clients),
         application_roles_by_address={
-            client.address: _find_client_roles(client.sessions, connected, applications) for client in listed_clients
+            client.address: find_client_roles(client.sessions, connected, applications) for client in listed_clients
         },
     )
-
-
-def _find_client_roles(
-    sessions: Sequence[ClientSession], connected: ConnectedClients, applications: ClusterApplications
-) -> tuple[str, ...]:
-    """Return the roles that the ephemeral znodes of these sessions show, and "zkdash" if one is its own."""
-    roles: tuple[str, ...] = ()
-    if applications.statuses:
-        roles = list_owner_roles(applications, connected.list_ephemeral_paths(sessions))
-    if any(session.connection.is_own for session in sessions):
-        roles += ("zkdash",)
-    return roles
 
 
 def read_clients_query(request: web.Request) -> ClientsQuery:

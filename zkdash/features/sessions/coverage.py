@@ -10,8 +10,8 @@ from zkdash.common.words import count, listed
 from zkdash.features.sessions.tracker import NO_LEADER
 from zkdash.zookeeper.admin import Command, CommandAnswer, CommandFailure, FailureReason
 
-LOSSES_CHECK = CheckResult(check="lost-sessions", title="Expired sessions", outcome=Outcome.FINE)
-ADDRESSES_CHECK = CheckResult(check="client-addresses", title="Client addresses", outcome=Outcome.FINE)
+LOSSES_CHECK = CheckResult(check="lost-sessions", title="Session expiry tracking", outcome=Outcome.FINE)
+ADDRESSES_CHECK = CheckResult(check="client-addresses", title="Client list", outcome=Outcome.FINE)
 NOT_ASKED_YET = "the servers haven't been queried yet"
 TOLERATED_FAILURE_MS = 10_000
 """A command may fail for so long without a loss being missed, because the next answer shows it."""

@@ -14,14 +14,15 @@ from zkdash.ensemble.clients import fetch_clients, to_zookeeper_notation
 from zkdash.features.sessions.losses import Loss
 from zkdash.features.sessions.views import advise_on_loss, get_visibility, read_losses, summarize_harmless_sessions
 from zkdash.timeline.events import LaneSegment
-from zkdash.web.components.applications import list_owner_roles
+from zkdash.web.components.clients import find_client_roles
 from zkdash.web.core import REQUEST_COUNTS, SERVER_QUERIES, ZKDASH
-from zkdash.web.core.query import Query, check_for_unknown_parameters
+from zkdash.web.core.elements import is_live_update
+from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import render
 from zkdash.web.core.visibility import require_whole_cluster, visible_to
 from zkdash.web.core.words import OPERATIONS
 from zkdash.znodes.reader import ClusterReader
-from zkdash.zookeeper.admin.whitelist import advise_on_whitelist
+from zkdash.zookeeper.admin.whitelist import list_commands_to_allow
 
 PAGE_SIZE = 50
 MAX_LISTED_CONNECTIONS = 200
@@ -41,36 +42,34 @@ async def show_losses(request: web.Request) -> web.Response:
 
 
 async def show_client(request: web.Request) -> web.Response:
-    """GET /clusters/{name}/clients/{address}"""
-    check_for_unknown_parameters(request)
+    """GET /clusters/{name}/clients/{address}?watches="""
+    # Counting watches can block a server, so an open page doesn't repeat it.
+    counts_watches = Query(request, ("watches",)).flag("watches") and not is_live_update()
     cluster = require_whole_cluster(request)
     address = to_zookeeper_notation(request.match_info["address"])
 
     losses = []
-    ephemeral_paths: list[str] = []
     for loss in await read_losses(request, cluster, PAGE_SIZE, client=address):
         sessions = tuple(session for session in loss.sessions if session.client == address)
         losses.append(replace(loss, sessions=sessions))
-        for session in sessions:
-            ephemeral_paths += session.paths
 
-    all_clients = await fetch_clients(request.app[SERVER_QUERIES], request.app[REQUEST_COUNTS], cluster, watches=False)
+    all_clients = await fetch_clients(
+        request.app[SERVER_QUERIES], request.app[REQUEST_COUNTS], cluster, watches=counts_watches
+    )
     connected_client = next((client for client in all_clients.clients if client.address == address), None)
-    if connected_client is not None:
-        ephemeral_paths += all_clients.list_ephemeral_paths(connected_client.sessions)
+    applications = request.app[ZKDASH].apps.latest(cluster.name)
 
     return await _render_losses_page(
         request,
         "sessions/client.html",
         cluster,
         address=address,
-        names=list_owner_roles(request.app[ZKDASH].apps.latest(cluster.name), ephemeral_paths),
         losses=losses,
         connected=connected_client,
         all_clients=all_clients,
         operations=OPERATIONS,
         max_listed=MAX_LISTED_CONNECTIONS,
-        find_roles=lambda session: ("zkdash",) if session.connection.is_own else (),
+        find_roles=lambda session: find_client_roles([session], all_clients, applications),
     )
 
 
@@ -91,6 +90,8 @@ async def _render_losses_page(
     if is_page_of_one_client and checked_since is not None:  # its losses are only complete while addresses are known
         addresses_known_since = visibility.addresses_check.since or 0
         checked_since = None if skipped_checks else max(checked_since, addresses_known_since)
+    if checked_since is not None and not losses:  # the all-clear claims nothing about earlier times
+        unwatched_periods = [period for period in unwatched_periods if period.end > checked_since]
 
     return render(
         request,
@@ -104,7 +105,7 @@ async def _render_losses_page(
         could_be_observer=cluster.config.observer is None and not _is_standalone(request, cluster),
         checked_since=checked_since,
         not_checked=skipped_checks[0] if skipped_checks else None,
-        whitelist_advice=advise_on_whitelist(),
+        commands_to_allow=list_commands_to_allow(),
         unwatched_periods=unwatched_periods,
         **content,
     )

@@ -784,7 +784,7 @@ def _explain_client_silence(draft_verdict: LossVerdict, facts: LossFacts) -> Los
     is_address_shared = facts.count_unaffected_sessions(address, silent_since, last_expired_at) > 0
     who_lost_text = _describe_who_lost(address, len(lost_sessions), is_address_shared=is_address_shared)
     pronoun = "each" if is_address_shared and len(lost_sessions) > 1 else "it"
-    behaviour = _find_client_behaviour(lost_sessions, pronoun, facts)
+    behaviour = _find_client_behaviour(lost_sessions, facts)
     sentence = f"{who_lost_text}: {pronoun} {behaviour.description}"
 
     evidence = []
@@ -817,11 +817,11 @@ class _ClientBehaviour(NamedTuple):
     finding: Finding
 
 
-def _find_client_behaviour(lost_sessions: Sequence[Session], pronoun: str, facts: LossFacts) -> _ClientBehaviour:
+def _find_client_behaviour(lost_sessions: Sequence[Session], facts: LossFacts) -> _ClientBehaviour:
     timeout = _format_shortest_timeout(lost_sessions)
     if all(session.had_open_connection for session in lost_sessions):
-        proof = f"{pronoun.capitalize()} sent no heartbeat for at least {timeout}, with its connection still open"
-        return _ClientBehaviour(f"paused or lost connectivity. {proof}", Finding.FROZEN_CLIENT)
+        silence = f"sent no heartbeat for at least {timeout} while its connection stayed open"
+        return _ClientBehaviour(f"{silence}. Likely cause: client pause or network partition", Finding.FROZEN_CLIENT)
     if all(map(facts.was_replaced_by_new_session, lost_sessions)):
         return _ClientBehaviour("opened a new session without closing the old one", Finding.REPLACED_SESSION)
     if any(_may_have_been_connected(session, facts) for session in lost_sessions):

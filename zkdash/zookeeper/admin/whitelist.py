@@ -13,14 +13,18 @@ REGULAR_WORDS = ("srvr", "mntr", "conf", "cons", "dump")
 """The words that zkdash sends by itself. `wchp` can stall a server, so it's only advised to people who ask for it."""
 
 
-def advise_on_whitelist(refused_words: Iterable[str] = (), allowed: Collection[str] = ()) -> str:
-    """Return which words to add: "append conf,cons,dump to 4lw.commands.whitelist".
+def list_commands_to_allow(refused_words: Iterable[str] = (), allowed: Collection[str] = ()) -> str:
+    """Return which words to add: "conf,cons,dump".
 
-    A change needs a restart of each server, so this names all regular words at once, unless they're `allowed`. If
-    none is known to be allowed, some may be there already.
+    A change needs a restart of each server, so this names all regular words at once, unless they're `allowed`.
     """
     missing_regular_words = [word for word in REGULAR_WORDS if word not in allowed]
-    words = ",".join(dict.fromkeys([*missing_regular_words, *refused_words]))
+    return ",".join(dict.fromkeys([*missing_regular_words, *refused_words]))
+
+
+def advise_on_whitelist(refused_words: Iterable[str] = (), allowed: Collection[str] = ()) -> str:
+    """Return `list_commands_to_allow` as advice. If no word is known to be allowed, some may be there already."""
+    words = list_commands_to_allow(refused_words, allowed)
     if not allowed:
         return f"append {words} to {WHITELIST_SETTING}, unless already listed"
     return f"append {words} to {WHITELIST_SETTING}"

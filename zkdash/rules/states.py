@@ -23,7 +23,7 @@ RULES = (
     IncidentType(
         name="no-answer",
         title="no response",
-        description="zkdash has been disconnected for 60 s. Only with a longer session timeout; otherwise `lost` fires first.",
+        description="zkdash has been disconnected for 60 s, and its session timeout is longer than that.",
         severity="critical",
         firing="has been unreachable for 60 s",
         resolved="is connected again",

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from zkdash.alerts.topics import ALERTS_CHANGED, DELIVERY_CHANGED, INCIDENT_CHANGED, SILENCE_CHANGED
+from zkdash.alerts.topics import ALERTS_CHANGED, DELIVERY_CHANGED, HEARTBEAT_CHANGED, INCIDENT_CHANGED, SILENCE_CHANGED
 from zkdash.context import App
 from zkdash.ensemble.topics import VERDICT_CHANGED
 from zkdash.features.alerts import api, deliveries, incident_lists, incidents, receivers, routes, rule_list, silences
@@ -36,7 +36,7 @@ def setup(app: App) -> None:
 
     site.add_page("/alerts/rules", rule_list.list_rules, live=_LIVE_UPDATES)
 
-    site.add_page("/alerts/receivers", receivers.list_receivers, live=_LIVE_UPDATES)
+    site.add_page("/alerts/receivers", receivers.list_receivers, live=Live((*_ALERT_TOPICS, HEARTBEAT_CHANGED)))
     site.add_page("/alerts/deliveries", deliveries.list_deliveries)
     site.add_page("/alerts/deliveries/{id}", deliveries.show_delivery, live=_LIVE_UPDATES)
     site.add_action("/alerts/deliveries/{id}/resend", deliveries.resend)

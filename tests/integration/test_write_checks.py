@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator, Callable, Iterator
 from datetime import datetime
 from types import SimpleNamespace
 from typing import Any
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 from kazoo.protocol.serialization import CloseInstance, PingInstance
@@ -128,9 +128,11 @@ async def test_stopping_during_a_close_does_not_close_the_session_again(debugged
         await session.measure_sync_ms()
         send_request = Mock(wraps=session._frames.send_request)
         monkeypatch.setattr(session._frames, "send_request", send_request)
+        read_reply = AsyncMock(side_effect=asyncio.Event().wait)  # no reply ever arrives
+        monkeypatch.setattr(session._frames, "read", read_reply)
 
         closing = asyncio.create_task(session.measure_close_ms())
-        await asyncio.sleep(0)  # it has sent its requests, and waits for the replies
+        await until(lambda: read_reply.called, what="the close to wait for its replies")
         closing.cancel()
         session.close_without_waiting()
 

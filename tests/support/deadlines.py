@@ -11,6 +11,8 @@ import time
 
 PATIENCE_S = 30.0
 """The deadline on two idle cores."""
+MAX_SLOWNESS = 8.0
+"""Deadlines grow no further, so that a failing test also ends on an overloaded machine."""
 _ORDINARY_S = 0.0083
 """The CPU time of `_work` on a core of 2.4 GHz."""
 
@@ -26,9 +28,10 @@ SLOW_CORE = max(1.0, min(_work() for _ in range(3)) / _ORDINARY_S)
 
 
 def slowness() -> float:
-    """Return how many times longer things take now than on two idle, ordinary cores."""
+    """Return how many times longer things take now than on two idle, ordinary cores; at most MAX_SLOWNESS."""
     # The load is the number of processes that already compute. Another one shares the cores with all of them.
-    return SLOW_CORE * max(1.0, (os.getloadavg()[0] + 1) / CORES, 2 / CORES)
+    crowding = max(1.0, (os.getloadavg()[0] + 1) / CORES, 2 / CORES)
+    return min(SLOW_CORE * crowding, MAX_SLOWNESS)
 
 
 def patience_s() -> float:
@@ -51,5 +54,7 @@ IMPATIENT = {"ZKDASH_TEST_ANSWERS": ""}
 """The environment of a zkdash with its real timeouts."""
 SLOW_CALLBACKS = {"ZKDASH_TEST_SLOW_CALLBACKS": "yes"}
 """The environment of a zkdash that logs each callback of more than 100 ms."""
+ONLY_PUSHES = {"ZKDASH_TEST_ONLY_PUSHES": "yes"}
+"""The environment of a zkdash that renders an open page again only if it was told of a change."""
 SAMPLES = {"ZKDASH_TEST_SAMPLES": "2"}
 """The environment of a zkdash that records frequent changes every 2 seconds instead of every 10."""

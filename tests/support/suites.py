@@ -30,6 +30,8 @@ ALWAYS_LONG = {"postgresql", "realtime"}
 LONG_UNLESS_MAIN_WAY = {"browser", "zookeeper"}
 SHARE_OF_RUN_BY_FOLDER = {"scenarios": 0.5, "integration": 0.8, "browser": 0.8}
 """The files of these folders start within this share of a run, because they take longer than the rest."""
+MAX_TEST_S = 1200.0
+"""The longest deadline of a test that doesn't have its own."""
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
@@ -49,7 +51,7 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
 
 def pytest_collection_modifyitems(items: list[pytest.Function]) -> None:
     """Mark the tests, give them a deadline, and sort them."""
-    deadline = pytest.mark.timeout(10 * patience_s())
+    deadline = pytest.mark.timeout(min(10 * patience_s(), MAX_TEST_S))
     for item in items:
         written = {marker.name for marker in item.iter_markers()}
         for marker in derive_markers(item, written):

@@ -17,6 +17,7 @@ import time
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import patch
 
 import aiohttp
 import psutil
@@ -25,7 +26,6 @@ from tests.support.fakes.ensembles import serving
 from tests.support.servers.real_metrics import real_metrics, replay
 from tests.support.until import until
 from tests.support.website.site import Site, running_site
-from zkdash import history as server_history
 from zkdash.ensemble.samples import ServerRole
 
 CLUSTERS = tuple(f"cluster-{number}" for number in range(5))
@@ -101,7 +101,7 @@ class Soak:
 
 async def soak(folder: Path, hours: int) -> None:
     """Print the memory and the database size after each hour."""
-    server_history.GATHER_S = 0.05
+    patch("zkdash.history.GATHER_S", 0.05).start()
     real = await asyncio.to_thread(real_metrics, 20)
     async with (
         running_site(folder, *CLUSTERS) as site,

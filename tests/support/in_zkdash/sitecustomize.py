@@ -12,8 +12,11 @@ import math
 import os
 import threading
 import time
+import traceback
 from pathlib import Path
+from unittest.mock import patch
 
+from constants import NO_SAFETY_NETS, PAGE_TIMEOUTS
 from schedstat import SAMPLE_S, Account, SlowCallbacks
 
 
@@ -75,7 +78,7 @@ def hold_outages(file: Path) -> None:
         while file.exists() and time.monotonic() < ends:
             wait(self, SAMPLE_S)
 
-    run.PAUSE_BEFORE_FIRST_OUTAGE_S = 0.0
+    patch.object(run, "PAUSE_BEFORE_FIRST_OUTAGE_S", 0.0).start()
     run.Demo._cause_outage, run.Demo._wait = held_outage, short_wait
 
 
@@ -86,53 +89,33 @@ def avoid_ports_of_workers() -> None:
     demo.PORTS = range(demo.PORTS.start - 2000, demo.PORTS.start)
 
 
-def expect_quick_commits() -> None:
-    """Treat a server as silent if it hasn't committed anything for a second."""
-    from zkdash.zookeeper import write_checks
-
-    write_checks.COMMIT_TIMEOUTS_S = (1.0,)
-
-
-def sample_after(after_s: float) -> None:
-    """Make the recorder record frequent changes after this time instead of 10 seconds."""
-    from zkdash.features.recorder import frequent
-
-    frequent.FLUSH_INTERVAL_S = after_s
-
-
-def wait_for_ever() -> None:
-    """Keep a cluster that never answers connecting for the whole session timeout instead of a minute."""
-    from zkdash.zookeeper import container
-
-    container.NO_ANSWER_S = math.inf
-
-
-def extend_timeouts(patience_s: float) -> None:
-    """Let pages wait this long for ZooKeeper's answers, instead of showing an error or less data after 2 seconds."""
-    from zkdash.features.help import go
-    from zkdash.web.live import service
-    from zkdash.znodes import children, sorting
-    from zkdash.zookeeper import container
-    from zkdash.zookeeper.admin import commands
-
-    container.READ_DEADLINE_S = container.LONG_REPLY_TIMEOUT_S = commands.COMMAND_TIMEOUT_S = patience_s
-    children.STATS_S = sorting.AT_ONCE_S = go.ZNODES_TIMEOUT_S = service.MAX_CATCH_UP_S = patience_s
+def apply_switches() -> None:
+    """Apply what the environment asks for. Raises an error if a name no longer exists in zkdash."""
+    if "ZKDASH_TEST_SLOW_CALLBACKS" in os.environ and Path("/proc/self/schedstat").exists():
+        SlowCallbacks(Account(Path("/proc/self/task"))).watch()
+    if "ZKDASH_TEST_PATIENCE" in os.environ:  # a silent cluster is "connecting" for the whole session timeout
+        patch("zkdash.zookeeper.container.NO_ANSWER_S", math.inf).start()
+    if os.environ.get("ZKDASH_TEST_ANSWERS"):
+        for name in PAGE_TIMEOUTS:
+            patch(name, float(os.environ["ZKDASH_TEST_ANSWERS"])).start()
+    if "ZKDASH_TEST_ONLY_PUSHES" in os.environ:
+        for name, value in NO_SAFETY_NETS.items():
+            patch(name, value).start()
+    if "ZKDASH_TEST_QUICK_COMMITS" in os.environ:
+        patch("zkdash.zookeeper.write_checks.COMMIT_TIMEOUTS_S", (1.0,)).start()
+    if "ZKDASH_TEST_SAMPLES" in os.environ:
+        patch("zkdash.features.recorder.frequent.FLUSH_INTERVAL_S", float(os.environ["ZKDASH_TEST_SAMPLES"])).start()
+    if "ZKDASH_TEST_CLOCK" in os.environ:
+        let_the_clock_jump(Path(os.environ["ZKDASH_TEST_CLOCK"]))
+    if "ZKDASH_TEST_CRAWLS" in os.environ:
+        hold_crawls(Path(os.environ["ZKDASH_TEST_CRAWLS"]))
+    if "ZKDASH_TEST_OUTAGES" in os.environ:
+        hold_outages(Path(os.environ["ZKDASH_TEST_OUTAGES"]))
+        avoid_ports_of_workers()
 
 
-if "ZKDASH_TEST_SLOW_CALLBACKS" in os.environ and Path("/proc/self/schedstat").exists():
-    SlowCallbacks(Account(Path("/proc/self/task"))).watch()
-if "ZKDASH_TEST_PATIENCE" in os.environ:
-    wait_for_ever()
-if os.environ.get("ZKDASH_TEST_ANSWERS"):
-    extend_timeouts(float(os.environ["ZKDASH_TEST_ANSWERS"]))
-if "ZKDASH_TEST_QUICK_COMMITS" in os.environ:
-    expect_quick_commits()
-if "ZKDASH_TEST_SAMPLES" in os.environ:
-    sample_after(float(os.environ["ZKDASH_TEST_SAMPLES"]))
-if "ZKDASH_TEST_CLOCK" in os.environ:
-    let_the_clock_jump(Path(os.environ["ZKDASH_TEST_CLOCK"]))
-if "ZKDASH_TEST_CRAWLS" in os.environ:
-    hold_crawls(Path(os.environ["ZKDASH_TEST_CRAWLS"]))
-if "ZKDASH_TEST_OUTAGES" in os.environ:
-    hold_outages(Path(os.environ["ZKDASH_TEST_OUTAGES"]))
-    avoid_ports_of_workers()
+try:
+    apply_switches()
+except Exception:  # Python would only print it, and go on without the switches
+    traceback.print_exc()
+    os._exit(1)

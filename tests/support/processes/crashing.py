@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import multiprocessing
+from unittest.mock import patch
 
 from sqlalchemy import case, func, select
 
@@ -43,7 +44,7 @@ async def crash(store_url: str, hook_url: str, seen: str, crash_at: str) -> int 
 
 def live(store_url: str, hook_url: str, seen: str, crash_at: str) -> None:
     """Run in the new process."""
-    crashpoints.ARMED = crash_at
+    patch.object(crashpoints, "ARMED", crash_at).start()
     asyncio.run(run(store_url, hook_url, seen))
 
 

@@ -5,19 +5,16 @@ from __future__ import annotations
 import pytest
 
 from tests.support.deadlines import patience_s
+from tests.support.in_zkdash.constants import PAGE_TIMEOUTS
 
 TIMEOUTS = (
+    *PAGE_TIMEOUTS,
     "zkdash.ensemble.prober.FULL_PROBE_TIMEOUT_S",
-    "zkdash.features.help.go.ZNODES_TIMEOUT_S",
-    "zkdash.web.live.service.MAX_CATCH_UP_S",
     "zkdash.features.znodes.crawls.FIRST_RESULTS_TIMEOUT_S",
-    "zkdash.znodes.children.STATS_S",
-    "zkdash.znodes.sorting.AT_ONCE_S",
     "zkdash.zookeeper.admin.commands.ADMIN_SERVER_TIMEOUT_S",
-    "zkdash.zookeeper.admin.commands.COMMAND_TIMEOUT_S",
     "zkdash.zookeeper.admin.commands.CONNECT_S",
 )
-"""After these, zkdash goes on with less data."""
+"""A zkdash in its own process keeps the others as they are, because its tests freeze servers and watch crawls."""
 LONG_SESSION_S = 40.0
 """The longest session timeout that the servers of the tests grant."""
 

@@ -19,6 +19,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import cache, partial
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 from sqlalchemy.dialects.postgresql.asyncpg import PGDialect_asyncpg
@@ -26,7 +27,6 @@ from sqlalchemy.dialects.sqlite.aiosqlite import SQLiteDialect_aiosqlite
 from sqlalchemy.ext.asyncio import create_async_engine
 
 from tests.support.until import block_until
-from zkdash import store as store_module
 from zkdash.demo import free_port, spawn, stop_process
 from zkdash.store import Store
 
@@ -45,7 +45,8 @@ def compile_statements_once() -> None:
     By default, each engine has its own cache, and each store has two engines.
     """
     compiled: dict[object, object] = {}
-    store_module.create_async_engine = partial(create_async_engine, execution_options={"compiled_cache": compiled})
+    create_engine = partial(create_async_engine, execution_options={"compiled_cache": compiled})
+    patch("zkdash.store.create_async_engine", create_engine).start()
     for dialect in (SQLiteDialect_aiosqlite, PGDialect_asyncpg):
         dialect.__eq__ = lambda one, other: type(one) is type(other)
         dialect.__hash__ = lambda one: hash(type(one))

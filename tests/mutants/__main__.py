@@ -6,6 +6,7 @@ import argparse
 import asyncio
 import difflib
 import json
+import os
 import shutil
 import signal
 import sys
@@ -38,6 +39,7 @@ RELATED = [
 """The directories whose tests are run."""
 NOT_COPIED = {".git", ".venv", ".tools", ".mypy_cache", ".demo", ".screenshots", "build", "node_modules"}
 FILES_AT_ONCE = 12
+PADDED_BYTES = 64_000
 
 
 class Run:
@@ -149,12 +151,15 @@ def is_in_make_test(file: Path) -> bool:
 
 
 def write_code(copy: Path, code_by_file: dict[str, str]) -> None:
+    """Write modules, always with the same size and time: otherwise zkdash compiles all its templates again."""
     for name, code in code_by_file.items():
         file = copy / name
-        if file.read_text() != code:
-            file.write_text(code)
+        padded = code.encode().ljust(PADDED_BYTES, b"\n")
+        if file.read_bytes() != padded:
+            file.write_bytes(padded)
+            os.utime(file, (0, 0))
             for compiled in file.parent.glob(f"__pycache__/{file.stem}.*"):
-                compiled.unlink()  # Python misses a change within a second that keeps the size
+                compiled.unlink()  # Python, too, goes by size and time
 
 
 def choose_tests(mutant: Mutant, tests: list[Result], budget_s: float) -> list[Result]:
@@ -170,7 +175,7 @@ def choose_tests(mutant: Mutant, tests: list[Result], budget_s: float) -> list[R
     for needs_server in (False, True):
         spent_s = 0.0
         for result in reaching:
-            if result.needs_server == needs_server and spent_s < budget_s:
+            if result.needs_server == needs_server and spent_s + result.seconds <= budget_s:
                 chosen.append(result)
                 spent_s += result.seconds
     return chosen

@@ -153,7 +153,7 @@ async def test_clients_are_offered_only_where_they_connect(own_site: Site, monke
 async def test_typed_path_is_offered_even_if_its_cluster_does_not_answer(
     site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(site["prod"], "children", AsyncMock(side_effect=TimeoutError), raising=False)
+    monkeypatch.setattr(site["prod"], "children", AsyncMock(side_effect=TimeoutError))
     text = await site.text("/go?q=/brokers/ids&at=prod")
     assert 'href="/clusters/prod/znodes/brokers/ids"' in text
     assert "prod timed out" in text

@@ -23,7 +23,7 @@ async def test_znode_can_be_opened_in_the_configured_editor(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, editor: str, link: str | None
 ) -> None:
     async with running_site(tmp_path, "prod", web=WebConfig(editor=editor)) as site:
-        monkeypatch.setattr(site["prod"], "data", AsyncMock(return_value=(b"x", STAT)), raising=False)
+        monkeypatch.setattr(site["prod"], "data", AsyncMock(return_value=(b"x", STAT)))
         text = await site.text("/clusters/prod/znodes/a%20b/%C3%BC", headers=WITHOUT_TREE)
         assert ("Open in editor" in text) == (link is not None)
         assert link is None or f'href="{link}"' in text

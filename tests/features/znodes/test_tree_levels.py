@@ -14,7 +14,7 @@ from zkdash.zookeeper import ClusterUnavailable, InvalidPath, ReplyTooLarge
 
 async def test_unreadable_level_is_a_single_row(tmp_path: Path) -> None:
     async with running_site(tmp_path, "prod") as site:
-        children = site["prod"].children = AsyncMock()  # type: ignore[attr-defined]  # what a container has
+        children = site["prod"].children = AsyncMock()
         for error, status, message in (
             (NoNodeError(), 404, "Znode not found"),
             (NoAuthError(), 403, "No read permission"),

@@ -18,6 +18,7 @@ from zkdash.config.alerts import AlertConfig
 from zkdash.config.store import StoreConfig
 from zkdash.config.web import WebConfig
 from zkdash.rules.engine import RuleEngine, RuleLog
+from zkdash.zookeeper.topics import CLUSTER_NOTICE, TOPIC_OF_STATE
 
 
 class NoClusters:
@@ -83,6 +84,6 @@ class Bus(typed.Bus):
 
     def observe(self, observation: Observation) -> None:
         """Publish an observation as a cluster's container does."""
-        message = f"ZooKeeperContainer.state/{observation.to_state}!" if observation.to_state else None
+        topic = TOPIC_OF_STATE[observation.to_state] if observation.to_state else CLUSTER_NOTICE
         container = SimpleNamespace(name=observation.cluster, observation=observation)
-        self.PubSub.publish(message or "ZooKeeperContainer.notice!", container)
+        self.publish(topic, container)

@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any, TypeVar
 
 import pytest
@@ -19,8 +20,7 @@ from tests.support.fakes.bus import Bus
 from tests.support.fakes.ensembles import Ensembles
 from tests.support.services.stores import sqlite_store
 from tests.support.until import until
-from zkdash.common.clock import now_ms
-from zkdash.common.events import EventKind, Observation, State
+from zkdash.common.events import Observation, State
 from zkdash.config import Config
 from zkdash.config.access import AccessConfig
 from zkdash.config.alerts import AlertConfig
@@ -33,17 +33,9 @@ from zkdash.features.sessions.service import SessionService
 from zkdash.platform import Platform
 from zkdash.replicas.service import ReplicaService
 from zkdash.store import Store
-from zkdash.zookeeper.states import (
-    NOT_CHECKED,
-    ClusterStatus,
-    Connected,
-    ConnectionStatus,
-    Dropped,
-    Signal,
-    Started,
-    TimeoutPassed,
-    step,
-)
+from zkdash.zookeeper.container import ClusterContainer
+from zkdash.zookeeper.states import NOT_CHECKED, Connected, Dropped, Signal, Started
+from zkdash.zookeeper.topics import CLUSTERS_CHANGED
 
 T = TypeVar("T")
 SERVER = "zk1.example:2181"
@@ -53,55 +45,29 @@ READS = pytest.mark.asyncio(loop_scope="module")
 """For tests that change nothing that others would notice: they share the site of their file, and its event loop."""
 
 
-class Cluster:
-    """Replaces a ClusterContainer: the same state machine, with signals from the test."""
+class Cluster(ClusterContainer):
+    """The real container. Its client never connects: the test sends the signals, and says when time has passed.
+
+    Reads raise ClusterUnavailable. To read znodes, see `watching.py`.
+    """
+
+    writes = NOT_CHECKED
+    """Tests can set it, because no write checks run."""
 
     def __init__(self, bus: Bus, config: ClusterConfig) -> None:
-        self.bus, self.config, self.name, self.label = bus, config, config.name, config.label or config.name
-        self.observation: Observation | None = None
-        self.writes, self.has_worked, self.members = NOT_CHECKED, False, None
-        self._status: ConnectionStatus | None = None
-        self._since = now_ms()
-
-    @property
-    def status(self) -> ClusterStatus:
-        now = self._status or ConnectionStatus()
-        return ClusterStatus(
-            now.state,
-            now.cause,
-            self._since,
-            now.session_id,
-            now.server,
-            now.reason,
-            self.config.session_timeout_s,
-            diagnosis=now.diagnosis,
-        )
+        super().__init__(SimpleNamespace(App=bus, ProactorService=None), config)
 
     def is_connected(self) -> bool:
         return self.status.state is State.CONNECTED
 
+    def _update_timers(self, signal: Signal) -> None:
+        """Start no timers, which would end a session in slow runs only."""
+
+    def _log_observation(self, observation: Observation) -> None:
+        """Log nothing: benchmarks cause thousands of transitions."""
+
     def signal(self, signal: Signal) -> None:
-        self._status, said = step(self._status, signal)
-        for observation in said:
-            at = now_ms()
-            lasted_ms = at - self._since if observation.from_state else None
-            if observation.kind is EventKind.STATE:
-                self._since = at
-            self.observation = Observation(
-                self.name,
-                at,
-                observation.kind,
-                observation.cause,
-                observation.from_state,
-                observation.to_state,
-                observation.session_id,
-                observation.server,
-                lasted_ms,
-                observation.reason,
-                diagnosis=observation.diagnosis,
-            )
-            message = "notice" if observation.kind is EventKind.NOTICE else f"state/{observation.to_state}"
-            self.bus.PubSub.publish(f"ZooKeeperContainer.{message}!", self)
+        self._apply_signal(signal)
 
     def connect(self, session_id: int = 1) -> None:
         self.signal(Connected(session_id, SERVER))
@@ -110,7 +76,7 @@ class Cluster:
         self.signal(Dropped(reason))
 
     def time_out(self) -> None:
-        self.signal(TimeoutPassed())
+        self._report_session_timeout()
 
 
 class Clusters:
@@ -172,12 +138,12 @@ class Site:
             self.platform.clusters.all[config.name] = Cluster(self.bus, config)
         for config in configs:
             self[config.name].signal(Started())
-        self.bus.PubSub.publish("Clusters.changed!")
+        self.bus.publish(CLUSTERS_CHANGED)
 
     def remove(self, name: str) -> None:
         """Stop watching a cluster, as a reload does."""
         del self.platform.clusters.all[name]
-        self.bus.PubSub.publish("Clusters.changed!")
+        self.bus.publish(CLUSTERS_CHANGED)
 
     async def recorded(self, count: int) -> None:
         """Wait until this many events are in the log."""

@@ -16,6 +16,7 @@ import sys
 from collections import defaultdict
 from collections.abc import AsyncIterator, Callable, Generator, Iterable, Iterator, Mapping
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 from hypothesis import HealthCheck, settings
@@ -23,6 +24,7 @@ from kazoo.client import KazooClient
 from kazoo.security import make_digest_acl_credential
 
 from tests.support.deadlines import CORES, SLOW_CALLBACKS, patience_s
+from tests.support.in_zkdash.constants import NO_SAFETY_NETS
 from tests.support.in_zkdash.schedstat import Account, SlowCallbacks
 from tests.support.network.faults import Proxy
 from tests.support.network.networks import Network, skip_without_namespaces
@@ -48,7 +50,7 @@ os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 class_archive.use()
 compile_statements_once()
 skip_goodbyes_when_loops_end()
-saver.PATIENCE_S = 10.0  # tests read what a request has written, also on a busy machine
+patch.object(saver, "PATIENCE_S", 10.0).start()  # tests read what a request has written, also on a busy machine
 
 # No deadline, because an example can be slow while it waits for a CPU. Only `make test-all` tries new examples in each
 # run: otherwise a change would fail for a rare fault that it has nothing to do with.
@@ -74,7 +76,7 @@ def pytest_configure() -> None:
     worker = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
     demo.PORTS = demo.PORTS[worker :: int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1"))]
     gc.disable()
-    container.READ_DEADLINE_S = 10.0
+    patch.object(container, "READ_DEADLINE_S", 10.0).start()
 
 
 @pytest.hookimpl(wrapper=True)
@@ -297,8 +299,15 @@ def zkdash(tmp_path: Path) -> Iterator[Callable[..., ZkDashProcess]]:
 @pytest.fixture(scope="session")
 def shared_dash(zookeeper: ZooKeeperServer, tmp_path_factory: pytest.TempPathFactory) -> Iterator[ZkDashProcess]:
     """A zkdash for tests that only read. It watches the shared server as "prod"."""
+    with watching_dash(zookeeper, tmp_path_factory.mktemp("shared-dash")) as process:
+        yield process
+
+
+@contextlib.contextmanager
+def watching_dash(server: ZooKeeperServer, folder: Path, **environment: str) -> Iterator[ZkDashProcess]:
+    """Yield a zkdash that is connected to this server as "prod"."""
     config = f"[zookeeper]\nsession_timeout = {LONG_SESSION_S}s\n"
-    process = ZkDashProcess(tmp_path_factory.mktemp("shared-dash"), config, f"prod={zookeeper.address}").start()
+    process = ZkDashProcess(folder, config, f"prod={server.address}", environment=environment).start()
     try:
         process.wait_state("prod", "CONNECTED", 10)
         yield process
@@ -312,6 +321,14 @@ def network(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Network]:
     skip_without_namespaces()
     with Network(tmp_path_factory.mktemp("network")) as one:
         yield one
+
+
+@pytest.fixture(autouse=True)
+def only_pushes(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
+    """In the quick tests of a site, render an open page again only if it was told of a change."""
+    if request.node.get_closest_marker("site") and not request.node.get_closest_marker("long"):
+        for name, value in NO_SAFETY_NETS.items():
+            monkeypatch.setattr(name, value)
 
 
 @pytest.fixture

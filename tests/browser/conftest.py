@@ -23,11 +23,11 @@ from playwright.sync_api import (
     sync_playwright,
 )
 
-from tests.conftest import kazoo_client
+from tests.conftest import kazoo_client, watching_dash
 from tests.support.browser.chromium import HEADLESS_CHROMIUM
 from tests.support.builders.config import QUIET
 from tests.support.builders.znode_data import HOSTILE_ZNODES
-from tests.support.deadlines import SESSION_TIMEOUT_S, patience_s
+from tests.support.deadlines import ONLY_PUSHES, SESSION_TIMEOUT_S, patience_s
 from tests.support.network.faults import Proxy
 from tests.support.processes.zkdash_process import ZkDashProcess
 from tests.support.servers.timeouts import LONG_SESSION_S
@@ -72,6 +72,13 @@ def browser(chromium: tuple[Browser, asyncio.AbstractEventLoop]) -> Iterator[Bro
     asyncio._set_running_loop(loop)
     yield one
     asyncio._set_running_loop(None)
+
+
+@pytest.fixture(scope="module")
+def shared_dash(zookeeper: ZooKeeperServer, tmp_path_factory: pytest.TempPathFactory) -> Iterator[ZkDashProcess]:
+    """As in other tests, but without periodic renderings, so that a page stays as it is if a watch is missing."""
+    with watching_dash(zookeeper, tmp_path_factory.mktemp("shared-dash"), **ONLY_PUSHES) as process:
+        yield process
 
 
 @pytest.fixture(autouse=True)

@@ -167,18 +167,6 @@ class ReplicaService(Service):
     # For callers that don't use the parts yet
 
     @property
-    def zone_disagreements(self) -> Mapping[str, str]:
-        return self.zones.disagreements
-
-    @property
-    def what_differs(self) -> str:
-        return self.peers.what_differs
-
-    @property
-    def offline_replicas(self) -> list[Replica]:
-        return self.peers.offline_replicas
-
-    @property
     def config_differed_recently(self) -> bool:
         return self.peers.config_differed_recently
 

@@ -156,7 +156,7 @@ class Board(SitePart):
 
     def _on_replicas_changed(self, _message: str) -> None:
         previous_disagreements = self._zone_disagreements
-        self._zone_disagreements = self._dashboard.replicas.zone_disagreements
+        self._zone_disagreements = self._dashboard.replicas.zones.disagreements
 
         changed_disagreements = previous_disagreements.items() ^ self._zone_disagreements.items()
         for cluster_name, _ in changed_disagreements:

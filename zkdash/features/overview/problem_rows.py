@@ -110,7 +110,7 @@ class ProblemRows:
             is_healthy=condition.level is Level.OK and condition.ensemble.verdict.health is Health.HEALTHY,
             reason=None if is_only_problem_elsewhere else explain_zookeeper(condition),
             latency_and_connections=_format_latency_and_connections(condition.ensemble) if condition.is_serving else "",
-            zone_disagreement=self._dashboard.replicas.zone_disagreements.get(name, ""),
+            zone_disagreement=self._dashboard.replicas.zones.disagreements.get(name, ""),
             advice=render_connection_advice(cluster),
             marks=list_server_marks(condition.ensemble),
             lane=self._history.render_lane(cluster, now_ms()),

@@ -97,7 +97,7 @@ class TableRows:
             reason="".join(explain_zookeeper(condition)),
             is_unknown=condition.level is Level.UNKNOWN,
             is_probed=health is not Health.NOT_PROBED,
-            zone_disagreement=self._dashboard.replicas.zone_disagreements.get(name, ""),
+            zone_disagreement=self._dashboard.replicas.zones.disagreements.get(name, ""),
             alerts=self._cards.get_redacted_alerts(name, viewer),
             marks=server_marks,
             numbers=meter.numbers,

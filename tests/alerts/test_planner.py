@@ -121,12 +121,13 @@ def test_partly_resolved_group_waits_and_fully_resolved_group_is_sent_immediatel
 
 
 def test_end_of_an_outage_does_not_wait_when_the_end_of_its_warning_is_sent() -> None:
-    story = Story(to(on=EVERYTHING, group_wait_s=0.0)).regain("a").at(10).suspend("a").at(100).lose("a", "b").at(200)
-    assert [what for _, _, _, what in story.told] == [["a suspended"], ["a lost", "b lost"]]
+    story = Story(to(on=EVERYTHING, group_wait_s=0.0)).regain("a").at(10).suspend("a")
+    story.at(100).lose("c", "a", "b").at(200)
+    assert [what for _, _, _, what in story.told] == [["a suspended"], ["c lost"], ["a lost", "b lost"]]
 
     story.regain("a").at(HOUR)
 
-    assert [(at, sorted(what)) for at, _, _, what in story.told[2:]] == [(200, ["a lost", "a suspended"])]
+    assert [(at, sorted(what)) for at, _, _, what in story.told[3:]] == [(200, ["a lost", "a suspended"])]
 
 
 def test_resolved_notice_is_sent_before_the_next_incident_of_the_same_rule() -> None:

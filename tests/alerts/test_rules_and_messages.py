@@ -297,7 +297,7 @@ def test_title_says_no_more_and_no_less_than_probes_prove(servers: list[str], ex
 
 def test_titles_about_a_disconnect_say_that_it_is_zkdashs_own() -> None:
     firing = incident(rule="suspended")
-    resolved = incident(rule="suspended", resolved_at=T0, resolved_event_id=2)
+    resolved = incident(rule="suspended", resolved_at=T0)
 
     assert format_headline(firing, ClusterLookup()) == "zkdash is disconnected from orders"
     assert format_headline(resolved, ClusterLookup()) == "zkdash has reconnected to orders"

@@ -143,8 +143,6 @@ class AlertService(AlertQueries, Service):
             on_delivery_created=self._on_delivery_created,
             now=now,
         )
-        self.acknowledge = self.actions.acknowledge
-        self.unacknowledge = self.actions.unacknowledge
         self.reload(routes)
 
         events.consequences.append(self._process_events)

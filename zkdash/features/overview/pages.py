@@ -370,11 +370,11 @@ async def _change_acknowledgements(request: web.Request, cluster: str, actor: st
     apply_change: Callable[..., Awaitable[Incident]]
     if undo:
         incidents = _find_undoable_incidents(alert_summary, actor, now_ms())
-        apply_change = alert_service.unacknowledge
+        apply_change = alert_service.actions.unacknowledge
         audit_action = "incident-unacknowledge"
     else:
         incidents = alert_summary.waiting
-        apply_change = alert_service.acknowledge
+        apply_change = alert_service.actions.acknowledge
         audit_action = "incident-acknowledge"
 
     for incident in incidents:

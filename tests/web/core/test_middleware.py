@@ -166,8 +166,8 @@ async def test_a_page_that_needs_the_database_says_why_it_cannot_be_read(own_sit
 async def test_a_lost_cluster_is_named_with_its_state_and_since_when(own_site: Site) -> None:
     failing(own_site, ClusterUnavailable("prod", State.LOST, SINCE, "connection refused by zk1:2181"))
     text = await own_site.text("/timeline?view=events", 503)
-    assert 'class="state state--lost"' in text
-    assert '<time datetime="2025-06-15T15:06:40.000Z">' in text
+    assert 'class="verdict verdict--lost"' in text
+    assert 'since <time datetime="2025-06-15T15:06:40.000Z"' in text
     async with own_site.client.get("/api/v1/events") as answer:
         assert answer.headers["Retry-After"] == "5"
         problem = await answer.json()

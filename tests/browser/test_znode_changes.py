@@ -110,10 +110,14 @@ def test_every_expanded_branch_is_live_and_survives_back(
     expect(tree.locator('[aria-selected="true"]')).to_have_accessible_name("app")
     expect(page).to_have_title(re.compile(f"^{app} · "))
 
+    # One change at a time, because any update shows all branches. The first may come with the new websocket.
     client.create("/app/one/late")
-    client.delete("/app/two")
     expect(late).to_be_visible()
+    client.delete("/app/two")
     expect(two).to_have_count(0)
+    client.delete("/app/one/late")
+    expect(late).to_have_count(0)
+
     expect(inner).to_be_visible()
     expect(page.locator("#live")).to_have_text("live")
     page.keyboard.press("Control+k")

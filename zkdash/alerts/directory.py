@@ -14,11 +14,8 @@ from zkdash.ensemble.service import EnsembleService
 from zkdash.zookeeper.facts import Clusters
 
 
-class Replicas(Protocol):
-    """What alerts must know about the other replicas."""
-
-    @property
-    def config_differed_recently(self) -> bool: ...
+class Zones(Protocol):
+    """What alerts must know about the replicas in other zones."""
 
     def counts_as_lost(self, cluster: str, at: int, /) -> bool: ...
 
@@ -29,12 +26,12 @@ class ClusterDirectory:
     """The source of the `ClusterLookup`. It also knows the clusters that aren't watched yet."""
 
     def __init__(
-        self, config: Callable[[], Config], clusters: Clusters, ensemble: EnsembleService, replicas: Replicas
+        self, config: Callable[[], Config], clusters: Clusters, ensemble: EnsembleService, zones: Zones
     ) -> None:
         self._config = config
         self._clusters = clusters
         self._ensemble = ensemble
-        self._replicas = replicas
+        self._zones = zones
 
     def build_lookup(self) -> ClusterLookup:
         return ClusterLookup(
@@ -43,8 +40,8 @@ class ClusterDirectory:
             is_starting=self._is_starting,
             is_connected=self._is_connected,
             has_single_server=self._has_single_server,
-            counts_as_lost=self._replicas.counts_as_lost,
-            describe_zone_disagreement=self._replicas.describe_disagreement,
+            counts_as_lost=self._zones.counts_as_lost,
+            describe_zone_disagreement=self._zones.describe_disagreement,
             help_lines=self._build_owner_and_runbook_lines,
             quorum_loss=lambda cluster: describe_quorum_loss(self._ensemble.latest(cluster)),
             proven_outage=lambda cluster: name_proven_outage(self._ensemble.latest(cluster)),

@@ -15,7 +15,7 @@ from zkdash.alerts.current_alerts import CurrentAlerts
 from zkdash.alerts.database_outage import DatabaseOutageReporter
 from zkdash.alerts.deliveries import Delivery, DeliveryKind, DeliveryState
 from zkdash.alerts.delivery_stats import DeliveryStats
-from zkdash.alerts.directory import ClusterDirectory, Replicas
+from zkdash.alerts.directory import ClusterDirectory, Zones
 from zkdash.alerts.dispatcher import Dispatcher
 from zkdash.alerts.incidents import ClusterLookup, Incident
 from zkdash.alerts.muting import AlertHold
@@ -69,7 +69,8 @@ class AlertService(AlertQueries, Service):
         config: Callable[[], Config],
         clusters: Clusters,
         ensemble: EnsembleService,
-        replicas: Replicas,
+        zones: Zones,
+        replicas_differ: Callable[[], bool],
         may_send: Callable[[], bool],
         is_watched: Callable[[str], bool] = lambda _cluster: True,
         describe_status: DescribeStatus = lambda _cluster, _alerts: None,
@@ -80,8 +81,8 @@ class AlertService(AlertQueries, Service):
         self._bus = bus
         self._config = config
         self._clusters = clusters
-        self._directory = ClusterDirectory(config, clusters, ensemble, replicas)
-        self._replicas = replicas
+        self._directory = ClusterDirectory(config, clusters, ensemble, zones)
+        self._replicas_differ = replicas_differ
         self._is_watched = is_watched
         self._describe_status = describe_status
         self._store = store
@@ -212,7 +213,7 @@ class AlertService(AlertQueries, Service):
             public_url=config.web.public_url,
             cluster_lookup=cluster_lookup,
             redactor=Redactor(partial(may_send_names, config.access), cluster_lookup.clusters_on_same_ensemble),
-            replicas_differ=lambda: self._replicas.config_differed_recently,
+            replicas_differ=self._replicas_differ,
             describe_status=self._describe_status,
             is_watched=self._is_watched,
             closes_unwatched=False,

@@ -164,18 +164,6 @@ class ReplicaService(Service):
         """
         return self.is_active or (from_memory and self._holds_lease and self._is_database_failing)
 
-    # For callers that don't use the parts yet
-
-    @property
-    def config_differed_recently(self) -> bool:
-        return self.peers.config_differed_recently
-
-    def counts_as_lost(self, cluster: str, lost_at_ms: int) -> bool:
-        return self.zones.counts_as_lost(cluster, lost_at_ms)
-
-    def describe_disagreement(self, cluster: str) -> str:
-        return self.zones.describe_disagreement(cluster)
-
     # Starting and stopping
 
     async def start(self) -> None:

@@ -73,7 +73,9 @@ class Bus(typed.Bus):
         return Late(self, name)
 
     def alert_service(self, *arguments: Any, **options: Any) -> AlertService:
-        doubles = {name: self.late(name) for name in ("clusters", "ensemble", "replicas")}
+        doubles = {name: self.late(name) for name in ("clusters", "ensemble")}
+        doubles["zones"] = self.late("replicas")
+        doubles["replicas_differ"] = lambda: self.replicas.config_differed_recently
         return AlertService(self, *arguments, config=lambda: self.config, **doubles, **options)
 
     def rule_engine(self, log: RuleLog) -> RuleEngine:

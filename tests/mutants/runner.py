@@ -9,6 +9,7 @@ import os
 import signal
 import sys
 import tempfile
+import time
 from collections.abc import Generator, Sequence
 from dataclasses import dataclass, field
 from multiprocessing.connection import Connection
@@ -117,8 +118,7 @@ class Recorder:
         items[:] = [item for item in items if item.nodeid in self._chosen]
         items.sort(key=lambda item: files.index(item.nodeid.partition("::")[0]))
         for item in items:
-            expected = self._chosen[item.nodeid]
-            deadline_s = (5 if expected.needs_server else 2) * PATIENCE_S + 3 * expected.seconds
+            deadline_s = 5 * PATIENCE_S + 3 * self._chosen[item.nodeid].seconds
             item.add_marker(pytest.mark.timeout(deadline_s), append=False)
 
     @pytest.hookimpl(wrapper=True)
@@ -136,9 +136,11 @@ class Recorder:
 
     @pytest.hookimpl(wrapper=True)
     def pytest_fixture_setup(self, fixturedef: pytest.FixtureDef) -> Generator[None, object, object]:
-        """What a shared fixture runs counts for all tests that use it."""
-        before = self._read_probes()
+        """What a shared fixture runs counts for all tests that use it. Its time counts for none."""
+        before, began = self._read_probes(), time.monotonic()
         value = yield
+        if fixturedef.scope != "function":
+            self.results[-1].seconds -= time.monotonic() - began
         self._reached_by_fixture[fixturedef.argname] = self._read_probes() - before
         return value
 

@@ -216,8 +216,9 @@ async def test_unconfirmed_commit_is_not_written_twice(
     assert [event.cluster for event in bus.heard["Event.recorded!"]] == ["a", "b", "c"]
 
 
+@pytest.mark.parametrize("clusters", [["a", "bad", "c"], ["bad", "c"]])
 async def test_failing_consequence_does_not_block_events_or_other_consequences(
-    service: EventService, caplog: pytest.LogCaptureFixture
+    service: EventService, caplog: pytest.LogCaptureFixture, clusters: list[str]
 ) -> None:
     seen: list[str] = []
 
@@ -228,9 +229,10 @@ async def test_failing_consequence_does_not_block_events_or_other_consequences(
             seen.append(event.cluster)
 
     service.consequences.append(fail)
-    await record(service, lost("a"), lost("bad"), lost("c"))
-    assert [event.cluster for event in await service.find(after=0)] == ["a", "bad", "c"]
-    assert set(seen) == {"a", "c"}
+    await record(service, *map(lost, clusters))
+
+    assert [event.cluster for event in await service.find(after=0)] == clusters
+    assert set(seen) == set(clusters) - {"bad"}
     assert "Failed to save an event with its alerts" in caplog.text
 
 

@@ -1,0 +1,177 @@
+"""Watches on servers that are old, refuse them or lose the connection. tests/integration has real ones."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from types import SimpleNamespace
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+from kazoo.exceptions import MarshallingError, NoAuthError, NoNodeError, SystemZookeeperError
+from kazoo.protocol.serialization import Watch
+from kazoo.protocol.states import KazooState
+
+from tests.support.until import until
+from zkdash.zookeeper.protocol import AddWatch, SetWatches2, WatchMode
+from zkdash.zookeeper.watches import ChangeKind, Subscription, Watches, ZnodeChange
+
+GAP = ZnodeChange(ChangeKind.GAP, "/a")
+
+
+class Client:
+    """A connected client whose requests all succeed, unless a test gives them a side effect."""
+
+    def __init__(self, *, has_persistent_watches: bool) -> None:
+        self.connected = True
+        self.connection = SimpleNamespace(connection_number=1)
+        self.last_zxid = 7
+        self.ask = AsyncMock()
+        self.exists_async = AsyncMock()
+        self.get_children_async = AsyncMock()
+        self.server = SimpleNamespace(persistent_watches=has_persistent_watches, is_known=True)
+        self.features = Mock(get=AsyncMock(side_effect=self._get_features))
+        self.watches = Watches(self)
+
+    async def _get_features(self) -> SimpleNamespace:
+        await asyncio.sleep(0)
+        return self.server
+
+    def add_listener(self, listener: Callable[[str], None]) -> None:
+        self._listener = listener
+
+    def reconnect(self) -> None:
+        self._listener(KazooState.SUSPENDED)
+        self.connection.connection_number += 1
+        self._listener(KazooState.CONNECTED)
+
+    def trigger(self, kind: ChangeKind, path: str = "/a") -> None:
+        self.watches.on_event(Watch(kind.value, 3, path))
+
+    async def watch(self, path: str = "/a", **options: object) -> Subscription:
+        """Return a subscription whose watch is set."""
+        changes = self.watches.subscribe(path, **options)
+        await until(changes.take)
+        return changes
+
+
+@pytest.mark.parametrize(
+    ("kind", "data_watches", "child_watches"),
+    [(ChangeKind.CHANGED, 2, 1), (ChangeKind.CHILDREN, 1, 2), (ChangeKind.CREATED, 2, 2)],
+)
+async def test_old_server_gets_used_watches_again_before_the_change_is_reported(
+    kind: ChangeKind, data_watches: int, child_watches: int
+) -> None:
+    client = Client(has_persistent_watches=False)
+    changes = await client.watch()
+
+    client.trigger(kind)
+    assert changes.take() == []
+
+    assert await until(changes.take) == [ZnodeChange(kind, "/a")]
+    assert client.exists_async.await_count == data_watches
+    assert client.get_children_async.await_count == child_watches
+    client.ask.assert_not_called()
+
+
+async def test_old_server_watches_children_only_once_the_znode_exists() -> None:
+    client = Client(has_persistent_watches=False)
+    client.exists_async.return_value = None
+    changes = await client.watch()
+    client.get_children_async.assert_not_called()
+
+    client.exists_async.return_value = "stat"
+    client.trigger(ChangeKind.CREATED)
+
+    assert await until(changes.take) == [ZnodeChange(ChangeKind.CREATED, "/a")]
+    assert client.exists_async.await_args.args == ("/a",)
+    assert client.get_children_async.await_args.args == ("/a",)
+
+
+async def test_znode_that_is_deleted_between_both_watches_is_watched_for_its_return() -> None:
+    client = Client(has_persistent_watches=False)
+    client.exists_async.side_effect = ["stat", None]
+    client.get_children_async.side_effect = NoNodeError
+
+    await client.watch()
+
+    assert client.exists_async.await_count == 2
+
+
+async def test_old_server_is_asked_only_once_about_an_unreadable_znode() -> None:
+    client = Client(has_persistent_watches=False)
+    client.exists_async.side_effect = client.get_children_async.side_effect = NoAuthError
+
+    await client.watch()
+
+    client.exists_async.assert_awaited_once()
+    client.get_children_async.assert_awaited_once()
+
+
+async def test_viewers_share_shallow_watches_on_an_old_server_and_then_it_is_left_alone() -> None:
+    client = Client(has_persistent_watches=False)
+    first = await client.watch(recursive=True)
+
+    second = await client.watch(recursive=True)
+
+    assert first.shallow
+    assert second.shallow
+    client.exists_async.assert_awaited_once()
+    await until(lambda: asyncio.all_tasks() == {asyncio.current_task()})
+
+
+async def test_server_that_refuses_persistent_watches_gets_one_shot_watches() -> None:
+    client = Client(has_persistent_watches=True)
+    client.ask.side_effect = MarshallingError
+    client.features.note_persistent_watches_refused = lambda: setattr(client.server, "persistent_watches", False)
+
+    await client.watch()
+
+    client.ask.assert_awaited_once()
+    client.exists_async.assert_awaited_once()
+
+
+async def test_watch_is_requested_again_after_another_error(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("zkdash.zookeeper.watches.RETRY_AFTER_REFUSAL_S", 0)
+    client = Client(has_persistent_watches=True)
+    client.ask.side_effect = [SystemZookeeperError, True]
+
+    await client.watch()
+
+    assert client.ask.await_count == 2
+    client.ask.assert_awaited_with(AddWatch("/a", WatchMode.PERSISTENT))
+    client.features.note_persistent_watches_refused.assert_not_called()
+
+
+async def test_one_request_restores_all_watches_after_a_reconnect_and_viewers_get_a_gap() -> None:
+    client = Client(has_persistent_watches=True)
+    znode = await client.watch()
+    subtree = await client.watch("/b", recursive=True)
+    client.ask.reset_mock()
+
+    client.reconnect()
+
+    assert await until(znode.take) == [GAP]
+    assert subtree.take() == [ZnodeChange(ChangeKind.GAP, "/b")]
+    client.ask.assert_awaited_once_with(SetWatches2(client.last_zxid, ("/a",), ("/b",)))
+
+
+async def test_slow_viewer_gets_a_gap_instead_of_too_many_changes() -> None:
+    client = Client(has_persistent_watches=True)
+    changes = await client.watch(max_queued_changes=2)
+
+    for _ in range(3):
+        client.trigger(ChangeKind.CHANGED)
+
+    assert changes.take() == [GAP]
+
+
+async def test_paths_of_changes_are_relative_to_the_chroot() -> None:
+    client = Client(has_persistent_watches=True)
+    changes = await client.watch(recursive=True, chroot="/a")
+
+    client.trigger(ChangeKind.CHANGED, "/a")
+    client.trigger(ChangeKind.CREATED, "/a/b")
+    client.trigger(ChangeKind.CREATED, "/ab")
+
+    assert [change.path for change in changes.take()] == ["/", "/b"]

@@ -178,7 +178,7 @@ def _advise_on_uptimes(status: EnsembleStatus, remaining_steps: list[RestartStep
     if unknown_servers:
         return (
             f"{listed(unknown_servers)} doesn't report its uptime, so zkdash can't see which servers have restarted. "
-            "Whitelist mntr or enable AdminServer."
+            "Append mntr to 4lw.commands.whitelist, or enable AdminServer."
         )
     return ""
 

@@ -55,7 +55,7 @@ OTHERS = (
 )  # fmt: skip
 CHANGING = re.compile(
     r'"(?:elapsed|at|seen_at|time)":[^,}]+|datetime="[^"]+"|\d\d:\d\d(?::\d\d)?|data-(?:at|now|since)="[^"]+"|'
-    r"reference [0-9a-f]+|; (?:<data[^>]*>)?[0-9.,]+(?:</data>)?/s|"
+    r"at=\d{4}-[0-9A-Z%.:-]+|reference [0-9a-f]+|; (?:<data[^>]*>)?[0-9.,]+(?:</data>)?/s|"
     r'<data value="[0-9.]+">[0-9.]+</data> s\b|[0-9.]+ (?:ms|s)\b'
 )
 """Parts of responses that differ because time passes."""

@@ -118,7 +118,7 @@ async def test_loss_while_zkdash_was_stopped_is_reported_once(store: Store) -> N
 
     bus, on_loss = Bus(), Mock()
     bus.ensemble.latest = lambda _cluster: emptied
-    no_incidents = Mock(current=lambda _cluster: Mock(groups=()))
+    no_incidents = Mock(current=Mock(get=lambda _cluster: Mock(groups=())))
     service = DataLossService(
         bus, store=store, clusters=bus.clusters, ensemble=bus.ensemble, alerts=no_incidents, on_loss=on_loss
     )

@@ -76,7 +76,7 @@ async def test_only_escalations_that_will_be_sent_are_announced(tmp_path: Path) 
     async with running_site(tmp_path, "a", routes=(ops, route("http://127.0.0.1:9/", "boss"))) as site:
 
         def announced(alerts: ClusterAlerts, at: int = now) -> str:
-            site.platform.alerts.current = lambda _: alerts
+            site.platform.alerts.current.get = lambda _: alerts
             line = summarize_alerts(site.platform, "a", at).next
             return line.text if line else ""
 
@@ -97,7 +97,7 @@ async def test_what_people_write_does_not_show_hidden_znodes(tmp_path: Path, lim
         '{% from "components/attention.html" import on_it, silenced %}{{ on_it(one.acknowledged) }}{{ silenced(one) }}'
     )
     async with running_site(tmp_path, "a") as site:
-        site.platform.alerts.current = lambda _: ClusterAlerts((IncidentGroup((noted,)),), silence=silence)
+        site.platform.alerts.current.get = lambda _: ClusterAlerts((IncidentGroup((noted,)),), silence=silence)
         alerts = redact_alert_summary(
             summarize_alerts(site.platform, "a", now_ms()), Reader(site.platform, reader.permissions)
         )

@@ -91,7 +91,7 @@ async def _render_own_page(
         cluster_reader=cluster,
         clusters=alerts.list_affected_clusters(incident),
         known_at=alerts.find_time_of_last_data(incident),
-        alert_name=name_incident(incident, alerts.names_of_clusters),
+        incident_name=name_incident(incident, alerts.names_of_clusters),
         explanation=explain_incident(incident),
         impact=build_wording_from_rule(incident).affected,
         advice=find_advice(incident, alerts.names_of_clusters),

@@ -34,7 +34,7 @@ from zkdash.web.core.rendering import is_partial, render
 from zkdash.web.core.team_view import current_team_view
 from zkdash.web.core.urls import url_for_server
 from zkdash.web.core.visibility import Visible, visible_to
-from zkdash.web.core.words import LEVEL_SYMBOLS, format_rule_name
+from zkdash.web.core.words import LEVEL_SYMBOLS, format_alert_name
 from zkdash.web.live.endpoint import build_content_request
 from zkdash.znodes.reader import ClusterReader
 from zkdash.zookeeper import ClusterUnavailable, InvalidPath, paths
@@ -204,8 +204,7 @@ async def _find_incidents(viewer: Visible, typed_text: str, *, is_open: bool) ->
     status_keywords = "alert incident " + ("open active firing" if is_open else "resolved over")
     hits = [
         Hit(
-            f"{viewer.clusters.label(incident.cluster)}: "
-            f"{incident.proven_outage or format_rule_name(incident.rule)} {incident.subject}".rstrip(),
+            f"{viewer.clusters.label(incident.cluster)}: {format_alert_name(incident)} {incident.subject}".rstrip(),
             href=urls.url_for_incident(incident.id),
             note=f"alert {incident.id}",
             keywords=f"#{incident.id} {incident.id} {incident.cluster} {incident.rule} {status_keywords}",

@@ -22,7 +22,7 @@ from zkdash.status.uptime import Period, PeriodIndex, merge_periods, subtract_pe
 from zkdash.timeline.events import Flapping, LaneSegment
 from zkdash.web.core.rendering import fragment
 from zkdash.web.core.urls import url_for_incident
-from zkdash.web.core.words import STATE_WORDS, display_state, format_rule_name
+from zkdash.web.core.words import STATE_WORDS, display_state, format_alert_name
 from zkdash.zookeeper.facts import ClusterFacts
 
 MAX_BARS = 400
@@ -419,7 +419,7 @@ def _to_mark(group: list[Incident], since: int, length_ms: int) -> LaneMark:
 def _describe_incident(incident: Incident) -> str:
     """Describe an incident in one line: "server down zk2:2181, warning, for 3 min"."""
     subject = f" {incident.subject}" if incident.subject else ""
-    summary = f"{incident.proven_outage or format_rule_name(incident.rule)}{subject}, {incident.severity}"
+    summary = f"{format_alert_name(incident)}{subject}, {incident.severity}"
     if incident.resolved_at is None:
         return f"{summary}, firing"
     return f"{summary}, for {format_duration(incident.resolved_at - incident.opened_at)}"

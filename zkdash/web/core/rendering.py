@@ -182,6 +182,7 @@ def _add_globals(env: jinja2.Environment) -> None:
         cluster_menu=menus.build_cluster_menu,
         term=words.render_glossary_link,
         rule_words=words.format_rule_name,
+        alert_name=words.format_alert_name,
         somebody=words.ANONYMOUS_ACTOR,
         matchers_in_words=words.describe_matchers,
         silence_state=words.silence_state,

@@ -196,6 +196,11 @@ def format_rule_name(rule: str) -> str:
     return re.sub("^app-", "application ", rule).replace("-", " ").replace("_", " ")
 
 
+def format_alert_name(alert: Incident | Event) -> str:
+    """Return the outage under whose name an alert has fired, such as "no quorum", or else its rule's name."""
+    return alert.proven_outage or format_rule_name(alert.rule)
+
+
 def name_incident(incident: Incident, cluster_lookup: ClusterLookup) -> str:
     """Return what an alert is called: "no quorum" or "down" while probes prove that, or else its rule's name."""
     outage = find_proven_outage(incident, cluster_lookup)

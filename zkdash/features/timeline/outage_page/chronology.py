@@ -13,7 +13,7 @@ from zkdash.features.timeline.outage_page.recording import Recording
 from zkdash.timeline.events import Event
 from zkdash.timeline.wording import describe_event, is_momentary
 from zkdash.web.components.alert_history import Entry, EntryKind
-from zkdash.web.core.words import SEVERITY_SYMBOLS, choose_event_symbol, explain_incident, format_rule_name
+from zkdash.web.core.words import SEVERITY_SYMBOLS, choose_event_symbol, explain_incident, format_alert_name
 
 ENTRIES_AT_EACH_END = 60
 _FAILURE_WORDS = {
@@ -138,7 +138,7 @@ def _describe_end(alert: Incident) -> Entry:
 
 def name_alert(alert: Incident) -> str:
     """Return "lost", or "server down (zk2:2181)"."""
-    name = alert.proven_outage or format_rule_name(alert.rule)
+    name = format_alert_name(alert)
     return f"{name} ({alert.subject})" if alert.subject else name
 
 

@@ -191,7 +191,7 @@ def test_an_ensemble_without_a_quorum_is_lost_though_a_server_runs(own_ensemble:
     lost = dash.wait_cause("prod", "session-timeout")
     assert own_ensemble.servers[2].running
     wait_whose(dash, lost, "ensemble")
-    sentence = "No quorum: 1 of 3 up; quorum needs 2."
+    sentence = "1 of 3 up; quorum needs 2."
     story = f"/timeline/events/{lost['id']}/story.md"
     dash.wait_for(lambda: sentence in dash.get(story).text, 15, "the sentence, even if the third server answers late")
     for server in dead:

@@ -30,6 +30,7 @@ OUTAGE = {
     "review_at": None,
     "is_unwatched": False,
     "is_own_fault": False,
+    "has_lost_quorum": False,
 }
 ONGOING_OUTAGE = OUTAGE | {
     "id": 2,

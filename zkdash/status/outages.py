@@ -44,6 +44,8 @@ class Outage:
     is_own_fault: bool = False
     """Whether zkdash was offline, paused or denied access, so that nothing is known about the cluster."""
     fault: FaultLocation = FaultLocation.UNKNOWN
+    has_lost_quorum: bool = False
+    """If the fault is that of the ensemble: whether it has several servers, of which too few were left."""
     cause: str = ""
     """A sentence or two."""
     reasons: tuple[str, ...] = ()
@@ -81,6 +83,8 @@ class Outage:
             return "Not monitored"
         if self.impact is not Impact.UNAVAILABLE:
             return _TITLE_BY_IMPACT[self.impact]
+        if self.fault is FaultLocation.ENSEMBLE and self.has_lost_quorum:
+            return "No quorum"
         return "Unreachable" if self.is_only_unreachable else _TITLE_BY_FAULT.get(self.fault, "Down")
 
     @property

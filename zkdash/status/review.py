@@ -64,6 +64,7 @@ async def review_cause(sources: Sources, tracked: TrackedOutage, now: int) -> Ou
         outage,
         is_own_fault=story.whose is FaultLocation.ZKDASH,
         fault=story.whose,
+        has_lost_quorum=story.has_lost_quorum,
         cause=story.sentence,
         reasons=() if story.whose in _NETWORK_FAULTS else story.further_reasons,  # those name other clusters
     )

@@ -86,9 +86,13 @@ class Story:
         return () if self.reasons_repeat_sentence else self.why
 
     @property
+    def has_lost_quorum(self) -> bool:
+        return self.whose is FaultLocation.ENSEMBLE and len(self.servers) > 1
+
+    @property
     def title(self) -> str:
         """Where the fault was, as a heading."""
-        if self.whose is FaultLocation.ENSEMBLE and len(self.servers) == 1:
+        if self.whose is FaultLocation.ENSEMBLE and not self.has_lost_quorum:
             return "Server failure"
         return _TITLES[self.whose]
 
@@ -295,22 +299,22 @@ def _quorum_size(voters: Collection[ServerDuringOutage]) -> int:
 
 def _describe_missing_quorum(absent: Sequence[ServerDuringOutage], voters: Sequence[ServerDuringOutage]) -> str:
     are_down = all(voter.current is ServerState.DOWN for voter in absent)
-    return f"No quorum: {_count_remaining(absent, voters, are_absent_down=are_down)}."
+    return _count_remaining(absent, voters, are_absent_down=are_down)
 
 
 def _describe_lost_quorum(absent: Sequence[ServerDuringOutage], voters: Sequence[ServerDuringOutage]) -> str:
     were_down = all(ServerState.DOWN in voter.during for voter in absent)
-    return f"There was no quorum: {_count_remaining(absent, voters, are_absent_down=were_down)}."
+    return _count_remaining(absent, voters, are_absent_down=were_down)
 
 
 def _count_remaining(
     absent: Sequence[ServerDuringOutage], voters: Sequence[ServerDuringOutage], *, are_absent_down: bool
 ) -> str:
-    """Return "1 of 3 up; quorum needs 2"."""
+    """Return "1 of 3 up; quorum needs 2."."""
     remaining = [voter for voter in voters if voter not in absent]
-    hedge = "" if all(voter.was_reached for voter in remaining) else "at most "
+    hedge = "" if all(voter.was_reached for voter in remaining) else "At most "
     state = "up" if are_absent_down else "responding"
-    return f"{hedge}{len(remaining)} of {len(voters)} {state}; quorum needs {_quorum_size(voters)}"
+    return f"{hedge}{len(remaining)} of {len(voters)} {state}; quorum needs {_quorum_size(voters)}."
 
 
 def _find_elections(evidence: Evidence, servers: Sequence[ServerDuringOutage], until: int) -> Elections:

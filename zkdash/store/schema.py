@@ -196,6 +196,7 @@ outages = _table_with_ids(
     *_columns(BigInteger, "ended_at", "session_event_id", "unseen_since", nullable=True),
     Column("review_at", BigInteger, index=True),  # when to look at the evidence for its cause again
     *_columns(Boolean, "is_unwatched", "is_own_fault"),
+    Column("has_lost_quorum", Boolean, nullable=False, server_default=sa.false()),
     Index(None, "cluster", "ended_at", "started_at", "impact", "is_own_fault"),  # all that the uptime needs
     Index(None, "cluster", "id"),
     Index(None, "event_id"),

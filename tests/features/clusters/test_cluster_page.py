@@ -201,13 +201,13 @@ async def test_cluster_can_be_silenced_from_its_page(site: Site) -> None:
 
 async def test_a_shared_outage_is_titled_by_what_happened(site: Site) -> None:
     async def is_explained():
-        return any(outage.title == "Down" for outage in await site.platform.outages.find_ongoing())
+        return any(outage.title == "No quorum" for outage in await site.platform.outages.find_ongoing())
 
     await until(is_explained)
     (story,) = set(re.findall(r'name="of" value="([^"]+)"', await site.text("/clusters/a")))
     title = re.search(r'name="title" type="text" value="([^"]+)"', await site.text(f"/shares/new?of={story}"))
     assert title is not None
-    assert re.fullmatch(r"a: down since \d\d:\d\d UTC, \w{3} \d+", title[1])
+    assert re.fullmatch(r"a: no quorum since \d\d:\d\d UTC, \w{3} \d+", title[1])
     form = f"of={story}&lasts=7d&kind=live"
     async with site.client.post("/shares", data=form, headers=FORM) as answer:
         made = await answer.text()
@@ -215,9 +215,9 @@ async def test_a_shared_outage_is_titled_by_what_happened(site: Site) -> None:
     assert link is not None
     assert f'id="shared-title">{title[1]}<' in await site.text(link[0])
     recover(site)
-    ended = re.compile(r"a: (down|unreachable) for [\d.]+ \w+, ")
+    ended = re.compile(r"a: (no quorum|unreachable) for [\d.]+ \w+, ")
     for path in (f"/shares/new?of={story}", link[0]):
-        await becomes(site, lambda text: ended.search(text) is not None and "down since" not in text, path)
+        await becomes(site, lambda text: ended.search(text) is not None and "no quorum since" not in text, path)
 
 
 async def test_only_the_team_sees_which_clusters_on_the_same_servers_are_down(tmp_path: Path) -> None:

@@ -102,7 +102,7 @@ def test_two_of_three_servers_down_is_a_lost_quorum() -> None:
         )
     )
     assert story.whose is FaultLocation.ENSEMBLE
-    assert story.sentence == "There was no quorum: 1 of 3 up; quorum needs 2."
+    assert story.sentence == "1 of 3 up; quorum needs 2."
 
 
 NO_QUORUM = [
@@ -115,14 +115,14 @@ NO_QUORUM = [
 @pytest.mark.parametrize(
     ("changes", "sentence"),
     [
-        (NO_QUORUM, "No quorum: 1 of 3 up; quorum needs 2."),
+        (NO_QUORUM, "1 of 3 up; quorum needs 2."),
         (
             [
                 *NO_QUORUM,
                 change(5, "zk2", ServerState.DOWN, ServerState.LEADER),
                 change(5, "zk3", ServerState.NOT_SERVING, ServerState.FOLLOWER),
             ],
-            "There was no quorum: 1 of 3 up; quorum needs 2.",
+            "1 of 3 up; quorum needs 2.",
         ),
         (
             NO_QUORUM[:1],
@@ -178,7 +178,7 @@ def test_standalone_server_beside_an_ensemble_is_ignored(removed: bool) -> None:
         )
     )
     assert story.whose is FaultLocation.ENSEMBLE
-    assert story.sentence == "There was no quorum: 0 of 3 up; quorum needs 2."
+    assert story.sentence == "0 of 3 up; quorum needs 2."
     assert [one.server for one in story.servers] == ["zk1", "zk2", "zk3"]
     assert not any("zk9" in reason for reason in story.why)
 
@@ -447,8 +447,8 @@ def test_silent_majority_is_not_called_down() -> None:
     changes = [*fall_silent("zk1", "zk2"), change(2, "zk3", ServerState.FOLLOWER, ServerState.NOT_SERVING)]
     ongoing = explain_outage(evidence(*changes, transitions=(SUSPENDED, LOST)))
     over = explain_outage(evidence(*changes))
-    assert ongoing.sentence == "No quorum: 1 of 3 responding; quorum needs 2."
-    assert over.sentence == "There was no quorum: 1 of 3 responding; quorum needs 2."
+    assert ongoing.sentence == "1 of 3 responding; quorum needs 2."
+    assert over.sentence == "1 of 3 responding; quorum needs 2."
 
 
 def test_no_election_is_claimed_without_a_sign_of_it() -> None:

@@ -32,7 +32,7 @@ async def test_page_has_a_row_per_window_and_the_outages_of_the_selected_one(sit
     await site.recorded(5)
     page = Page(await site.text("/clusters/a/availability?window=24h"))
     assert "Outages, last 24 h" in page.text
-    assert "24 h since " in page.text
+    assert "24 h · data since " in page.text
     assert "uptime since " in page.text
     assert "90 d" not in page.text.partition("Downtime")[2]
     assert '<th scope="row"><a href="/timeline/outages/' in await site.text("/clusters/a/availability?window=24h")

@@ -110,7 +110,7 @@ ALERT_SUMMARIES = (
 FAILURES = (
     Failure(404, "Znode not found", "/apps/nowhere doesn't exist, or it has just been deleted."),
     Failure(403, "Access denied", ACL_DENIED_MESSAGE),
-    Failure(502, "Too large to read", "The list of children has 80 MiB; jute.maxbuffer is 64 MiB."),
+    Failure(502, "Too large to read", "The list of children is 80 MiB; jute.maxbuffer is 64 MiB."),
     Failure(503, "prod is unreachable", "Connection refused by zk1:2181.", True, "prod", State.LOST, EXAMPLE_TIME),
     Failure(500, "Something went wrong in zkdash", INTERNAL_ERROR_ADVICE, True, reference="1f2e3d4c"),
 )

@@ -11,7 +11,7 @@ from zkdash.ensemble.samples import MemberType, Sample, Server, ServerRole
 from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict, assess_ensemble
 from zkdash.status.model import ClusterCondition, Level
 from zkdash.status.server_wording import explain_servers, format_verdict_sentence
-from zkdash.status.wording import explain_zookeeper, list_search_words, name_problem
+from zkdash.status.wording import describe_zookeeper, explain_zookeeper, list_search_words, name_problem
 from zkdash.web.components.cluster_status import list_server_marks
 from zkdash.zookeeper.admin import Command, CommandFailure, FailureReason
 from zkdash.zookeeper.states import ClusterStatus
@@ -84,6 +84,14 @@ def test_a_lost_session_is_worse_than_servers_that_serve() -> None:
     )  # fmt: skip
     assert name_problem(condition_of(replace(LOST, cause=Cause.NEVER_CONNECTED), None)) == "never connected"
     assert condition_of(replace(LOST, cause=Cause.STARTING), None).level is Level.CONNECTING
+
+
+def test_a_disconnect_does_not_claim_that_other_clients_can_write() -> None:
+    view = ensemble(ServerRole.FOLLOWER, ServerRole.LEADER, ServerRole.FOLLOWER)
+    suspended = replace(LOST, state=State.SUSPENDED, cause=Cause.CONNECTION_LOST)
+
+    assert "can read and write" not in describe_zookeeper(condition_of(suspended, view)).effect_on_clients
+    assert "can read and write" in describe_zookeeper(condition_of(LOST, view)).effect_on_clients
 
 
 def test_filters_still_find_a_cluster_by_its_released_word() -> None:

@@ -10,7 +10,10 @@ RULES = (
     IncidentType(
         name="lost",
         title="unreachable",
-        description="zkdash's session is LOST: it timed out or expired, or its credentials were rejected.",
+        description=(
+            "zkdash's session is LOST: it timed out or expired, or its credentials were rejected. "
+            "Its notifications say no quorum or down if probes prove that."
+        ),
         severity="critical",
         firing="is unreachable",
         resolved="is connected again",

@@ -124,7 +124,8 @@ def _describe_missing_session(condition: ClusterCondition) -> Description:
             )
             effect_on_clients = "No reads or writes from zkdash's host. The impact on other clients is unknown."
 
-    if are_servers_serving:
+    # Right after a disconnect, the latest probes may be older than the failure that caused it.
+    if are_servers_serving and condition.zookeeper.problem is not Problem.DISCONNECTED:
         effect_on_clients = "The servers are serving, so other clients can read and write."
     return Description(sentence, effect_on_clients)
 

@@ -41,7 +41,7 @@ async def test_a_change_is_shown_with_its_client_and_difference(site: Site) -> N
     await record(site, change("/a", Operation.SEEN, b'{"n": 1}', NOW - 60_000))
     await record(site, change("/a", Operation.SET, b'{"n": 2}', version=3))
     text = await site.text("/clusters/prod/changes")
-    assert all(part in text for part in ("10.0.0.7:4711", "0x7", "Version 3", "Nothing recorded for"))
+    assert all(part in text for part in ("10.0.0.7:4711", "0x7", "Version 3", " began at "))
     assert "<del>-   &#34;n&#34;: 1</del>" in text
     assert "set -v 3 /a &#39;{&#34;n&#34;: 1}&#39;" in text
     assert "Initial state" not in text

@@ -121,7 +121,7 @@ def test_rolling_restart_waits_for_a_server_that_is_not_in_sync() -> None:
 
 def test_rolling_restart_waits_until_a_restart_is_confirmed() -> None:
     waiting = advice(L, F, F, away={2: NOW + 1})
-    assert (waiting.next, waiting.sentence) == ("", "Wait: zkdash doesn't know yet whether zk2 has restarted.")
+    assert (waiting.next, waiting.sentence) == ("", "Wait: zkdash is checking the uptime of zk2.")
     assert [step.is_certain for step in waiting.steps] == [False, True, True]
     # A restart before this rolling restart doesn't count.
     assert advice(L, F, F, restarted={2: BEGAN - 1}, away={2: NOW + 1}).next == ""

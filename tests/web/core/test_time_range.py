@@ -56,6 +56,13 @@ async def test_session_states_have_their_own_names_on_the_timeline(site: Site) -
     assert re.findall(r"</svg>([^<]+)</li>", legend) == ["CONNECTED", "SUSPENDED", "LOST or outage", "Not monitored"]
 
 
+@pytest.mark.parametrize(("printed", "name"), [("15 min", "15m"), ("1 h", "1h"), ("1 d", "24h")])
+async def test_range_is_accepted_as_it_is_printed(site: Site, printed: str, name: str) -> None:
+    page = await site.text(f"/clusters/a/charts?range={printed}")
+
+    assert f"range={name}" in find_link(page, "Timeline")
+
+
 def test_optional_range_is_everything_by_default() -> None:
     problems: dict[str, str] = {}
     assert parse_optional_range(MultiDict(), problems).since(5) is None

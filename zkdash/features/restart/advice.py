@@ -172,8 +172,7 @@ def _advise_on_uptimes(status: EnsembleStatus, remaining_steps: list[RestartStep
 
     not_probed_yet = [server for server in unknown_servers if not _was_probed_since_outage(status, server)]
     if not_probed_yet:
-        verb = "has" if len(not_probed_yet) == 1 else "have"
-        return f"Wait: zkdash doesn't know yet whether {listed(not_probed_yet)} {verb} restarted."
+        return f"Wait: zkdash is checking the uptime of {listed(not_probed_yet)}."
 
     if unknown_servers:
         return (

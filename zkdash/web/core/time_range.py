@@ -11,6 +11,7 @@ from typing import Any
 from multidict import MultiMapping
 
 from zkdash.common.events import State
+from zkdash.common.parsing import parse_duration_ms
 from zkdash.common.spans import format_spans, parse_spans_ms
 from zkdash.web.core.menus import ClusterMenu, build_cluster_menu
 from zkdash.web.core.query import LATEST_TIME_MS, format_datetime_local, parse_id, parse_time
@@ -94,7 +95,7 @@ class OptionalRange:
 
 def parse_optional_range(query: MultiMapping[str], problems: dict[str, str]) -> OptionalRange:
     """Parse `range`, `from` and `to`, each of which may be missing. Invalid ones are described in `problems`."""
-    name = query.get("range", "")
+    name = _to_range_name(query.get("range", ""))
     if name in RANGES_MS:
         return OptionalRange(name)
     if name not in ("", CUSTOM_RANGE):
@@ -102,6 +103,15 @@ def parse_optional_range(query: MultiMapping[str], problems: dict[str, str]) -> 
 
     start, end = parse_start_and_end(query, problems)
     return OptionalRange() if start is None and end is None else OptionalRange(CUSTOM_RANGE, start, end)
+
+
+def _to_range_name(text: str) -> str:
+    """Return the name of the preset that a duration such as "15 min" means; any other text as it is."""
+    try:
+        length_ms = parse_duration_ms(text)
+    except ValueError:
+        return text
+    return next((name for name, preset_ms in RANGES_MS.items() if preset_ms == length_ms), text)
 
 
 def _describe_unknown_range(name: str) -> str:
@@ -135,7 +145,7 @@ def parse_start_and_end(query: MultiMapping[str], problems: dict[str, str]) -> t
 def _parse_period(query: MultiMapping[str], default: str, problems: dict[str, str]) -> TimelineQuery:
     start, end = parse_start_and_end(query, problems)
     has_times = start is not None or end is not None
-    range_name = query.get("range", CUSTOM_RANGE if has_times else default)
+    range_name = _to_range_name(query.get("range", CUSTOM_RANGE if has_times else default))
 
     if range_name in RANGES_MS:
         return TimelineQuery(range_name)

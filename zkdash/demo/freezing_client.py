@@ -18,24 +18,28 @@ SESSION_TIMEOUT_S = 20
 """Four times the 5 s in which zkdash asks for sessions. With a shorter one, it may not know how this one ended."""
 PING_DURATION_S = 8
 """How long it sends pings, so that zkdash knows its session."""
-PAUSE_S = 300
+FIRST_PAUSE_S = 5
+"""On a busy machine, zkdash may miss the first session while it's still starting. So the next ones follow soon."""
+MAX_PAUSE_S = 300
 _EPHEMERAL = 1
 _CREATE_XID = 1
 _PING_XID = -2
 
 
 def start(port: int, path: str) -> None:
-    """Start a client that owns the ephemeral znode `path` and freezes, every few minutes until the process ends."""
+    """Start a client that owns the ephemeral znode `path` and freezes, again and again until the process ends."""
     threading.Thread(target=_freeze_repeatedly, args=(port, path), name="freezing client", daemon=True).start()
 
 
 def _freeze_repeatedly(port: int, path: str) -> NoReturn:
+    pause_s = FIRST_PAUSE_S
     while True:
         # The demo may have stopped the server.
         with contextlib.suppress(OSError), socket.create_connection((LOOPBACK, port), SESSION_TIMEOUT_S) as connection:
             _create_and_ping(connection, path)
             time.sleep(2 * SESSION_TIMEOUT_S)  # frozen: the server expires the session
-        time.sleep(PAUSE_S)
+        time.sleep(pause_s)
+        pause_s = min(2 * pause_s, MAX_PAUSE_S)
 
 
 def _create_and_ping(connection: socket.socket, path: str) -> None:

@@ -325,7 +325,7 @@ def network(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Network]:
 
 @pytest.fixture(autouse=True)
 def only_pushes(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
-    """In the quick tests of a site, render an open page again only if it was told of a change."""
+    """Turn off periodic rendering in quick site tests, so that it can't hide a missing push."""
     if request.node.get_closest_marker("site") and not request.node.get_closest_marker("long"):
         for name, value in NO_SAFETY_NETS.items():
             monkeypatch.setattr(name, value)

@@ -55,6 +55,6 @@ IMPATIENT = {"ZKDASH_TEST_ANSWERS": ""}
 SLOW_CALLBACKS = {"ZKDASH_TEST_SLOW_CALLBACKS": "yes"}
 """The environment of a zkdash that logs each callback of more than 100 ms."""
 ONLY_PUSHES = {"ZKDASH_TEST_ONLY_PUSHES": "yes"}
-"""The environment of a zkdash that renders an open page again only if it was told of a change."""
+"""The environment of a zkdash with periodic rendering turned off."""
 SAMPLES = {"ZKDASH_TEST_SAMPLES": "2"}
 """The environment of a zkdash that records frequent changes every 2 seconds instead of every 10."""

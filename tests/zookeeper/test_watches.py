@@ -34,7 +34,7 @@ class Client:
         self.watches = Watches(self)
 
     async def _get_features(self) -> SimpleNamespace:
-        await asyncio.sleep(0)
+        await asyncio.sleep(0)  # yields to other tasks, as a real request does
         return self.server
 
     def add_listener(self, listener: Callable[[str], None]) -> None:

@@ -26,11 +26,14 @@ from tests.support.until import until
 from tests.support.website.aged_pages import STATUS_PAGE, list_default_urls, list_longest_urls
 from tests.support.website.site import running_site
 from zkdash.alerts.notifiers.webhook import WebhookSettings
+from zkdash.common.clock import now_ms
+from zkdash.common.spans import DAY_MS
 from zkdash.config.alerts import AlertConfig
 from zkdash.config.web import SharingConfig, StatusConfig
 from zkdash.features.metrics.service import METRICS
-from zkdash.store import deliveries, prune
+from zkdash.store import Store, deliveries, outages, prune, server_history, transitions
 from zkdash.store.access import prune_audit_entries
+from zkdash.store.periods import ClusterPeriod
 
 AGE = Age(clusters=30, days=401, flapping_days=4, failing_receiver_days=3, has_metrics=False)
 CLUSTERS = [name_cluster(number) for number in range(AGE.clusters)]
@@ -43,9 +46,10 @@ MAX_ROWS, MAX_ROWS_OF_LONGEST_RANGE = 1_200, 5_000
 FREE_STEPS, STEPS_PER_ROW = 1_500, 100
 """A statement with more steps reads far more rows than it returns."""
 ALLOWED_ON_PAGES = {
-    "group_concat(": "sums up the outages or transitions of the shown period",
+    "AS downtime_starts": "sums up the outages of the shown period",
+    "AS first_connection_id": "sums up its transitions",
+    "outages.ended_at >= wanted.since": "skips a cluster's later outages, and those that were summed up",
     "count(*) AS count": "counts them",
-    "FROM outages, wanted": "skips the outages that were summed up",
     "row_number() OVER (PARTITION BY anon": "ranks the outages of the shown period",
     "min(events.id + ?)": "finds the first event of the shown period",
     "events.at >= ? AND events.at < ? ORDER BY events.id DESC": "sorts the events of the shown period",
@@ -53,7 +57,7 @@ ALLOWED_ON_PAGES = {
     "server_changes.now = ? AND server_changes.at >= ?": "looks for elections in the shown period",
     "ORDER BY outages.ended_at DESC": "skips the other kinds of records in the shown period",
     "ORDER BY server_changes.at DESC LIMIT": "finds where the newest changes begin",
-    "SELECT events.at FROM events WHERE events.kind = 'state'": "finds where the newest transitions begin",
+    "SELECT events.at FROM events WHERE events.cluster = ?": "finds where the newest transitions begin",
 }
 ALLOWED_AT_START = {
     "max(server_changes.id)": "finds each server's last state",
@@ -68,7 +72,7 @@ def list_scans(work, allowed=()):
     return [
         statement
         for statement in work.statements
-        if statement.steps > FREE_STEPS + STEPS_PER_ROW * statement.rows
+        if statement.steps > FREE_STEPS + STEPS_PER_ROW * max(statement.rows, statement.collected_ids)
         and not any(text in statement.sql for text in allowed)
     ]
 
@@ -117,6 +121,29 @@ async def test_every_page_reads_little_more_than_it_shows(store_url, tmp_path):
         assert len(work.statements) <= MAX_STATEMENTS, page
         is_long = page in longest_urls or page.endswith("/availability")
         assert work.rows <= (MAX_ROWS_OF_LONGEST_RANGE if is_long else MAX_ROWS), page
+
+
+@pytest.mark.postgresql
+async def test_postgresql_looks_up_a_few_clusters_without_reading_the_others(postgresql):
+    url = postgresql.new_database()
+    fill_stores([url], replace(AGE, flapping_days=21))
+    now = now_ms()
+    last_week = [ClusterPeriod(cluster, now - 7 * DAY_MS, now) for cluster in CLUSTERS[2:]]
+    store = Store(url)
+    await store.open()
+
+    try:
+        with count_work(url) as work:
+            found = [
+                await store.read(outages.find_during, last_week, [outages.OutageKind.DOWNTIME]),
+                await store.read(transitions.find, CLUSTERS[2:], now - 7 * DAY_MS, now),
+                await store.read(server_history.find_state_changes_between, FLAPPING_CLUSTER, now, now, 1),
+            ]
+    finally:
+        await store.close()
+
+    assert all(found)
+    assert list_scans(work) == []
 
 
 async def test_start_and_an_alert_scan_nothing(store_url, tmp_path):

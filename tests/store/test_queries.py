@@ -7,8 +7,9 @@ from typing import Any
 from sqlalchemy import event, select
 
 from zkdash.store import Store
+from zkdash.store.periods import ClusterPeriod, find_overlapping
 from zkdash.store.queries import Upsert, execute_batch, save
-from zkdash.store.schema import recorder_positions, runs
+from zkdash.store.schema import outages, recorder_positions, runs
 
 
 async def test_rows_are_inserted_or_replaced_and_read_in_order(store: Store) -> None:
@@ -37,3 +38,25 @@ async def test_postgresql_gets_several_statements_in_one_request(store: Store) -
             connection, Upsert(runs, [{"started_at": 1, "alive_at": 1}]), select(runs), select(runs.c.id)
         )
     assert len(requests) == (3 if store.is_sqlite else 1)
+
+
+async def test_many_periods_are_looked_up_with_two_statements(store: Store) -> None:
+    cluster, first_at = 'it\'s "ä"', 2**41
+    blank = {column.name: column.type.python_type() for column in outages.c if column.name != "id"}
+    records = [
+        blank | {"cluster": cluster, "event_id": at, "started_at": first_at + at, "ended_at": first_at + at + 5}
+        for at in range(0, 3_000, 10)
+    ]
+    touching_every_second = [ClusterPeriod(cluster, first_at + at + 5, first_at + at + 9) for at in range(0, 3_000, 20)]
+    of_another_cluster = ClusterPeriod("other", 0, 2**42)
+    statements = []
+    async with store.begin() as connection:
+        await save(connection, Upsert(outages, records))
+        event.listen(connection.sync_connection, "before_cursor_execute", lambda *given: statements.append(given[2]))
+
+        rows = await find_overlapping(
+            connection, [*touching_every_second, of_another_cluster], start=outages.c.started_at, end=outages.c.ended_at
+        )
+
+    assert sorted(row["event_id"] for row in rows) == list(range(0, 3_000, 20))
+    assert len(statements) == 2

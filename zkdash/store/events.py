@@ -17,7 +17,7 @@ from zkdash.store.queries import (
     fetch,
     fetch_one,
     select_distinct,
-    to_table_of_texts,
+    to_table,
     update_rows,
 )
 from zkdash.store.rows import Row
@@ -105,12 +105,18 @@ async def find(connection: Connection, **filters: Unpack[EventFilter]) -> list[R
         (filters.get("before"), lambda before: events.c.id < before),
         (after, lambda after: events.c.id > after),
     )
-    query = select(events).where(*conditions).limit(filters.get("limit", 200))
+    limit = filters.get("limit", 200)
     if filters.get("by_time"):
-        return await fetch(connection, query.order_by(events.c.at, events.c.id))
+        return await fetch(
+            connection, select(events).where(*conditions).order_by(events.c.at, events.c.id).limit(limit)
+        )
     if filters.get("since") and filters.get("clusters") is None:
-        query = query.where(events.c.id >= _select_lowest_id_since(filters["since"]))
-    return await fetch(connection, query.order_by(events.c.id.desc() if after is None else events.c.id.asc()))
+        conditions.append(events.c.id >= _select_lowest_id_since(filters["since"]))
+
+    # The ids are chosen first, because the database may have to sort all events of the period.
+    order = events.c.id.desc() if after is None else events.c.id.asc()
+    ids = select(events.c.id).where(*conditions).order_by(order).limit(limit).correlate(None)
+    return await fetch(connection, select(events).where(events.c.id.in_(ids)).order_by(order))
 
 
 def _select_lowest_id_since(since: int | None) -> ColumnElement[int]:
@@ -147,7 +153,7 @@ def select_last_event_ids(
 ) -> Select[Any]:
     """Select the id of each cluster's last event that meets the conditions: the latest, or the last recorded one."""
     # One index lookup per cluster instead of a scan of the whole table.
-    cluster_names = to_table_of_texts(clusters)
+    cluster_names = to_table(clusters)
     order = [events.c.at.desc(), events.c.id.desc()] if by_time else [events.c.id.desc()]
     last_id = (
         select(events.c.id)

@@ -5,14 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from sqlalchemy import BigInteger, Column, ColumnElement, Text, column, select, union_all, values
+from sqlalchemy import BigInteger, Column, ColumnElement, Text, cast, literal_column, select
 
-from zkdash.store.queries import fetch, split_by_end
+from zkdash.store.queries import ItemAt, fetch, find_ids_for_each, is_among, split_by_end, to_table
 from zkdash.store.rows import Row
 from zkdash.store.schema import Connection
-
-_PERIODS_PER_QUERY = 100
-"""SQLAlchemy compiles each of these statements anew, on the event loop."""
 
 
 class ClusterPeriod(NamedTuple):
@@ -31,13 +28,16 @@ async def find_overlapping(
     end: Column[int],
 ) -> list[Row]:
     """Return the rows of the table with these two columns that overlap a period. Rows without an end still last."""
+    if not periods:
+        return []
+    period = to_table(periods).c.value
+    wanted = select(
+        cast(ItemAt(period, literal_column("0")), Text).label("cluster"),
+        cast(ItemAt(period, literal_column("1")), BigInteger).label("since"),
+        cast(ItemAt(period, literal_column("2")), BigInteger).label("until"),
+    ).cte("wanted")
+
     table = start.table
-    rows_by_id: dict[int, Row] = {}
-    for index in range(0, len(periods), _PERIODS_PER_QUERY):
-        batch = periods[index : index + _PERIODS_PER_QUERY]
-        columns = (column("cluster", Text), column("since", BigInteger), column("until", BigInteger))
-        wanted = values(*columns).data(batch).cte("wanted")
-        ids = select(table.c.id).where(table.c.cluster == wanted.c.cluster, start <= wanted.c.until, *conditions)
-        query = select(table).where(table.c.id.in_(union_all(*split_by_end(ids.correlate(None), end, wanted.c.since))))
-        rows_by_id |= {row["id"]: row for row in await fetch(connection, query)}
-    return list(rows_by_id.values())
+    candidates = select(table.c.id).where(table.c.cluster == wanted.c.cluster, start <= wanted.c.until, *conditions)
+    ids = await find_ids_for_each(connection, wanted, *split_by_end(candidates, end, wanted.c.since))
+    return await fetch(connection, select(table).where(is_among(table.c.id, ids)))

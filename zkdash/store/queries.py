@@ -14,9 +14,11 @@ import orjson
 from sqlalchemy import (
     CTE,
     JSON,
+    BigInteger,
     Column,
     CursorResult,
     Executable,
+    FromClause,
     Select,
     Table,
     TableValuedAlias,
@@ -211,20 +213,35 @@ def select_distinct(column: Column[Any], *conditions: ColumnElement[bool]) -> Se
     return select(found.c.value).where(found.c.value.is_not(None))
 
 
-class _TextsOfJsonArray(FunctionElement[str]):
-    name = "texts"
+class _ItemsOfJsonArray(FunctionElement[str]):
+    name = "items"
     inherit_cache = True
 
 
-@compiles(_TextsOfJsonArray)
-def _compile_texts_of_json_array(element: _TextsOfJsonArray, compiler: SQLCompiler, **options: Any) -> str:
+@compiles(_ItemsOfJsonArray)
+def _compile_items_of_json_array(element: _ItemsOfJsonArray, compiler: SQLCompiler, **options: Any) -> str:
     array = compiler.process(element.clauses, **options)
     return f"json_each({array})" if compiler.dialect.name == "sqlite" else f"json_array_elements_text({array}::json)"
 
 
-def to_table_of_texts(texts: Iterable[str]) -> TableValuedAlias:
-    """Return a table with the column `value`. Unlike VALUES, it lets SQLAlchemy compile the statement only once."""
-    return _TextsOfJsonArray(literal(json.dumps(list(texts)), Text)).table_valued("value")
+def to_table(items: Iterable[object]) -> TableValuedAlias:
+    """Return a table with the column `value`. PostgreSQL has each item as text, and both have sequences as JSON.
+
+    Unlike VALUES, it lets SQLAlchemy compile the statement only once.
+    """
+    return _ItemsOfJsonArray(literal(json.dumps(list(items)), Text)).table_valued("value")
+
+
+class ItemAt(FunctionElement[str]):
+    """An item of a sequence in `to_table`. The arguments are the column `value` and a literal index."""
+
+    inherit_cache = True
+
+
+@compiles(ItemAt)
+def _compile_item_at(element: ItemAt, compiler: SQLCompiler, **options: Any) -> str:
+    array, index = (compiler.process(argument, **options) for argument in element.clauses)
+    return f"json_extract({array}, '$[{index}]')" if compiler.dialect.name == "sqlite" else f"{array}::json ->> {index}"
 
 
 def collect_numbers(number: ColumnElement[int], only: ColumnElement[bool] | None = None) -> ColumnElement[str]:
@@ -236,6 +253,25 @@ def collect_numbers(number: ColumnElement[int], only: ColumnElement[bool] | None
 def parse_numbers(text: str | None) -> list[int]:
     numbers: list[int] = orjson.loads(f"[{text or ''}]")
     return numbers
+
+
+async def find_ids_for_each(connection: Connection, wanted: FromClause, *id_queries: Select[Any]) -> set[int]:
+    """Run queries that refer to a row of `wanted` for each of its rows, and return all ids that they select.
+
+    This makes PostgreSQL use an index for each. For a join or a list of values, it may read those of all others, too.
+    """
+    columns = []
+    for query in id_queries:
+        ids_for_one_row = query.with_only_columns(collect_numbers(query.selected_columns[0])).scalar_subquery()
+        columns.append(func.aggregate_strings(ids_for_one_row, ","))
+
+    result = await connection.execute(select(*columns).select_from(wanted))
+    return {row_id for numbers in result.one() for row_id in parse_numbers(numbers)}
+
+
+def is_among(id_column: Column[int], ids: Iterable[int]) -> ColumnElement[bool]:
+    """Like `in_`, for any number of ids."""
+    return id_column.in_(select(cast(to_table(ids).c.value, BigInteger)))
 
 
 async def find_row(connection: Connection, table: Table, /, **values: object) -> Row | None:

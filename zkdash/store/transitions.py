@@ -7,19 +7,19 @@ from collections.abc import Collection
 from sqlalchemy import ColumnElement, func, select
 
 from zkdash.store.events import IS_TRANSITION, TRANSITION_COLUMNS, select_last_event_ids
-from zkdash.store.queries import collect_numbers, fetch
+from zkdash.store.queries import collect_numbers, fetch, find_ids_for_each, is_among, to_table
 from zkdash.store.rows import Row
 from zkdash.store.schema import Connection, events
 
 _SELECT_TRANSITIONS = select(*TRANSITION_COLUMNS, events.c.from_state, events.c.lasted_ms)
 
 
-def _is_in_period(clusters: Collection[str], since: int, until: int) -> ColumnElement[bool]:
-    return IS_TRANSITION & events.c.cluster.in_(clusters) & (events.c.at >= since) & (events.c.at < until)
+def _is_in_period(since: int, until: int) -> ColumnElement[bool]:
+    return IS_TRANSITION & (events.c.at >= since) & (events.c.at < until)
 
 
 async def count_by_cluster(connection: Connection, clusters: Collection[str], since: int, until: int) -> dict[str, int]:
-    query = select(events.c.cluster, func.count()).where(_is_in_period(clusters, since, until))
+    query = select(events.c.cluster, func.count()).where(events.c.cluster.in_(clusters), _is_in_period(since, until))
     return {cluster: count for cluster, count in await connection.execute(query.group_by(events.c.cluster))}
 
 
@@ -29,18 +29,18 @@ async def find_last_before(connection: Connection, clusters: Collection[str], at
 
 
 async def find(connection: Connection, clusters: Collection[str], since: int, until: int) -> list[Row]:
-    # Without the subquery, PostgreSQL would go through the events of all clusters in the period.
-    ids = select(events.c.id).where(_is_in_period(clusters, since, until)).correlate(None)
-    return await fetch(connection, _SELECT_TRANSITIONS.where(events.c.id.in_(ids)))
+    wanted = to_table(clusters)
+    of_cluster = select(events.c.id).where(events.c.cluster == wanted.c.value, _is_in_period(since, until))
+    return await find_by_ids(connection, await find_ids_for_each(connection, wanted, of_cluster))
 
 
 async def find_by_ids(connection: Connection, ids: Collection[int]) -> list[Row]:
-    return await fetch(connection, _SELECT_TRANSITIONS.where(events.c.id.in_(ids)))
+    return await fetch(connection, _SELECT_TRANSITIONS.where(is_among(events.c.id, ids)))
 
 
 async def find_start_of_newest(connection: Connection, cluster: str, count: int, until: int) -> int | None:
     """Return the time of the oldest of a cluster's newest transitions; None if it doesn't have so many."""
-    query = select(events.c.at).where(_is_in_period([cluster], 0, until)).order_by(events.c.at.desc())
+    query = select(events.c.at).where(events.c.cluster == cluster, _is_in_period(0, until)).order_by(events.c.at.desc())
     return await connection.scalar(query.offset(count - 1).limit(1))
 
 
@@ -66,4 +66,4 @@ async def sum_up_slots(connection: Connection, cluster: str, since: int, until: 
         )
 
     slot = (events.c.at - since) // slot_ms
-    return await fetch(connection, query.where(_is_in_period([cluster], since, until)).group_by(slot))
+    return await fetch(connection, query.where(events.c.cluster == cluster, _is_in_period(since, until)).group_by(slot))

@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from zkdash.alerts.deliveries import OPEN_STATES, DeliveryKind, Notification, NotificationState
-from zkdash.alerts.incidents import CLUSTER_IS_GONE, ClusterLookup, Incident
+from zkdash.alerts.incidents import CLUSTER_IS_GONE, ClusterLookup, Incident, IncidentKey
 from zkdash.alerts.muting import AlertHold, PlanningContext
 from zkdash.alerts.planner import IncidentNotification, Plan, RouteRateLimits, plan_messages, route_matches_incident
 from zkdash.alerts.silences import Silence
@@ -94,7 +94,11 @@ class ReplayEngine:
         self.incidents: dict[int, Incident] = {}
         self.notifications: dict[tuple[str, int], Notification] = {}
         """The notifications, keyed by route and incident id."""
-        self._open_notifications_by_id: dict[int, Notification] = {}  # kept apart, so that long replays stay fast
+
+        # These are kept apart, so that an event costs the same however many others came before it.
+        self._open_notifications_by_id: dict[int, Notification] = {}
+        self._check_time_by_condition: dict[IncidentKey, int] = {}
+        self._true_losses: set[IncidentKey] = set()
 
         self._routes_by_name = {route.name: route for route in routes}
         self._rate_limits_by_route: dict[str, RouteRateLimits] = {}
@@ -116,6 +120,7 @@ class ReplayEngine:
             self._connected_clusters.discard(event.cluster)
 
         self.tracker.apply_event(event)
+        self._collect_changed_conditions()
         changed_incidents = self._collect_changed_incidents()
         self._plan_routes(self._find_routes_to_check(changed_incidents))
 
@@ -129,18 +134,29 @@ class ReplayEngine:
     def check_everything(self) -> None:
         """Check the conditions that are due, and every open notification."""
         self.tracker.check_due_conditions(self.at)
+        self._collect_changed_conditions()
         self._collect_changed_incidents()
         self._plan_routes(self._routes_by_name.keys())
 
     def _find_next_check_time(self) -> int | None:
         check_times = [notification.next_at for notification in self._open_notifications_by_id.values()]
-        for condition in self.tracker.conditions.values():
-            if condition.next_check_at is not None:
-                check_times.append(condition.next_check_at)
-
+        check_times += self._check_time_by_condition.values()
         if not check_times:
             return None
         return max(min(check_times), self.at + 1)  # the clock must advance, or `run_until` would never end
+
+    def _collect_changed_conditions(self) -> None:
+        while self.tracker.changed_condition_keys:
+            key = self.tracker.changed_condition_keys.pop()
+            condition = self.tracker.conditions[key]
+
+            self._check_time_by_condition.pop(key, None)
+            if condition.next_check_at is not None:
+                self._check_time_by_condition[key] = condition.next_check_at
+
+            self._true_losses.discard(key)
+            if condition.is_true and key.rule in CLUSTER_IS_GONE:
+                self._true_losses.add(key)
 
     def _collect_changed_incidents(self) -> dict[int, Incident]:
         """Take over the tracker's changes, and notify the routes of incidents that are new or have become worse."""
@@ -189,12 +205,10 @@ class ReplayEngine:
             route_names = escalation_targets
 
     def _build_context(self) -> PlanningContext:
-        true_conditions = [condition for condition in self.tracker.conditions.values() if condition.is_true]
-        lost_clusters = {condition.cluster for condition in true_conditions if condition.rule in CLUSTER_IS_GONE}
         return PlanningContext(
             now=self.at,
             silences=tuple(self.silences),
-            lost_clusters=frozenset(lost_clusters),
+            lost_clusters=frozenset(key.cluster for key in self._true_losses),
             hold=self.hold,
             cluster_lookup=self._cluster_lookup,
             recovered_at=self.recovered_at,

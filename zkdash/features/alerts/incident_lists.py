@@ -5,8 +5,10 @@ from __future__ import annotations
 import enum
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 
 from aiohttp import web
+from markupsafe import Markup
 
 from zkdash.alerts.causes import IncidentGroup
 from zkdash.alerts.deliveries import Notification
@@ -15,6 +17,7 @@ from zkdash.alerts.queries import DeliveryProgress, SilencedIncident
 from zkdash.alerts.silences import Silence, SilenceSource
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Severity
+from zkdash.common.priority import in_slices
 from zkdash.features.alerts.outage_groups import group_by_outage, read_page_of_alerts, read_problems
 from zkdash.features.alerts.receivers import Receiver, read_receivers
 from zkdash.features.alerts.tabs import Tabs, read_tabs
@@ -32,7 +35,7 @@ from zkdash.web.components.open_alerts import group_open_alerts, is_silenced, li
 from zkdash.web.core import ZKDASH
 from zkdash.web.core.failures import read_or_none
 from zkdash.web.core.query import Query
-from zkdash.web.core.rendering import render
+from zkdash.web.core.rendering import fragment, render
 from zkdash.web.core.urls import url_for, with_query
 from zkdash.web.core.visibility import Visible, VisibleAlerts, visible_to
 from zkdash.web.core.words import format_rule_name, name_incident
@@ -125,6 +128,8 @@ async def show_overview(request: web.Request) -> web.Response:
         request,
         "alerts/page.html",
         overview=overview,
+        active_rows=await render_rows(visible, overview.active, wanted),
+        resolved_rows=await render_rows(visible, overview.resolved, wanted),
         wanted=wanted,
         has_clusters=bool(clusters),
         quiet_cluster_count=len(clusters.difference(*(row.clusters for row in overview.active))),
@@ -178,11 +183,13 @@ async def show_history(request: web.Request) -> web.Response:
         older_url = with_query(url_for("/alerts/history"), {**parameters, "before": incidents[-1].id})
     newest_url = "" if filters.before is None else with_query(url_for("/alerts/history"), parameters)
 
+    problems = await read_rows_by_cause(visible, incidents)
     return render(
         request,
         "alerts/history.html",
         tabs=await read_tabs(visible),
-        incidents=await read_rows_by_cause(visible, incidents),
+        incidents=problems,
+        rows=await render_rows(visible, problems),
         filters=parameters,
         filtered=any(parameters.values()),
         clusters=sorted({*clusters, *filters.clusters}),
@@ -191,6 +198,12 @@ async def show_history(request: web.Request) -> web.Response:
         older=older_url,
         newest=newest_url,
     )
+
+
+async def render_rows(visible: Visible, rows: Sequence[IncidentRow], wanted: str = "") -> Markup:
+    """Render rows, a few at a time. Those that don't match the filter `wanted` are hidden."""
+    render_row = partial(fragment, "alerts/_problem_row.html", label=visible.clusters.label, wanted=wanted)
+    return Markup().join([render_row(row=row) async for row in in_slices(rows)])
 
 
 async def read_rows_by_cause(visible: Visible, incidents: list[Incident]) -> list[IncidentRow]:
@@ -211,7 +224,7 @@ async def _read_rows(visible: Visible, groups: Sequence[IncidentGroup]) -> list[
         mutes=await alerts.mutes([each.id for group in groups for each in group.incidents if each.is_open], now),
         silences=[silence for silence in await alerts.find_silences_not_over(now) if silence.is_active(now)],
     )
-    return [_build_row(visible, group, data) for group in groups]
+    return [_build_row(visible, group, data) async for group in in_slices(groups)]
 
 
 def _build_row(visible: Visible, group: IncidentGroup, data: _NotificationData | None) -> IncidentRow:

@@ -18,7 +18,7 @@ from zkdash.common.events import Severity
 from zkdash.common.spans import parse_spans_ms
 from zkdash.common.words import capitalise
 from zkdash.config.windows import add_missing_zones
-from zkdash.features.alerts.incident_lists import read_rows_by_cause
+from zkdash.features.alerts.incident_lists import read_rows_by_cause, render_rows
 from zkdash.features.alerts.silence_schedule import (
     DEFAULT_DURATION,
     EXTENSION_CHOICES,
@@ -73,12 +73,13 @@ async def show_silence(request: web.Request) -> web.Response:
     """GET /alerts/silences/{id}"""
     check_for_unknown_parameters(request)
     silence = await find_silence(request)
-    alerts = visible_to(request).alerts
+    visible = visible_to(request)
+    muted = await read_rows_by_cause(visible, await visible.alerts.muted_by(silence.id))
     return render(
         request,
         "alerts/silence.html",
         silence=silence,
-        muted=await read_rows_by_cause(visible_to(request), await alerts.muted_by(silence.id)),
+        muted=await render_rows(visible, muted),
         is_over=silence.is_over(now_ms()),
         extensions=EXTENSION_CHOICES,
         may_change=not find_reason_against_silencing(get_permissions(request), silence.matchers.clusters),

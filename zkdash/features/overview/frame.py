@@ -16,7 +16,7 @@ from zkdash.web.components.open_alerts import count_alerts_to_acknowledge
 from zkdash.web.core import Dashboard
 from zkdash.web.core.elements import live_part
 from zkdash.web.core.failures import GENERIC_STORE_ERROR
-from zkdash.web.core.rendering import fragment
+from zkdash.web.core.rendering import cache_markup, fragment
 from zkdash.web.core.urls import site_url_for
 from zkdash.web.core.visibility import Visible
 from zkdash.web.core.words import COUNT_SYMBOLS, count_clusters, summarize_counts
@@ -50,6 +50,7 @@ class FrameRenderer:
         self._dashboard = dashboard
         self._cards = cards
         self._frame_cache: LRUCache[Permissions, Frame] = LRUCache(MAX_CACHE_ENTRIES)
+        self._render_entry = cache_markup(MAX_CACHE_ENTRIES, fragment)
         self._announcements: deque[tuple[str, str]] = deque(maxlen=MAX_ANNOUNCEMENTS)
         """The latest changes of states, as clusters with sentences for screen readers, newest first."""
 
@@ -93,7 +94,7 @@ class FrameRenderer:
         entries = []
         for name in names:
             card = self._cards[name]
-            entry = fragment(
+            entry = self._render_entry(
                 "components/_side.html",
                 list=list_id,
                 name=name,

@@ -14,7 +14,7 @@ from zkdash.timeline.wording import describe_event, is_worth_listing
 from zkdash.web.core import Dashboard
 from zkdash.web.core.elements import live_part
 from zkdash.web.core.reader import Reader
-from zkdash.web.core.rendering import fragment
+from zkdash.web.core.rendering import cache_markup, fragment
 from zkdash.web.core.words import choose_event_symbol
 
 MAX_RECENT_EVENTS = 8
@@ -28,6 +28,7 @@ class RecentEvents:
         self._dashboard = dashboard
         self._cards = cards
         self._recent_events: deque[Event] = deque(maxlen=MAX_CACHED_EVENTS)
+        self._render_row = cache_markup(MAX_CACHED_EVENTS, _render_row)
 
     async def load(self) -> None:
         self._recent_events.extend(await self._dashboard.events.find(limit=MAX_CACHED_EVENTS))
@@ -51,11 +52,9 @@ class RecentEvents:
 
     def _render_recent_event(self, event: Event) -> Markup:
         card = self._cards.get(event.cluster)
-        row = fragment(
-            "overview/_recent.html",
-            event=event,
-            label=card.label if card else event.cluster,
-            symbol=choose_event_symbol(event),
-            description=describe_event(event),
-        )
-        return live_part(f"recent-{event.id}", row)
+        return live_part(f"recent-{event.id}", self._render_row(event, card.label if card else event.cluster))
+
+
+def _render_row(event: Event, label: str) -> Markup:
+    symbol = choose_event_symbol(event)
+    return fragment("overview/_recent.html", event=event, label=label, symbol=symbol, description=describe_event(event))

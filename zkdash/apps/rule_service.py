@@ -21,6 +21,7 @@ from zkdash.common.bus import Bus, Subscriber
 from zkdash.common.clock import format_iso_time
 from zkdash.common.events import Cause, EventKind, Observation
 from zkdash.common.log import get_logger
+from zkdash.common.priority import in_slices
 from zkdash.common.sentences import Phrase, to_phrases
 from zkdash.common.services import Service
 from zkdash.common.tasks import Work
@@ -77,11 +78,12 @@ class ContentRules(Service, ABC):
     async def _evaluate_regularly(self) -> None:
         while True:
             await asyncio.sleep(EVALUATION_INTERVAL_S)
-            for container in self._clusters:
+            async for name in in_slices(self._clusters.names()):
                 try:
-                    self._check_cluster(container)
+                    if container := self._clusters.get(name):  # a reload may have removed it meanwhile
+                        self._check_cluster(container)
                 except Exception:
-                    L.exception("Failed to evaluate znode rules.", struct_data={"cluster": container.name})
+                    L.exception("Failed to evaluate znode rules.", struct_data={"cluster": name})
 
     @abstractmethod
     def _check_cluster(self, container: ClusterContainer) -> None:

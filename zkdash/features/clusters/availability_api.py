@@ -8,6 +8,7 @@ from typing import Annotated
 from aiohttp import web
 
 from zkdash.common.clock import now_ms
+from zkdash.common.priority import in_slices
 from zkdash.features.clusters.availability import MAX_LISTED_OUTAGES, read_uptime_by_window
 from zkdash.features.clusters.session_availability import (
     Interruption,
@@ -93,7 +94,7 @@ async def get_availability(request: web.Request) -> AvailabilityJson:
     startup_grace_ms = round(cluster.config.session_timeout_s * 1000)
 
     windows = []
-    for name, uptime in uptime_by_window.items():
+    async for name, uptime in in_slices(uptime_by_window.items()):
         session = compute_session_availability(lanes[cluster.name], uptime.since, now, startup_grace_ms)
         windows.append(_to_window_json(name, session, uptime))
     return AvailabilityJson(cluster=cluster.name, incomplete=visible.outages.is_incomplete, windows=windows)

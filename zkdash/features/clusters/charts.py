@@ -10,6 +10,7 @@ from urllib.parse import quote
 from aiohttp import web
 
 from zkdash.common.clock import format_duration, now_ms
+from zkdash.common.priority import give_way
 from zkdash.ensemble.verdict import EnsembleStatus, Health
 from zkdash.features.clusters import chart_data
 from zkdash.features.clusters.chart_data import DISPLAY_TITLES, ChartKind, ChartQuery, ChartSeries, Point
@@ -87,6 +88,7 @@ async def show_charts(request: web.Request) -> web.Response:
         else:
             drawings = await draw_for_share_link(request, cluster, servers, chart_query.charts, lanes)
 
+    await give_way()  # both the lanes and the page may take a while
     typed_range = {key: request.query.get(key, "") for key in ("from", "to")}
     return render(
         request,

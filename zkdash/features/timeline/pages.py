@@ -6,7 +6,7 @@ from aiohttp import web
 from markupsafe import Markup
 
 from zkdash.common.events import State
-from zkdash.common.priority import in_slices
+from zkdash.common.priority import give_way, in_slices
 from zkdash.features.timeline.address import VIEW_WORDS, TimelineAddress, parse_address
 from zkdash.features.timeline.views import TIMELINE, RenderedLanes, TimelineView, find_matching_clusters
 from zkdash.web.core.permissions import is_for_share_link
@@ -39,6 +39,7 @@ async def show_timeline(request: web.Request) -> web.Response:
     lane_rows = (
         await _render_lane_rows(visible, address, lanes, is_of_cluster=cluster is not None) if has_content else {}
     )
+    await give_way()
     return render(
         request,
         "timeline/page.html",

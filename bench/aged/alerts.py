@@ -11,8 +11,10 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime
+from pathlib import Path
 
 from bench.aged.fleet import Database, Fleet
+from bench.aged.launcher import STALL_FILE
 from bench.aged.pages import request
 from bench.processes import Slowest, wait_for
 from bench.results import Figures
@@ -48,9 +50,15 @@ def measure_alerts(fleet: Fleet, database: Database, store_url: str, clusters: i
             ):
                 dash.process.send_signal(signal.SIGUSR2)
                 loaded_ms = _lose_one_by_one(victims[LOSSES:], sink)
+            stall_ms = float(Path(dash.config_file).with_name(STALL_FILE).read_text())
     for proxy in victims:
         proxy.heal()
-    return {"hook": loaded_ms / usual_ms, "hook under load": loaded_ms, "longest stall": slowest.ms}
+    return {
+        "hook": loaded_ms / usual_ms,
+        "hook under load": loaded_ms,
+        "longest stall": stall_ms,
+        "slowest response": slowest.ms,
+    }
 
 
 def _lose_one_by_one(victims: Sequence[Proxy], sink: HookSink) -> float:

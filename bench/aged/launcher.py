@@ -1,11 +1,28 @@
-"""zkdash, which does its nightly housekeeping when it gets SIGUSR2. Takes zkdash's arguments."""
+"""zkdash, which does its nightly housekeeping when it gets SIGUSR2. Takes zkdash's arguments.
+
+From then on, it keeps the longest stall of its event loop (ms) in the file STALL_FILE beside its configuration.
+"""
 
 from __future__ import annotations
 
+import asyncio
 import signal
 import sys
+from pathlib import Path
 
 from zkdash.cli.program import main
+
+STALL_FILE = "longest-stall"
+TICK_S = 0.005
+
+
+def note_stall(due_at: float | None = None, longest_s: float = 0.0) -> None:
+    """Run again and again on the event loop. It has stood for as long as a call is late."""
+    loop = asyncio.get_running_loop()
+    if due_at is not None and loop.time() - due_at > longest_s:
+        longest_s = loop.time() - due_at
+        Path(sys.argv[-1]).with_name(STALL_FILE).write_text(f"{1000 * longest_s}")
+    loop.call_later(TICK_S, note_stall, loop.time() + TICK_S, longest_s)
 
 
 def start_housekeeping(*_: object) -> None:
@@ -15,6 +32,7 @@ def start_housekeeping(*_: object) -> None:
 
     (app,) = (each for each in asab.abc.singleton.Singleton._instances.values() if isinstance(each, asab.Application))
     app.Loop.call_soon_threadsafe(app.PubSub.publish, HOUSEKEEPING.name)
+    app.Loop.call_soon_threadsafe(note_stall)
 
 
 if __name__ == "__main__":

@@ -123,3 +123,19 @@ async def test_filtered_alerts_do_not_claim_that_nothing_was_sent_or_silenced(tm
     for claim in ("Untested", "Nothing sent yet"):
         assert claim in whole
         assert claim not in filtered
+
+
+@pytest.mark.parametrize("kind", ["live", "fixed"])
+async def test_alerts_that_are_filtered_by_text_neither_count_nor_name_the_others(tmp_path: Path, kind: str) -> None:
+    async with receiver() as there:
+        routes = (route(there, "pager-of-rival", clusters=("rival",)),)
+        async with running_site(tmp_path, "acme", "rival", "calm", routes=routes) as site:
+            await lose(site, "acme", "rival")
+            html = await site.text(await share(site, "/alerts?q=acme", kind))
+
+    text = Page(html).text
+    assert "Problems that match “acme”" in text
+    assert "Unreachable acme" in text
+    assert "rival" not in html
+    assert "unacknowledged" not in text
+    assert "other cluster" not in text

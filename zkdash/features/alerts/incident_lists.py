@@ -34,6 +34,7 @@ from zkdash.web.components.notified import (
 from zkdash.web.components.open_alerts import group_open_alerts, is_silenced, list_open_alerts, needs_acknowledgement
 from zkdash.web.core import ZKDASH
 from zkdash.web.core.failures import read_or_none
+from zkdash.web.core.permissions import is_for_share_link
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import fragment, render
 from zkdash.web.core.urls import url_for, with_query
@@ -131,6 +132,7 @@ async def show_overview(request: web.Request) -> web.Response:
         active_rows=await render_rows(visible, overview.active, wanted),
         resolved_rows=await render_rows(visible, overview.resolved, wanted),
         wanted=wanted,
+        shows_only_matches=bool(wanted.strip()) and is_for_share_link(request),
         has_clusters=bool(clusters),
         quiet_cluster_count=len(clusters.difference(*(row.clusters for row in overview.active))),
     )

@@ -282,6 +282,25 @@ def test_displayed_state_is_the_worse_of_session_and_ensemble(
     assert (LEVEL_SYMBOLS[found.level], describe_condition(found).sentence) == (display_state, sentence)
 
 
+@pytest.mark.parametrize(
+    ("probed_at", "sentence", "effect"),
+    [
+        (49_000, "zkdash has no session.", "The impact on other clients is unknown."),
+        (51_000, "zkdash has no session, although the servers are serving.", "other clients can read and write."),
+    ],
+    ids=["before the disconnect", "after it"],
+)
+def test_only_probes_since_the_disconnect_show_that_servers_are_serving(probed_at, sentence, effect) -> None:
+    lost_after_10_s = ClusterStatus(State.LOST, Cause.SESSION_TIMEOUT, 60_000, None, None, "", 10.0)
+    verdict = Verdict(Health.HEALTHY, "", serving=1, servers=1)
+    ensemble = EnsembleStatus("a", samples={"zk1:2181": serving("zk1:2181", at=probed_at)}, verdict=verdict)
+
+    description = describe_condition(condition_of(lost_after_10_s, ensemble))
+
+    assert description.sentence == sentence
+    assert description.effect_on_clients.endswith(effect)
+
+
 def test_silence_of_the_only_configured_server_says_nothing_about_the_ensemble() -> None:
     status = ClusterStatus(State.LOST, Cause.SESSION_TIMEOUT, 0, None, None, "", 10.0)
     assert describe_condition(condition_of(status, view_of("silent", "members not listed"))).sentence == (

@@ -11,6 +11,7 @@ import pytest
 from tests.support.builders.verdicts import view_of
 from zkdash.ensemble.failures import choose_first_step
 from zkdash.ensemble.server_states import ServerState, ServerStateChange
+from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict
 from zkdash.history import HistoryService
 from zkdash.web.components.outage import (
     AffectedClients,
@@ -99,3 +100,11 @@ async def test_own_connections_are_not_affected_clients() -> None:
 
     assert await read_impact(with_commit_check, "prod", 5) is None
     assert await read_impact(with_new_clients, "prod", 5) == AffectedClients(5, 5, 0)
+
+
+@pytest.mark.parametrize("health", [Health.HEALTHY, Health.NO_WRITES])
+@pytest.mark.parametrize("servers", [1, 3])
+def test_progress_does_not_miss_a_leader_while_the_servers_are_serving(health, servers):
+    verdict = Verdict(health, "", serving=servers, servers=servers, quorum_size=servers // 2 + 1)
+
+    assert assess_progress(EnsembleStatus("a", verdict=verdict), (), 10).sentence == ""

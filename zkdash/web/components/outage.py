@@ -10,9 +10,10 @@ from dataclasses import dataclass, replace
 from zkdash.common.words import count
 from zkdash.ensemble.failures import count_answering_servers
 from zkdash.ensemble.server_states import ServerState, ServerStateChange
-from zkdash.ensemble.verdict import EnsembleStatus, shorten_server_names
+from zkdash.ensemble.verdict import EnsembleStatus, Health, shorten_server_names
 from zkdash.history import HistoryService
 from zkdash.history.rollups import Series
+from zkdash.status.server_wording import SERVING_HEALTHS
 
 CONNECTIONS = "num_alive_connections"
 EPHEMERALS = "ephemerals_count"
@@ -100,7 +101,8 @@ def _find_peak(connection_counts: Iterable[float]) -> float:
 class Progress:
     """Whether an outage is getting better.
 
-    `answering` of the `needed` servers answer; `needed` is 0 if unknown. `returned_server` answers again.
+    `answering` of the `needed` servers answer; `needed` is 0 if it's unknown, or if a quorum isn't what is missing.
+    `returned_server` answers again.
     """
 
     answering: int
@@ -122,7 +124,8 @@ class Progress:
 def assess_progress(ensemble: EnsembleStatus, changes: Iterable[ServerStateChange], began_at: int | None) -> Progress:
     """Return the progress of an outage that began at this time (UTC ms), from the changes of its servers' states."""
     verdict = ensemble.verdict
-    needed_count = verdict.quorum_size or (1 if verdict.servers == 1 else 0)
+    has_quorum = verdict.health in (*SERVING_HEALTHS, Health.NO_WRITES)
+    needed_count = 0 if has_quorum else verdict.quorum_size or (1 if verdict.servers == 1 else 0)
     progress_at_start = Progress(count_answering_servers(verdict), needed_count, changed_at=began_at)
     if began_at is None:
         return progress_at_start

@@ -198,7 +198,8 @@ def plan_messages(
             if candidate.muting_silence_id is not None:
                 plan.mutes.append((candidate.muting_silence_id, candidate.incident.id))
 
-        candidates = _wait_for_related(candidates, context.cluster_lookup, now)
+        waiting = _wait_for_related(candidates, now)
+        candidates = _end_causes_together(candidates, waiting, context.cluster_lookup)
         candidates, resolved_limit = _apply_rate_limit(candidates, resolved_limit, {DeliveryKind.RESOLVED}, now=now)
         candidates, firing_limit = _apply_rate_limit(candidates, firing_limit, _FIRST_MESSAGE_KINDS, now=now)
         candidates, messages = _create_messages(candidates, route, context, new_message_id=new_message_id)
@@ -462,12 +463,11 @@ def _reset_future_times(notification: Notification, now: int) -> Notification:
 # Stage 2: wait for related incidents
 
 
-def _wait_for_related(candidates: Sequence[_Candidate], cluster_lookup: ClusterLookup, now: int) -> list[_Candidate]:
+def _wait_for_related(candidates: Sequence[_Candidate], now: int) -> list[_Candidate]:
     """Let notifications of related incidents wait for one another.
 
     New ones with the same group_wait are sent as soon as the first of them is due. Resolved ones wait while other
-    incidents of the same message are open, unless their own problem has come back. They don't wait if the end of
-    another one with the same cause is sent: the end of a warning must not arrive without the end of its outage.
+    incidents of the same message are open, unless their own problem has come back.
     """
     due_at_by_batch: dict[str, int] = {}
     for candidate in candidates:
@@ -491,16 +491,28 @@ def _wait_for_related(candidates: Sequence[_Candidate], cluster_lookup: ClusterL
             return candidate.postpone_until(due_at, "waiting for related alerts to resolve")
         return candidate
 
-    def find_resolved_cause(candidate: _Candidate) -> str | None:
-        is_resolved = candidate.kind_to_send is DeliveryKind.RESOLVED
-        return get_group_key(candidate.incident, cluster_lookup) if is_resolved else None
+    return [wait_if_early(candidate) for candidate in candidates]
 
-    decided = [wait_if_early(candidate) for candidate in candidates]
-    ending_causes = set(map(find_resolved_cause, decided)) - {None}
-    return [
-        candidate if find_resolved_cause(candidate) in ending_causes else decision
-        for candidate, decision in zip(candidates, decided, strict=True)
-    ]
+
+def _end_causes_together(
+    before_waiting: Sequence[_Candidate], after_waiting: Sequence[_Candidate], cluster_lookup: ClusterLookup
+) -> list[_Candidate]:
+    """Undo the wait of a resolved notice if another one with the same cause is sent now.
+
+    The end of a warning must not arrive without the end of its outage.
+    """
+    ending_causes = {
+        get_group_key(candidate.incident, cluster_lookup)
+        for candidate in after_waiting
+        if candidate.kind_to_send is DeliveryKind.RESOLVED
+    }
+
+    candidates = []
+    for ready, waiting in zip(before_waiting, after_waiting, strict=True):
+        is_resolved = ready.kind_to_send is DeliveryKind.RESOLVED
+        ends_now = is_resolved and get_group_key(ready.incident, cluster_lookup) in ending_causes
+        candidates.append(ready if ends_now else waiting)
+    return candidates
 
 
 def _find_open_keys(candidates: Iterable[_Candidate]) -> set[IncidentKey]:

@@ -132,10 +132,12 @@ async def test_alerts_that_are_filtered_by_text_neither_count_nor_name_the_other
         async with running_site(tmp_path, "acme", "rival", "calm", routes=routes) as site:
             await lose(site, "acme", "rival")
             html = await site.text(await share(site, "/alerts?q=acme", kind))
+            without_matches = await site.text(await share(site, "/alerts?q=calm", kind))
 
     text = Page(html).text
-    assert "Problems that match “acme”" in text
+    assert "1 critical problem is unacknowledged" in text
+    assert "Problems that don't match “acme” are left out." in text
     assert "Unreachable acme" in text
     assert "rival" not in html
-    assert "unacknowledged" not in text
     assert "other cluster" not in text
+    assert "No matching active alerts" in without_matches

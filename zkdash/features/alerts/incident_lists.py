@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 
 from aiohttp import web
@@ -39,7 +39,7 @@ from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import fragment, render
 from zkdash.web.core.urls import url_for, with_query
 from zkdash.web.core.visibility import Visible, VisibleAlerts, visible_to
-from zkdash.web.core.words import format_rule_name, name_incident
+from zkdash.web.core.words import format_alert_name, format_rule_name, name_incident
 
 MAX_LISTED = 100
 """The maximum number of incidents or deliveries on a page of a list."""
@@ -123,6 +123,10 @@ async def show_overview(request: web.Request) -> web.Response:
     wanted = Query(request).text("q")
     visible = visible_to(request)
     overview = await read_or_none(request.app[ZKDASH], _read_overview(visible)) or _recall_overview(visible)
+    shows_only_matches = bool(wanted.strip()) and is_for_share_link(request)
+    if shows_only_matches:
+        active, resolved = (_keep_matching(visible, rows, wanted) for rows in (overview.active, overview.resolved))
+        overview = replace(overview, active=active, resolved=resolved)
 
     clusters = set(visible.clusters.names())
     return render(
@@ -132,7 +136,7 @@ async def show_overview(request: web.Request) -> web.Response:
         active_rows=await render_rows(visible, overview.active, wanted),
         resolved_rows=await render_rows(visible, overview.resolved, wanted),
         wanted=wanted,
-        shows_only_matches=bool(wanted.strip()) and is_for_share_link(request),
+        shows_only_matches=shows_only_matches,
         has_clusters=bool(clusters),
         quiet_cluster_count=len(clusters.difference(*(row.clusters for row in overview.active))),
     )
@@ -205,7 +209,26 @@ async def show_history(request: web.Request) -> web.Response:
 async def render_rows(visible: Visible, rows: Sequence[IncidentRow], wanted: str = "") -> Markup:
     """Render rows, a few at a time. Those that don't match the filter `wanted` are hidden."""
     render_row = partial(fragment, "alerts/_problem_row.html", label=visible.clusters.label, wanted=wanted)
-    return Markup().join([render_row(row=row) async for row in in_slices(rows)])
+    return Markup().join(
+        [render_row(row=row, search_texts=_list_search_texts(visible, row)) async for row in in_slices(rows)]
+    )
+
+
+def _list_search_texts(visible: Visible, row: IncidentRow) -> list[str]:
+    texts = [row.head.severity, row.title, *map(visible.clusters.label, row.clusters), *row.clusters]
+    for alert in row.group.incidents:
+        texts += [format_alert_name(alert), alert.rule, alert.subject]
+    return list(dict.fromkeys(texts))
+
+
+def _keep_matching(visible: Visible, rows: Sequence[IncidentRow], wanted: str) -> list[IncidentRow]:
+    """Return the rows that the page's filter shows: those that have all of its words."""
+    matching = []
+    for row in rows:
+        text = " ".join(_list_search_texts(visible, row)).lower()
+        if all(word in text for word in wanted.lower().split()):
+            matching.append(row)
+    return matching
 
 
 async def read_rows_by_cause(visible: Visible, incidents: list[Incident]) -> list[IncidentRow]:

@@ -7,12 +7,11 @@ of a column's numbers are grouped by significance, which compresses better.
 
 from __future__ import annotations
 
-import itertools
 import math
 import struct
 import sys
 from array import array
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from zkdash.ensemble.samples import COUNTERS
@@ -91,14 +90,12 @@ def unpack_columns(block: bytes, metrics: Collection[str] | None = None) -> dict
     if len(data) != header_bytes + len(names) * bytes_per_metric:
         raise BrokenBlock("a block of another length than it says")
 
-    start_by_name = {
-        name: header_bytes + index * bytes_per_metric
-        for index, name in enumerate(names)
-        if metrics is None or name in metrics
-    }
-    wanted_data = b"".join(data[start : start + bytes_per_metric] for start in start_by_name.values())
-    columns = _decode_columns(wanted_data, bucket_count)
-    return {name: Columns(next(columns), next(columns), next(columns)) for name in start_by_name}
+    columns_by_metric = {}
+    for index, name in enumerate(names):
+        if metrics is None or name in metrics:
+            start = header_bytes + index * bytes_per_metric
+            columns_by_metric[name] = _decode_columns(data[start : start + bytes_per_metric])
+    return columns_by_metric
 
 
 def _parse_header(data: bytes) -> tuple[list[str], int, int]:
@@ -114,6 +111,15 @@ def _parse_header(data: bytes) -> tuple[list[str], int, int]:
 
     (bucket_count,) = struct.unpack_from(">H", data, offset)
     return names, bucket_count, offset + 2
+
+
+def _decode_columns(data: bytes) -> Columns:
+    column_bytes = len(data) // _COLUMNS_PER_METRIC
+    return Columns(
+        minimums=_decode_column(data[:column_bytes]),
+        averages=_decode_column(data[column_bytes : 2 * column_bytes]),
+        maximums=_decode_column(data[2 * column_bytes :]),
+    )
 
 
 def _to_buckets(columns: Columns) -> Buckets:
@@ -136,14 +142,13 @@ def _encode_column(values: Iterable[float], *, drop_low_bits: bool) -> bytes:
     return b"".join(data[significance::_FLOAT_BYTES] for significance in range(_FLOAT_BYTES))
 
 
-def _decode_columns(data: bytes, bucket_count: int) -> Iterator[array[float]]:
-    """Decode consecutive columns all at once, which is much faster than one by one."""
-    groups = [data[at : at + bucket_count] for at in range(0, len(data), bucket_count or 1)]
+def _decode_column(data: bytes) -> array[float]:
+    count = len(data) // _FLOAT_BYTES
     interleaved = bytearray(len(data))
     for significance in range(_FLOAT_BYTES):
-        interleaved[significance::_FLOAT_BYTES] = b"".join(groups[significance::_FLOAT_BYTES])
+        interleaved[significance::_FLOAT_BYTES] = data[significance * count : (significance + 1) * count]
 
-    numbers = array("f", interleaved)
+    numbers = array("f", bytes(interleaved))
     if sys.byteorder == "big":
         numbers.byteswap()
-    return (numbers[at : at + bucket_count] for at in itertools.count(0, bucket_count))
+    return numbers

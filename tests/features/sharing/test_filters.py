@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.fakes.broken_store import lose_tables
 from tests.support.fakes.webhook import receiver
 from tests.support.services.alerting import route
 from tests.support.until import until
@@ -141,3 +142,15 @@ async def test_alerts_that_are_filtered_by_text_neither_count_nor_name_the_other
     assert "rival" not in html
     assert "other cluster" not in text
     assert "No matching active alerts" in without_matches
+
+
+async def test_filtered_alerts_say_so_while_alerts_cannot_be_read(site: Site) -> None:
+    await lose(site, "acme", "rival")
+    link = await share(site, "/alerts?q=acme")
+    await lose_tables(site.platform.store)
+
+    text = Page(await site.text(link)).text
+
+    assert "The database can't be read" in text
+    assert "Problems that don't match “acme” are left out." in text
+    assert "rival" not in text

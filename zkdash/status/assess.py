@@ -71,6 +71,7 @@ def assess_cluster(signals: Signals, now: int, previous: ClusterCondition | None
         is_urgent=_is_urgent(level, signals.alerts),
         session=signals.session,
         ensemble=signals.ensemble,
+        are_probes_older_than_failure=_are_probes_older_than_failure(zookeeper, signals),
     )
 
 
@@ -96,6 +97,16 @@ def _are_probes_outdated(signals: Signals) -> bool:
     if session.state is not State.CONNECTED or ensemble.verdict.health not in (Health.NO_QUORUM, Health.NO_WRITES):
         return False
     return bool(ensemble.samples) and all(sample.at < session.since for sample in ensemble.samples.values())
+
+
+def _are_probes_older_than_failure(zookeeper: Finding, signals: Signals) -> bool:
+    if zookeeper.problem is Problem.DISCONNECTED:
+        return True  # the failure may have begun long before zkdash noticed it
+    session = signals.session
+    if session.cause is not Cause.SESSION_TIMEOUT:
+        return False
+    disconnected_at = session.since - 1000 * session.session_timeout_s
+    return any(sample.ok and sample.at < disconnected_at for sample in signals.ensemble.samples.values())
 
 
 def _assess_zookeeper(signals: Signals) -> Finding:

@@ -98,7 +98,9 @@ class ClusterCondition:
     # What the wording needs. A change of these alone is no change of the status.
     session: ClusterStatus = field(compare=False)
     ensemble: EnsembleStatus = field(compare=False)
-    """Empty while the probes are out of date."""
+    """Empty if the last probes found an outage, but zkdash has connected since."""
+    are_probes_older_than_failure: bool = field(compare=False)
+    """Whether the servers may have failed since they were last probed, which would explain the missing session."""
 
     @property
     def needs_attention(self) -> bool:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from zkdash.common.events import Cause, explain
+from zkdash.common.events import explain
 from zkdash.common.words import as_sentence
 from zkdash.ensemble.failures import describe_effect_on_clients, name_proven_outage
 from zkdash.ensemble.verdict import Health
@@ -105,7 +105,7 @@ def describe_zookeeper(condition: ClusterCondition) -> Description:
 
 def _describe_missing_session(condition: ClusterCondition) -> Description:
     were_servers_serving = condition.ensemble.verdict.health in SERVING_HEALTHS
-    are_servers_serving = were_servers_serving and not _are_probes_older_than_failure(condition)
+    are_servers_serving = were_servers_serving and not condition.are_probes_older_than_failure
     match condition.zookeeper.problem:
         case Problem.CONNECTING:
             sentence = "zkdash is connecting."
@@ -129,17 +129,6 @@ def _describe_missing_session(condition: ClusterCondition) -> Description:
     if are_servers_serving:
         effect_on_clients = "The servers are serving, so other clients can read and write."
     return Description(sentence, effect_on_clients)
-
-
-def _are_probes_older_than_failure(condition: ClusterCondition) -> bool:
-    """Return whether the servers may have failed since they were last probed, which would explain the session."""
-    if condition.zookeeper.problem is Problem.DISCONNECTED:
-        return True  # the failure may have begun long before zkdash noticed it
-    session = condition.session
-    if session.cause is not Cause.SESSION_TIMEOUT:
-        return False
-    disconnected_at = session.since - 1000 * session.session_timeout_s
-    return any(sample.ok and sample.at < disconnected_at for sample in condition.ensemble.samples.values())
 
 
 def explain_zookeeper(condition: ClusterCondition) -> Reason:

@@ -301,6 +301,17 @@ def test_only_probes_since_the_disconnect_show_that_servers_are_serving(probed_a
     assert description.effect_on_clients.endswith(effect)
 
 
+async def test_details_date_the_servers_that_were_serving_before_a_disconnect(tmp_path: Path) -> None:
+    async with running_site(tmp_path, "a") as site:
+        site.platform.ensemble.told(*map(serving, SERVERS))
+        site.platform.ensemble.judged("a", Verdict(Health.HEALTHY, "3 of 3 serving", serving=3, servers=3, may_fail=1))
+        assert "At the last probe" not in await site.text("/clusters/a")
+
+        site["a"].drop()
+
+        await becomes(site, lambda text: "At the last probe: 3 of 3 serving." in text)
+
+
 def test_silence_of_the_only_configured_server_says_nothing_about_the_ensemble() -> None:
     status = ClusterStatus(State.LOST, Cause.SESSION_TIMEOUT, 0, None, None, "", 10.0)
     assert describe_condition(condition_of(status, view_of("silent", "members not listed"))).sentence == (

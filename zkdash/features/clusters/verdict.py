@@ -85,7 +85,10 @@ def _describe_details(condition: ClusterCondition) -> str:
     if condition.problem is Problem.NO_QUORUM:
         return "".join(explain_zookeeper(condition))
     session = condition.session
-    servers = f"{format_verdict_sentence(condition.ensemble)}."
+    if condition.are_probes_older_than_failure and condition.ensemble.samples:
+        servers = f"At the last probe: {condition.ensemble.verdict.sentence}."
+    else:
+        servers = f"{format_verdict_sentence(condition.ensemble)}."
     return servers if session.state is State.CONNECTED else f"{servers} {explain(session.cause, session.reason)}"
 
 

@@ -13,7 +13,7 @@ lowest of three rounds.
 | ten times | a page's CPU time, compared with a tenth of the clusters (the worst page) | 10 |
 | hook | the time from LOST to the hook during heavy pages, pruning and a backup, compared with idle | 2 |
 | longest stall | how late a timer on the event loop was meanwhile, at most | 100 ms |
-| slowest response | the same for a health check, which takes several turns of the loop, and a busy client | |
+| slowest response | the longest that a health check took meanwhile, including its client's own delays | |
 """
 
 from __future__ import annotations

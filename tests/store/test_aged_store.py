@@ -56,7 +56,7 @@ ALLOWED_ON_PAGES = {
     "SELECT DISTINCT incidents.rule": "offers the rules as a filter",
     "server_changes.now = ? AND server_changes.at >= ?": "looks for elections in the shown period",
     "ORDER BY outages.ended_at DESC": "skips the other kinds of records in the shown period",
-    "ORDER BY server_changes.at DESC LIMIT": "finds where the newest changes begin",
+    "> ? AND server_changes.at <= ? ORDER BY server_changes.at DESC": "finds where the newest changes begin",
     "SELECT events.at FROM events WHERE events.cluster = ?": "finds where the newest transitions begin",
 }
 ALLOWED_AT_START = {

@@ -95,7 +95,7 @@ class ReplayEngine:
         self.notifications: dict[tuple[str, int], Notification] = {}
         """The notifications, keyed by route and incident id."""
 
-        # These are kept apart, so that an event costs the same however many others came before it.
+        # These are kept apart, so that an event doesn't have to go through all notifications and conditions.
         self._open_notifications_by_id: dict[int, Notification] = {}
         self._check_time_by_condition: dict[IncidentKey, int] = {}
         self._true_losses: set[IncidentKey] = set()

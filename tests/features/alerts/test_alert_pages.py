@@ -5,6 +5,7 @@ from __future__ import annotations
 import html
 import re
 from collections.abc import AsyncIterator
+from contextlib import AbstractAsyncContextManager
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -19,7 +20,7 @@ from tests.support.services.alerting import route
 from tests.support.until import until
 from tests.support.website.html import Page
 from tests.support.website.people import Door, grant, may
-from tests.support.website.site import Site, message, message_with, running_site
+from tests.support.website.site import READS, Site, message, message_with, running_site
 from zkdash.access.permissions import Role
 from zkdash.alerts.deliveries import Delivery
 from zkdash.alerts.incidents import Incident
@@ -51,9 +52,27 @@ async def there() -> AsyncIterator[Receiver]:
 
 @pytest.fixture
 async def site(tmp_path: Path, there: Receiver) -> AsyncIterator[Site]:
-    ops = route(there, "ops", group_wait_s=0.0, on=frozenset({"*"}))
-    async with running_site(tmp_path, "a", "b", routes=(ops,)) as running:
+    async with site_with_route(tmp_path, there) as running:
         yield running
+
+
+@pytest.fixture(scope="module")
+async def shared_site(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Site]:
+    """A site with an open incident that ops was notified of, for all tests that only read."""
+    async with receiver() as there, site_with_route(tmp_path_factory.mktemp("site"), there) as running:
+        page = f"/alerts/incidents/{(await incident(running)).id}"
+        await delivered(running)
+
+        async def is_notified() -> bool:
+            return "Notified ops" in await running.text(page)
+
+        await until(is_notified, what="the notification")
+        yield running
+
+
+def site_with_route(folder: Path, there: Receiver) -> AbstractAsyncContextManager[Site]:
+    ops = route(there, "ops", group_wait_s=0.0, on=frozenset({"*"}))
+    return running_site(folder, "a", "b", routes=(ops,))
 
 
 async def incident(site: Site, cluster: str = "a", subject: str = "zk2:2181") -> Incident:
@@ -101,34 +120,33 @@ async def post(site: Site, path: str, data: str = "", **headers: str) -> tuple[i
         return answer.status, answer.headers.get("Location", ""), await answer.text()
 
 
-async def test_open_incident_shows_cause_cluster_and_notifications(site: Site, there: Receiver) -> None:
-    fired_incident = await incident(site)
-    await delivered(site)
-    await until(lambda: bool(there.hits))
+@READS
+async def test_open_incident_shows_cause_cluster_and_notifications(shared_site: Site) -> None:
+    fired_incident = await opened(shared_site, "zk2:2181")
+
     for page in ("/alerts", "/alerts/history", f"/alerts/incidents/{fired_incident.id}"):
-        text = await site.text(page)
+        text = await shared_site.text(page)
         assert ("a: server down" if "/incidents/" in page else "Server down a") in Page(text).text
         assert "zk2:2181 does not answer." in text
         assert "Notified ops" in text
     assert "critical" in text
 
 
-async def test_an_incident_that_lasts_has_no_time_when_it_was_last_seen(site: Site) -> None:
-    fired_incident = await incident(site)
-    assert "Last seen" not in await site.text(f"/alerts/incidents/{fired_incident.id}")
+@READS
+async def test_an_incident_that_lasts_has_no_time_when_it_was_last_seen(shared_site: Site) -> None:
+    fired_incident = await opened(shared_site, "zk2:2181")
+
+    assert "Last seen" not in await shared_site.text(f"/alerts/incidents/{fired_incident.id}")
 
 
-async def test_an_incidents_page_shows_each_notification_once(site: Site, there: Receiver) -> None:
-    fired_incident = await incident(site)
-    await delivered(site)
-    await until(lambda: bool(there.hits))
+@READS
+async def test_an_incidents_page_shows_each_notification_once(shared_site: Site) -> None:
+    fired_incident = await opened(shared_site, "zk2:2181")
 
-    async def shown() -> str:
-        text = await site.text(f"/alerts/incidents/{fired_incident.id}")
-        return text if "Notified ops" in text else ""
+    text = await shared_site.text(f"/alerts/incidents/{fired_incident.id}")
 
-    text = await until(shown, what="the notification")
-    assert (text.count("Notified ops"), text.count("/alerts/deliveries/")) == (1, 1)
+    assert text.count("Notified ops") == 1
+    assert text.count("/alerts/deliveries/") == 1
 
 
 async def test_an_incidents_page_says_what_the_receiver_answered(site: Site, there: Receiver) -> None:
@@ -258,9 +276,12 @@ async def test_one_click_acknowledges_and_a_name_can_be_added_later(site: Site) 
     assert "Add your name" not in await site.text(f"/alerts/incidents/{first.id}")
 
 
-async def test_invalid_input_is_explained_beside_the_form(site: Site) -> None:
-    one = await incident(site)
-    code, _, text = await post(site, f"/alerts/incidents/{one.id}/acknowledge", f"by=Ada&note={'x' * 501}")
+@READS
+async def test_invalid_input_is_explained_beside_the_form(shared_site: Site) -> None:
+    one = await opened(shared_site, "zk2:2181")
+
+    code, _, text = await post(shared_site, f"/alerts/incidents/{one.id}/acknowledge", f"by=Ada&note={'x' * 501}")
+
     assert code == 400
     assert "note has 501 characters, but at most 500 are allowed." in text
 
@@ -302,13 +323,17 @@ FOREIGN: list[dict[str, str]] = [
 ]
 
 
-async def test_only_zkdashs_own_pages_can_change_something(site: Site) -> None:
+@READS
+async def test_only_zkdashs_own_pages_can_change_something(shared_site: Site) -> None:
+    heard_before = list(shared_site.bus.heard["Delivery.changed!"])
+
     for path in ACTS:
         for headers in FOREIGN:
-            async with site.client.post(path, data="by=Eve", headers=FORM | headers) as answer:
+            async with shared_site.client.post(path, data="by=Eve", headers=FORM | headers) as answer:
                 assert (path, headers, answer.status) == (path, headers, 403)
                 assert "must come from zkdash" in await answer.text()
-    assert site.bus.heard["Delivery.changed!"] == []
+
+    assert shared_site.bus.heard["Delivery.changed!"] == heard_before
 
 
 async def test_origin_header_is_checked_without_sec_fetch_site(site: Site) -> None:
@@ -368,12 +393,14 @@ BAD_SILENCES = [
 ]
 
 
-async def test_invalid_silence_is_rejected(site: Site) -> None:
+@READS
+async def test_invalid_silence_is_rejected(shared_site: Site) -> None:
     for typed, error in BAD_SILENCES:
-        code, _, text = await post(site, "/alerts/silences", typed)
+        code, _, text = await post(shared_site, "/alerts/silences", typed)
         assert (typed, code) == (typed, 400)
         assert error in text
-    assert await site.platform.alerts.silences() == []
+
+    assert await shared_site.platform.alerts.silences() == []
 
 
 async def test_silencing_everything_requires_confirmation(site: Site) -> None:
@@ -394,8 +421,12 @@ async def test_test_message_is_sent_and_its_result_shown(site: Site, there: Rece
     assert "Request of attempt 1" in page
 
 
-async def test_retry_that_failed_as_before_says_why_it_has_no_request(site: Site, there: Receiver) -> None:
+async def test_retry_that_failed_as_before_says_why_it_has_no_request(
+    site: Site, there: Receiver, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("zkdash.alerts.sender._FIRST_RETRY_DELAY_S", 0.2)
     there.script += [status(503)] * 9
+
     await site.platform.alerts.actions.send_test("ops", "Ada")
     url = f"/alerts/deliveries/{(await delivered(site)).id}"
 
@@ -403,15 +434,15 @@ async def test_retry_that_failed_as_before_says_why_it_has_no_request(site: Site
         return "Not stored: this retry failed the same way as the previous attempt." in await site.text(url)
 
     await until(has_retry, what="a retry")
+
     assert "Request of attempt 1" in await site.text(url)
     first, retry, *_ = (await (await site.client.get(url.replace("/alerts", "/api/v1"))).json())["attempts"]
     assert retry["request"] == first["request"] != ""
 
 
-async def test_last_answer_of_a_sent_message_is_that_it_was_accepted(site: Site) -> None:
-    await site.platform.alerts.actions.send_test("ops", "Ada")
-    await delivered(site)
-    assert ">Accepted</td>" in await site.text("/alerts/routes/ops")
+@READS
+async def test_last_answer_of_a_sent_message_is_that_it_was_accepted(shared_site: Site) -> None:
+    assert ">Accepted</td>" in await shared_site.text("/alerts/routes/ops")
 
 
 async def test_page_of_a_delivery_shows_its_notification_as_text(site: Site) -> None:
@@ -432,14 +463,15 @@ async def test_delivery_can_be_sent_again(site: Site, there: Receiver) -> None:
     assert "Notification resent." in await site.text(where)
 
 
-async def test_preview_lists_the_messages_that_would_have_been_sent(site: Site, there: Receiver) -> None:
-    await incident(site)
-    await delivered(site)
-    first_visit = await site.text("/alerts/routes/ops")
+@READS
+async def test_preview_lists_the_messages_that_would_have_been_sent(shared_site: Site) -> None:
+    first_visit = await shared_site.text("/alerts/routes/ops")
     assert "Shows what this receiver would have been sent." in first_visit
     assert "<strong>1 notification</strong>" not in first_visit
-    assert "<strong>1 notification</strong>" in await site.text("/alerts/routes/ops?since=7d")
-    tuned = await site.text("/alerts/routes/ops?for=1h")
+
+    assert "<strong>1 notification</strong>" in await shared_site.text("/alerts/routes/ops?since=7d")
+
+    tuned = await shared_site.text("/alerts/routes/ops?for=1h")
     assert "<strong>0 notifications</strong>" in tuned
     assert "with the current configuration, <strong>1</strong>" in tuned
     assert 'value="1h"' in tuned
@@ -455,9 +487,10 @@ async def test_preview_says_if_it_is_incomplete(site: Site, monkeypatch: pytest.
     assert "zkdash alerts replay --since 30d" in text
 
 
-async def test_preview_names_the_allowed_values(site: Site) -> None:
+@READS
+async def test_preview_names_the_allowed_values(shared_site: Site) -> None:
     for query in ("for=long", "group_wait=-1", "send_resolved=perhaps", "since=2y"):
-        page = await site.text(f"/alerts/routes/ops?{query}", 400)
+        page = await shared_site.text(f"/alerts/routes/ops?{query}", 400)
         assert f"{query.partition('=')[0]}: " in page
 
 
@@ -481,9 +514,10 @@ async def test_history_is_filtered_and_paged_by_the_url(site: Site, monkeypatch:
     assert "Allowed: open, over" in await site.text("/alerts/history?state=bad", 400)
 
 
-async def test_missing_alert_pages_are_404(site: Site) -> None:
+@READS
+async def test_missing_alert_pages_are_404(shared_site: Site) -> None:
     for path in ("incidents/99", f"incidents/{'9' * 30}", "deliveries/none", "silences/99", "routes/none"):
-        await site.text(f"/alerts/{path}", 404)
+        await shared_site.text(f"/alerts/{path}", 404)
 
 
 async def test_the_pages_of_alerts_are_live(site: Site) -> None:
@@ -501,12 +535,15 @@ async def test_every_page_shows_that_alerts_are_held_back(site: Site) -> None:
     assert "banner-held" not in await site.text("/timeline")
 
 
-async def test_incidents_are_marked_in_the_timeline(site: Site) -> None:
-    fired_incident = await incident(site)
-    text = await site.text("/timeline")
+@READS
+async def test_incidents_are_marked_in_the_timeline(shared_site: Site) -> None:
+    fired_incident = await opened(shared_site, "zk2:2181")
+
+    text = await shared_site.text("/timeline")
     assert "lane__mark--critical" in text
     assert f'<a class="lane__incident" href="/alerts/incidents/{fired_incident.id}" aria-label="' in text
-    event: Any = await site.text(f"/timeline/events/{fired_incident.opened_event_id}")
+
+    event: Any = await shared_site.text(f"/timeline/events/{fired_incident.opened_event_id}")
     assert f'href="/alerts/incidents/{fired_incident.id}"' in event
 
 
@@ -642,11 +679,15 @@ async def test_accepted_message_with_a_note_is_not_marked_as_failed(tmp_path: Pa
         assert "<dd>Mon-Sun 00:00-24:00 UTC</dd>" in await site.text("/alerts/routes/ops")
 
 
-async def test_only_operators_are_offered_a_test_message(site: Site) -> None:
-    assert "Send test" in await site.text("/alerts/routes/ops")
-    site.platform.access = door = Door(site.platform.access)
+@READS
+async def test_only_operators_are_offered_a_test_message(shared_site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    assert "Send test" in await shared_site.text("/alerts/routes/ops")
+
+    door = Door(shared_site.platform.access)
     door.person = may(grant())
-    assert "Send test" not in await site.text("/alerts/routes/ops")
+    monkeypatch.setattr(shared_site.platform, "access", door)
+
+    assert "Send test" not in await shared_site.text("/alerts/routes/ops")
 
 
 async def test_operator_of_one_cluster_cannot_acknowledge_incidents_of_another(site: Site) -> None:

@@ -12,7 +12,7 @@ import pytest
 from tests.support.until import until
 from tests.support.website.html import Page
 from tests.support.website.people import Door, grant, may
-from tests.support.website.site import Site, running_site
+from tests.support.website.site import READS, Site, running_site
 from zkdash.access.audit import AuditFilter
 from zkdash.access.permissions import Role
 from zkdash.alerts.silences import Matchers, Silence, SilenceDraft, SilenceSource
@@ -28,6 +28,13 @@ SAME_ORIGIN = {"Sec-Fetch-Site": "same-origin"}
 @pytest.fixture
 async def site(tmp_path: Path) -> AsyncIterator[Site]:
     async with running_site(tmp_path, "a", "b") as running:
+        yield running
+
+
+@pytest.fixture(scope="module")
+async def shared_site(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Site]:
+    """A site for tests that look only at their own silences."""
+    async with running_site(tmp_path_factory.mktemp("site"), "a", "b") as running:
         yield running
 
 
@@ -48,7 +55,7 @@ async def read_end(site: Site, silence: Silence) -> int | None:
     return (await site.platform.alerts.silence(silence.id)).ends_at
 
 
-async def test_extension_is_added_to_the_end_and_audited(site: Site) -> None:
+async def test_extension_is_added_to_the_end_confirmed_and_audited(site: Site) -> None:
     site.platform.access = door = Door(site.platform.access)
     door.person = may(grant(Role.OPERATOR))
     silence = await add_silence(site)
@@ -56,16 +63,11 @@ async def test_extension_is_added_to_the_end_and_audited(site: Site) -> None:
 
     assert await extend(site, silence, "2h") == [303, 200]
 
+    assert "Silence extended." in await site.text(f"/alerts/silences/{silence.id}")
     assert await read_end(site, silence) == silence.ends_at + 4 * HOUR_MS
     entries = await site.platform.audit.entries(AuditFilter(), 10)
     assert [(entry.who, entry.action) for entry in entries] == [("ada", "silence-extend")] * 2
     await until(lambda: getattr(site.platform.alerts.current.get("a").silence, "ends_at", 0) > silence.ends_at)
-
-
-async def test_extension_is_confirmed(site: Site) -> None:
-    silence = await add_silence(site)
-    await extend(site, silence, "1h")
-    assert "Silence extended." in await site.text(f"/alerts/silences/{silence.id}")
 
 
 async def test_extension_is_published_for_open_pages_and_other_replicas(site: Site) -> None:
@@ -80,55 +82,63 @@ async def test_extension_is_published_for_open_pages_and_other_replicas(site: Si
     await until(published.is_set)
 
 
-async def test_invalid_durations_change_nothing(site: Site) -> None:
-    silence = await add_silence(site)
+@READS
+async def test_invalid_durations_change_nothing(shared_site: Site) -> None:
+    silence = await add_silence(shared_site)
+
     for lasts in ("", "soon", "0", "-1h", "9y", "nan", "1" * 100):
-        assert await extend(site, silence, lasts) == [400, 400], lasts
-    assert await read_end(site, silence) == silence.ends_at
+        assert await extend(shared_site, silence, lasts) == [400, 400], lasts
+    assert await read_end(shared_site, silence) == silence.ends_at
 
-    longest = await add_silence(site, ends_at=now_ms() + 3659 * DAY_MS)
-    assert await extend(site, longest, "7d") == [400, 400]
+    longest = await add_silence(shared_site, ends_at=now_ms() + 3659 * DAY_MS)
+    assert await extend(shared_site, longest, "7d") == [400, 400]
 
 
-async def test_ended_endless_and_configured_silences_cannot_be_extended(site: Site) -> None:
-    ended = await add_silence(site)
-    await site.platform.alerts.actions.end_silence(ended.id, "Ada")
-    expired = await add_silence(site, ends_at=now_ms() + 200)
-    endless = await add_silence(site, ends_at=None, window="02:00-04:00 UTC")
+@READS
+async def test_ended_endless_and_configured_silences_cannot_be_extended(shared_site: Site) -> None:
+    ended = await add_silence(shared_site)
+    await shared_site.platform.alerts.actions.end_silence(ended.id, "Ada")
+    expired = await add_silence(shared_site, ends_at=now_ms() + 200)
+    endless = await add_silence(shared_site, ends_at=None, window="02:00-04:00 UTC")
     await until(lambda: expired.is_over(now_ms()))
 
     for silence in (ended, expired, endless):
-        assert await extend(site, silence, "1h") == [409, 409]
-        assert await read_end(site, silence) == silence.ends_at
-        assert "Extend silence" not in await site.text(f"/alerts/silences/{silence.id}")
+        assert await extend(shared_site, silence, "1h") == [409, 409]
+        assert await read_end(shared_site, silence) == silence.ends_at
+        assert "Extend silence" not in await shared_site.text(f"/alerts/silences/{silence.id}")
 
-    configured = await add_silence(site, source=SilenceSource.CONFIG)
-    assert await extend(site, configured, "1h") == [409, 409]
-    assert await read_end(site, configured) == configured.ends_at
+    configured = await add_silence(shared_site, source=SilenceSource.CONFIG)
+    assert await extend(shared_site, configured, "1h") == [409, 409]
+    assert await read_end(shared_site, configured) == configured.ends_at
 
 
-async def test_extension_does_not_overwrite_that_of_another_replica(site: Site) -> None:
-    silence = await add_silence(site)
-    await site.platform.alerts.actions.extend_silence(silence.id, DAY_MS)
+@READS
+async def test_extension_does_not_overwrite_that_of_another_replica(shared_site: Site) -> None:
+    silence = await add_silence(shared_site)
+    await shared_site.platform.alerts.actions.extend_silence(silence.id, DAY_MS)
 
     outdated = {"old_end": silence.ends_at, "new_end": silence.ends_at + HOUR_MS}
-    assert await site.platform.store.write(silence_rows.move_end, silence.id, **outdated) is None
-    assert await read_end(site, silence) == silence.ends_at + DAY_MS
+    assert await shared_site.platform.store.write(silence_rows.move_end, silence.id, **outdated) is None
+    assert await read_end(shared_site, silence) == silence.ends_at + DAY_MS
 
 
-async def test_only_operators_of_all_its_clusters_can_extend_a_silence(site: Site) -> None:
-    own, shared = await add_silence(site, "a"), await add_silence(site, "a", "b")
-    site.platform.access = door = Door(site.platform.access)
+@READS
+async def test_only_operators_of_all_its_clusters_can_extend_a_silence(
+    shared_site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    own, shared = await add_silence(shared_site, "a"), await add_silence(shared_site, "a", "b")
+    door = Door(shared_site.platform.access)
+    monkeypatch.setattr(shared_site.platform, "access", door)
     operator_of_a = replace(grant(Role.OPERATOR), clusters=("a",))
 
     door.person = may(grant(Role.VIEWER))
-    assert await extend(site, own, "1h") == [403, 403]
+    assert await extend(shared_site, own, "1h") == [403, 403]
     door.person = may(operator_of_a)
-    assert await extend(site, shared, "1h") == [404, 404]
+    assert await extend(shared_site, shared, "1h") == [404, 404]
     door.person = may(grant(Role.VIEWER), operator_of_a)
-    assert await extend(site, shared, "1h") == [403, 403]
-    assert await extend(site, own, "1h") == [303, 200]
-    assert await read_end(site, shared) == shared.ends_at
+    assert await extend(shared_site, shared, "1h") == [403, 403]
+    assert await extend(shared_site, own, "1h") == [303, 200]
+    assert await read_end(shared_site, shared) == shared.ends_at
 
 
 async def test_problem_with_a_silence_for_its_rule_needs_no_acknowledgement(site: Site) -> None:

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager
 from dataclasses import replace
 from pathlib import Path
 
@@ -14,7 +15,7 @@ from tests.support.services.alerting import route
 from tests.support.until import until
 from tests.support.website.html import Page
 from tests.support.website.people import Door, person
-from tests.support.website.site import Site, running_site
+from tests.support.website.site import READS, Site, running_site
 from zkdash.access.permissions import Role
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Cause, EventKind, Observation, Severity
@@ -28,10 +29,10 @@ async def there() -> AsyncIterator[Receiver]:
         yield one
 
 
-@pytest.fixture
-async def site(tmp_path: Path, there: Receiver) -> AsyncIterator[Site]:
+@asynccontextmanager
+async def site_with_rules(folder: Path, there: Receiver) -> AsyncIterator[Site]:
     routes = (route(there, "pager"), route(there, "zqchat", on=frozenset({"*"}), clusters=("zqrival",)))
-    async with running_site(tmp_path, "acme", "shop", "zqrival", routes=routes) as running:
+    async with running_site(folder, "acme", "shop", "zqrival", routes=routes) as running:
         usual = default_rule_settings()
         running.platform.config = replace(
             running.platform.config,
@@ -42,6 +43,27 @@ async def site(tmp_path: Path, there: Receiver) -> AsyncIterator[Site]:
             ),
         )
         yield running
+
+
+@pytest.fixture
+async def site(tmp_path: Path, there: Receiver) -> AsyncIterator[Site]:
+    async with site_with_rules(tmp_path, there) as running:
+        yield running
+
+
+@pytest.fixture(scope="module")
+async def site_of_file(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Site]:
+    async with receiver() as there, site_with_rules(tmp_path_factory.mktemp("site"), there) as running:
+        yield running
+
+
+@pytest.fixture
+def shared_site(site_of_file: Site) -> Iterator[Site]:
+    """A site for all tests that only read. Its configuration and its visitor are restored after each."""
+    platform = site_of_file.platform
+    config, access = platform.config, platform.access
+    yield site_of_file
+    platform.config, platform.access = config, access
 
 
 async def read_row(site: Site, path: str, row_id: str) -> str:
@@ -61,38 +83,42 @@ def limit_to(site: Site, cluster: str, path: str = "/") -> None:
     door.person = person(Role.VIEWER, (cluster,), (path,))
 
 
-async def test_rule_has_its_thresholds_and_the_routes_that_it_would_notify(site: Site) -> None:
-    row = await read_row(site, "/alerts/rules", "rule-average-latency")
+@READS
+async def test_rule_has_its_thresholds_and_the_routes_that_it_would_notify(shared_site: Site) -> None:
+    row = await read_row(shared_site, "/alerts/rules", "rule-average-latency")
 
     assert row.startswith("Not firing")
     assert "> 100 ms, critical > 1,000 ms for 1 min" in row
     assert "zqrival: > 777 ms" in row
     assert "pager critical only, 2 of 3 clusters" in row
     assert "zqchat warning only, 1 of 3 clusters" in row
-    assert "> 100 ms/s for 1 min" in await read_row(site, "/alerts/rules", "rule-fsync")
-    assert "< 21 days" in await read_row(site, "/alerts/rules", "rule-certificate")
-    assert "Missing for 30 s Critical pager" in await read_row(site, "/alerts/rules", "rule-znode-lease")
+    assert "> 100 ms/s for 1 min" in await read_row(shared_site, "/alerts/rules", "rule-fsync")
+    assert "< 21 days" in await read_row(shared_site, "/alerts/rules", "rule-certificate")
+    assert "Missing for 30 s Critical pager" in await read_row(shared_site, "/alerts/rules", "rule-znode-lease")
 
 
-async def test_znode_rule_that_also_applies_to_a_hidden_cluster_is_not_listed(site: Site) -> None:
+@READS
+async def test_znode_rule_that_also_applies_to_a_hidden_cluster_is_not_listed(shared_site: Site) -> None:
     rule = ZnodeRuleConfig("zqsecret", "/zqsecret", ZnodeCondition("missing"), ("*",))
-    site.platform.config = replace(site.platform.config, znode_rules=(rule,))
-    assert "/zqsecret" in await site.text("/alerts/rules")
-    assert "only listed while they fire" not in await site.text("/alerts/rules")
+    shared_site.platform.config = replace(shared_site.platform.config, znode_rules=(rule,))
+    assert "/zqsecret" in await shared_site.text("/alerts/rules")
+    assert "only listed while they fire" not in await shared_site.text("/alerts/rules")
 
-    limit_to(site, "acme")
+    limit_to(shared_site, "acme")
 
-    assert "zqsecret" not in await site.text("/alerts/rules")
-    assert "only listed while they fire" in await site.text("/alerts/rules")
-
-
-async def test_rule_with_several_severities_lists_each(site: Site) -> None:
-    assert "Warning, critical" in await read_row(site, "/alerts/rules", "rule-app-unavailable")
-    assert "Info, warning" in await read_row(site, "/alerts/rules", "rule-disk-stall")
+    assert "zqsecret" not in await shared_site.text("/alerts/rules")
+    assert "only listed while they fire" in await shared_site.text("/alerts/rules")
 
 
-async def test_receiver_page_says_in_words_what_it_is_notified_of(site: Site) -> None:
-    assert "Unreachable clusters, critical alerts, recoveries" in await site.text("/alerts/routes/pager")
+@READS
+async def test_rule_with_several_severities_lists_each(shared_site: Site) -> None:
+    assert "Warning, critical" in await read_row(shared_site, "/alerts/rules", "rule-app-unavailable")
+    assert "Info, warning" in await read_row(shared_site, "/alerts/rules", "rule-disk-stall")
+
+
+@READS
+async def test_receiver_page_says_in_words_what_it_is_notified_of(shared_site: Site) -> None:
+    assert "Unreachable clusters, critical alerts, recoveries" in await shared_site.text("/alerts/routes/pager")
 
 
 async def test_heartbeat_is_listed_for_users_who_see_everything(site: Site, there: Receiver) -> None:
@@ -107,9 +133,10 @@ async def test_heartbeat_is_listed_for_users_who_see_everything(site: Site, ther
     assert 'id="heartbeat"' not in await site.text("/alerts/receivers")
 
 
-async def test_rule_notifies_no_route_of_clusters_in_which_it_is_off(site: Site) -> None:
-    assert (await read_row(site, "/alerts/rules", "rule-heap")).endswith("zqrival: Off Warning None")
-    assert (await read_row(site, "/alerts/rules", "rule-pending-syncs")).startswith("Off")
+@READS
+async def test_rule_notifies_no_route_of_clusters_in_which_it_is_off(shared_site: Site) -> None:
+    assert (await read_row(shared_site, "/alerts/rules", "rule-heap")).endswith("zqrival: Off Warning None")
+    assert (await read_row(shared_site, "/alerts/rules", "rule-pending-syncs")).startswith("Off")
 
 
 async def test_firing_rules_come_first(site: Site) -> None:
@@ -134,9 +161,11 @@ async def test_limited_viewer_learns_nothing_about_other_clusters_or_their_recei
     assert "/private/lease" in await site.text("/alerts/rules")
 
 
-async def test_viewer_of_a_path_does_not_see_rules_about_other_znodes(site: Site) -> None:
-    limit_to(site, "acme", "/public")
-    assert "/private" not in await site.text("/alerts/rules")
+@READS
+async def test_viewer_of_a_path_does_not_see_rules_about_other_znodes(shared_site: Site) -> None:
+    limit_to(shared_site, "acme", "/public")
+
+    assert "/private" not in await shared_site.text("/alerts/rules")
 
 
 async def test_receiver_is_untested_then_failing_then_healthy(site: Site, there: Receiver) -> None:

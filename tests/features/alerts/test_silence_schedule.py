@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.website.signed import OURS
-from tests.support.website.site import Site, running_site
+from tests.support.website.site import READS, Site, running_site
 from zkdash.features.alerts.silence_schedule import Period, Schedule
 
 NEW_YORK = "America/New_York"
@@ -19,6 +19,13 @@ FORM = {"clusters": "a", "reason": "work"}
 @pytest.fixture
 async def site(tmp_path: Path) -> AsyncIterator[Site]:
     async with running_site(tmp_path, "a") as running:
+        yield running
+
+
+@pytest.fixture(scope="module")
+async def shared_site(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Site]:
+    """A site for tests that don't look at the silences of others."""
+    async with running_site(tmp_path_factory.mktemp("site"), "a") as running:
         yield running
 
 
@@ -44,7 +51,8 @@ def test_silence_may_end_before_its_window_opens() -> None:
     assert Schedule(None, at("01-15T13:00"), "22:00-23:00").find_first_period(at("01-15T12:00")) is None
 
 
-async def test_form_stores_each_window_with_a_zone(site: Site) -> None:
+@READS
+async def test_form_stores_each_window_with_a_zone(shared_site: Site) -> None:
     for zone, typed, stored in [
         (NEW_YORK, "Sat 2:00-4:00, Sun 2:00-4:00 UTC", f"Sat 2:00-4:00 {NEW_YORK}; Sun 2:00-4:00 UTC"),
         ("", "02:00-04:00", "02:00-04:00 UTC"),
@@ -52,12 +60,13 @@ async def test_form_stores_each_window_with_a_zone(site: Site) -> None:
         ("Etc/Unknown", "", ""),
     ]:
         form = FORM | {"zone": zone, "window": typed}
-        async with site.client.post("/alerts/silences", data=form, headers=OURS) as answer:
+        async with shared_site.client.post("/alerts/silences", data=form, headers=OURS) as answer:
             assert answer.status == 200
-        assert max(await site.platform.alerts.silences(), key=lambda silence: silence.id).window == stored
+        assert max(await shared_site.platform.alerts.silences(), key=lambda silence: silence.id).window == stored
 
 
-async def test_preview_and_form_report_the_same_errors(site: Site) -> None:
+@READS
+async def test_preview_and_form_report_the_same_errors(shared_site: Site) -> None:
     for fields, error in [
         ({"window": "02:00-04:00", "zone": "Etc/Unknown"}, "is unknown to zkdash"),
         ({"window": "nightly"}, "Write days, times"),
@@ -66,8 +75,8 @@ async def test_preview_and_form_report_the_same_errors(site: Site) -> None:
         ({"ends_at": "9999-12-31T23:00"}, "ten years"),
         ({"starts_at": "9999-12-31T23:00", "lasts": "8:00"}, "ten years"),
     ]:
-        assert error in await site.text("/alerts/silences/preview", params=FORM | fields)
-        async with site.client.post("/alerts/silences", data=FORM | fields, headers=OURS) as answer:
+        assert error in await shared_site.text("/alerts/silences/preview", params=FORM | fields)
+        async with shared_site.client.post("/alerts/silences", data=FORM | fields, headers=OURS) as answer:
             assert answer.status == 400
             assert error in await answer.text()
 
@@ -81,7 +90,9 @@ async def test_window_from_the_api_or_a_link_stays_in_utc_and_pages_say_so(site:
     assert 'value="02:00-04:00 UTC"' in await site.text("/alerts/silences/new?window=02:00-04:00")
 
 
-async def test_duration_from_a_link_is_shown_with_its_real_length(site: Site) -> None:
-    form = await site.text("/alerts/silences/new?clusters=a&lasts=5M")
+@READS
+async def test_duration_from_a_link_is_shown_with_its_real_length(shared_site: Site) -> None:
+    form = await shared_site.text("/alerts/silences/new?clusters=a&lasts=5M")
+
     assert '<option value="5M" selected>155 d<' in form
     assert "(after 155 d)" in form

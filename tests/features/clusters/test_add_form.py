@@ -2,22 +2,31 @@
 
 from __future__ import annotations
 
+from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
 
 from tests.support.builders.config import Configured
 from tests.support.network.http import OUR_FORM
-from tests.support.website.site import running_site
+from tests.support.website.site import READS, Site, running_site
+
+
+@pytest.fixture(scope="module")
+async def site(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Site]:
+    async with running_site(tmp_path_factory.mktemp("site")) as running:
+        yield running
 
 
 @pytest.mark.parametrize(
     ("name", "servers", "invalid_field"),
     [("", "x:y", "name"), ("a b", "x:y", "name"), ("a", "x:y", "servers"), ("a", "x..y", "servers")],
 )
-async def test_error_is_shown_at_its_field(tmp_path: Path, name: str, servers: str, invalid_field: str) -> None:
+@READS
+async def test_error_is_shown_at_its_field(site: Site, name: str, servers: str, invalid_field: str) -> None:
     form = {"name": name, "servers": servers}
-    async with running_site(tmp_path) as site, site.client.post("/add-cluster", data=form, headers=OUR_FORM) as answer:
+
+    async with site.client.post("/add-cluster", data=form, headers=OUR_FORM) as answer:
         assert answer.status == 400
         assert f'<p class="field__wrong" id="hint-{invalid_field}">' in await answer.text()
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.website.html import Page
-from tests.support.website.site import Site, running_site
+from tests.support.website.site import READS, Site, running_site
 from tests.support.website.trouble import block_writes_briefly, disconnect_briefly
 from zkdash.features.clusters.availability import Stretch, drop_redundant_windows, list_stretches
 from zkdash.status.uptime import WINDOWS_MS, Period, PeriodIndex, UptimeHistory
@@ -20,6 +20,13 @@ from zkdash.web.core.formatting import format_percent
 async def site(tmp_path: Path) -> AsyncIterator[Site]:
     async with running_site(tmp_path, "a") as running:
         await running.recorded(2)
+        yield running
+
+
+@pytest.fixture(scope="module")
+async def shared_site(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Site]:
+    """A site for all tests that only read."""
+    async with running_site(tmp_path_factory.mktemp("site"), "a") as running:
         yield running
 
 
@@ -39,8 +46,10 @@ async def test_page_has_a_row_per_window_and_the_outages_of_the_selected_one(sit
     assert any("/timeline/outages/" in link for link in page.links)
 
 
-async def test_selected_window_has_a_row_even_if_monitoring_began_later(site: Site) -> None:
-    html = await site.text("/clusters/a/availability?window=30d")
+@READS
+async def test_selected_window_has_a_row_even_if_monitoring_began_later(shared_site: Site) -> None:
+    html = await shared_site.text("/clusters/a/availability?window=30d")
+
     rows = html.partition("<tbody>")[2].partition("</tbody>")[0]
     assert "?window=30d" in rows
     assert "?window=24h" not in rows
@@ -56,8 +65,9 @@ def test_bar_has_outages_and_gaps_at_their_times() -> None:
     ]
 
 
-async def test_a_cluster_without_outages_says_so(site: Site) -> None:
-    assert "No outages while monitored" in await site.text("/clusters/a/availability")
+@READS
+async def test_a_cluster_without_outages_says_so(shared_site: Site) -> None:
+    assert "No outages while monitored" in await shared_site.text("/clusters/a/availability")
 
 
 async def test_seconds_of_the_session_add_up(site: Site) -> None:
@@ -71,16 +81,18 @@ async def test_seconds_of_the_session_add_up(site: Site) -> None:
     assert day["unknown"] > 86_000
 
 
-async def test_unknown_parameters_are_ignored_on_pages_and_refused_by_the_api(site: Site) -> None:
-    page = await site.text("/clusters/a/availability?utm=<1>")
+@READS
+async def test_unknown_parameters_are_ignored_on_pages_and_refused_by_the_api(shared_site: Site) -> None:
+    page = await shared_site.text("/clusters/a/availability?utm=<1>")
     assert "Ignored an unknown parameter in the URL: “utm”" in page
-    assert "Ignored" not in await site.text("/clusters/a/availability")
-    assert "Unknown parameter" in await site.text("/api/v1/clusters/a/availability?utm=1", 400)
+    assert "Ignored" not in await shared_site.text("/clusters/a/availability")
+    assert "Unknown parameter" in await shared_site.text("/api/v1/clusters/a/availability?utm=1", 400)
 
 
-async def test_unknown_availability_window_is_rejected(site: Site) -> None:
-    assert "24h, 7d, 30d, 90d" in await site.text("/clusters/a/availability?window=1y", 400)
-    await site.text("/clusters/nope/availability", 404)
+@READS
+async def test_unknown_availability_window_is_rejected(shared_site: Site) -> None:
+    assert "24h, 7d, 30d, 90d" in await shared_site.text("/clusters/a/availability?window=1y", 400)
+    await shared_site.text("/clusters/nope/availability", 404)
 
 
 @pytest.mark.parametrize(

@@ -13,7 +13,7 @@ from tests.support.builders.client_lists import cons, taken, text
 from tests.support.builders.models import statuses_of
 from tests.support.fakes.access import FakeAccess, someone
 from tests.support.servers.replay import tree
-from tests.support.website.site import Site, running_site
+from tests.support.website.site import READS, Site, running_site
 from zkdash.access.permissions import Role
 from zkdash.apps.application import ClusterApplications
 from zkdash.ensemble.clients import ConnectedClients
@@ -28,9 +28,9 @@ def census(connections: int) -> ConnectedClients:
     )
 
 
-@pytest.fixture
-async def site(tmp_path: Path) -> AsyncIterator[Site]:
-    async with running_site(tmp_path, "a") as running:
+@pytest.fixture(scope="module")
+async def site(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Site]:
+    async with running_site(tmp_path_factory.mktemp("site"), "a") as running:
         yield running
 
 
@@ -42,9 +42,12 @@ def there_are(connections: int, monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setattr(f"zkdash.features.{module}.fetch_clients", fetch_clients)
 
 
+@READS
 async def test_address_near_connection_limit_is_highlighted(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     there_are(17, monkeypatch)
+
     page = await site.text("/clusters/a/clients")
+
     alarm = page.partition('class="clients__alarm"')[2].partition("</p>")[0]
     assert "10.0.0.1" in alarm
     assert "is using 17 of 20 allowed connections" in " ".join(alarm.split())
@@ -52,13 +55,16 @@ async def test_address_near_connection_limit_is_highlighted(site: Site, monkeypa
     assert '"near_limit":true' in await site.text("/api/v1/clusters/a/clients")
 
 
+@READS
 async def test_connections_of_zkdash_are_marked(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     async def fetch_clients(*_: Any, **__: Any) -> ConnectedClients:
         lines = (f"10.0.0.{end}:1[1](queued=0,sid=0x{end},to={timeout})" for end, timeout in ((1, 10_003), (2, 10_000)))
         return taken(cons("zk1:2181", *lines))
 
     monkeypatch.setattr("zkdash.features.clusters.clients.fetch_clients", fetch_clients)
+
     names = re.findall(r'clients__names">([^<]*)<', await site.text("/clusters/a/clients"))
+
     assert names == ["zkdash"]
 
 
@@ -80,13 +86,17 @@ async def test_clients_of_shared_servers_need_permission_for_all_their_clusters(
         assert "/s/" in await shared.text()
 
 
+@READS
 async def test_address_below_its_limit_causes_no_warning(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     there_are(16, monkeypatch)
+
     page = await site.text("/clusters/a/clients")
+
     assert "clients__alarm" not in page
     assert "16 of 20" in page
 
 
+@READS
 async def test_idle_clients_are_marked(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     lines = [f"10.0.0.{number}:1[1](queued=0,sid=0x{number},lop={last})" for number, last in ((1, "PING"), (2, "GETD"))]
     clients_known = taken(cons("zk1:2181", *lines))
@@ -95,15 +105,20 @@ async def test_idle_clients_are_marked(site: Site, monkeypatch: pytest.MonkeyPat
         return clients_known
 
     monkeypatch.setattr("zkdash.features.clusters.clients.fetch_clients", fetch_clients)
+
     page = await site.text("/clusters/a/clients")
+
     rows = {address: page.partition(f">{address}<")[2].partition("</tr>")[0] for address in ("10.0.0.1", "10.0.0.2")}
-    assert ("ping only" in rows["10.0.0.1"], "getData" in rows["10.0.0.2"]) == (True, True)
+    assert "ping only" in rows["10.0.0.1"]
+    assert "getData" in rows["10.0.0.2"]
     assert "1 idle (last request was a ping)" in page
 
 
+@READS
 async def test_clients_are_named_by_their_role_in_applications(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     kafka = await statuses_of(tree("kafka-broker-down"), "kafka")
-    site.platform.apps._get_state(site["a"]).applications = ClusterApplications(tuple(kafka), at=1)
+    applications = ClusterApplications(tuple(kafka), at=1)
+    monkeypatch.setattr(site.platform.apps._get_state(site["a"]), "applications", applications)
     owned = "0x1:\n\t/kafka/brokers/ids/3\n0x2:\n\t/kafka/controller\n"
     dump = text(Command.DUMP, f"Sessions with Ephemerals (2):\n{owned}")
     clients_known = taken(
@@ -116,6 +131,7 @@ async def test_clients_are_named_by_their_role_in_applications(site: Site, monke
     monkeypatch.setattr("zkdash.features.clusters.clients.fetch_clients", fetch_clients)
     monkeypatch.setattr("zkdash.features.sessions.pages.fetch_clients", fetch_clients)
     names = re.compile(r'clients__names">([^<]*)<')
+
     assert names.findall(await site.text("/clusters/a/clients")) == ["Kafka broker 3, Kafka controller"]
     sessions = await site.text("/clusters/a/clients/10.0.0.1")
     assert names.findall(sessions) == ["Kafka broker 3", "Kafka controller"]
@@ -124,9 +140,12 @@ async def test_clients_are_named_by_their_role_in_applications(site: Site, monke
 @pytest.mark.parametrize(
     ("sort", "order", "title"), [("address", "ascending", "Address"), ("waiting", "descending", "Outstanding")]
 )
+@READS
 async def test_sorted_column_is_marked(
     site: Site, monkeypatch: pytest.MonkeyPatch, sort: str, order: str, title: str
 ) -> None:
     there_are(2, monkeypatch)
+
     page = await site.text(f"/clusters/a/clients?sort={sort}")
+
     assert re.findall(r'aria-sort="(\w+)"><a [^>]*>(\w+)<', page) == [(order, title)]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
@@ -21,7 +22,7 @@ from tests.support.fakes.webhook import Receiver, receiver
 from tests.support.servers.replay import tree
 from tests.support.services.alerting import route
 from tests.support.until import until
-from tests.support.website.site import Site, config_of, message_with, running_site
+from tests.support.website.site import READS, Site, config_of, message_with, running_site
 from zkdash.alerts.current import ClusterAlerts
 from zkdash.alerts.silences import Matchers, SilenceDraft
 from zkdash.apps.application import ClusterApplications
@@ -60,11 +61,11 @@ async def there() -> AsyncIterator[Receiver]:
         yield one
 
 
-@pytest.fixture
-async def site(tmp_path: Path, there: Receiver) -> AsyncIterator[Site]:
-    """A cluster that has lost its quorum, with three incidents that Notified ops of."""
+@asynccontextmanager
+async def site_without_quorum(folder: Path, there: Receiver) -> AsyncIterator[Site]:
+    """Run a site whose cluster has lost its quorum, with three incidents that ops was notified of."""
     ops = route(there, "ops", on=frozenset({"*"}), escalate_after_s=900.0, escalate_to="boss")
-    async with running_site(tmp_path, "a", routes=(ops, route(there, "boss", clusters=("none",)))) as running:
+    async with running_site(folder, "a", routes=(ops, route(there, "boss", clusters=("none",)))) as running:
         running.platform.ensemble.told(
             *(serving(server) for server in SERVERS[:2]), serving(SERVERS[2], ServerRole.LEADER)
         )
@@ -82,6 +83,26 @@ async def site(tmp_path: Path, there: Receiver) -> AsyncIterator[Site]:
         await becomes(running, lambda text: "Acknowledge" in text and "Notified ops" in text)
         await until(lambda: open_rules(running) == {"lost", "no-leader", "server-down"})
         await until(lambda: running.platform.status.get("a").outage_id)
+        yield running
+
+
+@pytest.fixture
+async def site(tmp_path: Path, there: Receiver) -> AsyncIterator[Site]:
+    async with site_without_quorum(tmp_path, there) as running:
+        yield running
+
+
+@pytest.fixture(scope="module")
+async def shared_site(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Site]:
+    """The same for all tests that only read."""
+    async with receiver() as there, site_without_quorum(tmp_path_factory.mktemp("site"), there) as running:
+        yield running
+
+
+@pytest.fixture
+async def own_site(tmp_path: Path) -> AsyncIterator[Site]:
+    """A site without an outage, for a test that adds its own cluster."""
+    async with running_site(tmp_path) as running:
         yield running
 
 
@@ -110,8 +131,10 @@ async def post(site: Site, path: str, data: str) -> tuple[int, str]:
         return answer.status, answer.headers.get("Location", "")
 
 
-async def test_page_explains_the_problem_its_effect_and_who_is_notified_next(site: Site) -> None:
-    text = await site.text("/clusters/a")
+@READS
+async def test_page_explains_the_problem_its_effect_and_who_is_notified_next(shared_site: Site) -> None:
+    text = await shared_site.text("/clusters/a")
+
     for words in (
         "No quorum: 1 of 3 up; quorum needs 2.",
         "Clients can't read or write.".replace("'", "&#39;"),
@@ -128,29 +151,35 @@ async def test_page_explains_the_problem_its_effect_and_who_is_notified_next(sit
         assert words in text, words
 
 
-async def test_outage_that_probes_prove_has_the_same_name_on_the_alert_pages(site: Site) -> None:
-    lost = next(one for one in site.platform.alerts.current.get("a").groups[0].incidents if one.rule == "lost")
-    alerts = await site.text("/alerts")
+@READS
+async def test_outage_that_probes_prove_has_the_same_name_on_the_alert_pages(shared_site: Site) -> None:
+    lost = next(one for one in shared_site.platform.alerts.current.get("a").groups[0].incidents if one.rule == "lost")
+    alerts = await shared_site.text("/alerts")
 
     assert "<strong>No quorum</strong>" in alerts
     assert 'Acknowledge<span class="visually-hidden"> a: no quorum' in alerts
-    assert "a: no quorum" in await site.text(f"/alerts/incidents/{lost.id}")
+    assert "a: no quorum" in await shared_site.text(f"/alerts/incidents/{lost.id}")
 
 
-async def test_the_page_that_a_notification_links_to_answers_the_same_questions(site: Site) -> None:
-    lost = next(one for one in site.platform.alerts.current.get("a").groups[0].incidents if one.rule == "lost")
-    text = await site.text(f"/alerts/incidents/{lost.id}")
+@READS
+async def test_the_page_that_a_notification_links_to_answers_the_same_questions(shared_site: Site) -> None:
+    lost = next(one for one in shared_site.platform.alerts.current.get("a").groups[0].incidents if one.rule == "lost")
+
+    text = await shared_site.text(f"/alerts/incidents/{lost.id}")
+
     for words in ("No quorum: 1 of 3", "there were 36 connections", "Next step", "Ongoing", "Previous outages"):
         assert words in text, words
 
 
-async def test_an_outage_shows_the_runbook_and_the_owner(site: Site) -> None:
-    site.add(config_of("b", runbook="https://wiki.example.com/{cluster}?now", owner="#payments"))
-    assert "Owner" not in await site.text("/clusters/b")
-    site["b"].connect()
-    site["b"].drop()
-    site["b"].time_out()
-    text = await site.text("/clusters/b")
+async def test_an_outage_shows_the_runbook_and_the_owner(own_site: Site) -> None:
+    own_site.add(config_of("b", runbook="https://wiki.example.com/{cluster}?now", owner="#payments"))
+    assert "Owner" not in await own_site.text("/clusters/b")
+
+    own_site["b"].connect()
+    own_site["b"].drop()
+    own_site["b"].time_out()
+
+    text = await own_site.text("/clusters/b")
     assert '<a href="https://wiki.example.com/b?now" rel="noreferrer">Runbook</a>' in text
     assert "Owner: #payments" in text
 
@@ -166,12 +195,15 @@ async def test_one_acknowledgement_covers_the_cause_and_leads_back(site: Site) -
     assert 'acknowledge"' not in await site.text("/alerts")
 
 
-async def test_incidents_with_the_same_cause_are_one_entry(site: Site) -> None:
-    text = await site.text("/alerts")
+@READS
+async def test_incidents_with_the_same_cause_are_one_entry(shared_site: Site) -> None:
+    text = await shared_site.text("/alerts")
+
     assert text.count('class="incident incident--open"') == 1
     assert "2 related alerts" in text
     assert text.count(">Acknowledge<") == 1
-    groups = {one["group"] for one in await incidents_of(site)}
+
+    groups = {one["group"] for one in await incidents_of(shared_site)}
     assert groups == {"a/outage"}
 
 
@@ -422,8 +454,10 @@ async def test_a_rolling_restart_shows_its_order_and_silences_all_clusters_of_th
         assert "End silence" not in await site.text("/clusters/other/restart")
 
 
-async def test_a_rolling_restart_is_discouraged_during_an_outage(site: Site) -> None:
-    text = await site.text("/clusters/a/restart")
+@READS
+async def test_a_rolling_restart_is_discouraged_during_an_outage(shared_site: Site) -> None:
+    text = await shared_site.text("/clusters/a/restart")
+
     assert "Start zk1:2181 and zk2:2181 first: they&#39;re down." in text
     assert "Start</button>" in text
 
@@ -458,9 +492,9 @@ def test_lanes_start_shortly_before_the_problem(state: State, since_ms: int, wat
     assert choose_time_range(container, ClusterAlerts(), watched_ms, now) == range_
 
 
-async def test_a_critical_problem_of_an_application_says_who_is_on_it(site: Site) -> None:
-    site.add(config_of("b", runbook="https://wiki.example.com/{cluster}", owner="#payments"))
-    site["b"].connect()
+async def test_a_critical_problem_of_an_application_says_who_is_on_it(own_site: Site) -> None:
+    own_site.add(config_of("b", runbook="https://wiki.example.com/{cluster}", owner="#payments"))
+    own_site["b"].connect()
     firing = Observation(
         "b",
         now_ms(),
@@ -470,26 +504,28 @@ async def test_a_critical_problem_of_an_application_says_who_is_on_it(site: Site
         severity=Severity.CRITICAL,
         subject="kafka /",
     )
-    site.platform.events.record(firing)
-    text = await becomes(site, lambda text: "Unacknowledged" in text, "/clusters/b")
+
+    own_site.platform.events.record(firing)
+    text = await becomes(own_site, lambda text: "Unacknowledged" in text, "/clusters/b")
     assert "Owner: #payments" in text
     assert 'href="https://wiki.example.com/b"' in text
-    assert (await post(site, "/acknowledge", "clusters=b&by=Ada"))[0] == 303
-    text = await becomes(site, lambda text: "Acknowledged by Ada" in text, "/clusters/b")
+
+    assert (await post(own_site, "/acknowledge", "clusters=b&by=Ada"))[0] == 303
+    text = await becomes(own_site, lambda text: "Acknowledged by Ada" in text, "/clusters/b")
     assert "Unacknowledged" not in text
 
 
-async def test_a_warning_of_an_application_does_not_take_the_headline_from_a_dead_server(site: Site) -> None:
-    site.add(config_of("b"))
-    site["b"].connect()
+async def test_a_warning_of_an_application_does_not_take_the_headline_from_a_dead_server(own_site: Site) -> None:
+    own_site.add(config_of("b"))
+    own_site["b"].connect()
     (kafka,) = await statuses_of(tree("kafka-broker-down"), "kafka")
     warning = replace(kafka.model.problems[0], severity=Severity.WARNING, text="A replica lags")
     lagging = replace(kafka, model=replace(kafka.model, problems=(warning,)))
-    site.platform.apps._get_state(site["b"]).applications = ClusterApplications((lagging,), at=1)
+    own_site.platform.apps._get_state(own_site["b"]).applications = ClusterApplications((lagging,), at=1)
     degraded = Verdict(Health.DEGRADED, "2 of 3 serving", quorum=True, serving=2, servers=3, may_fail=0, down=("c",))
-    site.platform.ensemble.judged("b", degraded)
+    own_site.platform.ensemble.judged("b", degraded)
 
-    headline, _, rest = (await site.text("/clusters/b")).partition("verdict__sentence")[2].partition("</p>")
+    headline, _, rest = (await own_site.text("/clusters/b")).partition("verdict__sentence")[2].partition("</p>")
     assert "2 of 3 servers are serving" in headline
     assert "A replica lags" not in headline
     assert "A replica lags" in rest.partition("</p>")[0]

@@ -16,7 +16,7 @@ from tests.support.fakes.ensembles import serving
 from tests.support.servers.replay import tree
 from tests.support.until import until
 from tests.support.website.html import Page
-from tests.support.website.site import Site, message, running_site
+from tests.support.website.site import READS, Site, message, running_site
 from zkdash.access.permissions import Grant, Permissions, Role
 from zkdash.apps.application import ClusterApplications
 from zkdash.common.clock import now_ms
@@ -33,6 +33,24 @@ OURS = {"Sec-Fetch-Site": "same-origin"}
 async def site(tmp_path: Path) -> AsyncIterator[Site]:
     async with running_site(tmp_path, *STAGES, routes=(AlertConfig("ops", "webhook"),)) as running:
         yield running
+
+
+@pytest.fixture(scope="module")
+async def site_of_file(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Site]:
+    async with running_site(
+        tmp_path_factory.mktemp("site"), *STAGES, routes=(AlertConfig("ops", "webhook"),)
+    ) as running:
+        running["maps-prod"].drop()
+        running["maps-prod"].time_out()
+        await until(lambda: running.find(BOARD).cards.alerts.get("maps-prod").waits)
+        yield running
+
+
+@pytest.fixture
+def shared_site(site_of_file: Site) -> Site:
+    """A site that has lost maps-prod, for all tests that only read. Its visitor has no cookies yet."""
+    site_of_file.client.session.cookie_jar.clear()
+    return site_of_file
 
 
 def rows(text: str) -> list[str]:
@@ -65,13 +83,15 @@ async def test_rail_says_how_many_more_clusters_need_attention(site: Site) -> No
     assert 'href="/">3 more</a>' in page
 
 
-async def test_sidebar_lists_problems_and_pinned_clusters(site: Site) -> None:
-    site["maps-qa"].drop()
-    site.client.session.cookie_jar.update_cookies(
+@READS
+async def test_sidebar_lists_problems_and_pinned_clusters(shared_site: Site) -> None:
+    shared_site.client.session.cookie_jar.update_cookies(
         {"zkdash-pinned": "ads-prod~nothing", "zkdash-recent": "maps-dev~ads-prod"}
     )
-    page = await site.text("/timeline")
-    assert re.findall(r'<li id="((?:side|own)-[^"]+)"', page) == ["side-maps-qa", "own-ads-prod", "own-maps-dev"]
+
+    page = await shared_site.text("/timeline")
+
+    assert re.findall(r'<li id="((?:side|own)-[^"]+)"', page) == ["side-maps-prod", "own-ads-prod", "own-maps-dev"]
     assert "page=%2Fframe%3Fpinned%3Dads-prod%26pinned%3Dnothing%26recent%3Dmaps-dev" in page
 
 
@@ -87,9 +107,10 @@ async def test_filters_can_be_set_in_the_url(site: Site) -> None:
         await site.text(f"/?{query}", 400)
 
 
-async def test_a_grouping_is_remembered(site: Site) -> None:
-    assert re.findall(r'rowgroup">([^<]+)', await site.text("/?group=2")) == ["dev", "prod", "qa", "test"]
-    assert re.findall(r'rowgroup">([^<]+)', await site.text("/")) == ["dev", "prod", "qa", "test"]
+@READS
+async def test_a_grouping_is_remembered(shared_site: Site) -> None:
+    assert re.findall(r'rowgroup">([^<]+)', await shared_site.text("/?group=2")) == ["dev", "prod", "qa", "test"]
+    assert re.findall(r'rowgroup">([^<]+)', await shared_site.text("/")) == ["dev", "prod", "qa", "test"]
 
 
 async def test_clusters_that_are_lost_together_have_one_row(site: Site) -> None:
@@ -233,9 +254,10 @@ async def test_open_incident_of_connected_cluster_needs_attention(site: Site) ->
     assert "zk2:2181 writes slowly." in page
 
 
-async def test_filter_offers_a_former_state_only_while_it_is_chosen(site: Site) -> None:
-    assert 'value="degraded"' not in await site.text("/")
-    assert 'value="degraded"' in await site.text("/?state=degraded")
+@READS
+async def test_filter_offers_a_former_state_only_while_it_is_chosen(shared_site: Site) -> None:
+    assert 'value="degraded"' not in await shared_site.text("/")
+    assert 'value="degraded"' in await shared_site.text("/?state=degraded")
 
 
 async def test_flapping_incident_without_its_condition_is_not_an_alert(site: Site) -> None:
@@ -314,8 +336,8 @@ async def test_a_minute_of_60_busy_clusters_needs_less_than_300_kb(tmp_path: Pat
 
 
 @pytest.mark.parametrize("query", ["state=lost", "q=lost", "q=no+answer", "q=unreachable", "q=unavailable"])
-async def test_filter_finds_a_state_by_its_released_and_its_current_name(site: Site, query: str) -> None:
-    site["maps-prod"].drop()
-    site["maps-prod"].time_out()
-    tags = Page(await site.text(f"/?{query}")).tags
+@READS
+async def test_filter_finds_a_state_by_its_released_and_its_current_name(shared_site: Site, query: str) -> None:
+    tags = Page(await shared_site.text(f"/?{query}")).tags
+
     assert [tag["id"] for _, tag in tags if "data-find" in tag and "hidden" not in tag] == ["cluster-maps-prod"]

@@ -19,7 +19,7 @@ from tests.support.servers.replay import tree
 from tests.support.servers.trees import Tree
 from tests.support.until import until
 from tests.support.website.signed import GRANTS, LOOPBACK
-from tests.support.website.site import Site, config_of, message, message_with, running_site
+from tests.support.website.site import READS, Site, config_of, message, message_with, running_site
 from tests.support.website.watching import watched
 from zkdash.access.permissions import OPERATOR_OF_ALL, Grant, Permissions, Role
 from zkdash.apps.application import ClusterApplications
@@ -54,6 +54,13 @@ EVERYTHING = Permissions(frozenset({Grant("all", Role.ADMIN)}))
 @pytest.fixture
 async def site(tmp_path: Path) -> AsyncIterator[Site]:
     async with running_site(tmp_path, "b", "c", "a") as running:
+        yield running
+
+
+@pytest.fixture(scope="module")
+async def empty_site(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Site]:
+    """A site without clusters, for tests that only read."""
+    async with running_site(tmp_path_factory.mktemp("site")) as running:
         yield running
 
 
@@ -336,18 +343,27 @@ async def test_labels_and_reasons_are_shown_as_text(site: Site) -> None:
     assert "&lt;script&gt;alert(1)&lt;/script&gt;" in page
 
 
-async def test_a_page_without_clusters_says_how_to_add_one(tmp_path: Path) -> None:
-    async with running_site(tmp_path) as site:
-        page = await site.text("/")
+@READS
+async def test_a_page_without_clusters_says_how_to_add_one(empty_site: Site) -> None:
+    page = await empty_site.text("/")
+
     assert "No clusters configured" in page
     assert "zkdash prod=zk1:2181" in page
     assert "<title>no clusters · zkdash</title>" in page
 
 
-@pytest.mark.parametrize("path", ["/search", "/timeline", "/compare", "/alerts"])
-async def test_pages_without_clusters_link_to_the_instructions(path: str, tmp_path: Path) -> None:
-    async with running_site(tmp_path) as site:
-        assert re.search(r'<a href="/">(how to add one|[Aa]dd a cluster)</a>', await site.text(path))
+@pytest.mark.parametrize(
+    ("path", "link"),
+    [
+        ("/search", "Add a cluster"),
+        ("/timeline", "add a cluster"),
+        ("/compare", "Add a cluster"),
+        ("/alerts", "how to add one"),
+    ],
+)
+@READS
+async def test_pages_without_clusters_link_to_the_instructions(empty_site: Site, path: str, link: str) -> None:
+    assert f'<a href="/">{link}</a>' in await empty_site.text(path)
 
 
 async def test_loss_is_dated_from_the_start_of_its_outage(site: Site) -> None:

@@ -13,7 +13,7 @@ from aiohttp import WSMsgType, WSServerHandshakeError
 
 from tests.support.deadlines import SESSION_TIMEOUT_S, patience_s
 from tests.support.until import until
-from tests.support.website.site import Site, running_site
+from tests.support.website.site import READS, Site, running_site
 from zkdash.features.timeline import api
 from zkdash.features.timeline import api as api_events
 from zkdash.features.timeline.api import STREAMS
@@ -26,6 +26,13 @@ URL = "/api/v1/events/stream"
 @pytest.fixture
 async def site(tmp_path: Path) -> AsyncIterator[Site]:
     async with running_site(tmp_path, "a", "b") as running:
+        yield running
+
+
+@pytest.fixture(scope="module")
+async def shared_site(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Site]:
+    """A site for tests of who may listen."""
+    async with running_site(tmp_path_factory.mktemp("site"), "a") as running:
         yield running
 
 
@@ -124,29 +131,37 @@ async def test_stalled_listener_is_disconnected_without_affecting_others(
             await until(lambda: len(streams(site).listeners) == 1)
 
 
-async def test_a_page_of_another_site_is_refused(site: Site) -> None:
+@READS
+async def test_a_page_of_another_site_is_refused(shared_site: Site) -> None:
     with pytest.raises(WSServerHandshakeError) as refused:
-        await listen(site, Origin="https://evil.example")
+        await listen(shared_site, Origin="https://evil.example")
+
     assert refused.value.status == 403
 
 
-async def test_a_program_without_origin_and_our_own_page_may_listen(site: Site) -> None:
-    async with await listen(site), await listen(site, Origin=str(site.client.make_url("")).rstrip("/")):
-        await until(lambda: len(streams(site).listeners) == 2)
+@READS
+async def test_a_program_without_origin_and_our_own_page_may_listen(shared_site: Site) -> None:
+    async with (
+        await listen(shared_site),
+        await listen(shared_site, Origin=str(shared_site.client.make_url("")).rstrip("/")),
+    ):
+        await until(lambda: len(streams(shared_site).listeners) == 2)
 
 
-async def test_invalid_parameter_is_named(site: Site) -> None:
+@READS
+async def test_invalid_parameter_is_named(shared_site: Site) -> None:
     for query, words in [
         ("?after=x", "after"),
         ("?after=-1", "after"),
         ("?after=1&after=2", "after"),
         ("?since=1", "since"),
     ]:
-        assert f"parameter {words}" in (await site.text(URL + query, 400)).replace("“", "").replace("”", "")
+        assert f"parameter {words}" in (await shared_site.text(URL + query, 400)).replace("“", "").replace("”", "")
 
 
-async def test_plain_http_request_for_the_stream_is_426(site: Site) -> None:
-    assert "websocket" in await site.text(URL, 426)
+@READS
+async def test_plain_http_request_for_the_stream_is_426(shared_site: Site) -> None:
+    assert "websocket" in await shared_site.text(URL, 426)
 
 
 async def test_disconnected_listener_is_removed(site: Site) -> None:

@@ -192,11 +192,6 @@ async def test_outage_arrives_with_its_explanation_and_calm_clusters_are_folded(
     assert "No outages in this time range" in await site.text("/timeline?q=EU")
 
 
-async def test_released_url_with_a_state_lists_those_events(site: Site) -> None:
-    await lose(site, "a-us")
-    assert 'class="event event--lost"' in await site.text("/timeline?state=LOST")
-
-
 async def test_elections_and_lost_sessions_have_lists_of_their_own(site: Site) -> None:
     leader, follower, now = ServerState.LEADER, ServerState.FOLLOWER, now_ms()
     changes = [

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import AsyncIterator
+from contextlib import AbstractAsyncContextManager
 from dataclasses import replace
 from pathlib import Path
 from unittest import mock
@@ -11,14 +12,14 @@ from unittest import mock
 import pytest
 
 from tests.support.builders.past_outage import record_past_outage
-from tests.support.fakes.webhook import receiver
+from tests.support.fakes.webhook import Receiver, receiver
 from tests.support.network.http import OUR_FORM
 from tests.support.services.alerting import route
 from tests.support.until import until
 from tests.support.website.html import Page
 from tests.support.website.people import Door, grant, may, person
 from tests.support.website.share_links import date_back_links
-from tests.support.website.site import Site, running_site
+from tests.support.website.site import READS, Site, running_site
 from zkdash.access.permissions import Role
 from zkdash.alerts.incidents import Incident
 from zkdash.common.clock import now_ms
@@ -28,6 +29,7 @@ from zkdash.config.web import SharingConfig, StatusConfig
 from zkdash.features.timeline.outage_page import wording
 from zkdash.features.timeline.outage_page.chronology import ENTRIES_AT_EACH_END
 from zkdash.features.timeline.outage_page.pages import escape_markdown
+from zkdash.features.timeline.outage_page.recording import MAX_ROWS
 from zkdash.rules.rule import Impact
 from zkdash.status.outages import Outage
 from zkdash.store.errors import StoreUnavailable
@@ -38,11 +40,21 @@ OUTAGE = "/timeline/outages/1"
 
 @pytest.fixture
 async def site(tmp_path: Path) -> AsyncIterator[Site]:
-    async with (
-        receiver() as there,
-        running_site(tmp_path, "a", "zqother", routes=(route(there, "oncall", group_wait_s=0.0),)) as running,
-    ):
+    async with receiver() as there, site_with_route(tmp_path, there) as running:
         yield running
+
+
+@pytest.fixture(scope="module")
+async def shared_site(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Site]:
+    """A site that has lost the cluster a, for all tests that only read."""
+    async with receiver() as there, site_with_route(tmp_path_factory.mktemp("site"), there) as running:
+        await lose(running)
+        await wait_for_text(running, OUTAGE, "Notified oncall")
+        yield running
+
+
+def site_with_route(folder: Path, there: Receiver) -> AbstractAsyncContextManager[Site]:
+    return running_site(folder, "a", "zqother", routes=(route(there, "oncall", group_wait_s=0.0),))
 
 
 async def wait_for_alert(site: Site, rule: str, cluster: str = "a") -> Incident:
@@ -90,10 +102,12 @@ def list_urls(alert: Incident) -> list[str]:
     return [OUTAGE, event, f"{event}/story", f"/alerts/incidents/{alert.id}"]
 
 
-async def test_every_url_shows_the_same_page_with_one_chronology(site: Site) -> None:
-    alert = await lose(site)
+@READS
+async def test_every_url_shows_the_same_page_with_one_chronology(shared_site: Site) -> None:
+    alert = await wait_for_alert(shared_site, "lost")
+
     for url in list_urls(alert):
-        page = await wait_for_text(site, url, "Notified oncall")
+        page = await wait_for_text(shared_site, url, "Notified oncall")
         for once in ('class="chronology"', "Session SUSPENDED", "Session LOST", "Notified oncall", '/acknowledge"'):
             assert page.count(once) == 1, (url, once)
         assert f'href="{OUTAGE}/story.md"' in page
@@ -116,8 +130,10 @@ async def test_page_and_postmortem_have_servers_session_and_load(site: Site) -> 
 
 
 async def test_week_of_crashes_shows_its_beginning_and_its_end(site: Site) -> None:
-    await record_past_outage(site, "orders", 7 * DAY_MS, flaps=2000)
+    await record_past_outage(site, "orders", 7 * DAY_MS, flaps=MAX_ROWS)  # two changes each
+
     page = await site.text(OUTAGE)
+
     assert page.count('<li class="entry ') == 2 * ENTRIES_AT_EACH_END
     for text in ("Session LOST", "zk3:2181 elected leader", "showing only the first and last", "Too many changes"):
         assert text in page
@@ -211,18 +227,22 @@ async def test_outage_of_a_removed_cluster_is_not_called_resolved(site: Site) ->
     assert "for at least" in await site.text(f"{OUTAGE}/story.md")
 
 
-async def test_alert_has_its_own_page_while_outages_cannot_be_read(site: Site) -> None:
-    alert = await lose(site)
-    with mock.patch.object(site.platform.outages, "find", side_effect=StoreUnavailable("away")):
-        assert '/acknowledge"' in await site.text(f"/alerts/incidents/{alert.id}")
+@READS
+async def test_alert_has_its_own_page_while_outages_cannot_be_read(shared_site: Site) -> None:
+    alert = await wait_for_alert(shared_site, "lost")
+
+    with mock.patch.object(shared_site.platform.outages, "find", side_effect=StoreUnavailable("away")):
+        assert '/acknowledge"' in await shared_site.text(f"/alerts/incidents/{alert.id}")
 
 
-async def test_link_to_an_unsaved_event_leads_to_its_alert(site: Site) -> None:
-    alert = await lose(site)
-    events = site.platform.events
+@READS
+async def test_link_to_an_unsaved_event_leads_to_its_alert(shared_site: Site) -> None:
+    alert = await wait_for_alert(shared_site, "lost")
+    events = shared_site.platform.events
+
     with mock.patch.object(type(events), "trouble", "disk full"), mock.patch.object(events, "get", return_value=None):
         for url in list_urls(alert)[1:]:
-            assert f'action="/alerts/incidents/{alert.id}/acknowledge"' in await site.text(url)
+            assert f'action="/alerts/incidents/{alert.id}/acknowledge"' in await shared_site.text(url)
 
 
 def test_impact_says_no_more_than_is_known() -> None:

@@ -14,7 +14,7 @@ import pytest
 from multidict import MultiDict
 from yarl import URL
 
-from tests.support.website.site import Site, message, message_with, running_site
+from tests.support.website.site import READS, Site, message, message_with, running_site
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Cause, EventKind, Observation, State
 from zkdash.features.timeline import views
@@ -33,6 +33,14 @@ async def site(tmp_path: Path) -> AsyncIterator[Site]:
         yield running
 
 
+@pytest.fixture(scope="module")
+async def shared_site(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Site]:
+    """A site whose cluster b has had an outage, for all tests that only read."""
+    async with running_site(tmp_path_factory.mktemp("site"), "a", "b") as running:
+        await outage(running, "b", 8)
+        yield running
+
+
 async def outage(site: Site, name: str, after: int) -> None:
     """Let a cluster be suspended, lost and connected again, and wait until the log has `after` events."""
     site[name].drop("the cable")
@@ -42,10 +50,11 @@ async def outage(site: Site, name: str, after: int) -> None:
     await site.recorded(after)
 
 
-async def test_events_are_listed_newest_first(site: Site) -> None:
-    await outage(site, "a", 8)
-    ids = [int(found) for found in ROW.findall(await site.text(EVENTS))]
-    assert ids == sorted((event.id for event in site.bus.heard["Event.recorded!"]), reverse=True)
+@READS
+async def test_events_are_listed_newest_first(shared_site: Site) -> None:
+    ids = [int(found) for found in ROW.findall(await shared_site.text(EVENTS))]
+
+    assert ids == sorted((event.id for event in shared_site.bus.heard["Event.recorded!"]), reverse=True)
 
 
 async def test_event_that_is_recorded_late_stands_at_its_time(site: Site) -> None:
@@ -58,34 +67,39 @@ async def test_event_that_is_recorded_late_stands_at_its_time(site: Site) -> Non
     assert re.findall(r"(\d) min ago", await site.text(EVENTS)) == ["1", "3", "5"]
 
 
-async def test_clusters_and_states_are_selected_by_the_url(site: Site) -> None:
-    await outage(site, "a", 8)
-    page = await site.text("/timeline?cluster=a&state=SUSPENDED&state=lost")
+@READS
+async def test_clusters_and_states_are_selected_by_the_url(shared_site: Site) -> None:
+    page = await shared_site.text("/timeline?cluster=b&state=SUSPENDED&state=lost")
+
     assert re.findall(r'class="event event--(\w+)"', page) == ["lost", "suspended", "connecting"]
-    assert 'id="lane-a"' in page
-    assert 'id="lane-b"' not in page
-    assert 'name="cluster" value="a">' in page
-    assert "No events in this time range" in await site.text("/timeline?cluster=gone&view=events")
+    assert 'id="lane-b"' in page
+    assert 'id="lane-a"' not in page
+    assert 'name="cluster" value="b">' in page
+    assert "No events in this time range" in await shared_site.text("/timeline?cluster=gone&view=events")
 
 
-async def test_next_page_continues_after_the_last_event(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+@READS
+async def test_next_page_continues_after_the_last_event(shared_site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(views, "EVENTS_PER_PAGE", 3)
-    await outage(site, "a", 8)
     seen: list[str] = []
     url: str | None = "/timeline?state=CONNECTED&state=LOST&state=SUSPENDED"
+
     while url:
-        page = await site.text(url)
+        page = await shared_site.text(url)
         seen += ROW.findall(page)
         older = re.search(r'rel="next" href="([^"]+)"', page)
         url = unescape(older[1]) if older else None
         assert "topic=timeline" not in page or "before=" not in (url or "") or len(seen) == 3
+
     assert [int(each) for each in seen] == sorted(
-        (event.id for event in site.bus.heard["Event.recorded!"] if event.to_state), reverse=True
+        (event.id for event in shared_site.bus.heard["Event.recorded!"] if event.to_state), reverse=True
     )
 
 
-async def test_invalid_filters_are_named_and_valid_ones_kept(site: Site) -> None:
-    page = await site.text("/timeline?range=own&from=yesterday&cluster=a&state=GONE&before=x", 400)
+@READS
+async def test_invalid_filters_are_named_and_valid_ones_kept(shared_site: Site) -> None:
+    page = await shared_site.text("/timeline?range=own&from=yesterday&cluster=a&state=GONE&before=x", 400)
+
     for text in (
         "&#39;yesterday&#39; is not a time",
         "Unknown state &#39;GONE&#39;",
@@ -97,44 +111,57 @@ async def test_invalid_filters_are_named_and_valid_ones_kept(site: Site) -> None
     assert "topic=timeline" not in page
 
 
-async def test_invalid_start_is_named_once_above_the_default_range(site: Site) -> None:
-    page = await site.text("/timeline?range=own&from=yesterday", 400)
+@READS
+async def test_invalid_start_is_named_once_above_the_default_range(shared_site: Site) -> None:
+    page = await shared_site.text("/timeline?range=own&from=yesterday", 400)
 
     assert page.count("&#39;yesterday&#39; is not a time") == 1
     assert 'id="list-title"' in page
 
 
-async def test_an_event_outside_outages_has_a_page_of_its_own(site: Site) -> None:
-    started, connected = (event for event in site.bus.heard["Event.recorded!"] if event.cluster == "a")
-    assert f'rel="next" href="/timeline/events/{connected.id}"' in await site.text(f"/timeline/events/{started.id}")
-    page = await site.text(f"/timeline/events/{connected.id}")
+@READS
+async def test_an_event_outside_outages_has_a_page_of_its_own(shared_site: Site) -> None:
+    started, connected = (event for event in shared_site.bus.heard["Event.recorded!"] if event.cluster == "a")
+
+    assert f'rel="next" href="/timeline/events/{connected.id}"' in await shared_site.text(
+        f"/timeline/events/{started.id}"
+    )
+
+    page = await shared_site.text(f"/timeline/events/{connected.id}")
     assert f'rel="prev" href="/timeline/events/{started.id}"' in page
     assert f'data-copy-url="/timeline/events/{connected.id}"' in page
     assert "<dd>ongoing</dd>" in page
 
 
-async def test_an_event_of_an_outage_is_highlighted_in_its_chronology(site: Site) -> None:
-    await outage(site, "a", 8)
-    events = {event.cause: event for event in site.bus.heard["Event.recorded!"]}
+@READS
+async def test_an_event_of_an_outage_is_highlighted_in_its_chronology(shared_site: Site) -> None:
+    events = {event.cause: event for event in shared_site.bus.heard["Event.recorded!"]}
+
     for cause, words in (("session-timeout", "Session LOST"), ("session-expired", "expired")):
-        page = await site.text(f"/timeline/events/{events[cause].id}")
+        page = await shared_site.text(f"/timeline/events/{events[cause].id}")
         assert words in page.partition("entry--selected")[2].partition("</li>")[0]
 
 
-async def test_first_connection_is_a_loss_only_if_it_took_too_long(site: Site) -> None:
-    started, connected = (event for event in site.bus.heard["Event.recorded!"] if event.cluster == "a")
-    page = await site.text(f"/timeline/events/{connected.id}")
+@READS
+async def test_first_connection_is_a_loss_only_if_it_took_too_long(shared_site: Site) -> None:
+    started, connected = (event for event in shared_site.bus.heard["Event.recorded!"] if event.cluster == "a")
+
+    page = await shared_site.text(f"/timeline/events/{connected.id}")
     assert re.search(r"<dt>Previous state</dt><dd>connecting for ", page)
     assert "lost" not in re.sub(r"<[^>]*>", " ", page.partition('id="event"')[2].partition("</section>")[0]).lower()
-    assert re.search(rf'id="event-{connected.id}".*?without a connection</span>', await site.text(EVENTS), re.DOTALL)
+    assert re.search(
+        rf'id="event-{connected.id}".*?without a connection</span>', await shared_site.text(EVENTS), re.DOTALL
+    )
+
     never = replace(started, id=started.id + 1, kind=EventKind.NOTICE, cause=Cause.NEVER_CONNECTED)
     assert name_previous_state(connected, [started]) == "connecting"
     assert name_previous_state(connected, [never, started]) == name_previous_state(connected, []) == "lost"
 
 
-async def test_missing_event_is_404(site: Site) -> None:
+@READS
+async def test_missing_event_is_404(shared_site: Site) -> None:
     for event_id in ["0", "999", "x", "-1", "1e3", "99999999999999999999", "%0a"]:
-        assert "Event not found" in await site.text(f"/timeline/events/{event_id}", 404)
+        assert "Event not found" in await shared_site.text(f"/timeline/events/{event_id}", 404)
 
 
 async def test_incidents_are_open_until_the_cluster_is_back(site: Site) -> None:
@@ -198,12 +225,6 @@ def test_invalid_timeline_fields_are_named(query: dict[str, str], field: str) ->
 )
 def test_timeline_url_can_be_parsed_again(view: TimelineQuery) -> None:
     assert parse_timeline_query(URL(view.url()).query) == (view, {})
-
-
-async def test_empty_timeline_explains_how_to_add_a_cluster(tmp_path: Path) -> None:
-    async with running_site(tmp_path) as site:
-        for path in ("/timeline", "/search"):
-            assert "add a cluster</a>" in (await site.text(path)).lower()
 
 
 async def test_new_state_does_not_wait_for_the_database(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -6,13 +6,13 @@ import gzip
 import re
 import sys
 import threading
-from pathlib import Path
+from collections.abc import AsyncIterator
 
 import pytest
 from aiohttp import ClientSession
 from aiohttp.test_utils import make_mocked_request
 
-from tests.support.website.site import running_site
+from tests.support.website.site import READS, Site, running_site
 from zkdash.web.core import middleware
 from zkdash.web.core.assets import choose_encoding, compress
 
@@ -22,6 +22,12 @@ else:
     from backports import zstd
 
 OPENED = {"zstd": zstd.decompress, "gzip": gzip.decompress, "": bytes}
+
+
+@pytest.fixture(scope="module")
+async def site(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Site]:
+    async with running_site(tmp_path_factory.mktemp("site"), *(f"c{number}" for number in range(20))) as running:
+        yield running
 
 
 @pytest.mark.parametrize(
@@ -46,11 +52,9 @@ def test_best_accepted_encoding_is_chosen(header: str, encoding: str) -> None:
 
 
 @pytest.mark.parametrize("path", ["/", "/glossary"], ids=["kept", "drawn"])
-async def test_a_page_is_the_same_in_each_encoding(tmp_path: Path, path: str) -> None:
-    async with (
-        running_site(tmp_path, *(f"c{number}" for number in range(20))) as site,
-        ClientSession(auto_decompress=False) as client,
-    ):
+@READS
+async def test_a_page_is_the_same_in_each_encoding(site: Site, path: str) -> None:
+    async with ClientSession(auto_decompress=False) as client:
         bodies = {}
         for encoding, opened in OPENED.items():
             headers = {"Accept-Encoding": encoding or "identity"}
@@ -60,11 +64,13 @@ async def test_a_page_is_the_same_in_each_encoding(tmp_path: Path, path: str) ->
                 body = await answer.read()
                 assert int(answer.headers["Content-Length"]) == len(body)
                 bodies[encoding] = (re.sub(rb"\d", b"", opened(body)), len(body))  # times differ between requests
+
     assert bodies["zstd"][0] == bodies["gzip"][0] == bodies[""][0]
     assert bodies["zstd"][1] < bodies[""][1] / 2
 
 
-async def test_large_page_is_compressed_in_a_thread(tmp_path, monkeypatch):
+@READS
+async def test_large_page_is_compressed_in_a_thread(site, monkeypatch):
     threads = []
 
     def note_thread(body, encoding):
@@ -73,7 +79,8 @@ async def test_large_page_is_compressed_in_a_thread(tmp_path, monkeypatch):
 
     monkeypatch.setattr(middleware, "compress", note_thread)
     monkeypatch.setattr(middleware, "MAX_COMPRESSED_ON_LOOP_BYTES", middleware.MIN_COMPRESSED_BYTES)
-    async with running_site(tmp_path, "prod") as site, site.client.get("/glossary") as answer:
+
+    async with site.client.get("/glossary") as answer:
         assert "</html>" in await answer.text()
 
     assert len(threads) == 1

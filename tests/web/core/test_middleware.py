@@ -43,13 +43,13 @@ async def own_site(tmp_path: Path) -> AsyncIterator[Site]:
         yield running
 
 
-def failing(site: Site, error: Exception) -> None:
+def failing(site: Site, error: Exception, monkeypatch: pytest.MonkeyPatch) -> None:
     """Make every query for timeline events fail with `error`."""
 
     async def find(**_filters: Any) -> None:
         raise error
 
-    site.platform.events.find = find
+    monkeypatch.setattr(site.platform.events, "find", find)
 
 
 @READS
@@ -124,19 +124,24 @@ FAILURES: list[tuple[Exception, int, list[str]]] = [
 ]
 
 
-async def test_each_error_page_explains_the_problem(own_site: Site) -> None:
+@READS
+async def test_each_error_page_explains_the_problem(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     for error, status, message in FAILURES:
-        failing(own_site, error)
-        text = await own_site.text("/timeline?view=events", status)
+        failing(site, error, monkeypatch)
+
+        text = await site.text("/timeline?view=events", status)
+
         for part in message:
             assert part in text
 
 
-async def test_error_page_names_a_proven_outage_like_the_status(own_site: Site) -> None:
+async def test_error_page_names_a_proven_outage_like_the_status(
+    own_site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
     own_site["a"].drop()
     no_quorum = Verdict(Health.NO_QUORUM, "", servers=3, voters=3, down=("zk1:2181", "zk2:2181"))
     own_site.platform.ensemble.judged("a", no_quorum)
-    failing(own_site, ClusterUnavailable("a", State.LOST, SINCE, "connection refused"))
+    failing(own_site, ClusterUnavailable("a", State.LOST, SINCE, "connection refused"), monkeypatch)
 
     page = await own_site.text("/timeline?view=events", 503)
     problem = await own_site.text("/api/v1/events", 503)
@@ -148,9 +153,12 @@ async def test_error_page_names_a_proven_outage_like_the_status(own_site: Site) 
     assert f'"since":"{format_iso_time(SINCE)}"' in problem
 
 
-async def test_an_error_page_calls_a_cluster_by_its_label_and_the_api_by_its_name(own_site: Site) -> None:
+async def test_an_error_page_calls_a_cluster_by_its_label_and_the_api_by_its_name(
+    own_site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
     own_site.add(config_of("orders", label="Orders of Europe"))
-    failing(own_site, ClusterUnavailable("orders", State.LOST, SINCE, "connection refused"))
+    failing(own_site, ClusterUnavailable("orders", State.LOST, SINCE, "connection refused"), monkeypatch)
+
     assert "Orders of Europe is unreachable" in await own_site.text("/timeline?view=events", 503)
     assert '"title":"orders is unreachable"' in await own_site.text("/api/v1/events", 503)
     assert "Orders of Europe has no server zk9:2181." in await own_site.text("/clusters/orders/servers/zk9:2181", 404)
@@ -163,25 +171,33 @@ async def test_a_page_that_needs_the_database_says_why_it_cannot_be_read(own_sit
     assert "connection refused" in text
 
 
-async def test_a_lost_cluster_is_named_with_its_state_and_since_when(own_site: Site) -> None:
-    failing(own_site, ClusterUnavailable("prod", State.LOST, SINCE, "connection refused by zk1:2181"))
-    text = await own_site.text("/timeline?view=events", 503)
+@READS
+async def test_a_lost_cluster_is_named_with_its_state_and_since_when(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    failing(site, ClusterUnavailable("prod", State.LOST, SINCE, "connection refused by zk1:2181"), monkeypatch)
+
+    text = await site.text("/timeline?view=events", 503)
     assert 'class="verdict verdict--lost"' in text
     assert 'since <time datetime="2025-06-15T15:06:40.000Z"' in text
-    async with own_site.client.get("/api/v1/events") as answer:
+
+    async with site.client.get("/api/v1/events") as answer:
         assert answer.headers["Retry-After"] == "5"
         problem = await answer.json()
     assert (problem["cluster"], problem["state"], problem["since"]) == ("prod", "LOST", "2025-06-15T15:06:40.000Z")
 
 
+@READS
 async def test_internal_error_is_logged_with_the_reference_shown_to_the_user(
-    own_site: Site, caplog: pytest.LogCaptureFixture
+    site: Site, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    failing(own_site, RuntimeError("secret detail"))
+    failing(site, RuntimeError("secret detail"), monkeypatch)
+
     with caplog.at_level(logging.ERROR):
-        async with own_site.client.get("/api/v1/events") as answer:
+        async with site.client.get("/api/v1/events") as answer:
             assert answer.status == 500
             problem = await answer.json()
+
     assert "secret detail" not in str(problem)
     record = next(record for record in caplog.records if record.getMessage().startswith("Request failed"))
     assert record.exc_info is not None

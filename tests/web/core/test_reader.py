@@ -11,7 +11,7 @@ import pytest
 from tests.support.builders.probe_rounds import SERVERS, rounds
 from tests.support.until import until
 from tests.support.website.people import Door, grant, may
-from tests.support.website.site import Site, running_site
+from tests.support.website.site import READS, Site, running_site
 from zkdash.access.permissions import Grant, Person, Role
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Cause, EventKind, Observation, Severity
@@ -33,6 +33,19 @@ async def site(tmp_path: Path) -> AsyncIterator[Site]:
         running.platform.clusters.paths = ["a", "b"]
         running.platform.access = Door(running.platform.access)
         running.platform.access.person = ADMIN
+        yield running
+
+
+@pytest.fixture(scope="module")
+async def shared_site(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Site]:
+    """The same with an incident, for tests that each write another text."""
+    async with running_site(tmp_path_factory.mktemp("site"), "a", "b") as running:
+        running.platform.clusters.paths = ["a", "b"]
+        running.platform.access = Door(running.platform.access)
+        running.platform.events.record(
+            Observation("a", now_ms(), EventKind.RULE, Cause.FIRING, rule="server-down", severity=Severity.CRITICAL)
+        )
+        await until(running.platform.alerts.incidents, what="an incident")
         yield running
 
 
@@ -115,18 +128,21 @@ async def test_rows_of_released_versions_get_a_fixed_sentence(site: Site) -> Non
     ("text", "is_shown"),
     [("new disks", True), ("moving /secrets/db", False), ("moving Secrets", False), ("blocking 10.0.0.7", False)],
 )
-async def test_free_text_is_hidden_if_it_may_name_what_is_denied(site: Site, text: str, is_shown: bool) -> None:
-    down = Observation("a", now_ms(), EventKind.RULE, Cause.FIRING, rule="server-down", severity=Severity.CRITICAL)
-    site.platform.events.record(down)
-    await until(site.platform.alerts.incidents, what="an incident")
-    (incident,) = await site.platform.alerts.incidents()
-    await site.platform.alerts.actions.acknowledge(incident.id, "bob", text)
-    await site.client.post("/api/v1/silences", json={"matchers": {"clusters": ["a"]}, "lasts": "1h", "reason": text})
+@READS
+async def test_free_text_is_hidden_if_it_may_name_what_is_denied(shared_site: Site, text: str, is_shown: bool) -> None:
+    shared_site.platform.access.person = ADMIN
+    (incident,) = await shared_site.platform.alerts.incidents()
+    await shared_site.platform.alerts.actions.unacknowledge(incident.id, "bob")
+
+    await shared_site.platform.alerts.actions.acknowledge(incident.id, "bob", text)
+    await shared_site.client.post(
+        "/api/v1/silences", json={"matchers": {"clusters": ["a"]}, "lasts": "1h", "reason": text}
+    )
 
     for path in ("/api/v1/incidents", "/api/v1/silences", "/api/v1/audit"):
-        assert text in await read_as(site, ADMIN, path), path
-        assert (text in await read_as(site, DENIED_ADMIN, path)) is is_shown, path
-    assert text not in await read_as(site, NEIGHBOUR, "/api/v1/incidents")
+        assert text in await read_as(shared_site, ADMIN, path), path
+        assert (text in await read_as(shared_site, DENIED_ADMIN, path)) is is_shown, path
+    assert text not in await read_as(shared_site, NEIGHBOUR, "/api/v1/incidents")
 
 
 async def test_audit_log_keeps_a_reason_that_is_hidden_from_whoever_ends_the_silence(site: Site) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import gzip
 import re
 from collections.abc import AsyncIterator
+from functools import cache
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
@@ -54,12 +55,13 @@ def test_cells_on_narrow_screens_are_labelled_with_the_titles_of_their_columns()
     for path in (find_assets_root() / "templates").rglob("*.html"):
         labels = set(re.findall(r'data-label="([^"{]+)"', path.read_text()))
         # A table's rows may be in another template of the same directory.
-        titles = set(re.findall(r'(?<!data-label=)"#?([A-Za-z][^"<>]*)"', read_templates(path.parent)))
-        assert labels <= titles, path
+        assert labels <= find_titles(path.parent), path
 
 
-def read_templates(directory) -> str:
-    return "".join(path.read_text() for path in directory.glob("*.html"))
+@cache
+def find_titles(directory: Path) -> set[str]:
+    templates = "".join(path.read_text() for path in directory.glob("*.html"))
+    return set(re.findall(r'(?<!data-label=)"#?([A-Za-z][^"<>]*)"', templates))
 
 
 def test_no_template_has_inline_script_or_style() -> None:

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from multidict import MultiDict
 
-from tests.support.website.site import Site, running_site
+from tests.support.website.site import READS, Site, running_site
 from zkdash.web.core.time_range import OptionalRange, parse_optional_range
 
 
@@ -18,6 +18,13 @@ from zkdash.web.core.time_range import OptionalRange, parse_optional_range
 async def site(tmp_path: Path) -> AsyncIterator[Site]:
     async with running_site(tmp_path, "a") as running:
         await running.recorded(2)
+        yield running
+
+
+@pytest.fixture(scope="module")
+async def shared_site(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Site]:
+    """A site for all tests that only read."""
+    async with running_site(tmp_path_factory.mktemp("site"), "a") as running:
         yield running
 
 
@@ -29,15 +36,19 @@ def find_link(html: str, text: str, class_name: str = "tabs__tab") -> str:
     "period",
     ["range=15m", "range=1h", "range=24h", "range=30d", "range=own&from=2026-11-03T12%3A00&to=2026-11-03T13%3A00"],
 )
-async def test_timeline_and_charts_keep_the_range(site: Site, period: str) -> None:
-    charts = find_link(await site.text(f"/timeline?cluster=a&{period}"), "Charts")
+@READS
+async def test_timeline_and_charts_keep_the_range(shared_site: Site, period: str) -> None:
+    charts = find_link(await shared_site.text(f"/timeline?cluster=a&{period}"), "Charts")
     assert charts == f"/clusters/a/charts?{period}"
-    timeline = find_link(await site.text(charts), "Timeline")
+
+    timeline = find_link(await shared_site.text(charts), "Timeline")
     assert timeline == f"/timeline?cluster=a&view=outages&{period}"
 
 
-async def test_preset_replaces_a_custom_range_and_keeps_other_filters(site: Site) -> None:
-    html = await site.text("/clusters/a/charts?from=2026-11-03T12:00&as=tables")
+@READS
+async def test_preset_replaces_a_custom_range_and_keeps_other_filters(shared_site: Site) -> None:
+    html = await shared_site.text("/clusters/a/charts?from=2026-11-03T12:00&as=tables")
+
     assert find_link(html, "6 h", "segments__item") == "/clusters/a/charts?as=tables&range=6h"
 
 
@@ -57,8 +68,9 @@ async def test_session_states_have_their_own_names_on_the_timeline(site: Site) -
 
 
 @pytest.mark.parametrize(("printed", "name"), [("15 min", "15m"), ("1 h", "1h"), ("1 d", "24h")])
-async def test_range_is_accepted_as_it_is_printed(site: Site, printed: str, name: str) -> None:
-    page = await site.text(f"/clusters/a/charts?range={printed}")
+@READS
+async def test_range_is_accepted_as_it_is_printed(shared_site: Site, printed: str, name: str) -> None:
+    page = await shared_site.text(f"/clusters/a/charts?range={printed}")
 
     assert f"range={name}" in find_link(page, "Timeline")
 

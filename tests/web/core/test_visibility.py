@@ -522,21 +522,26 @@ async def test_metrics_contain_only_visible_clusters(site: Site) -> None:
     assert f'cluster="{HIDDEN}"' in await site.text("/metrics")
 
 
-async def test_sight_of_some_paths_in_every_cluster_is_not_sight_of_everything(own_site: Site, there: Receiver) -> None:
-    host, ids = there.url.split("/")[2], await known_ids(own_site, SEEN)
+@READS
+async def test_sight_of_some_paths_in_every_cluster_is_not_sight_of_everything(site: Site) -> None:
+    host = site.platform.config.alerts[0].settings.url.split("/")[2]
+    ids = await known_ids(site, SEEN)
     everywhere = person(Role.OPERATOR, paths=("/apps",))
+
     assert everywhere.permissions.sees_every_cluster
     assert not everywhere.permissions.sees_everything
     assert person(Role.VIEWER).permissions.sees_everything
+
     page = PageAddress({"name": SEEN}, {"path": ["/secret/x"]})
     assert not page.is_visible_to(everywhere.permissions, [SEEN])
     assert page.is_visible_to(person(Role.VIEWER).permissions, [SEEN])
+
     for who, sees in ((everywhere, False), (person(Role.ADMIN), True)):
-        own_site.platform.access.person = who
-        details = await own_site.text(f"/alerts/deliveries/{ids[1]}")
+        site.platform.access.person = who
+        details = await site.text(f"/alerts/deliveries/{ids[1]}")
         assert (host in details) is sees
-        assert ("zkdash_loop_lag_seconds" in await own_site.text("/metrics")) is sees
-        assert SEEN in await own_site.text("/")
+        assert ("zkdash_loop_lag_seconds" in await site.text("/metrics")) is sees
+        assert SEEN in await site.text("/")
 
 
 def test_pages_query_only_through_the_visibility_filter() -> None:

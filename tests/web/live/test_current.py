@@ -78,34 +78,50 @@ async def test_page_is_as_old_as_the_change_that_it_does_not_show_yet(site: Site
         await heartbeat_where(viewer, lambda heartbeat: heartbeat["age_ms"] == 0)
 
 
-async def test_page_that_can_not_be_rendered_grows_old(site: Site, timeline: Timeline) -> None:
+async def test_page_that_can_not_be_rendered_grows_old(
+    site: Site, timeline: Timeline, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(service, "LIVE_RETRY_DELAY_S", 0.4)
     async with await site.listen("/timeline") as viewer:
         await heartbeat_where(viewer, lambda heartbeat: heartbeat["age_ms"] == 0)
+
         timeline.error = StoreUnavailable("the disk is full")
         site["a"].drop()
         await message_with(viewer, "last known data")
         await heartbeat_where(viewer, lambda heartbeat: heartbeat["age_ms"] > 300)
+
         timeline.error = None
         await heartbeat_where(viewer, lambda heartbeat: heartbeat["age_ms"] == 0)
 
 
-async def test_frame_does_not_wait_for_the_first_rendering_of_its_page(site: Site, timeline: Timeline) -> None:
+async def test_frame_does_not_wait_for_the_first_rendering_of_its_page(
+    site: Site, timeline: Timeline, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(service, "MAX_CATCH_UP_S", 0.1)
     timeline.proceeds.clear()
+
     async with await site.listen("/frame", "/timeline") as viewer:
         await message_with(viewer, 'data-summary="2 healthy"')
         assert (await heartbeat_where(viewer, bool))["age_ms"] is None
+
         timeline.proceeds.set()
         await message_with(viewer, 'id="outages"')
 
 
-async def test_polls_get_a_page_that_takes_longer_than_one_of_them(site: Site, timeline: Timeline) -> None:
+async def test_polls_get_a_page_that_takes_longer_than_one_of_them(
+    site: Site, timeline: Timeline, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(service, "MAX_CATCH_UP_S", 0.1)
     timeline.proceeds.clear()
+
     assert 'id="outages"' not in await site.text("/live?page=/timeline")
-    assert timeline.waiting == 1
+    assert await until(lambda: timeline.waiting, what="the timeline to hang") == 1
+
     timeline.proceeds.set()
     (page,) = site.client.app[service.LIVE_PAGES].pages
     await until(lambda: page.renderings.number, what="the rendering to end")
     timeline.proceeds.clear()
+
     assert 'id="outages"' in await site.text("/live?page=/timeline")
 
 

@@ -16,7 +16,7 @@ from tests.support.deadlines import patience_s
 from tests.support.servers.timeouts import extend_timeouts
 from tests.support.stopwatch import Stopwatch
 from tests.support.website.html import Page as Markup
-from tests.support.website.site import Site, config_of, message, message_with, running_site
+from tests.support.website.site import READS, Site, config_of, message, message_with, running_site
 from zkdash.web.live import broadcaster, viewers
 from zkdash.web.live.service import LIVE_PAGES
 from zkdash.web.live.viewers import to_text_frame
@@ -29,6 +29,13 @@ MANY = "&".join(f"page=/timeline?before={number}" for number in range(9))
 @pytest.fixture
 async def site(tmp_path: Path) -> AsyncIterator[Site]:
     async with running_site(tmp_path, "a", "b") as running:
+        yield running
+
+
+@pytest.fixture(scope="module")
+async def shared_site(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Site]:
+    """A site for tests in which no cluster changes."""
+    async with running_site(tmp_path_factory.mktemp("site"), "a", "b") as running:
         yield running
 
 
@@ -130,34 +137,39 @@ async def test_the_alerts_are_live(site: Site) -> None:
         assert 'class="incident incident--open"' in await message_with(viewer, "incident--open")
 
 
-async def test_heartbeat_contains_the_time(site: Site, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+async def test_heartbeat_contains_the_time(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setattr(broadcaster, "HEARTBEAT_INTERVAL_S", 0.05)
-    other = tmp_path / "other"
-    other.mkdir()
-    async with running_site(other, "a") as ticking, await ticking.listen("/frame") as viewer:
+
+    async with running_site(tmp_path, "a") as site, await site.listen("/frame") as viewer:
         await message(viewer)
-        first = (await viewer.receive_json(timeout=patience_s()))["now"]
-        assert (await viewer.receive_json(timeout=patience_s()))["now"] >= first
+        first = await viewer.receive_json(timeout=patience_s())
+        second = await viewer.receive_json(timeout=patience_s())
+
+    assert second["now"] >= first["now"]
 
 
-async def test_page_that_is_missing_or_not_live_is_rejected(site: Site) -> None:
+@READS
+async def test_page_that_is_missing_or_not_live_is_rejected(shared_site: Site) -> None:
     unknown = "page=nothing", "page=/nothing", "page=/clusters/nobody", "page=//evil.example", "page=/metrics"
+
     for query in ["", "page=", *unknown, "page=/clusters/a/clients", "topic=overview", MANY]:
         with pytest.raises(WSServerHandshakeError) as refused:
-            await site.client.ws_connect(f"/live?{query}")
+            await shared_site.client.ws_connect(f"/live?{query}")
         assert refused.value.status == 400
 
 
-async def test_a_page_of_another_site_can_not_listen(site: Site) -> None:
+@READS
+async def test_a_page_of_another_site_can_not_listen(shared_site: Site) -> None:
     for origin in ["https://evil.example", "http://127.0.0.1:1", "null", "file://", "http://[", "*"]:
         with pytest.raises(WSServerHandshakeError) as refused:
-            await site.listen("/", Origin=origin)
+            await shared_site.listen("/", Origin=origin)
         assert refused.value.status == 403
 
 
-async def test_zkdashs_own_pages_and_scripts_can_listen(site: Site) -> None:
-    for headers in ({}, {"Origin": f"http://127.0.0.1:{site.client.port}"}):
-        async with await site.listen("/", **headers) as viewer:
+@READS
+async def test_zkdashs_own_pages_and_scripts_can_listen(shared_site: Site) -> None:
+    for headers in ({}, {"Origin": f"http://127.0.0.1:{shared_site.client.port}"}):
+        async with await shared_site.listen("/", **headers) as viewer:
             assert await message(viewer)
 
 
@@ -208,10 +220,13 @@ async def deaf_viewer(site: Site) -> socket.socket:
     return deaf
 
 
-async def test_websocket_with_large_messages_is_closed(site: Site) -> None:
-    async with await site.listen("/") as viewer:
+@READS
+async def test_websocket_with_large_messages_is_closed(shared_site: Site) -> None:
+    async with await shared_site.listen("/") as viewer:
         await message(viewer)
+
         await viewer.send_str("x" * 100_000)
+
         async for said in viewer:
             assert said.type is WSMsgType.TEXT
         assert viewer.close_code == 1009
@@ -233,16 +248,19 @@ async def test_shutdown_asks_viewers_to_reconnect(site: Site) -> None:
 
 
 @pytest.mark.parametrize("compress", [0, 15])
-async def test_frames_are_decoded_by_a_websocket_client(site: Site, compress: int) -> None:
+@READS
+async def test_frames_are_decoded_by_a_websocket_client(shared_site: Site, compress: int) -> None:
     for size in [0, 1, 125, 126, 65_535, 65_536, 200_000]:
-        pages: Any = site.client.app[LIVE_PAGES]  # type: ignore[union-attr]  # a running site has one
+        pages: Any = shared_site.client.app[LIVE_PAGES]  # type: ignore[union-attr]  # a running site has one
         # Unlike the overview, the frame of a page doesn't change by itself.
-        async with site.client.ws_connect("/live?page=/frame", compress=compress) as viewer:
+        async with shared_site.client.ws_connect("/live?page=/frame", compress=compress) as viewer:
             assert viewer.compress == compress
             await message(viewer)
+
             payload, sender = "x" * size, list(pages.broadcaster.viewers)[-1]
             for text in (payload, "end"):
                 sender.write(to_text_frame(text, deflated=sender.inflates))
+
             assert await message(viewer) == payload
             assert await message(viewer) == "end"
 

@@ -9,6 +9,7 @@ import shlex
 from pathlib import Path
 
 import pytest
+from argon2 import PasswordHasher
 
 from tests.support.builders.config import Configured, load_here
 from tests.support.website.site import running_site
@@ -31,6 +32,7 @@ def read_page(page: Path) -> str:
 
 def follow(folder: Path, lines: str, commands: list[str], monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
     """Save the lines as zkdash.conf, run the commands that add users, and return each user's role."""
+    monkeypatch.setattr("zkdash.access.passwords.HASHER", PasswordHasher(time_cost=1, memory_cost=8, parallelism=1))
     monkeypatch.chdir(folder)
     Path("zkdash.conf").write_text(lines)
     for command in commands:

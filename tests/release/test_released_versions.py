@@ -14,6 +14,7 @@ import sqlite3
 import ssl
 import tomllib
 from collections.abc import Callable, Iterable
+from functools import cache, partial
 from pathlib import Path
 
 import pytest
@@ -134,9 +135,15 @@ def test_webhooks_keep_fields_and_values(version: str) -> None:
     check(version, "webhook", sorted(gone))
 
 
-async def test_commands_metrics_and_urls_are_kept(version: str, tmp_path: Path) -> None:
-    now = await interface(tmp_path)
-    check(version, "interface", sorted(set((RELEASES / version / "interface.txt").read_text().splitlines()) - now))
+@pytest.fixture(scope="module")
+async def current_interface(tmp_path_factory: pytest.TempPathFactory) -> set[str]:
+    return await interface(tmp_path_factory.mktemp("site"))
+
+
+def test_commands_metrics_and_urls_are_kept(version: str, current_interface: set[str]) -> None:
+    released = set((RELEASES / version / "interface.txt").read_text().splitlines())
+
+    check(version, "interface", sorted(released - current_interface))
 
 
 def test_options_keep_their_names_and_defaults(version: str) -> None:
@@ -145,22 +152,46 @@ def test_options_keep_their_names_and_defaults(version: str) -> None:
     check(version, "options", [line for line in before if line not in now])
 
 
-def test_configurations_mean_the_same(version: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.fixture(scope="module")
+def read_archived(tmp_path_factory: pytest.TempPathFactory) -> Callable[[bytes, str], dict[str, str]]:
+    """A function that reads a configuration of an archive only once, because several versions have the same archive."""
+
+    @cache
+    def unpack_once(archive: bytes) -> Path:
+        folder = tmp_path_factory.mktemp("archive")
+        (folder / "archive.tar.xz").write_bytes(archive)
+        unpack(folder / "archive.tar.xz", folder)
+        return folder
+
+    @cache
+    def read(archive: bytes, name: str) -> dict[str, str]:
+        folder = unpack_once(archive)
+        return values_of(folder / "configurations" / name, folder)
+
+    return read
+
+
+def test_configurations_mean_the_same(
+    version: str, read_archived: Callable[[bytes, str], dict[str, str]], monkeypatch: pytest.MonkeyPatch
+) -> None:
     where_recorded = ssl.get_default_verify_paths()._replace(cafile="/etc/ssl/certs/ca-certificates.crt")
     monkeypatch.setattr(ssl, "get_default_verify_paths", lambda: where_recorded)
-    unpack(RELEASES / version / "configurations.tar.xz", tmp_path)
+    archive = (RELEASES / version / "configurations.tar.xz").read_bytes()
 
-    def read(name: str) -> dict[str, str]:
-        return values_of(tmp_path / "configurations" / name, tmp_path)
+    differences = changed_values(json.loads(recorded(version, "values.json")), partial(read_archived, archive))
 
-    check(version, "configuration", changed_values(json.loads(recorded(version, "values.json")), read))
+    check(version, "configuration", differences)
 
 
-def test_awkward_configurations_mean_the_same(version: str, tmp_path: Path) -> None:
-    def read(name: str) -> dict[str, str]:
-        return awkward.read_case(awkward.CASES[name], tmp_path / name)
+@pytest.fixture(scope="module")
+def read_awkward(tmp_path_factory: pytest.TempPathFactory) -> Callable[[str], dict[str, str]]:
+    """A function that reads an awkward configuration only once for all versions."""
+    folder = tmp_path_factory.mktemp("awkward")
+    return cache(lambda name: awkward.read_case(awkward.CASES[name], folder / name))
 
-    check(version, "awkward", changed_values(json.loads(recorded(version, "awkward.json")), read))
+
+def test_awkward_configurations_mean_the_same(version: str, read_awkward: Callable[[str], dict[str, str]]) -> None:
+    check(version, "awkward", changed_values(json.loads(recorded(version, "awkward.json")), read_awkward))
 
 
 def changed_values(values: dict[str, dict[str, str]], read: Callable[[str], dict[str, str]]) -> Iterable[str]:

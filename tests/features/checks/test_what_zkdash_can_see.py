@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import json
 import re
+from collections.abc import AsyncIterator
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
+import pytest_asyncio
 
 from tests.support.fakes.ensembles import HEALTHY, serving
 from tests.support.website.html import Page
-from tests.support.website.site import running_site
+from tests.support.website.site import READS, Site, config_of, running_site
 from zkdash.common.checks import CheckResult, Outcome, carry_over_since
 from zkdash.common.clock import now_ms
 from zkdash.ensemble.facts import ServerConfig, add_conf_answer
@@ -34,6 +35,22 @@ from zkdash.zookeeper.admin import (
 SERVER = "zk1:2181"
 DISK = CheckResult(check="disk", title="Disk", outcome=Outcome.FINE)
 ONLY_SRVR = replace(serving(SERVER), metrics={"znode_count": 5.0})
+
+
+@pytest.fixture(scope="module")
+async def site(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Site]:
+    async with running_site(tmp_path_factory.mktemp("site")) as running:
+        yield running
+
+
+@pytest_asyncio.fixture(loop_scope="module")
+async def cluster(site: Site) -> str:
+    """The name of a connected cluster of the shared site, for this test only."""
+    name = f"cluster-{len(site.platform.clusters)}"
+    site.add(config_of(name))
+    site[name].connect()
+    await site.recorded(2 * len(site.platform.clusters))
+    return name
 
 
 def refusal(trouble: FailureReason, reason: str = "") -> CommandFailure:
@@ -84,14 +101,15 @@ def test_conf_has_the_sizes_and_the_election_port(answer: bytes, disk_bytes: int
     assert (facts.disk_bytes, facts.election_port, facts.refuses_conf) == (disk_bytes, election_port, False)
 
 
-async def test_summary_and_api_say_why_and_give_one_advice(tmp_path: Path) -> None:
+@READS
+async def test_summary_and_api_say_why_and_give_one_advice(site: Site, cluster: str) -> None:
     refusals = (refusal(FailureReason.NOT_ALLOWED), refusal(FailureReason.NO_ADMIN_SERVER, "connection refused"))
-    async with running_site(tmp_path, "a") as site:
-        site.platform.ensemble.told(ONLY_SRVR)
-        facts = {SERVER: ServerConfig(refuses_conf=True)}
-        site.platform.ensemble.judged("a", HEALTHY, refusals={SERVER: refusals}, server_configs=facts)
-        text = Page(await site.text("/clusters/a")).text
-        answer = json.loads(await site.text("/api/v1/clusters/a/checks"))
+    site.platform.ensemble.told(replace(ONLY_SRVR, cluster=cluster))
+    facts = {SERVER: ServerConfig(refuses_conf=True)}
+    site.platform.ensemble.judged(cluster, HEALTHY, refusals={SERVER: refusals}, server_configs=facts)
+
+    text = Page(await site.text(f"/clusters/{cluster}")).text
+    answer = json.loads(await site.text(f"/api/v1/clusters/{cluster}/checks"))
 
     assert answer["advice"].startswith("append mntr,conf")
     assert text.count("4lw.commands.whitelist") == 1
@@ -113,26 +131,34 @@ def test_check_counts_only_for_the_clusters_that_report_it() -> None:
     assert coverage.incomplete_cluster_count == 1
 
 
-async def test_advice_warns_that_restarting_the_only_server_is_an_outage(tmp_path: Path) -> None:
-    async with running_site(tmp_path, "a") as site:
-        site.platform.ensemble.told(ONLY_SRVR)
-        facts = {SERVER: ServerConfig(refuses_conf=True)}
-        site.platform.ensemble.judged("a", replace(HEALTHY, standalone=(SERVER,)), server_configs=facts)
-        text = Page(await site.text("/clusters/a")).text
+@READS
+async def test_advice_warns_that_restarting_the_only_server_is_an_outage(site: Site, cluster: str) -> None:
+    site.platform.ensemble.told(replace(ONLY_SRVR, cluster=cluster))
+    facts = {SERVER: ServerConfig(refuses_conf=True)}
+    site.platform.ensemble.judged(cluster, replace(HEALTHY, standalone=(SERVER,)), server_configs=facts)
+
+    text = Page(await site.text(f"/clusters/{cluster}")).text
 
     assert "this causes an outage" in text
     assert "rolling restart" not in text
 
 
-@pytest.mark.parametrize("path", ["/clusters/a", "/clusters/a/next", "/next"])
-async def test_skipped_checks_take_one_line_with_the_fix_to_copy(tmp_path: Path, path: str) -> None:
-    async with running_site(tmp_path, "a") as site:
-        site["a"].members = Members(())  # type: ignore[attr-defined]  # nobody can be asked for connections
-        site.platform.ensemble.told(ONLY_SRVR)
+@pytest.fixture(scope="module")
+async def refused_site(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Site]:
+    """A site whose only server refuses mntr and conf."""
+    async with running_site(tmp_path_factory.mktemp("refused"), "a") as running:
+        running["a"].members = Members(())  # type: ignore[attr-defined]  # nobody can be asked for connections
+        running.platform.ensemble.told(ONLY_SRVR)
         facts = {SERVER: ServerConfig(refuses_conf=True)}
         refusals = {SERVER: (refusal(FailureReason.NOT_ALLOWED),)}
-        site.platform.ensemble.judged("a", HEALTHY, refusals=refusals, server_configs=facts)
-        page = await site.text(path)
+        running.platform.ensemble.judged("a", HEALTHY, refusals=refusals, server_configs=facts)
+        yield running
+
+
+@READS
+@pytest.mark.parametrize("path", ["/clusters/a", "/clusters/a/next", "/next"])
+async def test_skipped_checks_take_one_line_with_the_fix_to_copy(refused_site: Site, path: str) -> None:
+    page = await refused_site.text(path)
 
     line, _, folded = page.partition('<div class="coverage">')[2].partition("<details>")
     words = " ".join(Page(line).text.split())
@@ -146,6 +172,7 @@ async def test_skipped_checks_take_one_line_with_the_fix_to_copy(tmp_path: Path,
     assert "Not checked:" not in page.partition('<div class="coverage">')[0]
 
 
+@READS
 @pytest.mark.parametrize(
     ("role", "counts", "outcome"),
     [
@@ -155,14 +182,14 @@ async def test_skipped_checks_take_one_line_with_the_fix_to_copy(tmp_path: Path,
     ],
 )
 async def test_packet_counts_of_srvr_show_restarts(
-    tmp_path: Path, role: ServerRole, counts: tuple[int, ...], outcome: str
+    site: Site, cluster: str, role: ServerRole, counts: tuple[int, ...], outcome: str
 ) -> None:
-    async with running_site(tmp_path, "a") as site:
-        for packets in counts:
-            sample = replace(ONLY_SRVR, role=role, at=now_ms(), uptime_ms=None, metrics={"packets_received": packets})
-            site.platform.ensemble.told(sample)
-        checks = json.loads(await site.text("/api/v1/clusters/a/checks"))["checks"]
-        summary = await site.text("/clusters/a")
+    for packets in counts:
+        sample = replace(ONLY_SRVR, role=role, at=now_ms(), uptime_ms=None, metrics={"packets_received": packets})
+        site.platform.ensemble.told(replace(sample, cluster=cluster))
+
+    checks = json.loads(await site.text(f"/api/v1/clusters/{cluster}/checks"))["checks"]
+    summary = await site.text(f"/clusters/{cluster}")
 
     outcomes = {result["check"]: result["outcome"] for result in checks}
     assert (outcomes["restarts"], outcomes["basic-metrics"], outcomes["metrics"]) == (outcome, "fine", "not checked")

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import json
 import re
+from collections.abc import AsyncIterator
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from unittest.mock import AsyncMock
 
 import pytest
+import pytest_asyncio
 
 from tests.support.fakes.ensembles import serving
 from tests.support.fakes.webhook import receiver
@@ -17,7 +19,7 @@ from tests.support.services.alerting import route
 from tests.support.until import until
 from tests.support.website.html import Page
 from tests.support.website.people import Door, person
-from tests.support.website.site import Site, running_site
+from tests.support.website.site import READS, Site, config_of, running_site
 from zkdash.access.permissions import Role
 from zkdash.common.clock import now_ms
 from zkdash.common.spans import DAY_MS, HOUR_MS
@@ -36,6 +38,22 @@ from zkdash.zookeeper.protocol import OWN_MS
 
 SERVERS = ("zk1:2181", "zk2:2181", "zk3:2181")
 WELL = Verdict(Health.HEALTHY, "well", True, SERVERS[0], followers=SERVERS[1:], voters=3, quorum_size=2, may_fail=1)
+
+
+@pytest.fixture(scope="module")
+async def site(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Site]:
+    async with running_site(tmp_path_factory.mktemp("site")) as running:
+        yield running
+
+
+@pytest_asyncio.fixture(loop_scope="module")
+async def cluster(site: Site) -> str:
+    """The name of a connected cluster of the shared site, for this test only."""
+    name = f"cluster-{len(site.platform.clusters)}"
+    site.add(config_of(name))
+    site[name].connect()
+    await site.recorded(2 * len(site.platform.clusters))
+    return name
 
 
 def watch(site: Site, cluster: str, days: float, version: str = "3.9.7") -> None:
@@ -160,14 +178,15 @@ async def test_skipped_checks_link_to_every_cluster_that_they_were_skipped_in(tm
         assert all(f'href="/clusters/{name}#checks"' in page for name in names)
 
 
-async def test_a_single_server_is_said_to_be_the_only_one(tmp_path: Path) -> None:
-    async with running_site(tmp_path, "a") as site:
-        site["a"].members = Members(())  # type: ignore[attr-defined]  # nobody can be asked for connections
-        site.platform.ensemble.told(serving("zk1:2181", ServerRole.STANDALONE, now_ms(), "a"))
-        alone = Verdict(Health.HEALTHY, "well", True, standalone=("zk1:2181",), voters=1, servers=1, serving=1)
-        site.platform.ensemble.judged("a", alone)
-        assert "Standalone: no fault tolerance" in await site.text("/clusters/a/next")
-        assert "Standalone server: clients" in await site.text("/clusters/a/restart")
+@READS
+async def test_a_single_server_is_said_to_be_the_only_one(site: Site, cluster: str) -> None:
+    site[cluster].members = Members(())  # type: ignore[attr-defined]  # nobody can be asked for connections
+    site.platform.ensemble.told(serving("zk1:2181", ServerRole.STANDALONE, now_ms(), cluster))
+    alone = Verdict(Health.HEALTHY, "well", True, standalone=("zk1:2181",), voters=1, servers=1, serving=1)
+    site.platform.ensemble.judged(cluster, alone)
+
+    assert "Standalone: no fault tolerance" in await site.text(f"/clusters/{cluster}/next")
+    assert "Standalone server: clients" in await site.text(f"/clusters/{cluster}/restart")
 
 
 async def test_api_lists_the_forecasts_of_all_clusters(tmp_path: Path) -> None:
@@ -183,30 +202,41 @@ async def test_api_lists_the_forecasts_of_all_clusters(tmp_path: Path) -> None:
         assert datetime.fromisoformat(only["at"]) - datetime.now(UTC) > timedelta(days=19)
 
 
-async def test_page_says_what_happens_if_servers_fail(tmp_path: Path) -> None:
-    async with running_site(tmp_path, "a") as site:
-        watch(site, "a", 300.0)
-        text = " ".join(Page(await site.text("/clusters/a/next")).text.split())
-        assert "No risks found Forecasts look 30 days ahead. Not all checks ran." in text
-        assert re.search(r"zk1:2181\s*Holds\s*All clients are disconnected", text), "it leads"
-        assert re.search(r"zk2:2181\s*Holds\s*Up to 12 connections must move; spare capacity is unknown", text)
-        several = " ".join(Page(await site.text("/clusters/a/next?lost=zk1:2181&lost=zk3:2181")).text.split())
-        assert re.search(r"zk1:2181 and zk3:2181\s*No quorum\s*No clients can connect", several)
-        single = Page(await site.text("/clusters/a/next?lost=zk2:2181")).text
-        assert single.count("Holds") == len(SERVERS), "each server has a row anyway"
-        assert "Server zk9:2181 not found" in await site.text("/clusters/a/next?lost=zk9:2181", 404)
+@READS
+async def test_page_says_what_happens_if_servers_fail(site: Site, cluster: str) -> None:
+    watch(site, cluster, 300.0)
+
+    text = " ".join(Page(await site.text(f"/clusters/{cluster}/next")).text.split())
+    assert "No risks found Forecasts look 30 days ahead. Not all checks ran." in text
+    assert re.search(r"zk1:2181\s*Holds\s*All clients are disconnected", text), "it leads"
+    assert re.search(r"zk2:2181\s*Holds\s*Up to 12 connections must move; spare capacity is unknown", text)
+
+    several = " ".join(Page(await site.text(f"/clusters/{cluster}/next?lost=zk1:2181&lost=zk3:2181")).text.split())
+    assert re.search(r"zk1:2181 and zk3:2181\s*No quorum\s*No clients can connect", several)
+
+    single = Page(await site.text(f"/clusters/{cluster}/next?lost=zk2:2181")).text
+    assert single.count("Holds") == len(SERVERS), "each server has a row anyway"
+
+    assert "Server zk9:2181 not found" in await site.text(f"/clusters/{cluster}/next?lost=zk9:2181", 404)
 
 
-async def test_page_says_what_has_failed_already(tmp_path: Path) -> None:
-    async with running_site(tmp_path, "a") as site:
-        watch(site, "a", 300.0)
-        site.platform.ensemble.judged("a", replace(WELL, followers=SERVERS[1:2], down=SERVERS[2:], may_fail=0))
-        assert re.findall(r"(\S+) \(already down\)", Page(await site.text("/clusters/a/next")).text) == [SERVERS[2]]
-        site.platform.ensemble.judged("a", Verdict(Health.NO_QUORUM, "lost", False, down=SERVERS[1:]))
-        assert "already has no quorum" in await site.text("/clusters/a/next")
+@READS
+async def test_page_says_what_has_failed_already(site: Site, cluster: str) -> None:
+    watch(site, cluster, 300.0)
+
+    site.platform.ensemble.judged(cluster, replace(WELL, followers=SERVERS[1:2], down=SERVERS[2:], may_fail=0))
+    assert re.findall(r"(\S+) \(already down\)", Page(await site.text(f"/clusters/{cluster}/next")).text) == [
+        SERVERS[2]
+    ]
+
+    site.platform.ensemble.judged(cluster, Verdict(Health.NO_QUORUM, "lost", False, down=SERVERS[1:]))
+    assert "already has no quorum" in await site.text(f"/clusters/{cluster}/next")
 
 
-async def test_nobody_knows_which_servers_a_client_knows(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+@READS
+async def test_nobody_knows_which_servers_a_client_knows(
+    site: Site, cluster: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     session = ClientSession(SERVERS[1], ClientConnection(1, "10.0.0.7:1", session_timeout_ms=10_000), None, None)
     own = ClientSession(SERVERS[1], ClientConnection(2, "10.0.0.9:1", session_timeout_ms=10_000 + OWN_MS), None, None)
     answers = [
@@ -215,24 +245,28 @@ async def test_nobody_knows_which_servers_a_client_knows(tmp_path: Path, monkeyp
     ]
     clients = ConnectedClients(clients=tuple(answers), heard=SERVERS, limits=dict.fromkeys(SERVERS, 0))
     monkeypatch.setattr(pages, "fetch_clients", AsyncMock(return_value=clients))
-    async with running_site(tmp_path, "a") as site:
-        watch(site, "a", 300.0)
-        files = {"open_file_descriptor_count": 10.0, "max_file_descriptor_count": 100.0}
-        site.platform.ensemble.told(*(serving(name, ServerRole.FOLLOWER, now_ms(), "a", **files) for name in SERVERS))
-        text = " ".join(Page(await site.text("/clusters/a/next")).text.split())
-        expected = "1 connection must move. The other servers can accept them, if clients list them"
-        assert re.search(rf"zk2:2181\s*Holds\s*{expected}", text), text
+    watch(site, cluster, 300.0)
+    files = {"open_file_descriptor_count": 10.0, "max_file_descriptor_count": 100.0}
+    site.platform.ensemble.told(*(serving(name, ServerRole.FOLLOWER, now_ms(), cluster, **files) for name in SERVERS))
+
+    text = " ".join(Page(await site.text(f"/clusters/{cluster}/next")).text.split())
+
+    expected = "1 connection must move. The other servers can accept them, if clients list them"
+    assert re.search(rf"zk2:2181\s*Holds\s*{expected}", text), text
 
 
-async def test_rolling_restart_says_wait_before_it_begins(tmp_path: Path) -> None:
-    async with running_site(tmp_path, "a") as site:
-        watch(site, "a", 300.0)
-        assert "Wait:" not in Page(await site.text("/clusters/a/restart")).text
-        assert site.client.server is not None
-        forecasts = site.client.server.app[FORECASTS]  # type: ignore[attr-defined]  # aiohttp's TestServer has it
-        forecasts.read_certificate_expiries = AsyncMock(return_value={SERVERS[0]: now_ms() - 1})
-        text = Page(await site.text("/clusters/a/restart")).text
-        assert "Wait: the quorum TLS certificate of zk1:2181 has expired" in text
+@READS
+async def test_rolling_restart_says_wait_before_it_begins(
+    site: Site, cluster: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    watch(site, cluster, 300.0)
+    assert "Wait:" not in Page(await site.text(f"/clusters/{cluster}/restart")).text
+
+    expired = AsyncMock(return_value={SERVERS[0]: now_ms() - 1})
+    monkeypatch.setattr(site.find(FORECASTS), "read_certificate_expiries", expired)
+    text = Page(await site.text(f"/clusters/{cluster}/restart")).text
+
+    assert "Wait: the quorum TLS certificate of zk1:2181 has expired" in text
 
 
 async def test_renewed_certificate_between_the_servers_is_noticed(

@@ -57,5 +57,6 @@ def test_every_macro_is_shown() -> None:
 
 
 async def test_every_state_is_shown(gallery: str) -> None:
+    assert "Swimlane" in gallery
     for begins, states in STATES.items():
         assert [state for state in states if f"{begins}{state}" not in gallery] == [], begins

@@ -18,7 +18,6 @@ from tests.support.website.people import Door, grant, may
 from tests.support.website.routes import ROUTES
 from tests.support.website.signed import by_password, sign_in, user
 from tests.support.website.site import READS, Site, running_site
-from zkdash.config.web import WebConfig
 from zkdash.features.help import pages
 from zkdash.features.help.go import Hit, parse_typed_address, parse_typed_path, select_best_hits
 from zkdash.features.sessions import queries as session_queries
@@ -219,7 +218,5 @@ async def test_every_glossary_entry_has_an_anchor(site: Site) -> None:
 
 
 @READS
-async def test_components_are_shown_only_where_that_is_configured(site: Site, tmp_path: Path) -> None:
+async def test_components_are_not_shown_unless_that_is_configured(site: Site) -> None:
     await site.text("/components", 404)
-    async with running_site(tmp_path, web=WebConfig(components=True)) as other:
-        assert "Swimlane" in await other.text("/components")

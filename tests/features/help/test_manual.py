@@ -9,22 +9,29 @@ from urllib.parse import urldefrag
 
 import pytest
 
-from tests.support.website.site import Site, running_site
+from tests.support.website.site import READS, Site, running_site
 from zkdash.features.help.manual import load_manual_pages
 
 ROOT = Path(__file__).parents[3]
 RELEASED_LINKS = re.findall(r"(?m)^/help.*", (ROOT / "tests/data/help_links.txt").read_text())
 
 
-@pytest.fixture
-async def site(tmp_path: Path) -> AsyncIterator[Site]:
-    async with running_site(tmp_path, "prod") as running:
+@pytest.fixture(scope="module")
+async def site(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Site]:
+    async with running_site(tmp_path_factory.mktemp("site"), "prod") as running:
         yield running
 
 
-async def test_every_link_between_pages_leads_to_its_anchor(site: Site) -> None:
-    pages = await read_pages(site)
+@pytest.fixture(scope="module")
+async def pages(site: Site) -> dict[str, str]:
+    """The markup of each page of the manual, by its path."""
+    return {f"/help/{name}": await site.text(f"/help/{name}") for name in load_manual_pages()}
+
+
+@READS
+async def test_every_link_between_pages_leads_to_its_anchor(pages: dict[str, str]) -> None:
     assert len(pages) > 15
+
     broken = []
     for path, text in pages.items():
         article = text.partition("<article")[2].partition("</article>")[0]
@@ -36,11 +43,8 @@ async def test_every_link_between_pages_leads_to_its_anchor(site: Site) -> None:
                 continue
             if not other or (anchor and f'id="{anchor}"' not in other):
                 broken.append((path, href))
+
     assert broken == []
-
-
-async def read_pages(site: Site) -> dict[str, str]:
-    return {f"/help/{name}": await site.text(f"/help/{name}") for name in load_manual_pages()}
 
 
 def is_in_the_text(link: str, pages: dict[str, str]) -> bool:
@@ -55,14 +59,14 @@ def follow_if_moved(link: str, pages: dict[str, str]) -> str:
     return note[1] if note else link
 
 
-async def test_every_released_link_leads_to_its_section(site: Site) -> None:
-    pages = await read_pages(site)
+@READS
+async def test_every_released_link_leads_to_its_section(pages: dict[str, str]) -> None:
     assert len(RELEASED_LINKS) > 100
     assert [link for link in RELEASED_LINKS if not is_in_the_text(follow_if_moved(link, pages), pages)] == []
 
 
-async def test_own_links_lead_directly_to_their_sections(site: Site) -> None:
-    pages = await read_pages(site)
+@READS
+async def test_own_links_lead_directly_to_their_sections(pages: dict[str, str]) -> None:
     files = [*ROOT.glob("templates/**/*.html"), *ROOT.glob("zkdash/**/*.py"), *ROOT.glob("etc/**/*.yml")]
     found = (re.findall(r'(/help/[a-z-]+)(?:"\) }})?(#[\w-]+)?', file.read_text()) for file in files)
 
@@ -71,6 +75,7 @@ async def test_own_links_lead_directly_to_their_sections(site: Site) -> None:
     assert [link for link in links if not is_in_the_text(link, pages)] == []
 
 
+@READS
 async def test_contents_show_the_four_parts_and_every_page(site: Site) -> None:
     contents = (await site.text("/help")).partition("<main")[2]
     parts = re.findall(r'<h2 id="[\w-]+" tabindex="-1">([^<]+)', contents)
@@ -78,6 +83,7 @@ async def test_contents_show_the_four_parts_and_every_page(site: Site) -> None:
     assert re.findall(r'href="/help/([\w-]+)"', contents) == list(load_manual_pages())
 
 
+@READS
 async def test_page_marks_its_place_in_the_menu(site: Site) -> None:
     page = await site.text("/help/backup")
     assert re.findall(r"<details open><summary>([^<]+)", page) == ["Guides"]
@@ -88,6 +94,7 @@ def test_pictures_and_comments_are_left_out() -> None:
     assert [page.name for page in load_manual_pages().values() if re.search(r"&lt;!--|\.png", page.html)] == []
 
 
+@READS
 async def test_documentation_is_found_by_its_headings(site: Site) -> None:
     assert 'href="/help/access"' in await site.text("/help")
     assert 'href="/help/assistants#tokens-for-scripts"' in await site.text("/go?q=tokens+scripts")
@@ -96,6 +103,7 @@ async def test_documentation_is_found_by_its_headings(site: Site) -> None:
         assert answer.status == 404
 
 
+@READS
 async def test_pages_that_cannot_be_shared_offer_no_share(site: Site) -> None:
     assert "bar__share" in await site.text("/")
     for path in ("/go", "/help", "/help/access", "/glossary", "/keys", "/about", "/add-cluster"):

@@ -12,11 +12,18 @@ from prometheus_client.parser import text_string_to_metric_families
 
 import zkdash
 from tests.support.deadlines import patience_s
-from tests.support.website.site import Site, config_of, running_site
+from tests.support.website.site import READS, Site, config_of, running_site
+
+
+@pytest.fixture(scope="module")
+async def site(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Site]:
+    async with running_site(tmp_path_factory.mktemp("site"), "a", "b") as running:
+        yield running
 
 
 @pytest.fixture
-async def site(tmp_path: Path) -> AsyncIterator[Site]:
+async def own_site(tmp_path: Path) -> AsyncIterator[Site]:
+    """A site for a test that changes something."""
     async with running_site(tmp_path, "a", "b") as running:
         yield running
 
@@ -37,9 +44,11 @@ async def until_metric(site: Site, name: str, value: float) -> None:
             pass
 
 
-async def test_the_state_of_each_cluster_is_1_and_the_others_are_0(site: Site) -> None:
-    site["a"].drop()
-    values = await samples(site)
+async def test_the_state_of_each_cluster_is_1_and_the_others_are_0(own_site: Site) -> None:
+    own_site["a"].drop()
+
+    values = await samples(own_site)
+
     assert {key[1:]: value for key, value in values.items() if key[0] == "zkdash_cluster_state"} == {
         ("a", "CONNECTED"): 0,
         ("a", "SUSPENDED"): 1,
@@ -48,26 +57,30 @@ async def test_the_state_of_each_cluster_is_1_and_the_others_are_0(site: Site) -
         ("b", "SUSPENDED"): 0,
         ("b", "LOST"): 0,
     }
-    assert values["zkdash_cluster_since_seconds", "a"] == site["a"].status.since / 1000
+    assert values["zkdash_cluster_since_seconds", "a"] == own_site["a"].status.since / 1000
 
 
-async def test_transitions_are_counted_by_state_and_cause(site: Site) -> None:
+async def test_transitions_are_counted_by_state_and_cause(own_site: Site) -> None:
     for _ in range(3):
-        site["a"].drop()
-        site["a"].connect()
-    values = await samples(site)
+        own_site["a"].drop()
+        own_site["a"].connect()
+
+    values = await samples(own_site)
+
     assert values["zkdash_transitions_total", "connection-lost", "a", "SUSPENDED"] == 3
     assert values["zkdash_transitions_total", "reconnected", "a", "CONNECTED"] == 3
     assert values["zkdash_transitions_total", "starting", "b", "LOST"] == 1
 
 
-async def test_cluster_removed_by_a_reload_has_no_metrics(site: Site) -> None:
-    site.remove("a")
-    assert not [key for key in await samples(site) if "a" in key[1:]]
-    site.add(config_of("a"))
-    assert (await samples(site))["zkdash_transitions_total", "starting", "a", "LOST"] == 1
+async def test_cluster_removed_by_a_reload_has_no_metrics(own_site: Site) -> None:
+    own_site.remove("a")
+    assert not [key for key in await samples(own_site) if "a" in key[1:]]
+
+    own_site.add(config_of("a"))
+    assert (await samples(own_site))["zkdash_transitions_total", "starting", "a", "LOST"] == 1
 
 
+@READS
 async def test_viewers_and_listeners_are_counted(site: Site) -> None:
     async with await site.listen("/"), await site.client.ws_connect("/api/v1/events/stream"):
         await until_metric(site, "zkdash_viewers", 1)
@@ -75,26 +88,31 @@ async def test_viewers_and_listeners_are_counted(site: Site) -> None:
     await until_metric(site, "zkdash_viewers", 0)
 
 
-async def test_metrics_include_loop_process_deliveries_and_build(site: Site) -> None:
+@READS
+async def test_metrics_include_loop_process_deliveries_and_build(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     async with asyncio.timeout(patience_s()):
         while (values := await samples(site))["zkdash_loop_lag_seconds_count",] == 0:
             pass
+
     assert values["zkdash_deliveries", "owed"] == 0
     assert values["zkdash_history_trouble",] == 0
     assert values["zkdash_config_last_reload_successful",] == 1
-    site.platform.reload_trouble = "zkdash.conf:3: [zookeeper:x] servrs: unknown option"
-    assert (await samples(site))["zkdash_config_last_reload_successful",] == 0
     if sys.platform == "linux":
         assert values["process_resident_memory_bytes",] > 0
     assert any(key[0] == "zkdash_build_info" and zkdash.__version__ in key for key in values)
 
+    monkeypatch.setattr(site.platform, "reload_trouble", "zkdash.conf:3: [zookeeper:x] servrs: unknown option")
+    assert (await samples(site))["zkdash_config_last_reload_successful",] == 0
 
+
+@READS
 async def test_openmetrics_is_returned_on_request(site: Site) -> None:
     accepts = {"Accept": "application/openmetrics-text; version=1.0.0"}
     text = await site.text("/metrics", headers=accepts)
     assert text.rstrip().endswith("# EOF")
 
 
+@READS
 async def test_text_format_has_prometheus_content_type(site: Site) -> None:
     async with site.client.get("/metrics") as answer:
         assert answer.headers["Content-Type"].startswith("text/plain; version=")

@@ -12,12 +12,13 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+import pytest_asyncio
 from prometheus_client.parser import text_string_to_metric_families
 
 from tests.support.deadlines import patience_s
 from tests.support.fakes.ensembles import HEALTHY, dead, serving
 from tests.support.services.stores import sqlite_store
-from tests.support.website.site import Site, running_site
+from tests.support.website.site import READS, Site, config_of, running_site
 from zkdash.common.clock import now_ms
 from zkdash.ensemble.samples import ServerRole
 from zkdash.features.metrics.families import MAX_SAMPLE_AGE_MS, METRIC_KINDS
@@ -34,10 +35,20 @@ UP = "zkdash_server_up"
 NAME = re.compile(r"\bzkdash_[a-z_]+")
 
 
-@pytest.fixture
-async def site(tmp_path: Path) -> AsyncIterator[Site]:
-    async with running_site(tmp_path, "a") as running:
+@pytest.fixture(scope="module")
+async def site(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Site]:
+    async with running_site(tmp_path_factory.mktemp("site")) as running:
         yield running
+
+
+@pytest_asyncio.fixture(loop_scope="module")
+async def cluster(site: Site) -> str:
+    """The name of a connected cluster of the shared site, for this test only."""
+    name = f"cluster-{len(site.platform.clusters)}"
+    site.add(config_of(name))
+    site[name].connect()
+    await site.recorded(2 * len(site.platform.clusters))
+    return name
 
 
 @pytest.fixture
@@ -48,12 +59,12 @@ def promtool() -> str:
     return promtool
 
 
-def tell(site: Site, *, at: int | None = None) -> None:
+def tell(site: Site, cluster: str, *, at: int | None = None) -> None:
     """Publish complete samples of two servers, one of them the leader."""
-    site.platform.ensemble.told(
-        serving("zk1:2181", ServerRole.LEADER, at=at, **EVERYTHING), serving("zk2:2181", at=at, **EVERYTHING)
-    )
-    site.platform.ensemble.judged("a", replace(HEALTHY, may_fail=1, servers=2, serving=2))
+    leader = serving("zk1:2181", ServerRole.LEADER, at=at, cluster=cluster, **EVERYTHING)
+    follower = serving("zk2:2181", at=at, cluster=cluster, **EVERYTHING)
+    site.platform.ensemble.told(leader, follower)
+    site.platform.ensemble.judged(cluster, replace(HEALTHY, may_fail=1, servers=2, serving=2))
 
 
 async def samples(site: Site) -> dict[tuple[str, ...], float]:
@@ -65,17 +76,20 @@ async def samples(site: Site) -> dict[tuple[str, ...], float]:
     }
 
 
-async def test_every_server_has_its_metrics_in_base_units(site: Site) -> None:
-    tell(site)
+@READS
+async def test_every_server_has_its_metrics_in_base_units(site: Site, cluster: str) -> None:
+    tell(site, cluster)
+
     values = await samples(site)
-    assert values["zkdash_server_up", "a", "zk1:2181"] == 1
-    assert values["zkdash_server_role", "a", "leader", "zk1:2181"] == 1
-    assert values["zkdash_server_role", "a", "leader", "zk2:2181"] == 0
-    assert values["zkdash_server_latency_average_seconds", "a", "zk2:2181"] == 4
-    assert values["zkdash_server_fsync_seconds_total", "a", "zk2:2181"] == 4
-    assert values["zkdash_server_packets_received_total", "a", "zk2:2181"] == 4000
-    assert values["zkdash_cluster_may_fail", "a"] == 1
-    assert values["zkdash_cluster_health", "a", "healthy"] == 1
+
+    assert values["zkdash_server_up", cluster, "zk1:2181"] == 1
+    assert values["zkdash_server_role", cluster, "leader", "zk1:2181"] == 1
+    assert values["zkdash_server_role", cluster, "leader", "zk2:2181"] == 0
+    assert values["zkdash_server_latency_average_seconds", cluster, "zk2:2181"] == 4
+    assert values["zkdash_server_fsync_seconds_total", cluster, "zk2:2181"] == 4
+    assert values["zkdash_server_packets_received_total", cluster, "zk2:2181"] == 4000
+    assert values["zkdash_cluster_may_fail", cluster] == 1
+    assert values["zkdash_cluster_health", cluster, "healthy"] == 1
     assert values["zkdash_server_history_trouble",] == 0
 
 
@@ -97,47 +111,61 @@ async def test_servers_that_were_reached_before_a_restart_stay_down(tmp_path: Pa
         assert up == {"zk1:2181": 0, "zk2:2181": 0}
 
 
-async def test_a_server_that_was_not_probed_for_long_disappears(site: Site) -> None:
-    tell(site, at=now_ms() - MAX_SAMPLE_AGE_MS - 1000)
-    assert not [key for key in await samples(site) if "zk1:2181" in key]
+@READS
+async def test_a_server_that_was_not_probed_for_long_disappears(site: Site, cluster: str) -> None:
+    tell(site, cluster, at=now_ms() - MAX_SAMPLE_AGE_MS - 1000)
+
+    assert not [key for key in await samples(site) if cluster in key and "zk1:2181" in key]
 
 
-async def test_unknown_server_metrics_are_omitted(site: Site) -> None:
-    site.platform.ensemble.told(replace(serving("zk1:2181"), metrics={}, uptime_ms=None, zxid=None))
-    found = {key[0] for key in await samples(site) if "zk1:2181" in key}
+@READS
+async def test_unknown_server_metrics_are_omitted(site: Site, cluster: str) -> None:
+    site.platform.ensemble.told(replace(serving("zk1:2181", cluster=cluster), metrics={}, uptime_ms=None, zxid=None))
+
+    found = {key[0] for key in await samples(site) if cluster in key and "zk1:2181" in key}
+
     assert found == {"zkdash_server_up", "zkdash_server_role", "zkdash_server_probe_seconds"}
 
 
-async def test_dashboard_and_alert_rules_use_existing_metrics(site: Site) -> None:
-    site["a"].drop()
-    site["a"].writes = WriteStatus(CheckStatus().confirmed(now_ms(), 4.0), CheckStatus().confirmed(now_ms(), 6.0))
-    tell(site)
+@READS
+async def test_dashboard_and_alert_rules_use_existing_metrics(site: Site, cluster: str) -> None:
+    site[cluster].drop()
+    site[cluster].writes = WriteStatus(CheckStatus().confirmed(now_ms(), 4.0), CheckStatus().confirmed(now_ms(), 6.0))
+    tell(site, cluster)
+
     there = {key[0] for key in await samples(site)}
     panels = json.loads(DASHBOARD.read_text())["panels"]
     asked = {name for panel in panels for target in panel["targets"] for name in NAME.findall(target["expr"])}
     asked |= {name for line in RULES.read_text().split("\n") if "expr:" in line for name in NAME.findall(line)}
+
     assert len(asked) > 20
     assert asked <= there
 
 
-async def test_status_and_impact_follow_the_cluster(site: Site) -> None:
-    site["a"].connect()
+@READS
+async def test_status_and_impact_follow_the_cluster(site: Site, cluster: str) -> None:
+    site[cluster].connect()
     healthy = await samples(site)
-    site["a"].drop()
-    site["a"].time_out()
+    site[cluster].drop()
+    site[cluster].time_out()
     lost = await samples(site)
 
-    assert healthy["zkdash_cluster_status", "a", "ok"] == healthy["zkdash_cluster_impact", "a", "none"] == 1
-    assert lost["zkdash_cluster_status", "a", "ok"] == lost["zkdash_cluster_impact", "a", "none"] == 0
-    assert lost["zkdash_cluster_status", "a", "critical"] == lost["zkdash_cluster_impact", "a", "unavailable"] == 1
+    assert healthy["zkdash_cluster_status", cluster, "ok"] == healthy["zkdash_cluster_impact", cluster, "none"] == 1
+    assert lost["zkdash_cluster_status", cluster, "ok"] == lost["zkdash_cluster_impact", cluster, "none"] == 0
+    assert (
+        lost["zkdash_cluster_status", cluster, "critical"] == lost["zkdash_cluster_impact", cluster, "unavailable"] == 1
+    )
 
 
-async def test_promtool_finds_nothing_wrong_with_the_answer(site: Site, promtool: str) -> None:
-    tell(site)
+@READS
+async def test_promtool_finds_nothing_wrong_with_the_answer(site: Site, cluster: str, promtool: str) -> None:
+    tell(site, cluster)
+
     text = await site.text("/metrics")
     done = await asyncio.to_thread(
         subprocess.run, [promtool, "check", "metrics"], input=text, capture_output=True, text=True, check=False
     )
+
     said = [line for line in done.stderr.split("\n") if line.startswith("zkdash_")]
     assert said == []
 

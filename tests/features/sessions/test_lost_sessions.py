@@ -11,13 +11,15 @@ from typing import Any
 
 import orjson
 import pytest
+import pytest_asyncio
+from sqlalchemy import delete
 
 from tests.support.builders.client_lists import cons, taken
 from tests.support.fakes.access import FakeAccess, someone
 from tests.support.fakes.ensembles import HEALTHY
 from tests.support.website.html import Page
 from tests.support.website.share_links import share
-from tests.support.website.site import Site, config_of, running_site
+from tests.support.website.site import READS, Site, config_of, running_site
 from zkdash.access.permissions import Role
 from zkdash.common.clock import format_iso_time, now_ms
 from zkdash.common.events import Cause, EventKind, Observation, State
@@ -27,7 +29,10 @@ from zkdash.features.sessions import queries
 from zkdash.features.sessions.coverage import ADDRESSES_CHECK, LOSSES_CHECK, SessionVisibility
 from zkdash.features.sessions.losses import LostSession
 from zkdash.features.sessions.verdict import PAUSED_LEADER_EVIDENCE
+from zkdash.store.schema import losses
 from zkdash.timeline.events import LaneSegment
+
+pytestmark = READS
 
 NOW = now_ms() - 60_000
 CLIENT = "10.0.3.14"
@@ -35,28 +40,50 @@ CHECKED = SessionVisibility(losses_check=LOSSES_CHECK, addresses_check=ADDRESSES
 SENTENCE = "10.0.3.14 lost its session: it froze or was cut off"
 
 
-async def lose(site: Site, client: str = CLIENT, kind: str = "client", at: int = NOW, **more: Any) -> None:
-    """Store a loss of one session."""
+async def lose(site: Site, client: str = CLIENT, kind: str = "client", at: int = NOW, **more: Any) -> int:
+    """Store a loss of one session, and return its id."""
     paths = "/brokers/ids/4", "/controller"
     session = LostSession("0x2000a", client, "zk2:2181", 18_000, None, at - 18_000, at, at + 24_000, 2, paths)
     evidence = json.dumps(["61 other sessions on zk2:2181 weren't affected."])
     row = {"cluster": "prod", "first": at, "last": at, "number": 1, "kind": kind, "subject": client}
     row |= {"sentence": SENTENCE, "evidence": evidence, "sessions": orjson.dumps([session]).decode(), "announced": kind}
-    await site.platform.store.write(queries.save_loss, 0, row | more)
+    return await site.platform.store.write(queries.save_loss, 0, row | more)
 
 
 def let_see(monkeypatch: pytest.MonkeyPatch, sight: SessionVisibility | None) -> None:
     monkeypatch.setattr("zkdash.features.sessions.service.SessionService.get_visibility", lambda *_: sight)
 
 
-@pytest.fixture
-async def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Site]:
+@pytest.fixture(autouse=True)
+def _answering_servers(monkeypatch: pytest.MonkeyPatch) -> None:
     async def fetch_clients(*_: Any, **__: Any) -> ConnectedClients:
         own = f"{CLIENT}:4712[1](queued=0,recved=9,sid=0x2000c,est={NOW},to=10003)"
         return taken(cons("zk2:2181", f"{CLIENT}:4711[1](queued=0,recved=600,sid=0x2000b,est={NOW},to=18000)", own))
 
     monkeypatch.setattr("zkdash.features.sessions.pages.fetch_clients", fetch_clients)
     let_see(monkeypatch, CHECKED)
+
+
+@pytest.fixture(scope="module")
+async def shared_site(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Site]:
+    async with running_site(tmp_path_factory.mktemp("site"), "prod") as running:
+        running.add(
+            config_of("other", path="/brokers"), config_of("heard", observer=()), config_of("quiet", probe=False)
+        )
+        yield running
+
+
+@pytest_asyncio.fixture(loop_scope="module")
+async def site(shared_site: Site) -> Site:
+    """The shared site, without the losses of other tests."""
+    async with shared_site.platform.store.begin() as connection:
+        await connection.execute(delete(losses))
+    return shared_site
+
+
+@pytest_asyncio.fixture(loop_scope="module")
+async def own_site(tmp_path: Path) -> AsyncIterator[Site]:
+    """A site for a test that records events."""
     async with running_site(tmp_path, "prod") as running:
         yield running
 
@@ -178,12 +205,13 @@ async def test_standalone_server_is_not_advised_to_have_an_observer(
 
 async def test_pages_say_how_losses_are_noticed(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     assert "set <code>observer = yes</code>" in await site.text("/clusters/prod/losses")
-    site.add(config_of("heard", observer=()), config_of("quiet", probe=False))
     assert "is connected as an observer" not in await site.text("/clusters/heard/losses")
+
     let_see(monkeypatch, replace(CHECKED, receives_transactions=True))
     assert "is connected as an observer" in await site.text("/clusters/heard/losses")
     assert "Set probe = yes" in await site.text("/clusters/quiet/losses")
     assert "different port from zkdash" not in await site.text("/clusters/prod/losses")
+
     await lose(site, kind="not known")
     assert "different port from zkdash" in await site.text("/clusters/prod/losses")
 
@@ -218,51 +246,60 @@ async def test_loss_that_was_noticed_late_is_listed_at_its_time(site: Site, page
 
 
 async def test_older_losses_are_on_further_pages(site: Site) -> None:
-    for number in range(51):
-        await lose(site, sentence=f"Loss {number}.")
-    text = await site.text("/clusters/prod/losses")
-    assert "Loss 50." in text
-    assert "Loss 0." not in text
-    assert "Loss 0." in await site.text("/clusters/prod/losses?before=2")
+    ids = [await lose(site, sentence=f"Loss {number}.") for number in range(51)]
+
+    first_page = await site.text("/clusters/prod/losses")
+    second_page = await site.text(f"/clusters/prod/losses?before={ids[1]}")
+
+    assert "Loss 50." in first_page
+    assert "Loss 0." not in first_page
+    assert "Loss 0." in second_page
 
 
 async def test_api_lists_losses(site: Site) -> None:
     await lose(site)
-    await lose(site, "10.0.9.1", kind="not known", at=NOW - 600_000)
+    latest_id = await lose(site, "10.0.9.1", kind="not known", at=NOW - 600_000)
 
     async def listed(query: str = "") -> Any:
         return json.loads(await site.text(f"/api/v1/clusters/prod/losses{query}"))
 
     both = await listed()
     assert [one["kind"] for one in both["losses"]] == ["not known", "client"]
+
     (loss,) = (await listed(f"?client={CLIENT}"))["losses"]
     assert (loss["last"], loss["number"], loss["sentence"]) == (format_iso_time(NOW), 1, SENTENCE)
     (session,) = loss["sessions"]
     assert (session["silent"], session["ephemerals"]) == (format_iso_time(NOW - 18_000), 2)
+
     assert len((await listed(f"?since={format_iso_time(NOW - 1000)}"))["losses"]) == 1
     assert len((await listed(f"?until={format_iso_time(NOW - 1000)}"))["losses"]) == 1
-    assert (await listed("?limit=1"))["next"] == 2
+    assert (await listed("?limit=1"))["next"] == latest_id
     assert "is not a time like" in await site.text("/api/v1/clusters/prod/losses?since=yesterday", 400)
 
 
 @pytest.mark.parametrize(
     "path", ["/clusters/prod/losses", f"/clusters/prod/clients/{CLIENT}", "/api/v1/clusters/prod/losses"]
 )
-async def test_losses_need_the_same_permission_as_clients(site: Site, path: str) -> None:
-    site.add(config_of("other"))
-    site.platform.access = door = FakeAccess()
+async def test_losses_need_the_same_permission_as_clients(
+    site: Site, monkeypatch: pytest.MonkeyPatch, path: str
+) -> None:
+    door = FakeAccess()
     door.person = someone(Role.VIEWER, "prod")
+    monkeypatch.setattr(site.platform, "access", door)
     await site.text(path)
-    site.platform.clusters.paths = ["prod", "other"]
+
+    monkeypatch.setattr(site.platform.clusters, "paths", ["prod", "other"])
+
     await site.text(path, 403)
 
 
-async def test_clusters_on_one_ensemble_share_their_losses(site: Site) -> None:
-    site.add(config_of("other", path="/brokers"))
+async def test_clusters_on_one_ensemble_share_their_losses(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     await lose(site)
     assert SENTENCE not in await site.text("/clusters/other/losses")
-    site.platform.clusters.paths = ["prod", "other"]
+
+    monkeypatch.setattr(site.platform.clusters, "paths", ["prod", "other"])
     text = await site.text("/clusters/other/losses")
+
     assert 'href="/clusters/other/znodes/ids/4"' in text
     assert "/controller" not in text  # it's outside the cluster's path
 
@@ -273,47 +310,55 @@ async def test_losses_are_counted_by_kind(site: Site) -> None:
     assert 'zkdash_sessions_lost_total{cluster="prod",kind="connection limit"} 5.0' in await site.text("/metrics")
 
 
-async def test_event_leads_to_the_lost_sessions(site: Site) -> None:
+async def test_event_leads_to_the_lost_sessions(own_site: Site) -> None:
     kind = EventKind.APPLICATION, Cause.APPLICATION
-    site.platform.events.record(Observation("prod", NOW, *kind, subject="sessions", reason=SENTENCE))
-    await site.recorded(3)
-    event = site.bus.heard["Event.recorded!"][-1]
-    text = await site.text(f"/timeline/events/{event.id}")
+    own_site.platform.events.record(Observation("prod", NOW, *kind, subject="sessions", reason=SENTENCE))
+    await own_site.recorded(3)
+    event = own_site.bus.heard["Event.recorded!"][-1]
+
+    text = await own_site.text(f"/timeline/events/{event.id}")
+
     assert 'href="/clusters/prod/losses">View expired sessions' in text
 
 
-async def test_page_of_an_outage_explains_the_lost_sessions(site: Site) -> None:
-    site["prod"].drop()
-    site["prod"].time_out()
-    await site.recorded(4)
-    story = f"events/{site.bus.heard['Event.recorded!'][-1].id}/story"
-    await lose(site, at=now_ms() - 600_000, sentence="It was earlier")
-    assert json.loads(await site.text(f"/api/v1/{story}"))["sessions_gone"] == []
-    await lose(site, at=now_ms())
-    await lose(site, at=now_ms(), number=22, sentence="zk2 was down: 22 clients lost their sessions")
-    page = await site.text(f"/timeline/{story}?ask=1")
+async def test_page_of_an_outage_explains_the_lost_sessions(own_site: Site) -> None:
+    own_site["prod"].drop()
+    own_site["prod"].time_out()
+    await own_site.recorded(4)
+    story = f"events/{own_site.bus.heard['Event.recorded!'][-1].id}/story"
+
+    await lose(own_site, at=now_ms() - 600_000, sentence="It was earlier")
+    assert json.loads(await own_site.text(f"/api/v1/{story}"))["sessions_gone"] == []
+
+    await lose(own_site, at=now_ms())
+    await lose(own_site, at=now_ms(), number=22, sentence="zk2 was down: 22 clients lost their sessions")
+
+    page = await own_site.text(f"/timeline/{story}?ask=1")
     assert '<a href="#losses">23 sessions expired</a>' in page
     assert "zk2 was down: 22 clients lost their sessions." in page
     assert 'href="/clusters/prod/znodes/brokers/ids/4"' in page
     assert "It was earlier" not in page
-    gone = json.loads(await site.text(f"/api/v1/{story}"))["sessions_gone"]
+
+    gone = json.loads(await own_site.text(f"/api/v1/{story}"))["sessions_gone"]
     assert {(one["session_id"], one["client"], one["ephemerals"]) for one in gone} == {("0x2000a", CLIENT, 2)}
-    assert f"- 0x2000a of {CLIENT}: /brokers/ids/4, /controller" in await site.text(f"/timeline/{story}.md")
+    assert f"- 0x2000a of {CLIENT}: /brokers/ids/4, /controller" in await own_site.text(f"/timeline/{story}.md")
 
 
-async def test_page_of_an_outage_names_no_clients_to_people_who_may_not_see_them(site: Site) -> None:
-    site.add(config_of("other"))
-    site["prod"].drop()
-    site["prod"].time_out()
-    await site.recorded(5)
-    story = f"events/{site.bus.heard['Event.recorded!'][-1].id}/story"
-    await lose(site, at=now_ms())
-    site.platform.access = door = FakeAccess()
+async def test_page_of_an_outage_names_no_clients_to_people_who_may_not_see_them(own_site: Site) -> None:
+    own_site.add(config_of("other"))
+    own_site["prod"].drop()
+    own_site["prod"].time_out()
+    await own_site.recorded(5)
+    story = f"events/{own_site.bus.heard['Event.recorded!'][-1].id}/story"
+    await lose(own_site, at=now_ms())
+
+    own_site.platform.access = door = FakeAccess()
     door.person = someone(Role.VIEWER, "prod")
-    assert CLIENT in await site.text(f"/timeline/{story}")
-    site.platform.clusters.paths = ["prod", "other"]
+    assert CLIENT in await own_site.text(f"/timeline/{story}")
+
+    own_site.platform.clusters.paths = ["prod", "other"]
     for path in (f"/timeline/{story}", f"/timeline/{story}.md", f"/api/v1/{story}"):
-        assert CLIENT not in await site.text(path)
+        assert CLIENT not in await own_site.text(path)
 
 
 REFUSED = SessionVisibility(
@@ -371,14 +416,15 @@ async def test_harmless_sessions_are_one_line(site: Site) -> None:
 
 
 async def test_page_of_an_outage_claims_nothing_where_losses_cannot_be_seen(
-    site: Site, monkeypatch: pytest.MonkeyPatch
+    own_site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     let_see(monkeypatch, REFUSED)
-    site["prod"].drop()
-    site["prod"].time_out()
-    await site.recorded(4)
-    story = f"events/{site.bus.heard['Event.recorded!'][-1].id}/story"
-    assert json.loads(await site.text(f"/api/v1/{story}"))["sessions_gone"] is None
+    own_site["prod"].drop()
+    own_site["prod"].time_out()
+    await own_site.recorded(4)
+    story = f"events/{own_site.bus.heard['Event.recorded!'][-1].id}/story"
+
+    assert json.loads(await own_site.text(f"/api/v1/{story}"))["sessions_gone"] is None
 
 
 async def test_list_begins_with_the_total_and_labels_each_cause(site: Site) -> None:

@@ -17,6 +17,7 @@ from tests.support.fakes.admin_servers import word
 from tests.support.fakes.clock import Clock
 from tests.support.fakes.scripted_server import scripted_server
 from tests.support.services.followed_sessions import T0, Ensemble, following
+from tests.support.services.stores import ONE_ENGINE
 from tests.support.until import until
 from zkdash.common.events import Cause, Severity
 from zkdash.config.access import AccessConfig, GrantConfig
@@ -77,6 +78,7 @@ async def test_loss_while_zkdash_was_down_for_long_is_listed_once(store: Store) 
             clock.advance(3600)
 
 
+@ONE_ENGINE
 async def test_sessions_of_zkdash_itself_are_not_reported(store: Store) -> None:
     async with following(store) as ensemble:
         followed = ensemble.service._ensemble_by_cluster["prod"]
@@ -86,6 +88,7 @@ async def test_sessions_of_zkdash_itself_are_not_reported(store: Store) -> None:
         assert await ensemble.losses() == []
 
 
+@ONE_ENGINE
 async def test_busy_machine_does_not_delay_explanations(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("zkdash.features.sessions.loss_log.explain_as_rows", lambda *_: time.sleep(0.1) or [])
     async with following(store) as ensemble:
@@ -96,6 +99,7 @@ async def test_busy_machine_does_not_delay_explanations(store: Store, monkeypatc
         )  # 5 s if it counted the waiting
 
 
+@ONE_ENGINE
 async def test_many_losses_do_not_delay_the_next_for_long(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("zkdash.features.sessions.loss_log._explain_and_measure_cpu_time", lambda *_: ([], 0.2))
     async with following(store) as ensemble:
@@ -104,6 +108,7 @@ async def test_many_losses_do_not_delay_the_next_for_long(store: Store, monkeypa
         assert ensemble.service._ensemble_by_cluster["prod"].next_explanation_allowed_at < time.monotonic() + 3
 
 
+@ONE_ENGINE
 async def test_losses_are_explained_as_often_as_servers_are_asked(
     store: Store, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -116,6 +121,7 @@ async def test_losses_are_explained_as_often_as_servers_are_asked(
         assert followed.next_explanation_allowed_at <= time.monotonic() + followed.poll_interval_s
 
 
+@ONE_ENGINE
 async def test_closed_sessions_are_no_losses(store: Store) -> None:
     async with following(store) as ensemble:
         ensemble.send(7, timeout=6000)
@@ -235,6 +241,7 @@ async def test_loss_that_turns_out_wrong_is_withdrawn(store: Store, is_announced
         assert told == ([*expected, "2 sessions reported as expired turned out to be alive"] if is_announced else [])
 
 
+@ONE_ENGINE
 @pytest.mark.parametrize(("metrics", "expired"), [({"stale_sessions_expired": 7.0}, True), ({}, None)])
 async def test_leader_is_asked_at_once_whether_a_session_has_expired(
     store: Store, monkeypatch: pytest.MonkeyPatch, metrics: dict[str, float], expired: bool | None
@@ -264,6 +271,7 @@ async def test_leader_is_asked_at_once_whether_a_session_has_expired(
         assert asked.count(Command.MNTR) == len(metrics)
 
 
+@ONE_ENGINE
 async def test_session_that_ends_while_no_server_is_serving_may_have_been_closed(store: Store) -> None:
     async with following(store) as ensemble:
         followed = ensemble.service._ensemble_by_cluster["prod"]
@@ -277,6 +285,7 @@ async def test_session_that_ends_while_no_server_is_serving_may_have_been_closed
         assert followed.tracker.session_by_id[ID].has_expired is None
 
 
+@ONE_ENGINE
 async def test_only_the_leader_of_the_newest_epoch_is_asked(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
     asked: list[str] = []
 
@@ -299,6 +308,7 @@ async def test_only_the_leader_of_the_newest_epoch_is_asked(store: Store, monkey
         assert asked == ["zk2"]
 
 
+@ONE_ENGINE
 async def test_leader_behind_a_load_balancer_is_found(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
     """Each request reaches another server, and the followers' answers have no times."""
     asked: list[Command] = []
@@ -375,6 +385,7 @@ async def test_rule_fires_with_the_newest_reason_and_resolves(store: Store) -> N
         assert [one.cause for one in ensemble.recorded if one.rule] == [Cause.FIRING, Cause.RESOLVED]
 
 
+@ONE_ENGINE
 async def test_rule_counts_all_losses_if_there_are_several(store: Store) -> None:
     async with following(store) as ensemble:
         for first, number in ((0, 2), (100, 11)):
@@ -391,6 +402,7 @@ async def test_rule_counts_all_losses_if_there_are_several(store: Store) -> None
         )
 
 
+@ONE_ENGINE
 async def test_silent_clients_are_reported_before_they_lose_their_sessions(store: Store) -> None:
     async with following(store) as ensemble:
         tracker = ensemble.service._ensemble_by_cluster["prod"].tracker
@@ -403,6 +415,7 @@ async def test_silent_clients_are_reported_before_they_lose_their_sessions(store
         assert "41 clients have been unresponsive for up to 3 s of a 6 s session timeout" in fired.reason
 
 
+@ONE_ENGINE
 async def test_clients_that_have_yet_to_return_after_an_outage_are_not_reported(store: Store) -> None:
     async with following(store) as ensemble:
         tracker = ensemble.service._ensemble_by_cluster["prod"].tracker
@@ -446,6 +459,7 @@ async def test_firing_rule_is_kept_after_a_restart_until_the_losses_are_known(st
         assert [one.cause for one in ensemble.recorded] == [Cause.RESOLVED]
 
 
+@ONE_ENGINE
 async def test_servers_list_their_connections_only_if_these_may_have_changed(
     store: Store, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -480,6 +494,7 @@ async def test_servers_list_their_connections_only_if_these_may_have_changed(
         assert asked == [Command.CONS, Command.DUMP]
 
 
+@ONE_ENGINE
 @pytest.mark.parametrize(("answers_probes", "expired"), [(True, None), (False, True)])
 async def test_clients_can_close_sessions_while_the_leader_is_only_slow_to_list_them(
     store: Store, monkeypatch: pytest.MonkeyPatch, answers_probes: bool, expired: bool | None
@@ -553,6 +568,7 @@ def list_one_client(command: Command) -> CommandAnswer:
     return cons(4, "zk1:2181") if command is Command.CONS else dump(0, 8)
 
 
+@ONE_ENGINE
 async def test_only_servers_that_refuse_to_list_connections_are_asked_less_often(store: Store) -> None:
     refusal = word(b"cons is not executed because it is not in the whitelist.\n")
     async with following(store) as ensemble, scripted_server(refusal) as server:
@@ -568,6 +584,7 @@ async def test_only_servers_that_refuse_to_list_connections_are_asked_less_often
             assert followed.coverage.may_send("zk1", Command.CONS, ensemble.clock.now() + 59_000) is may_send
 
 
+@ONE_ENGINE
 @pytest.mark.parametrize("failure", [answer_late, refuse])
 async def test_one_failed_answer_delays_nothing(store: Store, monkeypatch: pytest.MonkeyPatch, failure: Any) -> None:
     """AdminServer was slow or unreachable once, and the four-letter word isn't allowed."""
@@ -646,6 +663,7 @@ async def test_counted_health_checks_alert_nobody_but_hide_no_burst(
         assert [one.rule for one in ensemble.recorded if one.rule] == ["sessions-lost"]
 
 
+@ONE_ENGINE
 async def test_keeper_is_never_asked_for_sessions(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
     async with following(store, is_listed=False) as ensemble:
         leader = Leader(ensemble, monkeypatch, version="24.8.4.13")
@@ -655,6 +673,7 @@ async def test_keeper_is_never_asked_for_sessions(store: Store, monkeypatch: pyt
         assert sight.losses_check.reason.startswith("ClickHouse Keeper")
 
 
+@ONE_ENGINE
 async def test_nothing_is_checked_or_resolved_while_no_server_answers(
     store: Store, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -675,6 +694,7 @@ async def test_nothing_is_checked_or_resolved_while_no_server_answers(
         assert leader.followed.coverage.visibility.checked_since == ensemble.clock.now()
 
 
+@ONE_ENGINE
 async def test_observer_needs_no_list_of_sessions(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
     async with following(store, is_listed=False) as ensemble:
         leader = Leader(ensemble, monkeypatch)
@@ -721,6 +741,7 @@ async def test_open_incident_follows_the_number_of_lost_sessions(store: Store) -
         assert (second.cause, second.severity) == (first.cause, first.severity)
 
 
+@ONE_ENGINE
 async def test_longest_timeout_and_the_start_of_each_server_are_among_the_facts(store: Store) -> None:
     async with following(store) as ensemble:
         followed = ensemble.service._ensemble_by_cluster["prod"]

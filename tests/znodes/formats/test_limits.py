@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import gzip
+import operator
 import time
 
 import pytest
@@ -62,19 +63,18 @@ async def test_decompressed_data_in_a_text_is_limited_for_the_whole_value() -> N
     assert b"H4sI" not in await MaskedValues().mask(small * 20, "/a", RULES), "each line is still checked"
 
 
-def fail(*_: object) -> None:
-    raise AssertionError
-
-
 @pytest.mark.slow
 async def test_data_that_exceeds_the_limits_is_shown_as_stored_and_masked_as_a_whole(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     value = b"\xff password=x"
+    fail = operator.neg  # it raises TypeError, and the process needn't import this file for it
     for name in ("_decode_view", "_decode_to_text", "unpack_layers"):
         monkeypatch.setattr(data_view, name, fail)
     monkeypatch.setattr("zkdash.znodes.masking.cache.mask", fail)
+
     shown = await build_data_view_async(value, None, TextPosition())
+
     assert (shown.view, shown.note, len(shown.readings)) == ("hex", TOO_COSTLY_NOTE, 1)
     assert to_text(value, None).startswith("00000000  ff 20 70")
     assert decompress(value) == value

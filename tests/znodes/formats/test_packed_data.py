@@ -84,14 +84,15 @@ def test_nested_compression_is_unpacked() -> None:
     assert four.note == "The content is still compressed. zkdash decompresses at most 3 layers."
 
 
+BOMB_BYTES = 4 * LIMITS.decompressed_bytes
 BOMBS = {
-    "gzip": lambda: gzip.compress(bytes(64 * MIB), 1),
-    "zlib": lambda: zlib.compress(bytes(64 * MIB), 1),
-    "zstd": lambda: zstd.compress(bytes(512 * MIB)),
-    "lz4": lambda: lz4.frame.compress(bytes(64 * MIB)),
-    "snappy": lambda: bytes(cramjam.snappy.compress(bytes(64 * MIB))),
-    "snappy-java": lambda: snappy_java(bytes(64 * MIB)),
-    "gzip in gzip": lambda: gzip.compress(gzip.compress(gzip.compress(bytes(256 * MIB), 1))),
+    "gzip": lambda: gzip.compress(bytes(BOMB_BYTES), 1),
+    "zlib": lambda: zlib.compress(bytes(BOMB_BYTES), 1),
+    "zstd": lambda: zstd.compress(bytes(160 * MIB)),  # with less, the limit of the ratio would stop it first
+    "lz4": lambda: lz4.frame.compress(bytes(BOMB_BYTES)),
+    "snappy": lambda: bytes(cramjam.snappy.compress(bytes(BOMB_BYTES))),
+    "snappy-java": lambda: snappy_java(bytes(BOMB_BYTES)),
+    "gzip in gzip": lambda: gzip.compress(gzip.compress(gzip.compress(bytes(BOMB_BYTES), 1))),
 }
 
 

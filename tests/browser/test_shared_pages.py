@@ -63,11 +63,11 @@ def test_old_link_says_that_it_has_no_charts(site: ZkDashProcess, page: Page) ->
         expect(page.locator(".chart")).to_have_count(0)
 
 
-def test_only_new_links_to_a_directory_have_whole_values(unprobed_site: ZkDashProcess, tree: Tree, page: Page) -> None:
-    site = unprobed_site
+def test_only_new_links_to_a_directory_have_whole_values(shared_dash: ZkDashProcess, tree: Tree, page: Page) -> None:
+    site = shared_dash
     tree.make("/topics/orders", b"retention=" + b"7" * 200 + b"\npassword=hunter2\nlast=line")
     tree.make("/topics/huge", b"x" * (MAX_VALUE_BYTES + 1))
-    url = "/clusters/prod/znodes/topics"
+    url = f"/clusters/prod/znodes{tree.root}/topics"
 
     page.goto(site.url(share(site.port, url)))
     page.locator("summary", has_text="retention=").click()
@@ -83,9 +83,12 @@ def test_only_new_links_to_a_directory_have_whole_values(unprobed_site: ZkDashPr
     assert "last=line" not in old_page
 
 
-def test_shared_holder_tab_does_not_wait(unprobed_site: ZkDashProcess, tree: Tree, page: Page) -> None:
+def test_shared_holder_tab_does_not_wait(shared_dash: ZkDashProcess, tree: Tree, page: Page) -> None:
     tree.make("/lock", ephemeral=True)
-    page.goto(unprobed_site.url(share(unprobed_site.port, "/clusters/prod/znodes/lock?tab=holder")))
+    link = share(shared_dash.port, f"/clusters/prod/znodes{tree.root}/lock?tab=holder")
+
+    page.goto(shared_dash.url(link))
+
     expect(page.get_by_text("Share links don't show a znode's owner")).to_be_visible()
     expect(page.get_by_text("Querying the servers")).to_have_count(0)
 

@@ -21,6 +21,7 @@ from zkdash.common.clock import now_ms
 from zkdash.common.events import Cause, EventKind, Observation, Severity
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
+TEAMS = ("ads", "maps", "news", "orders", "photos", "reviews", "search", "shop", "tickets", "video")
 ROWS = "rows => rows.map(row => row.id)"
 WIDTHS = "tiles => tiles.map(tile => tile.offsetWidth)"
 IS_UNCOVERED = """element => {
@@ -47,6 +48,22 @@ async def site_with_page(browser: Browser, folder: Path, *names: str) -> AsyncIt
     async with running_site(folder, *names) as site, await browser.new_context() as context:
         context.set_default_timeout(1000 * patience_s())
         yield site, await context.new_page()
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def forty_clusters(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Site]:
+    """A site for tests that only read. Its overview is longer than a window."""
+    names = [f"{team}-{stage}" for team in TEAMS for stage in ("dev", "prod", "qa", "test")]
+    async with running_site(tmp_path_factory.mktemp("forty"), *names) as site:
+        yield site
+
+
+@pytest_asyncio.fixture(loop_scope="module")
+async def page(async_browser: Browser) -> AsyncIterator[Page]:
+    """An empty page."""
+    async with await async_browser.new_context() as context:
+        context.set_default_timeout(1000 * patience_s())
+        yield await context.new_page()
 
 
 async def open_live(page: Page, site: Site, path: str) -> None:
@@ -205,42 +222,35 @@ async def test_lane_of_a_new_outage_ends_in_red(async_browser: Browser, tmp_path
 
 
 @pytest.mark.parametrize("width", [1200, 1280, 1440])
-async def test_column_headings_stay_visible_while_scrolling(async_browser: Browser, tmp_path: Path, width: int) -> None:
-    async with site_with_page(async_browser, tmp_path, *(f"c{number}" for number in range(40))) as (site, page):
-        await page.set_viewport_size({"width": width, "height": 500})
-        await open_live(page, site, "/")
-        await page.locator(".fleet__row").last.scroll_into_view_if_needed()
-        heading = page.locator("#healthy thead").get_by_text("Latency")
-        await expect(heading).to_be_in_viewport()
-        assert await heading.evaluate(IS_UNCOVERED)
+async def test_column_headings_stay_visible_while_scrolling(forty_clusters: Site, page: Page, width: int) -> None:
+    await page.set_viewport_size({"width": width, "height": 500})
+    await open_live(page, forty_clusters, "/")
+
+    await page.locator(".fleet__row").last.scroll_into_view_if_needed()
+
+    heading = page.locator("#healthy thead").get_by_text("Latency")
+    await expect(heading).to_be_in_viewport()
+    assert await heading.evaluate(IS_UNCOVERED)
 
 
-async def test_enter_in_the_filter_opens_the_first_match(async_browser: Browser, tmp_path: Path) -> None:
-    names = [
-        f"{team}-{stage}" for team in ("ads", "maps", "search", "video") for stage in ("dev", "prod", "qa", "test")
-    ]
-    async with site_with_page(async_browser, tmp_path, *names) as (site, page):
-        await open_live(page, site, "/")
+async def test_enter_in_the_filter_opens_the_first_match(forty_clusters: Site, page: Page) -> None:
+    await open_live(page, forty_clusters, "/")
 
-        await page.get_by_role("searchbox").press_sequentially("maps q")
-        await page.keyboard.press("Enter")
+    await page.get_by_role("searchbox").press_sequentially("maps q")
+    await page.keyboard.press("Enter")
 
-        await expect(page).to_have_url(re.compile("/clusters/maps-qa$"))
+    await expect(page).to_have_url(re.compile("/clusters/maps-qa$"))
 
 
-async def test_arrows_lead_from_the_filter_through_its_matches(async_browser: Browser, tmp_path: Path) -> None:
-    names = [
-        f"{team}-{stage}" for team in ("ads", "maps", "search", "video") for stage in ("dev", "prod", "qa", "test")
-    ]
-    async with site_with_page(async_browser, tmp_path, *names) as (site, page):
-        await open_live(page, site, "/")
-        await page.get_by_role("searchbox").press_sequentially("prod")
+async def test_arrows_lead_from_the_filter_through_its_matches(forty_clusters: Site, page: Page) -> None:
+    await open_live(page, forty_clusters, "/")
+    await page.get_by_role("searchbox").press_sequentially("prod")
 
-        await page.keyboard.press("ArrowDown")
-        await expect(page.locator("#cluster-ads-prod .cluster__name a")).to_be_focused()
-        await page.keyboard.press("ArrowDown")
-        await expect(page.locator("#cluster-maps-prod .cluster__name a")).to_be_focused()
+    await page.keyboard.press("ArrowDown")
+    await expect(page.locator("#cluster-ads-prod .cluster__name a")).to_be_focused()
+    await page.keyboard.press("ArrowDown")
+    await expect(page.locator("#cluster-maps-prod .cluster__name a")).to_be_focused()
 
-        await page.keyboard.press("ArrowUp")
-        await page.keyboard.press("ArrowUp")
-        await expect(page.get_by_role("searchbox")).to_be_focused()
+    await page.keyboard.press("ArrowUp")
+    await page.keyboard.press("ArrowUp")
+    await expect(page.get_by_role("searchbox")).to_be_focused()

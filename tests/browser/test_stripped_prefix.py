@@ -59,11 +59,19 @@ def test_pages_and_the_api_still_work_without_the_proxy(tmp_path: Path, page: Pa
         expect(page.locator("#live")).to_have_attribute("data-state", "live")
 
 
+@pytest.fixture(scope="module")
+def address_with_base_path(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+    """The public URL of a zkdash that expects the prefix."""
+    config = f"base_path = /zkdash\n{PUBLIC_URL}"
+    with behind_stripping_nginx(tmp_path_factory.mktemp("base-path"), config) as (address, _):
+        yield address
+
+
 @pytest.mark.parametrize("path", ["/", "/clusters/prod"])
-def test_page_names_the_cause_if_base_path_is_set(tmp_path: Path, page: Page, path: str) -> None:
-    with behind_stripping_nginx(tmp_path, f"base_path = /zkdash\n{PUBLIC_URL}") as (address, _):
-        page.goto(f"{address}{path}")
-        expect(page.get_by_text("a proxy has removed the prefix")).to_be_visible()
+def test_page_names_the_cause_if_base_path_is_set(address_with_base_path: str, page: Page, path: str) -> None:
+    page.goto(f"{address_with_base_path}{path}")
+
+    expect(page.get_by_text("a proxy has removed the prefix")).to_be_visible()
 
 
 def test_overview_names_the_cause_if_zkdash_does_not_know_its_path(tmp_path: Path, page: Page) -> None:

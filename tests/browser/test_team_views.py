@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import re
 from collections import deque
+from contextlib import closing
+from urllib.parse import urlencode
 
 import pytest
 from playwright.sync_api import expect
@@ -11,8 +13,12 @@ from playwright.sync_api import expect
 from tests.support.browser.axe import violations
 from tests.support.builders.config import QUIET
 from tests.support.deadlines import SESSION_TIMEOUT_S
+from tests.support.network.http import OUR_FORM, request
+from tests.support.processes.share_links import share
+from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.timeouts import LONG_SESSION_S
 from tests.support.website.signed import PASSWORD, ada_is_admin
-from tests.support.website.team_views import find_route, to_kind_of_url
+from tests.support.website.team_views import find_route, team_form, to_kind_of_url
 from zkdash.demo import sample_data
 
 LINKS = "a[href]:not([download]):not([target])"
@@ -29,26 +35,42 @@ MUST_BE_REACHED = {
 }
 
 
-@pytest.fixture
-def dash(zkdash, tree, link, tmp_path):
-    """A zkdash with sign-in. Its team has "kafka", which is watched through `link`, and "shop"."""
+def start_dash(folder, tree, kafka_server, kafka_timeout_s):
+    """Fill the tree, and start a zkdash with sign-in. Its team has "kafka" and "shop"."""
     sample_data.create_znodes(
         tree.client, {tree.root + path: value for path, value in sample_data.build_orders_znodes().items()}
     )
     config = f"""\
 {QUIET}
-{ada_is_admin(tmp_path)}
+{ada_is_admin(folder)}
 [zookeeper:kafka]
-z_path = zookeeper://{link.address}{tree.root}
-session_timeout = {SESSION_TIMEOUT_S}s
+z_path = zookeeper://{kafka_server}{tree.root}
+session_timeout = {kafka_timeout_s}s
 probe = no
 [zookeeper:shop]
-z_path = zookeeper://{tree.server.address}{tree.root}
+z_path = zookeeper://{tree.address}
+session_timeout = {LONG_SESSION_S}s
 probe_every = 1s
 [zookeeper:zqout]
-z_path = zookeeper://{tree.server.address}{tree.root}/apps
+z_path = zookeeper://{tree.address}/apps
+session_timeout = {LONG_SESSION_S}s
 """
-    return zkdash(config=config).start()
+    return ZkDashProcess(folder / "zkdash", config).start()
+
+
+@pytest.fixture
+def own_dash(tree, link, tmp_path):
+    """A zkdash for this test only, which watches "kafka" through `link`."""
+    with closing(start_dash(tmp_path, tree, link.address, SESSION_TIMEOUT_S)) as process:
+        yield process
+
+
+@pytest.fixture(scope="module")
+def dash(tree_of_file, tmp_path_factory):
+    """A zkdash for the tests without an outage."""
+    folder = tmp_path_factory.mktemp("team")
+    with closing(start_dash(folder, tree_of_file, tree_of_file.server.address, LONG_SESSION_S)) as process:
+        yield process
 
 
 def sign_in(page, dash):
@@ -70,12 +92,26 @@ def fill_in_dialog(page):
     return dialog
 
 
-def create_team_view(page, dash, path="/"):
+def create_in_dialog(page, dash):
     sign_in(page, dash)
     dialog = fill_in_dialog(page)
-    dialog.get_by_label("Paths").fill(path)
     dialog.get_by_role("button", name="Create link").click()
     return dialog.locator("#link").input_value()
+
+
+def create_team_view(dash, path="/", **fields):
+    """Create a view without a browser, once zkdash has found Kafka in both of its clusters. Returns its URL."""
+    credentials = urlencode({"user": "ada", "password": PASSWORD, "next": "/"}).encode()
+    signed_in = request(dash.port, "POST", "/sign-in", headers=OUR_FORM, body=credentials)
+    cookie = signed_in.headers["set-cookie"].partition(";")[0]
+
+    def has_kafka(cluster):
+        return dash.get(f"/api/v1/clusters/{cluster}/apps/kafka", Cookie=cookie).status == 200
+
+    dash.wait_for(lambda: has_kafka("kafka") and has_kafka("shop"), 0, "Kafka to be found")
+
+    form = team_form("kafka", "shop", paths=path, **fields)
+    return dash.url(share(dash.port, cookie=cookie, **form))
 
 
 def follow_every_kind_of_link(page, link):
@@ -102,8 +138,8 @@ def follow_every_kind_of_link(page, link):
 
 
 @pytest.mark.main_way
-def test_reader_gets_charts_and_sees_a_loss_live(dash, link, open_page):
-    url = create_team_view(open_page(own=True), dash)
+def test_reader_gets_charts_and_sees_a_loss_live(own_dash, link, open_page):
+    url = create_in_dialog(open_page(own=True), own_dash)
     page = open_page(own=True, reduced_motion="reduce")
 
     page.goto(url)
@@ -120,8 +156,8 @@ def test_reader_gets_charts_and_sees_a_loss_live(dash, link, open_page):
 
 
 @pytest.mark.slow
-def test_reader_follows_every_link_without_a_dead_end(dash, link, open_page):
-    url = create_team_view(open_page(own=True), dash)
+def test_reader_follows_every_link_without_a_dead_end(own_dash, link, open_page):
+    url = create_team_view(own_dash)
     page = open_page(own=True)
     page.goto(url)
     link.refuse()
@@ -139,9 +175,8 @@ def test_reader_follows_every_link_without_a_dead_end(dash, link, open_page):
     assert errors == []
 
 
-def test_reader_walks_the_tree_and_uses_go_to(dash, open_page):
-    url = create_team_view(open_page(own=True), dash)
-    page = open_page(own=True)
+def test_reader_walks_the_tree_and_uses_go_to(dash, page):
+    url = create_team_view(dash)
     page.goto(f"{url}/clusters/shop/znodes/apps/shop")
 
     page.get_by_role("tree").get_by_role("link", name="config", exact=True).first.click()
@@ -154,20 +189,17 @@ def test_reader_walks_the_tree_and_uses_go_to(dash, open_page):
     expect(page).to_have_url(f"{url}/clusters/kafka/charts")
 
 
-def test_reader_filters_the_tree(dash, open_page):
-    url = create_team_view(open_page(own=True), dash)
-    page = open_page(own=True)
-    errors = []
-    page.on("pageerror", lambda error: errors.append(error))
+def test_reader_filters_the_tree(dash, page):
+    """The fixture `page` also fails on any error of a script."""
+    url = create_team_view(dash)
+
     page.goto(f"{url}/clusters/shop/znodes/apps/shop#filter=config")
 
     expect(page.locator("#tree-found")).to_contain_text("in the open branches")
-    assert errors == []
 
 
-def test_reader_is_led_to_the_shared_paths_and_told_where_the_view_ends(dash, open_page):
-    url = create_team_view(open_page(own=True), dash, "/brokers")
-    page = open_page(own=True)
+def test_reader_is_led_to_the_shared_paths_and_told_where_the_view_ends(dash, page):
+    url = create_team_view(dash, "/brokers")
 
     page.goto(f"{url}/clusters/shop/znodes")
     expect(page.locator("#node-part").get_by_role("link", name="brokers")).to_be_visible()
@@ -183,22 +215,20 @@ def test_reader_is_led_to_the_shared_paths_and_told_where_the_view_ends(dash, op
     expect(page.get_by_role("main")).not_to_contain_text("Acknowledge")
 
 
-def test_reader_is_not_told_that_a_znode_above_the_view_has_no_children(dash, open_page):
-    url = create_team_view(open_page(own=True), dash, "/missing")
-    page = open_page(own=True)
+def test_reader_is_not_told_that_a_znode_above_the_view_has_no_children(dash, page):
+    url = create_team_view(dash, "/missing")
 
     page.goto(f"{url}/clusters/shop/znodes")
 
     expect(page.locator("#node-part")).to_contain_text("No children you have access to")
 
 
-def test_stat_of_an_ephemeral_znode_stays_live(dash, tree, open_page):
-    tree.client.create(f"{tree.root}/leader", ephemeral=True)
-    url = create_team_view(open_page(own=True), dash)
-    page = open_page(own=True)
-    page.goto(f"{url}/clusters/shop/znodes/leader?tab=stat")
+def test_stat_of_an_ephemeral_znode_stays_live(dash, tree_of_file, page):
+    leader = tree_of_file.make("/leader", ephemeral=True)
+    url = create_team_view(dash)
+    page.goto(f"{url}/clusters/shop/znodes{leader}?tab=stat")
 
-    tree.client.set(f"{tree.root}/leader", b"new")
+    tree_of_file.client.set(f"{tree_of_file.root}{leader}", b"new")
 
     expect(page.locator("#node-part")).to_contain_text("3 bytes")
 
@@ -230,14 +260,15 @@ def test_dialog_says_what_readers_will_see_and_previews_it(dash, open_page):
 
 
 def test_revoked_view_ends_while_it_is_open(dash, open_page):
+    url = create_team_view(dash, name="Former team")
     owner = open_page(own=True)
-    url = create_team_view(owner, dash)
-    page = open_page(own=True)
+    sign_in(owner, dash)
+    page = open_page()
     page.goto(url)
     expect(page.locator("#live")).to_have_attribute("data-state", "live")
 
     owner.goto(dash.url("/shares"))
-    owner.get_by_role("button", name="Revoke").click()
+    owner.get_by_role("button", name="Revoke Former team").click()
 
     expect(page.get_by_text("This link has expired or was revoked")).to_be_visible()
 
@@ -253,7 +284,7 @@ def test_wall_offers_a_link_that_outlasts_the_session(dash, open_page):
     owner.get_by_role("button", name="Create link").click()
     url = owner.locator("#link").input_value()
 
-    screen = open_page(own=True)
+    screen = open_page()
     screen.goto(url)
 
     expect(screen.locator("#live")).to_have_attribute("data-state", "live")

@@ -100,11 +100,11 @@ def test_rotated_password_revives_a_cluster_and_interrupts_none(
     dash.wait_for(lambda: "keeps the previous value" in dash.get("/").text, 15, "the warning")
 
 
-@pytest.fixture
-def strict_server(tmp_path: Path) -> Iterator[ZooKeeperServer]:
+@pytest.fixture(scope="module")
+def strict_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ZooKeeperServer]:
     """A server that grants sessions to everybody, and rejects the first request without digest credentials."""
     properties = {"zookeeper.enforce.auth.enabled": "true", "zookeeper.enforce.auth.schemes": "digest"}
-    with ZooKeeperServer(tmp_path / "server", properties=properties) as server:
+    with ZooKeeperServer(tmp_path_factory.mktemp("strict"), properties=properties) as server:
         yield server
 
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterator
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
+import pytest_asyncio
 from aiohttp import ClientSession
 
 from tests.support.deadlines import patience_s
@@ -17,7 +17,7 @@ from tests.support.servers.trees import Tree
 from tests.support.until import until
 from tests.support.website.routes import ROLES_OF_ROUTES
 from tests.support.website.signed import by_password, user
-from tests.support.website.site import Site, running_site
+from tests.support.website.site import READS, Site, running_site
 from tests.support.website.visitors import browser
 from tests.support.website.watching import watched
 from zkdash.common.clock import now_ms
@@ -61,15 +61,23 @@ CHANGING = re.compile(
 """Parts of responses that differ because time passes."""
 
 
-@pytest.fixture
-async def site(tmp_path: Path, tree: Tree, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Site]:
-    extend_timeouts(monkeypatch)
+@pytest.fixture(scope="module", autouse=True)
+def patient() -> Iterator[None]:
+    with pytest.MonkeyPatch.context() as monkeypatch:
+        extend_timeouts(monkeypatch)
+        yield
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def site(tmp_path_factory: pytest.TempPathFactory, tree_of_file: Tree) -> AsyncIterator[Site]:
+    folder = tmp_path_factory.mktemp("site")
+    tree = tree_of_file
     tree.make("/apps/zqdenied", b"hidden")
     tree.make("/apps/zqdenied/below", b"hidden")
     tree.make("/apps/open", b"1")
-    access = replace(by_password(tmp_path, user("ada"), user("bob")), grants=GRANTS)
+    access = replace(by_password(folder, user("ada"), user("bob")), grants=GRANTS)
     async with (
-        running_site(tmp_path, access=access) as running,
+        running_site(folder, access=access) as running,
         watched(running, "shop", tree, record=("/",), session_timeout_s=LONG_SESSION_S),
     ):
 
@@ -94,11 +102,13 @@ async def answer(session: ClientSession, url: str, path: str) -> tuple[int, str]
                     return response.status, CHANGING.sub("", text.replace(name, "NAME"))
 
 
+@READS
 @pytest.mark.main_way
 @pytest.mark.parametrize("who", ["ada", "bob"])
 async def test_a_denied_znode_looks_like_a_missing_one(site: Site, who: str) -> None:
     assert {("GET", route) for route in BY_PATH} <= ROLES_OF_ROUTES.keys()
     urls = [f"{route.replace('{name}', 'shop').replace('{app}', 'kafka')}?path={{path}}" for route in BY_PATH]
+
     async with browser(site, who) as session:
         for url in (*urls, *OTHERS):
             assert await answer(session, url, DENIED) == await answer(session, url, MISSING), url

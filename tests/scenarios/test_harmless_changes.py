@@ -16,7 +16,8 @@ from zkdash.demo import free_port
 
 pytestmark = pytest.mark.zookeeper
 MakeProcess = Callable[..., ZkDashProcess]
-RULES = "[rules]\nserver_down = for 5s\nquorum_at_risk = for 5s\n"
+CONFIG = "[zookeeper]\nprobe_full_every = 4s\n[rules]\nserver_down = for 5s\nquorum_at_risk = for 5s\n"
+"""zkdash reads the list of members with each full probe."""
 
 
 def test_restart_of_the_server_with_a_local_session_is_no_loss(tmp_path: Path, zkdash: MakeProcess) -> None:
@@ -45,7 +46,7 @@ def test_a_server_that_reconfig_has_removed_may_end(tmp_path: Path, zkdash: Make
     for server in servers.servers:
         server.dynamic = True
     with servers:
-        dash = zkdash(f"prod={servers.hosts}", config=RULES).start()
+        dash = zkdash(f"prod={servers.hosts}", config=CONFIG).start()
 
         def ensemble() -> dict[str, object]:
             return dict(dash.api("/clusters/prod/ensemble"))
@@ -76,7 +77,7 @@ def test_new_servers_replace_old_ones(tmp_path: Path, zkdash: MakeProcess) -> No
     for server in members:
         server.dynamic = True
     with servers:
-        dash = zkdash(f"prod={servers.hosts}", config=RULES).start()
+        dash = zkdash(f"prod={servers.hosts}", config=CONFIG).start()
 
         def sentence() -> str:
             return str(dash.api("/clusters/prod/ensemble")["sentence"])

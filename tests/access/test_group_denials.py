@@ -6,29 +6,36 @@ import html
 import re
 from collections.abc import AsyncIterator
 from dataclasses import replace
+from functools import cache
 from pathlib import Path
 from typing import Any
 
 import pytest
+import pytest_asyncio
 from sqlalchemy import update
 from yarl import URL
 
+from tests.support.fakes import openid
 from tests.support.fakes.openid import CLIENT, SECRET, StrictProvider, sign_in
 from tests.support.services.logs import logged
 from tests.support.website.share_links import LINK
 from tests.support.website.signed import GRANTS, LOOPBACK, OURS
-from tests.support.website.site import Site, message, message_with, running_site
+from tests.support.website.site import READS, Site, message, message_with, running_site
 from zkdash.config.access import AccessConfig, GrantConfig, OidcConfig
 from zkdash.store import schema
 
+pytestmark = READS
 WITH_DENIAL = (*GRANTS, GrantConfig("no-guests", role="none", groups=("guests",), clusters=("prod",)))
 BY_PROXY = AccessConfig("proxy", WITH_DENIAL, proxies=LOOPBACK)
 PROD = "/api/v1/clusters/prod"
 NOTICE = "Group deny rules aren't enforced"
+reused_key = cache(openid.new_key)
+"""Generating a key takes longer than signing in."""
 
 
-@pytest.fixture
-async def provider() -> AsyncIterator[StrictProvider]:
+@pytest_asyncio.fixture(loop_scope="module")
+async def provider(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[StrictProvider]:
+    monkeypatch.setattr(openid, "new_key", reused_key)
     provider = StrictProvider()
     provider.scopes.append("groups")
     async with provider.server:
@@ -39,10 +46,33 @@ def by_provider(provider: StrictProvider) -> AccessConfig:
     return AccessConfig("oidc", WITH_DENIAL, oidc=OidcConfig(provider.issuer, CLIENT, SECRET))
 
 
-@pytest.fixture
-async def site(tmp_path: Path, provider: StrictProvider) -> AsyncIterator[Site]:
-    async with running_site(tmp_path, "prod", access=by_provider(provider)) as running:
-        yield running
+@pytest.fixture(scope="module")
+async def running(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Site]:
+    async with running_site(tmp_path_factory.mktemp("site"), "prod") as one:
+        yield one
+
+
+@pytest_asyncio.fixture(loop_scope="module")
+async def site(running: Site, provider: StrictProvider) -> Site:
+    """A site that has sessions of other tests, but hasn't talked to this provider yet."""
+    platform = running.platform
+    platform.access.provider = None  # an earlier one may have had the same port
+    platform.config = replace(platform.config, access=by_provider(provider))
+    platform.access.reload(platform.config.access)
+    return running
+
+
+@pytest_asyncio.fixture(loop_scope="module")
+async def own_site(tmp_path: Path, provider: StrictProvider) -> AsyncIterator[Site]:
+    """A site at which nobody has signed in."""
+    async with running_site(tmp_path, "prod", access=by_provider(provider)) as one:
+        yield one
+
+
+@pytest.fixture(scope="module")
+async def behind_proxy(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Site]:
+    async with running_site(tmp_path_factory.mktemp("behind-proxy"), "prod", access=BY_PROXY) as one:
+        yield one
 
 
 async def test_denial_applies_if_groups_need_their_scope(site: Site, provider: StrictProvider) -> None:
@@ -95,27 +125,31 @@ async def test_lasting_error_ends_the_sign_in(site: Site, provider: StrictProvid
 
 
 async def test_missing_claim_is_logged_and_shown_to_admins(
-    site: Site, provider: StrictProvider, caplog: pytest.LogCaptureFixture
+    own_site: Site, provider: StrictProvider, caplog: pytest.LogCaptureFixture
 ) -> None:
     provider.claims = {"preferred_username": "<ada>"}
-    _, page = await sign_in(site)
+    _, page = await sign_in(own_site)
+
     (line,) = logged(caplog, NOTICE)
     assert "groups_claim" in line["fix"]
     assert NOTICE not in page
 
     provider.claims = {"preferred_username": "root"}
-    _, page = await sign_in(site)
+    _, page = await sign_in(own_site)
+
     assert "no groups for &lt;ada&gt;, root." in page
     assert "groups_claim" in page
 
 
-async def test_empty_claim_ends_the_notice(site: Site, provider: StrictProvider) -> None:
+async def test_empty_claim_ends_the_notice(own_site: Site, provider: StrictProvider) -> None:
     provider.claims = {"preferred_username": "root"}
-    await sign_in(site)
+    await sign_in(own_site)
+
     provider.claims["groups"] = []
-    await sign_in(site)
-    await site.platform.access.reload_and_clean_up()
-    assert NOTICE not in await site.text("/account")
+    await sign_in(own_site)
+    await own_site.platform.access.reload_and_clean_up()
+
+    assert NOTICE not in await own_site.text("/account")
 
 
 async def test_missing_header_is_shown_to_admins_while_there_are_denials(tmp_path: Path) -> None:
@@ -131,10 +165,14 @@ async def test_missing_header_is_shown_to_admins_while_there_are_denials(tmp_pat
     "header", ["", ",", "(null)", "-", "[]", "<no value>", "{http.auth.user.groups}", "$groups", "%{groups}e"]
 )
 async def test_header_without_a_name_counts_as_missing(
-    tmp_path: Path, caplog: pytest.LogCaptureFixture, header: str
+    behind_proxy: Site, caplog: pytest.LogCaptureFixture, header: str
 ) -> None:
-    async with running_site(tmp_path, "prod", access=BY_PROXY) as site:
-        assert NOTICE in await site.text("/", headers={"X-Forwarded-User": "root", "X-Forwarded-Groups": header})
+    root = {"X-Forwarded-User": "root"}
+    assert NOTICE not in await behind_proxy.text("/", headers=root | {"X-Forwarded-Groups": "ops"})
+
+    page = await behind_proxy.text("/", headers=root | {"X-Forwarded-Groups": header})
+
+    assert NOTICE in page
     assert len(logged(caplog, NOTICE)) == 1
 
 
@@ -164,12 +202,12 @@ async def test_pattern_of_a_denial_matches_pieces_of_a_quoted_name(tmp_path: Pat
 @pytest.mark.parametrize(
     "form", ["dev|{}", '["dev","{}"]', "/dev/{}", "cn={},dc=example", r"CN=x\,{},DC=y", '"x,{},y"']
 )
-async def test_reading_of_a_header_denies_but_never_grants(tmp_path: Path, form: str) -> None:
-    ada = {"X-Forwarded-User": "ada"}
-    async with running_site(tmp_path, "prod", access=BY_PROXY) as site:
-        await site.text(PROD, 404, headers=ada | {"X-Forwarded-Groups": form.format("guests")})
-        page = await site.text("/", headers=ada | {"X-Forwarded-Groups": form.format("ops")})
-    assert 'data-role="viewer"' in page
+async def test_reading_of_a_header_denies_but_never_grants(behind_proxy: Site, form: str) -> None:
+    as_guest = {"X-Forwarded-User": "ada", "X-Forwarded-Groups": form.format("guests")}
+    as_operator = {"X-Forwarded-User": "ada", "X-Forwarded-Groups": form.format("ops")}
+
+    await behind_proxy.text(PROD, 404, headers=as_guest)
+    assert 'data-role="viewer"' in await behind_proxy.text("/", headers=as_operator)
 
 
 async def test_unclear_claim_matches_no_pattern_of_a_grant(site: Site, provider: StrictProvider) -> None:

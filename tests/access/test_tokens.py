@@ -9,11 +9,13 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+import pytest_asyncio
 from aiohttp import WSMsgType
 
 from tests.support.deadlines import patience_s
+from tests.support.services.stores import ONE_ENGINE
 from tests.support.website.signed import OURS, actions, by_password, sign_in, user
-from tests.support.website.site import Site, running_site
+from tests.support.website.site import READS, Site, running_site
 from zkdash.access import passwords
 from zkdash.access.permissions import Role
 from zkdash.access.service import AccessService
@@ -21,7 +23,7 @@ from zkdash.access.sessions import Tokens, hash_secret
 from zkdash.common.clock import now_ms
 from zkdash.config.access import AccessConfig, write_users
 from zkdash.features.sharing.service import SHARING
-from zkdash.store import access, schema
+from zkdash.store import Store, access, schema
 from zkdash.store.errors import StoreUnavailable
 
 
@@ -31,6 +33,20 @@ async def site(tmp_path: Path) -> AsyncIterator[Site]:
     async with running_site(tmp_path, "prod", "other", access=access) as running:
         await sign_in(running, "ada")
         yield running
+
+
+@pytest.fixture(scope="module")
+async def running(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Site]:
+    folder = tmp_path_factory.mktemp("site")
+    async with running_site(folder, "prod", "other", access=by_password(folder, user("ada", "ops"))) as one:
+        yield one
+
+
+@pytest_asyncio.fixture(loop_scope="module")
+async def shared_site(running: Site) -> Site:
+    """A site that has tokens of other tests."""
+    await sign_in(running, "ada")
+    return running
 
 
 async def made(site: Site, **changes: str) -> str:
@@ -76,11 +92,13 @@ async def test_token_permissions_are_limited_by_owner_role_and_clusters(site: Si
     assert await status_of(site, "/api/v1/silences", secret, "POST", json=body) == 403
 
 
-async def test_invalid_token_is_rejected_even_with_a_valid_cookie(site: Site) -> None:
-    async with site.client.get("/api/v1/clusters", headers={"Authorization": "Bearer zkd_wrong"}) as answer:
+@READS
+async def test_invalid_token_is_rejected_even_with_a_valid_cookie(shared_site: Site) -> None:
+    async with shared_site.client.get("/api/v1/clusters", headers={"Authorization": "Bearer zkd_wrong"}) as answer:
         assert answer.status == 401
+
     for secret in ["zkd_", "zkd_wrong", "wrong", "zkd_" + "a" * 43, ""]:
-        assert await status_of(site, "/api/v1/clusters", secret) == 401
+        assert await status_of(shared_site, "/api/v1/clusters", secret) == 401
 
 
 async def test_expired_revoked_and_orphaned_tokens_are_rejected(site: Site, tmp_path: Path) -> None:
@@ -184,11 +202,14 @@ async def test_missing_users_file_removes_no_user(site: Site, tmp_path: Path, mo
     assert await works(site, secret, link) == (200, 200)
 
 
-async def test_a_revoked_token_ends_its_stream(site: Site) -> None:
-    secret = await made(site)
+@READS
+async def test_a_revoked_token_ends_its_stream(shared_site: Site) -> None:
+    secret = await made(shared_site)
     headers = {"Authorization": f"Bearer {secret}"}
-    socket = await site.client.ws_connect("/api/v1/events/stream", headers=headers)
-    await site.platform.access.revoke(site.platform.access.tokens.find(secret))
+    socket = await shared_site.client.ws_connect("/api/v1/events/stream", headers=headers)
+
+    await shared_site.platform.access.revoke(shared_site.platform.access.tokens.find(secret))
+
     while (message := await socket.receive(timeout=patience_s())).type is WSMsgType.TEXT:
         pass
     assert message.data == 1001
@@ -209,19 +230,26 @@ async def test_last_use_of_a_token_is_shown_and_saved_once_a_minute(site: Site) 
     assert (again.find(secret).used_at, again.find(secret).used_from) == (first, "127.0.0.1")  # type: ignore[union-attr]  # as above
 
 
-async def test_token_is_not_accepted_for_account_pages_and_share_links(site: Site) -> None:
-    secret, narrow = await made(site), await made(site, clusters="prod")
+@READS
+async def test_token_is_not_accepted_for_account_pages_and_share_links(shared_site: Site) -> None:
+    secret, narrow = await made(shared_site), await made(shared_site, clusters="prod")
+
     form = {"of": "/clusters/other", "lasts": "7d", "kind": "live"}
     headers = {"Authorization": f"Bearer {narrow}"} | OURS
-    async with site.client.post("/shares", data=form, headers=headers) as answer:
-        assert (answer.status, "Sign in to create one" in await answer.text()) == (403, True)
-    assert await status_of(site, "/account", secret) == 403
+    async with shared_site.client.post("/shares", data=form, headers=headers) as answer:
+        assert answer.status == 403
+        assert "Sign in to create one" in await answer.text()
+
+    assert await status_of(shared_site, "/account", secret) == 403
     headers = {"Authorization": f"Bearer {secret}"} | OURS
-    async with site.client.post("/account/tokens", data={"name": "x"}, headers=headers) as answer:
+    async with shared_site.client.post("/account/tokens", data={"name": "x"}, headers=headers) as answer:
         assert answer.status == 403
 
 
-async def test_invalid_token_form_is_rejected(site: Site) -> None:
+@READS
+async def test_invalid_token_form_is_rejected(shared_site: Site) -> None:
+    before = shared_site.platform.access.tokens.list_entries()
+
     for changes, message in [
         ({"name": ""}, "Enter a token name."),
         ({"name": "x" * 81}, "name has 81 characters, but at most 80 are allowed."),
@@ -231,10 +259,10 @@ async def test_invalid_token_form_is_rejected(site: Site) -> None:
         ({"lasts": "9999"}, "Choose an expiration."),
     ]:
         form = {"name": "a script", "role": "viewer", "clusters": "", "lasts": "30"} | changes
-        async with site.client.post("/account/tokens", data=form, headers=OURS) as answer:
+        async with shared_site.client.post("/account/tokens", data=form, headers=OURS) as answer:
             assert answer.status == 400
             assert message in html.unescape(await answer.text())
-        assert site.platform.access.tokens.list_entries() == []
+        assert shared_site.platform.access.tokens.list_entries() == before
 
 
 async def test_only_the_owner_and_admins_can_revoke_a_token(site: Site) -> None:
@@ -281,15 +309,20 @@ async def test_only_tokens_that_were_made_for_it_see_secrets(tmp_path: Path) -> 
             await sign_in(site, "ada")
 
 
-async def test_entries_belong_to_users_as_the_configuration_compares_names(site: Site) -> None:
-    tokens = Tokens(site.platform.store)
-    await tokens.make("script", "Ada", (), "basic", role=Role.VIEWER, clusters=(), lifetime_ms=60_000)
-    again = Tokens(site.platform.store)
+@ONE_ENGINE
+async def test_entries_belong_to_users_as_the_configuration_compares_names(store: Store) -> None:
+    await Tokens(store).make("script", "Ada", (), "basic", role=Role.VIEWER, clusters=(), lifetime_ms=60_000)
+    again = Tokens(store)
+
     again.set_normalizer(AccessConfig().normalize)
     await again.refresh()
+
     assert [token.name for token in again.list_entries("ada")] == ["script"]
+
     again.set_normalizer(AccessConfig(ignore_case=False).normalize)
-    assert (len(again.list_entries("ada")), len(again.list_entries("Ada"))) == (0, 1)
+
+    assert again.list_entries("ada") == []
+    assert len(again.list_entries("Ada")) == 1
 
 
 async def test_links_that_tokens_made_before_1_0_have_their_owners_permissions(site: Site) -> None:

@@ -14,13 +14,15 @@ import orjson
 import pytest
 
 from tests.support.fakes.access import FakeAccess, someone
+from tests.support.services.stores import ONE_ENGINE
 from tests.support.website.api import SCHEMAS, check
 from tests.support.website.routes import ROUTES
 from tests.support.website.signed import quick_hash
-from tests.support.website.site import Site, running_site
+from tests.support.website.site import READS, Site, running_site
 from zkdash.access import audit, sharing
 from zkdash.access.audit import VISITOR_ACTIONS, AuditLog
 from zkdash.access.permissions import Grant, Permissions, Role
+from zkdash.store import Store
 from zkdash.store.access import AuditFilter
 
 
@@ -30,6 +32,20 @@ async def site(tmp_path: Path) -> AsyncIterator[Site]:
         running.platform.access = FakeAccess()
         running.platform.access.person = someone(Role.ADMIN)
         yield running
+
+
+@pytest.fixture(scope="module")
+async def running(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Site]:
+    async with running_site(tmp_path_factory.mktemp("site"), "prod") as one:
+        one.platform.access = FakeAccess()
+        yield one
+
+
+@pytest.fixture
+def shared_site(running: Site) -> Site:
+    """A site that has entries of other tests."""
+    running.platform.access.person = someone(Role.ADMIN)
+    return running
 
 
 async def entries(site: Site) -> list[tuple[str, str, str, str]]:
@@ -48,19 +64,24 @@ async def test_every_change_is_in_the_audit_log(site: Site) -> None:
     ]
 
 
-async def test_only_admins_can_read_the_audit_log(site: Site) -> None:
-    site.platform.access.person = someone(Role.OPERATOR)
+@READS
+async def test_only_admins_can_read_the_audit_log(shared_site: Site) -> None:
+    shared_site.platform.access.person = someone(Role.OPERATOR)
+
     for path in ("/audit", "/api/v1/audit", "/api/v1/audit?format=csv"):
-        assert "This requires the admin role on all clusters; yours is operator." in await site.text(path, 403)
+        assert "This requires the admin role on all clusters; yours is operator." in await shared_site.text(path, 403)
 
 
-async def test_time_range_applies_to_the_page_and_its_exports(site: Site) -> None:
-    await site.platform.audit.record("export", someone(Role.ADMIN), "/recent", cluster="prod")
-    page = await site.text("/audit?range=1h")
+@READS
+async def test_time_range_applies_to_the_page_and_its_exports(shared_site: Site) -> None:
+    await shared_site.platform.audit.record("export", someone(Role.ADMIN), "/recent", cluster="prod")
+
+    page = await shared_site.text("/audit?range=1h")
+
     assert "/recent" in page
     assert re.search(r'href="/api/v1/audit\?from=[^"]+format=csv"', page)
-    assert "/recent" not in await site.text("/audit?to=2020-01-01T00:00")
-    assert "Unknown range" in await site.text("/audit?range=never", 400)
+    assert "/recent" not in await shared_site.text("/audit?to=2020-01-01T00:00")
+    assert "Unknown range" in await shared_site.text("/audit?range=never", 400)
 
 
 async def test_page_and_api_apply_the_filters(site: Site) -> None:
@@ -106,9 +127,10 @@ async def test_admin_does_not_read_names_of_znodes_that_a_grant_denies(site: Sit
     assert "plan-9" in await site.text("/audit")
 
 
-async def test_invalid_audit_queries_are_rejected(site: Site) -> None:
+@READS
+async def test_invalid_audit_queries_are_rejected(shared_site: Site) -> None:
     for query in ("x=1", "before=-1", "from=yesterday", "limit=0", "format=xml"):
-        await site.text(f"/api/v1/audit?{query}", 400)
+        await shared_site.text(f"/api/v1/audit?{query}", 400)
 
 
 async def test_audit_log_can_be_downloaded(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -132,16 +154,19 @@ async def test_old_audit_entries_are_deleted(site: Site) -> None:
         assert len(await entries(site)) == left
 
 
-async def test_audit_log_limits_entries_of_visitors(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+@ONE_ENGINE
+async def test_audit_log_limits_entries_of_visitors(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
     """Visitors without an account can't flood the log with opened share links and failed sign-ins."""
     monkeypatch.setattr(audit, "VISITS_PER_ADDRESS", 6)
     monkeypatch.setattr(audit, "VISITS_PER_HOUR", 30)
-    log = AuditLog(site.platform.store)
+    log = AuditLog(store)
+
     for number in range(20):
         for address in ("192.0.2.1", f"198.51.100.{number}"):
             for action in VISITOR_ACTIONS:
                 await log.record(action, None, address=address)
     await log.record("sign-in", someone(Role.ADMIN), address="192.0.2.1")
+
     written = [each.address async for each in log.all(AuditFilter())]
     assert len(written) == 30 + 1
     assert written.count("192.0.2.1") == 6 + 1
@@ -151,10 +176,11 @@ def test_no_route_changes_audit_entries() -> None:
     assert {(route.method, route.role.name) for route in ROUTES if "audit" in route.path} == {("GET", "ADMIN")}
 
 
-async def test_audit_log_only_accepts_get(site: Site) -> None:
+@READS
+async def test_audit_log_only_accepts_get(shared_site: Site) -> None:
     for method in ("POST", "PUT", "PATCH", "DELETE"):
         for path in ("/audit", "/api/v1/audit", "/api/v1/audit/1"):
-            refused: Any = await site.client.request(method, path, json={})
+            refused: Any = await shared_site.client.request(method, path, json={})
             assert refused.status in (403, 404, 405), (method, path)
 
 

@@ -9,38 +9,42 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from aiohttp import WSMsgType
 
-from tests.support.deadlines import patience_s
+from tests.support.fakes.clock import skip_ahead
 from tests.support.website.signed import GRANTS, LOOPBACK, OURS, by_password, user
-from tests.support.website.site import Site, running_site
+from tests.support.website.site import READS, Site, close_code, running_site
 from zkdash.access.service import is_in_networks
 from zkdash.config.access import AccessConfig, GrantConfig
 from zkdash.web.core.middleware import find_client_address
 from zkdash.web.live import sessions
 
 ELSEWHERE = (ipaddress.ip_network("10.0.0.0/8"),)
+BY_PROXY = AccessConfig("proxy", GRANTS, proxies=LOOPBACK)
 ADA = {"X-Forwarded-User": "ada", "X-Forwarded-Groups": "ops, all"}
 TOKEN = {"name": "a script", "role": "operator", "clusters": "", "lasts": "7"}
 
 
-@pytest.fixture
-async def site(tmp_path: Path) -> AsyncIterator[Site]:
-    async with running_site(tmp_path, "prod", access=AccessConfig("proxy", GRANTS, proxies=LOOPBACK)) as running:
+@pytest.fixture(scope="module")
+async def site(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Site]:
+    async with running_site(tmp_path_factory.mktemp("site"), "prod", access=BY_PROXY) as running:
         yield running
 
 
+@READS
 async def test_proxy_header_identifies_the_user(site: Site) -> None:
     page = await site.text("/clusters/prod", headers=ADA)
     assert 'id="who">ada<' in page
     assert "/sign-out" not in page  # only the proxy can end the session
+
     page = await site.text("/account", headers=ADA)
     assert "Groups: ops, all" in page
     assert "Your sessions" not in page
+
     keycloak = [("X-Forwarded-User", "ada"), ("X-Forwarded-Groups", "/ops")]
     assert "Groups: /ops, ops" in await site.text("/account", headers=keycloak)
 
 
+@READS
 async def test_request_without_a_user_header_is_anonymous(site: Site) -> None:
     for headers in [
         [],
@@ -85,6 +89,7 @@ async def test_forwarded_address_scheme_and_host_are_accepted_from_known_proxies
         assert session.address == ("198.51.100.7" if trusted else "127.0.0.1")
 
 
+@READS
 async def test_a_host_that_the_proxy_forwards_is_checked_like_any(site: Site) -> None:
     async with site.client.get("/", headers=ADA | {"X-Forwarded-Host": "evil.example"}) as answer:
         assert answer.status == 421
@@ -134,6 +139,7 @@ async def test_user_and_group_names_ignore_case_by_default(tmp_path: Path, heade
         await site.text("/api/v1/clusters/prod", headers=headers)
 
 
+@READS
 async def test_tokens_use_current_groups_from_the_proxy(site: Site) -> None:
     async with site.client.post("/account/tokens", data=TOKEN, headers=ADA | OURS) as made:
         secret = re.findall(r"zkd_[\w-]{43}", await made.text())[0]
@@ -141,14 +147,20 @@ async def test_tokens_use_current_groups_from_the_proxy(site: Site) -> None:
     headers = {"Authorization": f"Bearer {secret}"}
     async with site.client.post("/api/v1/silences", json=silence, headers=headers) as answer:
         assert answer.status != 403
+
     await site.text("/", headers=ADA | {"X-Forwarded-Groups": "all"})
+
     async with site.client.post("/api/v1/silences", json=silence, headers=headers) as answer:
         assert answer.status == 403
 
 
-async def test_websocket_behind_the_proxy_is_closed_periodically(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_websocket_behind_the_proxy_is_closed_periodically(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(sessions, "PROXY_WEBSOCKET_TTL_S", 0.0)
-    socket = await site.listen("/", **ADA)
-    while (message := await socket.receive(timeout=patience_s())).type is WSMsgType.TEXT:
-        pass
-    assert message.data == 1001
+    async with running_site(tmp_path, "prod", access=BY_PROXY) as site:
+        socket = await site.listen("/", **ADA)
+
+        skip_ahead(sessions.CHECK_INTERVAL_S)
+
+        assert await close_code(socket) == 1001

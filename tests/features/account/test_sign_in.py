@@ -16,7 +16,7 @@ from aiohttp.test_utils import make_mocked_request
 from tests.support.deadlines import patience_s
 from tests.support.stopwatch import Stopwatch
 from tests.support.website.signed import OURS, PASSWORD, actions, by_password, sign_in, user
-from tests.support.website.site import Site, running_site
+from tests.support.website.site import READS, Site, running_site
 from zkdash.access import passwords, service
 from zkdash.access.passwords import PasswordQueue
 from zkdash.access.sessions import Sessions, hash_secret
@@ -35,6 +35,20 @@ async def site(tmp_path: Path) -> AsyncIterator[Site]:
     access = by_password(tmp_path, user("ada", "ops"), user("bob"), user("root"))
     async with running_site(tmp_path, "prod", access=access) as running:
         yield running
+
+
+@pytest.fixture(scope="module")
+async def running(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Site]:
+    folder = tmp_path_factory.mktemp("site")
+    async with running_site(folder, "prod", access=by_password(folder, user("ada", "ops"))) as one:
+        yield one
+
+
+@pytest.fixture
+def shared_site(running: Site) -> Site:
+    """A site that has sessions of other tests. Its client isn't signed in."""
+    running.client.session.cookie_jar.clear()
+    return running
 
 
 def cookie_of(site: Site) -> str:
@@ -123,12 +137,16 @@ async def test_every_sign_in_starts_a_new_session(site: Site) -> None:
     ]  # the old one has ended
 
 
-async def test_sign_in_and_out_are_refused_from_another_site(site: Site) -> None:
+@READS
+async def test_sign_in_and_out_are_refused_from_another_site(shared_site: Site) -> None:
+    before = await actions(shared_site)
+
     for headers in ({"Sec-Fetch-Site": "cross-site"}, {"Origin": "https://evil.example"}):
         for path in ("/sign-in", "/sign-out", "/account/tokens", "/account/sessions/end"):
-            answer = await site.client.post(path, data={"user": "ada"}, headers=headers, allow_redirects=False)
-            assert (path, answer.status) == (path, 403)
-    assert await actions(site) == []
+            answer = await shared_site.client.post(path, data={"user": "ada"}, headers=headers, allow_redirects=False)
+            assert answer.status == 403, path
+
+    assert await actions(shared_site) == before
 
 
 @pytest.mark.parametrize(
@@ -143,9 +161,12 @@ def test_sign_in_redirects_only_to_own_pages(wanted: str) -> None:
     assert safe_return_url(wanted) == "/"
 
 
-async def test_return_url_of_another_site_is_ignored(site: Site) -> None:
-    answer = await sign_in(site, "ada", after="//evil.example")
-    assert (answer.status, answer.headers["Location"]) == (303, "/")
+@READS
+async def test_return_url_of_another_site_is_ignored(shared_site: Site) -> None:
+    answer = await sign_in(shared_site, "ada", after="//evil.example")
+
+    assert answer.status == 303
+    assert answer.headers["Location"] == "/"
 
 
 async def test_sign_out_ends_the_session(site: Site) -> None:
@@ -159,22 +180,28 @@ async def test_sign_out_ends_the_session(site: Site) -> None:
     assert [what for what, _, _ in await actions(site)] == ["sign-in", "sign-out"]
 
 
-async def test_anonymous_request_gets_a_redirect_or_json(site: Site) -> None:
-    assert await status_of(site, "/alerts") == 303
-    async with site.client.get(
+@READS
+async def test_anonymous_request_gets_a_redirect_or_json(shared_site: Site) -> None:
+    assert await status_of(shared_site, "/alerts") == 303
+
+    async with shared_site.client.get(
         "/alerts", headers={"HX-Request": "true", "HX-Current-URL": "http://h/timeline?range=1h"}
     ) as answer:
-        assert (answer.status, answer.headers["HX-Redirect"]) == (401, "/sign-in?next=%2Ftimeline%3Frange%3D1h")
-    async with site.client.get("/api/v1/clusters") as answer:
-        assert (answer.status, answer.content_type) == (401, "application/problem+json")
+        assert answer.status == 401
+        assert answer.headers["HX-Redirect"] == "/sign-in?next=%2Ftimeline%3Frange%3D1h"
+
+    async with shared_site.client.get("/api/v1/clusters") as answer:
+        assert answer.status == 401
+        assert answer.content_type == "application/problem+json"
         assert answer.headers["WWW-Authenticate"] == 'Bearer realm="zkdash"'
+
     for path in ("/live?page=/", "/api/v1/events/stream"):
         with pytest.raises(aiohttp.WSServerHandshakeError) as refused:
-            await site.client.ws_connect(path)
+            await shared_site.client.ws_connect(path)
         assert refused.value.status == 401
-    async with site.client.get("/nowhere") as answer:
-        assert (answer.status, "prod" in await answer.text()) == (404, False)
-    await site.text("/healthz")
+
+    assert "prod" not in await shared_site.text("/nowhere", 404)
+    await shared_site.text("/healthz")
 
 
 async def test_sessions_survive_a_restart_until_they_expire(site: Site) -> None:
@@ -355,13 +382,16 @@ def test_user_agent_is_shown_as_browser_and_system() -> None:
     ] == ["Chrome on Linux", "Edge on Linux", "Firefox on Windows", "curl/8.5", "–"]
 
 
-async def test_open_page_alone_does_not_keep_a_session_active(site: Site) -> None:
-    await sign_in(site, "ada")
-    session = site.platform.access.sessions.find(cookie_of(site))
+@READS
+async def test_open_page_alone_does_not_keep_a_session_active(shared_site: Site) -> None:
+    await sign_in(shared_site, "ada")
+    session = shared_site.platform.access.sessions.find(cookie_of(shared_site))
     session.seen_at = before = session.seen_at - 1000
-    await site.text("/live?page=/")
+
+    await shared_site.text("/live?page=/")
     assert session.seen_at == before
-    await site.text("/")
+
+    await shared_site.text("/")
     assert session.seen_at > before
 
 

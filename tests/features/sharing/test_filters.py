@@ -14,12 +14,22 @@ from tests.support.until import until
 from tests.support.website.fleet import acknowledge, add_connected, lose
 from tests.support.website.html import Page
 from tests.support.website.share_links import date_back_links, share
-from tests.support.website.site import Site, message, message_with, running_site
+from tests.support.website.site import READS, Site, message, message_with, running_site
 
 
 @pytest.fixture
 async def site(tmp_path: Path) -> AsyncIterator[Site]:
     async with running_site(tmp_path, "acme", "rival") as running:
+        yield running
+
+
+@pytest.fixture(scope="module")
+async def shared_site(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Site]:
+    """A site whose clusters are lost and acknowledged."""
+    async with running_site(tmp_path_factory.mktemp("site"), "acme", "rival") as running:
+        await lose(running, "acme", "rival")
+        await acknowledge(running, "acme", "restarting it")
+        await acknowledge(running, "rival", "they haven't paid")
         yield running
 
 
@@ -33,12 +43,11 @@ async def test_live_link_shows_a_cluster_only_while_it_matches(site: Site) -> No
         assert "acme" not in await message_with(socket, "No clusters match")
 
 
+@READS
 @pytest.mark.parametrize("kind", ["live", "fixed"])
-async def test_counts_events_and_notes_follow_the_filter(site: Site, kind: str) -> None:
-    await lose(site, "acme", "rival")
-    await acknowledge(site, "acme", "restarting it")
-    await acknowledge(site, "rival", "they haven't paid")
-    html = await site.text(await share(site, "/?q=acme", kind))
+async def test_counts_events_and_notes_follow_the_filter(shared_site: Site, kind: str) -> None:
+    html = await shared_site.text(await share(shared_site, "/?q=acme", kind))
+
     assert "Acknowledged 1" in Page(html).text
     assert "<strong>acme</strong>" in html
     assert "restarting it" in html
@@ -52,18 +61,24 @@ async def test_link_has_no_events_if_its_creator_saw_none(site: Site) -> None:
     assert "Recent activity" not in await site.text(await share(site, "/?q=acme"))
 
 
-async def test_timeline_without_matches_does_not_say_that_no_cluster_is_configured(site: Site) -> None:
-    html = await site.text(await share(site, "/timeline?q=none&view=outages"))
+@READS
+async def test_timeline_without_matches_does_not_say_that_no_cluster_is_configured(shared_site: Site) -> None:
+    html = await shared_site.text(await share(shared_site, "/timeline?q=none&view=outages"))
+
     assert "No matching clusters" in html
     assert "No clusters configured" not in html
 
 
-async def test_form_counts_the_matching_clusters(site: Site) -> None:
-    assert "matches 1 cluster now" in Page(await site.text("/shares/new", params={"of": "/?q=acme"})).text
+@READS
+async def test_form_counts_the_matching_clusters(shared_site: Site) -> None:
+    form = await shared_site.text("/shares/new", params={"of": "/?q=acme"})
+
+    assert "matches 1 cluster now" in Page(form).text
 
 
-async def test_invalid_filter_cannot_be_shared(site: Site) -> None:
-    assert "Invalid group or state" in await site.text("/shares/new", 400, params={"of": "/?state=odd"})
+@READS
+async def test_invalid_filter_cannot_be_shared(shared_site: Site) -> None:
+    assert "Invalid group or state" in await shared_site.text("/shares/new", 400, params={"of": "/?state=odd"})
 
 
 async def test_losses_of_all_matching_clusters_are_not_blamed_on_zkdash(site: Site) -> None:

@@ -7,33 +7,44 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+import pytest_asyncio
 
 from tests.support.fakes.broken_store import away
 from tests.support.fakes.ensembles import serving
 from tests.support.website.people import Door, person
 from tests.support.website.share_links import share
 from tests.support.website.signed import OURS, by_password, sign_in, user
-from tests.support.website.site import Site, message, message_with, running_site
+from tests.support.website.site import READS, Site, message, message_with, running_site
 from zkdash.access.permissions import Role
 from zkdash.config.web import SharingConfig, StatusConfig
+from zkdash.features.sharing.status import STATUS_PAGE_CACHE
 
+pytestmark = READS
 HOST = "db.internal"
 STORE_ERROR = f"the PostgreSQL database zkdash at {HOST}:5432: connection refused"
 FORM = {"of": "/", "lasts": "7d", "kind": "live"}
 
 
-@pytest.fixture
-async def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Site]:
-    """A site without sign-in that can save neither events nor samples."""
-    async with running_site(tmp_path, "acme", "rival") as running:
-        platform = running.platform
+@pytest.fixture(scope="module")
+async def running(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Site]:
+    async with running_site(tmp_path_factory.mktemp("site"), "acme", "rival") as one:
+        platform = one.platform
         platform.access = Door(platform.access)
         statuses = (StatusConfig("shop", ("acme",), title="Shop", public=True),)
         platform.config = replace(platform.config, sharing=SharingConfig(statuses=statuses))
-        for service in (platform.events, platform.history):
-            monkeypatch.setattr(type(service), "trouble", STORE_ERROR)
-        platform.ensemble.told(serving("zk1:2181", cluster="acme"))
-        yield running
+        yield one
+
+
+@pytest_asyncio.fixture(loop_scope="module")
+async def site(running: Site, monkeypatch: pytest.MonkeyPatch) -> Site:
+    """A site without sign-in that can save neither events nor samples."""
+    platform = running.platform
+    platform.access.person = Door.person
+    running.find(STATUS_PAGE_CACHE).clear()
+    for service in (platform.events, platform.history):
+        monkeypatch.setattr(type(service), "trouble", STORE_ERROR)
+    platform.ensemble.told(serving("zk1:2181", cluster="acme"))
+    return running
 
 
 @pytest.mark.parametrize("has_sign_in", [True, False])

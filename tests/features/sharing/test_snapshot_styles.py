@@ -4,24 +4,39 @@ from __future__ import annotations
 
 import re
 from collections.abc import AsyncIterator
-from pathlib import Path
 
 import pytest
 
 from tests.support.builders.released_snapshots import list_released_snapshots
 from tests.support.website.share_links import share
-from tests.support.website.signed import OURS
-from tests.support.website.site import Site, running_site
+from tests.support.website.signed import OURS, quick_hash
+from tests.support.website.site import READS, Site, running_site
+from zkdash.access import sharing
+from zkdash.features.sharing import entrance
+from zkdash.features.sharing.service import SHARING
 from zkdash.features.sharing.snapshot_styles import SHARED_STYLESHEETS, drop_unused_rules, find_release, read_styles
 from zkdash.web.core.assets import Asset, get_assets
 
 
+@pytest.fixture(scope="module")
+async def running(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Site]:
+    async with running_site(tmp_path_factory.mktemp("site"), "prod") as one:
+        yield one
+
+
 @pytest.fixture
-async def site(tmp_path: Path) -> AsyncIterator[Site]:
-    async with running_site(tmp_path, "prod") as running:
-        yield running
+def site(running: Site, monkeypatch: pytest.MonkeyPatch) -> Site:
+    """A site that has links of other tests, and checks passwords and tokens without delays."""
+    monkeypatch.setattr(entrance, "MIN_REJECTION_TIME_S", 0.0)
+    monkeypatch.setattr(sharing, "hash_password", quick_hash)
+    return running
 
 
+async def find_stored(site: Site, link: str) -> sharing.ShareLink:
+    return await site.find(SHARING).links.by_token(link.removeprefix("/s/"))
+
+
+@READS
 async def test_snapshot_is_not_affected_by_a_redesign(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     link = await share(site, "/clusters/prod", "fixed")
     before = await site.text(f"{link}/snapshot.css")
@@ -34,23 +49,32 @@ async def test_snapshot_is_not_affected_by_a_redesign(site: Site, monkeypatch: p
     assert await site.text(f"{link}/snapshot.css") == before
 
 
+@READS
 async def test_styles_add_little_to_the_store(site: Site) -> None:
-    await share(site, "/clusters/prod", "fixed")
-    async with site.platform.store.begin() as connection:
-        stored = (await connection.exec_driver_sql("SELECT content FROM shares")).scalar_one()
-    assert stored.index("-->") < 12_000
+    link = await share(site, "/clusters/prod", "fixed")
+
+    stored = await find_stored(site, link)
+
+    assert stored.content.index("-->") < 12_000
 
 
+@READS
 async def test_styles_need_the_password(site: Site) -> None:
     link = await share(site, "/", "fixed", password="sesame")
     await site.text(f"{link}/snapshot.css", 410)
+
     await site.client.post(link, data={"password": "sesame"}, headers=OURS)
+
     await site.text(f"{link}/snapshot.css")
 
 
+@READS
 async def test_styles_end_with_the_link(site: Site) -> None:
     link = await share(site, "/", "fixed")
-    await site.client.post("/shares/1/revoke", headers=OURS)
+    stored = await find_stored(site, link)
+
+    await site.client.post(f"/shares/{stored.id}/revoke", headers=OURS)
+
     await site.text(f"{link}/snapshot.css", 410)
 
 

@@ -5,12 +5,11 @@ from __future__ import annotations
 import re
 from collections.abc import AsyncIterator
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
 
 from tests.support.fakes.access import someone
-from tests.support.website.site import Site, running_site
+from tests.support.website.site import READS, Site, running_site
 from zkdash.access.permissions import Permissions, Role
 from zkdash.config.web import SharingConfig, StatusConfig
 from zkdash.web.core.menus import list_status_pages
@@ -19,9 +18,10 @@ SHOP = StatusConfig("shop", ("prod",), title="Shop", public=True)
 HOUSE = StatusConfig("house", ("*",), title="House")
 
 
-@pytest.fixture
-async def site(tmp_path: Path) -> AsyncIterator[Site]:
-    async with running_site(tmp_path, "prod") as running:
+@pytest.fixture(scope="module")
+async def site(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Site]:
+    """Each test configures its status pages."""
+    async with running_site(tmp_path_factory.mktemp("site"), "prod") as running:
         yield running
 
 
@@ -33,17 +33,22 @@ async def find_links(site: Site, url: str) -> list[str]:
     return re.findall('href="(/status/[^"]*)"', await site.text(url))
 
 
+@READS
 @pytest.mark.parametrize("pages", [(), (SHOP,), (SHOP, HOUSE)])
 async def test_rail_links_to_each_configured_page(site: Site, pages: tuple[StatusConfig, ...]) -> None:
     configure(site, *pages)
+
     assert await find_links(site, "/timeline") == [f"/status/{page.name}" for page in pages]
 
 
+@READS
 async def test_go_to_finds_a_page_by_its_title_and_as_status_page(site: Site) -> None:
     configure(site, SHOP, HOUSE)
     partial = {"HX-Request": "true"}
+
     by_title = await site.text("/go?q=shop", headers=partial)
     by_kind = await site.text("/go?q=status+page", headers=partial)
+
     assert "/status/shop" in by_title
     assert "/status/house" not in by_title
     assert "/status/house" in by_kind

@@ -13,7 +13,7 @@ from tests.support.until import until
 from tests.support.website.fleet import acknowledge, add_connected, lose
 from tests.support.website.html import Page
 from tests.support.website.signed import OURS, actions, by_password, quick_hash, user
-from tests.support.website.site import close_code, message, message_with, running_site
+from tests.support.website.site import READS, close_code, message, message_with, running_site
 from tests.support.website.team_views import LINK, find_urls, share_team_view, team_form
 from tests.support.website.visitors import browser, share, sockets_of
 from zkdash.access import sharing
@@ -35,14 +35,22 @@ GRANTS = (
 )
 
 
-@pytest.fixture
-async def site(tmp_path, monkeypatch):
+@pytest.fixture(autouse=True)
+def quick(monkeypatch):
     monkeypatch.setattr(entrance, "MIN_REJECTION_TIME_S", 0.0)
     monkeypatch.setattr(sharing, "hash_password", quick_hash)
     monkeypatch.setattr(GuessThrottle, "delay_s", lambda _self, _place: 0.0)
     monkeypatch.setattr(team_views, "CHECK_INTERVAL_S", 3600.0)  # changes must close pages without it
-    access = replace(by_password(tmp_path, user("root"), user("ada"), user("bob")), grants=GRANTS)
-    async with running_site(tmp_path, "kafka-eu", "kafka-us", "solr", access=access) as running:
+
+
+def site_with_users(folder):
+    access = replace(by_password(folder, user("root"), user("ada"), user("bob")), grants=GRANTS)
+    return running_site(folder, "kafka-eu", "kafka-us", "solr", access=access)
+
+
+@pytest.fixture
+async def site(tmp_path):
+    async with site_with_users(tmp_path) as running:
         yield running
 
 
@@ -55,6 +63,25 @@ async def ada(site):
 @pytest.fixture
 async def reader(site):
     async with browser(site) as session:
+        yield session
+
+
+@pytest.fixture(scope="module")
+async def shared_site(tmp_path_factory):
+    """A site that has links of other tests."""
+    async with site_with_users(tmp_path_factory.mktemp("site")) as running:
+        yield running
+
+
+@pytest.fixture(scope="module")
+async def shared_ada(shared_site):
+    async with browser(shared_site, "ada") as session:
+        yield session
+
+
+@pytest.fixture(scope="module")
+async def shared_reader(shared_site):
+    async with browser(shared_site) as session:
         yield session
 
 
@@ -85,22 +112,24 @@ async def get_only_link(site):
     return link
 
 
-async def test_reader_browses_the_chosen_clusters_without_signing_in(ada, reader):
-    link = await share_team_view(ada, "kafka-eu", "kafka-us")
+@READS
+async def test_reader_browses_the_chosen_clusters_without_signing_in(shared_ada, shared_reader):
+    link = await share_team_view(shared_ada, "kafka-eu", "kafka-us")
 
-    overview = await read(reader, link)
+    overview = await read(shared_reader, link)
 
     assert list_clusters(overview) == ["kafka-eu", "kafka-us"]
     assert "Read-only view, shared by ada" in Page(overview).text
     assert "solr" not in overview
-    assert "Session timeout" in await read(reader, f"{link}/clusters/kafka-eu")
-    assert "Cluster “solr” not found" in await read(reader, f"{link}/clusters/solr", 404)
+    assert "Session timeout" in await read(shared_reader, f"{link}/clusters/kafka-eu")
+    assert "Cluster “solr” not found" in await read(shared_reader, f"{link}/clusters/solr", 404)
 
 
-async def test_pages_of_a_view_are_private_and_lead_only_to_each_other(ada, reader):
-    link = await share_team_view(ada, "kafka-eu", "kafka-us")
+@READS
+async def test_pages_of_a_view_are_private_and_lead_only_to_each_other(shared_ada, shared_reader):
+    link = await share_team_view(shared_ada, "kafka-eu", "kafka-us")
 
-    async with reader.get(f"{link}/timeline") as response:
+    async with shared_reader.get(f"{link}/timeline") as response:
         urls = find_urls(await response.text())
 
     assert response.headers["Referrer-Policy"] == "no-referrer"
@@ -109,14 +138,15 @@ async def test_pages_of_a_view_are_private_and_lead_only_to_each_other(ada, read
     assert [url for url in urls if not url.startswith(f"{link}/")] == []
 
 
+@READS
 @pytest.mark.parametrize(
     "page",
     ["//[", "/alerts", "/api/v1/clusters", "/metrics", "/shares", "/search", "/clusters/kafka-eu/znodes", "/nothing"],
 )
-async def test_other_pages_are_not_found_even_for_a_signed_in_reader(ada, page):
-    link = await share_team_view(ada, "kafka-eu")
+async def test_other_pages_are_not_found_even_for_a_signed_in_reader(shared_ada, page):
+    link = await share_team_view(shared_ada, "kafka-eu")
 
-    async with ada.get(link + page) as response:
+    async with shared_ada.get(link + page) as response:
         text = await response.text()
 
     assert response.status == 404
@@ -217,25 +247,27 @@ async def test_expiry_ends_the_updates(site, ada, reader, monkeypatch):
     await read(reader, f"{link}/timeline", 410)
 
 
-async def test_websocket_cannot_open_a_page_outside_the_view(ada, reader):
-    link = await share_team_view(ada, "kafka-eu")
+@READS
+async def test_websocket_cannot_open_a_page_outside_the_view(shared_ada, shared_reader):
+    link = await share_team_view(shared_ada, "kafka-eu")
 
     for page in ("/alerts", "/clusters/solr", "/clusters/kafka-eu/znodes"):
         with pytest.raises(WSServerHandshakeError):
-            await reader.ws_connect(f"{link}/live", params={"page": page})
+            await shared_reader.ws_connect(f"{link}/live", params={"page": page})
 
 
-async def test_password_leads_on_to_the_page_that_was_asked_for(ada, reader):
-    link = await share_team_view(ada, "kafka-eu", password="sesame")
+@READS
+async def test_password_leads_on_to_the_page_that_was_asked_for(shared_ada, shared_reader):
+    link = await share_team_view(shared_ada, "kafka-eu", password="sesame")
     page = f"{link}/timeline?range=6h"
-    assert "Password required" in await read(reader, page, headers={"Accept": "text/html"})
-    assert "kafka-eu" not in await read(reader, f"{link}/live?page=/frame", 403)
-    assert (await post(reader, page, password="wrong"))[0] == 403
+    assert "Password required" in await read(shared_reader, page, headers={"Accept": "text/html"})
+    assert "kafka-eu" not in await read(shared_reader, f"{link}/live?page=/frame", 403)
+    assert (await post(shared_reader, page, password="wrong"))[0] == 403
 
-    async with reader.post(page, data={"password": "sesame"}, headers=OURS) as response:
+    async with shared_reader.post(page, data={"password": "sesame"}, headers=OURS) as response:
         assert response.url.path_qs == page
 
-    assert "Session timeout" in await read(reader, f"{link}/clusters/kafka-eu")
+    assert "Session timeout" in await read(shared_reader, f"{link}/clusters/kafka-eu")
 
 
 async def test_open_view_keeps_working_without_the_database(site, ada, reader):
@@ -267,12 +299,13 @@ async def test_visit_is_audited_once_however_many_pages_it_opens(site, ada, read
     assert (await get_only_link(site)).opened == 1
 
 
-async def test_go_to_knows_only_the_view(ada, reader):
-    link = await share_team_view(ada, "kafka-eu")
+@READS
+async def test_go_to_knows_only_the_view(shared_ada, shared_reader):
+    link = await share_team_view(shared_ada, "kafka-eu")
 
-    assert "No matches" in await read(reader, f"{link}/go?q=solr")
-    assert "No matches" in await read(reader, f"{link}/go?q=silence+kafka")
-    assert f"{link}/clusters/kafka-eu/charts" in await read(reader, f"{link}/go?q=kafka+charts")
+    assert "No matches" in await read(shared_reader, f"{link}/go?q=solr")
+    assert "No matches" in await read(shared_reader, f"{link}/go?q=silence+kafka")
+    assert f"{link}/clusters/kafka-eu/charts" in await read(shared_reader, f"{link}/go?q=kafka+charts")
 
 
 async def test_view_works_below_a_base_path(tmp_path):
@@ -308,6 +341,7 @@ async def test_signed_in_viewers_are_not_offered_what_they_cannot_use(site, ada)
 # The form
 
 
+@READS
 @pytest.mark.parametrize(
     ("form", "error"),
     [
@@ -321,16 +355,20 @@ async def test_signed_in_viewers_are_not_offered_what_they_cannot_use(site, ada)
         (team_form("kafka-eu", paths="/a/../b"), "paths here are never relative"),
     ],
 )
-async def test_invalid_scope_creates_no_link(site, ada, form, error):
-    status, html = await post(ada, "/shares", **form)
+async def test_invalid_scope_creates_no_link(shared_site, shared_ada, form, error):
+    links = shared_site.find(SHARING).links
+    count_before = len(await links.all())
+
+    status, html = await post(shared_ada, "/shares", **form)
 
     assert status == 400
     assert error in Page(html).text
-    assert await site.find(SHARING).links.all() == []
+    assert len(await links.all()) == count_before
 
 
-async def test_viewer_cannot_create_a_view(site):
-    async with browser(site, "bob") as bob:
+@READS
+async def test_viewer_cannot_create_a_view(shared_site):
+    async with browser(shared_site, "bob") as bob:
         for url in ("/shares", "/shares/preview"):
             assert (await post(bob, url, **team_form("solr")))[0] == 403
 
@@ -346,6 +384,7 @@ async def test_hundreds_of_clusters_can_be_chosen(site, ada):
     assert (await get_only_link(site)).team_scope.clusters == tuple(names)
 
 
+@READS
 @pytest.mark.parametrize(
     ("form", "words"),
     [
@@ -362,14 +401,15 @@ async def test_hundreds_of_clusters_can_be_chosen(site, ada):
         (team_form(kind="fixed"), "can see this page as it is now"),
     ],
 )
-async def test_summary_says_what_readers_will_see(ada, form, words):
-    _, html = await post(ada, "/shares/summary", **form)
+async def test_summary_says_what_readers_will_see(shared_ada, form, words):
+    _, html = await post(shared_ada, "/shares/summary", **form)
 
     assert words in " ".join(Page(html).text.split())
 
 
-async def test_form_suggests_the_clusters_that_the_filter_matches(ada):
-    html = await read(ada, "/shares/new?of=/?q=eu")
+@READS
+async def test_form_suggests_the_clusters_that_the_filter_matches(shared_ada):
+    html = await read(shared_ada, "/shares/new?of=/?q=eu")
 
     assert re.findall(r'name="clusters" value="([\w-]+)" checked', html) == ["kafka-eu"]
     assert 'value="solr"' not in html
@@ -456,13 +496,14 @@ async def test_wall_link_follows_its_filter_and_has_no_other_page(site, ada, rea
     assert "kafka-eu" not in await read(reader, link + address, headers={"HX-Request": "true"})
 
 
-async def test_signed_in_wall_keeps_its_filter_and_offers_a_link(ada):
-    wall = await read(ada, "/?view=wall&q=eu")
+@READS
+async def test_signed_in_wall_keeps_its_filter_and_offers_a_link(shared_ada):
+    wall = await read(shared_ada, "/?view=wall&q=eu")
 
     assert list_clusters(wall) == ["kafka-eu"]
     assert "1 healthy" in wall
     (offer,) = [url for url in find_urls(wall) if url.startswith("/shares/new")]
-    form = await read(ada, offer)
+    form = await read(shared_ada, offer)
     assert 'name="of" value="/?view=wall&amp;q=eu"' in form
     assert 'value="90d" selected' in form
     assert 'value="live" checked' in form

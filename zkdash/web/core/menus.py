@@ -69,7 +69,8 @@ _items_by_menu: dict[Menu, dict[str, MenuItem]] = {menu: {} for menu in Menu}
 
 def add(menu: Menu, *pages: MenuItem) -> None:
     """List pages in a menu. Raises ValueError if another page has the same shortcut."""
-    href_by_shortcut = {item.shortcut: item.href for item in list_items(*Menu) if item.shortcut}
+    listed = [item for items in _items_by_menu.values() for item in items.values()]
+    href_by_shortcut = {item.shortcut: item.href for item in listed if item.shortcut}
     for page in pages:
         if page.shortcut and href_by_shortcut.setdefault(page.shortcut, page.href) != page.href:
             raise ValueError(

@@ -278,7 +278,7 @@ class Alerting(RuleBasedStateMachine):
                 self.check_that_nothing_stays_open()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_receivers_know_the_truth_whatever_fails_or_changes(monkeypatch):
     monkeypatch.setattr("zkdash.timeline.service.BATCH_WINDOW_S", 0)
     monkeypatch.setattr("zkdash.alerts.dispatcher._BATCH_WINDOW_S", 0)

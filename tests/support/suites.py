@@ -25,6 +25,8 @@ MARKERS_BY_FIXTURE = {
     "alertmanager": "long",
     "site": "site",
     "own_site": "site",
+    "shared_site": "site",
+    "empty_site": "site",
 }
 ALWAYS_LONG = {"postgresql", "realtime"}
 LONG_UNLESS_MAIN_WAY = {"browser", "zookeeper"}

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator
 
 import pytest
@@ -21,4 +22,5 @@ def services(running_services: Services, monkeypatch: pytest.MonkeyPatch) -> Ser
     running_services.reset()
     for name, text in running_services.environment.items():
         monkeypatch.setenv(name, text)
+    monkeypatch.setenv("SSL_CERT_FILE", os.devnull)  # each request with verify=no would load the system's authorities
     return running_services

@@ -22,8 +22,8 @@ from tests.support.fakes.scripted_server import Wire, scripted_server
 from tests.support.services.logs import logged
 from tests.support.until import until
 from zkdash.common.events import Cause, Observation, State
-from zkdash.config.clusters import ClusterConfig
-from zkdash.zookeeper import ClusterUnavailable, InvalidPath
+from zkdash.config.clusters import ClusterConfig, SaslConfig
+from zkdash.zookeeper import ClusterUnavailable, InvalidPath, InvalidReply, WriteRefused
 from zkdash.zookeeper import container as module
 from zkdash.zookeeper.container import ClusterContainer
 from zkdash.zookeeper.read_only_client import LoopResult
@@ -199,6 +199,18 @@ async def test_disconnect_is_logged_as_a_warning_but_the_start_is_not(watch, cap
     assert logged(caplog, "") == [details]
 
 
+async def test_log_has_the_start_the_states_and_the_stop(watch, caplog) -> None:
+    caplog.set_level(logging.INFO, module.L.name)
+    watcher = watch()
+
+    await watcher.send(CONNECTED)
+    watcher.container.stop_watching()
+
+    messages = [record.message for record in caplog.records if record.name == module.L.name]
+    assert messages == ["Connecting to the cluster.", "Cluster state.", "Disconnecting from the cluster."]
+    assert logged(caplog, "onnecting") == [{"cluster": "a", "servers": "zk1:2181"}] * 2
+
+
 async def test_nothing_is_announced_after_the_stop(watch) -> None:
     watcher = watch()
     await watcher.send(CONNECTED, DROPPED)
@@ -327,6 +339,41 @@ async def test_first_connected_cluster_reports_writes_for_the_other_connected_on
     assert disconnected.container.writes == stuck
 
 
+async def test_only_the_first_connected_cluster_checks_writes(watch) -> None:
+    watchers = first, second = [watch(name=name) for name in ("first", "second")]
+    for watcher in watchers:
+        watcher.container.clusters_sharing_write_checks = [first.container, second.container]
+
+    def list_checking():
+        return [watcher for watcher in watchers if watcher.container._write_checks._should_check()]
+
+    assert list_checking() == []
+
+    await first.send(CONNECTED)
+    await second.send(CONNECTED)
+
+    assert list_checking() == [first]
+
+    await first.send(DROPPED)
+
+    assert list_checking() == [second]
+
+
+async def test_move_of_a_session_is_tried_from_the_connected_server(watch, monkeypatch) -> None:
+    can_move = AsyncMock(return_value=True)
+    monkeypatch.setattr(module.CheckSession, "can_move", can_move)
+    watcher = watch()
+    watcher.container.connection.address = "zk1"
+    assert await watcher.container.can_move_to("zk2") is None
+    assert watcher.container.session_addresses == []
+
+    await watcher.send(CONNECTED)
+
+    assert await watcher.container.can_move_to("zk2") is True
+    can_move.assert_awaited_once_with("zk1", "zk2")
+    assert watcher.container.session_addresses == ["zk1"]
+
+
 # Reads
 
 
@@ -337,6 +384,68 @@ async def test_read_is_relative_to_the_configured_path(watch) -> None:
 
     assert await watcher.container.stat("/config") is STAT
     watcher.client.exists_async.assert_called_with("/app/config")
+
+
+@pytest.mark.parametrize(("read", "kazoo_method"), [("data", "get_async"), ("acl", "get_acls_async")])
+async def test_read_returns_its_result_and_the_stat(watch, read, kazoo_method) -> None:
+    watcher = watch()
+    setattr(watcher.client, kazoo_method, AsyncMock(side_effect=lambda path: (f"of {path}", STAT)))
+    await watcher.send(CONNECTED)
+
+    assert await getattr(watcher.container, read)("/config") == ("of /config", STAT)
+
+
+@pytest.mark.parametrize(
+    ("options", "expected"),
+    [
+        ({}, {"recursive": False, "max_queued_changes": 256}),
+        ({"recursive": True, "most_waiting": 5}, {"recursive": True, "max_queued_changes": 5}),
+    ],
+)
+async def test_watch_is_relative_to_the_configured_path(watch, options, expected) -> None:
+    watcher = watch(path="/app")
+    watcher.client.watches.subscribe = Mock()
+
+    module.watch(watcher.container, "/config", **options)
+
+    watcher.client.watches.subscribe.assert_called_once_with("/app/config", chroot="/app", **expected)
+
+
+async def test_invalid_list_of_children_ends_the_connection_and_says_why(watch, monkeypatch) -> None:
+    monkeypatch.setattr(module.protocol, "read_children", Mock(side_effect=InvalidReply("cut off")))
+    watcher = watch()
+    watcher.client.ask = AsyncMock(return_value=(b"", 0))
+    watcher.container.connection.drop_after_invalid_reply = drop = Mock()
+    await watcher.send(CONNECTED)
+
+    with pytest.raises(ClusterUnavailable, match="the server sent an invalid reply: cut off"):
+        await watcher.container.children("/")
+
+    drop.assert_called_once_with("cut off")
+
+
+async def test_read_before_the_first_connection_says_since_when_it_is_starting(watch) -> None:
+    watcher = watch()
+
+    with pytest.raises(ClusterUnavailable) as unavailable:
+        await watcher.container.stat("/")
+
+    assert unavailable.value.cluster == "a"
+    assert unavailable.value.state is State.LOST
+    assert unavailable.value.since == watcher.clock.at
+    assert unavailable.value.starting
+
+
+async def test_container_has_the_attributes_of_asab_but_does_not_advertise(watch) -> None:
+    container = watch(path="/app", section="zookeeper:a").container
+
+    with pytest.raises(WriteRefused, match=r"advertise\(\)"):
+        container.advertise({}, "/services")
+
+    assert container.Path == "app"
+    assert container.ConfigSectionName == "zookeeper:a"
+    assert container.Advertisments == {}
+    assert container.DataWatchers == set()
 
 
 async def test_read_without_a_connection_is_not_sent_and_says_why(watch) -> None:
@@ -395,6 +504,18 @@ async def test_new_credentials_are_applied_only_for_the_same_servers(watch) -> N
     watcher.container.apply_if_only_credentials_changed(replace(CONFIG, auth=auth))
 
     assert watcher.client.auth_data == set(auth)
+
+
+async def test_sasl_credentials_are_used_and_renewed(watch) -> None:
+    first, second = SaslConfig("ada", "first"), SaslConfig("ada", "second")
+    container = watch(sasl=first).container
+    assert container.connection.credentials.sasl == first
+    renewed = replace(CONFIG, sasl=second, observer_sasl=second)
+
+    container.apply_if_only_credentials_changed(replace(renewed, label="Orders"))
+
+    assert container.connection.credentials.sasl == second
+    assert container.config == renewed
 
 
 # With a scripted server

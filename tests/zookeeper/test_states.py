@@ -228,3 +228,41 @@ def test_notices_occur_only_during_outages_and_change_no_state(signals: list[Sig
 def test_moving_the_session_is_an_outage_only_if_it_fails() -> None:
     assert told(Started(), UP, SwitchedServer(), Connected(2, "zk2:2181")) == [STARTING, CONNECTED]
     assert told(Started(), UP, SwitchedServer(), Unreachable("refused")) == [STARTING, CONNECTED, SUSPENDED]
+
+
+DIAGNOSIS = object()
+DISCONNECT = (Started(), UP, Unreachable("refused", DIAGNOSIS))
+
+
+@pytest.mark.parametrize(
+    ("signals", "reason", "diagnosis"),
+    [
+        ((), "refused", DIAGNOSIS),
+        ((NoAnswer(),), "refused", DIAGNOSIS),
+        ((TimeoutPassed(),), "refused", DIAGNOSIS),
+        ((Dropped("reset"), TimeoutPassed()), "reset", None),
+        ((Expired("zk2:2181"),), "session expired (reported by zk2:2181)", None),
+        ((TimeoutPassed(), Expired("zk2:2181")), "session expired (reported by zk2:2181)", None),
+        ((AuthFailed("wrong password"),), "wrong password", None),
+        ((TimeoutPassed(), AuthFailed("wrong password")), "wrong password", None),
+        ((Stopped(),), "monitoring stopped", None),
+        ((UP,), "", None),
+    ],
+)
+def test_observation_names_the_session_and_only_its_own_reason(signals, reason, diagnosis):
+    status, observations = run(*DISCONNECT, *signals)
+
+    last = observations[-1]
+    assert last.reason == status.reason == reason
+    assert last.diagnosis is status.diagnosis is diagnosis
+    assert last.session_id == UP.session_id
+    assert last.server == UP.server
+
+
+def test_replaced_session_is_lost_with_its_own_id_and_a_reason():
+    *_, loss, connection = run(Started(), UP, Connected(2, "zk2:2181"))[1]
+
+    assert loss.reason == "the server issued a new one"
+    assert loss.session_id == 1
+    assert connection.session_id == 2
+    assert connection.server == "zk2:2181"

@@ -8,13 +8,28 @@ from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock
 
 import pytest
-from kazoo.exceptions import MarshallingError, NoAuthError, NoNodeError, SystemZookeeperError
+from kazoo.exceptions import (
+    ConnectionLoss,
+    MarshallingError,
+    NoAuthError,
+    NoNodeError,
+    NoWatcherError,
+    SystemZookeeperError,
+)
 from kazoo.protocol.serialization import Watch
 from kazoo.protocol.states import KazooState
 
+from tests.support.fakes.clock import skip_ahead
 from tests.support.until import until
-from zkdash.zookeeper.protocol import AddWatch, SetWatches2, WatchMode
-from zkdash.zookeeper.watches import ChangeKind, Subscription, Watches, ZnodeChange
+from zkdash.zookeeper.protocol import AddWatch, RemoveWatches, SetWatches2, WatchMode
+from zkdash.zookeeper.watches import (
+    WATCH_KIND_CHECK_INTERVAL_S,
+    ChangeKind,
+    Subscription,
+    Watches,
+    ZnodeChange,
+    take_paths_for_one_request,
+)
 
 GAP = ZnodeChange(ChangeKind.GAP, "/a")
 
@@ -175,3 +190,133 @@ async def test_paths_of_changes_are_relative_to_the_chroot() -> None:
     client.trigger(ChangeKind.CREATED, "/ab")
 
     assert [change.path for change in changes.take()] == ["/", "/b"]
+
+
+@pytest.mark.parametrize("parent", ["/", "/a"])
+async def test_viewers_of_a_znode_and_of_its_subtree_share_a_recursive_watch(parent):
+    client = Client(has_persistent_watches=True)
+    subtree = await client.watch(parent, recursive=True)
+    znode = await client.watch(parent)
+    child = f"{parent.rstrip('/')}/child"
+
+    client.trigger(ChangeKind.CREATED, child)
+    client.trigger(ChangeKind.CHANGED, child)
+    client.trigger(ChangeKind.CHANGED, parent)
+
+    own_change = ZnodeChange(ChangeKind.CHANGED, parent)
+    assert znode.take() == [ZnodeChange(ChangeKind.CHILDREN, parent), own_change]
+    assert subtree.take() == [(ChangeKind.CREATED, child), (ChangeKind.CHANGED, child), own_change]
+    assert not subtree.shallow
+    client.ask.assert_awaited_once_with(AddWatch(parent, WatchMode.PERSISTENT_RECURSIVE))
+
+
+async def test_change_reaches_every_subtree_that_contains_it():
+    client = Client(has_persistent_watches=True)
+    other, outer, inner = [await client.watch(path, recursive=True) for path in ("/other", "/", "/a")]
+
+    client.trigger(ChangeKind.DELETED, "/a/b/c")
+
+    assert other.take() == []
+    assert outer.take() == inner.take() == [ZnodeChange(ChangeKind.DELETED, "/a/b/c")]
+
+
+async def test_watch_follows_what_its_viewers_need_and_ends_with_the_last():
+    client = Client(has_persistent_watches=True)
+    client.ask.side_effect = [True, NoWatcherError, True, True]
+    znode = await client.watch()
+    subtree = await client.watch(recursive=True)
+
+    znode.close()
+    subtree.close()
+
+    await until(lambda: client.ask.await_count == 4)
+    assert [call.args[0] for call in client.ask.await_args_list] == [
+        AddWatch("/a", WatchMode.PERSISTENT),
+        RemoveWatches("/a"),
+        AddWatch("/a", WatchMode.PERSISTENT_RECURSIVE),
+        RemoveWatches("/a"),
+    ]
+
+
+@pytest.mark.parametrize("has_persistent_watches", [True, False])
+async def test_viewer_may_leave_while_its_watch_is_being_set(has_persistent_watches):
+    client = Client(has_persistent_watches=has_persistent_watches)
+    leaving = client.watches.subscribe("/leaving")
+    client.ask.side_effect = client.exists_async.side_effect = lambda *_, **__: leaving.close()
+
+    await client.watch()
+
+
+@pytest.mark.parametrize("error", [None, ConnectionLoss])
+async def test_watch_is_set_again_if_the_connection_changes_during_its_request(error):
+    client = Client(has_persistent_watches=True)
+
+    def reconnect_once(_request):
+        client.ask.side_effect = None
+        client.reconnect()
+        if error:
+            raise error
+
+    client.ask.side_effect = reconnect_once
+    await client.watch()
+
+    assert client.ask.await_count == 2
+
+
+async def test_features_of_an_earlier_connection_do_not_choose_the_kind_of_watches():
+    client = Client(has_persistent_watches=False)
+
+    async def reconnect_once():
+        client.features.get.side_effect = client._get_features
+        client.reconnect()
+        return SimpleNamespace(persistent_watches=True, is_known=True)
+
+    client.features.get.side_effect = reconnect_once
+    await client.watch()
+
+    client.ask.assert_not_called()
+
+
+async def test_persistent_watches_replace_others_once_the_version_is_known():
+    client = Client(has_persistent_watches=False)
+    client.server.is_known = False
+    changes = await client.watch(recursive=True)
+    await until(lambda: asyncio.all_tasks() == {asyncio.current_task()})
+    client.server = SimpleNamespace(persistent_watches=True, is_known=True)
+
+    skip_ahead(WATCH_KIND_CHECK_INTERVAL_S)
+
+    assert await until(changes.take) == [GAP]
+    assert not changes.shallow
+
+
+async def test_connection_keeps_its_persistent_watches_if_the_version_is_forgotten():
+    client = Client(has_persistent_watches=True)
+    await client.watch()
+    client.server = SimpleNamespace(persistent_watches=False, is_known=False)
+
+    await client.watch("/b")
+
+    client.exists_async.assert_not_called()
+
+
+async def test_stop_ends_the_streams_of_viewers():
+    client = Client(has_persistent_watches=True)
+    changes = await client.watch()
+    reading = asyncio.ensure_future(anext(changes, "the end"))
+    await asyncio.sleep(0)
+
+    client.connected = False
+    client.watches.stop()
+
+    await until(reading.done)
+    assert reading.result() == "the end"
+
+
+@pytest.mark.parametrize(
+    ("lengths", "taken_count"), [([32_764, 32_764], 2), ([32_764, 32_765], 1), ([70_000, 1], 1), ([1, 1, 70_000], 2)]
+)
+def test_request_has_the_paths_that_fit_but_at_least_one(lengths, taken_count):
+    paths = ["/" * length for length in lengths]
+
+    assert take_paths_for_one_request(paths) == paths[:taken_count]

@@ -19,6 +19,7 @@ from zkdash.alerts.notifiers.webhook import WebhookSettings
 from zkdash.alerts.processing import AlertSettings
 from zkdash.alerts.silences import Matchers, Silence, SilenceSource
 from zkdash.common.events import Cause, Observation, Severity
+from zkdash.common.sentences import Sentence, to_phrases
 from zkdash.config.alerts import AlertConfig, AlertingConfig, Settings
 from zkdash.config.windows import parse_windows
 
@@ -84,6 +85,39 @@ def test_outage_saved_long_after_its_end_is_reported_once(
         story.past.tracker.apply_event(event(observation))
     story.past.check_everything()
     assert story.at(HOUR).kinds == [(60, kind) for kind in kinds]
+
+
+@pytest.mark.parametrize(("saved_s", "kinds"), [(25, ["firing", "resolved"]), (25.001, ["resolved"])])
+def test_outage_counts_as_long_over_ten_seconds_after_its_end(saved_s, kinds) -> None:
+    story = Story().at(saved_s)
+    for observation in (lost("a"), connected("a", T0 + 15_000)):
+        story.past.tracker.apply_event(event(observation))
+
+    story.past.check_everything()
+
+    assert [kind for _, kind in story.at(HOUR).kinds] == kinds
+
+
+def test_late_report_says_why_to_readers_of_its_text_and_of_its_phrases() -> None:
+    story = Story().at(60)
+    phrases = Sentence(to_phrases("it answers"), "a").to_json()
+    end = replace(stuck(fires=False), at=T0 + 15_000, reason="it answers", reason_phrases=phrases)
+    for observation in (stuck(), end):
+        story.past.tracker.apply_event(event(observation))
+
+    story.past.check_everything()
+
+    ((*_, (incident,)),) = story.past.messages
+    assert incident.resolved_why == "it answers. zkdash couldn't notify you earlier"
+    assert Sentence.from_json(incident.resolved_why_phrases).to_text(lambda *_: True) == incident.resolved_why
+
+
+def test_escalation_does_not_wait_for_the_delays_of_its_receiver() -> None:
+    boss = to("boss", clusters=("none",), for_s=60.0, group_wait_s=30.0)
+
+    story = Story(to(escalate_after_s=900.0, escalate_to="boss"), boss).lose("a").at(2000)
+
+    assert story.kinds == [(0, "firing"), (900, "escalation")]
 
 
 @pytest.mark.long

@@ -194,3 +194,30 @@ def test_since_is_when_the_problem_began(steps: list[Signals], since: int) -> No
         condition = assess_cluster(signals, now, condition)
     assert condition is not None
     assert condition.since == since
+
+
+@pytest.mark.parametrize(
+    ("signals", "is_urgent"),
+    [
+        (given(LOST), True),
+        (given(SUSPENDED), False),
+        (given(SUSPENDED, alerts=[SLOW]), False),
+        (given(SUSPENDED, alerts=[alert("lost")]), True),
+        (given(CONNECTED, alerts=[alert("lost")]), False),
+        (given(STARTING, alerts=[alert("slow")]), False),
+        (given(SUSPENDED)._replace(alerts=ClusterAlerts((), is_about_to_worsen=True)), True),
+    ],
+    ids=["lost", "disconnected", "warning", "critical alert", "recovered", "connecting", "about to worsen"],
+)
+def test_cluster_is_urgent_while_it_is_critical_or_about_to_be(signals, is_urgent) -> None:
+    assert assess_cluster(signals, NOW).is_urgent is is_urgent
+
+
+def test_missing_path_is_named_with_what_to_do() -> None:
+    condition = assess_cluster(given(replace(CONNECTED, missing_path="/app"), "not-probed"), NOW)
+
+    assert explain_zookeeper(condition) == ("The configured path ", "/app", " doesn't exist in this cluster.")
+    assert describe_condition(condition) == (
+        "/app doesn't exist in this cluster.",
+        "Connected. zkdash never creates the configured path. Check the path option.",
+    )

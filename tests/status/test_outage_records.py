@@ -8,6 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from sqlalchemy import select
 
+from tests.support.builders.observations import notice, starting
 from tests.support.fakes.broken_store import failing_commits
 from tests.support.services.stores import sqlite_store
 from tests.support.until import until
@@ -32,6 +33,7 @@ DROP = Dropped("connection reset")
 LOSS = {10: DROP, 20: TimeoutPassed()}
 SAME_SESSION = Connected(1, "zk1:2181")
 NEW_SESSION = Connected(2, "zk1:2181")
+START_WITH_NEW_ADDRESSES = replace(starting("a"), subject="zk9:2181", reason="zk9:2181 instead of zk1:2181")
 KILLED = None
 
 
@@ -149,6 +151,13 @@ CASES = {
     "still down after a restart": (
         [START | LOSS | {31: KILLED}, {60: Started(), 70: TimeoutPassed(), 80: NEW_SESSION, 90: Stopped()}],
         ["Unreachable 10-80", "down 41 of 60"],
+    ),
+    "other servers are down after a restart": (
+        [
+            START | LOSS | {31: KILLED},
+            {60: START_WITH_NEW_ADDRESSES, 70: notice("a", Cause.NEVER_CONNECTED), 90: KILLED},
+        ],
+        ["Unreachable 10-31 or longer", "Unreachable 60-90 or longer", "down 30 of 30"],
     ),
     "back after a restart": (
         [START | LOSS | {31: KILLED}, {59: Started(), 60: NEW_SESSION, 90: Stopped()}],

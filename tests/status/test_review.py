@@ -1,13 +1,23 @@
-"""When the cause of an outage is looked at again."""
+"""When the cause of an outage is looked at again, and what other zones prove about it."""
 
 from __future__ import annotations
 
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
+
 import pytest
 
+from tests.support.builders.observations import connected, lost, suspended
+from tests.support.services.past import event
+from zkdash.alerts.incidents import CLUSTER_IS_GONE
 from zkdash.rules.rule import Impact
+from zkdash.status import review
+from zkdash.status.evidence import Evidence
 from zkdash.status.outages import Outage
 from zkdash.status.review import plan_next_review
 from zkdash.status.story import FaultLocation
+from zkdash.status.tracker import TrackedOutage
+from zkdash.store.incidents import IncidentFilter
 
 STARTED_AT = 1_790_000_000_000
 ENDED_AT = STARTED_AT + 600_000
@@ -41,3 +51,24 @@ def test_outage_is_reviewed_for_a_minute_after_its_end(after_ms):
 @pytest.mark.parametrize("after_ms", [60_001, -60_001], ids=["later", "clock was set back"])
 def test_reviews_end_when_probes_can_no_longer_change_the_cause(fault, after_ms):
     assert plan_next_review(make_outage(ended_at=ENDED_AT, fault=fault), ENDED_AT + after_ms) is None
+
+
+@pytest.mark.parametrize(
+    ("lost_from", "alerts", "is_own_fault"), [("all", [], True), ("all", ["an alert"], False), ("any", [], False)]
+)
+async def test_loss_that_other_zones_did_not_confirm_is_no_outage(monkeypatch, lost_from, alerts, is_own_fault):
+    observations = suspended("a", STARTED_AT), lost("a", STARTED_AT + 10_000), connected("a", ENDED_AT)
+    evidence = Evidence(tuple(map(event, observations)), was_blind=False, now=ENDED_AT)
+    monkeypatch.setattr(review, "read_own_evidence", AsyncMock(return_value=evidence))
+    sources = AsyncMock(config=SimpleNamespace(alerting=SimpleNamespace(lost_from=lost_from)))
+    sources.alerts.incidents.return_value = alerts
+    sources.blind_periods.find_start.side_effect = lambda at: at
+
+    outage = await review.review_cause(sources, TrackedOutage(make_outage(ended_at=ENDED_AT), set(), 1), ENDED_AT)
+
+    assert outage.is_own_fault is is_own_fault
+    assert outage.started_at == STARTED_AT
+    if is_own_fault:
+        assert outage.cause == "The cluster was unreachable from this zone, but other zones stayed connected."
+        during_outage = IncidentFilter(("a",), rules=CLUSTER_IS_GONE, since=STARTED_AT, until=ENDED_AT + 1)
+        assert sources.alerts.incidents.await_args.args[0] == during_outage

@@ -6,7 +6,6 @@ import html
 import re
 from collections.abc import AsyncIterator
 from dataclasses import replace
-from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -15,7 +14,6 @@ import pytest_asyncio
 from sqlalchemy import update
 from yarl import URL
 
-from tests.support.fakes import openid
 from tests.support.fakes.openid import CLIENT, SECRET, StrictProvider, sign_in
 from tests.support.services.logs import logged
 from tests.support.website.share_links import LINK
@@ -29,13 +27,10 @@ WITH_DENIAL = (*GRANTS, GrantConfig("no-guests", role="none", groups=("guests",)
 BY_PROXY = AccessConfig("proxy", WITH_DENIAL, proxies=LOOPBACK)
 PROD = "/api/v1/clusters/prod"
 NOTICE = "Group deny rules aren't enforced"
-reused_key = cache(openid.new_key)
-"""Generating a key takes longer than signing in."""
 
 
 @pytest_asyncio.fixture(loop_scope="module")
-async def provider(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[StrictProvider]:
-    monkeypatch.setattr(openid, "new_key", reused_key)
+async def provider() -> AsyncIterator[StrictProvider]:
     provider = StrictProvider()
     provider.scopes.append("groups")
     async with provider.server:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import time
 from collections.abc import AsyncIterator
 from dataclasses import replace
-from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -14,7 +13,6 @@ import pytest_asyncio
 from joserfc import jwt
 from joserfc.jwk import ECKey, KeySet
 
-from tests.support.fakes import openid
 from tests.support.fakes.openid import CLIENT, SECRET, StrictProvider, new_key, sign_in
 from tests.support.services.logs import logged
 from tests.support.website.signed import GRANTS
@@ -25,13 +23,10 @@ from zkdash.config.access import AccessConfig, OidcConfig
 from zkdash.config.web import WebConfig
 
 BROWSER = {"User-Agent": "Mozilla/5.0"}
-reused_key = cache(new_key)
-"""Generating a key takes longer than signing in."""
 
 
 @pytest_asyncio.fixture(loop_scope="module")
-async def provider(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[StrictProvider]:
-    monkeypatch.setattr(openid, "new_key", reused_key)
+async def provider() -> AsyncIterator[StrictProvider]:
     provider = StrictProvider()
     async with provider.server:
         yield provider
@@ -153,7 +148,7 @@ async def test_fields_in_the_token_header_only_matter_if_critical(
     site: Site, provider: StrictProvider, header: dict[str, Any], expected: int
 ) -> None:
     provider.header = header
-    provider.old_keys = [reused_key("old")]
+    provider.old_keys = [new_key("old")]
 
     status, _ = await sign_in(site)
 

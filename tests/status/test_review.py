@@ -21,6 +21,7 @@ from zkdash.store.incidents import IncidentFilter
 
 STARTED_AT = 1_790_000_000_000
 ENDED_AT = STARTED_AT + 600_000
+ONLY_THIS_ZONE = "The cluster was unreachable from this zone, but other zones stayed connected."
 
 
 def make_outage(**fields):
@@ -61,14 +62,12 @@ async def test_loss_that_other_zones_did_not_confirm_is_no_outage(monkeypatch, l
     evidence = Evidence(tuple(map(event, observations)), was_blind=False, now=ENDED_AT)
     monkeypatch.setattr(review, "read_own_evidence", AsyncMock(return_value=evidence))
     sources = AsyncMock(config=SimpleNamespace(alerting=SimpleNamespace(lost_from=lost_from)))
-    sources.alerts.incidents.return_value = alerts
+    during_outage = IncidentFilter(("a",), rules=CLUSTER_IS_GONE, since=STARTED_AT, until=ENDED_AT + 1)
+    sources.alerts.incidents.side_effect = lambda wanted, *_, **__: alerts if wanted == during_outage else []
     sources.blind_periods.find_start.side_effect = lambda at: at
 
     outage = await review.review_cause(sources, TrackedOutage(make_outage(ended_at=ENDED_AT), set(), 1), ENDED_AT)
 
     assert outage.is_own_fault is is_own_fault
     assert outage.started_at == STARTED_AT
-    if is_own_fault:
-        assert outage.cause == "The cluster was unreachable from this zone, but other zones stayed connected."
-        during_outage = IncidentFilter(("a",), rules=CLUSTER_IS_GONE, since=STARTED_AT, until=ENDED_AT + 1)
-        assert sources.alerts.incidents.await_args.args[0] == during_outage
+    assert (outage.cause == ONLY_THIS_ZONE) is is_own_fault

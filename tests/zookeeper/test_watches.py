@@ -244,7 +244,9 @@ async def test_viewer_may_leave_while_its_watch_is_being_set(has_persistent_watc
     leaving = client.watches.subscribe("/leaving")
     client.ask.side_effect = client.exists_async.side_effect = lambda *_, **__: leaving.close()
 
-    await client.watch()
+    staying = client.watches.subscribe("/a")
+
+    assert await until(staying.take) == [GAP]
 
 
 @pytest.mark.parametrize("error", [None, ConnectionLoss])

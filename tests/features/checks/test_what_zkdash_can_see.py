@@ -8,11 +8,10 @@ from collections.abc import AsyncIterator
 from dataclasses import replace
 
 import pytest
-import pytest_asyncio
 
 from tests.support.fakes.ensembles import HEALTHY, serving
 from tests.support.website.html import Page
-from tests.support.website.site import READS, Site, config_of, running_site
+from tests.support.website.site import READS, Site, running_site
 from zkdash.common.checks import CheckResult, Outcome, carry_over_since
 from zkdash.common.clock import now_ms
 from zkdash.ensemble.facts import ServerConfig, add_conf_answer
@@ -41,16 +40,6 @@ ONLY_SRVR = replace(serving(SERVER), metrics={"znode_count": 5.0})
 async def site(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Site]:
     async with running_site(tmp_path_factory.mktemp("site")) as running:
         yield running
-
-
-@pytest_asyncio.fixture(loop_scope="module")
-async def cluster(site: Site) -> str:
-    """The name of a connected cluster of the shared site, for this test only."""
-    name = f"cluster-{len(site.platform.clusters)}"
-    site.add(config_of(name))
-    site[name].connect()
-    await site.recorded(2 * len(site.platform.clusters))
-    return name
 
 
 def refusal(trouble: FailureReason, reason: str = "") -> CommandFailure:

@@ -11,7 +11,6 @@ from pathlib import Path
 from unittest.mock import AsyncMock
 
 import pytest
-import pytest_asyncio
 
 from tests.support.fakes.ensembles import serving
 from tests.support.fakes.webhook import receiver
@@ -19,7 +18,7 @@ from tests.support.services.alerting import route
 from tests.support.until import until
 from tests.support.website.html import Page
 from tests.support.website.people import Door, person
-from tests.support.website.site import READS, Site, config_of, running_site
+from tests.support.website.site import READS, Site, running_site
 from zkdash.access.permissions import Role
 from zkdash.common.clock import now_ms
 from zkdash.common.spans import DAY_MS, HOUR_MS
@@ -44,16 +43,6 @@ WELL = Verdict(Health.HEALTHY, "well", True, SERVERS[0], followers=SERVERS[1:], 
 async def site(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Site]:
     async with running_site(tmp_path_factory.mktemp("site")) as running:
         yield running
-
-
-@pytest_asyncio.fixture(loop_scope="module")
-async def cluster(site: Site) -> str:
-    """The name of a connected cluster of the shared site, for this test only."""
-    name = f"cluster-{len(site.platform.clusters)}"
-    site.add(config_of(name))
-    site[name].connect()
-    await site.recorded(2 * len(site.platform.clusters))
-    return name
 
 
 def watch(site: Site, cluster: str, days: float, version: str = "3.9.7") -> None:

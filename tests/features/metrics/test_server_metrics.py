@@ -12,13 +12,12 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-import pytest_asyncio
 from prometheus_client.parser import text_string_to_metric_families
 
 from tests.support.deadlines import patience_s
 from tests.support.fakes.ensembles import HEALTHY, dead, serving
 from tests.support.services.stores import sqlite_store
-from tests.support.website.site import READS, Site, config_of, running_site
+from tests.support.website.site import READS, Site, running_site
 from zkdash.common.clock import now_ms
 from zkdash.ensemble.samples import ServerRole
 from zkdash.features.metrics.families import MAX_SAMPLE_AGE_MS, METRIC_KINDS
@@ -39,16 +38,6 @@ NAME = re.compile(r"\bzkdash_[a-z_]+")
 async def site(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Site]:
     async with running_site(tmp_path_factory.mktemp("site")) as running:
         yield running
-
-
-@pytest_asyncio.fixture(loop_scope="module")
-async def cluster(site: Site) -> str:
-    """The name of a connected cluster of the shared site, for this test only."""
-    name = f"cluster-{len(site.platform.clusters)}"
-    site.add(config_of(name))
-    site[name].connect()
-    await site.recorded(2 * len(site.platform.clusters))
-    return name
 
 
 @pytest.fixture

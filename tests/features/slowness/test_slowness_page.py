@@ -10,14 +10,13 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-import pytest_asyncio
 
 from tests.support.builders.probe_rounds import EVERY_MS, SERVERS, rounds
 from tests.support.fakes.scripted_server import Wire, scripted_server
 from tests.support.until import until
 from tests.support.website.api import fits_document
 from tests.support.website.html import Page
-from tests.support.website.site import READS, Site, config_of, running_site
+from tests.support.website.site import READS, Site, running_site
 from zkdash.alerts.wording import build_wording_from_rule
 from zkdash.common.clock import now_ms
 from zkdash.config.rules import RuleConfig, RulesConfig
@@ -35,16 +34,6 @@ pytestmark = READS
 async def site(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Site]:
     async with running_site(tmp_path_factory.mktemp("site")) as running:
         yield running
-
-
-@pytest_asyncio.fixture(loop_scope="module")
-async def cluster(site: Site) -> str:
-    """The name of a connected cluster of the shared site, for this test only."""
-    name = f"cluster-{len(site.platform.clusters)}"
-    site.add(config_of(name))
-    site[name].connect()
-    await site.recorded(2 * len(site.platform.clusters))
-    return name
 
 
 def rounds_of(cluster: str, number: int, began: int, **rates: float) -> list[list[Sample]]:

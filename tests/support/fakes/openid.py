@@ -6,6 +6,7 @@ import base64
 import hashlib
 import json
 import time
+from functools import cache
 from typing import Any
 from urllib.parse import unquote, urlencode
 
@@ -24,6 +25,12 @@ def new_key(key_id: str) -> RSAKey:
     return RSAKey.generate_key(2048, parameters={"kid": key_id}, private=True)
 
 
+@cache
+def _get_first_key() -> RSAKey:
+    """All providers begin with the same key, because generating one takes longer than signing in."""
+    return new_key("one")
+
+
 def _encode(data: bytes) -> bytes:
     return base64.urlsafe_b64encode(data).rstrip(b"=")
 
@@ -37,7 +44,7 @@ class StrictProvider:
     def __init__(self) -> None:
         self.claims: dict[str, Any] = {"preferred_username": "ada", "groups": ["ops"]}
         self.methods = ["client_secret_basic", "client_secret_post"]
-        self.key = new_key("one")
+        self.key = _get_first_key()
         self.old_keys: list[RSAKey] = []
         self.header: dict[str, Any] = {"kid": "one"}
         self.scopes = ["openid", "profile", "email"]

@@ -166,6 +166,5 @@ async def test_filtered_alerts_say_so_while_alerts_cannot_be_read(site: Site) ->
 
     text = Page(await site.text(link)).text
 
-    assert "The database can't be read" in text
-    assert "Problems that don't match “acme” are left out." in text
+    assert "Problems that don't match “acme” are left out. The database can't be read" in " ".join(text.split())
     assert "rival" not in text

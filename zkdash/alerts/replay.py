@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import itertools
+from collections import deque
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import replace
+from operator import attrgetter
 from typing import NamedTuple
 
 from zkdash.alerts.deliveries import OPEN_STATES, DeliveryKind, Notification, NotificationState
@@ -44,9 +47,9 @@ async def read_events_since(
     return list(reversed(newest_first[:max_events])), is_truncated
 
 
-async def silences(store: Store) -> list[Silence]:
-    """Return all silences, including those that have ended. Raises StoreUnavailable."""
-    return [Silence.from_row(row) for row in await store.read(silence_rows.find_all)]
+async def read_silences_since(store: Store, since: int) -> list[Silence]:
+    """Return the silences that weren't over at a time (UTC ms). Raises StoreUnavailable."""
+    return [Silence.from_row(row) for row in await store.read(silence_rows.find_since, since)]
 
 
 class PastMessage(NamedTuple):
@@ -67,12 +70,38 @@ def replay(
     cluster_lookup: ClusterLookup,
 ) -> list[PastMessage]:
     """Return the messages that a route would have received for these events until now, oldest first."""
-    engine = ReplayEngine(routes=[route], silences=silences, alerting=alerting, cluster_lookup=cluster_lookup)
+    engine = ReplayEngine(routes=[route], silences=[], alerting=alerting, cluster_lookup=cluster_lookup)
+    past_silences = _PastSilences(silences)
     for event in events:
+        engine.silences = past_silences.advance(engine.at, until=event.at)
         engine.run_until(min(event.at, now))
         engine.apply_event(event)
+
+    engine.silences = past_silences.advance(engine.at, until=now)
     engine.run_until(now)
     return engine.messages
+
+
+class _PastSilences:
+    """Goes through silences in the order of time, so that each plan only checks the few of its own time."""
+
+    def __init__(self, silences: Iterable[Silence]) -> None:
+        self._upcoming = deque(sorted(map(_expire_when_ended, silences), key=attrgetter("starts_at")))
+        self._started: list[Silence] = []
+
+    def advance(self, since: int, *, until: int) -> list[Silence]:
+        """Return the silences that may be active in a period (UTC ms). `since` must never go back."""
+        while self._upcoming and self._upcoming[0].starts_at <= until:
+            self._started.append(self._upcoming.popleft())
+        self._started = [silence for silence in self._started if not silence.is_over(since)]
+        return self._started
+
+
+def _expire_when_ended(silence: Silence) -> Silence:
+    """Return a silence that is active until somebody ended it. Otherwise it would count as over at all times."""
+    if silence.ended_at is None:
+        return silence
+    return replace(silence, ends_at=min(silence.ended_at, silence.ends_at or silence.ended_at), ended_at=None)
 
 
 class ReplayEngine:

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from zkdash.alerts.incidents import ClusterLookup
 from zkdash.alerts.notifiers import send
 from zkdash.alerts.processing import build_test_delivery
-from zkdash.alerts.replay import PastMessage, read_events_since, replay, silences
+from zkdash.alerts.replay import PastMessage, read_events_since, read_silences_since, replay
 from zkdash.cli.program import EXIT_FAILED, Parser, add_config_arguments, find_by_name, load_config, say
 from zkdash.common import StartError
 from zkdash.common.clock import format_iso_time, now_ms
@@ -106,7 +106,7 @@ async def _replay(config: Config, routes: Sequence[AlertConfig], span_ms: int) -
     await store.open_read_only()
     try:
         events, is_truncated = await read_events_since(store, now - span_ms, MAX_REPLAYED_EVENTS)
-        past_silences = await silences(store)
+        past_silences = await read_silences_since(store, now - span_ms)
     except StoreUnavailable as error:
         raise StartError(f"{error}") from None
     finally:

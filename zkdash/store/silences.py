@@ -55,6 +55,13 @@ async def find_not_ended(connection: Connection, at: int) -> list[Row]:
     return await fetch(connection, select_not_ended(at))
 
 
+async def find_since(connection: Connection, since: int) -> list[Row]:
+    """Return the silences that weren't over at a time (UTC ms), including those that somebody has ended since."""
+    ended_later = select(silences.c.id).where(silences.c.ended_at > since).correlate(None)
+    ids = union_all(*select_ids_not_ended(since), ended_later)
+    return await fetch(connection, _SELECT_NEWEST_FIRST.where(silences.c.id.in_(ids)))
+
+
 async def find_last_ended(connection: Connection, now: int, limit: int) -> list[Row]:
     """Return up to `limit` silences that have expired, and as many that were ended, the latest of each."""
     expired = select(silences).where(silences.c.ended_at.is_(None), silences.c.ends_at <= now)

@@ -478,6 +478,21 @@ async def test_preview_lists_the_messages_that_would_have_been_sent(shared_site:
     assert "<code>for = 1h</code>" in tuned
 
 
+async def test_preview_leaves_out_what_a_silence_muted_before_it_was_ended(site: Site) -> None:
+    began_at = now_ms() - 600_000
+    draft = SilenceDraft(Matchers(("a",)), "upgrade", "Ada", starts_at=began_at, ends_at=now_ms() + 3_600_000)
+    silence = await site.platform.alerts.actions.add_silence(draft)
+    firing = fired(site, "a", "zk2:2181")
+    site.platform.events.record(replace(firing, at=began_at + 1000))
+    site.platform.events.record(replace(firing, at=began_at + 60_000, cause=Cause.RESOLVED))
+    await until(lambda: site.platform.alerts.incidents(IncidentFilter(is_open=False)))
+
+    code, _, _ = await post(site, f"/alerts/silences/{silence.id}/end", "by=Ada")
+
+    assert code == 303
+    assert "<strong>0 notifications</strong>" in await site.text("/alerts/routes/ops?since=1d")
+
+
 async def test_preview_says_if_it_is_incomplete(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("zkdash.features.alerts.routes.MAX_PREVIEW_EVENTS", 1)
     await incident(site, "a")

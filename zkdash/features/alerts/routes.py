@@ -193,7 +193,7 @@ async def compute_preview(visible: Visible, form: RoutePreviewForm, lock: asynci
     events, is_truncated = await read_events_since(
         dashboard.store, since, MAX_PREVIEW_EVENTS, visible.events.limit_to_visible()
     )
-    silences = await visible.alerts.find_silences_not_over(since)
+    silences = await visible.alerts.find_silences_since(since)
 
     async def replay_route(route: AlertConfig) -> list[PastMessage]:
         return await asyncio.to_thread(

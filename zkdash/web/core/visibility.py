@@ -452,6 +452,9 @@ class VisibleAlerts:
     async def find_silences_not_over(self, at: int) -> list[Silence]:
         return await self._keep_visible_silences(await self._alerts.find_silences_not_over(at))
 
+    async def find_silences_since(self, since: int) -> list[Silence]:
+        return await self._keep_visible_silences(await self._alerts.find_silences_since(since))
+
     async def find_last_ended_silences(self, now: int, limit: int) -> list[Silence]:
         read_limit = limit if self._sees_every_cluster else MAX_SEARCHED_SILENCES
         silences = await self._keep_visible_silences(await self._alerts.find_last_ended_silences(now, read_limit))

@@ -1,0 +1,74 @@
+"""What a route would have been sent for past events, with the silences of their time."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from unittest.mock import patch
+
+import pytest
+
+from tests.support.builders.observations import T0, connected, lost
+from tests.support.builders.planning import silence
+from tests.support.services.past import ALERTING, ALONE, event, to
+from zkdash.alerts.replay import read_silences_since, replay
+from zkdash.alerts.silences import Matchers, Silence, SilenceDraft, create_silence
+from zkdash.store import silences as silence_rows
+
+HOUR_S = 3600
+
+
+def at(second):
+    return T0 + second * 1000
+
+
+def replay_first_messages(observations, silences, *, until_s):
+    """Return the seconds at which a route would have heard of a new alert."""
+    events = [event(observation, number) for number, observation in enumerate(observations, 1)]
+    messages = replay(to(), events, silences, at(until_s), ALERTING, ALONE)
+    return [(message.at - T0) // 1000 for message in messages if message.kind == "firing"]
+
+
+@pytest.mark.parametrize(
+    ("ends_s", "ended_s", "sent_s"),
+    [(500, None, 500), (500, 300, 300), (None, 300, 300), (300, 500, 300), (500, 50, 100)],
+    ids=["expired", "ended early", "recurring and ended", "ended after it expired", "ended before the loss"],
+)
+def test_silence_holds_a_loss_back_until_it_was_over(ends_s, ended_s, sent_s):
+    muting = replace(silence(0, ends_s, clusters=("a",)), ended_at=ended_s and at(ended_s))
+
+    assert replay_first_messages([lost("a", at(100))], [muting], until_s=1000) == [sent_s]
+
+
+def test_silence_that_begins_after_the_last_event_continues_an_earlier_one():
+    silences = [silence(200, 600, clusters=("a",)), silence(0, 300, clusters=("a",))]
+
+    assert replay_first_messages([lost("a", at(100))], silences, until_s=1000) == [600]
+
+
+def test_each_event_only_checks_the_silences_of_its_time():
+    starts_s = range(0, 200 * HOUR_S, HOUR_S)
+    silences = [silence(start_s, start_s + 600, clusters=("other",)) for start_s in starts_s]
+    observations = [each for start_s in starts_s for each in (lost("a", at(start_s)), connected("a", at(start_s + 60)))]
+
+    with patch.object(Silence, "is_over", autospec=True, side_effect=Silence.is_over) as is_over:
+        sent_s = replay_first_messages(observations, silences, until_s=200 * HOUR_S)
+
+    assert sent_s == list(starts_s)
+    assert is_over.call_count < 10 * len(observations)
+
+
+async def test_silences_of_a_period_include_those_that_were_ended_in_it(store):
+    async def add(reason, *, ends_s, ended_s=None):
+        draft = SilenceDraft(Matchers(("a",)), reason, "Ada", ends_at=at(ends_s))
+        added = await store.write(create_silence, draft, T0)
+        if ended_s:
+            await store.write(silence_rows.end, added.id, at=at(ended_s), by="Ada")
+
+    await add("expired before", ends_s=100)
+    await add("ended before", ends_s=900, ended_s=100)
+    await add("expired within", ends_s=300)
+    await add("ended within", ends_s=900, ended_s=300)
+
+    found = await read_silences_since(store, at(200))
+
+    assert [each.reason for each in found] == ["ended within", "expired within"]

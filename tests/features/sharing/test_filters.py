@@ -168,3 +168,12 @@ async def test_filtered_alerts_say_so_while_alerts_cannot_be_read(site: Site) ->
 
     assert "Problems that don't match “acme” are left out. The database can't be read" in " ".join(text.split())
     assert "rival" not in text
+
+
+async def test_filtered_alerts_say_so_if_there_are_too_many(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("zkdash.features.alerts.outage_groups._MAX_ACTIVE_ALERTS", 1)
+    await lose(site, "acme", "rival")
+
+    text = Page(await site.text(await share(site, "/alerts?q=acme"))).text
+
+    assert "Problems that don't match “acme” are left out. Based on the newest alerts only." in " ".join(text.split())

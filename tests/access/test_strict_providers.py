@@ -13,7 +13,7 @@ import pytest_asyncio
 from joserfc import jwt
 from joserfc.jwk import ECKey, KeySet
 
-from tests.support.fakes.openid import CLIENT, SECRET, StrictProvider, new_key, sign_in
+from tests.support.fakes.openid import CLIENT, SECRET, StrictProvider, new_key, sign_in, switch_provider
 from tests.support.services.logs import logged
 from tests.support.website.signed import GRANTS
 from tests.support.website.site import READS, Site, running_site
@@ -44,11 +44,7 @@ async def running(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Sit
 
 @pytest_asyncio.fixture(loop_scope="module")
 async def site(running: Site, provider: StrictProvider) -> Site:
-    """A site that has sessions of other tests, but hasn't talked to this provider yet."""
-    platform = running.platform
-    platform.access.provider = None  # an earlier one may have had the same port
-    platform.config = replace(platform.config, access=by_provider(provider))
-    platform.access.reload(platform.config.access)
+    switch_provider(running, by_provider(provider))
     return running
 
 

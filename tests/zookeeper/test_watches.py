@@ -306,7 +306,7 @@ async def test_stop_ends_the_streams_of_viewers():
     client = Client(has_persistent_watches=True)
     changes = await client.watch()
     reading = asyncio.ensure_future(anext(changes, "the end"))
-    await asyncio.sleep(0)
+    await until(lambda: changes._waiting_reader is not None)
 
     client.connected = False
     client.watches.stop()

@@ -33,6 +33,7 @@ from zkdash.access.oidc import (
     verify_id_token,
 )
 from zkdash.config.access import AccessConfig, OidcConfig
+from zkdash.demo import free_port
 
 pytestmark = pytest.mark.filterwarnings("ignore::DeprecationWarning")  # from the provider's libraries
 
@@ -127,7 +128,7 @@ async def test_provider_callback_redirects_only_to_own_pages(site: Site) -> None
 async def test_provider_outage_is_reported_and_sessions_continue(site: Site) -> None:
     async with site.client.get(await and_back(await to_the_provider(site)), allow_redirects=False) as answer:
         assert answer.status == 303
-    oidc = replace(site.platform.config.access.oidc, issuer="http://localhost:9")
+    oidc = replace(site.platform.config.access.oidc, issuer=f"http://localhost:{free_port()}")
     site.platform.config = replace(site.platform.config, access=replace(site.platform.config.access, oidc=oidc))
     site.platform.access.reload(site.platform.config.access)
     async with site.client.get("/sign-in/start") as answer:

@@ -1,9 +1,10 @@
-"""What the viewers of a znode are told while it changes, disappears or can't be read."""
+"""What the viewers of a znode see while it changes, disappears or can't be read."""
 
 from __future__ import annotations
 
 import asyncio
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 from kazoo.exceptions import NoAuthError, NoNodeError, SystemZookeeperError
@@ -17,6 +18,7 @@ from zkdash.features.znodes import watched
 from zkdash.features.znodes.watched import (
     NO_ZNODE,
     WatchedZnode,
+    WatchedZnodes,
     ZnodeNotice,
     ZnodeSnapshot,
     build_news_context,
@@ -87,6 +89,25 @@ async def test_first_read_is_no_news_and_serves_later_viewers(znode, cluster):
 
     assert znode.snapshot == ZnodeSnapshot(b"old", STAT)
     assert znode.notice == ZnodeNotice()
+
+
+async def test_znode_is_watched_once_until_its_last_viewer_leaves(cluster, monkeypatch):
+    monkeypatch.setattr(watched, "get_permissions_key", lambda _request: "everything")
+    monkeypatch.setattr(WatchedZnodes, "_find_cluster", lambda *_: cluster)
+    znodes = WatchedZnodes(Mock())
+    request = SimpleNamespace(match_info={"name": "prod"})
+    first, second = znodes.follow(request, "/a"), znodes.follow(request, "/a")
+    await anext(first)
+    await anext(second)
+    await until(lambda: len(cluster.subscriptions) == 1)
+
+    await first.aclose()
+    cluster.write(b"new")
+    cluster.subscriptions[0].report_gap()
+    await until(lambda: znodes.get(request, "/a").snapshot.value == b"new")
+
+    await second.aclose()
+    await until(lambda: not cluster.subscriptions)
 
 
 async def test_each_write_is_news_with_the_data_before_it(znode, cluster, clock):

@@ -6,6 +6,7 @@ import base64
 import hashlib
 import json
 import time
+from dataclasses import replace
 from functools import cache
 from typing import Any
 from urllib.parse import unquote, urlencode
@@ -17,6 +18,7 @@ from joserfc.jws import JWSRegistry
 
 from tests.support.network.pieces import answer_in_pieces
 from tests.support.website.site import Site
+from zkdash.config.access import AccessConfig
 
 CLIENT, SECRET = "zkdash", "s/e+c r:et"
 
@@ -126,6 +128,14 @@ class StrictProvider:
         signed = b".".join(_encode(json.dumps(part).encode()) for part in ({"alg": "RS256"} | self.header, claims))
         signature = JWSRegistry().get_alg("RS256").sign(signed, self.key)
         return f"{signed.decode()}.{_encode(signature).decode()}"
+
+
+def switch_provider(site: Site, access: AccessConfig) -> None:
+    """Let a running site use a provider that it hasn't talked to yet. It keeps its sessions."""
+    platform = site.platform
+    platform.access.provider = None  # an earlier one may have had the same port
+    platform.config = replace(platform.config, access=access)
+    platform.access.reload(access)
 
 
 async def sign_in(site: Site) -> tuple[int, str]:

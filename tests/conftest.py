@@ -304,9 +304,11 @@ def shared_dash(zookeeper: ZooKeeperServer, tmp_path_factory: pytest.TempPathFac
 
 
 @contextlib.contextmanager
-def watching_dash(server: ZooKeeperServer, folder: Path, **environment: str) -> Iterator[ZkDashProcess]:
-    """Yield a zkdash that is connected to this server as "prod"."""
-    config = f"[zookeeper]\nsession_timeout = {LONG_SESSION_S}s\n"
+def watching_dash(
+    server: ZooKeeperServer, folder: Path, options: str = "", **environment: str
+) -> Iterator[ZkDashProcess]:
+    """Yield a zkdash that is connected to this server as "prod". `options` are further lines of `[zookeeper]`."""
+    config = f"[zookeeper]\nsession_timeout = {LONG_SESSION_S}s\n{options}"
     process = ZkDashProcess(folder, config, f"prod={server.address}", environment=environment).start()
     try:
         process.wait_state("prod", "CONNECTED", 10)

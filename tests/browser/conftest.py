@@ -76,8 +76,11 @@ def browser(chromium: tuple[Browser, asyncio.AbstractEventLoop]) -> Iterator[Bro
 
 @pytest.fixture(scope="module")
 def shared_dash(zookeeper: ZooKeeperServer, tmp_path_factory: pytest.TempPathFactory) -> Iterator[ZkDashProcess]:
-    """As in other tests, but without periodic renderings, so that a page stays as it is if a watch is missing."""
-    with watching_dash(zookeeper, tmp_path_factory.mktemp("shared-dash"), **ONLY_PUSHES) as process:
+    """As in other tests, but without periodic renderings, so that a page stays as it is if a watch is missing.
+
+    It ignores applications, since pages would announce the problems of those that other tests have on the server.
+    """
+    with watching_dash(zookeeper, tmp_path_factory.mktemp("shared-dash"), "app = off\n", **ONLY_PUSHES) as process:
         yield process
 
 

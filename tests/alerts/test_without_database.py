@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sqlite3
 from functools import partial
 
 import pytest
@@ -11,6 +12,7 @@ from tests.support.fakes.broken_store import away, failing_commits
 from tests.support.fakes.clock import Clock
 from tests.support.fakes.inboxes import Inbox, pager
 from tests.support.services.alerting import alerting
+from tests.support.services.logs import logged
 from tests.support.services.stores import ONE_ENGINE
 from tests.support.until import until
 from zkdash.alerts.silences import Matchers, SilenceDraft
@@ -50,6 +52,24 @@ async def test_each_message_is_sent_once_and_recorded_with_its_ids(store, fault)
         ]
         assert here.bus.heard["Event.recorded!"] == await here.events.find(after=0)
         assert "".join(event.cluster for event in here.bus.heard["Event.recorded!"]) == "abababc"
+
+
+@ONE_ENGINE
+async def test_old_sqlite_is_named_at_the_start_and_alerts_wait_for_the_database(store, monkeypatch, caplog):
+    monkeypatch.setattr(sqlite3, "sqlite_version_info", (3, 35, 5))
+    monkeypatch.setattr(sqlite3, "sqlite_version", "3.35.5")
+    inbox = Inbox()
+    async with alerting(store, Clock(), inbox.route()) as here:
+        (warning,) = logged(caplog, "Alerts will wait whenever the database can't be written.")
+        assert warning["why"] == "Python's SQLite is 3.35.5. Use a Python with SQLite 3.36 or later."
+
+        with away(store):
+            here.events.record(lost("a", here.clock.at))
+            await until(lambda: here.events.trouble)
+            assert inbox.titles == []
+
+        here.clock.advance(5)
+        await until(lambda: inbox.titles == ["Critical: a is unreachable"])
 
 
 async def test_silences_delays_and_retries_of_an_earlier_process_apply(store):

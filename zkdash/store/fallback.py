@@ -25,7 +25,7 @@ from zkdash.common.tasks import Later
 from zkdash.store import Store
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.live_rows import RowSet, get_key, read_live_rows
-from zkdash.store.memory import MemoryStore, try_writing
+from zkdash.store.memory import MemoryStore, explain_missing_support, try_writing
 from zkdash.store.queries import Upsert, collect_written_rows, fetch
 from zkdash.store.replicas import LeaseLost
 from zkdash.store.rows import Row
@@ -91,6 +91,9 @@ class FallbackStore:
 
     async def start(self) -> None:
         """Raises StoreUnavailable. Call `save_or_abandon` first if this replica has been active before."""
+        if reason := explain_missing_support():
+            L.warning("Alerts will wait whenever the database can't be written.", struct_data={"why": reason})
+            return
         await self._refresh()
         self.worker.start()
 
@@ -236,7 +239,7 @@ class FallbackStore:
     # Switching
 
     async def _enter_memory(self, error: StoreUnavailable, *, unconfirmed: list[Upsert]) -> _Outage:
-        """Raises the error if this isn't the active replica."""
+        """Raises the error if this isn't the active replica, or SQLite is too old."""
         if self._live_rows is None or isinstance(error, LeaseLost):
             raise error
 

@@ -31,6 +31,8 @@ from zkdash.store.schema import (
 )
 
 MAX_BYTES = 64 * 2**20
+_MIN_SQLITE_VERSION = (3, 36)
+"""The first in which several connections share a database of the VFS `memdb`."""
 _ROWS_PER_STEP = 250
 _ROW_NUMBER: ColumnElement[int] = literal_column("rowid")
 _SELECT_USED_BYTES = text(
@@ -159,6 +161,14 @@ class MemoryStore(Store):
         while rows := await self.read(fetch, page.offset(offset)):
             await save(database, Upsert(table, [row for row in rows if not self._stored_rows.contains(table, row)]))
             offset += len(rows)
+
+
+def explain_missing_support() -> str:
+    """Return why this Python can't have a `MemoryStore`; empty if it can."""
+    if sqlite3.sqlite_version_info >= _MIN_SQLITE_VERSION:
+        return ""
+    needed = ".".join(map(str, _MIN_SQLITE_VERSION))
+    return f"Python's SQLite is {sqlite3.sqlite_version}. Use a Python with SQLite {needed} or later."
 
 
 async def try_writing(database: Connection) -> None:

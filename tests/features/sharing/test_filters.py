@@ -159,6 +159,24 @@ async def test_alerts_that_are_filtered_by_text_neither_count_nor_name_the_other
     assert "No matching active alerts" in without_matches
 
 
+@pytest.mark.parametrize("can_read_alerts", [True, False])
+async def test_filtered_alerts_leave_out_clusters_that_were_lost_with_a_matching_one(
+    site: Site, can_read_alerts: bool
+) -> None:
+    add_connected(site, "rival-2")
+    await lose(site, "rival", "acme", "rival-2")
+    assert "3 clusters at once" in await site.text("/alerts?q=acme")
+    link = await share(site, "/alerts?q=acme")
+    if not can_read_alerts:
+        await lose_tables(site.platform.store)
+
+    html = await site.text(link)
+
+    assert "Unreachable acme" in Page(html).text
+    assert "rival" not in html
+    assert "at once" not in html
+
+
 async def test_filtered_alerts_say_so_while_alerts_cannot_be_read(site: Site) -> None:
     await lose(site, "acme", "rival")
     link = await share(site, "/alerts?q=acme")

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 
 from aiohttp import web
 from markupsafe import Markup
 
-from zkdash.alerts.causes import IncidentGroup
+from zkdash.alerts.causes import IncidentGroup, group_by_cause
 from zkdash.alerts.deliveries import Notification
 from zkdash.alerts.incidents import CLUSTER_IS_GONE, NO_LEADER, Incident
 from zkdash.alerts.queries import DeliveryProgress, SilencedIncident
@@ -66,7 +66,7 @@ class IncidentRow:
     needs_acknowledgement: bool
     is_silenced: bool
     silence: Silence | None
-    """A visible silence that covers the first incident or, unless `is_silenced`, another one."""
+    """A visible silence that covers all main incidents or, unless `is_silenced`, any incident."""
     last_data_at: int | None
     """The time (UTC ms) of the last data about the first incident if its cluster isn't connected, else None."""
     has_common_reason: bool
@@ -122,11 +122,10 @@ async def show_overview(request: web.Request) -> web.Response:
     """GET /alerts?q="""
     wanted = Query(request).text("q")
     visible = visible_to(request)
-    overview = await read_or_none(request.app[ZKDASH], _read_overview(visible)) or _recall_overview(visible)
     shows_only_matches = bool(wanted.strip()) and is_for_share_link(request)
-    if shows_only_matches:
-        active, resolved = (_keep_matching(visible, rows, wanted) for rows in (overview.active, overview.resolved))
-        overview = replace(overview, active=active, resolved=resolved)
+    required_words = wanted.lower().split() if shows_only_matches else []
+    overview = await read_or_none(request.app[ZKDASH], _read_overview(visible, required_words))
+    overview = overview or _recall_overview(visible, required_words)
 
     clusters = set(visible.clusters.names())
     return render(
@@ -142,24 +141,27 @@ async def show_overview(request: web.Request) -> web.Response:
     )
 
 
-async def _read_overview(visible: Visible) -> _Overview:
+async def _read_overview(visible: Visible, required_words: Sequence[str]) -> _Overview:
     """Raises the store's exceptions."""
     problems = await read_problems(visible)
-    rows = await _read_rows(visible, [*problems.active, *problems.resolved])
+    active = _keep_matching_active(visible, problems.active, required_words)
+    resolved = [group for group in problems.resolved if _has_all_words(visible, group, required_words)]
+    rows = await _read_rows(visible, [*active, *resolved])
     return _Overview(
         tabs=await read_tabs(visible, problems),
-        active=sorted(rows[: len(problems.active)], key=lambda row: row.is_silenced),
-        resolved=rows[len(problems.active) :],
+        active=sorted(rows[: len(active)], key=lambda row: row.is_silenced),
+        resolved=rows[len(active) :],
         receivers=await read_receivers(visible.alerts),
     )
 
 
-def _recall_overview(visible: Visible) -> _Overview:
+def _recall_overview(visible: Visible, required_words: Sequence[str]) -> _Overview:
     """Return the open incidents when the database can't be read."""
     incidents = filter(None, map(visible.alerts.to_visible_incident, list_open_alerts(visible)))
     groups = group_open_alerts(incidents, visible)
     tabs = Tabs(bool(visible.alerts.list_failing_routes()), problem_count=len(groups))
-    return _Overview(tabs, [_build_row(visible, group, None) for group in groups])
+    active = _keep_matching_active(visible, groups, required_words)
+    return _Overview(tabs, [_build_row(visible, group, None) for group in active])
 
 
 async def show_history(request: web.Request) -> web.Response:
@@ -221,14 +223,22 @@ def _list_search_texts(visible: Visible, row: IncidentRow) -> list[str]:
     return list(dict.fromkeys(texts))
 
 
-def _keep_matching(visible: Visible, rows: Sequence[IncidentRow], wanted: str) -> list[IncidentRow]:
-    """Return the rows that the page's filter shows: those that have all of its words."""
-    matching = []
-    for row in rows:
-        text = " ".join(_list_search_texts(visible, row)).lower()
-        if all(word in text for word in wanted.lower().split()):
-            matching.append(row)
-    return matching
+def _keep_matching_active(
+    visible: Visible, groups: Sequence[IncidentGroup], words: Sequence[str]
+) -> Sequence[IncidentGroup]:
+    """Return the problems that have all words. A cluster doesn't match just because it was lost with one that does."""
+    if not words:
+        return groups
+    causes = group_by_cause([alert for group in groups for alert in group.incidents], visible.alerts.names_of_clusters)
+    matching = [cause for cause in causes if _has_all_words(visible, cause, words)]
+    return group_open_alerts([alert for cause in matching for alert in cause.incidents], visible)
+
+
+def _has_all_words(visible: Visible, group: IncidentGroup, words: Sequence[str]) -> bool:
+    if not words:
+        return True
+    text = " ".join(_list_search_texts(visible, _build_row(visible, group, None))).lower()
+    return all(word in text for word in words)
 
 
 async def read_rows_by_cause(visible: Visible, incidents: list[Incident]) -> list[IncidentRow]:
@@ -257,11 +267,15 @@ def _build_row(visible: Visible, group: IncidentGroup, data: _NotificationData |
     first = group.first
     clusters = list(dict.fromkeys(name for each in group.incidents for name in alerts.list_affected_clusters(each)))
 
-    full_silence = partial_silence = escalation = None
+    main_incidents = _list_main_incidents(group)
+    is_row_silenced = first.is_open and all(is_silenced(incident, visible) for incident in main_incidents)
+    silence = escalation = None
     if data is not None and first.is_open:
-        matching = (each for each in data.silences if each.matchers.matches_incident(first, alerts.names_of_clusters))
-        full_silence = next(matching, None)
-        partial_silence = _find_muting_silence(group, data)
+        silence = _find_silence_of_all(alerts, main_incidents, data)
+        if silence is not None:
+            is_row_silenced = True
+        elif not is_row_silenced:
+            silence = _find_muting_silence(group, data)
         escalation = _find_visible_escalation(alerts, group, data, clusters)
 
     lost_at_once_text = _describe_simultaneous_losses(alerts, group)
@@ -274,8 +288,8 @@ def _build_row(visible: Visible, group: IncidentGroup, data: _NotificationData |
         notified=None if data is None else _describe_notifications(alerts, group, data, clusters),
         escalation=escalation,
         needs_acknowledgement=first.is_open and needs_acknowledgement(group, visible),
-        is_silenced=first.is_open and (full_silence is not None or is_silenced(first, visible)),
-        silence=full_silence or partial_silence,
+        is_silenced=is_row_silenced,
+        silence=silence,
         last_data_at=alerts.find_time_of_last_data(first),
         has_common_reason=_has_common_reason(group),
         lost_at_once_text=lost_at_once_text,
@@ -295,6 +309,21 @@ def _name_losses(alerts: VisibleAlerts, group: IncidentGroup) -> str:
     """Return the name that the losses of several clusters share, or else that of the first one's rule."""
     names = {name_incident(loss, alerts.names_of_clusters) for loss in group.incidents if loss.rule in CLUSTER_IS_GONE}
     return names.pop() if len(names) == 1 else format_rule_name(group.first.rule)
+
+
+def _list_main_incidents(group: IncidentGroup) -> list[Incident]:
+    """Return the first incident, and the open losses of all other clusters that were lost with it."""
+    first, *others = group.incidents
+    return [first, *(incident for incident in others if incident.rule in CLUSTER_IS_GONE and incident.is_open)]
+
+
+def _find_silence_of_all(
+    alerts: VisibleAlerts, incidents: Sequence[Incident], data: _NotificationData
+) -> Silence | None:
+    for silence in data.silences:
+        if all(silence.matchers.matches_incident(incident, alerts.names_of_clusters) for incident in incidents):
+            return silence
+    return None
 
 
 def _find_muting_silence(group: IncidentGroup, data: _NotificationData) -> Silence | None:

@@ -10,6 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.builders.observations import lost
+from tests.support.fakes.clock import Clock
 from tests.support.network.pieces import HandlerInPieces
 from tests.support.services.alerting import alerting
 from zkdash.cli import program
@@ -78,10 +80,9 @@ def test_replay_lists_past_notifications_while_zkdash_runs(
     assert program.main(["alerts", "replay", "-c", str(conf)]) == 1
     assert "there is no log yet" in capsys.readouterr().err
 
-    async def lost() -> tuple[int, int]:
+    async def replay_a_loss() -> tuple[int, int]:
         store = Store(f"sqlite:///{tmp_path}/log.sqlite")
         await store.open()
-        from tests.support.fakes.clock import Clock
 
         async with alerting(store, Clock(now_ms() - 3_600_000)) as one:
             await one.record(
@@ -92,8 +93,26 @@ def test_replay_lists_past_notifications_while_zkdash_runs(
         await store.close()
         return code, none
 
-    assert asyncio.run(lost()) == (0, 0)
+    assert asyncio.run(replay_a_loss()) == (0, 0)
     lines = capsys.readouterr().out.splitlines()
     assert "good  firing: prod lost" in lines[0]
     assert lines[1] == "good: 1 notification from 1 event"
     assert lines[2:] == ["good: 0 notifications from 0 events", "bad: 0 notifications from 0 events"]
+
+
+async def test_replay_has_one_message_for_clusters_on_the_same_servers(
+    conf: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    store = Store(f"sqlite:///{tmp_path}/log.sqlite")
+    await store.open()
+    async with alerting(store, Clock(now_ms() - 3_600_000)) as services:
+        await services.record(lost("prod", services.clock.at), lost("jobs", services.clock.at + 100))
+    await store.close()
+
+    await asyncio.to_thread(
+        program.main, ["alerts", "replay", "--route", "good", "-c", str(conf), "jobs=zk1:2181/jobs"]
+    )
+
+    message, summary = capsys.readouterr().out.splitlines()
+    assert message.endswith("good  firing: prod lost, jobs lost")
+    assert summary == "good: 1 notification from 2 events"

@@ -8,7 +8,7 @@ from typing import Protocol
 from zkdash.alerts.incidents import ClusterLookup
 from zkdash.common.events import Cause
 from zkdash.config import Config
-from zkdash.config.clusters import ClusterConfig
+from zkdash.config.clusters import ClusterConfig, group_by_ensemble
 from zkdash.ensemble.failures import describe_quorum_loss, name_proven_outage
 from zkdash.ensemble.service import EnsembleService
 from zkdash.zookeeper.facts import Clusters
@@ -74,7 +74,7 @@ class ClusterDirectory:
         config = self._find_cluster_config(cluster_name) if self._clusters.get(cluster_name) is None else None
         if config is None:
             return self._clusters.on_same_ensemble(cluster_name)
-        return [other.name for other in self._config().clusters if other.ensemble == config.ensemble]  # before watching
+        return group_by_ensemble(self._config().clusters)[cluster_name]  # before watching
 
     def _is_starting(self, cluster_name: str) -> bool:
         cluster = self._clusters.get(cluster_name)

@@ -18,6 +18,7 @@ from zkdash.common.clock import format_iso_time, now_ms
 from zkdash.common.words import count
 from zkdash.config import Config
 from zkdash.config.alerts import AlertConfig
+from zkdash.config.clusters import group_by_ensemble
 from zkdash.config.values import seconds
 from zkdash.store import Store
 from zkdash.store.errors import StoreUnavailable
@@ -115,16 +116,26 @@ async def _replay(config: Config, routes: Sequence[AlertConfig], span_ms: int) -
         say(f"There are more than {MAX_REPLAYED_EVENTS:,} events in this period. Only the newest are used.")
 
     label_by_cluster = {cluster.name: cluster.label for cluster in config.clusters if cluster.label}
-    cluster_lookup = ClusterLookup(label=lambda name: label_by_cluster.get(name, name))
+    names_on_same_ensemble = group_by_ensemble(config.clusters)
+    cluster_lookup = ClusterLookup(
+        label=lambda name: label_by_cluster.get(name, name),
+        clusters_on_same_ensemble=lambda name: names_on_same_ensemble.get(name, [name]),
+    )
     for route in routes:
         messages = replay(route, events, past_silences, now, config.alerting, cluster_lookup)
-        _print_messages(route, messages, len(events))
+        _print_messages(route, messages, len(events), cluster_lookup)
 
 
-def _print_messages(route: AlertConfig, messages: Sequence[PastMessage], event_count: int) -> None:
+def _print_messages(
+    route: AlertConfig, messages: Sequence[PastMessage], event_count: int, cluster_lookup: ClusterLookup
+) -> None:
     """Print the notifications that would have been sent through a route."""
     for message in messages:
-        incident_names = [" ".join(filter(None, incident.key)) for incident in message.incidents]
+        incident_names = [
+            " ".join(filter(None, (cluster, incident.rule, incident.subject)))
+            for incident in message.incidents
+            for cluster in cluster_lookup.affected_clusters(incident)
+        ]
         shown_names = ", ".join(incident_names[:MAX_SHOWN_INCIDENTS])
         line = f"{format_iso_time(message.at)}  {route.name}  {message.kind}: {shown_names}"
         if len(incident_names) > MAX_SHOWN_INCIDENTS:

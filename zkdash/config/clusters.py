@@ -321,6 +321,14 @@ class ClusterConfig:
         return frozenset(self.servers), frozenset(admin), self.tls, probe
 
 
+def group_by_ensemble(clusters: Iterable[ClusterConfig]) -> dict[str, list[str]]:
+    """Return for each cluster's name the names of all clusters on the same ensemble, including itself."""
+    names_by_ensemble: dict[Hashable, list[str]] = {}
+    for cluster in clusters:
+        names_by_ensemble.setdefault(cluster.ensemble, []).append(cluster.name)
+    return {name: names for names in names_by_ensemble.values() for name in names}
+
+
 OPTIONS = options_of(ClusterConfig)
 
 

@@ -13,7 +13,7 @@ import asab
 from zkdash.common.bus import Bus
 from zkdash.common.priority import TimeSlicedQueue
 from zkdash.common.tasks import add_task
-from zkdash.config.clusters import ClusterConfig
+from zkdash.config.clusters import ClusterConfig, group_by_ensemble
 from zkdash.zookeeper import ClusterUnavailable
 from zkdash.zookeeper.asab_types import ZooKeeperService
 from zkdash.zookeeper.container import ClusterContainer
@@ -78,21 +78,13 @@ class ClusterService(ZooKeeperService):
 
         self._container_by_name = container_by_name
         self.Containers = list(container_by_name.values())
-        self._group_by_ensemble()
+        self._names_on_same_ensemble = group_by_ensemble(container.config for container in container_by_name.values())
         self._share_write_checks()
         for container in added:
             container.start()
 
         if added or has_new_label or list(previous_by_name) != list(container_by_name):
             self._bus.publish(CLUSTERS_CHANGED)
-
-    def _group_by_ensemble(self) -> None:
-        names_by_ensemble: dict[Hashable, list[str]] = {}
-        self._names_on_same_ensemble = {}
-        for name, container in self._container_by_name.items():
-            names = names_by_ensemble.setdefault(container.config.ensemble, [])
-            names.append(name)
-            self._names_on_same_ensemble[name] = names
 
     def count_sessions_on_ensemble(self, name: str) -> int:
         """Count the lasting sessions of this process on a cluster's servers: one for each path and each sync check."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import html
+import json
 import re
 from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager
@@ -18,6 +19,7 @@ from tests.support.fakes.webhook import Receiver, receiver, status
 from tests.support.servers.replay import tree
 from tests.support.services.alerting import route
 from tests.support.until import until
+from tests.support.website.fleet import lose
 from tests.support.website.html import Page
 from tests.support.website.people import Door, grant, may
 from tests.support.website.site import READS, Site, message, message_with, running_site
@@ -179,6 +181,34 @@ async def test_clusters_that_were_lost_together_are_one_entry(tmp_path: Path) ->
             return "Acknowledge all" not in await site.text("/alerts")
 
         await until(acknowledged, what="all of them")
+
+
+@pytest.mark.parametrize(
+    ("silenced", "status_text", "offers_unsilence"),
+    [
+        (["a"], "Unacknowledged Partly silenced by Ada", False),
+        (["b"], "Unacknowledged Partly silenced by Ada", False),
+        (["a", "b,c"], "Silenced Silence", False),
+        (["a,b,c"], "Silenced by Ada", True),
+    ],
+)
+async def test_entry_of_clusters_lost_together_is_only_silenced_if_all_of_them_are(
+    tmp_path: Path, there: Receiver, silenced: list[str], status_text: str, offers_unsilence: bool
+) -> None:
+    async with running_site(tmp_path, "a", "b", "c", routes=(route(there, "ops"),)) as site:
+        for names in silenced:
+            draft = SilenceDraft(Matchers(tuple(names.split(","))), "work", "Ada", ends_at=now_ms() + 3_600_000)
+            await site.platform.alerts.actions.add_silence(draft)
+        await lose(site, "a", "b", "c")
+
+        async def read_page_with_status() -> str:
+            text = " ".join(Page(await site.text("/alerts")).text.split())
+            return text if status_text in text else ""
+
+        text = await until(read_page_with_status, what=status_text)
+
+    assert "3 clusters at once" in text
+    assert ("Unsilence" in text) == offers_unsilence
 
 
 async def test_entry_of_clusters_lost_together_says_whose_reason_it_gives(tmp_path: Path) -> None:
@@ -491,6 +521,17 @@ async def test_preview_leaves_out_what_a_silence_muted_before_it_was_ended(site:
 
     assert code == 303
     assert "<strong>0 notifications</strong>" in await site.text("/alerts/routes/ops?since=1d")
+
+
+async def test_preview_names_all_clusters_of_an_alert_that_they_share(site: Site) -> None:
+    site.platform.clusters.paths = ["a", "b"]
+    await incident(site)
+
+    page = Page(await site.text("/alerts/routes/ops?since=1d"))
+    (message,) = json.loads(await site.text("/api/v1/alert-routes/ops/replay"))["messages"]
+
+    assert "a and b: server down zk2:2181" in page.text
+    assert message["incidents"][0]["clusters"] == ["a", "b"]
 
 
 async def test_preview_says_if_it_is_incomplete(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:

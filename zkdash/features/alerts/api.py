@@ -62,6 +62,7 @@ class IncidentOfMessage(Fields, source=Incident):
     """A summary of an incident.
 
     cluster: The cluster's name.
+    clusters: All affected clusters. Clusters that are paths of the same ensemble share the incidents of its servers.
     rule: The rule that found the problem: lost, no-answer, never-connected, suspended, session-replaced, or a
         monitoring rule such as server-down.
     subject: What is affected, usually a server (host:port); empty for the whole cluster.
@@ -70,12 +71,13 @@ class IncidentOfMessage(Fields, source=Incident):
     resolved_at: When it resolved; null while it's open.
     """
 
+    clusters: list[str]
+
 
 class IncidentJson(IncidentOfMessage):
     """An alert about a cluster or server, from the event that opened it to the one that resolved it.
 
     id: The incident's id. Later incidents have higher ones.
-    clusters: All affected clusters. Clusters that are paths of the same ensemble share the incidents of its servers.
     group: Open incidents with the same group have the same cause. Acknowledging one also acknowledges the others,
         except more severe ones.
     cause: The cause of the event that opened it.
@@ -92,7 +94,6 @@ class IncidentJson(IncidentOfMessage):
     resolved_why: Why it resolved; may be empty.
     """
 
-    clusters: list[str]
     open: bool
 
 
@@ -642,8 +643,18 @@ async def replay_alert_route(request: web.Request) -> ReplayJson:
     form = route_pages.RoutePreviewForm(route_pages.require_route(request), query)
     if form.problems:
         raise InvalidFields(form.problems)
-    preview = await route_pages.compute_preview(visible_to(request), form, request.app[PREVIEW_LOCK])
-    return ReplayJson.from_object(preview, messages=preview.messages[::-1])
+    visible = visible_to(request)
+    preview = await route_pages.compute_preview(visible, form, request.app[PREVIEW_LOCK])
+    messages = [_replayed_message_to_json(visible.alerts, message) for message in reversed(preview.messages)]
+    return ReplayJson.from_object(preview, messages=messages)
+
+
+def _replayed_message_to_json(alerts: VisibleAlerts, message: PastMessage) -> ReplayedMessage:
+    incidents = [
+        IncidentOfMessage.from_object(incident, clusters=alerts.list_affected_clusters(incident))
+        for incident in message.incidents
+    ]
+    return ReplayedMessage.from_object(message, incidents=incidents)
 
 
 async def _run_action(action: Awaitable[T], *, error_field: str) -> T:

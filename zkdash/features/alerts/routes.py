@@ -6,14 +6,16 @@ import asyncio
 from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass, fields, replace
+from functools import partial
 
 from aiohttp import web
 
+from zkdash.alerts.incidents import Incident
 from zkdash.alerts.replay import PastMessage, read_events_since, replay
 from zkdash.common.clock import now_ms
 from zkdash.common.priority import in_thread_slices
 from zkdash.common.spans import format_spans, parse_spans_ms
-from zkdash.common.words import capitalise
+from zkdash.common.words import capitalise, listed
 from zkdash.config.alerts import AlertConfig
 from zkdash.features.alerts.receivers import read_receiver
 from zkdash.store.deliveries import DeliveryFilter
@@ -38,6 +40,7 @@ MAX_PREVIEW_EVENTS = 20_000
 """How many of the newest events a preview uses. This takes a few seconds; `zkdash alerts replay` uses more."""
 _MAX_PREVIEW_MESSAGES = 200
 """The maximum number of messages in the preview, newest first."""
+_MAX_NAMED_CLUSTERS = 3
 PREVIEW_LOCK: web.AppKey[asyncio.Lock] = web.AppKey("previewing")
 """Held during a preview: only one runs at a time, because it uses a whole CPU core."""
 _BY_SEVERITY = "by severity"
@@ -75,6 +78,7 @@ async def show_route(request: web.Request) -> web.Response:
         deliveries=await visible.alerts.deliveries(DeliveryFilter(routes=[route.name]), _MAX_RECENT_DELIVERIES),
         form=form,
         preview=preview,
+        describe_clusters=partial(_describe_clusters, visible),
         spans=format_spans(PREVIEW_SPANS_MS),
         name=forms.read_remembered_name(request),
         may_test=get_permissions(request).operates_some,
@@ -92,6 +96,13 @@ async def send_test(request: web.Request) -> web.Response:
         return url_for_route(route.name)
 
     return await submit_action(request, queue_test, "tested")
+
+
+def _describe_clusters(visible: Visible, incident: Incident) -> str:
+    labels = [visible.clusters.label(name) for name in visible.alerts.list_affected_clusters(incident)]
+    if len(labels) > _MAX_NAMED_CLUSTERS:
+        return f"{labels[0]} and {len(labels) - 1:,} more on the same servers"
+    return listed(labels)
 
 
 def _describe_triggers(route: AlertConfig) -> str:

@@ -71,7 +71,7 @@ def assess_cluster(signals: Signals, now: int, previous: ClusterCondition | None
         is_urgent=_is_urgent(level, signals.alerts),
         session=signals.session,
         ensemble=signals.ensemble,
-        may_probes_be_outdated=_may_probes_be_outdated(zookeeper, signals),
+        may_probes_predate_failure=_may_probes_predate_failure(zookeeper, signals),
     )
 
 
@@ -99,7 +99,7 @@ def _are_probes_outdated(signals: Signals) -> bool:
     return bool(ensemble.samples) and all(sample.at < session.since for sample in ensemble.samples.values())
 
 
-def _may_probes_be_outdated(zookeeper: Finding, signals: Signals) -> bool:
+def _may_probes_predate_failure(zookeeper: Finding, signals: Signals) -> bool:
     if zookeeper.problem is Problem.DISCONNECTED:
         return True  # the failure may have begun long before zkdash noticed it
     session = signals.session

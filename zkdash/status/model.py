@@ -99,7 +99,7 @@ class ClusterCondition:
     session: ClusterStatus = field(compare=False)
     ensemble: EnsembleStatus = field(compare=False)
     """Empty if the last probes found an outage, but zkdash has connected since."""
-    may_probes_be_outdated: bool = field(compare=False)
+    may_probes_predate_failure: bool = field(compare=False)
     """Whether the servers may have failed since they were last probed, which would explain the missing session."""
 
     @property

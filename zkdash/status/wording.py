@@ -105,7 +105,7 @@ def describe_zookeeper(condition: ClusterCondition) -> Description:
 
 def _describe_missing_session(condition: ClusterCondition) -> Description:
     were_servers_serving = condition.ensemble.verdict.health in SERVING_HEALTHS
-    are_servers_serving = were_servers_serving and not condition.may_probes_be_outdated
+    are_servers_serving = were_servers_serving and not condition.may_probes_predate_failure
     match condition.zookeeper.problem:
         case Problem.CONNECTING:
             sentence = "zkdash is connecting."

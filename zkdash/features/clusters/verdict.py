@@ -85,7 +85,7 @@ def _describe_details(condition: ClusterCondition) -> str:
     if condition.problem is Problem.NO_QUORUM:
         return "".join(explain_zookeeper(condition))
     session = condition.session
-    if condition.may_probes_be_outdated and condition.ensemble.samples:
+    if condition.may_probes_predate_failure and condition.ensemble.samples:
         servers = f"At the last probe: {condition.ensemble.verdict.sentence}."
     else:
         servers = f"{format_verdict_sentence(condition.ensemble)}."

@@ -8,12 +8,15 @@ from __future__ import annotations
 import asyncio
 import signal
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from zkdash.cli.program import main
 
 STALL_FILE = "longest-stall"
 TICK_S = 0.005
+WRITER = ThreadPoolExecutor(1)
+"""On the event loop, writing during a backup would be a stall itself."""
 
 
 def note_stall(due_at: float | None = None, longest_s: float = 0.0) -> None:
@@ -21,8 +24,14 @@ def note_stall(due_at: float | None = None, longest_s: float = 0.0) -> None:
     loop = asyncio.get_running_loop()
     if due_at is not None and loop.time() - due_at > longest_s:
         longest_s = loop.time() - due_at
-        Path(sys.argv[-1]).with_name(STALL_FILE).write_text(f"{1000 * longest_s}")
+        WRITER.submit(save_stall, longest_s)
     loop.call_later(TICK_S, note_stall, loop.time() + TICK_S, longest_s)
+
+
+def save_stall(longest_s: float) -> None:
+    draft = Path(sys.argv[-1]).with_name(f"{STALL_FILE}.draft")
+    draft.write_text(f"{1000 * longest_s}")
+    draft.replace(draft.with_name(STALL_FILE))
 
 
 def start_housekeeping(*_: object) -> None:

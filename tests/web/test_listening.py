@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import errno
 import socket
+import threading
 import time
 from pathlib import Path
 from types import SimpleNamespace
@@ -12,6 +13,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from tests.support.deadlines import patience_s
 from tests.support.network.http import request
 from tests.support.website.site import Site, running_site
 from zkdash.common import StartError
@@ -74,6 +76,22 @@ async def test_loading_templates_leaves_most_of_the_time_to_others(monkeypatch: 
     monkeypatch.setattr("zkdash.common.tasks.asyncio", SimpleNamespace(sleep=rests))
     await load_templates()
     assert [rest.args[0] >= 4 * compile_s for rest in rests.await_args_list] == [True, True]
+
+
+async def test_event_loop_goes_on_while_a_template_waits_for_the_disk(monkeypatch: pytest.MonkeyPatch) -> None:
+    loop = asyncio.get_running_loop()
+    has_loop_run = threading.Event()
+
+    def wait_for_disk(_name: str) -> None:
+        loop.call_soon_threadsafe(has_loop_run.set)
+        assert has_loop_run.wait(patience_s())
+
+    templates = SimpleNamespace(list_templates=lambda: ["a"], get_template=wait_for_disk)
+    monkeypatch.setattr("zkdash.web.server.environment", lambda: templates)
+
+    await load_templates()
+
+    assert has_loop_run.is_set()
 
 
 @pytest.mark.parametrize(

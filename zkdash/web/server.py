@@ -150,7 +150,7 @@ async def load_templates() -> None:
     for name in environment().list_templates():
         await give_way()
         began_at = time.monotonic()
-        environment().get_template(name)
+        await asyncio.to_thread(environment().get_template, name)  # a busy disk can take most of a second
         await pause_after_work(began_at, TEMPLATE_PAUSE_FACTOR, MIN_TEMPLATE_PAUSE_S)
 
 

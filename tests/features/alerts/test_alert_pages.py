@@ -211,6 +211,16 @@ async def test_entry_of_clusters_lost_together_is_only_silenced_if_all_of_them_a
     assert ("Unsilence" in text) == offers_unsilence
 
 
+async def test_entry_of_clusters_lost_together_counts_each_path_of_an_ensemble(tmp_path: Path) -> None:
+    names = ["kafka-eu", "solr-eu", "hdfs-eu", "flink-eu"]
+    async with running_site(tmp_path, *names) as site:
+        site.platform.clusters.paths = names[:2]
+        await lose(site, *names)
+
+        assert len(await site.platform.alerts.incidents(IncidentFilter(rules=("lost",)))) == 3
+        assert "4 clusters at once" in await site.text("/alerts")
+
+
 async def test_entry_of_clusters_lost_together_says_whose_reason_it_gives(tmp_path: Path) -> None:
     async with running_site(tmp_path, "a", "b", "c") as site:
         for name in "abc":

@@ -357,10 +357,11 @@ def _has_common_reason(group: IncidentGroup) -> bool:
 
 
 def _describe_simultaneous_losses(alerts: VisibleAlerts, group: IncidentGroup) -> str:
-    lost_clusters = dict.fromkeys(incident.cluster for incident in group.incidents if incident.rule in CLUSTER_IS_GONE)
-    if len(lost_clusters) < MIN_GROUP_SIZE:
+    losses = [incident for incident in group.incidents if incident.rule in CLUSTER_IS_GONE]
+    if len({loss.cluster for loss in losses}) < MIN_GROUP_SIZE:
         return ""
 
+    lost_clusters = dict.fromkeys(name for loss in losses for name in alerts.list_affected_clusters(loss))
     common_label = find_common_parts([alerts.names_of_clusters.label(cluster) for cluster in lost_clusters])
     if common_label:
         return f"{len(lost_clusters)} clusters at once, all in {common_label}"

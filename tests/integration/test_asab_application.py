@@ -20,7 +20,11 @@ IMPORTS = {
     "zkdash": "from zkdash.zookeeper.container import ClusterContainer as Container",
 }
 PROGRAM = """
-import asab, asab.zookeeper
+import sys, asab, asab.zookeeper
+
+def say(*words):
+    # One write for each line. Watches run in kazoo's threads, and `print` would mix their words with the others.
+    sys.stdout.write(" ".join(map(str, words)) + "\\n")
 
 class Service(asab.Application):
     def __init__(self):
@@ -34,17 +38,17 @@ class Service(asab.Application):
         self.PubSub.subscribe("ZooKeeperContainer.state/CONNECTED!", self.on_connected)
 
     def on_state(self, message, container):
-        print("state:", message.partition("/")[2])
+        say("state:", message.partition("/")[2])
 
     async def on_connected(self, message, container):
         if self.is_watching:
             return
         self.is_watching = True
-        print("read:", container in self.service.Containers, await container.get_children())
-        print("read:", await container.get_data("settings"), await container.get_raw_data("missing"))
+        say("read:", container in self.service.Containers, await container.get_children())
+        say("read:", await container.get_data("settings"), await container.get_raw_data("missing"))
         client, execute = container.ZooKeeper.Client, container.ProactorService.execute
-        await execute(client.ChildrenWatch, container.Path, lambda names: print("children:", sorted(names)))
-        await execute(client.DataWatch, container.Path + "/settings", lambda data, stat: print("data:", data))
+        await execute(client.ChildrenWatch, container.Path, lambda names: say("children:", sorted(names)))
+        await execute(client.DataWatch, container.Path + "/settings", lambda data, stat: say("data:", data))
 
 Service().run()
 """

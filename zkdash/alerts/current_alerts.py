@@ -75,6 +75,7 @@ class CurrentAlerts:
     async def _reload_current_alerts(self) -> float:
         """Reload the open incidents, and return the seconds until a silence may begin or end."""
         await asyncio.sleep(_RELOAD_DELAY_S)
+        await give_way()
         began_cpu_s = time.thread_time()
         now = self._now()
         settings = self._settings()
@@ -84,10 +85,7 @@ class CurrentAlerts:
         incidents = [from_row(Incident, row) async for row in in_slices(open_rows)]
         open_alerts = await self._read_open_alerts(incidents)
 
-        suspended_count = sum(cluster.status.state is State.SUSPENDED for cluster in self._clusters)
-        are_many = len(incidents) + suspended_count > _MANY_INCIDENTS
-        if are_many:
-            await give_way()
+        await give_way()
         summaries = summarize_by_cluster(
             self._clusters.names(),
             open_alerts,
@@ -97,7 +95,8 @@ class CurrentAlerts:
         )
         await self._set_current_alerts({cluster: alerts async for cluster, alerts in in_slices(summaries)})
 
-        if are_many:  # leave time for watching, since each change would reload them all
+        suspended_count = sum(cluster.status.state is State.SUSPENDED for cluster in self._clusters)
+        if len(incidents) + suspended_count > _MANY_INCIDENTS:  # leave time for watching: each change reloads all
             await asyncio.sleep(min(2 * (time.thread_time() - began_cpu_s), _MAX_RELOAD_PAUSE_S))
         return (_find_next_silence_change(context.silences, now) - now) / 1000
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import sys
 import weakref
 from collections.abc import Iterator
 from typing import Any
@@ -84,7 +85,7 @@ def test_full_collection_runs_after_large_growth(house: House, what: str) -> Non
     assert ring() is not None
     grown: list[Any] = []
     if what == "objects":
-        grown = [[] for _ in range(gc.get_freeze_count() // 3)]
+        grown = [[] for _ in range(sys.getallocatedblocks() // 3)]
         gc.collect()
     else:
         house.bytes = 130

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import sys
 import time
 from collections.abc import Callable
 from typing import NamedTuple
@@ -13,9 +14,9 @@ from zkdash.common.system import read_resident_bytes
 BASELINE_DELAY_S = 20.0
 """How long after the start the baseline for growth is measured."""
 GROWTH_CHECK_INTERVAL_S = 600.0
-"""The minimum interval between checks for growth, because counting a million frozen objects takes 10 ms."""
+"""The minimum interval between checks for growth, and so between collections of all objects."""
 GROWTH_FACTOR = 1.25
-"""The growth factor of frozen objects or memory after which frozen objects are collected too."""
+"""The growth factor of Python's objects or the memory after which frozen objects are collected too."""
 OLDEST_GENERATION = 2
 """The oldest generation. Collecting it is a full collection."""
 FULL_COLLECTION_THRESHOLD = 2
@@ -23,7 +24,7 @@ FULL_COLLECTION_THRESHOLD = 2
 
 
 class _Usage(NamedTuple):
-    frozen_objects: int
+    allocated_blocks: int
     memory_bytes: int
 
 
@@ -87,4 +88,5 @@ class GarbageTuner(Service):
         return any(now > GROWTH_FACTOR * before for now, before in zip(usage, self._baseline, strict=True))
 
     def _measure_usage(self) -> _Usage:
-        return _Usage(frozen_objects=gc.get_freeze_count(), memory_bytes=self._read_memory_bytes())
+        # `gc.get_freeze_count` would visit every object, which takes nearly as long as collecting them.
+        return _Usage(allocated_blocks=sys.getallocatedblocks(), memory_bytes=self._read_memory_bytes())

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections import Counter
 from collections.abc import Collection
 from functools import partial
@@ -12,6 +13,7 @@ from sqlalchemy import delete, func, select
 from zkdash import store
 from zkdash.common.log import get_logger
 from zkdash.common.priority import give_way
+from zkdash.common.tasks import pause_after_work
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.queries import delete_first, fetch, insert_one, update_row
 from zkdash.store.rows import Row
@@ -112,10 +114,13 @@ async def _find_first_ids_to_keep(database: store.Store) -> dict[str, int]:
     """Return the id of the oldest loss that fits, for each cluster that has more than its share."""
     bytes_by_cluster = Counter[str]()
     last_id = 0
+    began = time.monotonic()
     while sizes := await database.read(_measure_next_rows, last_id):
         bytes_by_cluster.update({row["cluster"]: int(row["bytes"]) for row in sizes})
         last_id = max(row["last_id"] for row in sizes)
+        await pause_after_work(began, times=2)
         await give_way()
+        began = time.monotonic()
 
     share_bytes = _compute_fair_share_bytes(bytes_by_cluster.values(), MAX_TOTAL_BYTES)
     return {

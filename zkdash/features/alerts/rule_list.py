@@ -14,6 +14,7 @@ from zkdash.alerts.incidents import NO_ANSWER, SUSPENDED, ClusterLookup, Inciden
 from zkdash.alerts.planner import route_matches_cluster, route_matches_incident
 from zkdash.common.clock import format_duration
 from zkdash.common.events import NO_ANSWER_S, Cause, Severity
+from zkdash.common.priority import in_slices
 from zkdash.common.words import count
 from zkdash.config import Config
 from zkdash.config.alerts import AlertConfig
@@ -78,7 +79,7 @@ async def list_rules(request: web.Request) -> web.Response:
         request,
         "alerts/rules.html",
         tabs=await read_tabs(visible),
-        rules=RuleList(visible).build_rows() if visible.clusters.names() else [],
+        rules=await RuleList(visible).build_rows() if visible.clusters.names() else [],
         may_hide_rules=not visible.permissions.sees_everything,
         wanted=query.text("q"),
     )
@@ -101,10 +102,12 @@ class RuleList:
         alerts = filter(None, map(visible.alerts.to_visible_incident, list_open_alerts(visible)))
         self._alerts = sorted(alerts, key=lambda alert: alert.severity.rank)
 
-    def build_rows(self) -> list[RuleRow]:
+    async def build_rows(self) -> list[RuleRow]:
         """Return firing rules first, and those that are off last."""
-        rows = [row for rule in self._config.znode_rules if (row := self._build_znode_row(rule))]
-        rows += [self._build_row(rule) for rule in incident_types().values() if rule.name != ZNODE_RULE]
+        rows = [row async for rule in in_slices(self._config.znode_rules) if (row := self._build_znode_row(rule))]
+        rows += [
+            self._build_row(rule) async for rule in in_slices(incident_types().values()) if rule.name != ZNODE_RULE
+        ]
         return sorted(
             rows, key=lambda row: (row.firing[0].severity.rank if row.firing else len(Severity), not row.severities)
         )

@@ -10,8 +10,10 @@ from markupsafe import Markup
 
 from zkdash.common.checks import CheckResult
 from zkdash.common.clock import now_ms
+from zkdash.common.priority import in_slices
 from zkdash.common.spans import HOUR_MS
 from zkdash.common.words import listed
+from zkdash.config.releases import ReleaseStatus
 from zkdash.ensemble.clients import ConnectedClients, fetch_clients
 from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.features.forecast.checks import Forecast
@@ -56,13 +58,14 @@ async def show_all_risks(request: web.Request) -> web.Response:
     unchecked_clusters = request.app[FORECASTS].find_unchecked_clusters(cluster_by_name) if is_history_readable else []
 
     checks_by_cluster = {}
-    for name, cluster in cluster_by_name.items():
+    async for name, cluster in in_slices(cluster_by_name.items()):
         if name not in unchecked_clusters:
             # `read_checks` would refresh the forecasts of every cluster within this request.
             other_checks = await read_all_checks(request, cluster, without=read_checks)
             checks_by_cluster[name] = [*other_checks, *_get_checks_if_readable(request, cluster, forecasts_by_cluster)]
 
-    risks = _list_risks(request, cluster_by_name.values(), forecasts_by_cluster or {})
+    clusters_by_release = await group_clusters_by_release(request, cluster_by_name.values())
+    risks = _list_risks(request, clusters_by_release, forecasts_by_cluster or {})
     return render(
         request,
         "forecast/page.html",
@@ -80,12 +83,14 @@ async def show_all_risks(request: web.Request) -> web.Response:
             name for name in checks_by_cluster if forecasts_by_cluster is not None and name not in forecasts_by_cluster
         ],
         coverage=summarize_coverage(checks_by_cluster),
-        clusters_by_release=group_clusters_by_release(request, cluster_by_name.values()),
+        clusters_by_release=clusters_by_release,
     )
 
 
 def _list_risks(
-    request: web.Request, clusters: Iterable[ClusterReader], forecasts_by_cluster: Mapping[str, Sequence[Forecast]]
+    request: web.Request,
+    clusters_by_release: Mapping[ReleaseStatus, list[str]],
+    forecasts_by_cluster: Mapping[str, Sequence[Forecast]],
 ) -> list[Risk]:
     """Return the forecasts and the risky versions of these clusters, the most urgent first."""
     now = now_ms()
@@ -103,7 +108,7 @@ def _list_risks(
         release = request.app[RELEASES]().get_status(version)
         # The table of releases may have been reloaded since the forecast.
         risks.append(describe_release(release, names, can_lose_data=bool(release.data_loss)))
-    for release, names in group_clusters_by_release(request, clusters).items():
+    for release, names in clusters_by_release.items():
         are_all_listed = set(names) <= set(clusters_by_lossy_version.get(release.version, ()))
         if not are_all_listed and (release.upgrade or release.vulnerabilities):
             risks.append(describe_release(release, names, can_lose_data=False))
@@ -120,7 +125,7 @@ async def render_section(request: web.Request, cluster: ClusterReader) -> Markup
     return fragment(
         "forecast/_section.html",
         cluster=cluster,
-        risks=_list_risks(request, [cluster], forecasts_by_cluster),
+        risks=_list_risks(request, await group_clusters_by_release(request, [cluster]), forecasts_by_cluster),
         has_data=cluster.name in forecasts_by_cluster,
     )
 
@@ -190,7 +195,7 @@ async def show_cluster_risks(request: web.Request) -> web.Response:
 
     await request.app[FORECASTS].read_certificate_expiries(cluster.name)  # so that the forecasts include them
     forecasts_by_cluster = await read_or_none(request.app[ZKDASH], read_visible_forecasts(request, [cluster.name]))
-    risks = _list_risks(request, [cluster], forecasts_by_cluster or {})
+    risks = _list_risks(request, await group_clusters_by_release(request, [cluster]), forecasts_by_cluster or {})
 
     return render(
         request,

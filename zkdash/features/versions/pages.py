@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from aiohttp import web
 
 from zkdash.common.checks import CheckResult, Outcome
+from zkdash.common.priority import in_slices
 from zkdash.config.releases import Releases, ReleaseStatus
 from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.web.core import ZKDASH
@@ -40,7 +41,8 @@ async def show_versions(request: web.Request) -> web.Response:
     """GET /versions"""
     check_for_unknown_parameters(request)
     releases = request.app[RELEASES]()
-    cluster_versions = [_collect_versions(request, cluster) for cluster in visible_to(request).clusters]
+    clusters = list(visible_to(request).clusters)
+    cluster_versions = [_collect_versions(request, cluster) async for cluster in in_slices(clusters)]
 
     running_releases: set[ReleaseStatus] = set()
     for versions in cluster_versions:
@@ -59,12 +61,12 @@ async def show_versions(request: web.Request) -> web.Response:
     )
 
 
-def group_clusters_by_release(
+async def group_clusters_by_release(
     request: web.Request, clusters: Iterable[ClusterReader]
 ) -> dict[ReleaseStatus, list[str]]:
     """Return the names of the clusters that run each release, oldest first."""
     clusters_by_release: dict[ReleaseStatus, list[str]] = {}
-    for cluster in clusters:
+    async for cluster in in_slices(clusters):
         for release in _collect_versions(request, cluster).servers_by_release:
             clusters_by_release.setdefault(release, []).append(cluster.name)
     return dict(sorted(clusters_by_release.items(), key=lambda item: _extract_numbers(item[0].version)))

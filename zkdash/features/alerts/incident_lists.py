@@ -267,15 +267,9 @@ def _build_row(visible: Visible, group: IncidentGroup, data: _NotificationData |
     first = group.first
     clusters = list(dict.fromkeys(name for each in group.incidents for name in alerts.list_affected_clusters(each)))
 
-    main_incidents = _list_main_incidents(group)
-    is_row_silenced = first.is_open and all(is_silenced(incident, visible) for incident in main_incidents)
-    silence = escalation = None
+    is_row_silenced, silence = _assess_silencing(visible, group, data)
+    escalation = None
     if data is not None and first.is_open:
-        silence = _find_silence_of_all(alerts, main_incidents, data)
-        if silence is not None:
-            is_row_silenced = True
-        elif not is_row_silenced:
-            silence = _find_muting_silence(group, data)
         escalation = _find_visible_escalation(alerts, group, data, clusters)
 
     lost_at_once_text = _describe_simultaneous_losses(alerts, group)
@@ -309,6 +303,21 @@ def _name_losses(alerts: VisibleAlerts, group: IncidentGroup) -> str:
     """Return the name that the losses of several clusters share, or else that of the first one's rule."""
     names = {name_incident(loss, alerts.names_of_clusters) for loss in group.incidents if loss.rule in CLUSTER_IS_GONE}
     return names.pop() if len(names) == 1 else format_rule_name(group.first.rule)
+
+
+def _assess_silencing(
+    visible: Visible, group: IncidentGroup, data: _NotificationData | None
+) -> tuple[bool, Silence | None]:
+    """Return whether a row is silenced, and the silence that it names."""
+    if not group.first.is_open:
+        return False, None
+
+    main_incidents = _list_main_incidents(group)
+    if data is not None and (silence := _find_silence_of_all(visible.alerts, main_incidents, data)):
+        return True, silence
+    if all(is_silenced(incident, visible) for incident in main_incidents):
+        return True, None  # by several silences, by a hidden one, or the database can't be read
+    return False, None if data is None else _find_muting_silence(group, data)
 
 
 def _list_main_incidents(group: IncidentGroup) -> list[Incident]:

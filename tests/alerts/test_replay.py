@@ -31,12 +31,19 @@ def replay_first_messages(observations, silences, *, until_s):
 @pytest.mark.parametrize(
     ("ends_s", "ended_s", "sent_s"),
     [(500, None, 500), (500, 300, 300), (None, 300, 300), (300, 500, 300), (500, 50, 100)],
-    ids=["expired", "ended early", "recurring and ended", "ended after it expired", "ended before the loss"],
+    ids=["expired", "ended early", "without an end, and ended", "ended after it expired", "ended before the loss"],
 )
 def test_silence_holds_a_loss_back_until_it_was_over(ends_s, ended_s, sent_s):
     muting = replace(silence(0, ends_s, clusters=("a",)), ended_at=ended_s and at(ended_s))
 
     assert replay_first_messages([lost("a", at(100))], [muting], until_s=1000) == [sent_s]
+
+
+def test_silence_with_a_start_in_the_past_muted_nothing_before_it_was_created():
+    backdated = replace(silence(0, 500, clusters=("a", "b")), created_at=at(200))
+    losses = [lost("a", at(100)), lost("b", at(300))]
+
+    assert replay_first_messages(losses, [backdated], until_s=1000) == [100, 500]
 
 
 def test_silence_that_begins_after_the_last_event_continues_an_earlier_one():

@@ -86,7 +86,7 @@ class _PastSilences:
     """Goes through silences in the order of time, so that each plan only checks the few of its own time."""
 
     def __init__(self, silences: Iterable[Silence]) -> None:
-        self._upcoming = deque(sorted(map(_expire_when_ended, silences), key=attrgetter("starts_at")))
+        self._upcoming = deque(sorted(map(_limit_to_lifetime, silences), key=attrgetter("starts_at")))
         self._started: list[Silence] = []
 
     def advance(self, since: int, *, until: int) -> list[Silence]:
@@ -97,11 +97,14 @@ class _PastSilences:
         return self._started
 
 
-def _expire_when_ended(silence: Silence) -> Silence:
-    """Return a silence that is active until somebody ended it. Otherwise it would count as over at all times."""
-    if silence.ended_at is None:
-        return silence
-    return replace(silence, ends_at=min(silence.ended_at, silence.ends_at or silence.ended_at), ended_at=None)
+def _limit_to_lifetime(silence: Silence) -> Silence:
+    """Return a silence that isn't active before it was created, and expires when somebody ended it.
+
+    With `ended_at`, it would count as over at all times.
+    """
+    end_times = [at for at in (silence.ends_at, silence.ended_at) if at is not None]
+    starts_at = max(silence.starts_at, silence.created_at)
+    return replace(silence, starts_at=starts_at, ends_at=min(end_times, default=None), ended_at=None)
 
 
 class ReplayEngine:

@@ -27,7 +27,7 @@ from zkdash.access.permissions import Role
 from zkdash.alerts.deliveries import Delivery
 from zkdash.alerts.incidents import Incident
 from zkdash.alerts.notifiers.webhook import WebhookSettings
-from zkdash.alerts.silences import Matchers, SilenceDraft
+from zkdash.alerts.silences import Matchers, SilenceDraft, create_silence
 from zkdash.apps.application import ClusterApplications
 from zkdash.apps.rules import to_incident_subject
 from zkdash.common.clock import now_ms
@@ -520,8 +520,8 @@ async def test_preview_lists_the_messages_that_would_have_been_sent(shared_site:
 
 async def test_preview_leaves_out_what_a_silence_muted_before_it_was_ended(site: Site) -> None:
     began_at = now_ms() - 600_000
-    draft = SilenceDraft(Matchers(("a",)), "upgrade", "Ada", starts_at=began_at, ends_at=now_ms() + 3_600_000)
-    silence = await site.platform.alerts.actions.add_silence(draft)
+    draft = SilenceDraft(Matchers(("a",)), "upgrade", "Ada", ends_at=now_ms() + 3_600_000)
+    silence = await site.platform.store.write(create_silence, draft, began_at)
     firing = fired(site, "a", "zk2:2181")
     site.platform.events.record(replace(firing, at=began_at + 1000))
     site.platform.events.record(replace(firing, at=began_at + 60_000, cause=Cause.RESOLVED))
@@ -542,6 +542,17 @@ async def test_preview_names_all_clusters_of_an_alert_that_they_share(site: Site
 
     assert "a and b: server down zk2:2181" in page.text
     assert message["incidents"][0]["clusters"] == ["a", "b"]
+
+
+async def test_preview_counts_the_clusters_of_an_alert_that_many_share(tmp_path: Path, there: Receiver) -> None:
+    names = ["a", "b", "c", "d"]
+    async with running_site(tmp_path, *names, routes=(route(there, "ops"),)) as site:
+        site.platform.clusters.paths = names
+        await incident(site)
+
+        page = Page(await site.text("/alerts/routes/ops?since=1d"))
+
+    assert "a and 3 more on the same servers: server down zk2:2181" in page.text
 
 
 async def test_preview_says_if_it_is_incomplete(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:

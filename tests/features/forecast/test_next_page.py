@@ -191,6 +191,15 @@ async def test_api_lists_the_forecasts_of_all_clusters(tmp_path: Path) -> None:
         assert datetime.fromisoformat(only["at"]) - datetime.now(UTC) > timedelta(days=19)
 
 
+async def test_page_says_that_versions_are_not_checked_while_no_server_reports_one(tmp_path: Path) -> None:
+    async with running_site(tmp_path, "a") as site:
+        watch(site, "a", 300.0, version="")
+
+        text = Page(await site.text("/clusters/a/next")).text
+
+    assert "No server reports its version right now, so CVEs and end of life weren’t checked." in text
+
+
 @READS
 async def test_page_says_what_happens_if_servers_fail(site: Site, cluster: str) -> None:
     watch(site, cluster, 300.0)

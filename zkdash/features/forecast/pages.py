@@ -195,7 +195,8 @@ async def show_cluster_risks(request: web.Request) -> web.Response:
 
     await request.app[FORECASTS].read_certificate_expiries(cluster.name)  # so that the forecasts include them
     forecasts_by_cluster = await read_or_none(request.app[ZKDASH], read_visible_forecasts(request, [cluster.name]))
-    risks = _list_risks(request, await group_clusters_by_release(request, [cluster]), forecasts_by_cluster or {})
+    clusters_by_release = await group_clusters_by_release(request, [cluster])
+    risks = _list_risks(request, clusters_by_release, forecasts_by_cluster or {})
 
     return render(
         request,
@@ -203,6 +204,7 @@ async def show_cluster_risks(request: web.Request) -> web.Response:
         cluster=cluster,
         is_history_readable=forecasts_by_cluster is not None,
         has_data=bool(forecasts_by_cluster),
+        has_versions=bool(clusters_by_release),
         risks=risks,
         due_count=_count_due(risks),
         coverage=summarize_coverage({cluster.name: await read_all_checks(request, cluster)}),

@@ -276,6 +276,25 @@ async def test_silence_of_one_cluster_does_not_cover_an_incident_that_it_shares(
             await until(shown, what=f"{word} on {page}")
 
 
+@pytest.mark.parametrize(("silenced_rule", "is_offered"), [("server-down", False), ("watches", True)])
+async def test_overview_and_alerts_agree_whether_to_acknowledge(
+    site: Site, silenced_rule: str, is_offered: bool
+) -> None:
+    await incident(site)
+    await until(lambda: site.platform.alerts.current.get("a").groups)
+    draft = SilenceDraft(Matchers(("a",), (silenced_rule,)), "work", "Ada", ends_at=now_ms() + 3_600_000)
+    await site.platform.alerts.actions.add_silence(draft)
+
+    async def read_overview_with_silence() -> str:
+        html = await site.text("/")
+        return html if "Partly silenced" in html else ""
+
+    overview = await until(read_overview_with_silence, what="the silence on the overview")
+
+    assert (">Acknowledge<" in overview) == is_offered
+    assert (">Acknowledge<" in await site.text("/alerts")) == is_offered
+
+
 async def test_notification_counts_as_sent_only_after_acceptance(site: Site, there: Receiver) -> None:
     there.otherwise = status(500)
     await incident(site)

@@ -42,7 +42,7 @@ async def site_of_file(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterato
     ) as running:
         running["maps-prod"].drop()
         running["maps-prod"].time_out()
-        await until(lambda: running.find(BOARD).cards.alerts.get("maps-prod").waits)
+        await until(lambda: running.find(BOARD).cards.alerts.get("maps-prod").needs_acknowledgement)
         yield running
 
 
@@ -142,7 +142,7 @@ async def test_clusters_with_the_same_problem_have_one_row(site: Site) -> None:
     for name, reason in reasons.items():
         slow = {"rule": "fsync", "severity": Severity.WARNING, "reason": reason}
         site.platform.events.record(Observation(name, now_ms(), EventKind.RULE, Cause.FIRING, **slow))
-    await until(lambda: all(alerts.get(name).waits for name in reasons))
+    await until(lambda: all(alerts.get(name).needs_acknowledgement for name in reasons))
     page = await site.text("/?q=video")
     assert rows(page) == ["ads-dev"]
     assert 'name="clusters" value="ads-dev,maps-dev,video-dev"' in page
@@ -203,19 +203,21 @@ async def test_alerts_of_several_clusters_can_be_acknowledged_together(site: Sit
     for name in ("ads-prod", "maps-prod"):
         site[name].drop()
         site[name].time_out()
-    await until(lambda: alerts.get("ads-prod").waits and alerts.get("maps-prod").waits)
+    await until(lambda: alerts.get("ads-prod").needs_acknowledgement and alerts.get("maps-prod").needs_acknowledgement)
     assert 'href="/alerts/silences/new?clusters=ads-prod">Silence<' in await site.text("/")
     form = {"clusters": "ads-prod,maps-prod", "by": "ada"}
     answer: Any = await site.client.post("/acknowledge", data=form, headers=OURS)
     assert "Alert acknowledged: ads-prod and maps-prod." in await answer.text()
-    await until(lambda: not alerts.get("ads-prod").waits and not alerts.get("maps-prod").waits)
+    await until(
+        lambda: not alerts.get("ads-prod").needs_acknowledgement and not alerts.get("maps-prod").needs_acknowledgement
+    )
     page = await site.text("/")
     assert "Acknowledged by ada at" in page
     assert "/alerts/silences/new?clusters=ads-prod" not in page
     await site.client.post("/acknowledge", data={"clusters": "ads-prod", "by": "ben", "undo": "1"}, headers=OURS)
-    assert not alerts.get("ads-prod").waits  # somebody else acknowledged it
+    assert not alerts.get("ads-prod").needs_acknowledgement  # somebody else acknowledged it
     await site.client.post("/acknowledge", data={**form, "undo": "1"}, headers=OURS)
-    await until(lambda: alerts.get("ads-prod").waits and alerts.get("maps-prod").waits)
+    await until(lambda: alerts.get("ads-prod").needs_acknowledgement and alerts.get("maps-prod").needs_acknowledgement)
     for form, status in (({"clusters": "nowhere"}, 404), ({"clusters": ""}, 400)):
         answer = await site.client.post("/acknowledge", data=form, headers=OURS)
         assert answer.status == status
@@ -229,7 +231,7 @@ async def test_applications_are_found_and_their_problems_shown(site: Site) -> No
     at = site["maps-qa"].status.since + 1
     slow = {"rule": "fsync", "subject": "zk2:2181", "severity": Severity.WARNING, "reason": "zk2:2181 writes slowly."}
     site.platform.events.record(Observation("maps-qa", at, EventKind.RULE, Cause.FIRING, **slow))  # type: ignore[arg-type]  # as named
-    await until(lambda: board.cards.alerts.get("maps-qa").waits)  # which gives the cluster a row
+    await until(lambda: board.cards.alerts.get("maps-qa").needs_acknowledgement)  # which gives the cluster a row
     page = await site.text("/?q=Kafka")
     assert (rows(page), healthy(page)) == (["maps-qa"], [])
     assert summarize_problems(statuses[0])[:20] in page
@@ -243,7 +245,7 @@ async def test_open_incident_of_connected_cluster_needs_attention(site: Site) ->
     at = site["ads-dev"].status.since + 1
     slow = {"rule": "fsync", "subject": "zk2:2181", "severity": Severity.WARNING, "reason": "zk2:2181 writes slowly."}
     site.platform.events.record(Observation("ads-dev", at, EventKind.RULE, Cause.FIRING, **slow))  # type: ignore[arg-type]  # as named
-    await until(lambda: alerts.get("ads-dev").waits)
+    await until(lambda: alerts.get("ads-dev").needs_acknowledgement)
     page = await site.text("/")
     assert rows(page) == ["ads-dev"]
     assert "warning alert" in page

@@ -36,7 +36,8 @@ def test_acknowledge_button_covers_the_remaining_incidents() -> None:
     text = '{% from "components/attention.html" import in_short %}{{ in_short(attention, ["prod"], "prod") }}'
     template = environment().from_string(text)
     done = IncidentGroup((replace(CRITICAL, acknowledged_at=1, acknowledged_by="Ada"),))
-    left = template.render(attention=AlertSummary((done, IncidentGroup((replace(WARNING, rule="fsync"),)))))
+    waiting = IncidentGroup((replace(WARNING, rule="fsync"),))
+    left = template.render(attention=AlertSummary((done, waiting), needs_acknowledgement=True))
     assert ("Acknowledged by" in left, "Unacknowledged: " in left, "<button" in left) == (False, True, True)
     none_left = template.render(attention=AlertSummary((done,)))
     assert ("Acknowledged by Ada at" in none_left, "<button" in none_left) == (True, False)

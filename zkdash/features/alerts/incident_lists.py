@@ -281,7 +281,7 @@ def _build_row(visible: Visible, group: IncidentGroup, data: _NotificationData |
         clusters=clusters,
         notified=None if data is None else _describe_notifications(alerts, group, data, clusters),
         escalation=escalation,
-        needs_acknowledgement=first.is_open and needs_acknowledgement(group, visible),
+        needs_acknowledgement=first.is_open and needs_acknowledgement(group, visible.unfiltered),
         is_silenced=is_row_silenced,
         silence=silence,
         last_data_at=alerts.find_time_of_last_data(first),
@@ -315,7 +315,7 @@ def _assess_silencing(
     main_incidents = _list_main_incidents(group)
     if data is not None and (silence := _find_silence_of_all(visible.alerts, main_incidents, data)):
         return True, silence
-    if all(is_silenced(incident, visible) for incident in main_incidents):
+    if all(is_silenced(incident, visible.unfiltered) for incident in main_incidents):
         return True, None  # by several silences, by a hidden one, or the database can't be read
     return False, None if data is None else _find_muting_silence(group, data)
 

@@ -161,7 +161,7 @@ class ProblemRows:
     def _list_names_to_acknowledge(self, cards: Sequence[Card]) -> list[str]:
         """Return the names of the clusters that have something to acknowledge, or else of all."""
         names = [card.cluster.name for card in cards]
-        unacknowledged_names = [name for name in names if self._cards.alerts.get(name).waits]
+        unacknowledged_names = [name for name in names if self._cards.alerts.get(name).needs_acknowledgement]
         return unacknowledged_names or names
 
 

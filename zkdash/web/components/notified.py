@@ -15,6 +15,7 @@ from zkdash.common.clock import now_ms
 from zkdash.common.events import Severity
 from zkdash.common.words import count, listed
 from zkdash.config.alerts import AlertConfig
+from zkdash.web.components.open_alerts import needs_acknowledgement
 from zkdash.web.core import Dashboard
 from zkdash.web.core.reader import Reader
 from zkdash.web.core.words import format_rule_name
@@ -180,6 +181,8 @@ class AlertSummary:
     silence: Silence | None = None
     silenced_until: int | None = None
     partial_silence: Silence | None = None
+    needs_acknowledgement: bool = False
+    """Whether an incident is neither acknowledged nor silenced, as on the page of alerts."""
 
     @property
     def summary(self) -> tuple[NotificationLine, str]:
@@ -204,11 +207,6 @@ class AlertSummary:
     def waiting(self) -> tuple[Incident, ...]:
         """The incidents to acknowledge, one per cause."""
         return tuple(incident for group in self.groups if (incident := group.unacknowledged) is not None)
-
-    @property
-    def waits(self) -> bool:
-        """Whether there are incidents to acknowledge and the cluster isn't silenced."""
-        return bool(self.waiting) and self.silence is None
 
     @property
     def is_silenced(self) -> bool:
@@ -252,6 +250,7 @@ def summarize_alerts(dashboard: Dashboard, cluster: str, now: int) -> AlertSumma
     return replace(
         without_incidents,
         groups=groups,
+        needs_acknowledgement=any(needs_acknowledgement(group, dashboard) for group in groups),
         notified=describe_group_notifications(
             worst_group.incidents,
             notifications_by_incident,

@@ -8,6 +8,7 @@ from zkdash.alerts.causes import IncidentGroup, group_by_cause
 from zkdash.alerts.incidents import CLUSTER_IS_GONE, LOST, NEVER_CONNECTED, NO_ANSWER, Incident
 from zkdash.common.events import Severity
 from zkdash.web.components.lost_at_once import group_simultaneous_losses
+from zkdash.web.core import Dashboard
 from zkdash.web.core.visibility import Visible
 
 
@@ -38,21 +39,21 @@ def group_open_alerts(alerts: Iterable[Incident], visible: Visible) -> list[Inci
 def count_alerts_to_acknowledge(visible: Visible) -> int:
     """Count the entries that are neither acknowledged, silenced nor only informational."""
     entries = group_open_alerts(list_open_alerts(visible), visible)
-    return sum(needs_acknowledgement(entry, visible) for entry in entries)
+    return sum(needs_acknowledgement(entry, visible.unfiltered) for entry in entries)
 
 
-def needs_acknowledgement(entry: IncidentGroup, visible: Visible) -> bool:
+def needs_acknowledgement(entry: IncidentGroup, dashboard: Dashboard) -> bool:
     """Return whether an entry has an alert that is neither acknowledged, silenced nor only informational."""
     alerts = tuple(
-        alert for alert in entry.incidents if alert.severity is not Severity.INFO and not is_silenced(alert, visible)
+        alert for alert in entry.incidents if alert.severity is not Severity.INFO and not is_silenced(alert, dashboard)
     )
     return IncidentGroup(alerts).unacknowledged is not None
 
 
-def is_silenced(alert: Incident, visible: Visible) -> bool:
+def is_silenced(alert: Incident, dashboard: Dashboard) -> bool:
     """Return whether a silence of its cluster covers an open alert."""
-    current = visible.unfiltered.alerts.current.get(alert.cluster)
-    lookup = visible.alerts.names_of_clusters
+    current = dashboard.alerts.current.get(alert.cluster)
+    lookup = dashboard.alerts.names
     return current.silence is not None or any(
         silence.matchers.matches_incident(alert, lookup) for silence in current.partial_silences
     )

@@ -54,7 +54,7 @@ class Promise:
 AGED_FLEET = "zkdash, SQLite, 300 clusters"
 PROMISES = (
     Promise("a cluster is shown as disconnected after its server was killed", "states", "SUSPENDED", "ms"),
-    Promise("… and as LOST after the session timeout", "states", "LOST", "ms"),
+    Promise("… and as LOST after the session timeout has passed", "states", "LOST", "ms"),
     Promise("… and as CONNECTED again after the server is back", "states", "CONNECTED", "ms"),
     Promise("a notification after a session is LOST: first byte at the receiver", "hook", "first byte", "ms"),
     Promise("a cluster state change reaches 99% of 1,000 open overviews", "viewers", "p99", "ms", 50),
@@ -63,7 +63,7 @@ PROMISES = (
         "… and 99% of overviews among 200 different pages", "viewers", "p99", "ms", 250, "zkdash, 200 different pages"
     ),
     Promise("CPU time for a cluster state change, with an open overview", "transitions", "CPU", "ms"),
-    Promise("the overview with 100 clusters, CPU time", "pages", "CPU", "ms"),
+    Promise("an unchanged overview with 100 clusters, CPU time", "pages", "CPU", "ms"),
     Promise("the first page of a znode with 100,000 children", "first_page", "first page", "ms"),
     Promise("the next page of a znode with 100,000 children", "first_page", "next page", "ms"),
     Promise("from an arrow key in the tree to the next znode's data", "arrow_keys", "wall", "ms"),
@@ -83,7 +83,14 @@ PROMISES = (
     ),
     Promise("the *Clients* page with 100,000 sessions, CPU time", "clients", "CPU", "s"),
     Promise("the timeline of 30 days with 300 clusters, CPU time", "aged", "longest timeline", "ms", None, AGED_FLEET),
-    Promise("a notification while pages, pruning and a backup run", "aged", "hook under load", "ms", None, AGED_FLEET),
+    Promise(
+        "a notification during pages, pruning and a backup, with SQLite",
+        "aged",
+        "hook under load",
+        "ms",
+        None,
+        AGED_FLEET,
+    ),
     Promise("the first notification when 1,000 clusters fail at once", "lost_at_once", "first hook", "ms", 1000),
     Promise("CPU time for one probe of all metrics", "idle", "a probe", "ms", None, "zkdash, 10 top-level znodes"),
     Promise("startup with 50 clusters, until the first page", "start", "first page", "s"),

@@ -10,13 +10,14 @@ from zkdash.zookeeper.states import AuthFailed
 
 
 async def wait_for_record(site: Site, observation: Observation) -> None:
-    """Wait until an observation is in the outages, and lies in the past."""
+    """Wait until an observation is in the alerts of pages and in the outages, and lies in the past."""
 
     def is_recorded() -> bool:
         last = site.bus.heard["Event.recorded!"][-1]
         return (last.cluster, last.at, last.cause) == (observation.cluster, observation.at, observation.cause)
 
     await until(lambda: is_recorded() and now_ms() > observation.at)
+    await until(lambda: site.platform.alerts.current.worker.resting)
     await site.platform.outage_recorder.update()
 
 

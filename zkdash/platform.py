@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import socket
 import time
 from collections.abc import Callable, Iterable
@@ -278,9 +277,8 @@ class Platform:
         """Start recording events and sending alerts."""
         self._replicas_changed_at = time.monotonic()
         await self.events.live_store.save_or_abandon()
-        unlogged_observations, _ = await asyncio.gather(
-            self.events.start_recording(was_standby=was_standby), self._load_rules()
-        )
+        await self._load_rules()  # before recording starts, or a rule that resolves meanwhile would be loaded as firing
+        unlogged_observations = await self.events.start_recording(was_standby=was_standby)
         self.rules.forget_resolved(unlogged_observations)
 
         self._close_incidents_of_unwatched_clusters()  # first, or their reminders would be sent

@@ -1,6 +1,6 @@
 """The copy of open alerts in memory, which pages read."""
 
-import asyncio
+from unittest.mock import Mock
 
 from tests.support.builders.observations import lost
 from tests.support.fakes.clock import Clock
@@ -14,11 +14,15 @@ async def test_reload_waits_while_an_alert_is_on_its_way(store, monkeypatch):
     clock = Clock()
     async with receiver() as hook, alerting(store, clock, route(hook)) as here:
         await here.rests()
-        monkeypatch.setattr(priority, "ALERTS", priority.RightOfWay(clock=lambda: 0.0))  # its claims never end
+        standing_clock = Mock(return_value=0.0)  # claims never end, and waiting work reads it again and again
+        monkeypatch.setattr(priority, "ALERTS", priority.RightOfWay(standing_clock))
 
         await here.record(lost("a", clock.now()))
         await until(lambda: hook.hits, what="the notification")
-        await asyncio.sleep(0.5)  # longer than the pauses between reloads
+        await until(
+            lambda: standing_clock.call_count > 300 or here.alerts.current.get("a").groups,
+            what="the reload to keep waiting, or to end",
+        )
         groups_meanwhile = here.alerts.current.get("a").groups
 
         monkeypatch.setattr(priority, "ALERTS", priority.RightOfWay())

@@ -21,7 +21,7 @@ from pathlib import Path
 from sqlalchemy import Table, delete, insert, select
 
 import zkdash
-from tests.release import awkward, promises
+from tests.release import awkward, promises, titles
 from tests.release.rows import ROWS
 from tests.support.website.routes import api_document
 from tests.support.website.site import running_site
@@ -56,6 +56,7 @@ def main() -> None:
         save(target / "awkward.json.xz", as_json(awkward.record_cases(folder / "awkward")))
         (target / "interface.txt").write_text("\n".join(sorted(asyncio.run(interface(folder)))) + "\n")
     save(target / "openapi.json.xz", as_json(api_document()))
+    save(target / "titles.json.xz", as_json(titles.list_titles()))
     save(target / "message.json.xz", (ROOT / "docs/schemas/message.json").read_bytes())
     shutil.copy(ROOT / "etc/zkdash.conf", target)
 

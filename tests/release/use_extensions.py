@@ -18,7 +18,11 @@ from zkdash.apps import systems
 
 
 def install(folder: Path) -> None:
-    """Let zkdash find the files in the folder, as if they were among its own."""
+    """Let zkdash find the files in the folder: as an installed package or, before 1.3.0, as if among its own."""
+    if any(folder.glob("*.dist-info")):
+        sys.path.append(str(folder))
+        return
+
     (folder / "zkdash/alerts/notifiers/template_worker.py").symlink_to(
         Path(notifiers.__path__[0], "template_worker.py")
     )

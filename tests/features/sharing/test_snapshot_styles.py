@@ -14,7 +14,13 @@ from tests.support.website.site import READS, Site, running_site
 from zkdash.access import sharing
 from zkdash.features.sharing import entrance
 from zkdash.features.sharing.service import SHARING
-from zkdash.features.sharing.snapshot_styles import SHARED_STYLESHEETS, drop_unused_rules, find_release, read_styles
+from zkdash.features.sharing.snapshot_styles import (
+    MARK,
+    SHARED_STYLESHEETS,
+    drop_unused_rules,
+    find_release,
+    read_styles,
+)
 from zkdash.web.core.assets import Asset, get_assets
 
 
@@ -79,7 +85,8 @@ async def test_styles_end_with_the_link(site: Site) -> None:
 
 
 def test_version_of_an_old_overview_is_recognized() -> None:
-    overviews = [snapshot for snapshot in list_released_snapshots() if snapshot.address == "/"]
+    unmarked = [snapshot for snapshot in list_released_snapshots() if not MARK.match(snapshot.content)]
+    overviews = [snapshot for snapshot in unmarked if snapshot.address == "/"]
     assert {snapshot.version for snapshot in overviews} == {"0.1.0", "1.0.0", "1.1.0", "1.2.0"}
     assert [find_release(snapshot.content) for snapshot in overviews] == [snapshot.version for snapshot in overviews]
 

@@ -17,8 +17,9 @@ IDS_BY_STORE_AND_VERSION = {
     ("1.2.0", "1.0.0"): range(1, 20),
     ("1.2.0", "1.1.0"): range(20, 21),
     ("1.2.0", "1.2.0"): range(21, 46),
+    ("1.3.0", "1.3.0"): range(87, 116),
 }
-"""The store of 1.2.0 was used by the two versions before it."""
+"""Since 1.0.0, each version has continued the store of the one before it."""
 
 
 class ReleasedSnapshot(NamedTuple):

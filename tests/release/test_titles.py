@@ -1,0 +1,36 @@
+"""Notifications keep the titles that they had in each release since 1.3.0. changes.toml excuses no difference."""
+
+from __future__ import annotations
+
+import json
+import lzma
+from pathlib import Path
+
+import pytest
+
+from tests.release.record import RELEASES, ROOT
+from tests.release.titles import list_titles
+
+pytestmark = pytest.mark.slow
+
+WRITTEN_BY_SERVICES = (
+    '"Already resolved: {',
+    '"Warning: zkdash can\'t record events"',
+    '"Resolved: zkdash is recording events again"',
+    "\"Weekly report: {count(len(lines), 'risk')}\"",
+)
+"""Only a running service sends these titles, so they are pinned as they stand in the source."""
+
+
+@pytest.mark.parametrize("file", sorted(RELEASES.glob("*/titles.json.xz")), ids=lambda file: file.parent.name)
+def test_notifications_keep_their_titles(file: Path) -> None:
+    released = json.loads(lzma.decompress(file.read_bytes()))
+    current = list_titles()
+
+    assert {situation: current.get(situation) for situation in released} == released
+
+
+def test_late_messages_and_announcements_keep_their_titles() -> None:
+    source = "".join(file.read_text() for file in (ROOT / "zkdash").rglob("*.py"))
+
+    assert [title for title in WRITTEN_BY_SERVICES if title not in source] == []

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import uuid
 from pathlib import Path
 from typing import Any, TypeAlias
 
@@ -39,6 +40,17 @@ def _phrases_column(name: str) -> Column[str]:
     return Column(name, Text, nullable=False, server_default="")
 
 
+def _note_columns() -> list[Column[Any]]:
+    """Declare what both kinds of notes have. See zkdash.features.notes.model."""
+    return [
+        Column("at", BigInteger, nullable=False),
+        *_columns(Text, "by", "text"),
+        Column("author_access", Text, nullable=False, server_default=""),
+        Column("changed_at", BigInteger),
+        Column("changed_by", Text, nullable=False, server_default=""),
+    ]
+
+
 audit = _table_with_ids(
     "audit",
     Column("at", BigInteger, nullable=False, index=True),
@@ -48,8 +60,12 @@ audit = _table_with_ids(
 public_notes = _table_with_ids(
     "public_notes",
     Column("incident_id", _Id, ForeignKey("incidents.id", ondelete="CASCADE"), nullable=False, index=True),
-    Column("at", BigInteger, nullable=False),
-    *_columns(Text, "by", "text"),
+    *_note_columns(),
+    Column("destination", Text, nullable=False, server_default=""),  # empty in rows of versions up to 1.3
+)
+# One row. See zkdash.features.sharing.feed_ids.
+feed_identity = Table(
+    "feed_identity", metadata, Column("namespace", Text, nullable=False), Column("last_legacy_event_id", BigInteger)
 )
 Connection: TypeAlias = AsyncConnection
 """A connection to the store, in a transaction."""
@@ -216,8 +232,7 @@ watch_periods = Table(
 outage_notes = _table_with_ids(
     "outage_notes",
     Column("outage_id", _Id, ForeignKey("outages.id", ondelete="CASCADE"), nullable=False, index=True),
-    Column("at", BigInteger, nullable=False),
-    *_columns(Text, "by", "text"),
+    *_note_columns(),
 )
 # When zkdash couldn't judge any cluster. Recorded since `outage_progress.started_at`.
 blind_periods = Table(
@@ -441,6 +456,11 @@ tokens = Table(
     Column("used_from", Text, nullable=False),
     Column("unmask", Boolean, nullable=False, server_default=sa.true()),  # those of earlier versions may see secrets
 )
+
+
+@sa.event.listens_for(feed_identity, "after_create")
+def _insert_feed_identity(table: Table, connection: sa.Connection, **_details: object) -> None:
+    connection.execute(table.insert(), {"namespace": str(uuid.uuid4())})
 
 
 def _declare_partial_index(name: str, *columns: Column[Any], where: str, unique: bool = False) -> None:

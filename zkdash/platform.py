@@ -115,6 +115,7 @@ class Platform:
             now=self.replicas.event_clock.read_ms,
             clock_offset_ms=lambda: self.replicas.event_clock.offset_ms,
             active_replica_error=lambda: self.replicas.active_replica_error,
+            lease_error=lambda: self.replicas.lease_error,
         )
         self.alerts: AlertService = AlertService(
             self.bus,
@@ -238,7 +239,7 @@ class Platform:
         if not self.replicas.is_active:  # else they were loaded when it became active
             await self._load_rules()
         if not self.store.is_sqlite:
-            relay = Relay(self.bus, self.config.store.url, self.replicas, self.events, self.alerts, self.access)
+            relay = Relay(self.bus, self.store, self.replicas, self.events, self.alerts, self.access)
             await self._running_services.start(relay)
             MINUTE.subscribe(self.bus, self._on_minute)
 

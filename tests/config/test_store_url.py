@@ -72,7 +72,7 @@ async def test_store_and_notices_work_with_options_of_the_driver(
     url = configured(f"[store]\nurl = {address}?{query}\n").store.url
     store = Store(url)
     notices: list[str] = []
-    channel = NoticeChannel(url, notices.append)
+    channel = NoticeChannel(Store(url), notices.append)
 
     try:
         await store.open()

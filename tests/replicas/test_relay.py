@@ -43,7 +43,7 @@ class Dash:
         await (self.events.start() if records else self.events.become_standby())
         await self.alerts.start(sends=records)
         replicas: Any = SimpleNamespace(id=name, is_active=records)
-        self.relay = Relay(self.bus, url, replicas, self.events, self.alerts, self.access)
+        self.relay = Relay(self.bus, self.store, replicas, self.events, self.alerts, self.access)
         await self.relay.start()
 
     async def stop(self) -> None:

@@ -15,6 +15,7 @@ from zkdash.common.log import get_logger
 from zkdash.common.priority import in_slices
 from zkdash.common.services import Service
 from zkdash.common.tasks import MinInterval, Wakeup, Work
+from zkdash.store import Store
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.notices import MAX_NOTICE_LENGTH, NoticeChannel
 from zkdash.store.topics import HISTORY_TROUBLE
@@ -47,7 +48,7 @@ class Relay(Service):
     def __init__(
         self,
         bus: Bus,
-        store_url: str,
+        store: Store,
         replicas: ReplicaService,
         events: EventService,
         alerts: AlertService,
@@ -58,7 +59,7 @@ class Relay(Service):
         self._events = events
         self._alerts = alerts
         self._access = access
-        self._channel = NoticeChannel(store_url, self._on_notice)
+        self._channel = NoticeChannel(store, self._on_notice)
         # Changes that are still to be sent or published. Dictionaries serve as sets that keep their order.
         self._outgoing_changes: dict[str, None] = {}
         self._incoming_changes: dict[str, None] = {}

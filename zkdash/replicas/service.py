@@ -42,6 +42,7 @@ from zkdash.replicas.zones import Zones
 from zkdash.store import Store
 from zkdash.store import replicas as rows
 from zkdash.store.errors import StoreUnavailable
+from zkdash.store.memory import try_writing
 from zkdash.store.replicas import NO_LEASE, Lease
 from zkdash.store.rows import Row
 
@@ -142,6 +143,13 @@ class ReplicaService(Service):
         return f"{active.name}: {active.recording_error}"
 
     @property
+    def lease_error(self) -> str:
+        """On the last active replica: says that the database has let its lease run out; otherwise empty."""
+        if self._holds_lease and self._is_database_failing and not self.is_active:
+            return f"{self._store.where}: the lease can't be renewed"
+        return ""
+
+    @property
     def unrecorded_clusters(self) -> list[str]:
         """The clusters that the active replica doesn't watch, so that nobody is notified about them."""
         active = self.peers.find_replica(self.active_id)
@@ -162,7 +170,7 @@ class ReplicaService(Service):
 
         Without the database, nobody knows that. Then the last active one sends: a duplicate is better than silence.
         """
-        return self.is_active or (from_memory and self._holds_lease and self._is_database_failing)
+        return self.is_active or (from_memory and bool(self.lease_error))
 
     # Starting and stopping
 
@@ -252,9 +260,12 @@ class ReplicaService(Service):
             L.warning("The lease can't be renewed.", struct_data={"why": str(error) or "timed out"})
             if isinstance(error, TimeoutError):
                 self._store.is_unavailable = True
-            self._is_database_failing = was_paused_before or not self._was_just_paused
         except Exception:
             L.exception("Electing the active replica failed.")
+        else:
+            self._is_database_failing = False
+            return
+        self._is_database_failing = was_paused_before or not self._was_just_paused
 
     def _snapshot_what_pages_show(self) -> _PageSnapshot:
         """Return a value that changes whenever pages say something else about replicas."""
@@ -301,7 +312,6 @@ class ReplicaService(Service):
         was_paused = self._was_just_paused
         heartbeat = await self._send_heartbeat(offline_reason)
         has_database_returned = self._is_database_failing
-        self._is_database_failing = False
         if has_database_returned:
             self._give_holder_time_to_return(heartbeat)
         self._update_running_replicas(heartbeat)
@@ -409,6 +419,8 @@ class ReplicaService(Service):
         if self._holds_lease and is_still_ours and await self._host.has_savable_memory():
             await self._stay_active_until_saved(heartbeat)
             return
+        if self._holds_lease and is_still_ours:
+            await self._store.write(try_writing)  # after stepping down, it can't send until a takeover has succeeded
         if self._holds_lease:
             # The renewal has failed. If the lease is still ours by right, the database has lost it.
             _log_lost_lease(was_lost_by_database=is_still_ours)
@@ -481,6 +493,7 @@ class ReplicaService(Service):
 
     async def _step_down(self, *, flush_pending: bool = False) -> None:
         """Stop recording and sending. If `flush_pending`, also write the waiting events."""
+        self._is_database_failing = False
         if not flush_pending:
             self._store.lease = NO_LEASE  # from now on, the store refuses to write events
 

@@ -12,14 +12,14 @@ import threading
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
 from contextlib import asynccontextmanager, closing, contextmanager, suppress
-from functools import partial
+from functools import cached_property, partial
 from pathlib import Path
-from typing import Any, Concatenate, ParamSpec, TypeVar
+from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar
 from weakref import WeakSet
 
 import aiosqlite
 from sqlalchemy import event, inspect, select, text
-from sqlalchemy.engine import URL, Connection, make_url
+from sqlalchemy.engine import URL, Connection, ExceptionContext, make_url
 from sqlalchemy.exc import ArgumentError, DataError, DBAPIError, IntegrityError, SQLAlchemyError
 from sqlalchemy.exc import TimeoutError as PoolTimeoutError
 from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine, create_async_engine
@@ -35,6 +35,9 @@ from zkdash.store.replicas import Lease, begin_event_transaction, execute_unprep
 from zkdash.store.schema import HEAD, OLDEST, compatibility, metadata, version
 from zkdash.store.sqlite_connection import SqliteConnection
 
+if TYPE_CHECKING:
+    from zkdash.store.postgresql_connection import PostgresqlConnection, PostgresqlConnector
+
 L = get_logger(__name__)
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -44,8 +47,6 @@ _COMMAND_TIMEOUT_S = 10.0
 _CLOSE_TIMEOUT_S = 1.0
 BATCH = 200
 _EXAMPLE_URLS = "sqlite:///zkdash.db or postgresql://user:password@host/database"
-_SESSION_SETTINGS = "SET jit = off; SET idle_in_transaction_session_timeout = '5s'"
-"""Without the timeout, a process that hangs in a transaction would keep its locks and block all others."""
 _SELECT_BACKEND_PID = text("SELECT pg_backend_pid()")
 
 
@@ -252,6 +253,7 @@ class Store:
             # for other writers there instead of failing halfway.
             begin = "BEGIN IMMEDIATE" if is_for_writing else "BEGIN"
             event.listen(engine.sync_engine, "begin", lambda connection: connection.exec_driver_sql(begin))
+            event.listen(engine.sync_engine, "handle_error", self._replace_read_only_connection)
             return engine
 
         engine = create_async_engine(
@@ -265,12 +267,31 @@ class Store:
                 "timeout": _CONNECT_TIMEOUT_S,
                 "command_timeout": _COMMAND_TIMEOUT_S,
                 "server_settings": {"application_name": "zkdash"},
-                "async_creator_fn": _connect_postgresql,
+                "async_creator_fn": self._postgresql.connect,
                 "prepared_statement_cache_size": 500,
             },
         )
-        engine.dialect.do_ping = _is_connection_open  # type: ignore[assignment, method-assign]  # its own ping takes round trips
+        engine.dialect.do_ping = _is_connection_usable  # type: ignore[assignment, method-assign]  # its own ping takes round trips
+        event.listen(engine.sync_engine, "handle_error", self._replace_read_only_connection)
         return engine
+
+    def _replace_read_only_connection(self, context: ExceptionContext) -> None:
+        """Such a connection may stay read-only after the database or file has become writable again."""
+        if errors.is_read_only(context.original_exception):
+            context.is_disconnect = True  # type: ignore[misc]  # SQLAlchemy documents it as assignable
+            if not self.is_sqlite:
+                self._postgresql.note_mode(is_read_only=True)
+
+    @cached_property
+    def _postgresql(self) -> PostgresqlConnector:
+        from zkdash.store.postgresql_connection import PostgresqlConnector  # loads asyncpg, which is slow
+
+        return PostgresqlConnector()
+
+    async def connect_without_pool(self, timeout_s: float) -> PostgresqlConnection:
+        """Open a connection to PostgreSQL, which the caller must close. Raises the driver's errors."""
+        arguments = to_asyncpg_arguments(self._configured_url)
+        return await self._postgresql.connect(**arguments, timeout=timeout_s, command_timeout=timeout_s)
 
     def _connect_sqlite(self, *args: Any, **options: Any) -> aiosqlite.Connection:
         connection = SqliteConnection(partial(_open_sqlite, *args, **options), iter_chunk_size=64)
@@ -374,28 +395,9 @@ def _open_sqlite(*args: Any, checks_references: bool = True, **options: Any) -> 
     return connection
 
 
-def _is_connection_open(connection: Any) -> bool:
-    """Return whether a connection is still open, without a request. The pool replaces it otherwise."""
-    return not connection.driver_connection.is_closed()
-
-
-async def _connect_postgresql(*args: Any, **options: Any) -> Any:
-    """Connect, then apply the settings: PgBouncer rejects connections whose startup message has unknown settings."""
-    import asyncpg  # slow to import (0.1 s), and not needed for SQLite
-
-    try:
-        connection = await asyncpg.connect(*args, **options)
-    except OSError:
-        raise  # an invalid certificate is a ValueError, too
-    except ValueError as error:  # such as for a passfile that is being written
-        raise ConnectionError(f"an option of the connection, or its passfile, is invalid: {error}") from error
-
-    try:
-        await connection.execute(_SESSION_SETTINGS)
-    except BaseException:
-        connection.terminate()
-        raise
-    return connection
+def _is_connection_usable(connection: Any) -> bool:
+    """Return whether a connection can still be used, without a request. The pool replaces it otherwise."""
+    return bool(connection.driver_connection.is_usable)
 
 
 async def prune(store: Store, before: int, *deletions: Callable[[AsyncConnection, int, int], Awaitable[int]]) -> None:

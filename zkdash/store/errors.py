@@ -16,6 +16,7 @@ _KNOWN_ERRORS_BY_ENGINE: dict[str, list[tuple[str, str, str]]] = read_toml(__fil
 _, POOLING_PROBLEM, POOLING_ADVICE = next(
     row for row in _KNOWN_ERRORS_BY_ENGINE["postgresql"] if row[0] == "prepared statement"
 )
+_READ_ONLY_SQLSTATE = "25006"
 
 
 class StoreUnavailable(Exception):
@@ -59,6 +60,13 @@ def affects_only_writes(error: BaseException) -> bool:
     """Return whether the database can still be read in spite of this error."""
     message = _extract_driver_message(error).lower()
     return any(text in message for text in ("read-only", "readonly", "is full", "no space left", "is locked"))
+
+
+def is_read_only(driver_error: BaseException) -> bool:
+    """Return whether a write was refused as read-only. PostgreSQL's message may be in any language."""
+    sqlite_error_name: str = getattr(driver_error, "sqlite_errorname", "")
+    sqlstate = getattr(driver_error, "sqlstate", "")
+    return sqlite_error_name.startswith("SQLITE_READONLY") or sqlstate == _READ_ONLY_SQLSTATE
 
 
 def _is_sqlite(url: URL) -> bool:

@@ -51,9 +51,12 @@ class _Outage:
 
 
 class FallbackStore:
-    """Runs the queries on events and alerts. It only falls back to memory between `start` and `pause` or `stop`."""
+    """Runs the queries on events and alerts. It only falls back to memory between `start` and `pause` or `stop`.
 
-    def __init__(self, database: Store, *, now: Callable[[], int], later: Later) -> None:
+    While there is a `lease_error`, the database counts as unwritable, because alerts may then only be sent from memory.
+    """
+
+    def __init__(self, database: Store, *, lease_error: Callable[[], str], now: Callable[[], int], later: Later) -> None:
         self.database = database
         self.clusters: set[str] = set()
         """The clusters whose last transitions belong to the live rows."""
@@ -63,6 +66,7 @@ class FallbackStore:
         """Called with the memory before it's discarded unsaved."""
         self.worker = Worker("keep alerts ready for an outage of the database", self._refresh_or_save, later)
 
+        self._get_lease_error = lease_error
         self._now = now
         self._call_later = later
         self._lock = asyncio.Lock()
@@ -124,7 +128,13 @@ class FallbackStore:
             async with self._lock:
                 if self._outage is not None:
                     return await self._outage.memory.read(query, *args, **kwargs)
-        return await self.database.read_for_alerts(query, *args, **kwargs)
+        try:
+            return await self.database.read_for_alerts(query, *args, **kwargs)
+        except StoreUnavailable:
+            if self._live_rows is None:
+                raise
+        # If only the reading connection fails, no write would ever switch to memory.
+        return await self.record(lambda connection: query(connection, *args, **kwargs))
 
     async def read_with_history(
         self,
@@ -183,6 +193,9 @@ class FallbackStore:
     async def _transact_in_database(
         self, transaction: AbstractAsyncContextManager[Connection], change: Callable[[Connection], Awaitable[T]]
     ) -> T:
+        if lease_error := self._get_lease_error():
+            raise StoreUnavailable(lease_error)
+
         async with AsyncExitStack() as stack:
             try:
                 async with asyncio.timeout(_BEGIN_TIMEOUT_S):
@@ -258,6 +271,9 @@ class FallbackStore:
 
     async def _try_saving(self) -> float:
         """Returns the seconds until the next attempt."""
+        if self._get_lease_error():
+            return _SAVE_INTERVAL_S
+
         try:
             async with self.database.begin_recording() as connection:
                 await try_writing(connection)  # without the lock, so that a hanging database delays no alert

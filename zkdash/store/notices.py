@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from zkdash.store import to_asyncpg_arguments
+from zkdash.store import Store
 from zkdash.store.errors import StoreUnavailable
 
 _CHANNEL = "zkdash"
@@ -21,20 +21,19 @@ class NoticeChannel:
     Its methods raise StoreUnavailable. Then it must be closed, and can be opened again.
     """
 
-    def __init__(self, url: str, on_notice: Callable[[str], None]) -> None:
-        self._url = url
+    def __init__(self, store: Store, on_notice: Callable[[str], None]) -> None:
+        self._store = store
         self._on_notice = on_notice
         self._connection: Any = None
 
     async def open(self) -> bool:
         """Connect if necessary. Returns whether the connection is new."""
-        import asyncpg
-
-        if self._connection is not None and not self._connection.is_closed():
+        if self._connection is not None and self._connection.is_usable:
             return False
+
+        await self.close()
         with _translate_errors("listen"):
-            arguments = to_asyncpg_arguments(self._url)
-            self._connection = await asyncpg.connect(**arguments, timeout=_TIMEOUT_S, command_timeout=_TIMEOUT_S)
+            self._connection = await self._store.connect_without_pool(_TIMEOUT_S)
             await self._connection.add_listener(_CHANNEL, self._on_notification)
         return True
 
@@ -50,14 +49,14 @@ class NoticeChannel:
         connection = self._connection
         self._connection = None
         if connection is not None:
-            connection.terminate()
+            await connection.discard()
 
 
 @contextmanager
 def _translate_errors(action: str) -> Iterator[None]:
-    import asyncpg
+    from zkdash.store.postgresql_connection import DRIVER_ERRORS  # loads asyncpg, which is slow
 
     try:
         yield
-    except (OSError, ValueError, asyncpg.PostgresError, asyncpg.InterfaceError, asyncpg.InternalClientError) as error:
+    except DRIVER_ERRORS as error:
         raise StoreUnavailable(f"can't {action}: {error or type(error).__name__}") from error

@@ -155,7 +155,7 @@ async def release_lease(connection: Connection, holder: str) -> None:
 
 async def execute_unprepared(connection: Connection, statements: str) -> str:
     """Run statements in a single request, without preparing them. Returns the last one's status, like "SELECT 1"."""
-    import asyncpg  # see store/__init__.py
+    import asyncpg  # see postgresql_connection.py
 
     driver: Any = (await connection.get_raw_connection()).driver_connection
     try:

@@ -93,13 +93,14 @@ class EventService(Service):
         now: Callable[[], int] = now_ms,
         clock_offset_ms: Callable[[], int] = lambda: 0,
         active_replica_error: Callable[[], str] = lambda: "",
+        lease_error: Callable[[], str] = lambda: "",
         later: Later = later,
     ) -> None:
         self.consequences: list[TransactionHook] = []
         """Hooks that write more data in an event's transaction: `async def (connection, events)`."""
         self.after_commit: list[Callable[[Sequence[Event]], None]] = []
         """Called with the events of each transaction, even if they are only in memory."""
-        self.live_store = FallbackStore(store, now=now, later=later)
+        self.live_store = FallbackStore(store, lease_error=lease_error, now=now, later=later)
         self.live_store.on_switched.append(self._on_store_switched)
         self.live_store.on_abandoned.append(self._forget_unpublished_events)
         self.last_alive: int | None = None

@@ -18,6 +18,10 @@ from zkdash.store import Store
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.notices import NoticeChannel
 
+DISCONNECT_OTHERS = """
+    SELECT pg_terminate_backend(pid) FROM pg_stat_activity
+    WHERE datname = current_database() AND pid <> pg_backend_pid()
+"""
 FAIL = "CREATE FUNCTION fail() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE disk_full; END $$"
 
 
@@ -66,7 +70,7 @@ async def test_every_connection_is_writable_again_after_each_read_only_period(po
         await store.open()
         for _ in range(2):
             postgresql.psql(f"ALTER DATABASE {database} SET default_transaction_read_only = on")
-            postgresql.psql(f"SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = '{database}'")
+            postgresql.psql(DISCONNECT_OTHERS, database)
             await until_all(are_writable=False)
             postgresql.psql(f"ALTER DATABASE {database} RESET default_transaction_read_only")
             await until_all(are_writable=True)

@@ -1,29 +1,41 @@
-"""Replace the SQLite database with a backup. Stop zkdash first. For PostgreSQL, use pg_restore."""
+"""Replace the SQLite database with a backup. Stop zkdash first. For PostgreSQL, use --set-aside, then pg_restore."""
 
 from __future__ import annotations
 
 import argparse
+import asyncio
 from collections import Counter
 from collections.abc import Iterable
 from pathlib import Path
 
 from zkdash.cli.backup import add_store_options
 from zkdash.cli.program import Parser, load_config, say
+from zkdash.common import StartError
 from zkdash.common.invisible import escape_invisible
 from zkdash.common.words import count
+from zkdash.store import Store
 from zkdash.store.backup import database_file, restore
 from zkdash.store.revocations import Credential, RestoredAccess
 
 
 def parser() -> Parser:
     parser = Parser(prog="zkdash restore", description=__doc__)
-    parser.add_argument("file", metavar="FILE", type=Path, help="a file written by zkdash backup")
+    source = parser.add_mutually_exclusive_group(required=True)
+    source.add_argument("file", metavar="FILE", nargs="?", type=Path, help="a file written by zkdash backup")
+    source.add_argument(
+        "--set-aside", action="store_true", help="PostgreSQL: move zkdash's tables to a new schema, before pg_restore"
+    )
     add_store_options(parser)
     return parser
 
 
 def run(options: argparse.Namespace) -> int:
-    database = database_file(load_config(options).store.url)
+    url = load_config(options).store.url
+    if options.set_aside:
+        _set_tables_aside(Store(url))
+        return 0
+
+    database = database_file(url)
     report = restore(options.file, database)
 
     say(f"Restored {database} from {options.file}.")
@@ -32,6 +44,17 @@ def run(options: argparse.Namespace) -> int:
     _report_access(report.access)
     say("Start zkdash now.")
     return 0
+
+
+def _set_tables_aside(store: Store) -> None:
+    if store.is_sqlite:
+        raise StartError("--set-aside is for PostgreSQL: check [store] url, or restore SQLite with zkdash restore FILE")
+
+    if kept_in := asyncio.run(store.set_tables_aside()):
+        say(f"The tables are kept in the schema {kept_in}. Drop it when you no longer need it.")
+    else:
+        say(f"Nothing was moved: {store.where} has no complete set of zkdash's tables.")
+    say("Run pg_restore now.")
 
 
 def _report_access(restored_access: RestoredAccess) -> None:

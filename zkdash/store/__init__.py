@@ -28,7 +28,7 @@ from zkdash.common import StartError
 from zkdash.common.log import get_logger
 from zkdash.common.priority import give_way
 from zkdash.common.tasks import pause_after_work
-from zkdash.store import errors
+from zkdash.store import errors, postgresql_restore
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.events import take_event_lock
 from zkdash.store.replicas import Lease, begin_event_transaction, execute_unprepared
@@ -108,8 +108,10 @@ class Store:
 
             if not await self._has_compatible_tables(self._writer):
                 await self._create_or_migrate_tables(self._writer)
-            async with self._engine_for(self._recorder or self._writer).begin():
-                pass  # fails now if the file is locked by another program or isn't writable
+            # This fails now if the file is locked by another program or isn't writable.
+            async with self._engine_for(self._recorder or self._writer).begin() as connection:
+                if not self.is_sqlite:
+                    await postgresql_restore.check_tables_are_complete(connection, self.where)
 
     async def open_read_only(self) -> None:
         """Connect read-only, for commands that run beside the server. Raises StartError."""
@@ -121,6 +123,17 @@ class Store:
             self._reader = self._create_engine(url, is_for_writing=False)
             if not await self._has_compatible_tables(self._reader):
                 raise StartError(f"{self.where} was written by another version of zkdash: start this one on it first")
+
+    async def set_tables_aside(self) -> str:
+        """Prepare a closed PostgreSQL store for `pg_restore`; see `postgresql_restore.py`. Raises StartError."""
+        url = async_url(self._configured_url)
+        self.where = errors.describe_location(url)
+        async with self._close_on_failure(url):
+            self._writer = self._create_engine(url, is_for_writing=True)
+            async with self._writer.begin() as connection:
+                kept_in = await postgresql_restore.set_tables_aside(connection, self.where)
+        await self.close()
+        return kept_in
 
     @asynccontextmanager
     async def _close_on_failure(self, url: URL) -> AsyncIterator[None]:
@@ -278,7 +291,7 @@ class Store:
     def _replace_read_only_connection(self, context: ExceptionContext) -> None:
         """Such a connection may stay read-only after the database or file has become writable again."""
         if errors.is_read_only(context.original_exception):
-            context.is_disconnect = True  # type: ignore[misc]  # SQLAlchemy documents it as assignable
+            context.is_disconnect = True
             if not self.is_sqlite:
                 self._postgresql.note_mode(is_read_only=True)
 
@@ -321,7 +334,9 @@ class Store:
 
                 await connection.run_sync(upgrade, self.where)
             else:
-                await connection.run_sync(metadata.create_all)
+                if not self.is_sqlite:
+                    await postgresql_restore.check_nothing_is_set_aside(connection, self.where)
+                await connection.run_sync(metadata.create_all, checkfirst=False)  # never adopts a leftover table
                 await connection.run_sync(version.create)
                 await connection.execute(version.insert(), {"version_num": HEAD})
             await connection.execute(compatibility.delete())

@@ -14,6 +14,7 @@ from pathlib import Path
 from zkdash.common import StartError
 from zkdash.common.files import copy_owner_and_mode
 from zkdash.store import async_url
+from zkdash.store.postgresql_restore import TABLES_OF_EVERY_RELEASE
 from zkdash.store.revocations import RestoredAccess, keep_revocations
 from zkdash.store.schema import HEAD
 
@@ -21,8 +22,6 @@ _ONLY_SQLITE_MESSAGE = "zkdash only backs up and restores SQLite. For PostgreSQL
 _BUSY_TIMEOUT_S = 5.0
 _PAGES_PER_SYNC = 1000
 """While the system writes a whole copy to the disk at once, zkdash's own commits wait for seconds."""
-_ZKDASH_TABLES = {"alembic_version", "runs", "events", "incidents", "deliveries", "sessions", "tokens", "shares"}
-"""Every release has these tables, so they tell a database of zkdash from that of another program."""
 _SIDE_FILE_SUFFIXES = ("-wal", "-shm", "-journal")
 """The suffixes of the files that SQLite keeps beside a database."""
 
@@ -127,7 +126,7 @@ def _check_replaceable(database: Path) -> bool:
     try:
         with closing(_connect(database, "rw")) as connection:
             tables = _list_tables(connection)
-            if tables - {"alembic_version"} and not tables >= _ZKDASH_TABLES:
+            if tables - {"alembic_version"} and not tables >= TABLES_OF_EVERY_RELEASE:
                 raise StartError(f"{database} is not a zkdash database: check [store] url, or move that file away")
             connection.execute("PRAGMA journal_mode = WAL")
             connection.execute("PRAGMA journal_mode = DELETE")  # fails as long as others have it open
@@ -184,7 +183,7 @@ def _is_backup(file: Path) -> bool:
     """Return whether a file has zkdash's tables. This changes nothing in it or beside it."""
     try:
         with closing(_connect(file, "ro&immutable=1")) as connection:
-            return _list_tables(connection) >= _ZKDASH_TABLES
+            return _list_tables(connection) >= TABLES_OF_EVERY_RELEASE
     except sqlite3.Error:
         return False
 
@@ -219,7 +218,7 @@ def _check_backup(backup: Path) -> None:
         raise StartError(f"backup {backup} not found")
     try:
         with closing(_connect(backup, _choose_open_mode(backup))) as connection:
-            if not _list_tables(connection) >= _ZKDASH_TABLES:
+            if not _list_tables(connection) >= TABLES_OF_EVERY_RELEASE:
                 raise StartError(f"{backup} is not a zkdash backup: it doesn't have zkdash's tables")
             (integrity,) = connection.execute("PRAGMA quick_check(1)").fetchone()
             (version,) = connection.execute("SELECT version_num FROM alembic_version").fetchone()

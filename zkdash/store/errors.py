@@ -16,7 +16,10 @@ _KNOWN_ERRORS_BY_ENGINE: dict[str, list[tuple[str, str, str]]] = read_toml(__fil
 _, POOLING_PROBLEM, POOLING_ADVICE = next(
     row for row in _KNOWN_ERRORS_BY_ENGINE["postgresql"] if row[0] == "prepared statement"
 )
+RESTORE_ADVICE = 'if you have restored a backup, run "zkdash restore --set-aside", and then pg_restore again'
 _READ_ONLY_SQLSTATE = "25006"
+_MISMATCH_SQLSTATES = {"42P07", "42701", "42710", "42P01", "42703", "42830"}
+"""A table, column or constraint exists already, or a table, column or referenced key is missing."""
 
 
 class StoreUnavailable(Exception):
@@ -33,6 +36,9 @@ def describe_location(url: URL) -> str:
 def describe_open_failure(url: URL, error: BaseException) -> str:
     """Return a one-line error message that says why the store can't be opened and what to do."""
     problem = f"can't open {describe_location(url)}: {explain_error(error)}"
+    if isinstance(error, DBAPIError) and getattr(error.orig, "sqlstate", "") in _MISMATCH_SQLSTATES:
+        return f"{problem}, so its tables don't all belong to one version of zkdash; {RESTORE_ADVICE}"
+
     is_path_error = isinstance(error, (NotADirectoryError, PermissionError, FileNotFoundError, FileExistsError))
     if is_path_error and _is_sqlite(url):
         return f"{problem}; allow this user to write there, or set [store] url to another file"

@@ -56,7 +56,9 @@ class FallbackStore:
     While there is a `lease_error`, the database counts as unwritable, because alerts may then only be sent from memory.
     """
 
-    def __init__(self, database: Store, *, lease_error: Callable[[], str], now: Callable[[], int], later: Later) -> None:
+    def __init__(
+        self, database: Store, *, lease_error: Callable[[], str], now: Callable[[], int], later: Later
+    ) -> None:
         self.database = database
         self.clusters: set[str] = set()
         """The clusters whose last transitions belong to the live rows."""

@@ -1,0 +1,144 @@
+"""The manual's commands restore a backup from before an upgrade, and a half-restored database says what to do."""
+
+from __future__ import annotations
+
+import asyncio
+import lzma
+import os
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from sqlalchemy import MetaData, create_engine, event, text
+from sqlalchemy.ext.asyncio import create_async_engine
+
+from tests.release.record import RELEASES
+from tests.support.services.stores import make_tables, sqlite_store
+from tests.support.website.site import running_site
+from zkdash.cli.program import main
+from zkdash.common import StartError
+from zkdash.store import async_url
+from zkdash.store.schema import HEAD
+
+GUIDE = (Path(__file__).parents[2] / "docs/guides/backup.md").read_text()
+BACK_UP, SET_ASIDE, RESTORE = re.findall(r"`(.+?)`", re.search(r"^\| PostgreSQL \|.*", GUIDE, re.MULTILINE)[0])
+
+
+def unpack_store(release, folder):
+    file = folder / "released.sqlite"
+    file.write_bytes(lzma.decompress((RELEASES / release / "store.sqlite.xz").read_bytes()))
+    return file
+
+
+class Database:
+    def __init__(self, postgresql, folder):
+        self.url = postgresql.new_database()
+        self._postgresql = postgresql
+        self._folder = folder
+
+    def sql(self, statement):
+        return self._postgresql.psql(statement, self.url.rpartition("/")[2])
+
+    def shell(self, *commands, stdin=""):
+        path = f"{self._postgresql.bin}:{Path(sys.executable).parent}:{os.environ['PATH']}"
+        environment = {**os.environ, "DATABASE_URL": self.url, "PATH": path}
+        shell = ["sh", "-c", " && ".join(commands)]
+        subprocess.run(shell, cwd=self._folder, env=environment, input=stdin, text=True, check=True)
+
+    def set_aside(self):
+        return main(["restore", "--set-aside", "--store", self.url])
+
+    async def go_back_to_release_1_2(self):
+        def make_generic(_inspector, _table, column):
+            column |= {"type": column["type"].as_generic(), "default": None}
+
+        released = MetaData()
+        event.listen(released, "column_reflect", make_generic)
+        recorded = create_engine(f"sqlite:///{unpack_store('1.2.0', self._folder)}")
+        with recorded.connect() as connection:
+            released.reflect(connection)
+            version = connection.scalar(text("SELECT version_num FROM alembic_version"))
+        recorded.dispose()
+
+        self.sql("DROP SCHEMA public CASCADE; CREATE SCHEMA public")
+        engine = create_async_engine(async_url(self.url))
+        async with engine.begin() as connection:
+            await connection.run_sync(released.create_all)
+            await connection.execute(text("INSERT INTO alembic_version VALUES (:version)"), {"version": version})
+        await engine.dispose()
+
+
+@pytest.fixture
+def database(postgresql, tmp_path):
+    return Database(postgresql, tmp_path)
+
+
+def test_older_dump_is_restored_twice_and_nothing_is_dropped(database):
+    asyncio.run(database.go_back_to_release_1_2())
+    database.sql("INSERT INTO runs (started_at, alive_at) VALUES (1, 1)")
+    database.shell(BACK_UP)
+    make_tables(database.url)
+    database.sql("CREATE TABLE invoices AS SELECT 42")
+
+    for _ in range(2):
+        database.sql("INSERT INTO runs (started_at, alive_at) VALUES (2, 2)")
+        database.shell(SET_ASIDE, RESTORE)
+        make_tables(database.url)
+        assert database.sql("SELECT started_at FROM runs") == "1"
+
+    assert database.sql("TABLE alembic_version") == HEAD
+    assert database.sql("TABLE invoices") == "42"
+    schemas = database.sql("SELECT nspname FROM pg_namespace WHERE nspname LIKE 'zkdash%'").split()
+    assert [len(database.sql(f"TABLE {schema}.runs").split()) for schema in schemas] == [2, 2]
+
+
+@pytest.mark.parametrize(
+    "damage",
+    [
+        "UPDATE alembic_version SET version_num = '0020'",
+        "DELETE FROM alembic_version",
+        "DROP TABLE alembic_version",
+        "DROP TABLE leases",
+        "ALTER TABLE leases DROP CONSTRAINT pk_leases",
+    ],
+)
+def test_error_about_half_restored_database_names_the_repair(database, damage):
+    database.shell(BACK_UP)
+    database.sql(damage)
+    with pytest.raises(StartError, match='run "zkdash restore --set-aside", and then pg_restore again'):
+        make_tables(database.url)
+
+    assert database.set_aside() == 0
+    database.shell(RESTORE)
+    make_tables(database.url)
+
+
+def test_zkdash_does_not_start_empty_before_pg_restore_and_tables_can_be_moved_back(database, capsys):
+    assert database.set_aside() == database.set_aside() == 0
+    (schema,) = re.findall(r"zkdash_replaced\w+", capsys.readouterr().out)
+    with pytest.raises(StartError, match=f"{schema}, and no backup has been restored"):
+        make_tables(database.url)
+
+    database.shell('psql "$DATABASE_URL"', stdin=re.search(r"SELECT format.*", GUIDE)[0].replace("NAME", schema))
+    make_tables(database.url)
+
+
+async def test_tables_that_are_in_use_or_newer_are_not_moved(database, tmp_path, capsys):
+    async with running_site(tmp_path, features=(), store_url=database.url):
+        assert await asyncio.to_thread(database.set_aside) == 1
+    assert "stop all replicas" in capsys.readouterr().err
+
+    database.sql("UPDATE alembic_version SET version_num = '9999'")
+    assert await asyncio.to_thread(database.set_aside) == 1
+    assert "newer zkdash" in capsys.readouterr().err
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("release", sorted(file.parent.name for file in RELEASES.glob("*/store.sqlite.xz")))
+def test_sqlite_backup_of_each_release_replaces_a_current_database(release, tmp_path):
+    url = sqlite_store(tmp_path)
+    assert main(["restore", "--set-aside", "--store", url]) == 1
+    assert main(["restore", str(unpack_store(release, tmp_path)), "--store", url]) == 0
+    make_tables(url)

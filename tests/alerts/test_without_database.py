@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import sqlite3
 from functools import partial
 
@@ -9,7 +10,7 @@ import pytest
 
 from tests.support.builders.observations import T0, connected, lost
 from tests.support.fakes.broken_store import away, failing_commits
-from tests.support.fakes.clock import Clock
+from tests.support.fakes.clock import Clock, skip_ahead
 from tests.support.fakes.inboxes import Inbox, pager
 from tests.support.services.alerting import alerting
 from tests.support.services.logs import logged
@@ -70,6 +71,29 @@ async def test_old_sqlite_is_named_at_the_start_and_alerts_wait_for_the_database
 
         here.clock.advance(5)
         await until(lambda: inbox.titles == ["Critical: a is unreachable"])
+
+
+async def test_alert_passes_other_writes_and_a_stall_is_no_outage_of_the_database(store):
+    order = []
+
+    async def write_history():
+        async with store.begin_recording():
+            order.append("history")
+
+    async def write_alert(_connection):
+        order.append("alert")
+
+    async with alerting(store, Clock()) as here:
+        await here.rests()
+        async with asyncio.TaskGroup() as tasks, store.begin_recording():
+            tasks.create_task(write_history())
+            tasks.create_task(write_history())
+            tasks.create_task(here.events.live_store.record(write_alert))
+            await asyncio.sleep(0)
+            skip_ahead(6)
+
+        assert order == ["alert", "history", "history"]
+        assert not here.events.trouble
 
 
 async def test_silences_delays_and_retries_of_an_earlier_process_apply(store):

@@ -20,6 +20,7 @@ _KILL_TIMEOUT_S = 1.0
 Later = Callable[[float, Callable[[], object]], asyncio.TimerHandle]
 """A function that calls `callback` after a number of seconds. Tests replace it to control time."""
 GRACE_S = 0.5
+_RUNNING_CHECK_INTERVAL_S = 0.05
 
 
 async def end(process: asyncio.subprocess.Process) -> None:
@@ -91,6 +92,11 @@ async def timeout_while(
             yield
         finally:
             timer.cancel()
+
+
+def timeout_while_running(seconds: float) -> contextlib.AbstractAsyncContextManager[None]:
+    """Like `asyncio.timeout`, without the time in which zkdash itself was frozen or short of CPU."""
+    return timeout_while(lambda: True, seconds, _RUNNING_CHECK_INTERVAL_S)
 
 
 class Wakeup:

@@ -11,7 +11,7 @@ import sqlite3
 import threading
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
-from contextlib import asynccontextmanager, closing, contextmanager, suppress
+from contextlib import asynccontextmanager, closing, contextmanager, nullcontext, suppress
 from functools import cached_property, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar
@@ -27,7 +27,7 @@ from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine, create_async_en
 from zkdash.common import StartError
 from zkdash.common.log import get_logger
 from zkdash.common.priority import give_way
-from zkdash.common.tasks import pause_after_work
+from zkdash.common.tasks import pause_after_work, timeout_while_running
 from zkdash.store import errors, postgresql_restore
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.events import take_event_lock
@@ -44,6 +44,7 @@ T = TypeVar("T")
 _BUSY_POLL_INTERVAL_S = 0.05
 _CONNECT_TIMEOUT_S = 5.0
 _COMMAND_TIMEOUT_S = 10.0
+_QUEUE_TIMEOUT_S = 30.0
 _CLOSE_TIMEOUT_S = 1.0
 BATCH = 200
 _EXAMPLE_URLS = "sqlite:///zkdash.db or postgresql://user:password@host/database"
@@ -69,6 +70,7 @@ class Store:
         self._alert_reader: AsyncEngine | None = None
         self._connections: WeakSet[SqliteConnection] = WeakSet()
         self._threads: WeakSet[threading.Thread] = WeakSet()
+        self._write_queue = asyncio.Lock()
         self.where = ""
         self.is_unavailable = False
         """Whether the last attempt to use the database failed in a way that affects reading, too."""
@@ -165,10 +167,13 @@ class Store:
             await asyncio.to_thread(_join_threads, list(self._threads), _CLOSE_TIMEOUT_S)
 
     @asynccontextmanager
-    async def begin(self, *, lease: bool = False, records: bool = False) -> AsyncIterator[AsyncConnection]:
+    async def begin(
+        self, *, lease: bool = False, records: bool = False, for_alerts: bool = False
+    ) -> AsyncIterator[AsyncConnection]:
         """Open a transaction for writing. SQLite has one at a time. Raises StoreUnavailable.
 
-        For the `lease`, each statement is a transaction of its own, so that it takes a single round trip.
+        For the `lease`, each statement is a transaction of its own, so that it takes a single round trip. A transaction
+        `for_alerts` waits for at most one of the others.
         """
         engine = self._writer  # SQLite has no other
         if lease:
@@ -176,18 +181,29 @@ class Store:
         elif records:
             engine = self._recorder or engine
 
+        shares_connection_with_alerts = (self.is_sqlite or records) and not for_alerts
+        turn = self._wait_in_write_queue() if shares_connection_with_alerts else nullcontext()
         with self._translate_errors():
-            async with self._engine_for(engine).begin() as connection:
+            async with turn, self._engine_for(engine).begin() as connection:
                 yield connection
                 self._engine_for(self._writer)  # if the store has been closed, a commit would do nothing
 
     @asynccontextmanager
-    async def begin_recording(self) -> AsyncIterator[AsyncConnection]:
+    async def _wait_in_write_queue(self) -> AsyncIterator[None]:
+        async with timeout_while_running(_QUEUE_TIMEOUT_S):
+            await self._write_queue.acquire()
+        try:
+            yield
+        finally:
+            self._write_queue.release()
+
+    @asynccontextmanager
+    async def begin_recording(self, *, for_alerts: bool = False) -> AsyncIterator[AsyncConnection]:
         """Open a transaction that writes events or alert state: one at a time, and only in the recording replica.
 
         Raises StoreUnavailable, and LeaseLost if another replica records now.
         """
-        async with self.begin(records=True) as connection:
+        async with self.begin(records=True, for_alerts=for_alerts) as connection:
             if self.is_sqlite:
                 yield connection
                 return

@@ -21,7 +21,7 @@ from sqlalchemy import Table, select, tuple_
 from sqlalchemy.exc import IntegrityError
 
 from zkdash.common.log import get_logger
-from zkdash.common.tasks import Later
+from zkdash.common.tasks import Later, timeout_while_running
 from zkdash.store import Store
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.live_rows import RowSet, get_key, read_live_rows
@@ -36,7 +36,7 @@ L = get_logger("zkdash.store.workers")  # people's log filters know this name
 P = ParamSpec("P")
 T = TypeVar("T")
 _BEGIN_TIMEOUT_S = 5.0
-"""A transaction may queue behind others that each wait for a locked or silent database."""
+"""A transaction may queue behind another that waits for a locked or silent database."""
 _SAVE_INTERVAL_S = 1.0
 _PAUSE_PER_FAILED_COPY = 10
 """Copying holds up alerts, so a failed attempt is followed by a pause this many times as long."""
@@ -175,13 +175,15 @@ class FallbackStore:
         return await self._transact(self.database.begin_recording, change)
 
     async def _transact(
-        self, begin: Callable[[], AbstractAsyncContextManager[Connection]], change: Callable[[Connection], Awaitable[T]]
+        self,
+        begin: Callable[..., AbstractAsyncContextManager[Connection]],
+        change: Callable[[Connection], Awaitable[T]],
     ) -> T:
         """If the database fails halfway, `change` runs again in memory."""
         async with self._lock:
             if self._outage is None:
                 try:
-                    return await self._transact_in_database(begin(), change)
+                    return await self._transact_in_database(begin(for_alerts=True), change)
                 except StoreUnavailable as error:
                     outage = await self._enter_memory(error, unconfirmed=[])
             else:
@@ -200,7 +202,7 @@ class FallbackStore:
 
         async with AsyncExitStack() as stack:
             try:
-                async with asyncio.timeout(_BEGIN_TIMEOUT_S):
+                async with timeout_while_running(_BEGIN_TIMEOUT_S):
                     connection = await stack.enter_async_context(transaction)
             except TimeoutError:
                 raise StoreUnavailable(f"{self.database.where}: timed out") from None
@@ -292,7 +294,7 @@ class FallbackStore:
             outage = self._outage
             if outage is None:
                 return
-            async with self.database.begin_recording() as connection:
+            async with self.database.begin_recording(for_alerts=True) as connection:
                 await outage.memory.copy_changes_to(connection)
                 live_rows = await read_live_rows(connection, sorted(self.clusters), self._now())
 

@@ -40,7 +40,7 @@ def failing_commits(store, *, succeed_after_all=False):
         async def begin_and_fail(**options):
             async with begin(**options) as connection:
                 yield connection
-                if options:  # `begin_recording` calls `begin`
+                if options.keys() - {"for_alerts"}:  # `begin_recording` calls `begin`
                     return
                 if not succeed_after_all:
                     raise StoreUnavailable("the disk is full")

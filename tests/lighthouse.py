@@ -69,6 +69,7 @@ PAGES = (
     "/alerts/silences/new",
     "/alerts/silences/SILENCE",
     "/alerts/routes/on-call",
+    "/notes/public/1",
     "/views",
     "/shares",
     "/shares/new?of=/timeline",
@@ -142,6 +143,7 @@ def ids(url: str) -> dict[str, str]:
     silence = {"reason": "a new kernel", "by": "ada", "lasts": "1h", "matchers": {"clusters": ["lab"]}}
     headers = OURS | {"Content-Type": "application/json"}
     made = request(port, "POST", "/api/v1/silences", headers=headers, body=json.dumps(silence).encode())
+    request(port, "POST", "/alerts/incidents/1/note", headers=OUR_FORM, body=b"text=We+are+on+it")
     return {
         "SERVER": of("/clusters/orders-kafka/ensemble")["servers"][0]["name"],
         "EVENT": str(lost[-1]["id"]),

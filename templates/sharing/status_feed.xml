@@ -1,8 +1,7 @@
-{# Atom (RFC 4287): an entry for each incident, updated when it ends or gets a note. #}
-{% set feed_id = "urn:zkdash:status:" ~ status.config.name %}
+{# Atom (RFC 4287): an entry for each incident, updated when it ends or its notes change. #}
 <?xml version="1.0" encoding="utf-8"?>
 <feed xmlns="http://www.w3.org/2005/Atom">
-  <id>{{ feed_id }}</id>
+  <id>{{ ids.for_feed(status.config.name) }}</id>
   <title>{{ status.config.title }}</title>
   <updated>{{ status.updated_at|iso }}</updated>
   <link rel="self" href="{{ page_url }}/feed.atom"/>
@@ -10,7 +9,7 @@
   <author><name>{{ status.config.title }}</name></author>
   {% for incident in status.incidents %}
     <entry>
-      <id>{{ feed_id }}:incident:{{ incident.id }}</id>
+      <id>{{ ids.for_entry(status.config.name, incident) }}</id>
       <title>{{ incident.label }}: {{ incident.description }}</title>
       <published>{{ incident.opened_at|iso }}</published>
       <updated>{{ incident.updated_at|iso }}</updated>
@@ -27,7 +26,10 @@
           {% endif %}
         {% endif %}
         {% for note in incident.notes %}
-          {{ note.at|utc }}: {{ note.text }}
+          {{ note.at|utc }}: {{ note.text }}{{ " (edited)" if note.changed_at }}
+        {% endfor %}
+        {% for note in incident.retracted_notes %}
+          The note from {{ note.at|utc }} was retracted.
         {% endfor %}
         {% if trouble %}{{ "Resolved " ~ trouble.resolved_at|utc ~ "." if trouble.resolved_at else "Ongoing." }}{% endif %}</content>
     </entry>

@@ -12,7 +12,7 @@ from playwright.sync_api import Page, expect
 from tests.support.browser.axe import violations
 from tests.support.browser.overflow import spills
 from tests.support.browser.pages import PLAIN_PAGES
-from tests.support.network.http import request
+from tests.support.network.http import OUR_FORM, request
 from tests.support.processes.share_links import share
 from tests.support.processes.zkdash_process import ZkDashProcess
 from tests.support.website.html import Page as Markup
@@ -42,6 +42,7 @@ def known(site: ZkDashProcess) -> dict[str, str]:
     silence = {"reason": "a new kernel", "by": "ada", "lasts": "1h", "matchers": {"clusters": ["nothing-*"]}}
     headers = {"Sec-Fetch-Site": "same-origin", "Content-Type": "application/json"}
     made = request(site.port, "POST", "/api/v1/silences", headers=headers, body=json.dumps(silence).encode())
+    request(site.port, "POST", "/alerts/incidents/1/note", headers=OUR_FORM, body=b"text=We+are+on+it")
     shares = {
         "SHARE": share(site.port, "/clusters/prod"),
         "OVERVIEW": share(site.port, "/", kind="fixed"),

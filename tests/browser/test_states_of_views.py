@@ -437,6 +437,18 @@ VIEWS = {
         lost=("/alerts/routes/nobody", "Firing: gone"),
         error=("/alerts/routes/none", "Receiver not found"),
     ),
+    "/notes": plain(
+        "/notes",
+        first=("/notes", "No published notes"),
+        empty="where nothing is published, as at the first start",
+        lost=("/notes", "We are on it"),
+        large=PAGED,
+    ),
+    "/notes/public/{id}": plain(
+        "/notes/public/1",
+        lost=("/notes/public/1", "Deletes the text permanently."),
+        error=("/notes/public/999999", "Note not found."),
+    ),
     "/views": plain("/views", empty=("/views", "No saved views yet")),
     "/shares": plain(
         "/shares",

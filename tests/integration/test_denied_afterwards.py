@@ -88,7 +88,7 @@ MUST_SHOW_MARKERS = {
     "/clusters/{name}", "/clusters/{name}/charts", "/clusters/{name}/servers/{server}", "/clusters/{name}/losses",
     "/clusters/{name}/clients", "/clusters/{name}/usage", "/api/v1/audit", "/api/v1/events", "/api/v1/incidents",
     "/api/v1/deliveries/{id}", "/api/v1/forecasts", "/api/v1/clusters/{name}/export",
-    "/api/v1/alert-routes/{route}/replay", "/files",
+    "/api/v1/alert-routes/{route}/replay", "/files", "/notes", "/notes/public/{id}",
 }  # fmt: skip
 """Somebody who may see everything finds markers at least here. Otherwise, finding none would prove nothing."""
 
@@ -193,7 +193,8 @@ async def fill_in(root: ClientSession, path: str) -> list[str]:
     """Return the URLs of a route."""
     url = re.sub(r"\{(\w+)\}", lambda match: VALUES.get(match[1], match[0]), path)
     if "{id}" in url:
-        return [url.replace("{id}", record_id) for record_id in await list_ids(root, path)]
+        ids = ["1"] if path.startswith("/notes/") else await list_ids(root, path)  # the API lists no notes
+        return [url.replace("{id}", record_id) for record_id in ids]
     if "{" in url:
         return []
     query = QUERIES.get(path) or QUERIES.get(path.removeprefix("/api/v1"))

@@ -105,3 +105,16 @@ async def test_tables_of_the_first_release_are_upgraded_on_postgresql(store: Sto
 
 def as_generic(_inspector: object, _table: object, column: dict[str, Any]) -> None:
     column |= {"type": column["type"].as_generic(), "default": None}
+
+
+@pytest.mark.slow
+async def test_upgrade_marks_the_events_whose_feed_entries_keep_their_ids(tmp_path: Path) -> None:
+    path = tmp_path / "zkdash.sqlite"
+    first_release(path)
+    store = Store(f"sqlite:///{path}")
+    await store.open()
+    await store.close()
+
+    with closing(sqlite3.connect(path)) as connection:
+        marked = connection.execute("SELECT last_legacy_event_id FROM feed_identity").fetchall()
+        assert marked == connection.execute("SELECT MAX(id) FROM events").fetchall()

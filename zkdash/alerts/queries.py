@@ -10,7 +10,6 @@ from typing import TypeVar
 from zkdash.alerts.deliveries import Attempt, Delivery, DeliveryState, Notification
 from zkdash.alerts.incidents import ClusterLookup, Incident, is_about_one_cluster
 from zkdash.alerts.silences import Silence
-from zkdash.common.clock import now_ms
 from zkdash.common.priority import in_slices
 from zkdash.rules.catalog import incident_types
 from zkdash.store import Store, schema
@@ -21,9 +20,7 @@ from zkdash.store.deliveries import DeliveryFilter, VisibleTo
 from zkdash.store.fallback import FallbackStore
 from zkdash.store.incidents import IncidentFilter
 from zkdash.store.periods import ClusterPeriod
-from zkdash.store.queries import insert_one
-from zkdash.store.rows import Row, from_row, to_row
-from zkdash.store.schema import public_notes
+from zkdash.store.rows import Row, from_row
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,18 +51,8 @@ class DeliveryProgress:
 _NO_PROGRESS = DeliveryProgress(DeliveryState.DROPPED, tried=False)
 
 
-@dataclass(frozen=True, slots=True)
-class PublicNote:
-    """A note about an incident for status pages. `at` is UTC ms; `by` is only shown to the team."""
-
-    incident_id: int
-    at: int
-    by: str
-    text: str
-
-
 T = TypeVar("T")
-AboutIncident = TypeVar("AboutIncident", Notification, SilencedIncident, PublicNote)
+AboutIncident = TypeVar("AboutIncident", Notification, SilencedIncident)
 _ALL_INCIDENTS = IncidentFilter()
 _ALL_DELIVERIES = DeliveryFilter()
 
@@ -164,16 +151,6 @@ class AlertQueries:
             was_ended = row["ended_at"] is not None
             silenced_incidents.append(from_row(SilencedIncident, row, over=has_expired or was_ended))
         return group_by_incident(incident_ids, silenced_incidents)
-
-    async def public_notes(self, incident_ids: Collection[int]) -> dict[int, list[PublicNote]]:
-        """Return the notes on these incidents, oldest first."""
-        notes = await self._read_dataclasses(PublicNote, incident_rows.find_public_notes, incident_ids)
-        return group_by_incident(incident_ids, notes)
-
-    async def add_public_note(self, incident_id: int, by: str, text: str) -> None:
-        """Add a note about an incident."""
-        note = PublicNote(incident_id=incident_id, at=now_ms(), by=by, text=text)
-        await self._store.write(insert_one, public_notes, to_row(note))
 
     async def deliveries(self, filters: DeliveryFilter = _ALL_DELIVERIES, limit: int = 200) -> list[Delivery]:
         """Return deliveries, newest first."""

@@ -26,6 +26,7 @@ FEATURES = (
     "recorder",
     "znodes",
     "files",
+    "notes",
     "timeline",
     "alerts",
     "sharing",

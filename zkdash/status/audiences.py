@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from zkdash.alerts.incidents import Incident
+from zkdash.common.events import Severity
+from zkdash.rules.catalog import get_impact, is_about_data
 from zkdash.rules.rule import Impact
 from zkdash.status.model import ClusterCondition, Finding, Level, Problem
 
@@ -36,3 +39,12 @@ def apply_silence(finding: Finding) -> Finding:
     if finding.impact is not Impact.NONE:
         return finding
     return replace(finding, level=_SILENCED_LEVELS.get(finding.problem, finding.level))
+
+
+def is_public_alert(alert: Incident) -> bool:
+    return alert.has_impact or (alert.severity is not Severity.INFO and not is_about_data(alert.rule))
+
+
+def may_be_on_status_pages(alert: Incident) -> bool:
+    """Return whether an alert is public, or would be if it were critical: notes on it are published, too."""
+    return is_public_alert(alert) or get_impact(alert.rule, Severity.CRITICAL) is not Impact.NONE

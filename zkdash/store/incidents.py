@@ -1,4 +1,4 @@
-"""Queries on incidents, conditions, notifications and public notes."""
+"""Queries on incidents, conditions and notifications."""
 
 from __future__ import annotations
 
@@ -36,7 +36,6 @@ from zkdash.store.schema import (
     events,
     incidents,
     notifications,
-    public_notes,
 )
 from zkdash.store.silences import select_not_ended
 
@@ -323,14 +322,6 @@ async def find_cluster_and_rule_names(
     clusters = await connection.scalars(select_distinct(incidents.c.cluster))
     rules = await connection.scalars(select(incidents.c.rule).where(is_within).distinct())
     return sorted(cluster for cluster in clusters if within is None or cluster in within), sorted(rules)
-
-
-async def find_public_notes(connection: Connection, incident_ids: Collection[int]) -> list[Row]:
-    """Return the public notes on these incidents, oldest first."""
-    if not incident_ids:
-        return []
-    query = select(public_notes).where(public_notes.c.incident_id.in_(incident_ids)).order_by(public_notes.c.id)
-    return await fetch(connection, query)
 
 
 # Changing incidents

@@ -11,7 +11,7 @@ import pytest
 
 from tests.support.until import until
 from tests.support.website.site import Site, running_site
-from tests.support.website.trouble import block_writes_briefly, report_rule
+from tests.support.website.trouble import block_writes_briefly, publish_note, report_rule
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Cause
 from zkdash.common.spans import DAY_MS, HOUR_MS, MINUTE_MS
@@ -23,7 +23,8 @@ from zkdash.status.rows import tracked_to_row
 from zkdash.status.story import FaultLocation
 from zkdash.status.tracker import NOT_STORED, TrackedOutage
 from zkdash.store import schema
-from zkdash.store.queries import insert_one
+from zkdash.store.queries import insert_one, update_rows
+from zkdash.store.rows import to_row
 
 
 @pytest.fixture
@@ -42,7 +43,13 @@ async def read_section(site: Site, section_id: str) -> str:
 
 
 async def read_feed_ids(site: Site) -> list[str]:
-    return re.findall("<id>urn:zkdash:status:shop:incident:(.+)</id>", await site.text("/status/shop/feed.atom"))
+    """Return the ids on the page to which the feed's entries link."""
+    return re.findall('#incident-(.+)"', await site.text("/status/shop/feed.atom"))
+
+
+async def read_atom_ids(site: Site) -> list[str]:
+    """Return the id of the feed, followed by those of its entries."""
+    return re.findall("<id>(.+)</id>", await site.text("/status/shop/feed.atom"))
 
 
 async def store_outage(
@@ -66,7 +73,7 @@ async def store_outage(
 async def test_outage_is_current_with_its_notes_and_then_past(site: Site) -> None:
     await report_rule(site, "orders", "sync-timeout")
     await until(lambda: site.platform.status.get("orders").impact is Impact.NO_WRITES)
-    await site.platform.alerts.add_public_note(1, "ada", "We are restoring service.")
+    await publish_note(site, 1, "We are restoring service.")
 
     now = await read_section(site, "now")
     assert now.startswith("Partial outage 1 of 2 services is down orders is down Ongoing for")
@@ -88,7 +95,7 @@ async def test_warning_is_minor_until_somebody_publishes_a_note(site: Site) -> N
     assert "1 minor incident without downtime" in await read_section(site, "past")
     assert await read_feed_ids(site) == ["1"]
 
-    await site.platform.alerts.add_public_note(1, "ada", "We are replacing a disk.")
+    await publish_note(site, 1, "We are replacing a disk.")
 
     assert "We are replacing a disk." in await read_section(site, "now")
     assert "minor incident" not in await read_section(site, "past")
@@ -118,7 +125,7 @@ async def test_flapping_service_does_not_push_out_the_outage_of_another(
     await report_rule(site, "orders", "server-down")
     await block_writes_briefly(site, "orders")
     await report_rule(site, "orders", "server-down", Cause.RESOLVED)
-    await site.platform.alerts.add_public_note(2, "ada", "A disk was full.")
+    await publish_note(site, 2, "A disk was full.")
     assert await read_feed_ids(site) == ["1"]
 
     for rule in ("fsync", "throttling", "jvm-pauses"):
@@ -144,3 +151,53 @@ async def test_outage_keeps_its_id_if_its_alert_belongs_to_another_path(
     monkeypatch.setattr(status_records, "MAX_RECENT_ALERTS", 0)
 
     assert sorted(await read_feed_ids(site)) == ["1", "1-search"]
+
+
+async def test_atom_ids_differ_between_databases_and_services(site: Site, tmp_path: Path) -> None:
+    (tmp_path / "other").mkdir()
+    ids = []
+    async with running_site(
+        tmp_path / "other", "orders", "search", store_url=f"sqlite:///{tmp_path}/new.sqlite"
+    ) as other:
+        other.platform.config = replace(other.platform.config, sharing=site.platform.config.sharing)
+        for each in (site, other):
+            each.platform.clusters.paths = ["orders", "search"]
+            await block_writes_briefly(each, "orders")
+            await store_outage(each, "search", now_ms() - DAY_MS)
+            ids += await read_atom_ids(each)
+
+    assert len(set(ids)) == len(ids) == 8
+
+
+async def test_entries_from_before_the_upgrade_keep_their_atom_ids(site: Site) -> None:
+    await report_rule(site, "orders", "server-down")
+    last_event_id = (await site.platform.alerts.incident(1)).opened_event_id
+    await site.platform.store.write(update_rows, schema.feed_identity, last_legacy_event_id=last_event_id)
+    await block_writes_briefly(site, "orders")
+    await report_rule(site, "search", "fsync")
+
+    feed_id, new_id, old_id = await read_atom_ids(site)
+
+    assert (feed_id, old_id) == ("urn:zkdash:status:shop", "urn:zkdash:status:shop:incident:1")
+    assert new_id.startswith("urn:uuid:")
+
+
+async def test_entry_keeps_its_id_and_note_when_its_first_alert_is_no_longer_recent(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    now = now_ms()
+    hours_ago = [(12, 11), (10, 8), (8, 6), (6, 4), (4, 2)]  # all but the first are one entry
+    await report_rule(site, "search", "fsync")
+    await report_rule(site, "search", "fsync", Cause.RESOLVED)
+    row = to_row(await site.platform.alerts.incident(1))
+    for alert_id, (start, end) in enumerate(hours_ago, start=2):
+        times = {"opened_at": now - start * HOUR_MS, "resolved_at": now - end * HOUR_MS}
+        await site.platform.store.write(insert_one, schema.incidents, {**row, **times, "id": alert_id})
+    await publish_note(site, 3, "We are replacing a disk.")
+    assert await read_feed_ids(site) == ["1", "3", "2"]
+    feed_id, _, entry_id, _ = await read_atom_ids(site)
+
+    monkeypatch.setattr(status_records, "MAX_RECENT_ALERTS", 1)
+
+    assert await read_atom_ids(site) == [feed_id, entry_id]
+    assert "We are replacing a disk." in await read_section(site, "past")

@@ -19,7 +19,7 @@ from tests.support.fakes.access import FakeAccess, someone
 from tests.support.servers.replay import tree
 from tests.support.until import until
 from tests.support.website.site import SERVER, Site, config_of, running_site
-from tests.support.website.trouble import block_writes_briefly, deny_access, report_rule
+from tests.support.website.trouble import block_writes_briefly, deny_access, publish_note, report_rule
 from zkdash.access.permissions import Role
 from zkdash.apps.application import ClusterApplications
 from zkdash.common.clock import now_ms
@@ -210,9 +210,11 @@ async def test_rule_with_an_impact_takes_the_service_down_and_lowers_its_availab
 async def test_outage_keeps_the_feed_id_of_its_oldest_alert(site: Site) -> None:
     await report_rule(site, "hidden", "fsync")
     await report_rule(site, "prod", "server-down")
+    ids = re.findall("<id>(.+)</id>", await site.text("/status/shop/feed.atom"))
     await block_writes_briefly(site, "prod")
     feed = await site.text("/status/shop/feed.atom")
-    assert re.findall("<id>urn:zkdash:status:shop:(.+)</id>", feed) == ["incident:2"]
+    assert re.findall("<id>(.+)</id>", feed) == ids
+    assert re.findall(r"#incident-(\d+)", feed) == ["2"]
     assert "was not accepting writes" in feed
     assert "Ongoing" not in feed
 
@@ -223,7 +225,9 @@ async def test_zkdashs_own_trouble_is_not_public_but_its_notes_are(site: Site) -
     assert "Status unknown" in page
     assert "<article" not in page
 
-    await site.platform.alerts.add_public_note(1, "ada", "We are checking")
+    site.platform.access.person = someone(Role.OPERATOR)
+    await publish_note(site, 1, "We are checking")
+    site.platform.access.person = None
     for path in ("/status/shop", "/status/shop/feed.atom"):
         text = await site.text(path)
         assert "We are checking" in text

@@ -57,6 +57,7 @@ PLAIN_PAGES = {
     "alerts": "/alerts",
     "history of alerts": "/alerts/history?state=open&severity=critical",
     "incident": "/alerts/incidents/1",
+    "note": "/notes/public/1",
     "alert rules": "/alerts/rules",
     "receivers": "/alerts/receivers",
     "deliveries": "/alerts/deliveries",

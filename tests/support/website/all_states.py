@@ -131,16 +131,18 @@ def _first(site: ZkDashProcess, cookie: str, path: str, **wanted: str) -> str:
 
 
 def _made(site: ZkDashProcess, cookie: str) -> dict[str, str]:
-    """Create a silence and share links. Returns their ids, and those of an incident, events and a delivery."""
+    """Create a silence, a note and share links. Returns ids, also those of an incident, events and a delivery."""
     first = partial(_first, site, cookie)
     delivery = first("/deliveries")  # before the silence, which would suppress it
     form = b"reason=a+new+kernel&by=ada&lasts=1h&clusters=gone"
     headers = OUR_FORM | {"Cookie": cookie}
     silence = request(site.port, "POST", "/alerts/silences", headers=headers, body=form).headers["location"]
     shares = {each: share(site.port, f"/clusters/{each.lower()}", cookie=cookie) for each in ("PROD", "AWAY", "GONE")}
+    incident = first("/incidents", cluster="gone", rule="never-connected")
+    request(site.port, "POST", f"/alerts/incidents/{incident}/note", headers=headers, body=b"text=We+are+on+it")
     return {
         "SILENCE": silence.rpartition("/")[2],
-        "INCIDENT": first("/incidents", cluster="gone", rule="never-connected"),
+        "INCIDENT": incident,
         "DELIVERY": delivery,
         "STARTED": first("/events?cluster=away"),
         "NEVER": first("/events?cluster=gone", cause="never-connected"),

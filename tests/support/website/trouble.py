@@ -44,3 +44,10 @@ async def disconnect_briefly(site: Site, name: str) -> None:
 async def deny_access(site: Site, name: str) -> None:
     site[name].signal(AuthFailed("denied"))
     await wait_for_record(site, site[name].observation)
+
+
+async def publish_note(site: Site, alert_id: int, text: str) -> None:
+    """Publish a note as a script does, without naming a destination."""
+    headers = {"Sec-Fetch-Site": "same-origin"}
+    async with site.client.post(f"/alerts/incidents/{alert_id}/note", data={"text": text}, headers=headers) as response:
+        assert response.status == 200, await response.text()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import replace
 
 from aiohttp import web
 
@@ -12,8 +13,11 @@ from zkdash.alerts.incidents import Incident
 from zkdash.alerts.wording import build_wording_from_rule, find_advice
 from zkdash.common.spans import HOUR_MS
 from zkdash.features.alerts.incident_lists import MAX_LISTED
+from zkdash.features.notes.audiences import ScopedNote, find_status_pages, list_choices, read_public_notes
+from zkdash.features.notes.model import Destination
+from zkdash.features.notes.writing import add_public_note, read_note_form
 from zkdash.features.timeline.outage_page.chronology import list_alert_entries
-from zkdash.features.timeline.outage_page.pages import find_status_pages, read_note_form, render_outage_page
+from zkdash.features.timeline.outage_page.pages import render_outage_page
 from zkdash.features.timeline.outage_page.related import vouch_for_time
 from zkdash.rules.catalog import is_about_data
 from zkdash.rules.rule import Impact
@@ -27,7 +31,13 @@ from zkdash.web.core.audit import write_audit_entry
 from zkdash.web.core.editions import is_for_first_edition_link
 from zkdash.web.core.failures import read_or_none
 from zkdash.web.core.forms import MAX_NOTE_LENGTH, find_form_page_url, read_form, read_text_field, submit_action
-from zkdash.web.core.permissions import is_for_share_link, require_operator, require_person
+from zkdash.web.core.permissions import (
+    get_permissions,
+    is_for_share_link,
+    require_operator,
+    require_person,
+    safe_return_url,
+)
 from zkdash.web.core.query import find_by_id
 from zkdash.web.core.rendering import render
 from zkdash.web.core.urls import (
@@ -47,7 +57,12 @@ async def show_incident(request: web.Request) -> web.Response:
 
 
 async def _render_page(
-    request: web.Request, incident: Incident, *, errors: Mapping[str, str] | None = None, status: int = 200
+    request: web.Request,
+    incident: Incident,
+    *,
+    errors: Mapping[str, str] | None = None,
+    public_draft: str = "",
+    status: int = 200,
 ) -> web.Response:
     """Return the page of the incident's outage, or else its own, with the `errors` of a form if it was rejected.
 
@@ -60,12 +75,14 @@ async def _render_page(
         if outage is not None and is_for_share_link(request):  # the incident may be about other clusters, too
             return await render_outage_page(request, outage, event_id=incident.opened_event_id)
         if outage is not None:
-            return await render_outage_page(request, outage, alert=incident, errors=errors, status=status)
-    return await _render_own_page(request, incident, errors or {}, status)
+            return await render_outage_page(
+                request, outage, alert=incident, errors=errors, public_draft=public_draft, status=status
+            )
+    return await _render_own_page(request, incident, errors=errors or {}, public_draft=public_draft, status=status)
 
 
 async def _render_own_page(
-    request: web.Request, incident: Incident, errors: Mapping[str, str], status: int
+    request: web.Request, incident: Incident, *, errors: Mapping[str, str], public_draft: str, status: int
 ) -> web.Response:
     dashboard = request.app[ZKDASH]
     visible = visible_to(request)
@@ -76,6 +93,7 @@ async def _render_own_page(
     if cluster and is_about_data(incident.rule):
         application = find_application(dashboard.apps.latest(cluster.name), cluster, incident.subject)
 
+    operated = filter(get_permissions(request).can_operate, alerts.list_affected_clusters(incident))
     group = await _find_group(alerts, incident)
     since = incident.opened_at - _EARLIER_INCIDENTS_WITHIN_MS
     no_earlier_words = await read_or_none(
@@ -103,10 +121,18 @@ async def _render_own_page(
         others=[other for other in group.incidents if other.id != incident.id],
         earlier_incidents=await _find_earlier_occurrences(alerts, incident),
         no_earlier_words=no_earlier_words,
-        status_pages=find_status_pages(request, incident.cluster),
-        notes=await read_or_none(dashboard, alerts.public_notes([incident])),
+        note_choices=list_choices(dashboard, incident, operated),
+        public_draft=public_draft,
+        notes=() if is_for_share_link(request) else await read_or_none(dashboard, _read_notes(visible, incident)),
         history_entries=await read_or_none(dashboard, _read_history(visible, incident, group)),
     )
+
+
+async def _read_notes(visible: Visible, incident: Incident) -> list[tuple[ScopedNote, str]]:
+    """Return the public notes, each with the text that the user may read."""
+    notes = (await read_public_notes(visible.unfiltered, [incident.id]))[incident.id]
+    listed = [scoped for scoped in notes if scoped.is_listed_for(visible) and not scoped.note.is_retracted]
+    return [(scoped, scoped.text_for(visible)) for scoped in listed]
 
 
 async def _find_recurrence(alerts: VisibleAlerts, incident: Incident) -> Incident | None:
@@ -209,16 +235,26 @@ async def unacknowledge(request: web.Request) -> web.Response:
 
 
 async def publish_note(request: web.Request) -> web.Response:
-    """POST /alerts/incidents/{id}/note (by, text): a note for people outside the team"""
-    _person, incident = await find_incident_as_operator(request)
-    errors: dict[str, str] = {}
-    by, text = await read_note_form(request, errors)
-    if errors:
-        return await _render_page(request, incident, errors=errors, status=400)
+    """POST /alerts/incidents/{id}/note (by, text, destination, back): a note for people outside the team
 
-    await request.app[ZKDASH].alerts.add_public_note(incident.id, by, text)
-    await audit_incident(request, "note-publish", incident, by)
-    return forms.remember_name(forms.redirect(url_for_incident(incident.id), "published"), by)
+    Without a destination, it's for the status pages of the cluster under whose name the user sees the alert.
+    """
+    dashboard = request.app[ZKDASH]
+    incident = await find_incident(request)
+    form = await read_note_form(request, "destination", "back")
+    named_cluster = Destination.parse(form.destination).cluster
+    if named_cluster in visible_to(request).alerts.list_affected_clusters(incident):
+        incident = replace(incident, cluster=named_cluster)
+    require_operator(require_person(request), incident.cluster)
+
+    form.check_destination(list_choices(dashboard, incident, [incident.cluster]))
+    if form.errors:
+        return await _render_page(request, incident, errors=form.errors, public_draft=form.text, status=400)
+
+    destination = Destination.of(incident.cluster, find_status_pages(dashboard, incident.cluster))
+    await add_public_note(request, form, incident, destination)
+    return_url = safe_return_url(form.back) if form.back else url_for_incident(incident.id)
+    return forms.remember_name(forms.redirect(return_url, "published"), form.by)
 
 
 async def audit_incident(request: web.Request, action: str, incident: Incident, by: str) -> None:

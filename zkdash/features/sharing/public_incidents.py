@@ -8,19 +8,21 @@ An outage without alerts is an entry of its own.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import chain
 
 from zkdash.alerts.causes import JOIN_WINDOW_MS, group_by_cause
 from zkdash.alerts.incidents import CLUSTER_IS_GONE, ClusterLookup, Incident
-from zkdash.alerts.queries import PublicNote
 from zkdash.common.events import Severity
 from zkdash.common.priority import in_slices
 from zkdash.config.web import StatusConfig
+from zkdash.features.notes.audiences import ScopedNote, read_public_notes
+from zkdash.features.notes.model import Note
 from zkdash.features.sharing.status_records import read_status_records
-from zkdash.rules.catalog import get_impact, is_about_data
+from zkdash.rules.catalog import is_about_data
 from zkdash.rules.rule import Impact
+from zkdash.status.audiences import is_public_alert, may_be_on_status_pages
 from zkdash.status.outages import Outage
 from zkdash.web.core import Dashboard
 from zkdash.web.core.words import TEXTS
@@ -61,10 +63,14 @@ class PublicIncident:
     """An entry. It has no `trouble` if that turned out to be zkdash's own after somebody had published a note."""
 
     id: str
+    origin: str
+    """Names its oldest alert or its outage. An id alone is used again after a backup has been restored."""
+    first_event_id: int
     cluster: str
     label: str
     trouble: Trouble | None
-    notes: Sequence[PublicNote] = ()
+    notes: Sequence[Note] = ()
+    retracted_notes: Sequence[Note] = ()
     has_open_alert: bool = False
 
     @property
@@ -90,12 +96,15 @@ class PublicIncident:
 
     @property
     def opened_at(self) -> int:
-        return self.notes[0].at if self.trouble is None else self.trouble.opened_at
+        if self.trouble is None:
+            return min(note.at for note in (*self.notes, *self.retracted_notes))
+        return self.trouble.opened_at
 
     @property
     def updated_at(self) -> int:
         resolved_at = None if self.trouble is None else self.trouble.resolved_at
-        return max(self.opened_at, resolved_at or 0, *(note.at for note in self.notes))
+        note_times = [note.changed_at or note.at for note in (*self.notes, *self.retracted_notes)]
+        return max(self.opened_at, resolved_at or 0, *note_times)
 
 
 async def read_public_incidents(
@@ -106,26 +115,31 @@ async def read_public_incidents(
         return ()
 
     records = await read_status_records(dashboard, tuple(label_by_cluster), since, now)
-    alerts = list(filter(_may_have_entry, (*records.recent_alerts, *records.alerts_near_outages)))
-    notes_by_id = await dashboard.alerts.public_notes({alert.id for alert in alerts})
+    alerts = list(filter(may_be_on_status_pages, (*records.recent_alerts, *records.further_alerts)))
+    notes_by_id = await read_public_notes(dashboard, {alert.id for alert in alerts})
     recent = {(alert.id, alert.cluster) for alert in records.recent_alerts}
 
     entries = []
     async for group in in_slices(group_by_cause(alerts, ClusterLookup())):
         oldest = min(group.incidents, key=lambda alert: alert.id)
-        notes = chain.from_iterable(notes_by_id[alert.id] for alert in group.incidents)
+        notes_on_alerts = chain.from_iterable(notes_by_id[alert.id] for alert in group.incidents)
+        notes = _choose_notes(notes_on_alerts, config, cluster=oldest.cluster, shown_clusters=label_by_cluster)
         entry = PublicIncident(
             id=_build_public_id(oldest, records.recorded_cluster_by_alert_id[oldest.id]),
+            origin=f"alert {oldest.id} {oldest.opened_at}",
+            first_event_id=oldest.opened_event_id,
             cluster=oldest.cluster,
             label=label_by_cluster[oldest.cluster],
             trouble=describe_trouble(
                 group.incidents, records.records_by_cluster[oldest.cluster], now, hostnames=config.hostnames
             ),
-            notes=sorted(notes, key=lambda note: (note.at, note.text)),
+            notes=[note for note in notes if not note.is_retracted],
+            retracted_notes=[note for note in notes if note.is_retracted],
             has_open_alert=any(alert.is_open for alert in group.incidents),
         )
         is_recent = any((alert.id, alert.cluster) in recent for alert in group.incidents)
-        if entry.is_major or (is_recent and entry.trouble is not None):
+        # Feed readers keep an entry that disappears, but replace one that is updated.
+        if entry.is_major or entry.retracted_notes or (is_recent and entry.trouble is not None):
             entries.append(entry)
 
     listed_by_cluster: dict[str, list[Outage]] = defaultdict(list)
@@ -137,18 +151,28 @@ async def read_public_incidents(
     return tuple(sorted(entries, key=lambda entry: (entry.is_ongoing, entry.opened_at), reverse=True))
 
 
+def _choose_notes(
+    candidates: Iterable[ScopedNote], page: StatusConfig, *, cluster: str, shown_clusters: Collection[str]
+) -> list[Note]:
+    """Return the notes for one cluster's entry, oldest first. A page only shows the clusters that its reader sees."""
+    notes = []
+    for scoped in candidates:
+        is_for_reader = all(name in shown_clusters for name in scoped.clusters)
+        if is_for_reader and cluster in scoped.clusters and page in scoped.pages:
+            notes.append(scoped.note)
+    return sorted(notes, key=lambda note: (note.at, note.id))
+
+
 def _build_entry_without_alerts(outage: Outage, label: str, now: int) -> PublicIncident:
     trouble = _describe_outages([outage], now)
-    return PublicIncident(id=f"outage-{outage.id}", cluster=outage.cluster, label=label, trouble=trouble)
-
-
-def _may_have_entry(alert: Incident) -> bool:
-    """Return whether an alert is public, or would be if it were critical: notes on it are published, too."""
-    return _is_public(alert) or get_impact(alert.rule, Severity.CRITICAL) is not Impact.NONE
-
-
-def _is_public(alert: Incident) -> bool:
-    return _has_impact(alert) or (alert.severity is not Severity.INFO and not is_about_data(alert.rule))
+    return PublicIncident(
+        id=f"outage-{outage.id}",
+        origin=f"outage {outage.id} {outage.event_id}",
+        first_event_id=outage.event_id,
+        cluster=outage.cluster,
+        label=label,
+        trouble=trouble,
+    )
 
 
 def _has_impact(alert: Incident) -> bool:
@@ -177,7 +201,7 @@ def describe_trouble(
         return _describe_outages(outages, now)
 
     own_faults = [record for record in records if record.is_own_fault]
-    real_alerts = [alert for alert in alerts if _is_public(alert) and not _is_due_to_any(alert, own_faults, now)]
+    real_alerts = [alert for alert in alerts if is_public_alert(alert) and not _is_due_to_any(alert, own_faults, now)]
     return _describe_alerts(real_alerts, hostnames=hostnames) if real_alerts else None
 
 

@@ -3,18 +3,21 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 from aiohttp import web
 
 from zkdash.access.permissions import Permissions
+from zkdash.common.bus import Subscriber
 from zkdash.common.tasks import TimedCache
 from zkdash.config.web import StatusConfig
+from zkdash.features.notes.model import NOTES_CHANGED
+from zkdash.features.sharing.feed_ids import FeedIds, read_feed_ids
 from zkdash.features.sharing.status_content import StatusPage, build_status_page, describe_level
 from zkdash.features.sharing.status_days import DAYS, DAYS_ON_PHONES
 from zkdash.status.model import Level
-from zkdash.web.core import ZKDASH, Dashboard
+from zkdash.web.core import ZKDASH, Dashboard, SitePart
 from zkdash.web.core.permissions import SIGN_IN_MESSAGE, current_person, sign_in_required
 from zkdash.web.core.query import Query, check_for_unknown_parameters
 from zkdash.web.core.rendering import fragment
@@ -41,6 +44,21 @@ class CachedStatus:
 
     content: StatusPage
     html: str
+    feed_ids: FeedIds
+
+
+class StatusPageCache(SitePart):
+    """Forgets the pages when a note changes, so that a retracted one is gone at once."""
+
+    def __init__(self, dashboard: Dashboard) -> None:
+        super().__init__(dashboard)
+        self.pages: TimedCache[CachedStatus] = TimedCache()
+
+    def subscribers(self) -> Iterable[Subscriber]:
+        yield NOTES_CHANGED.subscriber(self._bus, self._on_notes_changed)
+
+    def _on_notes_changed(self, _message: str) -> None:
+        self.pages.clear()
 
 
 STATUS_PAGE_CACHE: web.AppKey[TimedCache[CachedStatus]] = web.AppKey("statuses")
@@ -88,14 +106,15 @@ def _estimate_width_px(text: str) -> int:
 async def show_feed(request: web.Request) -> web.Response:
     """GET /status/{page}/feed.atom"""
     check_for_unknown_parameters(request)
-    status = (await _require_status_page(request)).content
+    cached = await _require_status_page(request)
+    status = cached.content
 
     # Without public_url, links are relative: anybody can forge a Host header, and caches would keep its URLs.
     page_url = url_for(f"/status/{status.config.name}")
     if request.app[ZKDASH].config.web.public_url:
         page_url = absolute_url(page_url, request)
 
-    xml = fragment("sharing/status_feed.xml", status=status, page_url=page_url)
+    xml = fragment("sharing/status_feed.xml", status=status, ids=cached.feed_ids, page_url=page_url)
     return _build_response(xml, "application/atom+xml", status.config)
 
 
@@ -132,7 +151,7 @@ async def _build_and_render(
     html = await asyncio.to_thread(
         fragment, "sharing/status.html", status=content, symbols=LEVEL_SYMBOLS, days=DAYS, days_on_phones=DAYS_ON_PHONES
     )
-    return CachedStatus(content, html)
+    return CachedStatus(content, html, await read_feed_ids(dashboard.store))
 
 
 def _build_response(text: str, content_type: str, config: StatusConfig) -> web.Response:

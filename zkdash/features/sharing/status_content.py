@@ -113,7 +113,7 @@ class StatusPage:
 
     @property
     def minor_incidents(self) -> list[PublicIncident]:
-        return [incident for incident in self.incidents if not incident.is_major]
+        return [incident for incident in self.incidents if incident.trouble and not incident.is_major]
 
     @property
     def unlisted_outage_count(self) -> int:

@@ -10,9 +10,10 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import islice
 
-from zkdash.alerts.causes import JOIN_WINDOW_MS, get_cause_name
+from zkdash.alerts.causes import JOIN_WINDOW_MS, get_cause_name, group_by_cause
 from zkdash.alerts.incidents import ClusterLookup, Incident
-from zkdash.common.spans import HOUR_MS
+from zkdash.common.spans import DAY_MS, HOUR_MS
+from zkdash.status.audiences import may_be_on_status_pages
 from zkdash.status.outages import Outage, RepeatedOutage
 from zkdash.status.uptime import Period, merge_periods
 from zkdash.store.incidents import IncidentFilter
@@ -28,7 +29,11 @@ MIN_FLAPPING_MS = HOUR_MS
 MAX_REPEATED_OUTAGES = 100
 """Each is a condition of one query, whose size is limited. The outages of further ones are read one by one."""
 LEAD_UP_MS = HOUR_MS
-"""How long before an outage its first alert is looked for, which gives the entry its id."""
+"""How long before an outage its alerts are looked for."""
+LOOK_BACK_STEPS_MS = (JOIN_WINDOW_MS, HOUR_MS, 6 * HOUR_MS, DAY_MS, 7 * DAY_MS, 30 * DAY_MS)
+"""How much further each query looks back for the first alert of an entry, as long as earlier ones join it."""
+MAX_EARLIER_ALERTS = 1_000
+"""After so many, no further query follows."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -39,8 +44,8 @@ class StatusRecords:
     """The outages that must be listed."""
     recent_alerts: Sequence[Incident]
     """The open and the newest alerts. They are listed even without an outage."""
-    alerts_near_outages: Sequence[Incident]
-    """Further alerts, which may have the ids and the notes of the outages."""
+    further_alerts: Sequence[Incident]
+    """Alerts that may have the ids and the notes of the entries."""
     recorded_cluster_by_alert_id: Mapping[int, str]
     records_by_cluster: Mapping[str, Sequence[Outage]]
     """The outages and own faults from the time of any of these alerts."""
@@ -64,31 +69,77 @@ async def read_status_records(dashboard: Dashboard, clusters: tuple[str, ...], s
         if (alert.id, alert.cluster) not in copied
     ]
 
-    alerts = recent_copies + near_copies
+    recorded_cluster_by_alert_id = {alert.id: alert.cluster for alert in (*recent, *near)}
+    earlier_copies = await _read_earlier_alerts(
+        dashboard, clusters, recent_copies + near_copies, recorded_cluster_by_alert_id
+    )
+
+    alerts = recent_copies + near_copies + earlier_copies
     alerts_of_busy_clusters = [alert for alert in alerts if counts.get(alert.cluster, 0) > MAX_OUTAGES]
     repeats = await _sum_up_flapping(dashboard, alerts_of_busy_clusters, now)
     return StatusRecords(
         outages=outages,
         recent_alerts=recent_copies,
-        alerts_near_outages=near_copies,
-        recorded_cluster_by_alert_id={alert.id: alert.cluster for alert in (*recent, *near)},
+        further_alerts=near_copies + earlier_copies,
+        recorded_cluster_by_alert_id=recorded_cluster_by_alert_id,
         records_by_cluster=await _read_records_during(dashboard, alerts, repeats, now),
     )
 
 
 def _list_outage_periods(dashboard: Dashboard, outages: Iterable[Outage], now: int) -> list[ClusterPeriod]:
-    """Return where the alerts of outages can be: those about servers are stored for any one path to them."""
+    periods = [
+        ClusterPeriod(outage.cluster, outage.started_at - LEAD_UP_MS, outage.end_as_of(now) + JOIN_WINDOW_MS)
+        for outage in outages
+    ]
+    return _extend_to_ensembles(dashboard, periods)
+
+
+def _extend_to_ensembles(dashboard: Dashboard, wanted: Iterable[ClusterPeriod]) -> list[ClusterPeriod]:
+    """Return where the alerts of these periods can be: those about servers are stored for any one path to them."""
     periods_by_ensemble = defaultdict(list)
-    for outage in outages:
-        ensemble = tuple(dashboard.clusters.on_same_ensemble(outage.cluster))
-        period = Period(outage.started_at - LEAD_UP_MS, outage.end_as_of(now) + JOIN_WINDOW_MS)
-        periods_by_ensemble[ensemble].append(period)
+    for each in wanted:
+        ensemble = tuple(dashboard.clusters.on_same_ensemble(each.cluster))
+        periods_by_ensemble[ensemble].append(Period(each.since, each.until))
 
     periods: list[ClusterPeriod] = []
     for ensemble, ensemble_periods in periods_by_ensemble.items():
         for period in merge_periods(ensemble_periods):
             periods += [ClusterPeriod(cluster, period.start, period.end) for cluster in ensemble]
     return periods
+
+
+async def _read_earlier_alerts(
+    dashboard: Dashboard, clusters: tuple[str, ...], alerts: Sequence[Incident], recorded_clusters: dict[int, str]
+) -> list[Incident]:
+    """Return the earlier alerts of the same entries, because the first one gives an entry its id.
+
+    The clusters for which they are stored are added to `recorded_clusters`.
+    """
+    known = {(alert.id, alert.cluster) for alert in alerts}
+    groups = group_by_cause(filter(may_be_on_status_pages, alerts), ClusterLookup())
+    firsts = {_find_first(group.incidents) for group in groups}
+
+    earlier: list[Incident] = []
+    for step_ms in LOOK_BACK_STEPS_MS:
+        if not firsts or len(earlier) >= MAX_EARLIER_ALERTS:
+            break
+        periods = [ClusterPeriod(first.cluster, first.opened_at - step_ms, first.opened_at) for first in firsts]
+        found = await dashboard.alerts.find_incidents_during(clusters, _extend_to_ensembles(dashboard, periods))
+        recorded_clusters.update({alert.id: alert.cluster for alert in found})
+        copies = _copy_for_services(dashboard, filter(may_be_on_status_pages, found), {each.cluster for each in firsts})
+        candidates = [alert for alert in copies if (alert.id, alert.cluster) not in known]
+
+        groups = group_by_cause([*firsts, *candidates], ClusterLookup())
+        groups = [group for group in groups if not firsts.isdisjoint(group.incidents)]
+        for group in groups:
+            earlier += [alert for alert in group.incidents if alert not in firsts]
+        known.update((alert.id, alert.cluster) for alert in earlier)
+        firsts = {_find_first(group.incidents) for group in groups} - firsts
+    return earlier
+
+
+def _find_first(alerts: Iterable[Incident]) -> Incident:
+    return min(alerts, key=lambda alert: (alert.opened_at, alert.id))
 
 
 def _copy_for_services(

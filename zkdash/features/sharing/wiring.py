@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 from zkdash.access.permissions import RequiredRole
-from zkdash.common.tasks import TimedCache
 from zkdash.context import App
 from zkdash.features.sharing import entrance, links, new_link, status, team_pages, viewer, views
 from zkdash.features.sharing.rail import SAVED_VIEW_CACHE, SavedViewCache, add_saved_views_to_rail
 from zkdash.features.sharing.service import SHARED_PAGE_TOPICS, SHARING, Sharing
-from zkdash.features.sharing.status import STATUS_PAGE_CACHE
+from zkdash.features.sharing.status import STATUS_PAGE_CACHE, StatusPageCache
 from zkdash.features.sharing.team_views import TEAM_VIEWS, TeamViews, remember_websocket
 from zkdash.web.core import Live, menus
 from zkdash.web.core.menus import Menu, MenuItem
@@ -20,7 +19,7 @@ def setup(app: App) -> None:
     site.provide(SHARING, sharing)
     site.provide(TEAM_VIEWS, app.services.add(TeamViews(site.dashboard, sharing.links)))
     site.app.on_response_prepare.append(remember_websocket)
-    site.provide(STATUS_PAGE_CACHE, TimedCache())
+    site.provide(STATUS_PAGE_CACHE, app.services.add(StatusPageCache(site.dashboard)).pages)
     site.provide(SAVED_VIEW_CACHE, app.services.add(SavedViewCache(site.dashboard)))
     site.app.middlewares.append(add_saved_views_to_rail)
 

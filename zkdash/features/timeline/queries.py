@@ -1,4 +1,4 @@
-"""Queries on the elections of many clusters, and on the team's notes about outages."""
+"""Queries on the elections of many clusters."""
 
 from __future__ import annotations
 
@@ -6,9 +6,9 @@ from collections.abc import Collection
 
 from sqlalchemy import and_, func, select
 
-from zkdash.store.queries import fetch, insert_one
+from zkdash.store.queries import fetch
 from zkdash.store.rows import Row
-from zkdash.store.schema import Connection, outage_notes, server_changes
+from zkdash.store.schema import Connection, server_changes
 
 _change = server_changes.c
 
@@ -29,13 +29,3 @@ async def find_leader_changes(
     )
     rows += await fetch(connection, select(server_changes).where(_change.id.in_(previous_ids)))
     return sorted(rows, key=lambda row: (int(row["at"]), int(row["id"])))
-
-
-async def find_notes(connection: Connection, outage_id: int, limit: int) -> list[Row]:
-    """Return the notes about an outage, oldest first."""
-    query = select(outage_notes).where(outage_notes.c.outage_id == outage_id)
-    return await fetch(connection, query.order_by(outage_notes.c.id).limit(limit))
-
-
-async def add_note(connection: Connection, note: Row) -> None:
-    await insert_one(connection, outage_notes, note)

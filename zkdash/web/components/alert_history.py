@@ -46,6 +46,9 @@ class Entry:
     href: str = ""
     event_id: int | None = None
     has_failed: bool = False
+    edit_url: str = ""
+    """Where operators of `edit_clusters` can change it."""
+    edit_clusters: Sequence[str] = ()
 
 
 @dataclass(frozen=True, slots=True)

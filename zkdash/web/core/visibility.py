@@ -15,7 +15,7 @@ from zkdash.alerts.causes import JOIN_WINDOW_MS, IncidentGroup, get_group_key, l
 from zkdash.alerts.current import ExpectedNotification
 from zkdash.alerts.deliveries import Attempt, Delivery, DeliveryKind, Notification, hide_payload
 from zkdash.alerts.incidents import ClusterLookup, Incident
-from zkdash.alerts.queries import DeliveryProgress, PublicNote, SilencedIncident
+from zkdash.alerts.queries import DeliveryProgress, SilencedIncident
 from zkdash.alerts.silences import Matchers, Silence
 from zkdash.common.moments import is_moment, is_moment_without_cluster
 from zkdash.common.priority import in_slices
@@ -392,14 +392,6 @@ class VisibleAlerts:
                 replace(mute, reason=reason_by_visible_silence[mute.silence_id]) for mute in visible_mutes
             ]
         return visible_by_incident
-
-    async def public_notes(self, incidents: Collection[Incident]) -> list[PublicNote]:
-        """Return the notes on these incidents that the user may read, those of each oldest first."""
-        notes_by_id = await self._alerts.public_notes([incident.id for incident in incidents])
-        notes = []
-        for incident in incidents:
-            notes += [note for note in notes_by_id[incident.id] if self.reader.may_read_note(incident, note.text)]
-        return notes
 
     # Deliveries
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
-from fnmatch import fnmatchcase
 from typing import Any
 
 from aiohttp import web
@@ -15,14 +14,16 @@ from zkdash.alerts.incidents import Incident
 from zkdash.alerts.topics import ALERTS_CHANGED, DELIVERY_CHANGED, INCIDENT_CHANGED, SILENCE_CHANGED
 from zkdash.alerts.wording import format_advice_as_instruction
 from zkdash.common.clock import now_ms
-from zkdash.config.web import StatusConfig
 from zkdash.ensemble.topics import VERDICT_CHANGED
+from zkdash.features.notes.audiences import list_choices
+from zkdash.features.notes.model import NOTES_CHANGED
+from zkdash.features.notes.queries import MAX_INTERNAL_NOTES, find_internal
+from zkdash.features.notes.writing import add_internal_note, read_note_form
 from zkdash.features.sessions.views import advise_on_loss
-from zkdash.features.timeline import queries
 from zkdash.features.timeline.address import TimelineAddress, View
 from zkdash.features.timeline.outage_page import chronology, wording
 from zkdash.features.timeline.outage_page.lookup import OUTAGE_ROUTE, require_outage
-from zkdash.features.timeline.outage_page.report import MAX_NOTES, Audience, OutageReport, read_outage_report
+from zkdash.features.timeline.outage_page.report import Audience, OutageReport, read_outage_report
 from zkdash.status.outages import Outage
 from zkdash.status.topics import OUTAGES_CHANGED, STATUS_CHANGED
 from zkdash.status.wording import describe_condition
@@ -46,7 +47,7 @@ INTERNAL_KINDS = (EntryKind.NOTIFICATIONS, EntryKind.NOTES)
 """Team views have no filters for these, because they show no notifications, and acknowledgements without notes."""
 _ALERT_TOPICS = (INCIDENT_CHANGED, DELIVERY_CHANGED, SILENCE_CHANGED, ALERTS_CHANGED)
 OUTAGE_UPDATES = Live(
-    (*_ALERT_TOPICS, OUTAGES_CHANGED, STATUS_CHANGED, VERDICT_CHANGED, EVENT_RECORDED, HISTORY_TROUBLE)
+    (*_ALERT_TOPICS, OUTAGES_CHANGED, STATUS_CHANGED, VERDICT_CHANGED, EVENT_RECORDED, HISTORY_TROUBLE, NOTES_CHANGED)
 )
 """For every route that may show an outage."""
 
@@ -63,9 +64,14 @@ async def render_outage_page(
     event_id: int | None = None,
     alert: Incident | None = None,
     errors: Mapping[str, str] | None = None,
+    internal_draft: str = "",
+    public_draft: str = "",
     status: int = 200,
 ) -> web.Response:
-    """Return the page, which points out the event or the alert in its URL. `errors` are those of a rejected form."""
+    """Return the page, which points out the event or the alert in its URL.
+
+    `errors` and the drafts of notes are those of a rejected form.
+    """
     audience = _determine_audience(request)
     visible = visible_to(request)
     if audience is not Audience.TEAM:
@@ -98,7 +104,9 @@ async def render_outage_page(
         clusters=visible.alerts.list_affected_clusters(open_alert) if open_alert else (),
         next_step=format_advice_as_instruction(open_alert, visible.alerts.names_of_clusters) if open_alert else "",
         application_problems=_describe_application(visible, open_alert) if open_alert else "",
-        status_pages=find_status_pages(request, outage.cluster) if can_be_published else (),
+        note_choices=list_choices(visible.unfiltered, report.alerts[0], [outage.cluster]) if can_be_published else (),
+        internal_draft=internal_draft,
+        public_draft=public_draft,
         timeline_url=timeline.url_around(outage.started_at, outage.end_as_of(now), now, outage),
         what_to_check=advise_on_loss,
     )
@@ -158,12 +166,6 @@ def _build_common_context(visible: Visible, report: OutageReport, audience: Audi
     }
 
 
-def find_status_pages(request: web.Request, cluster: str) -> list[StatusConfig]:
-    """Return the status pages that show a cluster."""
-    pages = request.app[ZKDASH].config.sharing.statuses
-    return [page for page in pages if any(fnmatchcase(cluster, pattern) for pattern in page.clusters)]
-
-
 async def download_postmortem(request: web.Request) -> web.Response:
     """GET /timeline/outages/{id}/story.md and /timeline/events/{id}/story.md"""
     check_for_unknown_parameters(request)
@@ -200,24 +202,11 @@ async def add_note(request: web.Request) -> web.Response:
     outage = await require_outage(request)
     require_operator(person, outage.cluster)
 
-    store = request.app[ZKDASH].store
-    errors: dict[str, str] = {}
-    by, text = await read_note_form(request, errors)
-    if len(await store.read(queries.find_notes, outage.id, MAX_NOTES)) == MAX_NOTES:
-        errors["text"] = f"An outage can have at most {MAX_NOTES} notes."
-    if errors:
-        return await render_outage_page(request, outage, errors=errors, status=400)
+    form = await read_note_form(request)
+    if len(await request.app[ZKDASH].store.read(find_internal, outage.id)) == MAX_INTERNAL_NOTES:
+        form.errors["text"] = f"An outage can have at most {MAX_INTERNAL_NOTES} notes."
+    if form.errors:
+        return await render_outage_page(request, outage, errors=form.errors, internal_draft=form.text, status=400)
 
-    await store.write(queries.add_note, {"outage_id": outage.id, "at": now_ms(), "by": by, "text": text})
-    await write_audit_entry(request, "note-add", f"outage {outage.id}", cluster=outage.cluster, by=by)
-    return forms.remember_name(forms.redirect(url_for_outage(outage.id), "noted"), by)
-
-
-async def read_note_form(request: web.Request, errors: dict[str, str]) -> tuple[str, str]:
-    """Return the author and the text of a note. Errors are added to `errors`."""
-    form = await forms.read_form(request, ("by", "text"))
-    by = forms.determine_actor(request, require_person(request), form, errors)
-    text = forms.read_text_field(form, "text", forms.MAX_NOTE_LENGTH, errors)
-    if not text:
-        errors.setdefault("text", "Enter a note.")
-    return by, text
+    await add_internal_note(request, form, outage)
+    return forms.remember_name(forms.redirect(url_for_outage(outage.id), "noted"), form.by)

@@ -13,8 +13,9 @@ from zkdash.alerts.incidents import Incident
 from zkdash.apps.rules import to_incident_subject
 from zkdash.common.events import State
 from zkdash.common.spans import DAY_MS, MINUTE_MS
+from zkdash.features.notes.audiences import ScopedNote, read_outage_notes
+from zkdash.features.notes.model import PublicNote
 from zkdash.features.sessions.losses import Loss
-from zkdash.features.timeline import queries
 from zkdash.features.timeline.outage_page.chronology import list_alert_entries, list_recorded_entries
 from zkdash.features.timeline.outage_page.figure import CHART_TITLES, Chart, Figure, build_charts, build_figure
 from zkdash.features.timeline.outage_page.recording import Recording, choose_window, read_recordings
@@ -39,7 +40,6 @@ from zkdash.web.components.applications import build_application_url
 from zkdash.web.components.outage import AffectedClients, read_impact
 from zkdash.web.core.visibility import Visible
 
-MAX_NOTES = 200
 CHART_POINTS = 120
 MAX_CHART_SPAN_MS = 90 * DAY_MS
 """Reading metrics takes time for each day, and a wrong clock can date an outage back by decades."""
@@ -97,7 +97,7 @@ async def read_outage_report(
 
     notifications = NotificationHistory()
     if audience is Audience.TEAM:
-        entries += await _read_notes(visible, outage, alerts)
+        entries += [_build_note_entry(visible, note) for note in await read_outage_notes(visible, outage, alerts)]
         if alerts:
             notifications = await read_notification_history(visible.alerts, alerts, IncidentGroup(tuple(alerts)))
 
@@ -128,21 +128,24 @@ async def _read_alerts(visible: Visible, outage: Outage) -> list[Incident]:
     return sorted(alerts, key=lambda alert: (alert.rule != outage.rule, alert.severity.rank))
 
 
-async def _read_notes(visible: Visible, outage: Outage, alerts: Sequence[Incident]) -> list[Entry]:
-    entries = [
-        Entry(at=row["at"], kind=EntryKind.NOTES, icon="file-text", text=f"Note by {row['by']}", detail=row["text"])
-        for row in await visible.unfiltered.store.read(queries.find_notes, outage.id, MAX_NOTES)
-        if visible.reader.may_read_text(row["text"], _list_clusters_of_notes(visible, outage, alerts))
-    ]
-    for note in await visible.alerts.public_notes(alerts):
-        text = f"Public note by {note.by}"
-        entries.append(Entry(at=note.at, kind=EntryKind.NOTES, icon="external-link", text=text, detail=note.text))
-    return entries
+def _build_note_entry(visible: Visible, scoped: ScopedNote) -> Entry:
+    note = scoped.note
+    is_public = isinstance(note, PublicNote)
+    text = f"Public note by {note.by}" if is_public else f"Note by {note.by}"
+    if note.changed_at is not None:
+        text += f", {'retracted' if note.is_retracted else 'edited'} by {note.changed_by}"
+    if is_public and not scoped.pages and not note.is_retracted:
+        text += " (not on any status page)"
 
-
-def _list_clusters_of_notes(visible: Visible, outage: Outage, alerts: Sequence[Incident]) -> Sequence[str]:
-    """Return the clusters that a note may be about: the same as for a note on the outage's main alert."""
-    return visible.alerts.names_of_clusters.affected_clusters(alerts[0]) if alerts else (outage.cluster,)
+    return Entry(
+        at=note.at,
+        kind=EntryKind.NOTES,
+        icon="external-link" if is_public else "file-text",
+        text=text,
+        detail=scoped.text_for(visible),
+        edit_url="" if note.is_retracted else scoped.url,
+        edit_clusters=scoped.clusters,
+    )
 
 
 async def _read_charts(visible: Visible, outage: Outage, window: Period) -> list[Chart]:

@@ -1,0 +1,41 @@
+"""The ids of feeds and their entries, which must be unique everywhere and never change (RFC 4287, 4.2.6).
+
+Those of versions up to 1.3 weren't unique. What had such an id keeps it, or feed readers would show it again.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from uuid import UUID, uuid5
+
+from zkdash.features.sharing.public_incidents import PublicIncident
+from zkdash.store import Store
+from zkdash.store.queries import find_row
+from zkdash.store.rows import from_row
+from zkdash.store.schema import feed_identity
+
+
+@dataclass(frozen=True, slots=True)
+class FeedIds:
+    namespace: str
+    """A random UUID for each database."""
+    last_legacy_event_id: int | None
+    """The last event that a version up to 1.3 recorded; None if a later one created the database."""
+
+    def for_feed(self, page: str) -> str:
+        if self.last_legacy_event_id is not None:
+            return f"urn:zkdash:status:{page}"
+        return uuid5(UUID(self.namespace), page).urn
+
+    def for_entry(self, page: str, entry: PublicIncident) -> str:
+        if self.last_legacy_event_id is not None and entry.first_event_id <= self.last_legacy_event_id:
+            return f"urn:zkdash:status:{page}:incident:{entry.id}"
+        return uuid5(UUID(self.namespace), f"{page} {entry.cluster} {entry.origin}").urn
+
+
+async def read_feed_ids(store: Store) -> FeedIds:
+    """Raises StoreUnavailable."""
+    row = await store.read(find_row, feed_identity)
+    if row is None:  # somebody has emptied the table
+        return FeedIds(namespace=str(UUID(int=0)), last_legacy_event_id=None)
+    return from_row(FeedIds, row)

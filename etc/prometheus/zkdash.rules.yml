@@ -6,8 +6,10 @@
 groups:
   - name: zkdash
     rules:
+      # The state is also LOST while zkdash first connects, which ends after the session timeout at the latest.
       - alert: ZooKeeperClusterLost
         expr: zkdash_cluster_state{state="LOST"} == 1
+          unless ignoring (state, level) zkdash_cluster_status{level="connecting"} == 1
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.cluster }}: zkdash's session is LOST"
@@ -108,6 +110,14 @@ groups:
         annotations:
           summary: "{{ $labels.cluster }}: unrecoverable error on {{ $labels.server }}"
           description: "Check the server log for \"Severe unrecoverable error\"."
+      # With several installations, repeat this rule for each: absent(zkdash_build_info{job="NAME"}).
+      - alert: ZkdashAbsent
+        expr: absent(zkdash_build_info)
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "Prometheus gets no metrics from zkdash"
+          description: "No other rule for ZooKeeper can fire. Check that zkdash is running, and its target in Prometheus."
       - alert: ZkdashHistoryTrouble
         expr: zkdash_history_trouble == 1 or zkdash_server_history_trouble == 1
         for: 1m

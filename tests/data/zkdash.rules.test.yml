@@ -41,6 +41,7 @@ tests:
       - {series: 'zkdash_cluster_writes_answered{cluster="prod",check="commit"}', values: '1x24'}
       - {series: 'zkdash_server_elections_total{cluster="prod",server="zk1:2181"}', values: '1x4 2x20'}
       - {series: 'zkdash_server_latency_average_seconds{cluster="prod",server="zk1:2181"}', values: '0.002x4 0.25x20'}
+      - {series: 'zkdash_build_info', values: '1x24'}
     promql_expr_test:
       - expr: count(ALERTS{alertstate="firing"}) by (alertname)
         eval_time: 3m
@@ -55,6 +56,7 @@ tests:
     input_series:
       - {series: 'zkdash_server_connections_rejected_total{cluster="prod",server="zk1:2181"}', values: '9x4 0x20'}
       - {series: 'zkdash_server_unrecoverable_errors_total{cluster="prod",server="zk1:2181"}', values: '3x4 0x20'}
+      - {series: 'zkdash_build_info', values: '1x24'}
     promql_expr_test:
       - {expr: 'count(ALERTS)', eval_time: 3m, exp_samples: []}
   - interval: 15s
@@ -62,6 +64,7 @@ tests:
     input_series:
       - {series: 'zkdash_server_unrecoverable_errors_total{cluster="prod",server="zk1:2181"}', values: '0x4 1x20'}
       - {series: 'zkdash_server_elections_total{cluster="prod",server="zk2:2181"}', values: '1x4 2x20'}
+      - {series: 'zkdash_build_info', values: '1x24'}
     promql_expr_test:
       - expr: count(ALERTS{alertstate="firing"}) by (alertname)
         eval_time: 3m
@@ -86,3 +89,29 @@ tests:
             exp_annotations:
               summary: 'emptied has an outage: data-lost'
               description: "The cluster's page in zkdash shows the cause and the next step."
+  - interval: 15s
+    name: a start is no loss, unless the cluster never responds, and doesn't hide what another replica sees
+    input_series:
+      - {series: 'zkdash_cluster_state{cluster="fine",state="LOST",instance="a"}', values: '1 0'}
+      - {series: 'zkdash_cluster_status{cluster="fine",level="connecting",instance="a"}', values: '1 0'}
+      - {series: 'zkdash_cluster_state{cluster="dead",state="LOST",instance="a"}', values: '1 1'}
+      - {series: 'zkdash_cluster_status{cluster="dead",level="connecting",instance="a"}', values: '1 0'}
+      - {series: 'zkdash_cluster_state{cluster="dead",state="LOST",instance="b"}', values: '1 1'}
+      - {series: 'zkdash_cluster_status{cluster="dead",level="connecting",instance="b"}', values: '0 0'}
+    promql_expr_test:
+      - expr: count(ALERTS{alertstate="firing"}) by (cluster, instance)
+        eval_time: 0s
+        exp_samples: [{labels: '{cluster="dead",instance="b"}', value: 1}]
+      - expr: count(ALERTS{alertstate="firing"}) by (cluster)
+        eval_time: 15s
+        exp_samples: [{labels: '{cluster="dead"}', value: 2}]
+  - interval: 1m
+    name: zkdash is absent when its last replica is gone, but not during a restart
+    input_series:
+      - {series: 'zkdash_build_info{instance="a"}', values: '1 stale'}
+      - {series: 'zkdash_build_info{instance="b"}', values: '1 1 1 1 stale 1 stale'}
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS{alertstate="firing"}[7m])', eval_time: 7m, exp_samples: []}
+      - expr: count(ALERTS{alertstate="firing"}) by (alertname)
+        eval_time: 8m
+        exp_samples: [{labels: '{alertname="ZkdashAbsent"}', value: 1}]

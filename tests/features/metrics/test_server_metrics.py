@@ -24,7 +24,7 @@ from zkdash.features.metrics.families import MAX_SAMPLE_AGE_MS, METRIC_KINDS
 from zkdash.store import Store
 from zkdash.store.server_history import add_state_changes
 from zkdash.zookeeper.admin import Command, CommandFailure, FailureReason
-from zkdash.zookeeper.states import CheckStatus, WriteStatus
+from zkdash.zookeeper.states import CheckStatus, Started, Stopped, WriteStatus
 
 ROOT = Path(__file__).parents[3]
 RULES = ROOT / "etc/prometheus/zkdash.rules.yml"
@@ -129,6 +129,19 @@ async def test_dashboard_and_alert_rules_use_existing_metrics(site: Site, cluste
 
     assert len(asked) > 20
     assert asked <= there
+
+
+@READS
+async def test_start_can_be_told_from_a_loss(site: Site, cluster: str) -> None:
+    site[cluster].signal(Stopped())
+    site[cluster].signal(Started())
+    starting = await samples(site)
+    site[cluster].time_out()
+    never_connected = await samples(site)
+
+    assert starting["zkdash_cluster_state", cluster, "LOST"] == 1
+    assert starting["zkdash_cluster_status", cluster, "connecting"] == 1
+    assert never_connected["zkdash_cluster_status", cluster, "connecting"] == 0
 
 
 @READS

@@ -21,7 +21,7 @@ EXIT_NOT_CHECKED = 3
 FOLDER_HELP = "a server's dataDir, a copy of it, or a snapshot"
 CHECK_DESCRIPTION = (
     "Check whether servers can start from their files, what would be lost, which copy is best, and what to do next. "
-    "The exit code is 0 if all start with all their data and share one history, 1 if not, "
+    "The exit code is 0 if all start with all their data, 1 if not or if an ensemble has diverged histories, "
     "and 3 if a directory can't be checked."
 )
 OPEN_DESCRIPTION = "Browse a server's files at any point in time, as if they were a cluster."
@@ -104,6 +104,7 @@ def _parse_jute_maxbuffer(text: str) -> int:
 def _run_check(options: argparse.Namespace) -> int:
     from zkdash.features.files import report
     from zkdash.features.files.check import check_files, check_folder
+    from zkdash.features.files.clusters import group_by_cluster
     from zkdash.features.files.limits import run_in_worker
     from zkdash.features.files.plan import make_plan
 
@@ -115,12 +116,17 @@ def _run_check(options: argparse.Namespace) -> int:
         return run_in_worker(check_files, files, options.zookeeper, options.jute_maxbuffer)
 
     folders = [check_folder(path, logs, check) for path, logs in zip(options.folders, log_folders, strict=True)]
-    plan = make_plan(report.drop_log_folders(folders))
-    say(json.dumps(report.to_json(plan), indent=2) if options.json else report.format_report(plan))
+    folders = report.drop_log_folders(folders)
+    plans = [make_plan(cluster) for cluster in group_by_cluster(folders)]
+    if options.json:
+        document = report.to_json(plans[0]) if len(plans) == 1 else report.clusters_to_json(plans, folders)
+        say(json.dumps(document, indent=2))
+    else:
+        say(report.format_report(plans[0]) if len(plans) == 1 else report.format_clusters(plans))
 
-    if any(folder.result is None for folder in plan.folders):
+    if any(folder.result is None for folder in folders):
         return EXIT_NOT_CHECKED
-    return 0 if plan.is_all_clear else EXIT_FAILED
+    return 0 if all(plan.is_all_clear for plan in plans) else EXIT_FAILED
 
 
 # snapshot
@@ -133,7 +139,7 @@ def _add_snapshot_arguments(parser: argparse.ArgumentParser) -> None:
         type=check_moment_argument,
         metavar="WHEN",
         help="a zxid, a time such as '2026-12-24 03:10' (UTC), or 'loaded' for what a server would load "
-        "(default: the latest)",
+        "(default: the last exact state)",
     )
     parser.add_argument(
         "-o", "--output", required=True, type=Path, metavar="DIR", help="a new directory for the output"

@@ -14,7 +14,8 @@ from zkdash.features.files.archive import Archive
 from zkdash.features.files.check import CheckedFolder, Outcome, check_files
 from zkdash.features.files.errors import MomentNotKnown
 from zkdash.features.files.folders import find_server_files
-from zkdash.features.files.plan import make_plan
+from zkdash.features.files.plan import Plan, make_plan
+from zkdash.features.files.steps import list_steps
 
 pytestmark = pytest.mark.zookeeper
 
@@ -76,3 +77,42 @@ def test_files_after_a_lost_disk_and_a_lost_leader(tmp_path: Path) -> None:
             assert to_seen_znodes(moment.tree) == view.znodes, (folder.name, hex(view.zxid))
         if server is not first_leader:
             assert to_seen_znodes(archive.last_moment().tree) == views[-1].znodes, folder.name
+
+
+def plan_for(ensemble: Ensemble) -> Plan:
+    folders = [server.data_folder for server in ensemble.servers]
+    return make_plan([CheckedFolder(folder, check_files(find_server_files(folder))) for folder in folders])
+
+
+def test_plain_start_is_advised_and_right_after_an_uncommitted_write(tmp_path: Path) -> None:
+    config = {"maxSessionTimeout": f"{SESSION_TIMEOUT_S * 1000}", "syncLimit": "100"}
+    with Ensemble(folder=tmp_path, config=config) as ensemble:
+        old_leader = ensemble.leader()
+        others = ensemble.followers()
+        with connect(old_leader.address) as client:
+            client.create("/app")
+            for server in others:
+                server.freeze()
+            client.create_async("/ghost")
+            files = find_server_files(old_leader.data_folder)
+            block_until(lambda: Archive(files).find_changes("/ghost"), "the proposal in the leader's log")
+            ensemble.kill()
+
+        for server in others:
+            server.launch()
+        with connect(ensemble.leader().address) as client:
+            client.set("/app", b"acknowledged")
+        ensemble.kill()
+
+        plan = plan_for(ensemble)
+        assert list_steps(plan) == []
+        assert plan.best.name != str(old_leader.data_folder)
+
+        for server in (old_leader, others[0]):  # the smallest quorum that it can be part of
+            server.launch()
+        old_leader.wait_ready()
+        with connect(old_leader.address) as client:
+            assert client.get("/app")[0] == b"acknowledged"
+            assert not client.exists("/ghost")
+        ensemble.kill()
+        assert plan_for(ensemble).is_all_clear

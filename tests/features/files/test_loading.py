@@ -81,9 +81,11 @@ def test_tree_after_a_gap_has_no_orphans(with_gap, tmp_path):
     assert check_files(find_server_files(with_gap)).loaded.znode_count == 4
 
 
-def test_person_chooses_between_an_exact_and_a_later_tree(with_gap, tmp_path):
-    with pytest.raises(FileError, match=r"--at loaded: 4 znodes.*\n.*--at 0x2: 5 znodes"):
-        restore(with_gap, tmp_path / "new")
+def test_exact_state_is_restored_with_a_warning_about_the_later_tree(with_gap, tmp_path):
+    said = restore(with_gap, tmp_path / "new")
+
+    assert list_paths(open_at(tmp_path / "new")) == ["/", "/old", "/old/child"]
+    assert "with --at loaded and a new --output: 4 znodes" in said
 
 
 def test_diverged_server_can_be_opened(tmp_path):

@@ -15,6 +15,9 @@ import pytest
 from tests.support.builders.made_up_log import MadeUpLog, write_with_snapshots
 from zkdash.cli import main
 from zkdash.features.files import candidates, limits
+from zkdash.features.files.archive import Archive
+from zkdash.features.files.folders import find_server_files
+from zkdash.features.files.writer import write_snapshot
 
 FIRST = 0x100000001
 CHOICE = "These files have different histories"
@@ -56,6 +59,11 @@ def make_emptied_log(epoch):
 def write(log, *names, snapshot=FIRST):
     for name in names:
         write_with_snapshots(log, Path(name), snapshot)
+
+
+def write_ids(**ids):
+    for name, myid in ids.items():
+        Path(name, "myid").write_text(f"{myid}\n")
 
 
 def remove_logs(name):
@@ -161,6 +169,7 @@ def test_later_deletions_are_not_another_history(check, has_later_snapshot):
 def test_servers_that_went_on_from_an_old_backup_have_another_history(check, change, has_later_snapshot):
     log = make_log()
     restored = copy.deepcopy(log)
+    log.open_session()
     getattr(log, change[0])(*change[1:])
     write(log, "zk3")
     restored.zxid = 2 << 32
@@ -169,7 +178,7 @@ def test_servers_that_went_on_from_an_old_backup_have_another_history(check, cha
 
     said = check("zk1", "zk2", "zk3")
 
-    assert f"Compared with zk3 at 0x100000007, it's missing changes to {change[1]}." in said
+    assert f"Compared with zk3 at 0x100000008, it's missing changes to {change[1]}." in said
     assert "Compared with zk1 at 0x200000001, it's missing changes to /app/after-restore." in said
     assert said.endswith("exit 1")
 
@@ -347,6 +356,7 @@ def test_options_are_opened_with_their_named_logs(check):
     write(make_log(), "zk2")
     remove_logs("zk2")
     make_log().write_to(Path("ssd"))
+    write_ids(zk1=1, zk2=2)
 
     said = check("zk1", "zk2", "--logs", "zk1", "--logs", "ssd")
 
@@ -398,6 +408,7 @@ def test_restore_without_logs_warns(check, capsys, options):
 def test_stale_servers_with_a_later_epoch_do_not_get_to_lead(check, stale_names):
     log = make_log()
     write(log, *stale_names)
+    log.open_session()
     log.create("/app/last")
     write(log, *{"zk2", "zk3"}.difference(stale_names))
     for name in stale_names:
@@ -511,3 +522,193 @@ def test_compressed_log_in_a_copy_gets_a_step(check, set_aside):
     assert "On zk1/version-2.bak, with the server stopped, unpack log.100000001.gz" in said
     assert "files snapshot" not in said
     assert not said.endswith("exit 0")
+
+
+# A leader that failed with uncommitted writes
+
+
+def write_after_election(log, *names, **options):
+    write(log, *names, **options)
+    for name in names:
+        Path(name, "version-2/currentEpoch").write_text("2")
+        Path(name, "version-2/acceptedEpoch").write_text("2")
+
+
+def make_next_epoch():
+    log = make_log()
+    log.zxid = 2 << 32
+    log.set("/app/2", b"acknowledged")
+    return log
+
+
+@pytest.mark.parametrize("others", ["have written", "have purged", "are idle"])
+@pytest.mark.parametrize("change", [("create", "/ghost"), ("set", "/app/1", b"new"), ("delete", "/app/1")], ids=str)
+def test_later_epoch_beats_uncommitted_writes(check, change, others):
+    old = make_log()
+    getattr(old, change[0])(*change[1:])
+    write(old, "zk1")
+    new = make_log() if others == "are idle" else make_next_epoch()
+    write_after_election(new, "zk2", "zk3", snapshot=new.zxid)
+    if others == "have purged":
+        for zxid in range(FIRST, old.zxid):
+            new.lose(zxid)
+        for name in ("zk2", "zk3"):
+            remove_logs(name)
+            new.write_to(Path(name))
+
+    said = check("zk1", "zk2", "zk3")
+
+    assert "Use the files of zk2 if you need a copy.\nStart the servers as they are" in said
+    assert f"without its last changes to {change[1]}." in said
+    assert said.endswith("exit 0")
+
+
+def test_damaged_servers_of_the_later_epoch_are_repaired_and_not_replaced(check):
+    old = make_log()
+    old.create("/ghost")
+    write(old, "zk1")
+    write_after_election(make_next_epoch(), "zk2", "zk3")
+    break_epoch("zk2")
+    break_epoch("zk3")
+
+    assert "put a copy of the one from zk2" in check("zk1", "zk2", "zk3")
+
+
+@pytest.mark.parametrize("evidence", ["snapshot", "time", "majority"])
+def test_later_epoch_does_not_beat_committed_writes(check, evidence):
+    old = make_log()
+    old.create("/committed")
+    if evidence == "time":
+        old.time += 3_600_000
+        old.close_session()
+    write(old, "zk1", snapshot=old.zxid if evidence == "snapshot" else FIRST)
+    write(old if evidence == "majority" else make_next_epoch(), "zk2")
+    write(make_next_epoch(), "zk3")
+
+    said = check("zk1", "zk2", "zk3")
+
+    assert CHOICE in said
+    assert said.endswith("exit 1")
+
+
+def test_confirmed_tree_beats_a_larger_one_that_the_digest_contradicts(check):
+    log = make_log()
+    write(log, "zk1", "zk2", "zk3")
+    tree = Archive(find_server_files(Path("zk2"))).moment_at(FIRST).tree
+    other = MadeUpLog()
+    other.create("/stray")
+    tree.apply(next(Archive(find_server_files(other.write_to(Path("other")))).read_transactions()))
+    tree.zxid = FIRST
+    with Path(f"zk1/version-2/snapshot.{FIRST:x}").open("wb") as file:
+        write_snapshot(tree, file, members=b"")
+
+    said = check("zk1", "zk2", "zk3")
+
+    assert "zk1  starts, but with wrong data" in said
+    assert "Use the files of zk2." in said
+
+
+def test_digests_of_a_leader_that_has_lost_data_do_not_decide(check):
+    log = make_log()
+    write(log, "zk1", snapshot=log.create("/committed"))
+    leader = make_next_epoch()
+    write(leader, "zk2", "zk3")
+    for zxid in range(FIRST, log.zxid):
+        leader.lose(zxid)
+    leader.write_to(Path("zk1"))
+
+    assert "Option 1, zk1: 10 znodes, last transaction 0x200000001" in check("zk1", "zk2", "zk3")
+
+
+# Different clusters
+
+
+def write_cluster(ids, *, begins_after_ms=0, member=""):
+    log = MadeUpLog(epoch=1)
+    log.time += begins_after_ms
+    log.create("/zookeeper/config")
+    log.create("/app/a/b")
+    for name, myid in ids.items():
+        tree = Archive(find_server_files(log.write_to(Path(name)))).last_moment().tree
+        with Path(name, f"version-2/snapshot.{log.zxid:x}").open("wb") as file:
+            write_snapshot(tree, file, members=f"server.1={member}:2888:3888:participant".encode() if member else b"")
+        if myid:
+            write_ids(**{name: myid})
+
+
+@pytest.mark.parametrize(
+    ("ids", "other_ids", "begins_after_ms", "other_member", "is_one_ensemble"),
+    [
+        ({"a": 1}, {"b": 2, "c": 3}, 500, "other", True),
+        ({"a": 1}, {"b": 2}, 500, "zoo1", False),
+        ({"a": None}, {"b": None}, 60_000, "zoo1", True),
+        ({"a": 1}, {"b": 1, "c": 2}, 60_000, "", False),
+        ({"a": None}, {"b": None, "c": None}, 60_000, "", True),
+        ({"a": 1}, {"b": 2}, 60_000, "other", False),
+        ({"a": 1}, {"b": 2}, 60_000, "", True),
+        (dict.fromkeys("abc"), dict.fromkeys("def"), 60_000, "", False),
+    ],
+    ids=str,
+)
+def test_clusters_are_told_from_histories(check, ids, other_ids, begins_after_ms, other_member, is_one_ensemble):
+    write_cluster(ids, member="zoo1")
+    write_cluster(other_ids, begins_after_ms=begins_after_ms, member=other_member)
+
+    said = check(*ids, *other_ids)
+
+    assert (CHOICE if is_one_ensemble else "don't start them together") in said
+    assert said.endswith("exit 1" if is_one_ensemble else "exit 0")
+
+
+def test_damaged_backup_is_not_repaired_from_another_cluster(check):
+    write_cluster({"orders1": 1, "orders2": 2})
+    write_cluster({"search1": 1}, begins_after_ms=500)
+    break_epoch("search1")
+
+    report = json.loads(check("--json", "orders1", "search1", "orders2").removesuffix("exit 1"))
+
+    assert [server["folder"] for server in report["servers"]] == ["orders1", "search1", "orders2"]
+    assert report["clusters"] == [["orders1", "orders2"], ["search1"]]
+    assert "write 1 into currentEpoch" in str(report["steps"])
+    assert "orders" not in str(report["steps"])
+
+
+# A running server
+
+
+@pytest.fixture
+def after_listing(check, monkeypatch):
+    """Takes what the server does once zkdash has listed its files."""
+    actions = []
+
+    def act_and_read(function, *arguments):
+        while actions:
+            actions.pop()()
+        return function(*arguments)
+
+    monkeypatch.setattr(limits, "run_in_worker", act_and_read)
+    return actions.append
+
+
+@pytest.mark.parametrize("is_damaged", [False, True])
+@pytest.mark.parametrize("action", ["begins a log", "finishes a snapshot", "purges"])
+def test_what_a_server_does_during_the_check_changes_no_result(check, after_listing, action, is_damaged):
+    log = make_log()
+    write(log, "zk1")
+    snapshot = Path(f"zk1/version-2/snapshot.{log.zxid:x}")
+    write(log, "later", snapshot=log.create("/app/last"))
+    for zxid in range(FIRST, log.zxid):
+        log.lose(zxid)
+    if is_damaged:
+        break_epoch("zk1")
+
+    after_listing(lambda: log.write_to(Path("zk1")))
+    if action != "begins a log":
+        snapshot.touch()
+        after_listing(lambda: shutil.copy(f"later/version-2/snapshot.{log.zxid:x}", snapshot))
+    if action == "purges":
+        after_listing(Path(f"zk1/version-2/snapshot.{FIRST:x}").unlink)
+    said = check("zk1")
+
+    assert "rename" not in said
+    assert said.endswith("exit 1" if is_damaged else "exit 0")

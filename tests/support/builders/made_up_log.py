@@ -19,6 +19,7 @@ BEGINS_AT = 1_766_545_200_000
 SESSION = 0x100000A0B0C0001
 RESERVED_SPACE = bytes(4096)
 _CREATE, _DELETE, _SET_DATA, _SET_ACL, _CLOSE_SESSION = 1, 2, 5, 7, -11
+_OPEN_SESSION = -10
 
 
 class MadeUpLog:
@@ -52,6 +53,11 @@ class MadeUpLog:
         for name in self._tree.children(path):
             self.delete(f"{path}/{name}")
         return self._append(_DELETE, path, b"")
+
+    def open_session(self) -> int:
+        """Open another session, which writes from now on."""
+        self.session += 1
+        return self._append_transaction(_OPEN_SESSION, INT.pack(30_000))
 
     def close_session(self) -> int:
         """Close the session without naming its ephemeral znodes, as servers without digests do."""

@@ -377,6 +377,8 @@ class Archive:
         self._last_snapshot = None  # frees its index before the next one is built
         try:
             snapshot = read_snapshot(file, self._progress)
+            if file.has_grown():  # it may have changes that the logs didn't have yet
+                raise DamagedFile("it was still being written")
         except DamagedFile as damage:
             self._snapshot_damages[file] = str(damage)
             raise

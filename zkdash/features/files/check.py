@@ -16,16 +16,20 @@ from zkdash.features.files.folders import (
     are_misplaced,
     find_server_files,
     is_snapshot_among_logs,
+    read_modification_times,
     show_path,
 )
 from zkdash.features.files.histories import find_overwritten_moment
 from zkdash.features.files.loading import Loading
 from zkdash.features.files.logs import LOG_HEADER_BYTES, DamageKind
+from zkdash.features.files.origins import Origin, read_origin
 from zkdash.features.files.progress import TerminalProgress
 from zkdash.features.files.releases import Releases
 from zkdash.features.files.shell import find_unpack_command
 from zkdash.features.files.startup import Effect, Finding, predict_startup, read_epoch
 from zkdash.features.files.znodes import DEFAULT_JUTE_MAXBUFFER, epoch_of
+
+MAX_REREADS = 3
 
 
 class Outcome(enum.StrEnum):
@@ -51,6 +55,9 @@ class CheckResult:
     loaded: Contents | None
     last_moment: Contents | None
     overwritten: Contents | None
+    origin: Origin
+    is_superseded: bool = False
+    """Whether other servers have gone on in a later epoch, with all that this one is known to have committed."""
 
     @property
     def trees(self) -> list[Contents]:
@@ -138,14 +145,14 @@ def check_folder(path: Path, log_folder: Path | None, check: Callable[[ServerFil
     if is_snapshot_among_logs(path):
         path = path.parent  # a server would read all of it
     try:
-        files = find_server_files(path, log_folder)
-        result = check(files)
+        result = _check_until_settled(path, log_folder, check)
     except NoFiles as error:
         emptied = CheckedFolder(path, error=str(error), has_no_files=True)
         return _add_copies(emptied, path.parent if path.name == "version-2" else path, check)
     except FileError as error:
         return CheckedFolder(path, error=str(error))
 
+    files = result.files
     if are_misplaced(files, path):
         reason = f"its version-2 has no files, and a server doesn't read {show_path(files.folder)}"
         emptied = CheckedFolder(path, error=reason, has_no_files=True, set_aside=(result,))
@@ -155,6 +162,29 @@ def check_folder(path: Path, log_folder: Path | None, check: Callable[[ServerFil
     if not folder.is_empty or files.path.name != "version-2":
         return folder
     return _add_copies(folder, files.folder.parent, check)
+
+
+def _check_until_settled(
+    path: Path, log_folder: Path | None, check: Callable[[ServerFiles], CheckResult]
+) -> CheckResult:
+    """Check files again if they have changed meanwhile: what a server is writing or purging can look damaged."""
+    earlier_problems: list[Finding] = []
+    for _ in range(MAX_REREADS):
+        files = find_server_files(path, log_folder)
+        modified_at = read_modification_times(files)
+        try:
+            result = check(files)
+        except FileError:
+            if find_server_files(path, log_folder) == files:
+                raise
+            continue
+
+        if not result.problems or result.problems == earlier_problems:
+            return result
+        if read_modification_times(files) == modified_at and find_server_files(path, log_folder) == files:
+            return result
+        earlier_problems = result.problems
+    return check(find_server_files(path, log_folder))
 
 
 def _add_copies(folder: CheckedFolder, data_dir: Path, check: Callable[[ServerFiles], CheckResult]) -> CheckedFolder:
@@ -213,6 +243,7 @@ def check_loading(loading: Loading) -> CheckResult:
         loaded=_count_if_known(loading.moment),
         last_moment=_count_if_known(loading.last_exact_moment),
         overwritten=_count_if_known(overwritten),
+        origin=read_origin(archive, loading.moment),
     )
 
 

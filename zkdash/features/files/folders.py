@@ -59,6 +59,13 @@ class StoredFile:
     def has_extension(self) -> bool:
         return self.path.name.count(".") > 1
 
+    def has_grown(self) -> bool:
+        """Return whether the file is larger now than when it was listed."""
+        try:
+            return self.path.stat().st_size > self.size
+        except OSError:
+            return False
+
 
 @dataclass(frozen=True, slots=True)
 class ServerFiles:
@@ -108,6 +115,19 @@ class _DataFolder:
 def show_path(path: Path) -> str:
     """Return a path for a message, with its control characters escaped."""
     return escape_invisible(str(path))
+
+
+def read_modification_times(files: ServerFiles) -> list[int] | None:
+    """Return values that change when a server writes, adds or removes files; None if some are gone."""
+    paths = [files.path, *files.list_used_folders(), *(log.path for log in files.logs)]
+    try:
+        return [path.stat().st_mtime_ns for path in paths]
+    except OSError:
+        return None
+
+
+def is_log_name(name: str) -> bool:
+    return _LOG_NAME.fullmatch(name) is not None
 
 
 def has_snapshots(folder: Path) -> bool:

@@ -16,7 +16,7 @@ from zkdash.features.files.acl_history import AclHistory
 from zkdash.features.files.acls import AclCheck
 from zkdash.features.files.archive import Archive
 from zkdash.features.files.errors import MomentNotKnown
-from zkdash.features.files.folders import ServerFiles
+from zkdash.features.files.folders import ServerFiles, read_modification_times
 from zkdash.features.files.messages import (
     Change,
     Deletion,
@@ -43,7 +43,7 @@ class Journal:
     """Creating it reads all logs. That and all methods may raise FileError."""
 
     def __init__(self, files: ServerFiles, acl_check: AclCheck, progress: Progress) -> None:
-        self._modified_at = _read_modification_times(files)
+        self._modified_at = read_modification_times(files)
         self.archive = Archive(files, progress)
         self._sorted_times = array("q", sorted(self.archive.times))  # clocks can go back
         self.acl_history = AclHistory(self.archive, acl_check, progress)
@@ -61,7 +61,7 @@ class Journal:
             older_than=older_than,
             periods=self._count_transactions(request.filters),
             deletion=deletion,
-            have_files_changed=_read_modification_times(self.archive.files) != self._modified_at,
+            have_files_changed=read_modification_times(self.archive.files) != self._modified_at,
         )
 
     # Pages
@@ -181,15 +181,6 @@ class Journal:
             bars = tuple(after - before for before, after in itertools.pairwise(positions))
             periods.append(Period(since=start, until=min(start + period_ms, until), bars=bars))
         return tuple(periods)
-
-
-def _read_modification_times(files: ServerFiles) -> list[int] | None:
-    """Return values that change when a server writes, adds or removes files; None if some are gone."""
-    paths = [files.path, *files.list_used_folders(), *(log.path for log in files.logs)]
-    try:
-        return [path.stat().st_mtime_ns for path in paths]
-    except OSError:
-        return None
 
 
 def _deletes_descendant(write: Write, path: str) -> bool:

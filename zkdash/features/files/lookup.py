@@ -62,7 +62,7 @@ def _resolve_digits(archive: Archive, digits: str) -> int:
 
 
 def find_moment_to_restore(loading: Loading, text: str | None) -> Moment:
-    """Like `find_moment`, but the person has to choose between an exact moment and a later tree that isn't one."""
+    """Like `find_moment`, but prefer an exact moment with znodes to a later tree that isn't exact."""
     if text is not None:
         return find_moment(loading.archive, text)
 
@@ -70,8 +70,14 @@ def find_moment_to_restore(loading: Loading, text: str | None) -> Moment:
     exact = loading.last_exact_moment
     if furthest.doubt is None or exact is None or count_contents(exact).is_unused:
         return furthest
-    raise FileError(
-        "a server would load later changes than the last exact state has. Choose one:\n"
-        f"  --at {LOADED}: {count_contents(furthest).describe()}\n"
-        f"  --at {exact.zxid:#x}: {count_contents(exact).describe()}"
-    )
+    return exact
+
+
+def warn_of_later_tree(loading: Loading, restored: Moment) -> list[str]:
+    furthest = loading.find_furthest_moment()
+    if furthest.key == restored.key:
+        return []
+    return [
+        "This is the last exact state, but a server would load later changes. "
+        f"To keep them, run this again with --at {LOADED} and a new --output: {count_contents(furthest).describe()}."
+    ]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from zkdash.features.files.candidates import Candidate, find_candidates
+from zkdash.features.files.candidates import Candidate, find_candidates, mark_if_superseded
 from zkdash.features.files.check import CheckedFolder, CheckResult, Outcome, collect_all_results, confirm_with_others
 
 
@@ -52,8 +52,8 @@ class Plan:
     @property
     def has_later_traces(self) -> bool:
         """Whether any files show transactions after the best tree."""
-        best = self.best
-        return best is not None and any(result.newest_zxid > best.contents.zxid for result in self.results.values())
+        zxids = [result.newest_zxid for result in self.results.values() if not result.is_superseded]
+        return self.best is not None and max(zxids, default=0) > self.best.contents.zxid
 
     @property
     def intact_names(self) -> list[str]:
@@ -99,4 +99,5 @@ class Plan:
 
 def make_plan(folders: list[CheckedFolder]) -> Plan:
     folders = [confirm_with_others(folder, folders) for folder in folders]
+    folders = [mark_if_superseded(folder, folders) for folder in folders]
     return Plan(folders, find_candidates(folders))

@@ -6,7 +6,7 @@ from dataclasses import asdict
 from typing import Any
 
 from zkdash.common.moments import format_moment_key
-from zkdash.common.words import count
+from zkdash.common.words import count, listed
 from zkdash.features.files.check import CheckedFolder, CheckResult
 from zkdash.features.files.contents import Contents
 from zkdash.features.files.folders import show_path
@@ -68,6 +68,37 @@ def to_json(plan: Plan) -> dict[str, Any]:
     }
 
 
+def format_clusters(plans: list[Plan]) -> str:
+    """Return a report for each of several clusters."""
+    parts = [
+        f"These directories seem to be from {len(plans)} different clusters, so each is checked by itself.\n"
+        "If they are servers of one ensemble, don't start them together: its leader would erase the other data."
+    ]
+    for number, plan in enumerate(plans, 1):
+        size = "" if plan.best is None else f", {count(plan.best.contents.znode_count, 'znode')}"
+        parts.append(f"Cluster {number}{size}:\n{format_report(plan)}")
+    return "\n\n".join(parts)
+
+
+def clusters_to_json(plans: list[Plan], folders: list[CheckedFolder]) -> dict[str, Any]:
+    """Like `to_json` for several clusters, with the servers in the order of `folders`."""
+    servers: dict[str, Any] = {}
+    options = []
+    steps = []
+    for plan in plans:
+        report = to_json(plan)
+        servers |= {server["folder"]: server for server in report["servers"]}
+        options += report["options"]
+        steps += [f"For the cluster of {listed(plan.results)}: {step}" for step in report["steps"]]
+    return {
+        "servers": [servers[folder.name] for folder in folders],
+        "best": None,
+        "options": options,
+        "steps": steps,
+        "clusters": [list(plan.results) for plan in plans],
+    }
+
+
 def _folder_to_json(folder: CheckedFolder) -> dict[str, Any]:
     result = folder.result
     if result is None:
@@ -109,7 +140,10 @@ def _recommend(plan: Plan) -> list[str]:
     if plan.best is None or len(plan.folders) == 1:
         return []
     if not list_steps(plan) and len(plan.results) == len(plan.folders):
-        return [f"No server needs repair. Use the files of {plan.best.name} if you need a copy."]
+        lines = [f"No server needs repair. Use the files of {plan.best.name} if you need a copy."]
+        if any(result.is_superseded for result in plan.results.values()):
+            lines.append("Start the servers as they are: one with the latest epoch becomes the leader.")
+        return lines
     if plan.best.name in plan.intact_names and plan.has_later_traces:
         return [f"The files of {plan.best.name} give the latest tree, but later transactions are missing from it."]
     if plan.best.name in plan.intact_names:

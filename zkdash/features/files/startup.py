@@ -24,6 +24,7 @@ from zkdash.features.files.folders import (
     LOG_MAGIC,
     ServerFiles,
     StoredFile,
+    is_log_name,
     map_file,
     open_file,
     show_path,
@@ -401,7 +402,9 @@ def _check_compressed_logs(loading: Loading) -> Iterator[Finding]:
 
 def _check_ignored_logs(files: ServerFiles, last_zxid: int) -> Iterator[Finding]:
     """Find later transactions under a name such as old-log.1f4."""
-    for path in sorted(set(files.log_folder.iterdir()) - {log.path for log in files.logs}):
+    for path in sorted(files.log_folder.iterdir()):
+        if is_log_name(path.name):
+            continue  # also one that a running server has begun since the files were listed
         zxid = _read_first_zxid(path)
         if zxid is None or zxid <= last_zxid or any(log.zxid == zxid for log in files.logs):
             continue

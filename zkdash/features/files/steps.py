@@ -8,6 +8,7 @@ from zkdash.common.moments import format_moment_key
 from zkdash.common.words import listed
 from zkdash.features.files.candidates import Candidate
 from zkdash.features.files.check import collect_all_results
+from zkdash.features.files.clusters import group_by_history
 from zkdash.features.files.contents import Contents
 from zkdash.features.files.folders import ServerFiles
 from zkdash.features.files.plan import Plan
@@ -63,6 +64,11 @@ def _advise_on_unchecked_folders(plan: Plan) -> list[str]:
 
 def _ask_for_other_files(plan: Plan) -> list[str]:
     steps = _advise_on_unchecked_folders(plan)
+    if len(group_by_history(list(plan.results.values()))) > 1:
+        steps.append(
+            "Look at where these directories are from. If they belong to different clusters, stop here, "
+            "and check each cluster in its own command."
+        )
 
     is_ensemble = any(epoch_of(result.newest_zxid) > 0 for result in plan.results.values())
     if is_ensemble and len(plan.folders) < MIN_ENSEMBLE_SIZE:
@@ -116,7 +122,8 @@ def _advise_for_running_quorum(plan: Plan) -> list[str]:
 
 
 def _advise_choice(plan: Plan) -> list[str]:
-    look = NEXT_LINE.join(["Look at the trees, and decide which to keep:", *_list_open_commands(plan.candidates)])
+    decide = "Look at the trees, and decide which to keep. The larger one isn't always the better one:"
+    look = NEXT_LINE.join([decide, *_list_open_commands(plan.candidates)])
 
     lines = ["Run one of these commands, and follow the steps that it prints. Data that only the others have is lost."]
     for number, candidate in enumerate(plan.candidates, 1):

@@ -13,7 +13,7 @@ from zkdash.features.files.deletions import describe_recent_deletion
 from zkdash.features.files.errors import FileError
 from zkdash.features.files.folders import ServerFiles, show_path
 from zkdash.features.files.loading import Loading
-from zkdash.features.files.lookup import find_moment_to_restore
+from zkdash.features.files.lookup import find_moment_to_restore, warn_of_later_tree
 from zkdash.features.files.output import check_output_folder, create_private_file
 from zkdash.features.files.progress import TerminalProgress
 from zkdash.features.files.subtree_scripts import WantedZnode, build_python_script, build_shell_script
@@ -30,6 +30,8 @@ def write_restore_scripts(files: ServerFiles, when: str | None, folder: Path, pa
         last_moment = loading.find_furthest_moment()
         deletion = describe_recent_deletion(loading.archive, moment, path)
         warnings = check_loading(loading).warn_of_losses()
+        if when is None:
+            warnings += warn_of_later_tree(loading, moment)
 
     subtree = escape_invisible(path)
     top = moment.tree.get(path)

@@ -25,6 +25,7 @@ from zkdash.features.files.znodes import (
 )
 
 SERVERS_OWN_PATH = "/zookeeper"
+CONFIG_PATH = "/zookeeper/config"
 
 
 class AppliedTransactions:

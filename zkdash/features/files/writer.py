@@ -21,7 +21,7 @@ from zkdash.features.files.deletions import describe_recent_deletion, find_half_
 from zkdash.features.files.errors import FileError
 from zkdash.features.files.folders import ServerFiles, StoredFile, open_file, show_path
 from zkdash.features.files.loading import Loading
-from zkdash.features.files.lookup import find_moment_to_restore
+from zkdash.features.files.lookup import find_moment_to_restore, warn_of_later_tree
 from zkdash.features.files.output import check_output_folder, create_private_file
 from zkdash.features.files.progress import Progress, TerminalProgress, no_progress
 from zkdash.features.files.snapshots import (
@@ -34,7 +34,7 @@ from zkdash.features.files.snapshots import (
     read_snapshot,
 )
 from zkdash.features.files.startup import read_epoch
-from zkdash.features.files.tree import Tree
+from zkdash.features.files.tree import CONFIG_PATH, Tree
 from zkdash.features.files.znodes import (
     INT,
     LONG,
@@ -50,7 +50,6 @@ from zkdash.features.files.znodes import (
     to_stored_path,
 )
 
-CONFIG_PATH = "/zookeeper/config"
 CLOSED_ACL: Acl = (AclEntry(0, "world", "anyone"),)
 MAX_EPOCH = 0x7FFFFFFF
 MAX_ZOO_CFG_BYTES = 1 << 20
@@ -72,6 +71,8 @@ def write_moment(files: ServerFiles, when: str | None, folder: Path, zoo_cfg: Pa
         if after.is_unused and when is None and before.outcome is not Outcome.COMPLETE:
             raise FileError("these files only contain an empty tree. Run zkdash files check to see what is missing")
         warnings = _list_warnings(archive, moment, before, after)
+        if when is None:
+            warnings += warn_of_later_tree(loading, moment)
 
         moment.tree.end_all_sessions()
         warnings += _close_unknown_acls(moment.tree)

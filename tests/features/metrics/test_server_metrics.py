@@ -17,14 +17,14 @@ from prometheus_client.parser import text_string_to_metric_families
 from tests.support.deadlines import patience_s
 from tests.support.fakes.ensembles import HEALTHY, dead, serving
 from tests.support.services.stores import sqlite_store
-from tests.support.website.site import READS, Site, running_site
+from tests.support.website.site import READS, Site, config_of, running_site
 from zkdash.common.clock import now_ms
 from zkdash.ensemble.samples import ServerRole
 from zkdash.features.metrics.families import MAX_SAMPLE_AGE_MS, METRIC_KINDS
 from zkdash.store import Store
 from zkdash.store.server_history import add_state_changes
 from zkdash.zookeeper.admin import Command, CommandFailure, FailureReason
-from zkdash.zookeeper.states import CheckStatus, Started, Stopped, WriteStatus
+from zkdash.zookeeper.states import CheckStatus, WriteStatus
 
 ROOT = Path(__file__).parents[3]
 RULES = ROOT / "etc/prometheus/zkdash.rules.yml"
@@ -132,9 +132,9 @@ async def test_dashboard_and_alert_rules_use_existing_metrics(site: Site, cluste
 
 
 @READS
-async def test_start_can_be_told_from_a_loss(site: Site, cluster: str) -> None:
-    site[cluster].signal(Stopped())
-    site[cluster].signal(Started())
+async def test_start_can_be_told_from_a_loss(site: Site) -> None:
+    cluster = "starting"
+    site.add(config_of(cluster))
     starting = await samples(site)
     site[cluster].time_out()
     never_connected = await samples(site)

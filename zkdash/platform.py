@@ -81,7 +81,11 @@ class Platform:
         self._build_outages()
         self._build_rules()
         self.heartbeat = Heartbeat(
-            bus, self._get_config, is_watching=self._is_watching, is_sending=lambda: self.alerts.is_sending
+            bus,
+            self._get_config,
+            is_watching=self._is_watching,
+            is_sending=lambda: self.alerts.is_sending,
+            has_undelivered_alert=self.alerts.current.has_undelivered_critical_alert,
         )
         self._add_features(features)
 

@@ -53,9 +53,13 @@ class Dash:
 
     def __init__(self, url: str) -> None:
         self.bus = Bus()
-        self.is_watching = self.is_sending = True
+        self.is_watching = self.is_sending = self.has_delivered = True
         self.heartbeat = Heartbeat(
-            self.bus, lambda: self.bus.config, is_watching=lambda: self.is_watching, is_sending=lambda: self.is_sending
+            self.bus,
+            lambda: self.bus.config,
+            is_watching=lambda: self.is_watching,
+            is_sending=lambda: self.is_sending,
+            has_undelivered_alert=lambda: not self.has_delivered,
         )
         self.reload(url)
 
@@ -77,7 +81,7 @@ async def test_wrong_token_is_noticed_and_a_corrected_one_is_used_at_once(monito
     assert (dash.heartbeat.error, len(monitor.hits)) == ("", 2)
 
 
-@pytest.mark.parametrize("condition", ["is_watching", "is_sending"])
+@pytest.mark.parametrize("condition", ["is_watching", "is_sending", "has_delivered"])
 async def test_calls_are_regular_and_pause_while_zkdash_does_not_work(monitor: Receiver, condition: str) -> None:
     dash = Dash(monitor.url)
     for now_s, works, calls in (

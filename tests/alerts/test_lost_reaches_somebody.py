@@ -11,6 +11,7 @@ from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
+from typing import NamedTuple
 
 import pytest
 from hypothesis import settings
@@ -31,11 +32,13 @@ from tests.support.fakes.bus import NoClusters
 from tests.support.fakes.clock import Clock
 from tests.support.fakes.inboxes import Inbox, pager
 from tests.support.services.alerting import AlertingServices
+from tests.support.services.past import rule as rule_event
 from tests.support.services.stores import sqlite_store
 from zkdash.alerts.silences import Matchers, SilenceDraft
 from zkdash.common.clock import format_iso_time
-from zkdash.common.events import Cause
+from zkdash.common.events import Cause, Severity
 from zkdash.store import Store
+from zkdash.store.incidents import find_open
 
 CLUSTERS = st.sampled_from("abc")
 SITES = st.sampled_from(["east", "west"])
@@ -48,6 +51,30 @@ ROUTES = st.lists(
 )
 IN_TIME_S = 6
 """A route collects incidents for up to 5 s."""
+
+
+class Problem(NamedTuple):
+    level: int
+    """The higher, the worse it is for clients."""
+    rule: str
+    subject: str = ""
+    severity: Severity = Severity.CRITICAL
+
+    def is_same_alert(self, other):
+        return (self.rule, self.subject) == (other.rule, other.subject)
+
+
+LOSS = Problem(4, "lost")
+PROBLEMS = [
+    Problem(1, "server-down", "zk1:2181", Severity.WARNING),
+    Problem(1, "quorum-at-risk", severity=Severity.WARNING),
+    Problem(2, "server-down", "zk1:2181"),
+    Problem(2, "server-down", "zk2:2181"),
+    Problem(3, "sync-timeout"),
+    Problem(3, "commit-timeout"),
+    Problem(4, "no-leader"),
+    LOSS,
+]
 
 
 class Fleet(NoClusters):
@@ -74,6 +101,8 @@ class Fleet(NoClusters):
 
 
 class Alerting(RuleBasedStateMachine):
+    """zkdash with its receivers, while it restarts and its database fails."""
+
     def __init__(self):
         super().__init__()
         self.cleanup = ExitStack()
@@ -134,17 +163,12 @@ class Alerting(RuleBasedStateMachine):
 
     # What happens
 
-    @initialize(site_by_cluster=SITE_BY_CLUSTER, routes=ROUTES)
-    def an_outage_begins(self, site_by_cluster, routes):
-        self.fleet.site_by_cluster = site_by_cluster
-        self.set_routes(routes)
+    def begin(self):
         self.run(self.store.open())
         self.run(self.start())
         self.pass_time()
-        self.site_fails_or_recovers("east")
 
-    @rule(site=SITES)
-    def site_fails_or_recovers(self, site):
+    def toggle_site(self, site):
         self.fleet.dark_sites ^= {site}
         for name in self.fleet.list_at(site):
             if self.fleet.is_lost(name):
@@ -153,24 +177,7 @@ class Alerting(RuleBasedStateMachine):
                 self.observe(connected(name))
         self.pass_time()
 
-    @rule(site_by_cluster=SITE_BY_CLUSTER)
-    def clusters_change(self, site_by_cluster):
-        before = self.fleet.site_by_cluster
-        self.fleet.site_by_cluster = site_by_cluster
-        self.reload()
-        self.observe(*(lost(name, cause=Cause.STOPPED) for name in before if before[name] != site_by_cluster.get(name)))
-        self.begin_watching(name for name in site_by_cluster if site_by_cluster[name] != before.get(name))
-        self.pass_time()
-
-    @rule(routes=ROUTES)
-    def routes_change(self, routes):
-        self.set_routes(routes)
-        self.has_former_receiver = True
-        self.reload()
-        self.pass_time()
-
-    @rule(cluster=CLUSTERS)
-    def silence_begins_or_ends(self, cluster):
+    def toggle_silence(self, cluster):
         alerts = self.services.alerts
         if cluster in self.silence_by_cluster:
             self.run(alerts.actions.end_silence(self.silence_by_cluster.pop(cluster).id, "ada"))
@@ -179,14 +186,6 @@ class Alerting(RuleBasedStateMachine):
             draft = SilenceDraft(matchers=Matchers(clusters=(cluster,)), reason="work", author="ada", ends_at=ends_at)
             self.silence_by_cluster[cluster] = self.run(alerts.actions.add_silence(draft))
         self.pass_time()
-
-    @rule(name=INBOXES, status=st.sampled_from([404, 500]))
-    def receiver_fails_or_is_repaired(self, name, status):
-        inbox = self.inboxes[name]
-        if inbox.status == 200:
-            inbox.status = status
-        else:
-            self.repair(inbox)
 
     def repair(self, inbox):
         inbox.status = 200
@@ -223,20 +222,7 @@ class Alerting(RuleBasedStateMachine):
         self.has_former_receiver = False
         self.pass_time()
 
-    @rule(seconds=st.sampled_from([30, 400]))
-    def time_passes(self, seconds):
-        self.pass_time(seconds)
-
     # What receivers see
-
-    @invariant()
-    def each_unsilenced_loss_has_arrived(self):
-        working_inboxes = [route.settings for route in self.routes if route.settings.status == 200]
-        for site in self.fleet.dark_sites:
-            clusters = set(self.fleet.list_at(site))
-            if clusters and clusters.isdisjoint(self.silence_by_cluster):
-                for inbox in working_inboxes:
-                    assert clusters & inbox.open_clusters, (clusters, inbox.name, inbox.titles)
 
     @invariant()
     def nothing_is_called_recovered_that_was_not(self):
@@ -260,7 +246,7 @@ class Alerting(RuleBasedStateMachine):
             if inbox.status != 200:
                 self.repair(inbox)
         for site in sorted(self.fleet.dark_sites):
-            self.site_fails_or_recovers(site)
+            self.toggle_site(site)
         self.pass_time(4000)  # flapping ends, and the slowest retry is due
         self.pass_time(400)
 
@@ -278,10 +264,171 @@ class Alerting(RuleBasedStateMachine):
                 self.check_that_nothing_stays_open()
 
 
+class ChangingConfiguration(Alerting):
+    @initialize(site_by_cluster=SITE_BY_CLUSTER, routes=ROUTES)
+    def an_outage_begins(self, site_by_cluster, routes):
+        self.fleet.site_by_cluster = site_by_cluster
+        self.set_routes(routes)
+        self.begin()
+        self.site_fails_or_recovers("east")
+
+    @rule(site=SITES)
+    def site_fails_or_recovers(self, site):
+        self.toggle_site(site)
+
+    @rule(site_by_cluster=SITE_BY_CLUSTER)
+    def clusters_change(self, site_by_cluster):
+        before = self.fleet.site_by_cluster
+        self.fleet.site_by_cluster = site_by_cluster
+        self.reload()
+        self.observe(*(lost(name, cause=Cause.STOPPED) for name in before if before[name] != site_by_cluster.get(name)))
+        self.begin_watching(name for name in site_by_cluster if site_by_cluster[name] != before.get(name))
+        self.pass_time()
+
+    @rule(routes=ROUTES)
+    def routes_change(self, routes):
+        self.set_routes(routes)
+        self.has_former_receiver = True
+        self.reload()
+        self.pass_time()
+
+    @rule(cluster=CLUSTERS)
+    def silence_begins_or_ends(self, cluster):
+        self.toggle_silence(cluster)
+
+    @rule(name=INBOXES, status=st.sampled_from([404, 500]))
+    def receiver_fails_or_is_repaired(self, name, status):
+        inbox = self.inboxes[name]
+        if inbox.status == 200:
+            inbox.status = status
+        else:
+            self.repair(inbox)
+
+    @rule(seconds=st.sampled_from([30, 400]))
+    def time_passes(self, seconds):
+        self.pass_time(seconds)
+
+    @invariant()
+    def each_unsilenced_loss_has_arrived(self):
+        working_inboxes = [route.settings for route in self.routes if route.settings.status == 200]
+        for site in self.fleet.dark_sites:
+            clusters = set(self.fleet.list_at(site))
+            if not clusters.issubset(self.silence_by_cluster):
+                for inbox in working_inboxes:
+                    assert clusters & inbox.open_clusters, (clusters, inbox.name, inbox.titles)
+
+
+class WorseningOutage(Alerting):
+    """Things get worse and better on an ensemble with two paths. Whatever is worse than all known pages once."""
+
+    @initialize()
+    def all_is_well(self):
+        self.pager = self.inboxes["pager"]
+        self.routes = (self.pager.route(on=frozenset({"*"}), group_wait_s=0, repeat_interval_s=1000),)
+        self.fleet.site_by_cluster = {"a": "east", "b": "east"}
+        self.problems = set()
+        self.known_problems = set()
+        self.acknowledged_problems = set()
+        self.expected_page_count = 0
+        self.begin()
+
+    def report(self, problem, *, fires):
+        if problem == LOSS:
+            self.toggle_site("east")
+            return
+        self.observe(rule_event("a", problem.rule, subject=problem.subject, severity=problem.severity, fires=fires))
+        self.pass_time()
+
+    def is_silenced(self):
+        return len(self.silence_by_cluster) == 2
+
+    def expect_page_if_worse(self):
+        for seconds in (30, 700):  # long enough that no change counts as flapping
+            self.pass_time(seconds)
+
+        self.known_problems &= self.problems
+        self.acknowledged_problems &= self.problems
+        if self.is_silenced():
+            return
+        due = {LOSS} if LOSS in self.problems else self.problems
+        if find_worst_level(due) > find_worst_level(self.known_problems):
+            self.expected_page_count += 1
+            is_attended = find_worst_level(due) <= find_worst_level(self.acknowledged_problems)
+            assert self.pager.ringing or is_attended, self.pager.titles
+        self.known_problems |= due
+
+    @rule(problem=st.sampled_from(PROBLEMS), pager_status=st.sampled_from([200, 500]))
+    def problem_begins(self, problem, pager_status):
+        if any(other.is_same_alert(problem) and other.level >= problem.level for other in self.problems):
+            return
+        self.problems.add(problem)
+        self.pager.status = pager_status
+        self.report(problem, fires=True)
+        self.pager.status = 200
+        self.expect_page_if_worse()
+
+    def list_problems_that_can_end(self):
+        return [LOSS] if LOSS in self.problems else sorted(self.problems)
+
+    @precondition(lambda self: self.problems)
+    @rule(data=st.data())
+    def problem_ends(self, data):
+        self.end(data.draw(st.sampled_from(self.list_problems_that_can_end())))
+        self.expect_page_if_worse()
+
+    def end(self, problem):
+        self.problems = {other for other in self.problems if not other.is_same_alert(problem)}
+        self.report(problem, fires=False)
+
+    @precondition(lambda self: find_worst_level(self.problems) < LOSS.level and not self.is_silenced())
+    @rule(short_outage_count=st.sampled_from([3, 5]))
+    def outage_flaps_and_then_lasts(self, short_outage_count):
+        for _ in range(2 * short_outage_count):
+            self.toggle_site("east")
+        self.expected_page_count += 3
+        self.acknowledged_in_zkdash()
+        self.problem_begins(LOSS, 200)
+
+    @rule()
+    def acknowledged_at_the_pager(self):
+        self.pager.acknowledge_all()
+
+    @rule()
+    def acknowledged_in_zkdash(self):
+        for row in self.run(self.services.events.live_store.read(find_open)):
+            self.run(self.services.alerts.actions.acknowledge(row["id"], "ada"))
+        self.pass_time()
+        assert not self.pager.ringing, self.pager.titles
+        self.acknowledged_problems = set(self.problems)
+
+    @rule(cluster=st.sampled_from("ab"))
+    def silence_begins_or_ends(self, cluster):
+        self.toggle_silence(cluster)
+        self.expect_page_if_worse()
+
+    @invariant()
+    def each_new_impact_has_paged_once(self):
+        assert len(self.pager.pages) == self.expected_page_count, (self.pager.pages, self.pager.titles)
+
+    @invariant()
+    def pager_has_an_incident_while_a_known_problem_lasts(self):
+        assert bool(self.pager.open_clusters) == bool(self.known_problems), self.pager.titles
+
+    def check_that_nothing_stays_open(self):
+        while self.problems:
+            self.end(self.list_problems_that_can_end()[0])
+        super().check_that_nothing_stays_open()
+
+
+def find_worst_level(problems):
+    return max((problem.level for problem in problems), default=0)
+
+
 @pytest.mark.long
-def test_receivers_know_the_truth_whatever_fails_or_changes(monkeypatch):
+@pytest.mark.parametrize("machine", [ChangingConfiguration, WorseningOutage])
+def test_receivers_know_the_truth_whatever_fails_or_changes(monkeypatch, machine):
     monkeypatch.setattr("zkdash.timeline.service.BATCH_WINDOW_S", 0)
     monkeypatch.setattr("zkdash.alerts.dispatcher._BATCH_WINDOW_S", 0)
     monkeypatch.setattr("zkdash.alerts.current_alerts._RELOAD_MIN_INTERVAL_S", 0.05)
     example_count = settings().max_examples // 2
-    run_state_machine_as_test(Alerting, settings=settings(max_examples=example_count, stateful_step_count=20))
+    run_state_machine_as_test(machine, settings=settings(max_examples=example_count, stateful_step_count=20))

@@ -256,7 +256,7 @@ def test_incident_still_firing_after_flapping_is_notified_again() -> None:
     for minute in range(3):
         story.at(60 * minute).lose("a").at(60 * minute + 30).regain("a")
     story.at(200).lose("a").at(2 * HOUR)
-    assert story.kinds[-2:] == [(150, "flapping"), (260, "repeat")]  # it lasts twice as long as before
+    assert story.kinds[-3:] == [(150, "flapping"), (260, "resolved"), (260, "firing")]  # twice as long as before
     story.regain("a").at(3 * HOUR)
     assert story.kinds[-1] == (2 * HOUR, "resolved")
 
@@ -295,7 +295,7 @@ def test_flapping_incident_that_lasts_longer_than_before_names_the_present_probl
         story.see(failing(second, Severity.CRITICAL, fires=False))
     story.at(600).see(failing(600, Severity.CRITICAL)).at(HOUR)
     at, _, _, (incident,) = story.past.messages[-1]
-    assert ((at - T0) / 1000, incident.reason) == (680, "problem of second 600")
+    assert ((at - T0) / 1000, incident.reason) == (660, "problem of second 600")
 
 
 @pytest.mark.parametrize("acknowledged", [False, True])
@@ -334,15 +334,17 @@ def test_acknowledgement_is_sent_to_receivers_that_can_show_it() -> None:
 
 def test_message_names_the_same_thread_from_firing_to_resolved() -> None:
     story = Story(to(on=EVERYTHING, group_wait_s=0.0, repeat_interval_s=600.0)).see(stuck(), rule("b", "x")).at(20)
-    story.see(rule("a", "no-leader", subject="")).at(700).see(rule("b", "x", fires=False)).at(710)
-    story.see(stuck(fires=False), rule("a", "no-leader", subject="", fires=False)).at(HOUR).see(stuck()).at(2 * HOUR)
+    story.see(rule("a", "commit-timeout", subject="")).at(700).see(rule("b", "x", fires=False)).at(710)
+    story.see(stuck(fires=False), rule("a", "commit-timeout", subject="", fires=False)).at(HOUR).see(stuck()).at(
+        2 * HOUR
+    )
     threads: dict[str, set[str]] = {}
-    for name in ("sync-timeout", "no-leader", "x"):
+    for name in ("sync-timeout", "commit-timeout", "x"):
         ids = [id for id, one in story.past.incidents.items() if one.rule == name]
         threads[name] = {one.thread for one in story.past.notifications.values() if one.incident_id == ids[0]}
-    assert threads["sync-timeout"] == threads["no-leader"] != threads["x"]
+    assert threads["sync-timeout"] == threads["commit-timeout"] != threads["x"]
     latest = max(story.past.notifications.values(), key=lambda one: one.since)
-    assert latest.thread not in {*threads["x"], *threads["no-leader"], ""}
+    assert latest.thread not in {*threads["x"], *threads["commit-timeout"], ""}
 
 
 def test_incidents_of_a_mass_outage_share_one_thread() -> None:

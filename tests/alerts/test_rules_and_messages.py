@@ -10,6 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.support.builders.observations import T0, connected, lost, notice, starting, suspended
+from tests.support.builders.planning import silence
 from tests.support.builders.verdicts import view_of
 from tests.support.services.past import Story, event, rule, to
 from zkdash.alerts.deliveries import DeliveryKind
@@ -17,7 +18,7 @@ from zkdash.alerts.incidents import ClusterLookup, Incident
 from zkdash.alerts.message import MessageContext, build_message, build_test_message
 from zkdash.alerts.planner import route_matches_incident
 from zkdash.alerts.sender import compute_retry_delay_s
-from zkdash.alerts.silences import Matchers
+from zkdash.alerts.silences import find_silences_of_incident
 from zkdash.alerts.tracker import evaluate_event
 from zkdash.alerts.wording import COMES_AND_GOES, format_headline
 from zkdash.common.clock import format_duration, format_iso_time
@@ -366,8 +367,10 @@ def test_server_incident_names_all_paths_of_the_ensemble() -> None:
     assert format_headline(lost, PATHS) == "the ensemble of Kafka (kafka) and Solr (solr) isn't serving"
     for clusters in (("kafka",), ("solr",)):
         assert route_matches_incident(to(on=frozenset({"*"}), clusters=clusters), lost, PATHS)
-        assert not Matchers(clusters=clusters).matches_incident(lost, PATHS)  # the other one isn't silenced
-    assert Matchers(clusters=("kafka", "solr")).matches_incident(lost, PATHS)
+        assert not find_silences_of_incident(
+            [silence(0, None, clusters=clusters)], lost, PATHS
+        )  # the other one isn't silenced
+    assert find_silences_of_incident([silence(0, None, clusters=("kafka", "solr"))], lost, PATHS)
     # Each path has its own session, so only this one is named.
     assert format_headline(incident(cluster="kafka"), PATHS) == "Kafka (kafka) is unreachable"
 

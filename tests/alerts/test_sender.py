@@ -141,18 +141,6 @@ async def test_failure_of_a_receiver_that_was_replaced_meanwhile_does_not_delay_
         await until(lambda: new.open_clusters == {"a"})
 
 
-@pytest.mark.parametrize(
-    ("sent_severities", "reopened"),
-    [(["warning"], {"outage"}), (["critical", "warning"], set()), (["warning", "critical"], set())],
-)
-def test_acknowledged_thread_is_only_reopened_by_something_worse_than_all_in_it(sent_severities, reopened):
-    sent = [{"thread": "outage", "severity": severity, "acknowledged_by": "Ada"} for severity in sent_severities]
-
-    found = sender._find_threads_to_reopen([{"thread": "outage", "severity": "critical"}], already_sent=sent)
-
-    assert found == reopened
-
-
 @ONE_ENGINE
 async def test_message_whose_result_cannot_be_saved_is_sent_again_only_after_a_while(store, clock, monkeypatch):
     inbox = Inbox()

@@ -31,6 +31,10 @@ from zkdash.store.rows import from_row
 from zkdash.store.schema import Connection
 
 
+class AlertNotShown(ValueError):
+    """An alert isn't what the person saw when they acted on it."""
+
+
 @dataclass(frozen=True, slots=True)
 class Acknowledgement:
     """Who has acknowledged an incident, and when (UTC ms)."""
@@ -47,20 +51,24 @@ async def set_acknowledgement(
     *,
     cluster_lookup: ClusterLookup,
     may_operate: Callable[[str], bool],
+    includes: Callable[[Incident], bool],
 ) -> list[Incident]:
     """Acknowledge an incident, or remove its acknowledgement (None). Raises LookupError.
 
-    This also covers open incidents with the same cause that aren't more severe, if the person may operate one of their
-    clusters. Returns the changed incidents, this one first.
+    This also covers those open incidents with the same cause that aren't worse and that the request `includes`, if the
+    person may operate one of their clusters. Returns the changed incidents, this one first. Raises AlertNotShown if
+    the request doesn't include this one as it is now.
     """
     await take_event_lock(connection)  # an event may be changing the same incidents right now
     row = await find_row(connection, schema.incidents, id=incident_id)
     if row is None or row["resolved_at"] is not None:
         raise LookupError(f"alert {incident_id} is no longer active")
     incident = from_row(Incident, row)
+    if not includes(incident):
+        raise AlertNotShown("Nothing was acknowledged, because this alert has become more severe. Review it first.")
 
     ids_to_change = {incident_id}
-    for other in await _find_incidents_to_acknowledge_with(connection, incident, cluster_lookup):
+    for other in filter(includes, await _find_incidents_to_acknowledge_with(connection, incident, cluster_lookup)):
         if acknowledgement is None:
             would_change = other.is_acknowledged
         else:

@@ -7,11 +7,12 @@ silence all of that as one entry.
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
 from zkdash.alerts.incidents import CLUSTER_IS_GONE, LOST, NO_ANSWER, STATE_RULES, ClusterLookup, Incident
+from zkdash.common.events import Severity
 from zkdash.config.rules import ZNODE_RULE
 from zkdash.rules.catalog import incident_types, is_about_data
 
@@ -59,11 +60,27 @@ def get_group_key(incident: Incident, cluster_lookup: ClusterLookup) -> str:
     return f"{cluster}/{get_cause_name(incident.rule, incident.subject)}"
 
 
+def is_news(incident: Incident, known: Incident, cluster_lookup: ClusterLookup) -> bool:
+    """Return whether somebody who knows of one incident must be notified anew of another with the same cause."""
+    if _is_worse(incident, than=known):
+        return True
+    if known.is_flapping and not incident.is_flapping:
+        return incident.severity is Severity.CRITICAL
+
+    # Paths of one ensemble notice an outage at different times, since their session timeouts may differ.
+    if not incident.has_impact or incident.opened_at <= known.opened_at + JOIN_WINDOW_MS:
+        return False
+    return not set(cluster_lookup.affected_clusters(known)).issuperset(cluster_lookup.affected_clusters(incident))
+
+
 def is_covered_by_acknowledging(incident: Incident, by: Incident, cluster_lookup: ClusterLookup) -> bool:
     """Return whether acknowledging `by` also acknowledges an open incident."""
     has_same_cause = get_group_key(incident, cluster_lookup) == get_group_key(by, cluster_lookup)
-    is_more_severe = incident.severity.rank < by.severity.rank
-    return has_same_cause and not is_more_severe
+    return has_same_cause and not _is_worse(incident, than=by)
+
+
+def _is_worse(incident: Incident, *, than: Incident) -> bool:
+    return incident.severity.rank < than.severity.rank or incident.impact.rank < than.impact.rank
 
 
 def is_consequence_of(incident: Incident, other: Incident, cluster_lookup: ClusterLookup) -> bool:
@@ -73,7 +90,9 @@ def is_consequence_of(incident: Incident, other: Incident, cluster_lookup: Clust
     that fails, or anything more severe, is news.
     """
     is_less_significant = get_rank_in_cause(incident.rule) > get_rank_in_cause(other.rule)
-    if not is_less_significant or not is_covered_by_acknowledging(incident, by=other, cluster_lookup=cluster_lookup):
+    if not is_less_significant or get_group_key(incident, cluster_lookup) != get_group_key(other, cluster_lookup):
+        return False
+    if is_news(incident, other, cluster_lookup):
         return False
     has_another_subject = incident.subject not in ("", other.subject)
     return not has_another_subject or other.rule in CLUSTER_IS_GONE
@@ -128,15 +147,19 @@ class IncidentGroup:
                 return incident.opened_event_id
         return None
 
+    def without(self, ids: Container[int]) -> IncidentGroup:
+        return IncidentGroup(tuple(incident for incident in self.incidents if incident.id not in ids))
+
+    @property
+    def unacknowledged_incidents(self) -> list[Incident]:
+        """For a lost cluster, only the loss counts: the rest is inhibited."""
+        open_incidents = [incident for incident in self.incidents if incident.is_open]
+        losses = [incident for incident in open_incidents if incident.inhibits_others]
+        return [incident for incident in losses or open_incidents if not incident.is_acknowledged]
+
     @property
     def unacknowledged(self) -> Incident | None:
-        """The first incident not acknowledged yet. For a lost cluster, only the loss counts: the rest is inhibited."""
-        open_incidents = [incident for incident in self.incidents if incident.is_open]
-        losses = [incident for incident in open_incidents if incident.rule in CLUSTER_IS_GONE]
-        for incident in losses or open_incidents:
-            if not incident.is_acknowledged:
-                return incident
-        return None
+        return next(iter(self.unacknowledged_incidents), None)
 
 
 @dataclass(slots=True)

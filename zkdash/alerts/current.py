@@ -7,13 +7,13 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from zkdash.alerts.causes import IncidentGroup, get_cause_name, group_by_cause, inherit_acknowledgement
-from zkdash.alerts.deliveries import Notification, NotificationState
-from zkdash.alerts.incidents import CLUSTER_IS_GONE, ClusterLookup, Incident
+from zkdash.alerts.deliveries import OPEN_STATES, Notification, NotificationState
+from zkdash.alerts.incidents import ClusterLookup, Incident
 from zkdash.alerts.muting import PlanningContext
 from zkdash.alerts.planner import IncidentNotification, get_group_wait_ms, predict_sending_times, route_matches_incident
 from zkdash.alerts.processing import AlertSettings
 from zkdash.alerts.queries import DeliveryProgress
-from zkdash.alerts.silences import Silence
+from zkdash.alerts.silences import Silence, find_silences_of_clusters, find_silences_of_incident
 from zkdash.common.events import Severity
 from zkdash.config.alerts import AlertConfig
 
@@ -48,6 +48,23 @@ class ClusterAlerts:
     partial_silences: tuple[Silence, ...] = ()
     is_about_to_worsen: bool = False
     """Whether a critical incident will open if nothing changes, and nobody has acknowledged its cause yet."""
+    silenced_ids: frozenset[int] = frozenset()
+    """The open incidents that silences mute."""
+
+    @property
+    def has_undelivered_critical_alert(self) -> bool:
+        """Whether zkdash has tried to send a critical, unsilenced alert, and none of its receivers has accepted it."""
+        sent_ids = set()
+        arrived_ids = set()
+        for notification in self.notifications:
+            progress = self.progress.get((notification.incident_id, notification.route))
+            if progress is None or notification.severity != Severity.CRITICAL:
+                continue
+            if progress.has_alert_arrived:
+                arrived_ids.add(notification.incident_id)
+            elif notification.state in OPEN_STATES:
+                sent_ids.add(notification.incident_id)
+        return bool(sent_ids - arrived_ids - self.silenced_ids)
 
     def get_expected_notifications(self, group: IncidentGroup) -> tuple[ExpectedNotification, ...]:
         """Return the notifications that will be sent if these incidents last."""
@@ -98,6 +115,11 @@ def summarize_by_cluster(
         )
     worsening_clusters = find_worsening_clusters(predicted_incidents, alerts.incidents, cluster_lookup)
     active_silences = [silence for silence in context.silences if silence.is_active(context.now)]
+    silenced_ids = {
+        incident.id
+        for incident in alerts.incidents
+        if find_silences_of_incident(active_silences, incident, cluster_lookup)
+    }
 
     for cluster, shared_incidents in incidents_by_cluster.items():
         incidents = [each if each.cluster == cluster else replace(each, cluster=cluster) for each in shared_incidents]
@@ -114,6 +136,7 @@ def summarize_by_cluster(
             summary = replace(
                 summary,
                 groups=tuple(sorted(group_by_cause(incidents, cluster_lookup), key=lambda group: group.rank)),
+                silenced_ids=frozenset(incident.id for incident in incidents) & silenced_ids,
                 notifications=notifications,
                 progress=_select_progress(alerts, notifications),
                 expected=expected_by_cluster.get(cluster, ()),
@@ -139,43 +162,37 @@ def _select_progress(
 
 
 def _split_silences(
-    silences: Iterable[Silence], cluster: str, incidents: Collection[Incident], *, cluster_lookup: ClusterLookup
+    silences: Sequence[Silence], cluster: str, incidents: Collection[Incident], *, cluster_lookup: ClusterLookup
 ) -> tuple[list[Silence], list[Silence]]:
     """Return the silences that cover all of a cluster, and those that were made for it but cover only a part."""
+    is_covered = _is_whole_cluster_covered(silences, cluster, incidents, cluster_lookup=cluster_lookup)
     full_silences = []
     partial_silences = []
     for silence in silences:
-        if _covers_whole_cluster(silence, cluster, incidents, cluster_lookup=cluster_lookup):
+        matchers = silence.matchers
+        if not matchers.matches_cluster(cluster, cluster_lookup.label(cluster)):
+            continue
+        if is_covered and matchers.matches_every_problem:
             full_silences.append(_hide_reason_if_for_other_clusters(silence, cluster))
-        elif _targets_cluster(silence, cluster, cluster_lookup):
+        elif matchers.clusters or matchers.labels:
             partial_silences.append(_hide_reason_if_for_other_clusters(silence, cluster))
     return full_silences, partial_silences
 
 
-def _covers_whole_cluster(
-    silence: Silence, cluster: str, incidents: Collection[Incident], *, cluster_lookup: ClusterLookup
+def _is_whole_cluster_covered(
+    silences: Iterable[Silence], cluster: str, incidents: Collection[Incident], *, cluster_lookup: ClusterLookup
 ) -> bool:
-    """Return whether a silence covers every open incident of a cluster or, if there is none, every possible one.
+    """Return whether silences cover every open incident of a cluster or, if there is none, every possible one.
 
     An incident of servers that other clusters use, too, is only silenced together with those.
     """
-    matchers = silence.matchers
-    for patterns in (matchers.rules, matchers.severities, matchers.subjects):
-        matches_everything = not patterns or "*" in patterns
-        if not matches_everything:
-            return False
-
+    unlimited = [silence for silence in silences if silence.matchers.matches_every_problem]
+    if not unlimited:
+        return False
     if incidents:
-        return all(matchers.matches_incident(incident, cluster_lookup) for incident in incidents)
+        return all(find_silences_of_incident(unlimited, incident, cluster_lookup) for incident in incidents)
     sibling_clusters = (cluster, *cluster_lookup.clusters_on_same_ensemble(cluster))
-    return all(matchers.matches_cluster(sibling, cluster_lookup.label(sibling)) for sibling in sibling_clusters)
-
-
-def _targets_cluster(silence: Silence, cluster: str, cluster_lookup: ClusterLookup) -> bool:
-    """Return whether a silence was created for certain clusters, and this is one of them."""
-    matchers = silence.matchers
-    has_cluster_filter = bool(matchers.clusters or matchers.labels)
-    return has_cluster_filter and matchers.matches_cluster(cluster, cluster_lookup.label(cluster))
+    return bool(find_silences_of_clusters(unlimited, sibling_clusters, cluster_lookup))
 
 
 def _hide_reason_if_for_other_clusters(silence: Silence, cluster: str) -> Silence:
@@ -277,6 +294,6 @@ def find_worsening_clusters(
             clusters.update(cluster_lookup.affected_clusters(incident))
 
     for incident in open_incidents:
-        if incident.rule in CLUSTER_IS_GONE:  # a loss inhibits everything else
+        if incident.inhibits_others:
             clusters.difference_update(cluster_lookup.affected_clusters(incident))
     return clusters

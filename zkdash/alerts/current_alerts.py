@@ -67,6 +67,9 @@ class CurrentAlerts:
         """Return a cluster's open incidents, notifications and silence, from memory."""
         return self._alerts_by_cluster.get(cluster, NO_ALERTS)
 
+    def has_undelivered_critical_alert(self) -> bool:
+        return any(alerts.has_undelivered_critical_alert for alerts in self._alerts_by_cluster.values())
+
     def set_pending_rules(self, cluster: str, tracker: object, pending: tuple[PendingRule, ...]) -> None:
         """Remember which of a tracker's rules will fire if nothing changes, to show who will be notified."""
         self._pending_rules[cluster, tracker] = pending

@@ -221,8 +221,8 @@ class Notification:
 
     `since` is when its waiting times start, `next_at` when to check it again. `why` says what it waits for or why
     nothing was sent; `muted` is what holds it back (held, inhibited, silenced, off-hours), empty for nothing.
-    `group_id` is the delivery that first included the incident. `thread` identifies the problem at a pager, and is the
-    same in all messages about it. `severity` and `acknowledged_at` are those that the receiver was last notified of.
+    `group_id` is the delivery that first included the incident. `thread` identifies the problem at a pager, and only
+    changes there if the severity rises. `severity` and `acknowledged_at` are those that the receiver last got.
     """
 
     id: int

@@ -32,11 +32,15 @@ class Heartbeat(Service):
         *,
         is_watching: Callable[[], bool],
         is_sending: Callable[[], bool],
+        has_undelivered_alert: Callable[[], bool],
     ) -> None:
         self._bus = bus
         self._config = config
         self._is_watching = is_watching
         self._is_sending = is_sending
+        self._has_undelivered_alert = has_undelivered_alert
+        self.is_withheld = False
+        """Whether calls have stopped because a critical alert has reached nobody. That is the last way to say so."""
         self._last_url = ""
         self._next_call_at = 0.0
         self.error = ""
@@ -59,8 +63,13 @@ class Heartbeat(Service):
         if not url or not self._is_watching() or not self._is_sending():
             self.accepted_at = None
             self._set_error("")
+            self._set_withheld(False)
             return
         if url == self._last_url and now_s < self._next_call_at:
+            return
+
+        self._set_withheld(self._has_undelivered_alert())
+        if self.is_withheld:
             return
 
         self._last_url = url
@@ -73,6 +82,14 @@ class Heartbeat(Service):
         elif self.error and not error:
             L.log(NOTICE, "The heartbeat is working again.")
         self._set_error(error)
+
+    def _set_withheld(self, is_withheld: bool) -> None:
+        if is_withheld == self.is_withheld:
+            return
+        self.is_withheld = is_withheld
+        if is_withheld:
+            L.warning("The heartbeat is paused until a receiver accepts a critical alert.")
+        self._bus.publish(HEARTBEAT_CHANGED)
 
     def _set_error(self, error: str) -> None:
         if error != self.error:

@@ -23,7 +23,7 @@ NO_LEADER = "no-leader"
 SUSPENDED = "suspended"
 SESSION_REPLACED = "session-replaced"
 CLUSTER_IS_GONE = (LOST, NO_ANSWER, NEVER_CONNECTED)
-"""zkdash has no session. Only one of these can be open for a cluster at a time, and it inhibits all other rules."""
+"""zkdash has no session. Only one of these can be open for a cluster at a time."""
 SESSION_LOSS_RULES = (*CLUSTER_IS_GONE, SESSION_REPLACED)
 """What a route's `on = LOST` and the message type `cluster.lost` stand for."""
 STATE_RULES = (LOST, NO_ANSWER, NEVER_CONNECTED, SUSPENDED, SESSION_REPLACED)
@@ -51,6 +51,7 @@ class Incident:
     true when last observed. It's only False for an open incident while it's flapping. `resolved_event_id` is None if
     no event resolved it; `resolved_why` then gives the reason. `all_paths`: all clusters on the same ensemble were
     lost together. `reason_phrases` and `resolved_why_phrases` are those of the events that gave these texts.
+    `follows_flapping`: it has replaced a flapping incident, because this time the problem lasted.
     """
 
     id: int
@@ -74,10 +75,16 @@ class Incident:
     all_paths: bool = False
     reason_phrases: str = ""
     resolved_why_phrases: str = ""
+    follows_flapping: bool = False
 
     @property
     def key(self) -> IncidentKey:
         return IncidentKey(self.cluster, self.rule, self.subject)
+
+    @property
+    def version(self) -> str:
+        """What a form calls it. That changes with its severity, so that an outdated page can't acknowledge it."""
+        return f"{self.id}.{self.severity.rank}"
 
     @property
     def impact(self) -> Impact:
@@ -87,6 +94,11 @@ class Incident:
     @property
     def has_impact(self) -> bool:
         return self.impact is not Impact.NONE
+
+    @property
+    def inhibits_others(self) -> bool:
+        """Whether its cluster is unreachable now. Servers that only reject zkdash's credentials can still fail."""
+        return self.rule in CLUSTER_IS_GONE and self.firing and self.has_impact
 
     @property
     def triggers_other_rules(self) -> bool:

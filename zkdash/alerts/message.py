@@ -109,7 +109,7 @@ def build_message(
     outage = find_single_outage(incidents)
     if outage is not None and kind in _OUTAGE_TYPE_BY_KIND and not outage.is_unwatched:
         event = context.events.get(get_reported_event_id(kind, outage))
-        if event is not None:
+        if event is not None and _is_reported_by(kind, event):
             outage_fields = _outage_to_json(outage, event, context, has_recovered=kind is DeliveryKind.RESOLVED)
             return _wrap_in_envelope(_OUTAGE_TYPE_BY_KIND[kind], event.at, outage_fields | data)
     return _wrap_in_envelope(_TYPE_BY_KIND[kind], now, data)
@@ -180,6 +180,11 @@ def find_single_outage(incidents: Sequence[Incident]) -> Incident | None:
     return incident if incident.rule in SESSION_LOSS_RULES else None
 
 
+def _is_reported_by(kind: DeliveryKind, event: Event) -> bool:
+    """A flapping incident may end with the loss that lasts, which is no recovery."""
+    return kind is not DeliveryKind.RESOLVED or event.to_state is State.CONNECTED
+
+
 def _limit_lookup_to_route(context: MessageContext) -> ClusterLookup:
     """Return the lookup, with only those clusters of each ensemble that the route matches, if it matches any."""
 
@@ -236,6 +241,7 @@ def _incident_to_json(incident: Incident, kind: DeliveryKind, context: MessageCo
         "resolved_at": None if resolved_at is None else format_iso_time(resolved_at),
         "resolved_why": incident.resolved_why,
         "unwatched": incident.is_unwatched,
+        "follows_flapping": incident.follows_flapping,
         "lasted_ms": None if resolved_at is None else max(resolved_at - incident.opened_at, 0),
         "acknowledged_by": incident.acknowledged_by or None,
         "changed_before": format_events(earlier_events),

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 
 from zkdash.alerts.incidents import CLUSTER_IS_GONE, ClusterLookup, Incident
-from zkdash.alerts.silences import Silence
+from zkdash.alerts.silences import Silence, find_silences_of_incident
 from zkdash.common.events import Severity
 from zkdash.config.alerts import AlertConfig
 
@@ -62,7 +63,7 @@ class Mute:
     kind: str
     reason: str
     until: int | None = None
-    silence_id: int | None = None
+    silence_ids: tuple[int, ...] = ()
 
 
 def find_mute(route: AlertConfig, incident: Incident, context: PlanningContext) -> Mute | None:
@@ -79,14 +80,20 @@ def find_mute(route: AlertConfig, incident: Incident, context: PlanningContext) 
         reason = "zkdash has no session, so the whole cluster may be unreachable"
         return Mute(INHIBITED, reason, until=now + _LOSS_POLL_INTERVAL_MS)
 
-    for silence in context.silences:
-        if silence.is_active(now) and silence.matchers.matches_incident(incident, context.cluster_lookup):
-            # Its reason is left out: not everybody who sees the incident has permission to read it.
-            return Mute(SILENCED, f"silenced by {silence.author}", until=silence.until(now), silence_id=silence.id)
+    active_silences = [silence for silence in context.silences if silence.is_active(now)]
+    if silences := find_silences_of_incident(active_silences, incident, context.cluster_lookup):
+        return _build_silence_mute(silences, now)
 
     if route.hours is not None and not route.hours.contains(now):
         return Mute(OFF_HOURS, "outside the route's active hours", until=route.hours.next_edge(now))
     return None
+
+
+def _build_silence_mute(silences: Sequence[Silence], now: int) -> Mute:
+    # Not everybody who sees the incident may read a silence's reason, or know who has silenced another cluster.
+    reason = f"silenced by {silences[0].author}" if len(silences) == 1 else "silenced"
+    ends = [end for silence in silences if (end := silence.until(now)) is not None]
+    return Mute(SILENCED, reason, until=min(ends, default=None), silence_ids=tuple(silence.id for silence in silences))
 
 
 def _should_wait_for_possible_loss(route: AlertConfig, incident: Incident, context: PlanningContext) -> bool:

@@ -233,7 +233,7 @@ class MessageWriter:
     def _explain_why_sent(self, similar_problems: Sequence[Problem]) -> str:
         """Say why people get this message, if they have heard of the problem before or aren't the first to."""
         if self.kind is DeliveryKind.FLAPPING:
-            return "Notifications are paused until it stabilizes."
+            return "Notifications are paused until it stabilizes. You'll be notified if it lasts."
         if self.kind not in (DeliveryKind.REPEAT, DeliveryKind.ESCALATION):
             return ""
         if any(problem.incident.is_acknowledged for problem in similar_problems):

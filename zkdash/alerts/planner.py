@@ -19,7 +19,7 @@ from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 from typing import Any
 
-from zkdash.alerts.causes import get_group_key, is_consequence_of
+from zkdash.alerts.causes import get_group_key, is_consequence_of, is_news
 from zkdash.alerts.deliveries import OPEN_STATES, DeliveryKind, Notification, NotificationState
 from zkdash.alerts.incidents import (
     NOTIFIED_LATE_SUFFIX,
@@ -28,6 +28,7 @@ from zkdash.alerts.incidents import (
     ClusterLookup,
     Incident,
     IncidentKey,
+    list_equivalent_rules,
 )
 from zkdash.alerts.muting import HELD, INHIBITED, OFF_HOURS, Mute, PlanningContext, find_mute
 from zkdash.alerts.notifiers import can_acknowledge, is_pager
@@ -149,6 +150,8 @@ class _Candidate:
 
     notification: Notification
     incident: Incident
+    keys: Sequence[IncidentKey]
+    """The keys that an earlier incident about the same problem may have had: any path may be the first to notice it."""
     outage_thread: str = ""
     """The thread that a loss opens, unless it joins another."""
     kind_to_send: DeliveryKind | None = None
@@ -156,9 +159,21 @@ class _Candidate:
     due_at: int = 0
     batch_key: str = ""
     """Candidates of the same batch are sent together, when the first of them is due."""
-    muting_silence_id: int | None = None
+    muting_silence_ids: tuple[int, ...] = ()
     should_escalate: bool = False
     """Whether the incident is now sent to the route's escalate_to."""
+
+    @property
+    def incident_as_notified(self) -> Incident:
+        """The incident with the severity that the route knows."""
+        if not self.has_worsened:
+            return self.incident
+        return replace(self.incident, severity=Severity(self.notification.severity))
+
+    @property
+    def has_worsened(self) -> bool:
+        known_severity = self.notification.severity
+        return bool(known_severity) and self.incident.severity.rank < Severity(known_severity).rank
 
     def with_notification(self, **fields: Any) -> _Candidate:
         return replace(self, notification=replace(self.notification, **fields))
@@ -183,7 +198,13 @@ def plan_messages(
     """Decide what to send to a route, given all of its open notifications."""
     now = context.now
     candidates = [
-        _Candidate(pair.notification, pair.incident, _name_outage_thread(pair)) for pair in open_notifications
+        _Candidate(
+            pair.notification,
+            pair.incident,
+            keys=_list_keys(pair.incident, context.cluster_lookup),
+            outage_thread=_name_outage_thread(pair),
+        )
+        for pair in open_notifications
     ]
     originals_by_id = {candidate.notification.id: candidate.notification for candidate in candidates}
     firing_limit = rate_limits.firing.reset_if_clock_was_set_back(now)
@@ -195,8 +216,8 @@ def plan_messages(
         for candidate in candidates:
             if candidate.should_escalate:
                 plan.incidents_to_escalate.append(candidate.incident)
-            if candidate.muting_silence_id is not None:
-                plan.mutes.append((candidate.muting_silence_id, candidate.incident.id))
+            for silence_id in candidate.muting_silence_ids:
+                plan.mutes.append((silence_id, candidate.incident.id))
 
         waiting = _wait_for_related(candidates, now)
         candidates = _end_causes_together(candidates, waiting, context.cluster_lookup)
@@ -282,14 +303,19 @@ def _decide_next_step(
     notification = previous.notification
     incident = previous.incident
     if notification.state not in OPEN_STATES:
-        return _Candidate(notification, incident)
+        return _Candidate(notification, incident, previous.keys)
     if incident.is_unwatched and notification.state is NotificationState.WAITING:
         return previous.skip("it's no longer monitored")
 
-    candidate = _Candidate(_reset_future_times(notification, context.now), incident, previous.outage_thread)
+    candidate = _Candidate(
+        _reset_future_times(notification, context.now),
+        incident,
+        keys=previous.keys,
+        outage_thread=previous.outage_thread,
+    )
     mute = find_mute(route, incident, context)
     if mute is not None and incident.is_open:
-        return _hold_back(replace(candidate, muting_silence_id=mute.silence_id), mute)
+        return _hold_back(replace(candidate, muting_silence_ids=mute.silence_ids), mute)
 
     if notification.state is NotificationState.WAITING:
         if not incident.is_open and mute is not None:
@@ -399,8 +425,7 @@ def _decide_follow_up(
     if route.escalate_after_s is not None and notification.told_at is not None:
         escalate_at = notification.told_at + round(route.escalate_after_s * 1000)
 
-    has_worsened = notification.severity and incident.severity.rank < Severity(notification.severity).rank
-    if has_worsened:
+    if candidate.has_worsened:
         if escalate_at <= now:  # the time to escalation starts over for the worse problem
             candidate = candidate.with_notification(told_at=now)
         candidate = candidate.with_notification(escalated_at=None, next_at=now)
@@ -515,8 +540,14 @@ def _end_causes_together(
     return candidates
 
 
+def _list_keys(incident: Incident, cluster_lookup: ClusterLookup) -> list[IncidentKey]:
+    clusters = cluster_lookup.affected_clusters(incident)
+    pairs = itertools.product(clusters, list_equivalent_rules(incident.rule))
+    return [IncidentKey(cluster, rule, incident.subject) for cluster, rule in pairs]
+
+
 def _find_open_keys(candidates: Iterable[_Candidate]) -> set[IncidentKey]:
-    return {candidate.incident.key for candidate in candidates if candidate.incident.is_open}
+    return {key for candidate in candidates if candidate.incident.is_open for key in candidate.keys}
 
 
 # Stage 3: limit the rate
@@ -566,6 +597,8 @@ def _create_messages(
 
         message = None
         if route.notifies_firing or kind is DeliveryKind.RESOLVED:
+            if kind in _FIRST_MESSAGE_KINDS:
+                ready = [_leave_thread_if_worse(candidate, route) for candidate in ready]
             message = _create_message(
                 new_message_id(),
                 kind,
@@ -580,6 +613,13 @@ def _create_messages(
             )
 
     return list(candidates_by_id.values()), messages
+
+
+def _leave_thread_if_worse(candidate: _Candidate, route: AlertConfig) -> _Candidate:
+    """The sender closes the former thread at a pager. Other receivers rely on an incident keeping its thread."""
+    if candidate.has_worsened and is_pager(route):
+        return candidate.with_notification(thread="")
+    return candidate
 
 
 def _is_ready_to_send(kind: DeliveryKind, candidate: _Candidate, route: AlertConfig) -> bool:
@@ -634,32 +674,47 @@ def _name_outage_thread(pair: IncidentNotification) -> str:
 def _assign_pager_threads(
     message_id: str, ready: Sequence[_Candidate], *, still_open: Iterable[_Candidate], cluster_lookup: ClusterLookup
 ) -> dict[int, str]:
-    """Return the thread of each incident. One that has none yet joins an open incident with the same cause."""
-    thread_by_group = {
-        get_group_key(candidate.incident, cluster_lookup): candidate.notification.thread
-        for candidate in still_open
-        if candidate.notification.thread
-    }
+    """Return the thread of each incident. One that has none yet joins a thread of its cause, unless it's news.
 
-    groups = [
-        get_group_key(candidate.incident, cluster_lookup) for candidate in ready if not candidate.notification.thread
-    ]
-    new_groups = dict.fromkeys(group for group in groups if group not in thread_by_group)
-    share_one_thread = len(new_groups) > _MAX_NEW_PAGER_THREADS
-    outage_thread_by_group = {
-        get_group_key(candidate.incident, cluster_lookup): candidate.outage_thread
-        for candidate in ready
-        if candidate.outage_thread
+    A pager only notifies people when a thread opens, and zkdash can't know what they have acknowledged there.
+    """
+    known_by_cause = _split_by_cause((each for each in still_open if each.notification.thread), cluster_lookup)
+    new_by_cause = _split_by_cause((each for each in ready if not each.notification.thread), cluster_lookup)
+
+    thread_by_cause = {
+        cause: _find_thread_to_join(new, known_by_cause.get(cause, []), cluster_lookup)
+        for cause, new in new_by_cause.items()
     }
-    for thread_number, group in enumerate(new_groups):
-        own_thread = outage_thread_by_group.get(group, f"{message_id}.{thread_number}")
-        thread_by_group[group] = message_id if share_one_thread else own_thread
+    causes_with_news = [cause for cause, thread in thread_by_cause.items() if not thread]
+    share_one_thread = len(causes_with_news) > _MAX_NEW_PAGER_THREADS
+    for thread_number, cause in enumerate(causes_with_news):
+        outage_threads = [candidate.outage_thread for candidate in new_by_cause[cause] if candidate.outage_thread]
+        own_thread = outage_threads[-1] if outage_threads else f"{message_id}.{thread_number}"
+        thread_by_cause[cause] = message_id if share_one_thread else own_thread
 
     thread_by_incident_id = {}
     for candidate in ready:
-        thread = candidate.notification.thread or thread_by_group[get_group_key(candidate.incident, cluster_lookup)]
+        thread = candidate.notification.thread or thread_by_cause[get_group_key(candidate.incident, cluster_lookup)]
         thread_by_incident_id[candidate.incident.id] = thread
     return thread_by_incident_id
+
+
+def _split_by_cause(candidates: Iterable[_Candidate], cluster_lookup: ClusterLookup) -> dict[str, list[_Candidate]]:
+    candidates_by_cause: dict[str, list[_Candidate]] = {}
+    for candidate in candidates:
+        candidates_by_cause.setdefault(get_group_key(candidate.incident, cluster_lookup), []).append(candidate)
+    return candidates_by_cause
+
+
+def _find_thread_to_join(new: Sequence[_Candidate], known: Iterable[_Candidate], cluster_lookup: ClusterLookup) -> str:
+    """Return the oldest thread in which none of the new incidents is news, or "".
+
+    Newer threads are about something worse, and should close as soon as that is over.
+    """
+    for other in known:
+        if not any(is_news(candidate.incident, other.incident_as_notified, cluster_lookup) for candidate in new):
+            return other.notification.thread
+    return ""
 
 
 def _mark_as_sent(candidate: _Candidate, kind: DeliveryKind, *, message: PlannedMessage | None, now: int) -> _Candidate:

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from operator import itemgetter
 from typing import TypeVar
 
-from zkdash.alerts.deliveries import Attempt, Delivery, DeliveryState, Notification
+from zkdash.alerts.deliveries import Attempt, Delivery, DeliveryKind, DeliveryState, Notification
 from zkdash.alerts.incidents import ClusterLookup, Incident, is_about_one_cluster
 from zkdash.alerts.silences import Silence
 from zkdash.common.priority import in_slices
@@ -46,6 +46,8 @@ class DeliveryProgress:
     tried: bool
     first_sent_at: int | None = None
     sent_at: int | None = None
+    has_alert_arrived: bool = False
+    """Whether the receiver has accepted the latest firing message, or any after it."""
 
 
 _NO_PROGRESS = DeliveryProgress(DeliveryState.DROPPED, tried=False)
@@ -212,11 +214,13 @@ def _advance_progress(earlier: DeliveryProgress, delivery_row: Row) -> DeliveryP
     """Return the progress after the next delivery about the same incident to the same route."""
     waits_for_tried_delivery = earlier.tried and earlier.state is DeliveryState.PENDING
     sent_at = delivery_row["sent_at"] or earlier.sent_at
+    is_follow_up = delivery_row["kind"] != DeliveryKind.FIRING
     return DeliveryProgress(
         state=DeliveryState(delivery_row["state"]),
         tried=delivery_row["tries"] > 0 or waits_for_tried_delivery,
         first_sent_at=earlier.first_sent_at or sent_at,
         sent_at=sent_at,
+        has_alert_arrived=delivery_row["sent_at"] is not None or (is_follow_up and earlier.has_alert_arrived),
     )
 
 

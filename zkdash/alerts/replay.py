@@ -15,7 +15,7 @@ from zkdash.alerts.muting import AlertHold, PlanningContext
 from zkdash.alerts.planner import IncidentNotification, Plan, RouteRateLimits, plan_messages, route_matches_incident
 from zkdash.alerts.silences import Silence
 from zkdash.alerts.tracker import IncidentTracker
-from zkdash.common.events import State
+from zkdash.common.events import Cause, State
 from zkdash.common.priority import in_slices
 from zkdash.config.alerts import AlertConfig, AlertingConfig
 from zkdash.store import Store
@@ -187,7 +187,7 @@ class ReplayEngine:
                 self._check_time_by_condition[key] = condition.next_check_at
 
             self._true_losses.discard(key)
-            if condition.is_true and key.rule in CLUSTER_IS_GONE:
+            if condition.is_true and key.rule in CLUSTER_IS_GONE and condition.cause is not Cause.AUTH_FAILED:
                 self._true_losses.add(key)
 
     def _collect_changed_incidents(self) -> dict[int, Incident]:

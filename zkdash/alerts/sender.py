@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping, Sequence, Set
+from collections.abc import Callable, Sequence, Set
 from dataclasses import dataclass, replace
-from typing import Any
 
 from zkdash.alerts import notifiers
 from zkdash.alerts.deliveries import (
@@ -18,11 +17,10 @@ from zkdash.alerts.deliveries import (
     parse_incidents,
 )
 from zkdash.alerts.message import reword_overtaken_resolution
-from zkdash.alerts.notifiers import SendResult, is_pager, thread_of
+from zkdash.alerts.notifiers import PagerThreads, SendResult, is_pager, thread_of
 from zkdash.alerts.processing import retract_outdated_escalation
 from zkdash.alerts.route_changes import compare_routes
 from zkdash.common import crashpoints, priority
-from zkdash.common.events import Severity
 from zkdash.common.log import get_logger
 from zkdash.common.tasks import GRACE_S, Later, add_task, cancel
 from zkdash.config.alerts import AlertConfig
@@ -220,7 +218,7 @@ class Sender:
                 self.wake()
                 return
 
-        threads_to_reopen_or_spare = await self._find_threads_to_reopen_or_spare(delivery, route)
+        threads = await self._read_pager_threads(delivery, route)
         is_already_resolved = await self._has_everything_resolved(delivery)
         delivery = await self._reword_if_overtaken(delivery)
 
@@ -228,7 +226,7 @@ class Sender:
         attempt = self._make_attempt(
             delivery,
             route,
-            threads_to_reopen_or_spare=threads_to_reopen_or_spare,
+            threads=threads,
             is_already_resolved=is_already_resolved,
         )
         add_task(self._tasks, attempt, f"zkdash: send {delivery.id}")
@@ -250,28 +248,41 @@ class Sender:
             return delivery
         return replace(delivery, payload=reword_overtaken_resolution(delivery.payload, recurred_ids))
 
-    async def _find_threads_to_reopen_or_spare(self, delivery: Delivery, route: AlertConfig) -> Set[str]:
-        """Return the threads that a pager must reopen, or must not resolve or acknowledge yet; see `notifiers.send`."""
-        kinds_that_change_threads = (DeliveryKind.FIRING, DeliveryKind.RESOLVED, DeliveryKind.ACKNOWLEDGED)
-        if delivery.kind not in kinds_that_change_threads or not is_pager(route):
+    async def _read_pager_threads(self, delivery: Delivery, route: AlertConfig) -> PagerThreads:
+        """Compare a message with what its pager has accepted so far."""
+        if delivery.kind is DeliveryKind.TEST or not is_pager(route):
+            return PagerThreads()
+
+        thread_by_id = {incident["id"]: thread_of(incident) for incident in parse_incidents(delivery.payload)}
+        rows = await self._store.read(delivery_rows.find_last_sent, [route.name], also_ids=list(thread_by_id))
+
+        last_sent = extract_last_sent_incidents(rows, route.name)
+        moved = [sent for sent in last_sent if thread_by_id.get(sent["id"]) not in (None, thread_of(sent))]
+        if moved:
+            ongoing_threads = await self._store.read(
+                incident_rows.find_ongoing_threads, [route.name], only_unacknowledged=False
+            )
+            moved = [sent for sent in moved if thread_of(sent) not in ongoing_threads]
+        return PagerThreads(spared=await self._find_threads_to_spare(delivery, route, rows), left_behind=moved)
+
+    async def _find_threads_to_spare(
+        self, delivery: Delivery, route: AlertConfig, last_sent_rows: Sequence[Row]
+    ) -> Set[str]:
+        if delivery.kind not in (DeliveryKind.RESOLVED, DeliveryKind.ACKNOWLEDGED):
             return set()
 
         is_retired = route.name not in self._configured_by_name
-        if is_retired and delivery.kind is not DeliveryKind.FIRING:  # its successor may send to the same pager
+        if is_retired:  # its successor may send to the same pager
             return await self._store.read(
                 incident_rows.find_ongoing_threads,
                 [route.name, *self._configured_by_name],
                 only_unacknowledged=delivery.kind is DeliveryKind.ACKNOWLEDGED,
             )
 
-        rows = await self._store.read(delivery_rows.find_last_sent, [route.name])
+        rows = [row for row in last_sent_rows if row["is_ongoing"]]
         if delivery.kind is DeliveryKind.ACKNOWLEDGED:
-            rows = [row for row in rows if row["acknowledged_at"] is None]
-        still_open = extract_last_sent_incidents(rows, route.name)
-
-        if delivery.kind is DeliveryKind.FIRING:
-            return _find_threads_to_reopen(parse_incidents(delivery.payload), already_sent=still_open)
-        return {thread_of(incident) for incident in still_open}
+            rows = [row for row in rows if row["acknowledged_at"] is None and not row["is_silenced"]]
+        return {thread_of(incident) for incident in extract_last_sent_incidents(rows, route.name)}
 
     async def _has_everything_resolved(self, delivery: Delivery) -> bool:
         """Return whether everything that a message reports has resolved since, because its receiver was away."""
@@ -283,7 +294,7 @@ class Sender:
         return bool(incidents) and all(incident["resolved_event_id"] is not None for incident in incidents)
 
     async def _make_attempt(
-        self, delivery: Delivery, route: AlertConfig, *, threads_to_reopen_or_spare: Set[str], is_already_resolved: bool
+        self, delivery: Delivery, route: AlertConfig, *, threads: PagerThreads, is_already_resolved: bool
     ) -> None:
         crashpoints.crash_if_enabled("before-send")
         if not self._may_send() or self._is_outdated(route):
@@ -292,9 +303,7 @@ class Sender:
 
         started_at = self._now()
         try:
-            result = await notifiers.send(
-                delivery, route, started_at, threads_to_reopen_or_spare, is_already_resolved=is_already_resolved
-            )
+            result = await notifiers.send(delivery, route, started_at, threads, is_already_resolved=is_already_resolved)
         except Exception as error:
             L.exception("Failed to send a notification.", struct_data={"route": route.name})
             result = SendResult(error=f"zkdash failed to send it: {type(error).__name__}")
@@ -420,22 +429,3 @@ def _list_topics(delivery: Delivery, route: AlertConfig) -> set[str]:
         if is_pager(route):
             topics.add(thread_of(incident))
     return topics
-
-
-def _find_threads_to_reopen(
-    incidents: Sequence[Mapping[str, Any]], *, already_sent: Sequence[Mapping[str, Any]]
-) -> set[str]:
-    """Return the acknowledged threads in which an incident is more severe than all that were sent."""
-    acknowledged_threads = {thread_of(sent) for sent in already_sent if sent.get("acknowledged_by")}
-
-    worst_rank_by_thread: dict[str, int] = {}
-    for sent in already_sent:
-        rank = Severity(sent["severity"]).rank
-        worst_rank_by_thread[thread_of(sent)] = min(rank, worst_rank_by_thread.get(thread_of(sent), rank))
-
-    threads = set()
-    for incident in incidents:
-        thread = thread_of(incident)
-        if thread in acknowledged_threads and Severity(incident["severity"]).rank < worst_rank_by_thread[thread]:
-            threads.add(thread)
-    return threads

@@ -7,6 +7,7 @@ import json
 from collections.abc import Iterable, Sequence
 from dataclasses import asdict, dataclass, fields, replace
 from fnmatch import fnmatchcase
+from typing import TypeVar
 
 from zkdash.alerts.incidents import ClusterLookup, Incident
 from zkdash.config.alerts import SilenceConfig
@@ -43,17 +44,17 @@ class Matchers:
     labels: tuple[str, ...] = ()
     subjects: tuple[str, ...] = ()
 
-    def matches_incident(self, incident: Incident, cluster_lookup: ClusterLookup) -> bool:
-        """Return whether an incident and all clusters that it affects match."""
+    def matches_problem(self, incident: Incident) -> bool:
+        """Return whether the filters of rules, severities and subjects match an incident."""
         return (
             _passes_filter(incident.rule, self.rules)
             and _passes_filter(incident.severity.value, self.severities)
             and _passes_filter(incident.subject, self.subjects)
-            and all(
-                self.matches_cluster(cluster, cluster_lookup.label(cluster))
-                for cluster in cluster_lookup.affected_clusters(incident)
-            )
         )
+
+    @property
+    def matches_every_problem(self) -> bool:
+        return all(not patterns or "*" in patterns for patterns in (self.rules, self.severities, self.subjects))
 
     def matches_cluster(self, cluster: str, label: str) -> bool:
         """Return whether the filters of clusters and labels match a cluster."""
@@ -281,3 +282,31 @@ def _equals_draft(silence: Silence, draft: SilenceDraft) -> bool:
         and silence.window == draft.window
         and (draft.starts_at is None or silence.starts_at == draft.starts_at)
     )
+
+
+# What several silences cover together
+
+_AnySilence = TypeVar("_AnySilence", bound=Silence | SilenceDraft)
+
+
+def find_silences_of_incident(
+    silences: Iterable[_AnySilence], incident: Incident, cluster_lookup: ClusterLookup
+) -> list[_AnySilence]:
+    """Return those of the silences that mute an incident together; none unless they cover all of its clusters."""
+    matching = [silence for silence in silences if silence.matchers.matches_problem(incident)]
+    return find_silences_of_clusters(matching, cluster_lookup.affected_clusters(incident), cluster_lookup)
+
+
+def find_silences_of_clusters(
+    silences: Sequence[_AnySilence], clusters: Iterable[str], cluster_lookup: ClusterLookup
+) -> list[_AnySilence]:
+    """Return the first silence of each cluster, without duplicates; none if a cluster has no silence."""
+    found = []
+    for cluster in clusters:
+        label = cluster_lookup.label(cluster)
+        silence = next((each for each in silences if each.matchers.matches_cluster(cluster, label)), None)
+        if silence is None:
+            return []
+        if silence not in found:
+            found.append(silence)
+    return found

@@ -3,7 +3,8 @@
 An event makes the *condition* of a rule true or false. A true condition opens an *incident*, at once or after it has
 lasted long enough, and a false one resolves it. There are two exceptions:
 
-- A condition that changes too often is flapping. Its incident stays open until the condition is stable.
+- A condition that changes too often is flapping. Its incident stays open until the condition is stable. If a
+  critical one comes back and lasts, a new incident replaces it, so that people are notified anew.
 - Clusters on the same ensemble ("paths") share an incident, which resolves when the condition is false for all of them.
 """
 
@@ -36,6 +37,8 @@ from zkdash.timeline.events import Event
 _RULE_BY_NOTICE_CAUSE = {Cause.NEVER_CONNECTED: NEVER_CONNECTED, Cause.NO_ANSWER: NO_ANSWER, Cause.AUTH_FAILED: LOST}
 _MAX_REMEMBERED_CHANGES = 100
 _MIN_LASTING_PROBLEM_MS = 60_000
+_MIN_LASTING_OUTAGE_MS = 30_000
+_MAX_DAMPED_OUTAGE_MS = 60_000
 _MIN_FLAPPING_LOSS_MS = 2_000
 """An outage lasts longer than a session timeout. A shorter loss is due to a pause of zkdash, so it isn't flapping."""
 _FIRST_CONNECTION_MS = 10_000
@@ -198,7 +201,8 @@ class IncidentTracker:
 
     def check_due_conditions(self, now: int) -> None:
         """Open incidents for conditions that have lasted long enough, and end flapping for those that are stable."""
-        for condition in list(self.conditions.values()):
+        for key in list(self.conditions):
+            condition = self.conditions[key]  # the check of another path may have changed it
             if condition.next_check_at is None or not is_check_due(condition.next_check_at, now, self._config):
                 continue
 
@@ -211,7 +215,7 @@ class IncidentTracker:
                 else:
                     self._open_or_update_incident(condition, due_at)
             elif incident is not None and incident.is_flapping:
-                self._end_flapping(replace(condition, changes=()), incident, due_at)
+                self._end_flapping(condition, incident, due_at)
             else:
                 self._set_condition(condition)
 
@@ -331,7 +335,9 @@ class IncidentTracker:
 
         if incident.is_flapping or self._changes_too_often(condition):
             incident = replace(incident, flapping_since=incident.flapping_since or at)
-            condition = condition.with_next_check(at=at + self._compute_time_until_lasting_ms(condition.changes))
+            condition = condition.with_next_check(
+                at=at + self._compute_time_until_lasting_ms(incident, condition.changes)
+            )
 
         self._set_condition(condition)
         self._set_incident(replace(incident, last_seen_at=at))
@@ -438,7 +444,7 @@ class IncidentTracker:
     def _changes_too_often(self, condition: Condition) -> bool:
         return len(condition.changes) >= self._config.flap_changes
 
-    def _compute_time_until_lasting_ms(self, change_times: Sequence[int]) -> int:
+    def _compute_time_until_lasting_ms(self, incident: Incident, change_times: Sequence[int]) -> int:
         """Return how long a flapping incident must fire until it's a lasting problem: twice as long as ever before.
 
         `change_times` end with the one that made it fire. Before that, every second one ended a period of firing.
@@ -447,12 +453,18 @@ class IncidentTracker:
         end_indexes = range(len(change_times) - 2, 0, -2)
         firing_periods_ms = [change_times[index] - change_times[index - 1] for index in end_indexes]
         longest_period_ms = max(firing_periods_ms, default=self._stable_after_ms)
+        if incident.has_impact:
+            return min(self._stable_after_ms, _MAX_DAMPED_OUTAGE_MS, max(_MIN_LASTING_OUTAGE_MS, 2 * longest_period_ms))
         return min(self._stable_after_ms, max(_MIN_LASTING_PROBLEM_MS, 2 * longest_period_ms))
 
     def _end_flapping(self, condition: Condition, incident: Incident, at: int) -> None:
-        self._set_condition(condition)
+        self._set_condition(replace(condition, changes=()))
 
         others = list(self._find_other_conditions(condition, incident))
+        if condition.is_true and condition.severity is Severity.CRITICAL:
+            self._report_as_lasting(incident, [condition, *others], at)
+            return
+
         others_are_still_flapping = any(other.has_scheduled_check for other in others)
         if others_are_still_flapping:
             return
@@ -463,6 +475,27 @@ class IncidentTracker:
         else:
             reason = "it has stopped flapping"
             self._resolve(incident, at=at, event_id=condition.event_id, reason=reason)
+
+    def _report_as_lasting(self, incident: Incident, conditions: Sequence[Condition], at: int) -> None:
+        """End the flapping for all paths. If the problem was over in between, a new incident replaces this one."""
+        true_conditions = [condition for condition in conditions if condition.is_true]
+        first = min(true_conditions, key=lambda condition: condition.since)
+        for condition in conditions:
+            self._set_condition(replace(condition, changes=()).with_next_check(at=None))
+
+        has_come_back = first.since >= (incident.flapping_since or 0) and first.since > incident.opened_at
+        incident = replace(incident, flapping_since=None)
+        if not has_come_back:
+            self._set_incident(replace(incident, last_seen_at=at))
+            return
+
+        reason = "it has stopped flapping, and continues as a new alert"
+        last_cleared_at = max(first.changes[:-1], default=first.since)
+        self._resolve(incident, at=max(last_cleared_at, incident.opened_at), event_id=first.event_id, reason=reason)
+        for condition in true_conditions:
+            if self._find_incident(condition.key) is None:
+                successor = self._create_incident(self.conditions[condition.key], at)
+                self._set_incident(replace(successor, follows_flapping=True))
 
     # Clusters that are paths of one ensemble
 

@@ -50,29 +50,45 @@ class AlertActions:
         self._now = now
 
     async def acknowledge(
-        self, incident_id: int, by: str, note: str = "", *, can_operate: Callable[[str], bool] = lambda _: True
+        self,
+        incident_id: int,
+        by: str,
+        note: str = "",
+        *,
+        can_operate: Callable[[str], bool] = lambda _: True,
+        includes: Callable[[Incident], bool] = lambda _: True,
     ) -> Incident:
         """Acknowledge an open incident, which stops repeats and escalation.
 
-        This includes incidents with the same cause that aren't more severe. `can_operate` returns whether the person is
-        an operator of a cluster. Raises LookupError, ValueError.
+        This covers incidents with the same cause that aren't worse, as far as the request `includes` them.
+        `can_operate` returns whether the person is an operator of a cluster. Raises LookupError, ValueError.
         """
         acknowledgement = Acknowledgement(
             at=self._now(),
             by=clean_line(by, description="your name"),
             note=clean_line(note, description="a note") if note.strip() else "",
         )
-        return await self._set_acknowledgement(incident_id, acknowledgement, can_operate)
+        return await self._set_acknowledgement(incident_id, acknowledgement, may_operate=can_operate, includes=includes)
 
     async def unacknowledge(
-        self, incident_id: int, by: str, *, can_operate: Callable[[str], bool] = lambda _: True
+        self,
+        incident_id: int,
+        by: str,
+        *,
+        can_operate: Callable[[str], bool] = lambda _: True,
+        includes: Callable[[Incident], bool] = lambda _: True,
     ) -> Incident:
         """Remove the acknowledgement of an incident and of those with the same cause. Raises LookupError."""
         L.log(NOTICE, "Acknowledgement removed.", struct_data={"incident": incident_id, "by": by})
-        return await self._set_acknowledgement(incident_id, None, can_operate)
+        return await self._set_acknowledgement(incident_id, None, may_operate=can_operate, includes=includes)
 
     async def _set_acknowledgement(
-        self, incident_id: int, acknowledgement: Acknowledgement | None, may_operate: Callable[[str], bool]
+        self,
+        incident_id: int,
+        acknowledgement: Acknowledgement | None,
+        *,
+        may_operate: Callable[[str], bool],
+        includes: Callable[[Incident], bool],
     ) -> Incident:
         changed_incidents = await self._live_store.write(
             set_acknowledgement,
@@ -80,6 +96,7 @@ class AlertActions:
             acknowledgement,
             cluster_lookup=self._dispatcher.settings.cluster_lookup,
             may_operate=may_operate,
+            includes=includes,
         )
         self._dispatcher.wake()
         self._on_incidents_changed(changed_incidents)

@@ -84,8 +84,12 @@ def _rank(finding: Finding) -> tuple[int, bool, int, bool]:
 def _is_urgent(level: Level, alerts: ClusterAlerts) -> bool:
     if alerts.silence is not None or level in (Level.OK, Level.CONNECTING):
         return False
-    has_critical_alert = any(alert.severity is Severity.CRITICAL for alert in _list_open_alerts(alerts))
-    return level is Level.CRITICAL or has_critical_alert or alerts.is_about_to_worsen
+    if alerts.is_about_to_worsen:
+        return True
+    critical_ids = {alert.id for alert in _list_open_alerts(alerts) if alert.severity is Severity.CRITICAL}
+    if critical_ids:
+        return not critical_ids <= alerts.silenced_ids
+    return level is Level.CRITICAL
 
 
 # The session and the probes

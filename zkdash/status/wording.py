@@ -75,8 +75,11 @@ def describe_condition(condition: ClusterCondition) -> Description:
     if not condition.rule:
         return zookeeper
 
+    if condition.problem is Problem.FLAPPING:
+        return Description("An alert is flapping, but not firing right now.", zookeeper.effect_on_clients)
+
     statement = as_sentence(format_rule_statement(condition.rule, subject="", is_open=True))
-    sentence = f"{statement} (flapping)." if condition.problem is Problem.FLAPPING else f"{statement}."
+    sentence = f"{statement}."
     if condition.impact is Impact.NONE:
         return Description(sentence, zookeeper.effect_on_clients)
     return Description(sentence, incident_types()[condition.rule].affected)

@@ -242,7 +242,7 @@ async def retry_after_repair(
 ) -> list[Row]:
     """Make a route's pending deliveries due, and resume what was given up but still matters.
 
-    An open incident that the receiver has never heard of is planned again, because its old message may include
+    An open incident whose latest alert never arrived is planned again, because its old message may include
     resolved ones. The resolved notices of incidents that it has heard of become pending again, and are returned.
     """
     is_of_route = deliveries.c.route == route
@@ -250,7 +250,13 @@ async def retry_after_repair(
 
     recent_ids = select_incident_ids_since(now - _MAX_REVIVED_RESOLUTION_AGE_MS)
     query = (
-        select(deliveries.c.id, deliveries.c.kind, deliveries.c.state, delivery_incidents.c.incident_id)
+        select(
+            deliveries.c.id,
+            deliveries.c.kind,
+            deliveries.c.state,
+            delivery_incidents.c.incident_id,
+            incidents.c.resolved_at,
+        )
         .join(delivery_incidents, delivery_incidents.c.delivery_id == deliveries.c.id)
         .join(incidents, incidents.c.id == delivery_incidents.c.incident_id)
         .where(is_of_route, incidents.c.id.in_(recent_ids))
@@ -261,7 +267,14 @@ async def retry_after_repair(
     last_link_by_incident = {link["incident_id"]: link for link in links}
     given_up = [link for link in last_link_by_incident.values() if link["state"] == "failed"]
 
-    unknown_ids = {link["incident_id"] for link in given_up} - known_ids
+    up_to_date_ids = set()
+    for link in links:
+        if link["state"] == "sent":
+            up_to_date_ids.add(link["incident_id"])
+        elif link["kind"] == "firing" and link["resolved_at"] is None:  # it has become worse
+            up_to_date_ids.discard(link["incident_id"])
+
+    unknown_ids = {link["incident_id"] for link in given_up} - up_to_date_ids
     is_unheard = and_(
         notifications.c.route == route, notifications.c.state == "told", notifications.c.incident_id.in_(unknown_ids)
     )
@@ -439,6 +452,7 @@ async def find_states_by_incident(connection: Connection, incident_ids: Collecti
             deliveries.c.number,
             deliveries.c.route,
             deliveries.c.state,
+            deliveries.c.kind,
             deliveries.c.tries,
             deliveries.c.sent_at,
             delivery_incidents.c.incident_id,
@@ -487,40 +501,48 @@ async def find_failing_since_by_route(connection: Connection, routes: Collection
 
 
 async def find_last_sent(
-    connection: Connection, routes: Collection[str], *, resolved_since: int | None = None
+    connection: Connection,
+    routes: Collection[str],
+    *,
+    resolved_since: int | None = None,
+    also_ids: Collection[int] = (),
 ) -> list[Row]:
     """Return each open incident about which a route accepted a message, with the `payload` of the newest one.
 
-    With `resolved_since` (UTC ms), this includes the resolved notices of incidents that resolved later. The rows also
-    have `route`, `incident_id`, `cluster` and `acknowledged_at`.
+    With `resolved_since` (UTC ms), this includes the resolved notices of incidents that resolved later. The incidents
+    with `also_ids` needn't be open. The rows also have `route`, `incident_id`, `cluster`, `acknowledged_at`,
+    `is_ongoing` and `is_silenced`.
     """
-    dropped_notification = select(notifications.c.id).where(
-        notifications.c.route == deliveries.c.route,
-        notifications.c.incident_id == incidents.c.id,
-        notifications.c.state == "dropped",
+    its_notification = select(notifications.c.id).where(
+        notifications.c.route == deliveries.c.route, notifications.c.incident_id == incidents.c.id
     )
-    is_relevant = and_(
-        incidents.c.resolved_at.is_(None), deliveries.c.kind != "resolved", ~dropped_notification.exists()
-    )
+    is_dropped = its_notification.where(notifications.c.state == "dropped").exists()
+    is_ongoing = incidents.c.resolved_at.is_(None) & ~is_dropped
+    is_relevant = and_(is_ongoing | incidents.c.id.in_(also_ids), deliveries.c.kind != "resolved")
     if resolved_since is not None:
         is_relevant |= and_(incidents.c.resolved_at >= resolved_since, deliveries.c.kind == "resolved")
 
+    incident_ids = union_all(
+        select(select_incident_ids_since(resolved_since).subquery()),
+        select(incidents.c.id).where(incidents.c.id.in_(also_ids)).correlate(None),
+    )
     newest_number = func.max(deliveries.c.number).label("number")
     query = (
         select(
             deliveries.c.route,
-            delivery_incidents.c.incident_id,
+            incidents.c.id.label("incident_id"),
             incidents.c.cluster,
             incidents.c.acknowledged_at,
+            is_ongoing.label("is_ongoing"),
+            its_notification.where(notifications.c.muted == "silenced").exists().label("is_silenced"),
             newest_number,
         )
+        .select_from(deliveries)
         .join(delivery_incidents, delivery_incidents.c.delivery_id == deliveries.c.id)
         .join(incidents, incidents.c.id == delivery_incidents.c.incident_id)
         .where(deliveries.c.route.in_(list(routes)), _WAS_SENT, is_relevant)
-        .where(delivery_incidents.c.incident_id.in_(select_incident_ids_since(resolved_since)))
-        .group_by(
-            deliveries.c.route, delivery_incidents.c.incident_id, incidents.c.cluster, incidents.c.acknowledged_at
-        )
+        .where(delivery_incidents.c.incident_id.in_(incident_ids))
+        .group_by(deliveries.c.route, incidents.c.id)
         .order_by(newest_number)
     )
     rows = await fetch(connection, query)

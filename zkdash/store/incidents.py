@@ -23,6 +23,7 @@ from sqlalchemy import (
 )
 from sqlalchemy.sql import ColumnElement
 
+from zkdash.common.events import Cause
 from zkdash.store.deliveries import IS_OPEN_NOTICE, IS_PENDING, drop_pending, select_incident_ids_since
 from zkdash.store.periods import ClusterPeriod, find_overlapping
 from zkdash.store.queries import Upsert, delete_first, execute_batch, fetch, fetch_one, select_distinct, update_rows
@@ -171,7 +172,7 @@ async def read_planning_rows(
     silence_rows, lost_rows, condition_rows, notification_rows = await execute_batch(
         connection,
         select_not_ended(now),
-        _select_clusters_firing(loss_rules),
+        _select_unreachable_clusters(loss_rules),
         select(conditions).where(conditions.c.look_at.is_not(None)),
         select_notifications.where(notifications.c.route.in_(routes)),
     )
@@ -191,13 +192,14 @@ async def find_open_with_muting(
 ) -> tuple[list[Row], MutingRows]:
     """Return the open incidents, and what may mute them."""
     open_rows, silence_rows, lost_rows = await execute_batch(
-        connection, _SELECT_OPEN, select_not_ended(now), _select_clusters_firing(loss_rules)
+        connection, _SELECT_OPEN, select_not_ended(now), _select_unreachable_clusters(loss_rules)
     )
     return open_rows, MutingRows(silence_rows, lost_clusters=frozenset(row["cluster"] for row in lost_rows))
 
 
-def _select_clusters_firing(rules: Collection[str]) -> Select[Any]:
-    return select(conditions.c.cluster).where(conditions.c.present, conditions.c.rule.in_(rules)).distinct()
+def _select_unreachable_clusters(loss_rules: Collection[str]) -> Select[Any]:
+    is_unreachable = conditions.c.rule.in_(loss_rules) & (conditions.c.cause != Cause.AUTH_FAILED.value)
+    return select(conditions.c.cluster).where(conditions.c.present, is_unreachable).distinct()
 
 
 async def find_next_check_times(connection: Connection, routes: Collection[str]) -> list[int]:

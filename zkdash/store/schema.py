@@ -200,6 +200,7 @@ incidents = _table_with_ids(
     Column("all_paths", Boolean, nullable=False, server_default=sa.false()),
     _phrases_column("reason_phrases"),
     _phrases_column("resolved_why_phrases"),
+    Column("follows_flapping", Boolean, nullable=False, server_default=sa.false()),
     Index(None, "cluster", "resolved_at"),
 )
 # The next two tables are derived from the events. They have no foreign keys, because events are deleted without them.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import time
 from collections.abc import Iterator
 
@@ -128,3 +129,21 @@ def test_alert_end_time_moves_until_the_incident_resolves() -> None:
 @pytest.mark.parametrize(("hold_s", "refresh_s"), [(10, 2), (300, 60), (600, 60), (86_400, 60)])
 def test_an_alert_is_sent_again_well_before_it_ends(hold_s: float, refresh_s: float) -> None:
     assert AlertmanagerSettings(("http://am",), hold_s=hold_s).refresh_s == refresh_s
+
+
+@pytest.mark.long
+async def test_real_alertmanager_notifies_anew_of_an_outage_that_follows_flapping(tmp_path):
+    flapping = incident(opened_at=format_iso_time(now() - 60_000))
+    ended = {**flapping, "resolved_at": format_iso_time(now() - 30_000)}
+    lasting = incident(id=99, opened_at=ended["resolved_at"], follows_flapping=True)
+
+    async with receiver() as person:
+        config = {
+            "route": {"receiver": "person", "group_wait": "0s", "group_interval": "1s"},
+            "receivers": [{"name": "person", "webhook_configs": [{"url": person.url, "send_resolved": False}]}],
+        }
+        with running_alertmanager(tmp_path, json.dumps(config)) as running:
+            await settings(running.url).refresh([flapping], now())
+            await until(lambda: len(person.hits) == 1)
+            await settings(running.url).refresh([ended, lasting], now())
+            await until(lambda: len(person.hits) == 2)

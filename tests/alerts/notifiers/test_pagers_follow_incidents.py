@@ -70,7 +70,7 @@ async def test_loss_after_an_acknowledged_warning_is_a_new_incident(store: Store
         await here.record(rule("orders", "no-leader", subject="", severity=Severity.CRITICAL))
         await here.rests()
         clock.advance(10)
-        await until(lambda: states(services) == ["resolved", "open"], what="a new incident")
+        await until(lambda: states(services) == ["acknowledged", "open"], what="a new incident")
 
 
 @pytest.mark.slow
@@ -105,4 +105,4 @@ async def test_loss_is_a_new_incident_while_the_acknowledgement_is_being_saved(
         await here.record(rule("orders", "no-leader", subject="", severity=Severity.CRITICAL))
         await until(lambda: is_loss_queued() and sender._worker.resting, what="the sender to see the loss")
         may_save.set()
-        await until(lambda: states(services) == ["resolved", "open"], what="a new incident")
+        await until(lambda: states(services) == ["acknowledged", "open"], what="a new incident")

@@ -15,7 +15,7 @@ from tests.support.builders.outages import PUBLIC_URL, outage, told
 from tests.support.fakes.receivers import Services
 from tests.support.until import until
 from zkdash.alerts.deliveries import DeliveryKind
-from zkdash.alerts.notifiers import SendResult, can_acknowledge, send
+from zkdash.alerts.notifiers import PagerThreads, SendResult, can_acknowledge, send
 
 pytestmark = pytest.mark.slow
 
@@ -58,7 +58,7 @@ def sending(services: Services, name: str, tmp_path: Path) -> Sending:
         ).alerts
         if kind is DeliveryKind.ACKNOWLEDGED and not can_acknowledge(route):
             return SendResult()
-        return await send(told(kind, *arguments), route, time.time_ns() // 1_000_000, special)
+        return await send(told(kind, *arguments), route, time.time_ns() // 1_000_000, PagerThreads(spared=special))
 
     return send_it
 

@@ -168,7 +168,7 @@ async def test_somebody_is_on_an_acknowledged_cluster_until_another_critical_inc
     alerts.current.set_pending_rules(
         "a", "RuleService", (PendingRule("disk-use", "", Severity.CRITICAL, now_ms() + 3_600_000),)
     )
-    await until(lambda: alerts.current.get("a").is_about_to_worsen)
+    await until(lambda: alerts.current.get("a").is_about_to_worsen and alerts.current.worker.resting)
     page = await site.text("/")
     assert "Acknowledged by Ada" in page
     assert ">Acknowledged <" in page

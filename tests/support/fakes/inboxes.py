@@ -21,6 +21,10 @@ class Inbox:
     messages: list[dict] = field(default_factory=list)
     open_alerts: dict[object, set[str]] = field(default_factory=dict)
     """The clusters of each."""
+    pages: list[str] = field(default_factory=list)
+    """The headline with which each alert opened. Whatever is added to an open alert wakes nobody."""
+    ringing: set[object] = field(default_factory=set)
+    """The open alerts that nobody has acknowledged, here or in zkdash."""
 
     @property
     def url(self):
@@ -40,6 +44,10 @@ class Inbox:
     def route(self, name="ops", **options):
         return AlertConfig(name, "webhook", settings=self, **options)
 
+    def acknowledge_all(self):
+        """Acknowledge on the receiver's own side, which zkdash never learns."""
+        self.ringing.clear()
+
     async def send(self, delivery, message, now):
         self.request_count += 1
         if self.status != 200:
@@ -54,7 +62,13 @@ class Inbox:
             key = thread_of(incident) if self.acknowledges else incident["id"]
             if kind == "resolved":
                 self.open_alerts.pop(key, None)
-            elif kind != "acknowledged":
+                self.ringing.discard(key)
+            elif kind == "acknowledged":
+                self.ringing.discard(key)
+            else:
+                if key not in self.open_alerts:
+                    self.pages.append(incident["headline"])
+                    self.ringing.add(key)
                 self.open_alerts.setdefault(key, set()).update(incident["clusters"])
         return SendResult(200)
 

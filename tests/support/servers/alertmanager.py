@@ -52,9 +52,9 @@ class RealAlertmanager:
 
 
 @contextlib.contextmanager
-def running_alertmanager(folder: Path) -> Iterator[RealAlertmanager]:
+def running_alertmanager(folder: Path, config: str = CONFIG) -> Iterator[RealAlertmanager]:
     """Run a single Alertmanager without clustering."""
-    (folder / "alertmanager.yml").write_text(CONFIG)
+    (folder / "alertmanager.yml").write_text(config)
     alertmanager = RealAlertmanager(port := free_port())
     with (folder / "log").open("wb") as log:
         process = subprocess.Popen(

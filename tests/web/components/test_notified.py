@@ -33,11 +33,12 @@ CRITICAL, WARNING, INFO = (incident(number, 0, severity) for number, severity in
 
 
 def test_acknowledge_button_covers_the_remaining_incidents() -> None:
-    text = '{% from "components/attention.html" import in_short %}{{ in_short(attention, ["prod"], "prod") }}'
+    text = '{% from "components/attention.html" import in_short %}'
+    text += '{{ in_short(attention, attention.waiting_groups, ["prod"], "prod") }}'
     template = environment().from_string(text)
     done = IncidentGroup((replace(CRITICAL, acknowledged_at=1, acknowledged_by="Ada"),))
     waiting = IncidentGroup((replace(WARNING, rule="fsync"),))
-    left = template.render(attention=AlertSummary((done, waiting), needs_acknowledgement=True))
+    left = template.render(attention=AlertSummary((done, waiting)))
     assert ("Acknowledged by" in left, "Unacknowledged: " in left, "<button" in left) == (False, True, True)
     none_left = template.render(attention=AlertSummary((done,)))
     assert ("Acknowledged by Ada at" in none_left, "<button" in none_left) == (True, False)

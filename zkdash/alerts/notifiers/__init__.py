@@ -11,17 +11,17 @@ from __future__ import annotations
 import asyncio
 import base64
 import json
-from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol, runtime_checkable
 from urllib.parse import parse_qsl, quote, unquote, urlsplit
 
+from zkdash.alerts.deliveries import Delivery, DeliveryKind
 from zkdash.common import plugins
 from zkdash.config.alerts import Settings, UnavailableNotifier
 
 if TYPE_CHECKING:
-    from zkdash.alerts.deliveries import Delivery
     from zkdash.config.alerts import AlertConfig
 
 Message = Mapping[str, Any]
@@ -64,19 +64,30 @@ def is_pager(route: AlertConfig) -> bool:
     return can_acknowledge(route) or bool(getattr(route.settings, "can_resolve_incidents", False))
 
 
+@dataclass(frozen=True, slots=True)
+class PagerThreads:
+    """How a message relates to the threads that are open at a pager."""
+
+    spared: Collection[str] = ()
+    """Threads that it must not resolve or acknowledge yet, because of their other incidents."""
+    left_behind: Sequence[Mapping[str, Any]] = ()
+    """Its incidents as they were last sent, if they have moved to another thread and nothing is left in that one."""
+
+
+_NO_THREADS = PagerThreads()
+
+
 async def send(
     delivery: Delivery,
     route: AlertConfig,
     now: int,
-    threads_to_reopen_or_spare: Collection[str] = (),
+    threads: PagerThreads = _NO_THREADS,
     *,
     is_already_resolved: bool = False,
 ) -> SendResult:
     """Make one attempt. Errors of the receiver or the network are returned, never raised.
 
-    For a firing message, a pager must open `threads_to_reopen_or_spare` again, because something worse has happened
-    since they were acknowledged. For others, it must not resolve or acknowledge them yet, because of their other
-    incidents. `is_already_resolved`: everything in this late message has resolved, and its title says so.
+    `is_already_resolved`: everything in this late message has resolved, and its title says so.
     """
     if isinstance(route.settings, UnavailableNotifier):  # not permanent: it's sent once somebody has fixed that
         return SendResult(error=f"the notifier {route.type} can't be loaded: run zkdash check for details")
@@ -89,18 +100,41 @@ async def send(
         _prefix, _, headline_of_title = data["title"].partition(": ")
         data["title"] = f"Already resolved: {headline_of_title}"
 
-    if threads_to_reopen_or_spare and data["kind"] == "firing":
-        message["reopened"] = threads_to_reopen_or_spare
-    elif threads_to_reopen_or_spare:
-        data["incidents"] = [
-            incident for incident in data["incidents"] if thread_of(incident) not in threads_to_reopen_or_spare
-        ]
-        if not data["incidents"]:
-            return SendResult(note="not sent: the receiver groups it with alerts that are still firing")
+    send_message = partial(_call_receiver, route.settings, route.type, now=now)
+    incidents = [incident for incident in data["incidents"] if thread_of(incident) not in threads.spared]
+    if data["incidents"] and not incidents:
+        result = SendResult(note="not sent: the receiver groups it with alerts that are still firing")
+    else:
+        result = await send_message(delivery, {**message, "data": {**data, "incidents": incidents}})
+    if result.error or not threads.left_behind:
+        return result
 
-    if any(plugin.is_built_in and plugin.name == route.type for plugin in plugins.load_plugins(plugins.NOTIFIERS)):
-        return await route.settings.send(delivery, message, now)
-    return await _guard_plugin(route.type, partial(route.settings.send, delivery, message, now))
+    # The new thread opens first. A retry repeats that, which a pager ignores.
+    closing = replace(delivery, id=f"{delivery.id}-replaced", kind=DeliveryKind.RESOLVED)
+    closing_result = await send_message(closing, _build_closing(message, threads.left_behind))
+    if closing_result.error:
+        return replace(closing_result, error=f"sent, but the earlier incident is still open: {closing_result.error}")
+    return result
+
+
+def _build_closing(message: Message, incidents: Sequence[Mapping[str, Any]]) -> Message:
+    text = "The problem has become more severe, and continues in another incident."
+    data = {
+        **message["data"],
+        "kind": DeliveryKind.RESOLVED.value,
+        "title": "Replaced by a more severe alert",
+        "text": text,
+        "incidents": [{**incident, "text": text} for incident in incidents],
+    }
+    return {**message, "type": "incidents.resolved", "data": data}
+
+
+async def _call_receiver(
+    receiver: Receiver, type_name: str, delivery: Delivery, message: Message, *, now: int
+) -> SendResult:
+    if any(plugin.is_built_in and plugin.name == type_name for plugin in plugins.load_plugins(plugins.NOTIFIERS)):
+        return await receiver.send(delivery, message, now)
+    return await _guard_plugin(type_name, partial(receiver.send, delivery, message, now))
 
 
 async def _guard_plugin(name: str, attempt: Callable[[], Awaitable[object]]) -> SendResult:

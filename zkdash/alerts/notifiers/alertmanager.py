@@ -212,6 +212,8 @@ def build_alert(incident: Mapping[str, Any], now_ms: int, settings: Alertmanager
     }
     if subject:
         labels["server"] = subject
+    if incident.get("follows_flapping"):  # with the labels of the flapping alert, Alertmanager would see nothing new
+        labels["zkdash_recurrence"] = str(incident["id"])
 
     description = incident.get("text") or "\n".join(list_details(incident))
     summary = f"No longer monitored: {headline(incident)}" if incident.get("unwatched") else headline(incident)

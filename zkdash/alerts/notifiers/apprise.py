@@ -202,22 +202,6 @@ class AppriseSettings:
         return first_failure or results[-1]
 
 
-async def reopen(incident: PagerIncident, *, close: _SendIncident, open_again: _SendIncident) -> SendResult:
-    """Replace an acknowledged incident at a pager with a new one.
-
-    What is added to an acknowledged incident pages nobody, so the attempt fails unless both requests are accepted.
-    """
-    close_result = await close(incident)
-    if not close_result.error:
-        return await open_again(incident)
-
-    if close_result.permanent:
-        await open_again(incident)  # this still pages if somebody has resolved the old incident at the pager
-    return replace(
-        close_result, error=f"the acknowledged incident couldn't be replaced with a new one: {close_result.error}"
-    )
-
-
 def _read_service_settings(
     reader: SectionReader, settings_type: type[AppriseSettings], example: str
 ) -> AppriseSettings | None:
@@ -410,9 +394,12 @@ def _notify(url: str, delivery: Delivery, message: Message) -> tuple[bool, list[
     service.throttle = count_and_throttle
 
     notify_type = _choose_notify_type(service, delivery, message)
-    accepted = [
-        _notify_incident(service, incident, notify_type) for incident in _fit_to_service(service, delivery, message)
-    ]
+    thread_attribute = _find_thread_attribute(service)
+    accepted = []
+    for incident in _fit_to_service(service, delivery, message):
+        if thread_attribute:
+            setattr(service, thread_attribute, incident.thread)
+        accepted.append(_notify_incident(service, incident, notify_type))
     if not all(accepted):
         return False, log_lines
     are_requests_counted = _get_service_name(service) not in _SERVICES_WITHOUT_THROTTLE
@@ -442,9 +429,22 @@ def _fit_to_service(service: Any, delivery: Delivery, message: Message) -> list[
 
 
 def _can_resolve_incidents(service: Any) -> bool:
-    """Such a service has a key `dedup`, which is None unless the URL sets it."""
-    supports_dedup_key = hasattr(service, "dedup")
-    return supports_dedup_key and service.dedup is None  # otherwise the URL has fixed the key
+    return bool(_find_thread_attribute(service))
+
+
+def _find_thread_attribute(service: Any) -> str:
+    """Return the attribute with the key by which a service groups messages; "" without one, or if the URL fixes it.
+
+    Left alone, Apprise gives Splunk On-Call one key for all alerts, and derives that of the others from the title.
+    """
+    match _get_service_name(service):
+        case "Splunk" if service.action == "map" and service.entity_id == f"{service.app_id}/{service.routing_key}":
+            return "entity_id"
+        case "SIGNL4" if service.action == "map" and not service.external_id:
+            return "external_id"
+        case "PagerTree" if service.action == "map" and not service.thirdparty:
+            return "thirdparty"
+    return "dedup" if getattr(service, "dedup", "") is None else ""
 
 
 def _get_service_name(service: Any) -> str:
@@ -452,11 +452,8 @@ def _get_service_name(service: Any) -> str:
 
 
 def _notify_incident(service: Any, incident: PagerIncident, notify_type: str) -> bool:
-    """Send one message. If the service keeps incidents, its thread names the one to open, update or resolve."""
     import apprise
 
-    if incident.thread:
-        service.dedup = incident.thread
     service.overflow_mode = apprise.OverflowMode.SPLIT
     sender = apprise.Apprise(asset=service.asset)
     sender.add(service)

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass, replace
-from functools import partial
 from typing import Any, ClassVar
 from urllib.parse import parse_qsl, quote, urlsplit
 
 from zkdash.alerts.deliveries import Delivery, DeliveryKind
 from zkdash.alerts.notifiers import Message, SendResult
-from zkdash.alerts.notifiers.apprise import AppriseSettings, define_apprise_notifier, parse_apprise_url, reopen
+from zkdash.alerts.notifiers.apprise import AppriseSettings, define_apprise_notifier, parse_apprise_url
 from zkdash.alerts.notifiers.text import PagerIncident, build_pager_incidents, cut
 from zkdash.config import values
 
@@ -49,8 +48,6 @@ class JiraSettings(AppriseSettings):
         async def send_incident(incident: PagerIncident) -> SendResult:
             if delivery.kind in _ACTION_BY_KIND:
                 return await change_alert(_ACTION_BY_KIND[delivery.kind], incident)
-            if incident.reopened:
-                return await reopen(incident, close=partial(change_alert, "close"), open_again=create_alert)
             return await create_alert(incident)
 
         result = await self.send_incidents(

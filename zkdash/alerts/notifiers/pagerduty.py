@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from functools import partial
 from typing import Any, ClassVar
 
 from zkdash.alerts.deliveries import Delivery, DeliveryKind
 from zkdash.alerts.notifiers import Message, SendResult
-from zkdash.alerts.notifiers.apprise import AppriseSettings, define_apprise_notifier, parse_apprise_url, reopen
+from zkdash.alerts.notifiers.apprise import AppriseSettings, define_apprise_notifier, parse_apprise_url
 from zkdash.alerts.notifiers.text import PagerIncident, build_pager_incidents, cut
 
 _ACTION_BY_KIND = {DeliveryKind.ACKNOWLEDGED: "acknowledge", DeliveryKind.RESOLVED: "resolve"}
@@ -34,15 +33,9 @@ class PagerDutySettings(AppriseSettings):
         service = parse_apprise_url(self.url)
         (url,) = self.list_service_urls()
 
-        async def send_event(action: str, incident: PagerIncident) -> SendResult:
-            return await self.post(url, build_event(service, incident, action), now)
-
         async def send_incident(incident: PagerIncident) -> SendResult:
-            if incident.reopened:
-                return await reopen(
-                    incident, close=partial(send_event, "resolve"), open_again=partial(send_event, "trigger")
-                )
-            return await send_event(_ACTION_BY_KIND.get(delivery.kind, "trigger"), incident)
+            action = _ACTION_BY_KIND.get(delivery.kind, "trigger")
+            return await self.post(url, build_event(service, incident, action), now)
 
         return await self.send_incidents(
             delivery, build_pager_incidents(delivery, message, _MAX_TEXT_LENGTH), send_incident

@@ -32,8 +32,6 @@ class PagerIncident:
     severity: str
     cluster: str = "zkdash"
     url: str = ""
-    reopened: bool = False
-    """Whether it was acknowledged, and something worse has happened since. Pagers only notify of a new incident."""
 
 
 def build_pager_incidents(
@@ -57,7 +55,6 @@ def build_pager_incidents(
             severity=incidents[0]["severity"],
             cluster=_describe_clusters(incidents),
             url=incidents[0].get("url") or "",
-            reopened=thread in message.get("reopened", ()),
         )
         for thread, incidents in incidents_by_thread.items()
     ]

@@ -448,8 +448,8 @@ async def get_incident(request: web.Request) -> IncidentDetails:
 async def acknowledge_incident(request: web.Request) -> IncidentDetails:
     """Acknowledge an incident.
 
-    This stops repeat notifications and escalation, also for other open incidents with the same `group`, except more
-    severe ones. The resolution is still sent.
+    This stops repeat notifications and escalation, also for other open incidents with the same `group`, except those
+    with a higher severity or a worse impact. The resolution is still sent.
     """
     person, incident = await incident_pages.find_incident_as_operator(request)
     body = await read_json(request, ("by", "note"))

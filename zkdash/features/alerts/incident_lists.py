@@ -14,7 +14,7 @@ from zkdash.alerts.causes import IncidentGroup, group_by_cause
 from zkdash.alerts.deliveries import Notification
 from zkdash.alerts.incidents import CLUSTER_IS_GONE, NO_LEADER, Incident
 from zkdash.alerts.queries import DeliveryProgress, SilencedIncident
-from zkdash.alerts.silences import Silence, SilenceSource
+from zkdash.alerts.silences import Silence, SilenceSource, find_silences_of_incident
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Severity
 from zkdash.common.priority import in_slices
@@ -31,7 +31,13 @@ from zkdash.web.components.notified import (
     find_next_escalation,
     hide_routes_of_other_clusters,
 )
-from zkdash.web.components.open_alerts import group_open_alerts, is_silenced, list_open_alerts, needs_acknowledgement
+from zkdash.web.components.open_alerts import (
+    group_open_alerts,
+    is_silenced,
+    list_alerts_to_acknowledge,
+    list_open_alerts,
+    needs_acknowledgement,
+)
 from zkdash.web.core import ZKDASH
 from zkdash.web.core.failures import read_or_none
 from zkdash.web.core.permissions import is_for_share_link
@@ -64,6 +70,7 @@ class IncidentRow:
     """None while the database can't be read."""
     escalation: NotificationLine | None
     needs_acknowledgement: bool
+    to_acknowledge: Sequence[Incident]
     is_silenced: bool
     silence: Silence | None
     """A visible silence that covers all main incidents or, unless `is_silenced`, any incident."""
@@ -79,8 +86,8 @@ class IncidentRow:
 
     @property
     def acknowledged(self) -> bool:
-        """Whether all of the incidents have been acknowledged."""
-        return self.group.first.is_acknowledged and self.group.unacknowledged is None
+        """Whether all incidents that aren't silenced have been acknowledged."""
+        return self.group.first.is_acknowledged and not self.to_acknowledge
 
     @property
     def still_open_count(self) -> int:
@@ -282,6 +289,7 @@ def _build_row(visible: Visible, group: IncidentGroup, data: _NotificationData |
         notified=None if data is None else _describe_notifications(alerts, group, data, clusters),
         escalation=escalation,
         needs_acknowledgement=first.is_open and needs_acknowledgement(group, visible.unfiltered),
+        to_acknowledge=list_alerts_to_acknowledge(group, visible.unfiltered),
         is_silenced=is_row_silenced,
         silence=silence,
         last_data_at=alerts.find_time_of_last_data(first),
@@ -330,7 +338,7 @@ def _find_silence_of_all(
     alerts: VisibleAlerts, incidents: Sequence[Incident], data: _NotificationData
 ) -> Silence | None:
     for silence in data.silences:
-        if all(silence.matchers.matches_incident(incident, alerts.names_of_clusters) for incident in incidents):
+        if all(find_silences_of_incident([silence], incident, alerts.names_of_clusters) for incident in incidents):
             return silence
     return None
 

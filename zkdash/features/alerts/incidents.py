@@ -26,6 +26,7 @@ from zkdash.store.incidents import IncidentFilter
 from zkdash.store.outages import OutageFilter
 from zkdash.web.components.alert_history import Entry, list_acknowledgements, read_notification_history, sort_by_time
 from zkdash.web.components.applications import build_application_url, find_application, summarize_problems
+from zkdash.web.components.open_alerts import build_acknowledgement_filter
 from zkdash.web.core import ZKDASH, forms
 from zkdash.web.core.audit import write_audit_entry
 from zkdash.web.core.editions import is_for_first_edition_link
@@ -191,18 +192,19 @@ async def _read_history(visible: Visible, incident: Incident, group: IncidentGro
 
 
 async def acknowledge(request: web.Request) -> web.Response:
-    """POST /alerts/incidents/{id}/acknowledge (by, note, back): `back` is the page to return to"""
+    """POST /alerts/incidents/{id}/acknowledge (by, note, shown, back): `back` is the page to return to"""
     person, incident = await find_incident_as_operator(request)
-    form = await read_form(request, ("by", "note", "back"))
+    form = await read_form(request, ("by", "note", "shown", "back"))
     errors: dict[str, str] = {}
     by = forms.determine_actor(request, person, form, errors)
     note = read_text_field(form, "note", MAX_NOTE_LENGTH, errors)
     if errors:
         return await _render_page(request, incident, errors=errors, status=400)
 
+    includes = build_acknowledgement_filter(incident, set(form["shown"].split()), request.app[ZKDASH])
     try:
         await request.app[ZKDASH].alerts.actions.acknowledge(
-            incident.id, by, note, can_operate=person.permissions.can_operate
+            incident.id, by, note, can_operate=person.permissions.can_operate, includes=includes
         )
     except ValueError as error:
         return await _render_page(request, incident, errors={"note": str(error)}, status=400)

@@ -89,13 +89,11 @@ ALERT_SUMMARIES = (
         (IncidentGroup((_LOST,)),),
         notified=(NotificationLine("ops", "Notified ops", EXAMPLE_TIME),),
         next=NotificationLine("boss", "Escalates to boss", EXAMPLE_TIME + HOUR_MS),
-        needs_acknowledgement=True,
     ),
     AlertSummary((IncidentGroup((_ACKNOWLEDGED,)),)),
     AlertSummary(
         (IncidentGroup((_LOST,)),),
         notified=(NotificationLine("ops", "Delivery to ops failed", bad=True),),
-        needs_acknowledgement=True,
     ),
     AlertSummary(
         silence=Silence(

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import re
-from collections.abc import AsyncGenerator, Awaitable, Callable, Hashable, Sequence
+from collections.abc import AsyncGenerator, Hashable, Sequence, Set
 from contextlib import suppress
+from functools import partial
 from typing import Any, NamedTuple
 
 from aiohttp import web
@@ -12,6 +13,7 @@ from cachetools import TTLCache
 from markupsafe import Markup
 
 from zkdash.access.permissions import OPERATOR_OF_ALL, Permissions, Person, restrict_to_clusters
+from zkdash.alerts.actions import AlertNotShown
 from zkdash.alerts.incidents import Incident
 from zkdash.common.clock import now_ms
 from zkdash.features.overview.board import BOARD, Board
@@ -19,6 +21,7 @@ from zkdash.features.overview.cards import ANY_STATE
 from zkdash.features.overview.groups import Grouping, parse_grouping
 from zkdash.features.overview.table import COLUMN_TITLES, DEFAULT_ORDER, SortOrder, parse_order
 from zkdash.web.components.notified import AlertSummary
+from zkdash.web.components.open_alerts import build_acknowledgement_filter
 from zkdash.web.core import RAIL_VIEWS, ZKDASH, forms
 from zkdash.web.core.assets import choose_encoding, compress, get_assets
 from zkdash.web.core.audit import write_audit_entry
@@ -323,12 +326,13 @@ async def serve_favicon(request: web.Request) -> web.Response:
 
 
 async def acknowledge_clusters(request: web.Request) -> web.Response:
-    """POST /acknowledge (clusters, by, back, undo): acknowledge all open incidents; `back` is the page to return to
+    """POST /acknowledge (clusters, shown, by, back, undo): acknowledge unsilenced incidents, and return to `back`
 
-    With `undo`, remove what the same person has acknowledged within the last minute.
+    `shown` limits them to these versions. With `undo`, remove what the same person has acknowledged within the last
+    minute.
     """
     person = require_person(request)
-    form = await read_form(request, ("clusters", "by", "back", "undo"))
+    form = await read_form(request, ("clusters", "shown", "by", "back", "undo"))
     clusters = _select_operated_clusters(request, person, form["clusters"])
 
     problems: dict[str, str] = {}
@@ -336,10 +340,15 @@ async def acknowledge_clusters(request: web.Request) -> web.Response:
     if problems:
         raise InvalidFields(problems)
 
-    for cluster in clusters:
-        await _change_acknowledgements(request, cluster, actor, undo=bool(form["undo"]))
+    if form["undo"]:
+        for cluster in clusters:
+            await _undo_acknowledgements(request, cluster, actor)
+        message = "unacknowledged"
+    else:
+        shown_versions = set(form["shown"].split())
+        counts = [await _acknowledge_shown(request, cluster, actor, shown_versions) for cluster in clusters]
+        message = forms.to_acknowledged_flash(clusters) if any(counts) else "nothing-acknowledged"
 
-    message = "unacknowledged" if form["undo"] else forms.to_acknowledged_flash(clusters)
     response = forms.redirect(find_form_page_url(request, form, url_for("/")), message)
     return forms.remember_name(response, actor)
 
@@ -361,26 +370,39 @@ def _select_operated_clusters(request: web.Request, person: Person, comma_separa
     return operated_names
 
 
-async def _change_acknowledgements(request: web.Request, cluster: str, actor: str, *, undo: bool) -> None:
-    alert_service = request.app[ZKDASH].alerts
-    alert_summary = request.app[BOARD].cards.alerts.get(cluster)
+async def _acknowledge_shown(request: web.Request, cluster: str, actor: str, shown_versions: Set[str]) -> int:
+    """Return the number of causes that were acknowledged."""
+    dashboard = request.app[ZKDASH]
     can_operate = require_person(request).permissions.can_operate
 
-    incidents: Sequence[Incident]
-    apply_change: Callable[..., Awaitable[Incident]]
-    if undo:
-        incidents = _find_undoable_incidents(alert_summary, actor, now_ms())
-        apply_change = alert_service.actions.unacknowledge
-        audit_action = "incident-unacknowledge"
-    else:
-        incidents = alert_summary.waiting
-        apply_change = alert_service.actions.acknowledge
-        audit_action = "incident-acknowledge"
+    acknowledged_count = 0
+    for group in request.app[BOARD].cards.alerts.get(cluster).waiting_groups:
+        incident = group.first
+        includes = build_acknowledgement_filter(incident, shown_versions, dashboard)
+        with suppress(LookupError, AlertNotShown):  # it has resolved, opened or become worse in the meantime
+            await dashboard.alerts.actions.acknowledge(incident.id, actor, can_operate=can_operate, includes=includes)
+            await write_audit_entry(
+                request, "incident-acknowledge", f"incident {incident.id}", cluster=cluster, by=actor
+            )
+            acknowledged_count += 1
+    return acknowledged_count
 
-    for incident in incidents:
-        with suppress(LookupError):  # it has resolved in the meantime
-            await apply_change(incident.id, actor, can_operate=can_operate)
-            await write_audit_entry(request, audit_action, f"incident {incident.id}", cluster=cluster, by=actor)
+
+async def _undo_acknowledgements(request: web.Request, cluster: str, actor: str) -> None:
+    actions = request.app[ZKDASH].alerts.actions
+    can_operate = require_person(request).permissions.can_operate
+
+    for incident in _find_undoable_incidents(request.app[BOARD].cards.alerts.get(cluster), actor, now_ms()):
+        includes = partial(_were_acknowledged_together, incident)
+        with suppress(LookupError, AlertNotShown):  # it has changed in the meantime
+            await actions.unacknowledge(incident.id, actor, can_operate=can_operate, includes=includes)
+            await write_audit_entry(
+                request, "incident-unacknowledge", f"incident {incident.id}", cluster=cluster, by=actor
+            )
+
+
+def _were_acknowledged_together(incident: Incident, other: Incident) -> bool:
+    return incident.acknowledged_at == other.acknowledged_at
 
 
 def _find_undoable_incidents(alerts: AlertSummary, actor: str, now: int) -> list[Incident]:

@@ -8,6 +8,8 @@ from collections.abc import Iterable, Sequence
 from markupsafe import Markup
 
 from zkdash.access.permissions import OPERATOR_OF_ALL, Permissions
+from zkdash.alerts.causes import IncidentGroup, get_cause_name
+from zkdash.alerts.incidents import LOST
 from zkdash.alerts.wording import describe_observation
 from zkdash.common.clock import now_ms
 from zkdash.common.words import count
@@ -93,6 +95,7 @@ class ProblemRows:
             status for status in self._cards.list_applications(card, sees_all_paths) if status.model
         ]
         is_only_problem_elsewhere = condition.is_serving and condition.needs_attention
+        waiting = self._list_waiting_groups(cards_in_row, viewer)
 
         return fragment(
             "overview/_row.html",
@@ -120,6 +123,8 @@ class ProblemRows:
             application_titles=list_distinct_titles(readable_applications),
             # Their alerts
             alerts=alerts,
+            waiting=waiting,
+            lists_waiting=_has_other_causes(waiting, condition.rule or LOST),
             alert_observation=describe_observation(status.alert) if status.alert else "",
             names_to_acknowledge=self._list_names_to_acknowledge(cards_in_row),
         )
@@ -127,6 +132,7 @@ class ProblemRows:
     def _render_simultaneous_losses(self, group: Sequence[Card], viewer: Permissions) -> Markup:
         """Render clusters that were lost at the same time as one row."""
         names_to_acknowledge = self._list_names_to_acknowledge(group)
+        waiting = self._list_waiting_groups(group, viewer)
         watched_ensemble_count = self._groups.count_ensembles(self._cards.list_visible(OPERATOR_OF_ALL))
         state_labels = {card.word for card in group}
         filter_texts = [
@@ -145,6 +151,8 @@ class ProblemRows:
             filter_text=" ".join(filter_texts),
             alerts=self._cards.get_redacted_alerts(names_to_acknowledge[0], viewer),
             names_to_acknowledge=names_to_acknowledge,
+            waiting=waiting,
+            lists_waiting=_has_other_causes(waiting, LOST),
             connection_count=self._count_connections_before_outage(group),
             lane=self._history.render_lane(group[0].cluster, now_ms()),
         )
@@ -158,11 +166,22 @@ class ProblemRows:
                 connections_by_ensemble[self._groups.get_ensemble_name(card)] = impact.connections
         return sum(connections_by_ensemble.values())
 
+    def _list_waiting_groups(self, cards: Iterable[Card], viewer: Permissions) -> list[IncidentGroup]:
+        groups = []
+        for card in cards:
+            groups += self._cards.get_redacted_alerts(card.cluster.name, viewer).waiting_groups
+        return groups
+
     def _list_names_to_acknowledge(self, cards: Sequence[Card]) -> list[str]:
         """Return the names of the clusters that have something to acknowledge, or else of all."""
         names = [card.cluster.name for card in cards]
         unacknowledged_names = [name for name in names if self._cards.alerts.get(name).needs_acknowledgement]
         return unacknowledged_names or names
+
+
+def _has_other_causes(groups: Iterable[IncidentGroup], shown_rule: str) -> bool:
+    """Return whether there is more to acknowledge than the problem that a row describes."""
+    return any(get_cause_name(group.first.rule) != get_cause_name(shown_rule) for group in groups)
 
 
 def _describe_location(ensemble_status: EnsembleStatus | None) -> str:

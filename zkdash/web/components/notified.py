@@ -10,12 +10,11 @@ from zkdash.alerts.current import ExpectedNotification
 from zkdash.alerts.deliveries import Delivery, DeliveryKind, DeliveryState, Notification, NotificationState
 from zkdash.alerts.incidents import ClusterLookup, Incident
 from zkdash.alerts.queries import DeliveryProgress
-from zkdash.alerts.silences import Matchers, Silence
+from zkdash.alerts.silences import Matchers, Silence, SilenceDraft, find_silences_of_incident
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Severity
 from zkdash.common.words import count, listed
 from zkdash.config.alerts import AlertConfig
-from zkdash.web.components.open_alerts import needs_acknowledgement
 from zkdash.web.core import Dashboard
 from zkdash.web.core.reader import Reader
 from zkdash.web.core.words import format_rule_name
@@ -181,8 +180,7 @@ class AlertSummary:
     silence: Silence | None = None
     silenced_until: int | None = None
     partial_silence: Silence | None = None
-    needs_acknowledgement: bool = False
-    """Whether an incident is neither acknowledged nor silenced, as on the page of alerts."""
+    silenced_ids: frozenset[int] = frozenset()
 
     @property
     def summary(self) -> tuple[NotificationLine, str]:
@@ -204,9 +202,22 @@ class AlertSummary:
         return self.groups[0] if self.groups else None
 
     @property
+    def waiting_groups(self) -> list[IncidentGroup]:
+        """The incidents that are neither acknowledged nor silenced, by cause, unless they are only informational."""
+        groups = [IncidentGroup(tuple(self._list_unacknowledged(group))) for group in self.groups]
+        return [group for group in groups if group.incidents and group.first.severity is not Severity.INFO]
+
+    @property
     def waiting(self) -> tuple[Incident, ...]:
         """The incidents to acknowledge, one per cause."""
-        return tuple(incident for group in self.groups if (incident := group.unacknowledged) is not None)
+        return tuple(group.first for group in self.waiting_groups)
+
+    @property
+    def needs_acknowledgement(self) -> bool:
+        return bool(self.waiting_groups)
+
+    def _list_unacknowledged(self, group: IncidentGroup) -> list[Incident]:
+        return group.without(self.silenced_ids).unacknowledged_incidents
 
     @property
     def is_silenced(self) -> bool:
@@ -214,14 +225,14 @@ class AlertSummary:
         return self.silence is not None or self.partial_silence is not None
 
     @property
-    def unacknowledged(self) -> Incident | None:
-        """The incident to acknowledge. Acknowledging it covers its whole group."""
-        return self.group.unacknowledged if self.group else None
+    def unacknowledged(self) -> list[Incident]:
+        """The incidents of the first group that are neither acknowledged nor silenced."""
+        return self._list_unacknowledged(self.group) if self.group else []
 
     @property
     def acknowledged(self) -> Incident | None:
         """The incident that shows who acknowledged the group, if the whole group is acknowledged."""
-        if self.group is None or self.unacknowledged is not None:
+        if self.group is None or self.unacknowledged:
             return None
         return next((incident for incident in self.group.incidents if incident.acknowledged_at is not None), None)
 
@@ -250,7 +261,7 @@ def summarize_alerts(dashboard: Dashboard, cluster: str, now: int) -> AlertSumma
     return replace(
         without_incidents,
         groups=groups,
-        needs_acknowledgement=any(needs_acknowledgement(group, dashboard) for group in groups),
+        silenced_ids=alerts.silenced_ids,
         notified=describe_group_notifications(
             worst_group.incidents,
             notifications_by_incident,
@@ -354,21 +365,26 @@ def preview_silence(matchers: Matchers, clusters: Iterable[ClusterFacts], dashbo
         return "No matching clusters."
 
     lookup = ClusterLookup(lambda name: label_by_cluster.get(name, name), dashboard.clusters.on_same_ensemble)
-    incident_ids: set[int] = set()
+    silences: set[Silence | SilenceDraft] = {SilenceDraft(matchers, reason="", author="")}
+    for name in label_by_cluster:
+        silences.update(dashboard.alerts.current.get(name).partial_silences)
+
+    matching_by_id: dict[int, Incident] = {}
     for name in covered_clusters:
         for group in dashboard.alerts.current.get(name).groups:
-            incident_ids.update(
-                incident.id for incident in group.incidents if matchers.matches_incident(incident, lookup)
-            )
+            matching_by_id |= {each.id: each for each in group.incidents if matchers.matches_problem(each)}
+    incidents = [each for each in matching_by_id.values() if find_silences_of_incident(silences, each, lookup)]
 
-    preview = f"Silences {count(len(covered_clusters), 'cluster')}, {count(len(incident_ids), 'active alert')}"
+    preview = f"Silences {count(len(covered_clusters), 'cluster')}, {count(len(incidents), 'active alert')}"
     if other_filters := _describe_filters_besides_clusters(matchers):
         preview += f" (only {other_filters})"
 
     covered_names = set(covered_clusters)
     if all(covered_names.issuperset(lookup.clusters_on_same_ensemble(name)) for name in covered_clusters):
         return f"{preview}."
-    return f"{preview}. Alerts that also affect other clusters on the same servers aren't silenced."
+    return (
+        f"{preview}. Alerts that also affect other clusters on the same servers are sent unless those are silenced too."
+    )
 
 
 def _describe_filters_besides_clusters(matchers: Matchers) -> str:

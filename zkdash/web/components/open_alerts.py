@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence, Set
 
-from zkdash.alerts.causes import IncidentGroup, group_by_cause
+from zkdash.alerts.causes import IncidentGroup, group_by_cause, is_consequence_of
 from zkdash.alerts.incidents import CLUSTER_IS_GONE, LOST, NEVER_CONNECTED, NO_ANSWER, Incident
 from zkdash.common.events import Severity
 from zkdash.web.components.lost_at_once import group_simultaneous_losses
@@ -44,19 +44,36 @@ def count_alerts_to_acknowledge(visible: Visible) -> int:
 
 def needs_acknowledgement(entry: IncidentGroup, dashboard: Dashboard) -> bool:
     """Return whether an entry has an alert that is neither acknowledged, silenced nor only informational."""
-    alerts = tuple(
-        alert for alert in entry.incidents if alert.severity is not Severity.INFO and not is_silenced(alert, dashboard)
-    )
-    return IncidentGroup(alerts).unacknowledged is not None
+    return any(alert.severity is not Severity.INFO for alert in list_alerts_to_acknowledge(entry, dashboard))
+
+
+def list_alerts_to_acknowledge(entry: IncidentGroup, dashboard: Dashboard) -> list[Incident]:
+    """Return the alerts of an entry that are neither acknowledged nor silenced."""
+    alerts = tuple(alert for alert in entry.incidents if not is_silenced(alert, dashboard))
+    return IncidentGroup(alerts).unacknowledged_incidents
 
 
 def is_silenced(alert: Incident, dashboard: Dashboard) -> bool:
     """Return whether a silence of its cluster covers an open alert."""
     current = dashboard.alerts.current.get(alert.cluster)
-    lookup = dashboard.alerts.names
-    return current.silence is not None or any(
-        silence.matchers.matches_incident(alert, lookup) for silence in current.partial_silences
-    )
+    return current.silence is not None or alert.id in current.silenced_ids
+
+
+def build_acknowledgement_filter(
+    alert: Incident, shown_versions: Set[str], dashboard: Dashboard
+) -> Callable[[Incident], bool]:
+    """Return whether a button for an alert covers another: its page showed that, or it's only a consequence.
+
+    Scripts name no versions. Silenced alerts are left out, so that they repeat and escalate after their silence.
+    """
+
+    def includes(other: Incident) -> bool:
+        if is_silenced(other, dashboard) and not is_silenced(alert, dashboard):
+            return False
+        was_shown = not shown_versions or other.version in shown_versions
+        return was_shown or is_consequence_of(other, alert, dashboard.alerts.names)
+
+    return includes
 
 
 def _merge_groups(groups: Sequence[IncidentGroup]) -> IncidentGroup:

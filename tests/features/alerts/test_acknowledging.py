@@ -1,0 +1,113 @@
+"""Acknowledge acts only on what its page shows."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import replace
+
+import pytest
+
+from tests.support.services.past import rule
+from tests.support.until import until
+from tests.support.website.html import Page
+from tests.support.website.site import running_site
+from tests.support.website.trouble import report_rule, wait_for_record
+from zkdash.alerts.silences import Matchers, SilenceDraft
+from zkdash.common.clock import now_ms
+from zkdash.common.events import Severity
+from zkdash.store.incidents import find_open
+
+OURS = {"Sec-Fetch-Site": "same-origin"}
+EVERY_PAGE = pytest.mark.parametrize("path", ["/", "/alerts", "/clusters/a", "/alerts/incidents/1"])
+
+
+@pytest.fixture
+async def site(tmp_path):
+    async with running_site(tmp_path, "a") as running:
+        yield running
+
+
+async def report(site, observation):
+    observation = replace(observation, at=now_ms())
+    site.platform.events.record(observation)
+    await wait_for_record(site, observation)
+
+
+async def click_acknowledge(site, html):
+    form = re.search(r'<form [^>]*action="([^"]*/acknowledge)".*?</form>', html, re.DOTALL)
+    fields = {tag["name"]: tag["value"] for _, tag in Page(form[0]).tags if tag.get("type") == "hidden"}
+    response = await site.client.post(form[1], data={**fields, "by": "ada"}, headers=OURS)
+    await until(lambda: site.platform.alerts.current.worker.resting)
+    return await response.text()
+
+
+async def list_acknowledged_ids(site):
+    return [row["id"] for row in await site.platform.store.read(find_open) if row["acknowledged_at"]]
+
+
+async def silence_rules(site, *rules):
+    draft = SilenceDraft(Matchers(rules=rules), reason="work", author="ada", ends_at=now_ms() + 3_600_000)
+    await site.platform.alerts.actions.add_silence(draft)
+    await until(lambda: site.platform.alerts.current.worker.resting)
+
+
+@EVERY_PAGE
+async def test_alerts_that_opened_after_the_page_was_shown_stay_unacknowledged(site, path):
+    await report(site, rule("a", "server-down"))
+    html = await site.text(path)
+    await report(site, rule("a", "server-down", subject="zk2:2181"))
+    await report_rule(site, "a", "diverged")
+
+    await click_acknowledge(site, html)
+    assert await list_acknowledged_ids(site) == [1]
+
+
+@EVERY_PAGE
+async def test_alert_that_became_critical_after_the_page_was_shown_stays_unacknowledged(site, path):
+    await report(site, rule("a", "server-down"))
+    html = await site.text(path)
+    await report(site, rule("a", "server-down", severity=Severity.CRITICAL))
+
+    assert "Nothing was acknowledged" in await click_acknowledge(site, html)
+    assert await list_acknowledged_ids(site) == []
+
+
+@EVERY_PAGE
+async def test_silenced_alerts_stay_unacknowledged(site, path):
+    await report_rule(site, "a", "server-down")
+    await report(site, rule("a", "followers-behind"))
+    await report(site, rule("a", "fsync"))
+    await silence_rules(site, "followers-behind", "fsync")
+
+    await click_acknowledge(site, await site.text(path))
+    assert await list_acknowledged_ids(site) == [1]
+    assert "Acknowledged by ada" in Page(await site.text(path)).text
+
+
+async def test_cluster_whose_alerts_are_all_silenced_is_not_listed_as_unacknowledged(site):
+    await report_rule(site, "a", "server-down")
+    assert "Unacknowledged" in await site.text("/")
+    await silence_rules(site, "server-down")
+    assert "Unacknowledged" not in await site.text("/")
+
+
+async def test_overview_names_each_cause_that_its_button_acknowledges(site):
+    await report_rule(site, "a", "sync-timeout")
+    await report(site, rule("a", "certificate"))
+    html = await site.text("/")
+    assert re.search(r"Unacknowledged: [^<]+,[^<]*certificate", html)
+
+    await click_acknowledge(site, html)
+    assert await list_acknowledged_ids(site) == [1, 2]
+
+
+async def test_acknowledging_a_server_does_not_cover_the_outage_and_undo_keeps_it(site):
+    await report_rule(site, "a", "server-down")
+    await report_rule(site, "a", "no-leader")
+    await site.platform.alerts.actions.acknowledge(1, "ben")
+    assert await list_acknowledged_ids(site) == [1]
+
+    await click_acknowledge(site, await site.text("/"))
+    assert await list_acknowledged_ids(site) == [1, 2]
+    await site.client.post("/acknowledge", data={"clusters": "a", "by": "ada", "undo": "1"}, headers=OURS)
+    assert await list_acknowledged_ids(site) == [1]

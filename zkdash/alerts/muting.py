@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 
-from zkdash.alerts.incidents import CLUSTER_IS_GONE, ClusterLookup, Incident
+from zkdash.alerts.incidents import CLUSTER_IS_GONE, STATE_RULES, ClusterLookup, Incident
 from zkdash.alerts.silences import Silence, find_silences_of_incident
 from zkdash.common.events import Severity
 from zkdash.config.alerts import AlertConfig
@@ -47,6 +47,10 @@ class PlanningContext:
     """When this process last recovered from a problem of its own, None if it had none."""
     started_at: int | None = None
     """When it began to watch, None if it took over while it was already watching."""
+    is_confirmed_loss: Callable[[Incident], bool] = lambda _incident: False
+    """Whether an incident is about a loss that no stall of zkdash explains."""
+    overloaded_until: int = 0
+    """When the last hold because of stalls ended. The planner may not have run at all during it."""
 
     @property
     def watching_since(self) -> int | None:
@@ -69,9 +73,8 @@ class Mute:
 def find_mute(route: AlertConfig, incident: Incident, context: PlanningContext) -> Mute | None:
     """Return what holds back notifications about an incident; None if nothing does."""
     now = context.now
-    hold = context.hold
-    if hold is not None and abs(now - hold.since) < MAX_HOLD_MS:  # the clock may have been set back
-        return Mute(HELD, f"on hold: {hold.reason}", until=hold.since + MAX_HOLD_MS)
+    if held := _find_hold(incident, context):
+        return held
 
     affected_clusters = context.cluster_lookup.affected_clusters(incident)
     if incident.rule not in CLUSTER_IS_GONE and context.lost_clusters.issuperset(affected_clusters):
@@ -94,6 +97,19 @@ def _build_silence_mute(silences: Sequence[Silence], now: int) -> Mute:
     reason = f"silenced by {silences[0].author}" if len(silences) == 1 else "silenced"
     ends = [end for silence in silences if (end := silence.until(now)) is not None]
     return Mute(SILENCED, reason, until=min(ends, default=None), silence_ids=tuple(silence.id for silence in silences))
+
+
+def _find_hold(incident: Incident, context: PlanningContext) -> Mute | None:
+    hold = context.hold
+    if hold is None or (hold.is_pause and context.is_confirmed_loss(incident)):
+        return None
+
+    since = hold.since
+    if hold.is_pause and incident.rule in STATE_RULES:
+        since = max(since, incident.opened_at)  # however long zkdash is overloaded, each stall may cost its sessions
+    if abs(context.now - since) >= MAX_HOLD_MS:  # the clock may have been set back
+        return None
+    return Mute(HELD, f"on hold: {hold.reason}", until=since + MAX_HOLD_MS)
 
 
 def _should_wait_for_possible_loss(route: AlertConfig, incident: Incident, context: PlanningContext) -> bool:

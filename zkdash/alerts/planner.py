@@ -25,6 +25,7 @@ from zkdash.alerts.incidents import (
     NOTIFIED_LATE_SUFFIX,
     SESSION_LOSS_RULES,
     SESSION_REPLACED,
+    STATE_RULES,
     ClusterLookup,
     Incident,
     IncidentKey,
@@ -306,6 +307,8 @@ def _decide_next_step(
         return _Candidate(notification, incident, previous.keys)
     if incident.is_unwatched and notification.state is NotificationState.WAITING:
         return previous.skip("it's no longer monitored")
+    if notification.muted == HELD and context.is_confirmed_loss(incident):
+        notification = replace(notification, muted="", why="")
 
     candidate = _Candidate(
         _reset_future_times(notification, context.now),
@@ -370,7 +373,14 @@ def _decide_first_message(candidate: _Candidate, route: AlertConfig, context: Pl
         if had_to_wait and resolved_before_due:
             return candidate.skip("it resolved before the notification was due")
 
-        is_long_over = context.now - incident.resolved_at > _MAX_FIRING_DELAY_MS
+        is_confirmed_loss = context.is_confirmed_loss(incident)
+        resolved_during_overload = incident.resolved_at <= context.overloaded_until <= context.now
+        if resolved_during_overload and incident.rule in STATE_RULES and not is_confirmed_loss:
+            return candidate.skip("it resolved while zkdash itself had a problem")
+
+        # A loss that only an overload has delayed gets its usual messages.
+        was_delayed = is_confirmed_loss and (context.hold is not None or incident.opened_at <= context.overloaded_until)
+        is_long_over = context.now - incident.resolved_at > _MAX_FIRING_DELAY_MS and not was_delayed
         resolved_during_own_problem = incident.resolved_at <= (context.recovered_at or 0) + _MIN_DELAY_AFTER_OUTAGE_MS
         if is_long_over and resolved_during_own_problem:
             return candidate.skip("it resolved while zkdash itself had a problem")

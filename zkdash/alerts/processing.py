@@ -53,6 +53,8 @@ class AlertSettings:
     redactor: Redactor = field(default_factory=Redactor)
     describe_status: DescribeStatus = lambda _cluster, _alerts: None
     hold: AlertHold | None = None
+    is_confirmed_loss: Callable[[Incident], bool] = lambda _incident: False
+    overloaded_until: int = 0
     recovered_at: int | None = None
     started_at: int | None = None
     replicas_differ: Callable[[], bool] = lambda: False
@@ -112,6 +114,8 @@ def build_planning_context(settings: AlertSettings, rows: MutingRows, now: int) 
         silences=tuple(Silence.from_row(row) for row in rows.silences),
         lost_clusters=rows.lost_clusters,
         hold=settings.hold,
+        overloaded_until=settings.overloaded_until,
+        is_confirmed_loss=settings.is_confirmed_loss,
         cluster_lookup=settings.cluster_lookup,
         recovered_at=settings.recovered_at,
         started_at=settings.started_at,

@@ -11,6 +11,7 @@ from dataclasses import replace
 from functools import partial
 
 from zkdash.alerts.cluster_status import DescribeStatus
+from zkdash.alerts.confirmed_losses import ConfirmedLosses
 from zkdash.alerts.current_alerts import CurrentAlerts
 from zkdash.alerts.database_outage import DatabaseOutageReporter
 from zkdash.alerts.deliveries import Delivery, DeliveryKind, DeliveryState
@@ -88,6 +89,7 @@ class AlertService(AlertQueries, Service):
         self._store = store
         self._live_store = events.live_store
         self._now = now
+        self._confirmed_losses = ConfirmedLosses(bus, ensemble, on_confirmed=self._on_loss_confirmed, now=now)
 
         self._unpublished_incidents: list[Incident] = []
         """Those that the last transaction of events has changed, until it's committed."""
@@ -216,6 +218,7 @@ class AlertService(AlertQueries, Service):
             replicas_differ=self._replicas_differ,
             describe_status=self._describe_status,
             is_watched=self._is_watched,
+            is_confirmed_loss=self._confirmed_losses.includes,
             closes_unwatched=False,
         )
 
@@ -280,19 +283,27 @@ class AlertService(AlertQueries, Service):
         return "" if self.settings.hold is None else self.settings.hold.reason
 
     def set_hold(self, problem: OwnProblem | None) -> None:
-        """Hold back all alerts for at most 5 minutes, because zkdash may have a problem. None ends the hold."""
+        """Hold back alerts for at most 5 minutes, because zkdash may have a problem. None ends the hold."""
         settings = self.settings
         previous_hold = settings.hold
         if problem is not None:
             since = self._now() if previous_hold is None else previous_hold.since
             settings = replace(settings, hold=AlertHold(problem.reason, since, is_pause=problem.is_pause))
+            if not problem.is_pause:
+                self._confirmed_losses.start_over()
         elif previous_hold is not None:
             # After a pause, zkdash has watched again since the hold began.
             recovered_at = previous_hold.since if previous_hold.is_pause else self._now()
             settings = replace(settings, hold=None, recovered_at=recovered_at)
+            if previous_hold.is_pause:
+                settings = replace(settings, overloaded_until=self._now())
 
         self._dispatcher.configure(settings)
         self._bus.publish(HOLD_CHANGED)
+
+    def _on_loss_confirmed(self) -> None:
+        if self.settings.hold is not None:
+            self.recheck()
 
     # From an event to a delivery
 

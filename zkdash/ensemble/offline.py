@@ -9,12 +9,16 @@ from __future__ import annotations
 from collections.abc import Collection
 from dataclasses import dataclass
 
+from zkdash.ensemble.verdict import Health, Verdict
+
 MIN_CLUSTERS = 3
 MIN_HOSTS = 2
 SIMULTANEOUS_FAILURE_WINDOW_MS = 10_000
 """Clusters count as failing together if their last answers are within this time of each other."""
 MAX_LOOP_DELAY_S = 3.0
 """If the event loop was delayed by more than this, zkdash may have missed answers."""
+ON_TIME_LOOP_DELAY_S = 0.1
+"""With a longer delay, connecting may take seconds, because it needs many turns of the event loop."""
 LOOP_DELAY_AFTEREFFECT_S = 10.0
 """How long a delay of the event loop may affect the results."""
 
@@ -55,6 +59,14 @@ def find_own_problem(
         return OwnProblem(reason, is_pause=True, unnoticed_s=loop_delay_s + since_loop_delay_s)
     reason = find_connectivity_problem(clusters)
     return OwnProblem(reason) if reason else None
+
+
+def is_outage_proven_without_timeouts(verdict: Verdict) -> bool:
+    """Return whether there is no quorum even if silent servers are fine. A stall of zkdash makes any seem silent."""
+    if verdict.health is not Health.NO_QUORUM:
+        return False
+    failed_count = len(verdict.down) + len(verdict.looking) + len(verdict.out_of_quorum)
+    return not verdict.silent or verdict.servers - failed_count < (verdict.quorum_size or 1)
 
 
 def find_connectivity_problem(clusters: Collection[Reachability]) -> str:

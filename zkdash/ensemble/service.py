@@ -24,6 +24,7 @@ from zkdash.common.tasks import TimedCache, Work, add_task
 from zkdash.config import Config
 from zkdash.ensemble.offline import (
     MAX_LOOP_DELAY_S,
+    ON_TIME_LOOP_DELAY_S,
     OwnProblem,
     Reachability,
     find_connectivity_problem,
@@ -32,7 +33,7 @@ from zkdash.ensemble.offline import (
 from zkdash.ensemble.prober import EnsembleProber
 from zkdash.ensemble.receivers import ReceiverStatus, check_receivers
 from zkdash.ensemble.samples import Sample
-from zkdash.ensemble.topics import OFFLINE_CHANGED, SERVERS_SAMPLED, VERDICT_CHANGED
+from zkdash.ensemble.topics import OFFLINE_CHANGED, RAN_ON_TIME, SERVERS_SAMPLED, VERDICT_CHANGED
 from zkdash.ensemble.verdict import NOT_PROBED, EnsembleStatus, account_for_stuck_writes
 from zkdash.zookeeper.admin.commands import ProbeClient
 from zkdash.zookeeper.states import WriteStatus
@@ -242,6 +243,10 @@ class EnsembleService(Service):
         if holds_alerts != self._holds_alerts or (holds_alerts and has_changed):
             self._holds_alerts = holds_alerts
             self._hold_alerts(problem if holds_alerts else None)
+
+        can_connect = not file_shortage_reason and not find_connectivity_problem(reachabilities)
+        if can_connect and loop_delay_s <= ON_TIME_LOOP_DELAY_S:
+            self._bus.publish(RAN_ON_TIME, SELF_CHECK_INTERVAL_S)
 
 
 def describe_file_shortage() -> str:

@@ -39,12 +39,18 @@ FILTERED_URLS = {
         "/timeline?q=acme&view=outages",
         "/timeline?q=acme&view=elections",
         "/timeline?q=none&view=events",
+        "/timeline?cluster=acme-eu&cluster=acme-us&view=outages",
         "/timeline?cluster=acme-eu&view=outages",
     ),
     "/timeline/outages/{id}": ("/timeline/outages/{outage}?cluster=acme-eu",),
     "/timeline/events/{id}": ("/timeline/events/{event}?cluster=acme-eu",),
     "/timeline/events/{id}/story": ("/timeline/events/{event}/story?cluster=acme-eu",),
-    "/alerts": ("/alerts?cluster=acme-eu",),
+    "/alerts": (
+        "/alerts?cluster=acme-eu",
+        "/alerts?cluster=acme-eu&cluster=acme-us",
+        "/alerts?q=acme",
+        "/alerts?q=ACME+critical",
+    ),
     "/alerts/history": ("/alerts/history?cluster=acme-eu", "/alerts/history?state=over"),
     "/alerts/incidents/{id}": ("/alerts/incidents/{incident}?cluster=acme-eu",),
     "/clusters/{name}": ("/clusters/acme-eu",),
@@ -199,3 +205,11 @@ async def test_recording_problem_names_neither_the_database_nor_other_subtrees(s
         assert "can't be stored" in problem
         assert "db.internal" not in problem
         assert recorder.list_problems("acme", "/unrecorded") == []
+
+
+async def test_shared_holder_does_not_count_the_other_znodes_of_the_session(site: Site) -> None:
+    own, shared = await read_as_creator_and_reader(site, "/clusters/acme/holder?path=/open/member")
+
+    assert "Other ephemeral znodes" in own
+    assert "Session" in shared
+    assert "Other ephemeral znodes" not in shared

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 
 from aiohttp import web
 from markupsafe import Markup
 
+from zkdash.access.permissions import restrict_to_clusters
 from zkdash.alerts.causes import IncidentGroup, group_by_cause
 from zkdash.alerts.deliveries import Notification
 from zkdash.alerts.incidents import CLUSTER_IS_GONE, NO_LEADER, Incident
@@ -23,7 +24,7 @@ from zkdash.features.alerts.receivers import Receiver, read_receivers
 from zkdash.features.alerts.tabs import Tabs, read_tabs
 from zkdash.store.incidents import IncidentFilter
 from zkdash.timeline.wording import is_momentary
-from zkdash.web.components.labels import find_common_parts
+from zkdash.web.components.labels import find_common_parts, keep_named_clusters
 from zkdash.web.components.lost_at_once import MIN_GROUP_SIZE
 from zkdash.web.components.notified import (
     NotificationLine,
@@ -38,7 +39,6 @@ from zkdash.web.components.open_alerts import (
     list_open_alerts,
     needs_acknowledgement,
 )
-from zkdash.web.core import ZKDASH
 from zkdash.web.core.failures import read_or_none
 from zkdash.web.core.permissions import is_for_share_link
 from zkdash.web.core.query import Query
@@ -131,8 +131,13 @@ async def show_overview(request: web.Request) -> web.Response:
     visible = visible_to(request)
     shows_only_matches = bool(wanted.strip()) and is_for_share_link(request)
     required_words = wanted.lower().split() if shows_only_matches else []
-    overview = await read_or_none(request.app[ZKDASH], _read_overview(visible, required_words))
-    overview = overview or _recall_overview(visible, required_words)
+    overview = await _read_or_recall_overview(visible, required_words)
+    if shows_only_matches:
+        # Clusters on the same servers share rows. Only fewer permissions keep a neighbour's routes and notes out.
+        matching = await _find_matching_clusters(visible, overview, required_words)
+        visible = Visible(visible.unfiltered, restrict_to_clusters(visible.permissions, matching))
+        narrowed = await _read_or_recall_overview(visible, required_words)
+        overview = replace(narrowed, tabs=replace(narrowed.tabs, has_more_problems=overview.tabs.has_more_problems))
 
     clusters = set(visible.clusters.names())
     return render(
@@ -146,6 +151,29 @@ async def show_overview(request: web.Request) -> web.Response:
         has_clusters=bool(clusters),
         quiet_cluster_count=len(clusters.difference(*(row.clusters for row in overview.active))),
     )
+
+
+async def _find_matching_clusters(visible: Visible, overview: _Overview, words: Sequence[str]) -> list[str]:
+    """Return the clusters whose own alerts have all words, unless the words name another one on the same servers."""
+    matching = set()
+    for row in [*overview.active, *overview.resolved]:
+        alerts_by_cluster: dict[str, list[Incident]] = {}
+        for alert in row.group.incidents:
+            for cluster in visible.alerts.list_affected_clusters(alert):
+                alerts_by_cluster.setdefault(cluster, []).append(alert)
+
+        async for cluster in in_slices(list(alerts_by_cluster)):
+            on_same_servers = {cluster, *visible.alerts.names_of_clusters.clusters_on_same_ensemble(cluster)}
+            labels = {name: visible.clusters.label(name) for name in on_same_servers if visible.clusters.sees(name)}
+            named = keep_named_clusters(labels, words)
+            if cluster in named and _has_all_words(visible, IncidentGroup(tuple(alerts_by_cluster[cluster])), words):
+                matching.add(cluster)
+    return sorted(matching)
+
+
+async def _read_or_recall_overview(visible: Visible, required_words: Sequence[str]) -> _Overview:
+    overview = await read_or_none(visible.unfiltered, _read_overview(visible, required_words))
+    return overview or _recall_overview(visible, required_words)
 
 
 async def _read_overview(visible: Visible, required_words: Sequence[str]) -> _Overview:

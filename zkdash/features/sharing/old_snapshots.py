@@ -1,7 +1,8 @@
-"""Remove from snapshots of versions up to 1.2.0 what their readers shouldn't get.
+"""Remove from snapshots of versions up to 1.3.0 what their readers shouldn't get.
 
-Those versions rendered a filtered page with all clusters, and only marked rows as hidden. A snapshot can't be rendered
-again, so its markup is cut when it's served. The classes, ids and texts here are those of the released templates.
+Up to 1.2.0, a filtered page had all clusters, and rows were only marked as hidden. 1.3.0 showed too much on two pages.
+A snapshot can't be rendered again, so its markup is cut when it's served.
+The classes, ids and texts here are those of the released templates.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ from markupsafe import Markup
 from zkdash.features.sharing.pages import SharedPage
 from zkdash.features.sharing.snapshot_markup import Element, parse_snapshot
 from zkdash.features.sharing.snapshot_styles import MARK
+from zkdash.web.components.labels import keep_named_clusters
 from zkdash.web.core.failures import GENERIC_STORE_ERROR
 from zkdash.zookeeper.paths import is_within
 
@@ -26,6 +28,8 @@ ACKNOWLEDGEMENT_NOTE = re.compile(r"(?<= acknowledged): “")
 RECORDED_ROOTS = re.compile(r"Recorded( now)?:")
 CHILD_TOTAL = re.compile(r", [\d,]+ in all")
 ABOUT_ALL_CLIENTS = re.compile(r"owns? ephemeral znodes|sessions open: the last request")
+OTHER_EPHEMERALS = re.compile(r"Other ephemeral|Showing the first|None\b|Unknown: no server|[\d,]+ outside ")
+LOST_AT_ONCE = re.compile(r"\d+ clusters at once")
 NOTHING_SENT_OR_SILENCED = ("not tried", "nothing sent yet", "Nothing has been sent yet.", "No silences.")
 NO_MATCHES = """<p class="blank"><strong>No cluster matches this link's filter.</strong></p>"""
 REDUCED_ROW = Markup('<article class="{classes}">{state}<h3 class="cluster__name">{labels}</h3></article>')
@@ -39,7 +43,7 @@ def redact_snapshot(
     `other_routes` are the alert routes of the clusters that its URL leaves out.
     """
     if mark := MARK.match(html):
-        return Markup(html[mark.end() :])  # noqa: S704 - sanitized when the link was made
+        return _redact_marked_snapshot(html[mark.end() :], shared, name_by_label)
 
     page = parse_snapshot(html)
     _remove_all(element for element in page.walk() if "hidden" in element.attributes)
@@ -48,6 +52,20 @@ def redact_snapshot(
     _remove_routes(page, other_routes)
     _apply_filter(page, shared, name_by_label)
     return _to_markup(page)
+
+
+def _redact_marked_snapshot(html: str, shared: SharedPage, name_by_label: Mapping[str, str]) -> Markup:
+    words = shared.request.query.get("q", "").lower().split()
+    if shared.route == "/alerts" and words:
+        page = parse_snapshot(html)
+        for row in page.find_by_class("incident"):
+            _remove_neighbours(row, words, name_by_label)
+        return _to_markup(page)
+    if shared.route == "/clusters/{name}/holder":
+        page = parse_snapshot(html)
+        _remove_other_ephemerals(page)
+        return _to_markup(page)
+    return Markup(html)  # noqa: S704 - sanitized when the link was made
 
 
 def _apply_filter(page: Element, shared: SharedPage, name_by_label: Mapping[str, str]) -> None:
@@ -72,8 +90,7 @@ def _apply_filter(page: Element, shared: SharedPage, name_by_label: Mapping[str,
         case "/clusters/{name}/apps/{app}":
             _redact_application(page, path)
         case "/clusters/{name}/holder":
-            _remove_all(page.find_by_class("children--paths"))
-            _remove_all(note for note in page.find_by_class("soft") if note.text.startswith("Showing the first"))
+            _remove_other_ephemerals(page)
         case "/clusters/{name}/znodes" | "/clusters/{name}/znodes/{path}":
             _cut_off(page.find_by_class("pager"), CHILD_TOTAL)
 
@@ -214,6 +231,38 @@ def _reduce_to_matching_members(row: Element, query: Mapping[str, str], name_by_
 
 
 # Other pages
+
+
+def _remove_neighbours(row: Element, words: list[str], name_by_label: Mapping[str, str]) -> None:
+    """Reduce a row of Alerts to the clusters that the filter names. Its details may be those of any of its clusters."""
+    label_by_name = {name_by_label.get(label, label): label for label in _list_labels_in_row(row, name_by_label)}
+    named = keep_named_clusters(label_by_name, words)
+    if len(named) == len(label_by_name):
+        return
+
+    for where in row.find_by_class("incident__where"):
+        where.children = [Markup("; ").join(label_by_name[name] for name in named)]
+    _remove_all(row.find_by_class("incident__why", "incident__others"))
+    for cell in row.find_by_tag("td"):
+        column = cell.attributes.get("data-label")
+        if column == "Notifications":
+            cell.children = ['<p class="soft">Hidden</p>']
+        elif column != "Duration":
+            _remove_all(cell.find_by_class("table__note"))
+
+
+def _list_labels_in_row(row: Element, known_labels: Collection[str]) -> list[str]:
+    text = "".join(where.text for where in row.find_by_class("incident__where")[:1]).strip()
+    if LOST_AT_ONCE.match(text):
+        text = row.find_by_class("incident__why")[0].text.strip().partition(". ")[0]
+    if text in known_labels:
+        return [text]
+    return text.split("; " if "; " in text else ", ")
+
+
+def _remove_other_ephemerals(page: Element) -> None:
+    _remove_all(page.find_by_class("children--paths"))
+    _remove_all(line for line in page.find_by_tag("h4") + page.find_by_tag("p") if OTHER_EPHEMERALS.match(line.text))
 
 
 def _remove_comparison_with_other_clusters(page: Element) -> None:

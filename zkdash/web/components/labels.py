@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from functools import lru_cache
 
 REGION = re.compile(
@@ -42,3 +42,13 @@ def find_common_parts(labels: Sequence[str]) -> str:
 def casefold_parts(label: str) -> frozenset[str]:
     """Return a label's parts for comparisons that ignore case."""
     return frozenset(part.casefold() for part in split_label(label))
+
+
+def keep_named_clusters(label_by_name: Mapping[str, str], words: Sequence[str]) -> list[str]:
+    """Return the clusters that a filter's lower-case words pick out among these; all if the words name none of them."""
+    text_by_name = {name: f"{name} {label}".lower() for name, label in label_by_name.items()}
+    all_texts = " ".join(text_by_name.values())
+    naming_words = [word for word in words if word in all_texts]
+    if all(word in label_by_name for word in naming_words) and len(naming_words) > 1:  # a list, such as "shop payroll"
+        return naming_words
+    return [name for name, text in text_by_name.items() if all(word in text for word in naming_words)]

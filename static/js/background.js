@@ -83,7 +83,9 @@ function findPageUrl({ push, replace, request: { method, action } }) {
 
 document.addEventListener("htmx:config:request", ({ detail: { ctx } }) => {
   failedByTarget.delete(ctx.target);
-  ctx.fetch = (url, options) => request(url, { ...options, pageUrl: findPageUrl(ctx) });
+  // htmx's own timeout looks like a cancelled request, so a page would never notice that zkdash hangs.
+  const limit = ctx.sourceElement.matches("[data-refreshes]") ? { signal: AbortSignal.timeout(RETRY_TIMEOUT_MS) } : {};
+  ctx.fetch = (url, options) => request(url, { ...options, ...limit, pageUrl: findPageUrl(ctx) });
 });
 document.addEventListener("htmx:error", ({ detail: { ctx, error } }) => {
   if (error instanceof NoResponse && ctx.request.method === "GET") failedByTarget.set(ctx.target, ctx);

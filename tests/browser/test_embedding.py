@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import dataclass
@@ -21,6 +22,15 @@ WIKI = """\
     location = /wiki {{
         default_type text/html;
         return 200 '<iframe src="https://127.0.0.1:{port}$args" width=1000 height=600></iframe>';
+    }}
+    location = /grafana {{
+        default_type text/html;
+        return 200 '<iframe src="https://127.0.0.1:{port}$args"
+            sandbox credentialless referrerpolicy=no-referrer></iframe>';
+    }}
+    location = /only-scripts {{
+        default_type text/html;
+        return 200 '<iframe src="https://127.0.0.1:{port}$args" sandbox=allow-scripts></iframe>';
     }}
     location / {{
 """
@@ -117,3 +127,30 @@ def test_team_view_with_a_password_can_be_browsed_in_a_frame(wiki: Wiki, page: P
     frame.get_by_role("navigation", name="Main").get_by_role("link", name="Clusters").click()
     expect(frame.locator("main")).to_contain_text("prod")
     expect(frame.locator("#live")).to_have_attribute("data-state", "live")
+
+
+def create_urls(wiki: Wiki) -> list[str]:
+    """Return each kind of page that can be embedded and keeps itself up to date."""
+    port = wiki.zkdash.port
+    team_view = share(port, "/", kind="team", name="Kafka", clusters="prod")
+    return ["/status/shop", share(port, "/"), share(port, "/?view=wall"), team_view]
+
+
+@pytest.mark.parametrize("host_page", ["grafana", "only-scripts"])
+def test_page_in_a_sandbox_has_styles_and_says_that_it_is_not_live(wiki: Wiki, page: Page, host_page: str) -> None:
+    tab = page.context.new_page()  # blocked scripts are errors in its console
+    frame = tab.frame_locator("iframe")
+    for url in create_urls(wiki):
+        tab.goto(f"https://localhost:{wiki.port}/{host_page}?{url}")
+
+        expect(frame.get_by_text(re.compile(r"Not live\. This is the state at [\d :-]+ UTC")), url).to_be_visible()
+        expect(frame.locator("body"), url).to_have_css("font-family", re.compile("Inter"))
+
+    tab.goto(f"https://localhost:{wiki.port}/{host_page}?{share(wiki.zkdash.port, '/', kind='fixed')}")
+    expect(frame.locator("body")).to_have_css("font-family", re.compile("Inter"))
+
+
+def test_page_in_a_plain_frame_has_no_warning(wiki: Wiki, page: Page) -> None:
+    tab = page.context.new_page()  # a wall may not keep the display awake from a frame, which its console says
+    for url in create_urls(wiki):
+        expect(wiki.embed(tab, url).locator(".not-live"), url).to_have_css("display", "none")

@@ -86,3 +86,16 @@ def test_page_refreshes_again_after_an_error_of_zkdash(site: ZkDashProcess, open
     page.unroute_all()
     page.clock.fast_forward(REFRESH_MS)
     expect(page.locator("#headline")).to_have_text("Partial outage")
+
+
+def test_page_says_that_it_is_out_of_date_while_zkdash_hangs(site: ZkDashProcess, open_page: OpenPage) -> None:
+    page = open_page(own=True)
+    page.clock.install()
+    page.goto(site.url("/status/house"))
+    page.route("**/status/house", lambda _route: None)
+
+    with page.expect_request("**/status/house"):
+        page.clock.run_for(30_000)
+    page.clock.run_for(15_000)
+
+    expect(page.locator("#outdated")).to_contain_text("may be out of date")

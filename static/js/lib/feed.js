@@ -1,7 +1,7 @@
 // One websocket of a page: keeps it connected, polls without it, and checks that the page has what zkdash has sent.
 // hx-ws opens it and swaps its messages. docs/contributing/live-pages.md describes them.
 import { setClock } from "./clock.js";
-import { hasTypedText } from "./reload.js";
+import { closePage, hasTypedText } from "./reload.js";
 import { reportResponse, request } from "./request.js";
 import { findFault, readStamp } from "./stamp.js";
 
@@ -12,10 +12,11 @@ const MAX_DELAY_MS = 3000;
 const POLL_INTERVAL_MS = 5000;
 const POLL_RETRY_DELAY_MS = 2000;
 const POLL_TIMEOUT_MS = 4000;
-// The close code of a shared link that has ended.
+// The close code and the HTTP status of a share link that has ended.
 const REVOKED = 1008;
+const GONE = 410;
 // Signed out, or the page no longer exists: a reload says why.
-const REFUSED = [400, 401, 403, 410];
+const REFUSED = [400, 401, 403];
 
 const readClocks = () => ({ steady: performance.now(), wall: Date.now() });
 // The steady clock may stop while the machine sleeps, and the wall clock may be set back.
@@ -88,7 +89,7 @@ export class Feed {
     if (this.socket === "open") this.#attemptAt = readClocks();
     else this.hasFailed = true;
     this.socket = "closed";
-    if (code === REVOKED) this.needsReload = true;
+    if (code === REVOKED) closePage();
     else this.#pollUntilOpen();
     this.#onChange();
   }
@@ -205,7 +206,8 @@ export class Feed {
       this.#applyHeartbeat(JSON.parse(heartbeat));
     } else {
       this.isAnswered = false;
-      if (REFUSED.includes(response?.status)) this.#reload();
+      if (response?.status === GONE) closePage();
+      else if (REFUSED.includes(response?.status)) this.#reload();
     }
   }
 }

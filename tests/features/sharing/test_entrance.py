@@ -117,3 +117,13 @@ async def test_client_with_too_many_waiting_guesses_is_told_to_wait(site, monkey
     assert response.headers["Retry-After"] == "10"
     assert await response.text() == "Too many requests. Try again shortly."
     assert is_private(response)
+
+
+async def test_open_page_learns_that_its_link_has_ended_although_its_address_is_throttled(site, monkeypatch):
+    monkeypatch.setattr(throttle, "MAX_WAITING_GUESSES", 0)
+
+    await site.text(f"/s/{'x' * 43}/live", 410)
+    reloaded = await site.client.get(f"/s/{'x' * 43}")
+
+    assert reloaded.status == 429
+    assert reloaded.headers["Refresh"] == "300"

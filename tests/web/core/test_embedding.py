@@ -58,3 +58,14 @@ def test_sites_are_normalised(tmp_path: Path) -> None:
 )
 def test_invalid_sites_are_reported(tmp_path: Path, text: str, advice: str) -> None:
     assert advice in Configured(tmp_path).error(f"[web]\nembed_in = {text}\n")
+
+
+async def test_sandboxed_frame_gets_styles_and_fonts_but_nothing_else(tmp_path: Path) -> None:
+    from_sandbox = {"Sec-Fetch-Site": "cross-site", "Sec-Fetch-Mode": "no-cors", "Sec-Fetch-Dest": "style"}
+    async with running_site(tmp_path, "prod", web=WebConfig(embed_in=(WIKI,))) as site:
+        await site.text("/static/0/css/all.css", headers=from_sandbox)
+        font = await site.client.head("/static/0/vendor/inter/inter-latin-wght-normal.woff2", headers=from_sandbox)
+        assert font.headers["Access-Control-Allow-Origin"] == "*"
+
+        for path in ("/static/0/js/live.js", "/acts.css", f"{LINK}/clusters/prod/znodes/snapshot.css"):
+            await site.text(path, 403, headers=from_sandbox)

@@ -18,9 +18,11 @@ from zkdash.web.core import ZKDASH
 from zkdash.web.core.audit import MAX_AUDIT_TEXT_LENGTH, write_audit_entry
 from zkdash.web.core.forms import read_form
 from zkdash.web.core.middleware import is_in_frame
+from zkdash.web.core.permissions import get_route
 from zkdash.web.core.rendering import environment
 from zkdash.web.core.urls import url_for
 
+UPDATES_ROUTE = "/s/{token}/live"
 TICKET_COOKIE = "zkdash-share"
 TICKET_TTL_S = 12 * 3600
 MIN_REJECTION_TIME_S = 0.3
@@ -112,8 +114,11 @@ async def reject_link(request: web.Request, started_at: float) -> web.Response:
     throttle = request.app[SHARING].throttle
     client_address = request.remote or ""
     try:
-        async with throttle.turn(client_address):
+        if get_route(request) == UPDATES_ROUTE:  # an open page would give up waiting, and keep its content
             throttle.record_failure(client_address)
+        else:
+            async with throttle.turn(client_address):
+                throttle.record_failure(client_address)
     except TooManyGuesses:
         return _reject_too_many_guesses()
 
@@ -126,9 +131,8 @@ async def reject_link(request: web.Request, started_at: float) -> web.Response:
 
 def _reject_too_many_guesses() -> web.Response:
     """Return 429 for a client that sends new guesses before its earlier ones were answered."""
-    return web.Response(
-        status=429, text="Too many requests. Try again shortly.", headers=PRIVACY_HEADERS | {"Retry-After": "10"}
-    )
+    headers = PRIVACY_HEADERS | {"Retry-After": "10", "Refresh": str(REJECTED_RELOAD_S)}
+    return web.Response(status=429, text="Too many requests. Try again shortly.", headers=headers)
 
 
 async def record_visit(request: web.Request, share: ShareLink) -> None:

@@ -40,7 +40,7 @@ def setup(app: App) -> None:
     shared_page_updates = Live(SHARED_PAGE_TOPICS, guard=viewer.end_updates_if_expired)
     site.add_page("/s/{token}", team_pages.open_link, RequiredRole.NOTHING, live=shared_page_updates)
     site.add_action("/s/{token}", entrance.unlock_link, RequiredRole.NOTHING)
-    site.add_resource("/s/{token}/live", team_pages.serve_updates, RequiredRole.NOTHING)
+    site.add_resource(entrance.UPDATES_ROUTE, team_pages.serve_updates, RequiredRole.NOTHING)
     site.add_resource("/s/{token}/snapshot.css", viewer.serve_snapshot_styles, RequiredRole.NOTHING)
     site.add_resource("/s/{token}/{page:.*}", team_pages.show_page, RequiredRole.NOTHING)
     site.add_action("/s/{token}/{page:.*}", entrance.unlock_link, RequiredRole.NOTHING)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import ipaddress
+import re
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -36,6 +37,8 @@ OTHER_ORIGINS = frozenset({"same-site", "cross-site"})
 """The values of Sec-Fetch-Site for pages with another scheme, host or port."""
 STATUS_PREFIX = "/status/"
 SHARE_LINK_PREFIX = "/s/"
+STYLES_AND_FONTS = re.compile(r"/static/.+\.(css|woff2)")
+SNAPSHOT_STYLES = re.compile(r"/s/[^/]+/snapshot\.css")
 FRAME_DESTINATIONS = frozenset({"iframe", "frame"})
 """The values of Sec-Fetch-Dest for a page in a frame."""
 OUTSIDE_BASE_PATH = """\
@@ -234,7 +237,7 @@ def refuse_foreign_read(request: web.Request) -> None:
     opens_page = headers.get("Sec-Fetch-Mode") == "navigate" and headers.get("Sec-Fetch-Dest", "document") == "document"
     opens_allowed_frame = is_in_frame(request) and may_be_framed(request)
     is_allowed = opens_page or opens_allowed_frame or path_without_base(request).startswith(STATUS_PREFIX)
-    if headers.get("Sec-Fetch-Site") in OTHER_ORIGINS and not is_allowed:
+    if headers.get("Sec-Fetch-Site") in OTHER_ORIGINS and not is_allowed and not _styles_a_frame(request):
         raise web.HTTPForbidden(text="Other sites can't embed this page. Open it in a new tab.")
 
 
@@ -251,6 +254,17 @@ def may_be_framed(request: web.Request) -> bool:
 
     public_pages = (f"{STATUS_PREFIX}{page.name}/" for page in config.sharing.statuses if page.public)
     return f"{path_without_base(request)}/".startswith((SHARE_LINK_PREFIX, *public_pages))
+
+
+def _styles_a_frame(request: web.Request) -> bool:
+    """Return whether a page in a sandboxed frame needs this file. To browsers, such a page is from another origin.
+
+    It gets no scripts, since they couldn't reach zkdash from there. The page then says that it isn't live.
+    """
+    path = path_without_base(request)
+    if SNAPSHOT_STYLES.fullmatch(path):
+        return may_be_framed(request)
+    return bool(STYLES_AND_FONTS.fullmatch(path))  # also without embed_in, because browsers keep these for a year
 
 
 def refuse_foreign_change(request: web.Request) -> None:
@@ -332,6 +346,10 @@ async def add_security_headers(request: web.Request, response: web.StreamRespons
     if may_be_framed(request):
         headers["Content-Security-Policy"] = f"{CONTENT_POLICY}; frame-ancestors {' '.join(config.embed_in)}"
         del headers["X-Frame-Options"]  # it can't name sites
+    if _styles_a_frame(request):
+        headers["Cross-Origin-Resource-Policy"] = "cross-origin"
+        if request.path.endswith(".woff2"):
+            headers["Access-Control-Allow-Origin"] = "*"
 
     for name, value in headers.items():
         response.headers.setdefault(name, value)

@@ -1,7 +1,7 @@
 // One websocket of a page: keeps it connected, polls without it, and checks that the page has what zkdash has sent.
 // hx-ws opens it and swaps its messages. docs/contributing/live-pages.md describes them.
 import { setClock } from "./clock.js";
-import { closePage, hasTypedText } from "./reload.js";
+import { hasTypedText } from "./reload.js";
 import { reportResponse, request } from "./request.js";
 import { findFault, readStamp } from "./stamp.js";
 
@@ -21,6 +21,7 @@ const REFUSED = [400, 401, 403];
 const readClocks = () => ({ steady: performance.now(), wall: Date.now() });
 // The steady clock may stop while the machine sleeps, and the wall clock may be set back.
 const msSince = ({ steady, wall }) => Math.max(performance.now() - steady, Date.now() - wall);
+const reportEnd = () => document.dispatchEvent(new CustomEvent("zkdash:link-ended"));
 const sleep = (ms) => new Promise((resolve) => { setTimeout(resolve, ms); });
 
 export class Feed {
@@ -89,7 +90,7 @@ export class Feed {
     if (this.socket === "open") this.#attemptAt = readClocks();
     else this.hasFailed = true;
     this.socket = "closed";
-    if (code === REVOKED) closePage();
+    if (code === REVOKED) reportEnd();
     else this.#pollUntilOpen();
     this.#onChange();
   }
@@ -206,7 +207,7 @@ export class Feed {
       this.#applyHeartbeat(JSON.parse(heartbeat));
     } else {
       this.isAnswered = false;
-      if (response?.status === GONE) closePage();
+      if (response?.status === GONE) reportEnd();
       else if (REFUSED.includes(response?.status)) this.#reload();
     }
   }

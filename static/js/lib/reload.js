@@ -4,7 +4,6 @@ const MIN_SIGN_IN_INTERVAL_MS = 60000;
 
 const editedFields = new Set();
 let hasWorked = false;
-let isClosed = false;
 
 export function noteThatPageWorks() {
   hasWorked = true;
@@ -22,20 +21,6 @@ export function reloadToSignIn(url) {
   if (window !== top || document.hidden || !hasWorked || hasTypedText() || !claimSignInReload()) return;
   if (url) location.assign(url);
   else location.reload();
-}
-
-/** For a share link that has ended. Its content goes first, because zkdash may delay the page that says why. */
-export function closePage() {
-  // Another reload would cancel the one that is waiting.
-  if (isClosed) return;
-  isClosed = true;
-
-  document.querySelectorAll("dialog").forEach((dialog) => dialog.close());
-  for (const element of document.body.children) element.style.display = "none";
-  document.title = "Link unavailable";
-  document.body.style.display = "block";
-  document.body.append(Object.assign(document.createElement("p"), { className: "main", textContent: document.title }));
-  location.reload();
 }
 
 function claimSignInReload() {

@@ -6,7 +6,7 @@ import enum
 import json
 import uuid
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 from zkdash.alerts.incidents import list_equivalent_rules
@@ -90,6 +90,10 @@ class Delivery:
         """The delivery as a row. Version 1.0 must be able to read it, and doesn't know acknowledgements."""
         kind = DeliveryKind.REPEAT if self.kind is DeliveryKind.ACKNOWLEDGED else self.kind
         return {**to_row(self), "kind": kind.value}
+
+    def to_closing(self) -> Delivery:
+        """Return the part of it that resolves the threads which its incidents have left. That is never stored."""
+        return replace(self, id=f"{self.id}-replaced", kind=DeliveryKind.RESOLVED)
 
     @property
     def is_weekly(self) -> bool:

@@ -17,11 +17,11 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol, runtime_checkable
 from urllib.parse import parse_qsl, quote, unquote, urlsplit
 
-from zkdash.alerts.deliveries import Delivery, DeliveryKind
 from zkdash.common import plugins
 from zkdash.config.alerts import Settings, UnavailableNotifier
 
 if TYPE_CHECKING:
+    from zkdash.alerts.deliveries import Delivery
     from zkdash.config.alerts import AlertConfig
 
 Message = Mapping[str, Any]
@@ -110,8 +110,7 @@ async def send(
         return result
 
     # The new thread opens first. A retry repeats that, which a pager ignores.
-    closing = replace(delivery, id=f"{delivery.id}-replaced", kind=DeliveryKind.RESOLVED)
-    closing_result = await send_message(closing, _build_closing(message, threads.left_behind))
+    closing_result = await send_message(delivery.to_closing(), _build_closing(message, threads.left_behind))
     if closing_result.error:
         return replace(closing_result, error=f"sent, but the earlier incident is still open: {closing_result.error}")
     return result
@@ -121,7 +120,7 @@ def _build_closing(message: Message, incidents: Sequence[Mapping[str, Any]]) -> 
     text = "The problem has become more severe, and continues in another incident."
     data = {
         **message["data"],
-        "kind": DeliveryKind.RESOLVED.value,
+        "kind": "resolved",
         "title": "Replaced by a more severe alert",
         "text": text,
         "incidents": [{**incident, "text": text} for incident in incidents],

@@ -26,6 +26,7 @@ from zkdash.rules.firing import MAX_UNKNOWN_MS, PendingRule, RuleState, apply_ev
 from zkdash.rules.probes import ELECTION_COUNTERS
 from zkdash.rules.rule import Evaluation
 from zkdash.timeline.events import read_proven_outage
+from zkdash.zookeeper.admin import Command, CommandFailure, FailureReason
 
 KEY = ("outstanding-requests", NAMES[0])
 READINGS = st.sampled_from([Evaluation(True), Evaluation(False), Evaluation(None), Evaluation(True, Severity.CRITICAL)])
@@ -85,6 +86,27 @@ def test_a_failed_observer_is_a_warning_and_a_serving_voter_resolves() -> None:
     in_sync = replace(WELL, unreachable=(name,), voters=3, synced=3)
     assert reading(in_sync).is_true is False
     assert reading(replace(in_sync, synced=None)).is_true is None
+
+
+@pytest.mark.parametrize(
+    ("changes", "is_port_closed", "is_down"),
+    [
+        ({}, True, True),
+        ({}, False, None),
+        ({"synced": 3}, True, False),
+        ({"synced": None}, True, None),
+        ({"down": ("its-new-address:2181",)}, True, None),
+        ({"followers": ()}, True, None),
+    ],
+)
+def test_server_that_was_never_reached_is_down_only_if_the_leader_misses_it(changes, is_port_closed, is_down):
+    name = NAMES[2]
+    refusal = CommandFailure(name, Command.SRVR, FailureReason.UNREACHABLE, "failed", is_port_closed=is_port_closed)
+    samples = {name: sample(1, name, role=ServerRole.UNKNOWN, ok=False, metrics={}, refusal=refusal)}
+    verdict = replace(WELL, followers=(NAMES[1],), unreachable=(name,), synced=2, may_fail=0)
+    status = EnsembleStatus("prod", tuple(SERVERS), samples, verdict=replace(verdict, **changes))
+
+    assert readings(status, Counters(()), 1)["server-down", name].is_true is is_down
 
 
 async def test_no_default_rule_fires_on_a_healthy_ensemble() -> None:

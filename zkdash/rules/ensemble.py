@@ -263,7 +263,8 @@ def _check_servers_down(probes: Probes, _settings: RuleConfig) -> Evaluations:
 
 def _check_server_down(status: EnsembleStatus, server: str, *, is_voter: bool) -> Evaluation:
     verdict = status.verdict
-    if server in verdict.unknown or server in verdict.unreachable:
+    is_missing = is_voter and _is_missed_by_leader(status, server)
+    if not is_missing and (server in verdict.unknown or server in verdict.unreachable):
         # zkdash can't see it, but the leader may.
         are_all_voters_synced = verdict.voters and (verdict.synced or 0) >= verdict.voters
         if is_voter and are_all_voters_synced:
@@ -278,7 +279,9 @@ def _check_server_down(status: EnsembleStatus, server: str, *, is_voter: bool) -
         return UNKNOWN  # without a quorum, no server can serve
 
     problem = ""
-    if server in verdict.closing or server in verdict.down or server in verdict.silent:
+    if is_missing:
+        problem = f"{server} is refusing connections, and the leader counts {verdict.synced} of {verdict.voters} voters"
+    elif server in verdict.closing or server in verdict.down or server in verdict.silent:
         problem = _describe_missing_answer(server, sample, is_down=server in verdict.down)
     elif is_up_without_serving:
         problem = f"{server} isn't serving requests, although the ensemble has quorum"
@@ -291,6 +294,18 @@ def _check_server_down(status: EnsembleStatus, server: str, *, is_voter: bool) -
         advice=_advise_on_down_server(closes_connections=server in verdict.closing),
         severity=Severity.CRITICAL if no_other_may_fail else Severity.WARNING,
     )
+
+
+def _is_missed_by_leader(status: EnsembleStatus, server: str) -> bool:
+    """Return whether a server that was never reached, for example since a restart of zkdash, is a missing voter."""
+    verdict = status.verdict
+    sample = status.samples.get(server)
+    if server not in verdict.unreachable or sample is None or sample.refusal is None:
+        return False
+    if not sample.refusal.is_port_closed or verdict.voters is None or verdict.synced != 1 + len(verdict.followers):
+        return False
+    failing = (*verdict.unreachable, *verdict.down, *verdict.silent, *verdict.closing, *verdict.looking)
+    return len(failing) == verdict.voters - verdict.synced
 
 
 def _describe_missing_answer(server: str, sample: Sample, *, is_down: bool) -> str:

@@ -59,7 +59,7 @@ def test_loss_of_another_path_is_news_unless_it_is_the_same_outage(second, threa
     assert count_threads(story) == thread_count
 
 
-@pytest.mark.parametrize(("short_s", "damped_s"), [(5, 30), (20, 40), (140, 60)])
+@pytest.mark.parametrize(("short_s", "damped_s"), [(5, 30), (30, 40), (140, 60)])
 def test_flapping_hides_no_outage_for_more_than_a_minute(short_s, damped_s):
     story = flap(Story(), "a", seconds=short_s).lose("a").at(2000)
     assert story.kinds[-1] == (450 + damped_s, "firing")
@@ -83,6 +83,14 @@ def test_outage_that_was_first_reported_as_flapping_is_not_paged_again():
     story = flap(Story(alerting=AlertingConfig(flap_changes=7)), "a").lose("a").at(2000)
     assert story.kinds[-2:] == [(450, "flapping"), (480, "repeat")]
     assert count_threads(story) == 4
+
+
+def test_outage_that_flaps_under_two_rules_is_reported_once():
+    story = Story()
+    for start in (0, 100, 200):
+        story.at(start).lose("a").see(NO_LEADER).at(start + 10).regain("a")
+        story.at(start + 12).see(replace(NO_LEADER, cause=Cause.RESOLVED))
+    assert story.at(2000).kinds[-3:] == [(200, "firing"), (210, "flapping"), (810, "resolved")]
 
 
 def test_flapping_loss_does_not_absorb_stalled_writes():

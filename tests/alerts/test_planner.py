@@ -256,7 +256,7 @@ def test_incident_still_firing_after_flapping_is_notified_again() -> None:
     for minute in range(3):
         story.at(60 * minute).lose("a").at(60 * minute + 30).regain("a")
     story.at(200).lose("a").at(2 * HOUR)
-    assert story.kinds[-3:] == [(150, "flapping"), (260, "resolved"), (260, "firing")]  # twice as long as before
+    assert story.kinds[-3:] == [(150, "flapping"), (240, "resolved"), (240, "firing")]  # 10 s longer than before
     story.regain("a").at(3 * HOUR)
     assert story.kinds[-1] == (2 * HOUR, "resolved")
 
@@ -295,7 +295,7 @@ def test_flapping_incident_that_lasts_longer_than_before_names_the_present_probl
         story.see(failing(second, Severity.CRITICAL, fires=False))
     story.at(600).see(failing(600, Severity.CRITICAL)).at(HOUR)
     at, _, _, (incident,) = story.past.messages[-1]
-    assert ((at - T0) / 1000, incident.reason) == (660, "problem of second 600")
+    assert ((at - T0) / 1000, incident.reason) == (650, "problem of second 600")
 
 
 @pytest.mark.parametrize("acknowledged", [False, True])

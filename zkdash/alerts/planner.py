@@ -343,9 +343,11 @@ def _hold_back(candidate: _Candidate, mute: Mute) -> _Candidate:
 def _is_explained_by_sent_incident(
     candidate: _Candidate, notified: _NotifiedIncidents, cluster_lookup: ClusterLookup
 ) -> bool:
-    """One dead broker is one message, although its rules fire minutes apart."""
+    """One dead broker is one message, although its rules fire minutes apart. So is one flapping outage."""
     incident = candidate.incident
-    if candidate.notification.escalation or not incident.is_open or not is_about_data(incident.rule):
+    if candidate.notification.escalation or not incident.is_open:
+        return False
+    if not is_about_data(incident.rule) and not incident.is_flapping:
         return False
     return any(is_consequence_of(incident, other, cluster_lookup) for other in notified.incidents)
 

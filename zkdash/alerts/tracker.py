@@ -38,6 +38,7 @@ _RULE_BY_NOTICE_CAUSE = {Cause.NEVER_CONNECTED: NEVER_CONNECTED, Cause.NO_ANSWER
 _MAX_REMEMBERED_CHANGES = 100
 _MIN_LASTING_PROBLEM_MS = 60_000
 _MIN_LASTING_OUTAGE_MS = 30_000
+_CLEARLY_LONGER_OUTAGE_MS = 10_000
 _MAX_DAMPED_OUTAGE_MS = 60_000
 _MIN_FLAPPING_LOSS_MS = 2_000
 """An outage lasts longer than a session timeout. A shorter loss is due to a pause of zkdash, so it isn't flapping."""
@@ -445,7 +446,7 @@ class IncidentTracker:
         return len(condition.changes) >= self._config.flap_changes
 
     def _compute_time_until_lasting_ms(self, incident: Incident, change_times: Sequence[int]) -> int:
-        """Return how long a flapping incident must fire until it's a lasting problem: twice as long as ever before.
+        """Return how long a flapping incident must fire until it's a lasting problem: clearly longer than before.
 
         `change_times` end with the one that made it fire. Before that, every second one ended a period of firing.
         """
@@ -454,7 +455,8 @@ class IncidentTracker:
         firing_periods_ms = [change_times[index] - change_times[index - 1] for index in end_indexes]
         longest_period_ms = max(firing_periods_ms, default=self._stable_after_ms)
         if incident.has_impact:
-            return min(self._stable_after_ms, _MAX_DAMPED_OUTAGE_MS, max(_MIN_LASTING_OUTAGE_MS, 2 * longest_period_ms))
+            lasting_ms = max(_MIN_LASTING_OUTAGE_MS, longest_period_ms + _CLEARLY_LONGER_OUTAGE_MS)
+            return min(self._stable_after_ms, _MAX_DAMPED_OUTAGE_MS, lasting_ms)
         return min(self._stable_after_ms, max(_MIN_LASTING_PROBLEM_MS, 2 * longest_period_ms))
 
     def _end_flapping(self, condition: Condition, incident: Incident, at: int) -> None:

@@ -92,10 +92,10 @@ async def test_cluster_whose_alerts_are_all_silenced_is_not_listed_as_unacknowle
 
 
 async def test_overview_names_each_cause_that_its_button_acknowledges(site):
-    await report_rule(site, "a", "sync-timeout")
-    await report(site, rule("a", "certificate"))
+    await report(site, rule("a", "znode", subject="workers /workers", severity=Severity.CRITICAL))
+    await report(site, rule("a", "znode", subject="parsers /parsers"))
     html = await site.text("/")
-    assert re.search(r"Unacknowledged: [^<]+,[^<]*certificate", html)
+    assert "Also firing: znode rule parsers /parsers</p>" in html
 
     await click_acknowledge(site, html)
     assert await list_acknowledged_ids(site) == [1, 2]

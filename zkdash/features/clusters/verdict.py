@@ -39,7 +39,8 @@ def render_verdict(visible: Visible, cluster: ClusterFacts, context: OutageConte
 
     # An alert without an impact has a line of its own, below what the servers do.
     has_impact = condition.impact is not Impact.NONE
-    description = describe_condition(condition) if has_impact else describe_zookeeper(condition)
+    is_headline = has_impact or condition.problem is Problem.FLAPPING
+    description = describe_condition(condition) if is_headline else describe_zookeeper(condition)
     are_servers_fine = (
         condition.is_serving and ensemble.verdict.health is Health.HEALTHY and are_all_members_known(ensemble.verdict)
     )

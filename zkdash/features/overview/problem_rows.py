@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Container, Iterable, Sequence
 
 from markupsafe import Markup
 
 from zkdash.access.permissions import OPERATOR_OF_ALL, Permissions
 from zkdash.alerts.causes import IncidentGroup, get_cause_name
-from zkdash.alerts.incidents import LOST
+from zkdash.alerts.incidents import Incident
 from zkdash.alerts.wording import describe_observation
 from zkdash.common.clock import now_ms
 from zkdash.common.words import count
@@ -18,7 +18,9 @@ from zkdash.ensemble.verdict import EnsembleStatus, Health, shorten_server_names
 from zkdash.features.overview.cards import Card, Cards, Element, Section, list_distinct_titles
 from zkdash.features.overview.history import RecentHistory
 from zkdash.features.overview.problem_groups import ProblemGroups
-from zkdash.status.model import Level
+from zkdash.rules.catalog import is_about_data
+from zkdash.rules.rule import CauseGroup
+from zkdash.status.model import ClusterCondition, Level
 from zkdash.status.wording import describe_condition, explain_zookeeper
 from zkdash.web.components.cluster_status import list_server_marks, render_connection_advice
 from zkdash.web.components.labels import find_common_parts
@@ -26,6 +28,7 @@ from zkdash.web.components.lost_at_once import NEARLY_ALL_RATIO
 from zkdash.web.core import Dashboard
 from zkdash.web.core.formatting import format_value
 from zkdash.web.core.rendering import fragment
+from zkdash.web.core.words import format_alert_name
 
 
 class ProblemRows:
@@ -124,7 +127,7 @@ class ProblemRows:
             # Their alerts
             alerts=alerts,
             waiting=waiting,
-            lists_waiting=_has_other_causes(waiting, condition.rule or LOST),
+            other_causes=_name_other_causes(waiting, _list_shown_causes(condition, status.alert)),
             alert_observation=describe_observation(status.alert) if status.alert else "",
             names_to_acknowledge=self._list_names_to_acknowledge(cards_in_row),
         )
@@ -152,7 +155,7 @@ class ProblemRows:
             alerts=self._cards.get_redacted_alerts(names_to_acknowledge[0], viewer),
             names_to_acknowledge=names_to_acknowledge,
             waiting=waiting,
-            lists_waiting=_has_other_causes(waiting, LOST),
+            other_causes=_name_other_causes(waiting, [CauseGroup.OUTAGE]),
             connection_count=self._count_connections_before_outage(group),
             lane=self._history.render_lane(group[0].cluster, now_ms()),
         )
@@ -179,9 +182,24 @@ class ProblemRows:
         return unacknowledged_names or names
 
 
-def _has_other_causes(groups: Iterable[IncidentGroup], shown_rule: str) -> bool:
-    """Return whether there is more to acknowledge than the problem that a row describes."""
-    return any(get_cause_name(group.first.rule) != get_cause_name(shown_rule) for group in groups)
+def _list_shown_causes(condition: ClusterCondition, shown_alert: Incident | None) -> list[str]:
+    causes: list[str] = []
+    if condition.zookeeper.level.needs_attention:
+        causes.append(CauseGroup.OUTAGE)
+    if shown_alert is not None:
+        causes.append(get_cause_name(shown_alert.rule, shown_alert.subject))
+    return causes
+
+
+def _name_other_causes(groups: Iterable[IncidentGroup], shown_causes: Container[str]) -> list[str]:
+    """Return what there is to acknowledge besides the problems that a row describes."""
+    names = []
+    for group in groups:
+        alert = group.first
+        if get_cause_name(alert.rule, alert.subject) not in shown_causes:
+            subject = alert.subject if is_about_data(alert.rule) else ""
+            names.append(f"{format_alert_name(alert)} {subject}".rstrip())
+    return list(dict.fromkeys(names))
 
 
 def _describe_location(ensemble_status: EnsembleStatus | None) -> str:

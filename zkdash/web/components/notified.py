@@ -366,7 +366,7 @@ def preview_silence(matchers: Matchers, clusters: Iterable[ClusterFacts], dashbo
 
     lookup = ClusterLookup(lambda name: label_by_cluster.get(name, name), dashboard.clusters.on_same_ensemble)
     silences: set[Silence | SilenceDraft] = {SilenceDraft(matchers, reason="", author="")}
-    for name in label_by_cluster:
+    for name in dashboard.clusters.names():
         silences.update(dashboard.alerts.current.get(name).partial_silences)
 
     matching_by_id: dict[int, Incident] = {}

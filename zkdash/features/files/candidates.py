@@ -56,7 +56,7 @@ def mark_if_superseded(folder: CheckedFolder, folders: list[CheckedFolder]) -> C
     if lost:
         description = (
             f"{listed(later.name for later in successors)} went on in a later epoch without its last changes to "
-            f"{lost}. It drops them when it rejoins. No client was told that they succeeded, unless other servers "
+            f"{lost}. It drops them when it rejoins. No client saw them succeed, unless other servers "
             "were restored from a backup: in that case, copy its files first"
         )
         findings.append(Finding("uncommitted", Effect.HARMLESS, description))

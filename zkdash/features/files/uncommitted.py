@@ -1,6 +1,6 @@
 """Recognise a server whose log ends with proposals that the next leader went on without.
 
-A new leader has every transaction that a quorum has logged, so no client was told that the others succeeded. Their
+A new leader has every transaction that a quorum has logged, so no client saw the others succeed. Their
 server loses each election to the later epoch, and drops them when it follows.
 
 Sources: ZooKeeper's FastLeaderElection.totalOrderPredicate and LearnerHandler.syncFollower.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from dataclasses import replace
 
 import pytest
@@ -152,6 +153,33 @@ async def test_pager_that_refused_the_worse_alert_catches_up_after_its_repair(st
 
     del inbox.open_alerts[test.id]
     assert len(inbox.open_alerts) == len(inbox.ringing) == (0 if resolves_first else 1)
+
+
+async def test_former_thread_closes_if_its_last_alert_resolves_while_another_is_moving(store):
+    inbox = pager()
+    accept = inbox.send
+    is_moving = asyncio.Event()
+    may_respond = asyncio.Event()
+
+    async def accept_slowly(*arguments):
+        is_moving.set()
+        await may_respond.wait()
+        return await accept(*arguments)
+
+    async with alerting(store, Clock(), inbox.route(on=EVERYTHING, group_wait_s=0, group_interval_s=0)) as services:
+        await services.observe(SERVER_WARNING, rule("a", "followers-behind"))
+        await services.wait(10)
+        inbox.send = accept_slowly
+        await services.record(SERVER_DOWN)
+        await until(is_moving.is_set)
+
+        await services.record(rule("a", "followers-behind", fires=False))
+        await until(lambda: any(delivery.kind == "resolved" for delivery in services.bus.heard["Delivery.changed!"]))
+        await until(lambda: services.alerts._sender._worker.resting)
+        may_respond.set()
+        await services.wait(10)
+
+    assert (len(inbox.pages), len(inbox.open_alerts)) == (2, 1)
 
 
 # What stops the heartbeat

@@ -428,4 +428,5 @@ def _list_topics(delivery: Delivery, route: AlertConfig) -> set[str]:
         topics |= name_problems(incident)
         if is_pager(route):
             topics.add(thread_of(incident))
+            topics.add(incident.get("group", delivery.id))  # it may be leaving another thread of its cause
     return topics

@@ -29,7 +29,7 @@ from tests.support.in_zkdash.schedstat import Account, SlowCallbacks
 from tests.support.network.faults import Proxy
 from tests.support.network.networks import Network, skip_without_namespaces
 from tests.support.network.tls_goodbyes import skip_goodbyes_when_loops_end
-from tests.support.processes.health import troubles
+from tests.support.processes.health import assert_healthy, troubles
 from tests.support.processes.zkdash_process import ZkDashProcess
 from tests.support.servers import class_archive
 from tests.support.servers.server_settings import configured_server, server_settings, server_with  # noqa: F401  # fixtures
@@ -37,7 +37,12 @@ from tests.support.servers.timeouts import LONG_SESSION_S
 from tests.support.servers.trees import Tree, delete_tree, new_tree
 from tests.support.servers.zookeeper import Ensemble, ZooKeeperServer
 from tests.support.services.stores import compile_statements_once, postgresql, store, store_url  # noqa: F401  # fixtures
-from tests.support.suites import pytest_collection_modifyitems, pytest_ignore_collect  # noqa: F401  # hooks
+from tests.support.services.workers import track_workers
+from tests.support.suites import (
+    choose_default_suite,
+    pytest_collection_modifyitems,  # noqa: F401  # a hook
+    pytest_ignore_collect,  # noqa: F401  # a hook
+)
 from tests.support.until import block_until
 from zkdash import demo
 from zkdash.access import saver
@@ -49,6 +54,7 @@ os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 
 class_archive.use()
 compile_statements_once()
+track_workers()
 skip_goodbyes_when_loops_end()
 patch.object(saver, "PATIENCE_S", 10.0).start()  # tests read what a request has written, also on a busy machine
 
@@ -67,12 +73,13 @@ HAS_SCHEDSTAT = Path("/proc/self/schedstat").exists()
 SESSION_ID = re.compile(r"\b0x[0-9a-f]{9,}")
 
 
-def pytest_configure() -> None:
+def pytest_configure(config: pytest.Config) -> None:
     """Give each worker its own range of ports, so that a server that is restarted finds its port free.
 
     Disable garbage collection while tests are collected, because hardly any of the many objects are garbage. Reads
     get a longer timeout, because a busy machine may pause a server.
     """
+    choose_default_suite(config)
     worker = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
     demo.PORTS = demo.PORTS[worker :: int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1"))]
     gc.disable()
@@ -134,9 +141,17 @@ def computed_s() -> float:
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
-    """With --durations, show for each file how long it took and how much of that was computing."""
-    if terminalreporter.config.getoption("durations") is None:
-        return
+    """Name the tests that were repeated, with the reason. With --durations, show the time of each file."""
+    if repeated := terminalreporter.stats.get("rerun"):
+        terminalreporter.section("repeated, because they were too slow", yellow=True)
+        for report in repeated:
+            terminalreporter.write_line(f"{report.nodeid}: {report.longrepr.reprcrash.message.splitlines()[-1]}")
+    if terminalreporter.config.getoption("durations") is not None:
+        show_time_of_files(terminalreporter)
+
+
+def show_time_of_files(terminalreporter: pytest.TerminalReporter) -> None:
+    """Show for each file how long it took, and how much of that was computing."""
     files: dict[str, tuple[float, float]] = defaultdict(lambda: (0.0, 0.0))
     for report in itertools.chain.from_iterable(terminalreporter.stats.values()):
         if isinstance(report, pytest.TestReport):
@@ -340,7 +355,7 @@ async def healthy_loop(caplog: pytest.LogCaptureFixture) -> AsyncIterator[None]:
         yield
     records = [*caplog.get_records("call"), *caplog.get_records("teardown")]
     found = troubles("\n".join(map(logging.Formatter().format, records)))
-    assert not found, "\n".join(found)
+    assert_healthy(found, "\n".join(found))
 
 
 @pytest.fixture

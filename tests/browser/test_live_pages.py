@@ -17,6 +17,7 @@ from tests.support.deadlines import patience_s
 from tests.support.network.faults import Proxy
 from tests.support.processes.zkdash_process import ZkDashProcess
 from tests.support.servers.trees import Tree
+from tests.support.stopwatch import assert_faster
 from zkdash.web.core.assets import get_assets
 from zkdash.web.core.elements import build_stamp, diff_elements, expand_element
 
@@ -61,11 +62,6 @@ SWAP = """async ([before, message, module]) => {
 }"""
 
 
-def left_ms(since: float, limit_ms: float) -> float:
-    """Return the time left of a limit that began at `since`; never 0, which playwright treats as unlimited."""
-    return max(1.0, limit_ms - 1000 * (time.monotonic() - since))
-
-
 @pytest.mark.realtime
 def test_open_pages_show_an_outage_within_a_second_and_title_and_favicon_follow(
     zkdash: MakeProcess, link: Proxy, tree: Tree, open_page: OpenPage
@@ -88,17 +84,21 @@ def test_open_pages_show_an_outage_within_a_second_and_title_and_favicon_follow(
 
     link.refuse()
     since = time.monotonic()
-    expect(card).to_have_attribute("data-state", "SUSPENDED", timeout=left_ms(since, 1000))
-    expect(first).to_contain_text("SUSPENDED", timeout=left_ms(since, 1500))
-    expect(cluster.get_by_role("main")).to_contain_text("SUSPENDED", timeout=left_ms(since, 1500))
-    expect(page).to_have_title("1 warning · zkdash", timeout=left_ms(since, 1500))
+    expect(card).to_have_attribute("data-state", "SUSPENDED")
+    assert_faster(time.monotonic() - since, 1.0, "the overview")
+    expect(first).to_contain_text("SUSPENDED")
+    expect(cluster.get_by_role("main")).to_contain_text("SUSPENDED")
+    expect(page).to_have_title("1 warning · zkdash")
+    assert_faster(time.monotonic() - since, 1.5, "all pages")
 
     dash.wait_cause("prod", "session-timeout", 5)
     since = time.monotonic()
-    expect(card).to_have_attribute("data-state", "LOST", timeout=left_ms(since, 1000))
-    expect(first).to_contain_text("LOST", timeout=left_ms(since, 1500))
-    expect(cluster.locator(".sequence")).to_contain_text("Session LOST", timeout=left_ms(since, 1500))
-    expect(page).to_have_title("1 unavailable · zkdash", timeout=left_ms(since, 1500))
+    expect(card).to_have_attribute("data-state", "LOST")
+    assert_faster(time.monotonic() - since, 1.0, "the overview")
+    expect(first).to_contain_text("LOST")
+    expect(cluster.locator(".sequence")).to_contain_text("Session LOST")
+    expect(page).to_have_title("1 unavailable · zkdash")
+    assert_faster(time.monotonic() - since, 1.5, "all pages")
     expect(page.locator("#headline")).to_have_text("1 unavailable")
     expect(favicon).not_to_have_attribute("href", str(calm))
     assert dash.get(str(favicon.get_attribute("href"))).status == 200
@@ -107,8 +107,10 @@ def test_open_pages_show_an_outage_within_a_second_and_title_and_favicon_follow(
     link.heal()
     dash.wait_state("prod", "CONNECTED", 6)
     since = time.monotonic()
-    expect(card).to_have_attribute("data-state", "CONNECTED", timeout=left_ms(since, 1000))
-    expect(page).to_have_title("1 healthy · zkdash", timeout=left_ms(since, 1500))
+    expect(card).to_have_attribute("data-state", "CONNECTED")
+    assert_faster(time.monotonic() - since, 1.0, "the overview")
+    expect(page).to_have_title("1 healthy · zkdash")
+    assert_faster(time.monotonic() - since, 1.5, "all pages")
     expect(favicon).to_have_attribute("href", str(calm))
     assert all(never_reloaded(one) for one in (page, timeline, cluster))
 

@@ -26,6 +26,7 @@ from tests.support.deadlines import SLOW_CALLBACKS, patience_s
 from tests.support.network.http import OUR_FORM, Answer, request
 from tests.support.processes.zkdash_process import REPO, ZkDashProcess
 from tests.support.servers.zookeeper import ZooKeeperServer
+from tests.support.stopwatch import assert_faster
 from zkdash.access.passwords import hash_password
 from zkdash.config.access import User, write_users
 from zkdash.demo import wait_until
@@ -97,7 +98,7 @@ class Visitor:
 
 
 def attack(folder: Path, lasts_s: float, say: Callable[[str], None] = lambda _: None) -> list[str]:
-    """Attack a zkdash while one of its clusters is lost repeatedly. Returns all problems."""
+    """Attack a zkdash while one of its clusters is lost repeatedly. Returns all problems, or raises TooSlow."""
     with contextlib.ExitStack() as stack:
         calm, mortal = (stack.enter_context(ZooKeeperServer(folder / name)) for name in ("calm", "mortal"))
         _write_value(calm)
@@ -135,8 +136,11 @@ def attack(folder: Path, lasts_s: float, say: Callable[[str], None] = lambda _: 
         done = Counter(json.loads(attackers.communicate()[0]))
         say(", ".join(f"{what} {times}" for what, times in sorted(done.items())))
         allowed_s = LATE_S + LATE_TIMES * lateness.worst_s
-        problems += [f"LOST came {late_s:.2f} s after its time" for late_s in losses if not -0.1 < late_s < allowed_s]
-        return [*problems, *_inventions(visitor, len(losses)), *(f"no attack was {name}" for name in missing(done))]
+        problems += [f"LOST came {-late_s:.2f} s before its time" for late_s in losses if late_s <= -0.1]
+        problems += [*_inventions(visitor, len(losses)), *(f"no attack was {name}" for name in missing(done))]
+        if not problems:
+            assert_faster(max(losses), allowed_s, "after the session timeout, LOST")
+        return problems
 
 
 def _write_value(server: ZooKeeperServer) -> None:

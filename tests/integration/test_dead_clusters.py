@@ -13,7 +13,7 @@ import pytest
 from tests.support.network.faults import Proxy
 from tests.support.processes.zkdash_process import ZkDashProcess
 from tests.support.servers.trees import Tree
-from tests.support.stopwatch import Stopwatch
+from tests.support.stopwatch import Stopwatch, assert_faster
 
 MakeProcess = Callable[..., ZkDashProcess]
 PAGES = (
@@ -76,7 +76,7 @@ def test_dead_clusters_delay_neither_pages_nor_the_exit_and_use_no_threads(
 
     for page in PAGES:
         quick, slow = median_seconds([alone, crowded], page)
-        assert slow < RATIO * quick + SLACK_S, f"{page}: {slow * 1000:.1f} ms instead of {quick * 1000:.1f} ms"
+        assert_faster(slow, RATIO * quick + SLACK_S, page)
 
     states = {one["name"]: one["state"] for one in crowded.api("/clusters")["clusters"]}
     assert states.pop("live") == "CONNECTED"
@@ -85,8 +85,8 @@ def test_dead_clusters_delay_neither_pages_nor_the_exit_and_use_no_threads(
     assert crowded.threads() - alone.threads() <= 3
     watch = Stopwatch(crowded.pid)
     assert crowded.get("/clusters/tarpit/znodes/").status == 503
-    assert watch.seconds < 2.5
-    assert crowded.sigterm() < 5.0
+    assert_faster(watch.seconds, 2.5)
+    assert_faster(crowded.sigterm(), 5.0)
     assert crowded.wait_ended() == 0
 
 
@@ -100,5 +100,5 @@ def test_zkdash_stops_within_five_seconds_of_sigterm_while_requests_hang(
     network.black_hole()
     with socket.create_connection(("127.0.0.1", dash.port)) as viewer:
         viewer.sendall(b"GET /clusters/live/znodes/ HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n")
-        assert dash.sigterm() < 5.0
+        assert_faster(dash.sigterm(), 5.0)
     assert dash.wait_ended() == 0

@@ -38,4 +38,4 @@ def test_no_page_and_no_operation_blocks_the_event_loop(tree: Tree, zkdash: Call
         if route.method == "GET" and "{" not in url:
             assert dash.get(url).status < 500, url
 
-    assert dash.troubles() == []
+    dash.close()  # fails if it has logged a slow callback

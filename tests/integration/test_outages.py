@@ -17,7 +17,7 @@ from tests.support.fakes.webhook import HookSink
 from tests.support.network.faults import Proxy, without_session
 from tests.support.processes.zkdash_process import ZkDashProcess
 from tests.support.servers.zookeeper import Ensemble, ZooKeeperServer
-from tests.support.stopwatch import Stopwatch
+from tests.support.stopwatch import Stopwatch, assert_faster
 from zkdash.demo import free_port
 
 CONFIG = f"[zookeeper]\nsession_timeout = {SESSION_TIMEOUT_S}s\n"
@@ -85,22 +85,23 @@ def test_each_outage_causes_one_loss_and_one_recovery(
             watches[name] = Stopwatch(dash.pid)
         # The kernel closes a dead process's connections at once; silence is noticed after two thirds of the timeout.
         dash.wait_state("killed", "SUSPENDED")
-        assert watches["killed"].seconds < 1.0
+        assert_faster(watches["killed"].seconds, 1.0)
         for name in ("black-hole", "frozen"):
             dash.wait_state(name, "SUSPENDED")
-            assert watches[name].seconds < timeout_s * 2 / 3 + LATE_S, name
+            assert_faster(watches[name].seconds, timeout_s * 2 / 3 + LATE_S, name)
 
         for name, watch in watches.items():
             lost = dash.wait_cause(name, "session-timeout")
             assert (lost["from"], lost["to"]) == ("SUSPENDED", "LOST"), name
-            assert timeout_s <= lost["lasted"] <= timeout_s + LATE_S + watch.waited_s, name
+            assert lost["lasted"] >= timeout_s, name
+            assert_faster(lost["lasted"], timeout_s + LATE_S + watch.waited_s, name)
 
         for name, end in (("killed", killed.start), ("frozen", own_server.thaw), ("black-hole", network.heal)):
             end()
             watches[name] = Stopwatch(dash.pid)
         for name, watch in watches.items():
             dash.wait_state(name, "CONNECTED")
-            assert watch.seconds < 6.0, name
+            assert_faster(watch.seconds, 6.0, name)
         expected = [None, "LOST", "CONNECTED", "SUSPENDED", "LOST", "CONNECTED"]
         for name in addresses:
             dash.wait_for(
@@ -242,7 +243,8 @@ def test_unreachable_cluster_is_reported_after_the_session_timeout(
     assert (starting["cause"], starting["from"], starting["to"]) == ("starting", None, "LOST")
     assert (never["kind"], never["from"], never["to"], never["about"]) == ("notice", None, None, starting["id"])
     passed_s = seconds_between(starting, never)
-    assert timeout_s <= passed_s <= timeout_s + LATE_S + watch.waited_s
+    assert passed_s >= timeout_s
+    assert_faster(passed_s, timeout_s + LATE_S + watch.waited_s)
     assert dash.cluster("prod")["reason"] == f"{network.address}: connection refused"
     network.heal()
     dash.wait_state("prod", "CONNECTED")

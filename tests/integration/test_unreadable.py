@@ -12,7 +12,7 @@ from tests.support.network.faults import Proxy
 from tests.support.network.http import Answer
 from tests.support.processes.zkdash_process import ZkDashProcess
 from tests.support.servers.trees import Tree
-from tests.support.stopwatch import Stopwatch
+from tests.support.stopwatch import Stopwatch, assert_faster
 from tests.support.website.html import Page
 
 MakeProcess = Callable[..., ZkDashProcess]
@@ -92,7 +92,7 @@ def test_lost_or_silent_cluster_returns_503_within_two_seconds(link: Proxy, zkda
         process.wait_state("prod", state, 15)
         watch = Stopwatch(process.pid)
         answer = process.get("/api/v1/clusters/prod/znodes?path=/")
-        assert watch.seconds < 2.5
+        assert_faster(watch.seconds, 2.5)
         document = problem(answer, 503)
         assert document["cluster"] == "prod"
         assert document["state"] == state

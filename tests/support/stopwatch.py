@@ -8,6 +8,16 @@ from pathlib import Path
 from tests.support.in_zkdash.schedstat import Account
 
 
+class TooSlow(AssertionError):
+    """Something took too long. That may be the machine's fault, so only this lets a `realtime` test run again."""
+
+
+def assert_faster(seconds: float, limit_s: float, what: str = "it") -> None:
+    __tracebackhide__ = True
+    if seconds >= limit_s:
+        raise TooSlow(f"{what} took {seconds:.3f} s, and the limit is {limit_s:.3f} s")
+
+
 class Stopwatch:
     """Starts when it's created. On Linux, excludes the time that this process and `pids` wait for a CPU."""
 

@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.deadlines import patience_s
+from tests.support.stopwatch import TooSlow
 
 MARKERS_BY_FOLDER = {"browser": "browser", "integration": "zookeeper", "scenarios": "zookeeper"}
 MARKERS_BY_FIXTURE = {
@@ -34,6 +35,13 @@ SHARE_OF_RUN_BY_FOLDER = {"scenarios": 0.5, "integration": 0.8, "browser": 0.8}
 """The files of these folders start within this share of a run, because they take longer than the rest."""
 MAX_TEST_S = 1200.0
 """The longest deadline of a test that doesn't have its own."""
+
+
+def choose_default_suite(config: pytest.Config) -> None:
+    """Run the tests of `make test`, unless the command line chooses some."""
+    has_paths = config.args_source is pytest.Config.ArgsSource.ARGS
+    if not has_paths and not any(config.getoption(name, None) for name in ("markexpr", "keyword", "lf")):
+        config.option.markexpr = "not long"
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
@@ -62,7 +70,7 @@ def pytest_collection_modifyitems(items: list[pytest.Function]) -> None:
         if "timeout" not in written:
             item.add_marker(deadline)
         if "realtime" in written and item.config.pluginmanager.hasplugin("rerunfailures"):
-            item.add_marker(pytest.mark.flaky(reruns=2))
+            item.add_marker(pytest.mark.flaky(reruns=2, only_rerun=[TooSlow]))
 
     starts = plan_starts(item.path for item in items)
     items.sort(key=lambda item: starts[item.path])

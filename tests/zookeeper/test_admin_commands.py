@@ -9,7 +9,7 @@ import pytest
 from tests.support.deadlines import patience_s
 from tests.support.fakes.admin_servers import DUMP, flood, garbage, half, nothing, silence, word
 from tests.support.fakes.scripted_server import Conversation, Wire, scripted_server
-from tests.support.stopwatch import Stopwatch
+from tests.support.stopwatch import Stopwatch, assert_faster
 from zkdash.demo import free_port
 from zkdash.zookeeper.admin import (
     Command,
@@ -203,7 +203,7 @@ async def test_faulty_server_delays_the_answer_until_the_deadline_only(
         watch = Stopwatch()
         said = refusal_of(await ask(target(server.port), Command.DUMP))
         assert said.kind is trouble
-        assert watch.seconds < 5
+        assert_faster(watch.seconds, 5)
 
 
 async def test_http_responses_of_100_mb_are_rejected() -> None:

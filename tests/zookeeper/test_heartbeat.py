@@ -8,6 +8,7 @@ import time
 import pytest
 
 from tests.support.deadlines import patience_s
+from tests.support.stopwatch import TooSlow
 from zkdash.zookeeper.connection import MAX_TIMER_DELAY_S, Heartbeat
 
 
@@ -30,8 +31,10 @@ async def test_ping_is_sent_within_a_third_of_the_timeout_and_silence_is_reporte
     finally:
         beat.stop()
     assert time.monotonic() - began >= timeout_s * 2 / 3
-    assert 1 <= len(pings) <= 3
+    assert len(pings) <= 3
     assert all(later - earlier >= timeout_s / 6 for earlier, later in zip([began, *pings], pings, strict=False))
+    if not pings:
+        raise TooSlow("no ping was sent before the silence was reported")
 
 
 @pytest.mark.parametrize("timer_is_first", [False, True])

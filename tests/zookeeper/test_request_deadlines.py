@@ -11,6 +11,7 @@ import pytest
 from tests.support.deadlines import patience_s
 from tests.support.fakes.scripted_server import Wire, scripted_server
 from tests.support.servers.reading import reading
+from tests.support.stopwatch import assert_faster
 from tests.support.until import until
 from zkdash.common.tasks import timeout_while
 from zkdash.zookeeper import protocol
@@ -30,7 +31,9 @@ async def waited_s(arriving: Callable[[], bool], answer_after_s: float, at_most_
 
 @pytest.mark.realtime
 async def test_request_ends_at_its_deadline() -> None:
-    assert 0.05 <= await waited_s(lambda: False, 10) < 0.4
+    seconds = await waited_s(lambda: False, 10)
+    assert seconds >= 0.05
+    assert_faster(seconds, 0.4)
 
 
 async def test_arriving_reply_extends_the_deadline() -> None:
@@ -39,13 +42,17 @@ async def test_arriving_reply_extends_the_deadline() -> None:
 
 @pytest.mark.realtime
 async def test_endless_reply_hits_the_deadline() -> None:
-    assert 0.5 <= await waited_s(lambda: True, 10) < 5
+    seconds = await waited_s(lambda: True, 10)
+    assert seconds >= 0.5
+    assert_faster(seconds, 5)
 
 
 @pytest.mark.realtime
 async def test_stalled_reply_ends_the_request() -> None:
     looks = iter([True, True])
-    assert 0.05 <= await waited_s(lambda: next(looks, False), 10) < 0.45
+    seconds = await waited_s(lambda: next(looks, False), 10)
+    assert seconds >= 0.05
+    assert_faster(seconds, 0.45)
 
 
 @pytest.mark.slow

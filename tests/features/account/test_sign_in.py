@@ -14,7 +14,7 @@ from aiohttp import WSMsgType
 from aiohttp.test_utils import make_mocked_request
 
 from tests.support.deadlines import patience_s
-from tests.support.stopwatch import Stopwatch
+from tests.support.stopwatch import Stopwatch, assert_faster
 from tests.support.website.signed import OURS, PASSWORD, actions, by_password, sign_in, user
 from tests.support.website.site import READS, Site, running_site
 from zkdash.access import passwords, service
@@ -241,10 +241,11 @@ async def test_changed_password_and_removed_user_end_sessions_and_websockets(sit
     while (message := await socket.receive(timeout=patience_s())).type is WSMsgType.TEXT:
         pass
     assert (message.type, message.data) == (WSMsgType.CLOSE, 1001)
-    assert watch.seconds < 5
+    seconds = watch.seconds
     assert await status_of(site, "/") == 303
     assert (await sign_in(site, "ada")).status == 403
     assert (await sign_in(site, "ada", "another horse")).status == 303
+    assert_faster(seconds, 5)
 
 
 async def test_revoked_role_closes_only_its_websockets(site: Site) -> None:

@@ -23,7 +23,7 @@ from tests.support.deadlines import PATIENT, patience_s
 from tests.support.network.http import Answer, request
 from tests.support.processes import forked
 from tests.support.processes.forked import REPO, SITE
-from tests.support.processes.health import troubles
+from tests.support.processes.health import assert_healthy, troubles
 from tests.support.services.stores import sqlite_store
 from tests.support.stopwatch import Stopwatch
 from zkdash.demo import python_environment, spawn, stop_process, wait_until
@@ -251,7 +251,7 @@ class ZkDashProcess:
             self.sigterm()
         found = self.troubles()
         log = self.log_file.read_text(errors="replace") if found else ""
-        assert not found, "\n".join(["zkdash logged trouble:", *found, "the log:", log, "the trouble again:", *found])
+        assert_healthy(found, "\n".join(["zkdash logged:", *found, "the log:", log, "the trouble again:", *found]))
 
     def troubles(self) -> list[str]:
         """Return the lines that it has logged and that a healthy zkdash doesn't."""

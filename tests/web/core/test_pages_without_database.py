@@ -21,7 +21,8 @@ async def site(tmp_path: Path) -> AsyncIterator[Site]:
 async def test_pages_show_the_present_state_and_say_what_is_missing(site: Site) -> None:
     site["prod"].drop()
     site["prod"].time_out()
-    await until(lambda: site.platform.alerts.current.get("prod").groups)
+    await site.settled()
+    assert site.platform.alerts.current.get("prod").groups
     with away(site.platform.store):
         assert 'class="state state--lost"' in await site.text("/")
         for path in ("/clusters/prod", "/timeline", "/alerts"):

@@ -14,7 +14,7 @@ from aiohttp import WSMsgType, WSServerHandshakeError
 
 from tests.support.deadlines import patience_s
 from tests.support.servers.timeouts import extend_timeouts
-from tests.support.stopwatch import Stopwatch
+from tests.support.stopwatch import Stopwatch, assert_faster
 from tests.support.website.html import Page as Markup
 from tests.support.website.site import READS, Site, config_of, message, message_with, running_site
 from zkdash.web.live import broadcaster, viewers
@@ -244,7 +244,7 @@ async def test_shutdown_asks_viewers_to_reconnect(site: Site) -> None:
                 pass
             assert viewer.close_code == 1001
         await closing
-    assert watch.seconds < 2
+    assert_faster(watch.seconds, 2)
 
 
 @pytest.mark.parametrize("compress", [0, 15])

@@ -49,7 +49,8 @@ async def receive(webhook: Receiver, message_type: str) -> Any:
 async def test_status_includes_the_firing_alert_and_not_the_resolved_one(site: Site, webhook: Receiver) -> None:
     record(site, "sync-timeout", Cause.FIRING)
     (firing,) = (await receive(webhook, "incidents.firing"))["incidents"]
-    await until(lambda: site.platform.alerts.current.get("a").groups)
+    await site.settled()
+    assert site.platform.alerts.current.get("a").groups
     record(site, "sync-timeout", Cause.RESOLVED)
     (resolved,) = (await receive(webhook, "incidents.resolved"))["incidents"]
 

@@ -75,7 +75,8 @@ async def lose(site: Site, name: str) -> None:
     """Let a cluster be lost, and wait for its incident."""
     site[name].drop()
     site[name].time_out()
-    await until(lambda: bool(site.platform.alerts.current.get(name).groups))
+    await site.settled()
+    assert site.platform.alerts.current.get(name).groups
 
 
 async def test_keys_silence_acknowledge_and_copy_the_selected_row(async_browser: Browser, tmp_path: Path) -> None:
@@ -116,7 +117,8 @@ async def test_keys_act_on_the_incident_of_an_application(async_browser: Browser
         site.platform.events.record(
             Observation("a", now_ms(), *fired, rule="app-unavailable", severity=Severity.CRITICAL, subject="kafka /")
         )
-        await until(lambda: bool(site.platform.alerts.current.get("a").groups))
+        await site.settled()
+        assert site.platform.alerts.current.get("a").groups
         incident = site.platform.alerts.current.get("a").groups[0].first
         await page.goto(str(site.client.make_url(f"/alerts/incidents/{incident.id}")))
         await page.keyboard.press("s")

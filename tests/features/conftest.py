@@ -1,10 +1,20 @@
-"""For the tests of a file that share one site."""
+"""For the tests of pages."""
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
+import pytest
 import pytest_asyncio
 
+from tests.support.services.stores import sqlite_without_thread
 from tests.support.website.site import Site, config_of
+
+
+@pytest.fixture(scope="module", autouse=True)
+def quick_sqlite() -> Iterator[None]:
+    with sqlite_without_thread():
+        yield
 
 
 @pytest_asyncio.fixture(loop_scope="module")

@@ -13,7 +13,7 @@ from tests.support.fakes.broken_store import failing_commits
 from tests.support.services.stores import sqlite_store
 from tests.support.until import until
 from tests.support.website.site import config_of, running_site
-from tests.support.website.trouble import report_rule, wait_for_record
+from tests.support.website.trouble import report_rule
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Cause, EventKind, Observation, Severity
 from zkdash.common.sentences import Sentence, to_phrases
@@ -236,7 +236,7 @@ async def test_outage_of_paths_lasts_while_the_rule_fires_for_any_and_new_paths_
         await report_rule(site, "b", "sync-timeout")
         await report_rule(site, "b", "sync-timeout", Cause.RESOLVED)
         site.add(config_of("c"))
-        await wait_for_record(site, site["c"].observation)
+        await site.settled()
 
         assert sorted(outage.cluster for outage in await site.platform.outages.find_ongoing()) == ["a", "b", "c"]
 

@@ -12,7 +12,7 @@ from tests.support.services.alerting import route
 from tests.support.until import until
 from tests.support.website.html import Page
 from tests.support.website.site import running_site
-from tests.support.website.trouble import report_rule, wait_for_record
+from tests.support.website.trouble import report_rule
 from zkdash.common.events import Cause
 from zkdash.config.web import SharingConfig, StatusConfig
 from zkdash.ensemble.offline import OwnProblem
@@ -78,7 +78,7 @@ async def site(tmp_path, monkeypatch, webhook):
         platform = running.platform
         sharing = SharingConfig(statuses=(StatusConfig("shop", ("a",), public=True),))
         platform.config = replace(platform.config, sharing=sharing)
-        await wait_for_record(running, running["a"].observation)
+        await running.settled()
         yield running
 
 
@@ -88,7 +88,7 @@ async def begin(site, trouble):
     site.platform.ensemble.judged("a", replace(HEALTHY, health=trouble.health))
     for signal in trouble.signals:
         site["a"].signal(signal)
-        await wait_for_record(site, site["a"].observation)
+        await site.settled()
     for rule in trouble.rules:
         await report_rule(site, "a", rule)
 
@@ -97,7 +97,7 @@ async def recover(site, trouble):
     site.platform.ensemble.judged("a", HEALTHY)
     if trouble.signals:
         site["a"].connect()
-        await wait_for_record(site, site["a"].observation)
+        await site.settled()
     for rule in trouble.rules:
         await report_rule(site, "a", rule, Cause.RESOLVED)
     site.platform.ensemble.hold_alerts(None)

@@ -8,10 +8,9 @@ from dataclasses import replace
 import pytest
 
 from tests.support.services.past import rule
-from tests.support.until import until
 from tests.support.website.html import Page
 from tests.support.website.site import running_site
-from tests.support.website.trouble import report_rule, wait_for_record
+from tests.support.website.trouble import report_rule
 from zkdash.alerts.silences import Matchers, SilenceDraft
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Severity
@@ -30,14 +29,14 @@ async def site(tmp_path):
 async def report(site, observation):
     observation = replace(observation, at=now_ms())
     site.platform.events.record(observation)
-    await wait_for_record(site, observation)
+    await site.settled()
 
 
 async def click_acknowledge(site, html):
     form = re.search(r'<form [^>]*action="([^"]*/acknowledge)".*?</form>', html, re.DOTALL)
     fields = {tag["name"]: tag["value"] for _, tag in Page(form[0]).tags if tag.get("type") == "hidden"}
     response = await site.client.post(form[1], data={**fields, "by": "ada"}, headers=OURS)
-    await until(lambda: site.platform.alerts.current.worker.resting)
+    await site.settled()
     return await response.text()
 
 
@@ -48,7 +47,7 @@ async def list_acknowledged_ids(site):
 async def silence_rules(site, *rules):
     draft = SilenceDraft(Matchers(rules=rules), reason="work", author="ada", ends_at=now_ms() + 3_600_000)
     await site.platform.alerts.actions.add_silence(draft)
-    await until(lambda: site.platform.alerts.current.worker.resting)
+    await site.settled()
 
 
 @EVERY_PAGE

@@ -11,7 +11,6 @@ import pytest
 from tests.support.until import until
 from tests.support.website.html import Page
 from tests.support.website.site import Site, running_site
-from tests.support.website.trouble import wait_for_record
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Cause, EventKind, Observation, Severity
 from zkdash.ensemble.offline import OwnProblem
@@ -61,7 +60,7 @@ async def test_outages_within_minutes_have_an_entry_each(site: Site) -> None:
     await record_outage_with_restart(site, start)
     record(site, "sync-timeout", start + 100_000, Severity.CRITICAL, until_at=start + 110_000)
     await wait_for_alert(site, "sync-timeout", is_open=False)
-    await site.platform.outage_recorder.update()
+    await site.settled()
 
     assert await read_titles(site, "/alerts/history") == ["a: sync timeout", "a: no quorum or down"]
 
@@ -71,7 +70,7 @@ async def test_loss_in_a_pause_of_zkdash_is_not_filed_under_an_earlier_outage(si
     site.platform.blind_periods.set_problem(OwnProblem("paused", is_pause=True))
     site["a"].drop()
     site["a"].time_out()
-    await wait_for_record(site, site["a"].observation)
+    await site.settled()
 
     assert await read_titles(site, "/alerts/history") == ["a: unreachable", "a: no quorum or down"]
 

@@ -169,7 +169,8 @@ async def test_clusters_that_were_lost_together_are_one_entry(tmp_path: Path) ->
         for name in names[4:]:
             site[name].drop()
             site[name].time_out()
-        await until(lambda: all(site.platform.alerts.current.get(name).groups for name in names[4:]))
+        await site.settled()
+        assert all(site.platform.alerts.current.get(name).groups for name in names[4:])
         text = await site.text("/alerts")
         assert text.count('class="incident incident--open"') == 1
         assert "Unreachable 4 clusters at once, all in ap" in Page(text).text
@@ -226,7 +227,8 @@ async def test_entry_of_clusters_lost_together_says_whose_reason_it_gives(tmp_pa
         for name in "abc":
             site[name].drop()
             site[name].signal(Expired(f"zk-{name}:2181"))
-        await until(lambda: all(site.platform.alerts.current.get(name).groups for name in "abc"))
+        await site.settled()
+        assert all(site.platform.alerts.current.get(name).groups for name in "abc")
         assert re.search(r'class="incident__why">.*\. ([abc]): .*zk-\1', await site.text("/alerts"))
 
 
@@ -236,7 +238,8 @@ async def test_lost_clusters_are_not_hidden_behind_one_that_never_worked(tmp_pat
         for name in ("orders", "search"):
             site[name].drop()
             site[name].time_out()
-        await until(lambda: all(site.platform.alerts.current.get(name).groups for name in ("lab", "orders", "search")))
+        await site.settled()
+        assert all(site.platform.alerts.current.get(name).groups for name in ("lab", "orders", "search"))
         text = await site.text("/alerts")
         assert "clusters at once" not in text
         assert text.count('class="incident incident--open"') == 3
@@ -258,7 +261,8 @@ async def test_an_incident_of_several_clusters_silences_all_of_them(site: Site) 
 async def test_silence_of_one_cluster_does_not_cover_an_incident_that_it_shares(site: Site) -> None:
     site.platform.clusters.paths = ["a", "b"]
     await incident(site)
-    await until(lambda: site.platform.alerts.current.get("a").groups)
+    await site.settled()
+    assert site.platform.alerts.current.get("a").groups
     preview = await site.text("/alerts/silences/preview?clusters=a&reason=x")
     assert preview.startswith("Silences 1 cluster, 0 active alerts. Alerts that also affect other clusters")
     assert "on the same servers" not in await site.text("/alerts/silences/preview?clusters=a,b&reason=x")
@@ -281,7 +285,8 @@ async def test_overview_and_alerts_agree_whether_to_acknowledge(
     site: Site, silenced_rule: str, is_offered: bool
 ) -> None:
     await incident(site)
-    await until(lambda: site.platform.alerts.current.get("a").groups)
+    await site.settled()
+    assert site.platform.alerts.current.get("a").groups
     draft = SilenceDraft(Matchers(("a",), (silenced_rule,)), "work", "Ada", ends_at=now_ms() + 3_600_000)
     await site.platform.alerts.actions.add_silence(draft)
 
@@ -702,7 +707,8 @@ async def test_an_outage_of_several_clusters_names_the_applications_of_all(site:
     for name in ("a", "b"):
         site[name].time_out()
     lost = await opened(site, "")
-    await until(lambda: site.platform.alerts.current.get("a").groups)
+    await site.settled()
+    assert site.platform.alerts.current.get("a").groups
     page = f"/alerts/incidents/{lost.id}"
     affected = (await site.text(page)).partition("<dt>Impact")[2]
     assert ">Kafka</a>" in affected
@@ -713,7 +719,8 @@ async def test_an_outage_of_several_clusters_names_the_applications_of_all(site:
     assert "Kafka: " not in (await site.text("/clusters/a")).partition("<dt>Impact")[2]
     for name in ("a", "b"):
         site[name].connect(2)
-    await until(lambda: not site.platform.alerts.current.get("a").groups)
+    await site.settled()
+    assert not site.platform.alerts.current.get("a").groups
     text = await site.text(page)
     assert "<dt>Resolved" in text
     assert "Next step" not in text
@@ -721,7 +728,8 @@ async def test_an_outage_of_several_clusters_names_the_applications_of_all(site:
         site[name].drop()
     for name in ("a", "b"):
         site[name].time_out()
-    await until(lambda: site.platform.alerts.current.get("a").groups)
+    await site.settled()
+    assert site.platform.alerts.current.get("a").groups
     (again,) = await site.platform.outages.find(OutageFilter((lost.cluster,)), 1)
     assert f'href="/timeline/outages/{again.id}"' in (await site.text(page)).partition("Another outage is ongoing")[2]
 
@@ -736,7 +744,8 @@ async def test_pages_say_who_will_be_notified_when_only_a_later_incident_matches
     async with running_site(tmp_path, "a", "b", routes=(route(there, "oncall"),)) as site:
         site.platform.events.record(at_risk(site))
         lost = await opened(site, "")
-        await until(lambda: site.platform.alerts.current.get("a").groups)
+        await site.settled()
+        assert site.platform.alerts.current.get("a").groups
         assert "No notification sent" in await site.text("/")
         down = PendingRule("server-down", "zk3:2181", Severity.CRITICAL, now_ms() + 3_600_000)
         site.platform.alerts.current.set_pending_rules("a", "RuleService", (down,))

@@ -146,7 +146,8 @@ async def test_problem_with_a_silence_for_its_rule_needs_no_acknowledgement(site
     site.platform.events.record(
         Observation("a", now_ms(), EventKind.RULE, Cause.FIRING, rule="heap", severity=Severity.WARNING)
     )
-    await until(lambda: site.platform.alerts.current.get("a").groups)
+    await site.settled()
+    assert site.platform.alerts.current.get("a").groups
 
     page = await site.text("/alerts")
 

@@ -75,7 +75,8 @@ async def fire(site: Site, cluster: str, rule: str, severity: Severity) -> None:
     site.platform.events.record(
         Observation(cluster, now_ms(), EventKind.RULE, Cause.FIRING, rule=rule, severity=severity, reason="Trouble")
     )
-    await until(lambda: site.platform.alerts.current.get(cluster).groups)
+    await site.settled()
+    assert site.platform.alerts.current.get(cluster).groups
 
 
 def limit_to(site: Site, cluster: str, path: str = "/") -> None:

@@ -534,7 +534,7 @@ async def test_a_warning_of_an_application_does_not_take_the_headline_from_a_dea
 async def test_the_impact_stays_with_the_outage_and_after_the_recovery(site: Site) -> None:
     """The servers' later answers have no numbers, so they must come from the history."""
     skip_ahead(GATHER_S)
-    await until(lambda: site.platform.history.waiting == 0)
+    await site.settled()
     site.platform.ensemble.judged("a", NO_QUORUM, full_samples={})
     assert "there were 36 connections" in await site.text("/clusters/a")
     row = await becomes(site, lambda text: "</a> before the outage." in text, "/")

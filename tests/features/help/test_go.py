@@ -113,7 +113,8 @@ async def test_search_box_offers_to_acknowledge_open_incidents(own_site: Site) -
     assert "Acknowledge" not in actions
     own_site["prod"].drop()
     own_site["prod"].time_out()
-    await until(lambda: bool(own_site.platform.alerts.current.get("prod").groups))
+    await own_site.settled()
+    assert own_site.platform.alerts.current.get("prod").groups
     for query in ("?q=ack", "", "?at=prod"):
         assert 'href="/alerts/incidents/1#act"' in await own_site.text(f"/go{query}")
     assert "Acknowledge" not in await own_site.text("/go?at=staging")

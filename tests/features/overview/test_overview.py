@@ -109,7 +109,8 @@ async def test_parts_are_ordered_by_who_has_to_act(tmp_path: Path) -> None:
             site[name].drop()
             site[name].time_out()
         site["a-new-prod"].time_out()
-        await until(lambda: all(site.platform.alerts.current.get(name).groups for name in ("a-prod", "a-new-prod")))
+        await site.settled()
+        assert all(site.platform.alerts.current.get(name).groups for name in ("a-prod", "a-new-prod"))
         await site.platform.alerts.actions.acknowledge(
             site.platform.alerts.current.get("a-prod").groups[0].first.id, "Ada"
         )
@@ -126,7 +127,8 @@ async def test_parts_are_ordered_by_who_has_to_act(tmp_path: Path) -> None:
 async def test_cluster_that_was_never_connected_cannot_wait_and_is_lost_if_it_served_before(site: Site) -> None:
     site.add(config_of("new"))
     site["new"].time_out()
-    await until(lambda: site.platform.alerts.current.get("new").groups)
+    await site.settled()
+    assert site.platform.alerts.current.get("new").groups
     page = await site.text("/")
     assert ">Unacknowledged <" in page
     assert 'state__word">never connected<' in card(page, "new")
@@ -168,7 +170,8 @@ async def test_somebody_is_on_an_acknowledged_cluster_until_another_critical_inc
     alerts.current.set_pending_rules(
         "a", "RuleService", (PendingRule("disk-use", "", Severity.CRITICAL, now_ms() + 3_600_000),)
     )
-    await until(lambda: alerts.current.get("a").is_about_to_worsen and alerts.current.worker.resting)
+    await site.settled()
+    assert alerts.current.get("a").is_about_to_worsen
     page = await site.text("/")
     assert "Acknowledged by Ada" in page
     assert ">Acknowledged <" in page
@@ -202,7 +205,8 @@ async def test_clusters_on_the_same_servers_count_once(site: Site) -> None:
         site[name].drop()
     for name in ("a", "b"):
         site[name].time_out()
-    await until(lambda: site.platform.alerts.current.get("b").groups)
+    await site.settled()
+    assert site.platform.alerts.current.get("b").groups
 
     async def shown() -> bool:
         return "1 unacknowledged" in re.sub(r"<[^>]+>", "", (await site.text("/")).partition('id="badge"')[2][:120])
@@ -291,7 +295,8 @@ async def test_trouble_of_an_application_lasts_since_its_incident_and_not_since_
             subject="kafka /",
         )
     )
-    await until(lambda: bool(site.platform.alerts.current.get("a").groups))
+    await site.settled()
+    assert site.platform.alerts.current.get("a").groups
     site.bus.PubSub.publish("Applications.changed!", "a")
     since = re.compile(rf'verdict__for[^>]*>.{{0,60}}<time datetime="{format_iso_time(earlier)[:19]}')
 

@@ -7,7 +7,6 @@ from sqlalchemy import update
 
 from tests.support.fakes.webhook import receiver
 from tests.support.services.alerting import route
-from tests.support.until import until
 from tests.support.website.fleet import acknowledge, add_connected, lose
 from tests.support.website.html import Page
 from tests.support.website.share_links import share
@@ -58,7 +57,8 @@ async def test_filter_that_matches_both_chroots_shows_both(site, kind):
 async def test_resolved_problem_leaves_out_the_neighbour(site):
     for name in CLUSTERS:
         site[name].connect(2)
-    await until(lambda: not any(site.platform.alerts.current.get(name).groups for name in CLUSTERS))
+    await site.settled()
+    assert not any(site.platform.alerts.current.get(name).groups for name in CLUSTERS)
 
     html = await site.text(await share(site, "/alerts?q=shop"))
 

@@ -17,7 +17,6 @@ from tests.support.builders.models import statuses_of
 from tests.support.builders.observations import T0
 from tests.support.fakes.access import FakeAccess, someone
 from tests.support.servers.replay import tree
-from tests.support.until import until
 from tests.support.website.site import SERVER, Site, config_of, running_site
 from tests.support.website.trouble import block_writes_briefly, deny_access, publish_note, report_rule
 from zkdash.access.permissions import Role
@@ -194,14 +193,16 @@ async def test_service_is_down_before_its_application_has_been_read_after_a_rest
         subject="solr /",
     )
     site.platform.events.record(unusable)
-    await until(lambda: site.platform.alerts.current.get("prod").groups)
+    await site.settled()
+    assert site.platform.alerts.current.get("prod").groups
     assert ">Major outage<" in await site.text("/status/shop")
 
 
 @pytest.mark.parametrize("rule", ["app-unavailable", "sync-timeout"])
 async def test_rule_with_an_impact_takes_the_service_down_and_lowers_its_availability(site: Site, rule: str) -> None:
     await report_rule(site, "prod", rule)
-    await until(lambda: site.platform.alerts.current.get("prod").groups)
+    await site.settled()
+    assert site.platform.alerts.current.get("prod").groups
     page = await site.text("/status/shop")
     assert ">Major outage<" in page
     assert re.search(r"\b\d\d?(\.\d+)?% uptime since", re.sub("</?data[^>]*>", "", page))
@@ -316,7 +317,8 @@ async def test_each_service_on_the_same_servers_has_an_entry_for_their_outage(si
     site.platform.clusters.paths = ["hidden", "prod"]
     outage = Observation("hidden", now_ms(), EventKind.RULE, Cause.FIRING, rule="no-leader", severity=Severity.CRITICAL)
     site.platform.events.record(outage)
-    await until(lambda: site.platform.alerts.current.get("prod").groups)
+    await site.settled()
+    assert site.platform.alerts.current.get("prod").groups
     for shown in (("prod",), ("prod", "hidden")):
         pages = (StatusConfig("shop", shown, title="Shop", public=True),)
         site.platform.config = replace(site.platform.config, sharing=SharingConfig(statuses=pages))

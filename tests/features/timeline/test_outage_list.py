@@ -12,7 +12,6 @@ from yarl import URL
 
 from tests.support.builders.changes import change, record
 from tests.support.network.http import OUR_FORM
-from tests.support.until import until
 from tests.support.website.people import Door, grant, may
 from tests.support.website.site import Site, config_of, message, message_with, running_site
 from tests.support.website.trouble import block_writes_briefly, deny_access, disconnect_briefly, report_rule
@@ -47,8 +46,8 @@ async def lose(site: Site, *names: str) -> None:
     for name in names:
         site[name].drop("the cable")
         site[name].time_out()
-    await site.recorded(STARTED + 2 * len(names))
-    await until(lambda: all(site.platform.alerts.current.get(name).groups for name in names))
+    await site.settled()
+    assert all(site.platform.alerts.current.get(name).groups for name in names)
 
 
 async def shared(site: Site, address: str) -> str:
@@ -180,7 +179,7 @@ async def test_outage_arrives_with_its_explanation_and_calm_clusters_are_folded(
         assert "6 clusters with no outages" in await message(viewer)
         await lose(site, *NAMES[:3])
         await message_with(viewer, "3 clusters in us: unreachable, ongoing")
-    await site.platform.outage_recorder.update()
+    await site.settled()
     page = await site.text("/timeline?range=30d")
     assert re.findall(r'<summary class="lanes__row"><span class="lanes__name">([^<]+)', page) == [
         "3 clusters in us",

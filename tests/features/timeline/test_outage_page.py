@@ -60,7 +60,7 @@ def site_with_route(folder: Path, there: Receiver) -> AbstractAsyncContextManage
 async def wait_for_alert(site: Site, rule: str, cluster: str = "a") -> Incident:
     filters = IncidentFilter(clusters=(cluster,), rules=(rule,), is_open=True)
     (alert,) = await until(lambda: site.platform.alerts.incidents(filters))
-    await site.platform.outage_recorder.update()
+    await site.settled()
     return alert
 
 

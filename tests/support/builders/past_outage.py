@@ -27,7 +27,6 @@ async def record_past_outage(site: Site, name: str, duration_ms: int = 200_000, 
     await site.platform.store.write(server_history.add_state_changes, change_rows)
     await site.platform.store.write(_add_samples, name, start, end)
 
-    recorded_count = len(site.bus.heard["Event.recorded!"])
     transitions = (
         (start - MARGIN_MS, Cause.STARTING, None, State.LOST),
         (start - MARGIN_MS, Cause.CONNECTED, State.LOST, State.CONNECTED),
@@ -39,8 +38,7 @@ async def record_past_outage(site: Site, name: str, duration_ms: int = 200_000, 
         site.platform.events.record(Observation(name, at, EventKind.STATE, cause, *states, session_id=1, server=ZK1))
     site.add(config_of(name))
     site[name].connect()
-    await site.recorded(recorded_count + len(transitions) + 2)
-    await site.platform.outage_recorder.update()
+    await site.settled()
     (outage,) = await site.platform.outages.find(OutageFilter((name,)), 2)
     return outage
 

@@ -28,7 +28,7 @@ from sqlalchemy.ext.asyncio import create_async_engine
 
 from tests.support.until import block_until
 from zkdash.demo import free_port, spawn, stop_process
-from zkdash.store import Store
+from zkdash.store import SqliteConnection, Store
 
 ENGINES = ("sqlite", pytest.param("postgresql", marks=pytest.mark.postgresql))
 ONE_ENGINE = pytest.mark.parametrize("store_url", ["sqlite"], indirect=True)
@@ -50,6 +50,22 @@ def compile_statements_once() -> None:
     for dialect in (SQLiteDialect_aiosqlite, PGDialect_asyncpg):
         dialect.__eq__ = lambda one, other: type(one) is type(other)
         dialect.__hash__ = lambda one: hash(type(one))
+
+
+@contextmanager
+def sqlite_without_thread() -> Iterator[None]:
+    """Run SQLite's statements on the event loop, which saves a fifth of the CPU time of a page's test.
+
+    Not for tests of the store, locks, crashes or concurrency: it has fewer interleavings, and a lock blocks the loop.
+    """
+
+    async def execute(connection, function, *arguments, **options):
+        if not connection._running or not connection._connection:
+            raise ValueError("Connection closed")
+        return function(*arguments, **options)
+
+    with patch.object(SqliteConnection, "_execute", execute):
+        yield
 
 
 def make_tables(url: str) -> None:

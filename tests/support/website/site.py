@@ -19,7 +19,9 @@ from tests.support.deadlines import patience_s
 from tests.support.fakes.bus import Bus
 from tests.support.fakes.ensembles import Ensembles
 from tests.support.services.stores import sqlite_store
+from tests.support.services.workers import are_workers_resting
 from tests.support.until import until
+from zkdash.common.clock import now_ms
 from zkdash.common.events import Observation, State
 from zkdash.config import Config
 from zkdash.config.access import AccessConfig
@@ -148,6 +150,17 @@ class Site:
     async def recorded(self, count: int) -> None:
         """Wait until this many events are in the log."""
         await until(lambda: len(self.bus.heard["Event.recorded!"]) >= count, what=f"{count} events recorded")
+
+    async def settled(self) -> None:
+        """Wait until all that has happened lies in the past, and is in the log, the alerts, outages and history.
+
+        It doesn't wait for receivers to respond.
+        """
+        began = now_ms()
+        await until(lambda: are_workers_resting() and now_ms() > began, what="all workers to rest")
+        if not self.platform.events.trouble:
+            await self.platform.outage_recorder.update()  # by itself, it would review some outages much later
+            await until(are_workers_resting, what="all workers to rest")
 
     async def text(self, path: str, status: int = 200, **options: Any) -> str:
         """Return a page's text, and check its status."""

@@ -6,6 +6,8 @@ BIN := $(VENV)/bin
 INSTALLED := $(VENV)/.installed
 READY := $(VENV)/.ready
 WARM := $(VENV)/.warm
+LONG_READY := $(VENV)/.long-ready
+CHECK = $(MAKE) --silent --keep-going --jobs=2 types lint $(WARM)
 SOURCES := zkdash tests bench docs hatch_build.py
 
 # How many processes run the tests, each one file at a time; 0 runs one test after another.
@@ -15,11 +17,11 @@ WORKERS ?= 3
 # Python keeps what it has compiled: the tests start zkdash hundreds of times.
 export PYTHONDONTWRITEBYTECODE :=
 
-.PHONY: help setup lock run demo test test-fast test-long test-all test-limits test-apps test-matrix releases lint fmt types bench bench-quick chaos fuzz mutants pictures screenshots manual lighthouse clean
+.PHONY: help setup lock run demo test test-changed test-fast test-long test-all test-limits test-apps test-matrix releases lint fmt types bench bench-quick chaos fuzz mutants pictures screenshots manual lighthouse clean
 .DEFAULT_GOAL := help
 
 help: ## this list
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-11s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
 
 setup: $(READY) ## the virtual environment with zkdash and its tools, and the browser assets
 
@@ -54,18 +56,26 @@ demo: ## real ZooKeeper servers with trouble, and zkdash on them: prints one URL
 
 test: ## lint, types, the tests of pure code, and the main way through every feature, with real servers and a browser
 	@.ci/ensure zookeeper chromium
-	@$(MAKE) --silent lint
-	@$(MAKE) --silent --jobs=2 types $(WARM)
-	@.ci/test $(VENV) main $(WORKERS) $(ARGS)
+	@$(MAKE) --silent setup
+	@.ci/each '$(CHECK)' ".ci/test $(VENV) main $(WORKERS) $$ARGS"
+
+test-changed: WORKERS = 4
+test-changed: $(LONG_READY) ## lint, types, and the tests, long ones too, that use what has changed since they last passed
+	@.ci/each '$(CHECK)' ".ci/test $(VENV) changed $(WORKERS) $$ARGS"
 
 # Most of these tests wait for servers, so more of them fit on a processor. With even more, servers answer too late.
 test-long: WORKERS = 4
-test-long: setup ## all other tests that CI runs: PostgreSQL, proxies, Kerberos, Helm, long outages, every page at every width
+test-long: $(LONG_READY) ## all other tests that CI runs: PostgreSQL, proxies, Kerberos, Helm, long outages, every page at every width
+	@$(MAKE) --silent $(WARM)
+	@.ci/each '$(BIN)/mypy --platform darwin --cache-dir .mypy_cache/darwin' \
+		'$(BIN)/pytest --collect-only -qqq tests/limits tests/apps_real' \
+		".ci/test $(VENV) long $(WORKERS) $$ARGS"
+
+# This file is never created, because programs outside this folder may be gone.
+$(LONG_READY): $(READY)
 	@.ci/ensure zookeeper chromium postgresql pgbouncer alertmanager prometheus nginx kerberos faketime
 	@.ci/install $(VENV) kerberos || echo "zkdash: its test is skipped, because kerberos can't be built here" >&2
 	@.ci/ensure helm || echo "zkdash: the tests of the Helm chart are skipped" >&2
-	@$(MAKE) --silent $(WARM)
-	@.ci/test $(VENV) long $(WORKERS) $(ARGS)
 
 test-limits: WORKERS = 2
 test-limits: setup ## real servers that are driven to their limits and slowed down, compared with forecasts and causes
@@ -80,7 +90,7 @@ test-fast: setup ## the tests of plain functions and classes, without an event l
 $(WARM): $(READY) tests/support/servers/class_archive.py
 	@$(BIN)/python -m tests.support.servers.class_archive
 	@$(BIN)/python -c 'from zkdash.web.core.rendering import compile_templates; compile_templates()'
-	@$(BIN)/pytest --collect-only -m 'not long' >/dev/null || true # the run itself shows what is wrong
+	@$(BIN)/pytest -p tests.changes.recording --collect-only >/dev/null || true # the run itself shows what is wrong
 	@touch $@
 
 test-all: export PYTEST_ADDOPTS = --hypothesis-profile=release
@@ -104,9 +114,9 @@ releases: setup ## add new releases of Apache ZooKeeper to zkdash/features/versi
 	@$(BIN)/python -m tests.releases
 
 lint: setup ## ruff, and which package may import which
-	@$(BIN)/ruff check $(SOURCES)
-	@$(BIN)/ruff format --check --quiet $(SOURCES) || { $(BIN)/ruff format --check $(SOURCES); echo "zkdash: run make fmt" >&2; exit 1; }
-	@$(BIN)/lint-imports --no-logo
+	@.ci/each '$(BIN)/ruff check $(SOURCES)' \
+		'$(BIN)/ruff format --check $(SOURCES) || ! echo "zkdash: run make fmt" >&2' \
+		'$(BIN)/lint-imports --no-logo'
 
 fmt: setup ## put the code into its form, and generate etc/zkdash.conf and the tables of docs/reference
 	@$(BIN)/python -m docs.manual.reference
@@ -114,9 +124,8 @@ fmt: setup ## put the code into its form, and generate etc/zkdash.conf and the t
 	@$(BIN)/ruff check --fix --exit-zero --silent $(SOURCES) # what it can't fix must not keep the rest from being formatted
 	@$(BIN)/ruff format $(SOURCES)
 
-types: setup ## mypy --strict, for Linux and for macOS
+types: setup ## mypy --strict for Linux; make test-long runs it for macOS
 	@$(BIN)/mypy --platform linux
-	@$(BIN)/mypy --platform darwin --cache-dir .mypy_cache/darwin
 
 bench: setup ## measure what docs/how-it-works/performance.md promises, in about an hour, and update its table; or some of it (ARGS="viewers pages")
 	@.ci/ensure zookeeper postgresql

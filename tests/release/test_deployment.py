@@ -338,6 +338,7 @@ def test_every_dependency_is_used() -> None:
 
 
 def test_shell_scripts_have_valid_syntax() -> None:
-    for name, shell in ((".ci/ensure", "sh"), (".ci/install", "sh"), (".ci/test", "sh"), (".ci/run", "bash")):
+    scripts = {".ci/each": "sh", ".ci/ensure": "sh", ".ci/install": "sh", ".ci/test": "sh", ".ci/run": "bash"}
+    for name, shell in scripts.items():
         subprocess.run([shell, "-n", ROOT / name], check=True)
         assert os.access(ROOT / name, os.X_OK)

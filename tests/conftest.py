@@ -36,12 +36,19 @@ from tests.support.servers.server_settings import configured_server, server_sett
 from tests.support.servers.timeouts import LONG_SESSION_S
 from tests.support.servers.trees import Tree, delete_tree, new_tree
 from tests.support.servers.zookeeper import Ensemble, ZooKeeperServer
-from tests.support.services.stores import compile_statements_once, postgresql, store, store_url  # noqa: F401  # fixtures
+from tests.support.services.stores import (  # noqa: F401  # fixtures
+    compile_statements_once,
+    postgresql,
+    sqlite_without_thread,
+    store,
+    store_url,
+)
 from tests.support.services.workers import track_workers
 from tests.support.suites import (
     choose_default_suite,
     pytest_collection_modifyitems,  # noqa: F401  # a hook
     pytest_ignore_collect,  # noqa: F401  # a hook
+    show_repeated_tests,
 )
 from tests.support.until import block_until
 from zkdash import demo
@@ -141,17 +148,10 @@ def computed_s() -> float:
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
-    """Name the tests that were repeated, with the reason. With --durations, show the time of each file."""
-    if repeated := terminalreporter.stats.get("rerun"):
-        terminalreporter.section("repeated, because they were too slow", yellow=True)
-        for report in repeated:
-            terminalreporter.write_line(f"{report.nodeid}: {report.longrepr.reprcrash.message.splitlines()[-1]}")
-    if terminalreporter.config.getoption("durations") is not None:
-        show_time_of_files(terminalreporter)
-
-
-def show_time_of_files(terminalreporter: pytest.TerminalReporter) -> None:
-    """Show for each file how long it took, and how much of that was computing."""
+    """Name the repeated tests. With --durations, show for each file how long it took and how much it computed."""
+    show_repeated_tests(terminalreporter)
+    if terminalreporter.config.getoption("durations") is None:
+        return
     files: dict[str, tuple[float, float]] = defaultdict(lambda: (0.0, 0.0))
     for report in itertools.chain.from_iterable(terminalreporter.stats.values()):
         if isinstance(report, pytest.TestReport):

@@ -2,19 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
 import pytest
 import pytest_asyncio
 
-from tests.support.services.stores import sqlite_without_thread
 from tests.support.website.site import Site, config_of
 
 
 @pytest.fixture(scope="module", autouse=True)
-def quick_sqlite() -> Iterator[None]:
-    with sqlite_without_thread():
-        yield
+def quick_store(sqlite_without_thread: None) -> None:
+    """No test of a page is about the store's thread."""
 
 
 @pytest_asyncio.fixture(loop_scope="module")

@@ -31,7 +31,7 @@ from zkdash.web.core import ShareMode
 from zkdash.zookeeper.admin import Command
 from zkdash.zookeeper.admin.stats import find_zookeeper_version
 
-pytestmark = pytest.mark.zookeeper
+pytestmark = [pytest.mark.zookeeper, pytest.mark.usefixtures("sqlite_without_thread")]
 FILTERED_URLS = {
     "/": ("/?q=acme", "/?q=acme&state=lost&group=1", "/?q=acme&view=wall", "/?q=ACME+eu&sort=latency", "/?q=none"),
     "/timeline": (

@@ -22,6 +22,7 @@ from zkdash.rules.catalog import incident_types
 from zkdash.rules.rule import Impact, IncidentType
 from zkdash.zookeeper.states import AuthFailed, Dropped, TimeoutPassed
 
+pytestmark = pytest.mark.usefixtures("sqlite_without_thread")
 LEVEL_BY_SYMBOL = {"connected": "ok", "suspended": "warning", "lost": "critical", "unknown": "unknown"}
 LEVEL_BY_BADGE = {"operational": "ok", "disrupted": "warning", "down": "critical", "unknown": "unknown"}
 LOSS = (Dropped("connection reset"), TimeoutPassed())

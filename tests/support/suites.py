@@ -76,6 +76,13 @@ def pytest_collection_modifyitems(items: list[pytest.Function]) -> None:
     items.sort(key=lambda item: starts[item.path])
 
 
+def show_repeated_tests(terminal: pytest.TerminalReporter) -> None:
+    if reports := terminal.stats.get("rerun"):
+        terminal.section("repeated, because they were too slow", yellow=True)
+        for report in reports:
+            terminal.write_line(f"{report.nodeid}: {report.longrepr.reprcrash.message.splitlines()[-1]}")
+
+
 def derive_markers(item: pytest.Function, written: set[str]) -> set[str]:
     """Return the markers that follow from a test's folder, its fixtures and the markers written on it."""
     markers = {MARKERS_BY_FIXTURE[name] for name in item.fixturenames if name in MARKERS_BY_FIXTURE}

@@ -52,7 +52,7 @@ def compile_statements_once() -> None:
         dialect.__hash__ = lambda one: hash(type(one))
 
 
-@contextmanager
+@pytest.fixture(scope="module")
 def sqlite_without_thread() -> Iterator[None]:
     """Run SQLite's statements on the event loop, which saves a fifth of the CPU time of a page's test.
 

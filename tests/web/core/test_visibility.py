@@ -45,6 +45,7 @@ from zkdash.store.incidents import IncidentFilter
 from zkdash.web.core.page_address import PageAddress
 from zkdash.web.core.visibility import Visible
 
+pytestmark = pytest.mark.usefixtures("sqlite_without_thread")
 SEEN, HIDDEN = "shop", "zqhidden"
 SAME_ORIGIN = {"Sec-Fetch-Site": "same-origin"}
 READS_ZNODES = (

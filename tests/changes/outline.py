@@ -23,6 +23,8 @@ class Part:
     """Dotted names, such as `zkdash.store.Store.open`."""
     calls: set[str] = field(default_factory=set)
     """Those of the names that it calls itself."""
+    origin: str = ""
+    """For an import, the dotted name of what it stands for."""
 
 
 def outline_file(file: str, content: bytes) -> dict[str, Part]:
@@ -74,7 +76,7 @@ class ModuleOutline:
                     self.add(statement.name, statement)
                 case ast.Import() | ast.ImportFrom():
                     for name, origin in list_imports(statement):
-                        self.add(name, ast.Constant(origin)).names.add(origin)
+                        self.add(name, ast.Constant(origin)).origin = origin
                 case ast.Assign(targets=[ast.Name(id=name)]) | ast.AnnAssign(target=ast.Name(id=name)):
                     self.add(name, statement)
                 case ast.Expr(value=ast.Constant()):
@@ -94,7 +96,7 @@ class ModuleOutline:
         """Add code to a part. Comments and formatting make no difference."""
         part = self.parts.setdefault(f"{self._file}::{name}", Part())
         part.digest = digest_of(f"{part.digest}{ast.dump(node)}".encode())
-        for child in ast.walk(node):
+        for child in walk_without_signatures(node):
             part.names.update(self._resolve(child))
         for call in find_calls(node):
             part.calls.update(self._resolve(call.func))
@@ -136,6 +138,14 @@ def remove_methods(definition: ast.ClassDef) -> None:
         elif statement.name.startswith("__") or (definition.bases and not statement.name.startswith("_")):
             body.append(ast.Constant(statement.name))
     definition.body = body
+
+
+def walk_without_signatures(node: ast.AST) -> Iterator[ast.AST]:
+    """Yield all nodes but the types of parameters and results, which make no difference when the code runs."""
+    yield node
+    for child in ast.iter_child_nodes(node):
+        if not isinstance(child, ast.arg) and child is not getattr(node, "returns", None):
+            yield from walk_without_signatures(child)
 
 
 def find_calls(node: ast.AST) -> Iterator[ast.Call]:

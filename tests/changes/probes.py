@@ -19,6 +19,8 @@ ROOT = __file__.removesuffix("tests/changes/probes.py")
 MARKS_VARIABLE = "ZKDASH_TEST_MARKS"
 SLOTS = 1 << 22
 """If two names share a slot, a change selects a few tests too many."""
+BYTECODE_SUFFIX = f".probes-{os.stat(__file__).st_size}.pyc"  # noqa: PTH116 - pathlib would slow down each start
+"""It changes with this file, which decides what the bytecode contains."""
 FUNCTION = (ast.FunctionDef, ast.AsyncFunctionDef)
 LOADED_AT_START = ("zkdash/", "templates/", "static/")
 """zkdash reads these whether or not a test needs them."""
@@ -45,7 +47,7 @@ def find_functions(block: list[ast.stmt], prefix: str = "") -> Iterator[tuple[st
 
 def install() -> mmap.mmap:
     """Start marking in the file that the environment names, and return its content."""
-    with open(os.environ[MARKS_VARIABLE], "r+b") as file:  # noqa: PTH123 - pathlib would slow down each start
+    with open(os.environ[MARKS_VARIABLE], "r+b") as file:  # noqa: PTH123 - as above
         marks = mmap.mmap(file.fileno(), SLOTS)
 
     is_installed = hasattr(builtins, "__marks__")
@@ -84,10 +86,10 @@ class ProbingLoader(SourceFileLoader):
         return compile(module, path, "exec", dont_inherit=True)
 
     def get_data(self, path):
-        return super().get_data(path.replace(".pyc", ".probes.pyc"))
+        return super().get_data(path.replace(".pyc", BYTECODE_SUFFIX))
 
     def set_data(self, path, data, **options):
-        super().set_data(path.replace(".pyc", ".probes.pyc"), data, **options)
+        super().set_data(path.replace(".pyc", BYTECODE_SUFFIX), data, **options)
 
     def exec_module(self, module):
         super().exec_module(module)

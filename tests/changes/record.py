@@ -26,6 +26,7 @@ DELETE FROM versions
 WHERE version NOT IN (SELECT version FROM runs)
 AND rowid < (SELECT max(rowid) FROM versions) - 20 -- another clone may still be testing one of the newest
 """
+OUTLINING_CODE = Path(__file__).with_name("outline.py").read_bytes()
 FAILED = ""
 
 
@@ -67,7 +68,7 @@ class Record:
     def _outline(self, file: str) -> dict[str, Part]:
         """Parsing all files would take a quarter of a minute, so outlines are kept."""
         content = Path(ROOT, file).read_bytes()
-        digest = digest_of(content)
+        digest = digest_of(OUTLINING_CODE + content)
         query = "SELECT parts FROM outlines WHERE file = ? AND digest = ?"
         if row := self._database.execute(query, (file, digest)).fetchone():
             return pickle.loads(row[0])  # noqa: S301 - this class has written it

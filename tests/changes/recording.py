@@ -14,11 +14,10 @@ from pathlib import Path
 import pytest
 
 from tests.changes import probes
+from tests.changes.effects import BROWSER
 from tests.changes.record import FAILED, Record, Run
 
 VERSION_VARIABLE = "ZKDASH_TEST_VERSION"
-BROWSER = "a browser"
-"""Browsers cache scripts and styles, so their tests count as using all of them."""
 STARTUP_LINE = f"import os; os.environ.get({probes.MARKS_VARIABLE!r}) and __import__({probes.__name__!r}, fromlist=['install']).install()\n"  # noqa: E501 - Python runs one line of a .pth file
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import itertools
 from collections.abc import AsyncIterator
 from dataclasses import replace
 from pathlib import Path
@@ -109,6 +110,22 @@ async def test_failure_is_logged_once_and_ends_with_the_option(
     dash.reload("")
     await dash.heartbeat.call_if_due(3 * INTERVAL_S)
     assert (dash.heartbeat.error, len(monitor.hits)) == ("", 3)
+
+
+async def test_each_new_failure_and_pause_is_logged(monitor: Receiver, caplog: pytest.LogCaptureFixture) -> None:
+    monitor.script.extend(map(status, (500, 200, 500, 200)))
+    dash = Dash(monitor.url)
+    times_s = itertools.count(step=INTERVAL_S)
+    for count in (1, 2):
+        await dash.heartbeat.call_if_due(next(times_s))
+        assert caplog.text.count("The heartbeat is failing") == count
+        dash.has_delivered = False
+        await dash.heartbeat.call_if_due(next(times_s))
+        assert caplog.text.count("The heartbeat is paused") == count
+
+        dash.has_delivered = True
+        await dash.heartbeat.call_if_due(next(times_s))
+        assert (dash.heartbeat.error, dash.heartbeat.is_withheld) == ("", False)
 
 
 def test_url_is_a_secret_that_may_be_in_a_file(tmp_path: Path) -> None:

@@ -70,6 +70,66 @@ async def test_what_was_given_up_is_sent_after_a_repair_if_it_still_matters(stor
         assert here.alerts.delivery_stats.count_deliveries()["failed"] == 3
 
 
+async def test_receiver_that_refuses_again_has_been_failing_since_then(store):
+    inbox = Inbox()
+    async with alerting(store, Clock(), inbox.route()) as here:
+        for cluster in ("a", "b"):
+            inbox.status = 404
+            await here.observe(lost(cluster))
+            refused_at = here.clock.at
+            await here.wait(10)
+            assert here.alerts.failing_since == {"ops": refused_at}
+            await here.alerts.delivery_stats.reload()  # as after a restart, and in other replicas
+            assert here.alerts.failing_since == {"ops": refused_at}
+
+            inbox.status = 200
+            await here.wait(60)
+            assert cluster in inbox.open_clusters
+            assert here.alerts.failing_since == {}
+            await here.wait(600)
+
+
+@ONE_ENGINE
+async def test_refusals_are_counted_anew_after_another_response(store):
+    inbox = Inbox(status=404)
+    async with alerting(store, Clock(), inbox.route()) as here:
+        await here.observe(lost("a"))
+        for seconds in (10, 60, 600):
+            await here.wait(seconds)
+        inbox.status = 500
+        await here.wait(3600)
+        inbox.status = 404
+        await here.wait(16)
+
+        inbox.status = 200
+        await here.wait(10)
+        assert inbox.open_clusters == {"a"}
+
+
+@pytest.mark.parametrize("how", ["reload", "resend"])
+async def test_message_that_was_given_up_is_retried_as_before_if_it_is_refused_again(store, how):
+    inbox = Inbox()
+    async with alerting(store, Clock(), inbox.route()) as here:
+        await here.observe(lost("a"))
+        await here.wait(6)
+        inbox.status = 404
+        await here.observe(connected("a"))
+        for seconds in (10, 60, 600, 3600):
+            await here.wait(seconds)
+        (given_up,) = (one for one in await here.alerts.deliveries() if one.state == "failed")
+
+        if how == "reload":
+            here.alerts.reload((inbox.route(group_interval_s=1),))
+        else:
+            await here.alerts.actions.resend(given_up.id, "ada")
+        await here.rests()
+        assert inbox.request_count == 1 + given_up.tries + 1
+
+        inbox.status = 200
+        await here.wait(10)
+        assert not inbox.open_clusters
+
+
 @ONE_ENGINE
 @pytest.mark.parametrize("status", [429, 503])
 @pytest.mark.parametrize("how", ["test", "reload"])

@@ -145,6 +145,25 @@ async def test_routes_hear_once_that_zkdash_cannot_record(store):
         assert not on_call.open_alerts
 
 
+async def test_second_outage_is_reported_and_continues_the_alerts_of_the_first(store):
+    on_call = pager()
+    async with alerting(store, Clock(), on_call.route()) as here:
+        await here.observe(connected("a"))
+        for count, observation, open_clusters in ((1, lost("a"), {"a"}), (2, connected("a"), set())):
+            await here.wait(3600)
+            with away(store):
+                await here.observe(observation)
+                await here.wait(30)
+                assert on_call.open_clusters == open_clusters
+                assert on_call.titles.count(NOTICE) == count
+                assert here.events.trouble.endswith("Waiting in memory: 1.")
+
+            await here.wait(10)
+            assert not here.events.trouble
+            assert len(on_call.open_alerts) == len(open_clusters)
+        assert len(await here.events.find(after=0)) == 3
+
+
 @ONE_ENGINE
 async def test_full_memory_drops_old_history_says_so_and_keeps_alerting(store, monkeypatch):
     monkeypatch.setattr(memory, "MAX_BYTES", 300_000)

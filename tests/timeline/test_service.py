@@ -12,6 +12,7 @@ from tests.support.builders.observations import T0, connected, lost, notice, rec
 from tests.support.fakes.broken_store import away
 from tests.support.fakes.bus import Bus
 from tests.support.fakes.clock import Clock
+from tests.support.fakes.shared_store import SharedStore
 from tests.support.services.alerting import AlertingServices
 from tests.support.services.past import rule
 from tests.support.services.stores import ONE_ENGINE
@@ -23,18 +24,6 @@ from zkdash.store.schema import runs
 from zkdash.timeline.service import OBSERVATION_RETENTION_MS, EventService
 
 pytestmark = ONE_ENGINE
-
-
-class SharedStore:
-    """Passes for a database that replicas share, so that a service remembers what it has seen."""
-
-    is_sqlite = False
-
-    def __init__(self, store):
-        self._store = store
-
-    def __getattr__(self, name):
-        return getattr(self._store, name)
 
 
 @pytest.fixture

@@ -84,10 +84,12 @@ class RuleEngine(Service):
             state = RuleState(
                 since=firing_rule.since, last_seen_at=firing_rule.since, firing_severity=firing_rule.severity
             )
+            key = (firing_rule.rule, firing_rule.subject)
             for tracker in self._trackers:
                 if tracker.tracks(firing_rule.rule):
                     states = tracker.states_by_cluster.setdefault(firing_rule.cluster, {})
-                    states.setdefault((firing_rule.rule, firing_rule.subject), state)
+                    if key not in states or states[key].firing_severity is None:  # its delay may still be running here
+                        states[key] = state
 
     def forget_resolved(self, saved_observations: Iterable[Observation]) -> None:
         """Forget loaded rules that saved observations have resolved, so that they aren't resolved twice."""

@@ -327,6 +327,29 @@ def check_restoring(script: str, way: str, client: KazooClient, folder: Path) ->
     assert client.get_children("/config/tree") == []
 
 
+@pytest.mark.parametrize("way", WAYS)
+def test_script_undoes_a_write_but_leaves_a_znode_that_was_recreated_meanwhile(
+    dash: ZkDashProcess, client: KazooClient, tmp_path: Path, way: str
+) -> None:
+    """The new znode has the same version as the old one had."""
+    client.create("/config/tree", b"good")
+    until_changes(dash, 1)
+    client.set("/config/tree", b"bad")
+    until_changes(dash, 2)
+    script = restoring_script(dash, way)
+    done = run_script(script, way, tmp_path)
+    assert done.returncode == 0, done.stderr
+    assert client.get("/config/tree")[0] == b"good"
+
+    client.delete("/config/tree")
+    client.create("/config/tree")
+    client.set("/config/tree", b"newer")
+    failed = run_script(script, way, tmp_path)
+    assert client.get("/config/tree")[0] == b"newer"
+    assert failed.returncode != 0
+    assert "/config/tree was recreated" in failed.stderr
+
+
 def test_a_subtree_is_exported_as_it_was(dash: ZkDashProcess, client: KazooClient) -> None:
     client.create("/config/gone", b"1")
     then = until_changes(dash, 1)[-1]["at"]

@@ -139,6 +139,15 @@ class TestOnARealServer:
         assert self.run(tmp_path / "restore.py", overwrites=True).returncode == 0
         assert client.get("/app/config/a")[0] == b"it's good"
 
+    @pytest.mark.parametrize("name", ["restore.py", "restore.sh"])
+    def test_recreated_znode_with_the_version_of_the_bad_write_is_kept(self, client, tmp_path, name):
+        client.delete("/app/config/a")
+        client.create("/app/config/a")
+        client.set("/app/config/a", b"newer")
+
+        assert self.run(tmp_path / name).returncode == 1
+        assert client.get("/app/config/a")[0] == b"newer"
+
     def write_shell_script(self, client, folder, data_by_path, undone_mzxid=None):
         znodes = [
             WantedZnode(path, data, is_ancestor=False, undone_mzxid=undone_mzxid) for path, data in data_by_path.items()

@@ -89,6 +89,16 @@ class ZnodeDifference:
         return self.past.value
 
     @property
+    def overwritten_zxid(self) -> int | None:
+        """The transaction whose data scripts overwrite; None if it's unknown, or if they overwrite nothing.
+
+        A znode that was created after it is another one, even if it has the same version.
+        """
+        if self.current is None or self.skip_reason:
+            return None
+        return self.current.zxid
+
+    @property
     def _is_created_for_children(self) -> bool:
         return self.was_deleted and self.is_needed_as_parent
 
@@ -211,7 +221,7 @@ def _have_same_data(old: Change, new: Change) -> bool:
 
 
 def build_change_commands(change: Change, previous: Change | None, servers: str, chroot: str) -> list[ShellCommand]:
-    """Return commands that read a changed znode or undo the change. Undoing fails if the znode has changed again.
+    """Return commands that read a changed znode or undo the change. Undoing fails if the znode has another version.
 
     `previous` is the change before this one, None if it isn't known. `chroot` is the cluster's path on the servers.
     """
@@ -298,6 +308,8 @@ def build_shell_script(znodes: Sequence[ZnodeDifference], servers: str, chroot: 
             "# The ACL for all znodes that this script creates. Original ACLs aren't restored.",
             f': "${{ACL:?{CHOOSE_ACL}, such as ACL=world:anyone:cdrwa, which lets anyone read and write them}}"',
         ]
+    if _will_check_for_recreation(znodes):
+        lines.append(SHELL_RECREATION_CHECK)
 
     commands = []
     reminders = []
@@ -306,11 +318,23 @@ def build_shell_script(znodes: Sequence[ZnodeDifference], servers: str, chroot: 
         if plan.skip_reason:
             commands.append(_format_skip_comment(znode, plan.skip_reason))
         else:
-            commands.append(_format_shell_command(znode, plan.data_argument, servers, chroot))
+            commands += _format_shell_commands(znode, plan.data_argument, servers, chroot)
         if reminder := _describe_remaining_work(znode, plan.skip_reason, plan.no_data_reason):
             reminders.append(f"echo {shlex.quote(reminder)} >&2")
     return "\n".join([*lines, *prepend_locale_check(commands, servers), *reminders]) + "\n"
 
+
+SHELL_RECREATION_CHECK = """\
+# stop_if_recreated SERVERS PATH ZXID. A znode that was created after ZXID may have the same version as the old one.
+stop_if_recreated() {
+  stat=$(zkCli.sh -server "$1" stat "$2" </dev/null)
+  czxid=$(printf '%s\\n' "$stat" | sed -n 's/^cZxid = //p')
+  is_recreated=$(($czxid > $3))
+  if [ "$is_recreated" = 1 ]; then
+    printf '%s was recreated after this script was generated. Its data was kept.\\n' "$2" >&2
+    exit 1
+  fi
+}"""
 
 LOCALE_FUNCTION = """\
 # Java decodes arguments by the locale. Unless that is UTF-8, it corrupts data, and rejects this path as invalid.
@@ -361,13 +385,17 @@ def _plan_shell_command(znode: ZnodeDifference) -> _ShellPlan:
     return _ShellPlan(skip_reason=reason)
 
 
-def _format_shell_command(znode: ZnodeDifference, data_argument: str, servers: str, chroot: str) -> str:
+def _format_shell_commands(znode: ZnodeDifference, data_argument: str, servers: str, chroot: str) -> list[str]:
     zkcli = f"zkCli.sh -server {shlex.quote(servers)}"
     path = shlex.quote(paths.server_path(chroot, znode.path))
     if znode.current is None:
         data = data_argument or "''"  # the ACL must follow an argument for the data
-        return f'{zkcli} create {path} {data} "$ACL"'
-    return f"{zkcli} set -v {znode.current.version} {path} {data_argument}".rstrip()
+        return [f'{zkcli} create {path} {data} "$ACL"']
+
+    write = f"{zkcli} set -v {znode.current.version} {path} {data_argument}".rstrip()
+    if znode.overwritten_zxid is None:
+        return [write]
+    return [f"stop_if_recreated {shlex.quote(servers)} {path} {znode.overwritten_zxid:#x}", write]
 
 
 def to_shell_argument(value: bytes | None) -> str | None:
@@ -395,6 +423,14 @@ def commit(change):
 """
 """Makes the Python script exit with an error if a transaction fails, because kazoo only returns the exceptions."""
 
+PYTHON_RECREATION_CHECK = """\
+def stop_if_recreated(path, zxid):
+    # A znode that was created after this transaction may have the same version as the old one.
+    stat = zk.exists(path)
+    if stat and stat.czxid > zxid:
+        sys.exit(f"{path} was recreated after this script was generated. Its data was kept.")
+"""
+
 
 def build_python_script(znodes: Sequence[ZnodeDifference], servers: str, chroot: str) -> str:
     """Return a Python script that restores these znodes with kazoo, in transactions."""
@@ -413,7 +449,10 @@ def build_python_script(znodes: Sequence[ZnodeDifference], servers: str, chroot:
             "if ACL is None:",
             f"    sys.exit({f'{CHOOSE_ACL}: set ACL at the top of this script, for example to OPEN_ACL_UNSAFE.'!r})",
         ]
-    lines += ["", COMMIT_FUNCTION, f"zk = KazooClient({servers!r})", "zk.start()", "atexit.register(zk.stop)"]
+    lines += ["", COMMIT_FUNCTION]
+    if _will_check_for_recreation(znodes):
+        lines.append(PYTHON_RECREATION_CHECK)
+    lines += [f"zk = KazooClient({servers!r})", "zk.start()", "atexit.register(zk.stop)"]
     lines += _format_transactions(znodes, chroot)
 
     for znode in znodes:
@@ -440,6 +479,8 @@ def _format_transactions(znodes: Iterable[ZnodeDifference], chroot: str) -> Iter
             yield "change = zk.transaction()"
         transaction_bytes += operation_bytes
 
+        if znode.overwritten_zxid is not None:
+            yield f"stop_if_recreated({path!r}, {znode.overwritten_zxid:#x})"
         if znode.current is None:
             yield f"change.create({path!r}, {value!r}, ACL)"
         else:
@@ -451,6 +492,10 @@ def _format_transactions(znodes: Iterable[ZnodeDifference], chroot: str) -> Iter
 
 def _will_create_any_znode(znodes: Iterable[ZnodeDifference]) -> bool:
     return any(znode.current is None and not znode.skip_reason for znode in znodes)
+
+
+def _will_check_for_recreation(znodes: Iterable[ZnodeDifference]) -> bool:
+    return any(znode.overwritten_zxid is not None for znode in znodes)
 
 
 def _escape_path(path: str) -> str:

@@ -8,14 +8,15 @@ const switchField = document.getElementById("go-switch");
 const hits = document.getElementById("go-hits");
 const shortcutsDialog = document.getElementById("keys");
 const shortcuts = document.getElementById("keys-list");
-// Enter was pressed before the hits had arrived.
-let isEnterPending = false;
+// What to do with the first hit, if Enter or the down arrow was pressed before the hits had arrived.
+let pendingAction = null;
 
 const findLinks = () => [...hits.querySelectorAll(".goal")];
 const areHitsCurrent = () => hits.firstElementChild?.dataset.q === input.value.trim();
 
 /** Open the box. With the URL of a cluster's page, it lists the same page of every cluster. */
 export function openGo(switchFrom = "") {
+  pendingAction = null;
   if (switchFrom !== switchField.value) {
     input.value = "";
     hits.replaceChildren();
@@ -43,8 +44,11 @@ export async function openShortcuts() {
 }
 
 function openFirstHit() {
-  isEnterPending = false;
   findLinks()[0]?.click();
+}
+
+function focusFirstHit() {
+  findLinks()[0]?.focus();
 }
 
 function openDialogOnClick(event) {
@@ -79,7 +83,9 @@ function handleKey(event) {
   const links = findLinks();
   const index = links.indexOf(document.activeElement);
 
-  if (event.key === "ArrowDown") {
+  if (event.key === "ArrowDown" && !areHitsCurrent()) {
+    pendingAction ??= focusFirstHit;
+  } else if (event.key === "ArrowDown") {
     (links[index + 1] ?? links.at(-1))?.focus();
   } else if (event.key === "ArrowUp") {
     (links[index - 1] ?? input).focus();
@@ -97,11 +103,12 @@ function handleKey(event) {
 document.addEventListener("click", openDialogOnClick);
 document.addEventListener("click", closeDialogOnClick);
 dialog.addEventListener("keydown", handleKey);
+input.addEventListener("input", () => { pendingAction = null; });
 
 dialog.querySelector("form").addEventListener("submit", (event) => {
   event.preventDefault();
   if (areHitsCurrent()) openFirstHit();
-  else isEnterPending = true;
+  else pendingAction = openFirstHit;
 });
 
 document.addEventListener("htmx:after:swap", () => {
@@ -110,12 +117,13 @@ document.addEventListener("htmx:after:swap", () => {
   delete hits.dataset.local;
   const count = Number(hits.firstElementChild.dataset.found);
   setText(document.getElementById("go-said"), count ? `${count} found` : "No matches");
-  if (isEnterPending) openFirstHit();
+  pendingAction?.();
+  pendingAction = null;
 });
 
 for (const failure of ["htmx:error", "htmx:response:error"]) {
   input.addEventListener(failure, ({ detail: { error } }) => {
-    isEnterPending = false;
+    pendingAction = null;
     hits.replaceChildren();
     hits.dataset.local = "failed";
     hits.dataset.reason = error?.name === "NoResponse" ? error.message : "The search failed.";

@@ -59,6 +59,60 @@ def test_go_box_completes_paths_and_arrows_select_results(site: ZkDashProcess, p
     expect(page).to_have_url(site.url("/clusters/prod/znodes/apps/shop/config"))
 
 
+def type_ahead_of_the_results(site: ZkDashProcess, page: Page, text: str) -> list[Route]:
+    """Open the Go box, search for "gone", and then for the text. Returns that request, which waits."""
+    page.goto(site.url("/timeline"))
+    page.keyboard.press("Control+k")
+    page.locator("#go-q").fill("gone")
+    expect(page.locator('#go-hits > [data-q="gone"]')).to_be_visible()
+
+    held: list[Route] = []
+    page.route("**/go?*", held.append, times=1)
+    page.locator("#go-q").fill(text)
+    site.wait_for(lambda: page.title() and held, 0, "the request")
+    return held
+
+
+@pytest.mark.main_way
+def test_arrow_and_enter_open_no_result_of_the_previous_query(site: ZkDashProcess, page: Page) -> None:
+    (request,) = type_ahead_of_the_results(site, page, "prod")
+    page.keyboard.press("ArrowDown")
+    page.keyboard.press("Enter")
+    request.continue_()
+    expect(page).to_have_url(site.url("/clusters/prod"))
+
+
+def test_early_arrow_selects_the_first_result_when_it_arrives(site: ZkDashProcess, page: Page) -> None:
+    (request,) = type_ahead_of_the_results(site, page, "prod")
+    page.keyboard.press("ArrowDown")
+    request.continue_()
+    expect(page.locator('#go-hits > [data-q="prod"] .goal').first).to_be_focused()
+
+
+@pytest.mark.parametrize("next_keys", [("Escape", "Control+k"), ("u",)], ids=["reopened", "typed on"])
+def test_early_enter_does_not_open_a_result_of_the_next_query(
+    site: ZkDashProcess, page: Page, next_keys: tuple[str, ...]
+) -> None:
+    type_ahead_of_the_results(site, page, "prod")
+    for key in ("Enter", *next_keys):
+        page.keyboard.press(key)
+
+    expect(page.locator('#go-hits > [data-q^="prod"]')).to_be_visible()
+    page.keyboard.press("ArrowDown")
+    expect(page.locator("#go-hits .goal").first).to_be_focused()
+    assert page.url == site.url("/timeline")
+
+
+def test_switcher_searches_for_the_same_text_as_the_go_box_before(site: ZkDashProcess, page: Page) -> None:
+    page.goto(site.url("/clusters/prod"))
+    for opener in ("[data-go]", "[data-switch]"):
+        page.locator(opener).click()
+        expect(page.locator('#go-hits > [data-q=""]')).to_be_visible()
+        page.keyboard.press("g")
+        expect(page.locator('#go-hits > [data-q="g"]')).to_be_visible()
+        page.keyboard.press("Escape")
+
+
 def test_shortcuts_can_be_listed_and_switched_off(site: ZkDashProcess, page: Page) -> None:
     page.goto(site.url("/"))
     keys(page, "?")

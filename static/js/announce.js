@@ -7,11 +7,12 @@ let latestNews = news.textContent.trim();
 let isPausing = false;
 
 function announceLatestNews() {
-  announcer.textContent = latestNews;
+  const announcedNews = latestNews;
+  announcer.textContent = announcedNews;
   isPausing = true;
   setTimeout(() => {
     isPausing = false;
-    if (latestNews !== announcer.textContent) announceLatestNews();
+    if (latestNews !== announcedNews) announceLatestNews();
   }, PAUSE_MS);
 }
 

@@ -4,6 +4,7 @@ import { announce } from "./lib/dom.js";
 import { request } from "./lib/request.js";
 
 const CONFIRMATION_MS = 1500;
+const timersByButton = new WeakMap();
 
 document.addEventListener("click", async (event) => {
   const button = event.target.closest("[data-copy], [data-copy-url], [data-copy-from]");
@@ -15,7 +16,8 @@ document.addEventListener("click", async (event) => {
   button.dataset.local = isCopied ? "copied" : "failed";
   if (text === null) announce("The text couldn't be loaded");
   else announce(isCopied ? "Copied" : "The browser blocked copying");
-  setTimeout(() => { delete button.dataset.local; }, CONFIRMATION_MS);
+  clearTimeout(timersByButton.get(button));
+  timersByButton.set(button, setTimeout(() => { delete button.dataset.local; }, CONFIRMATION_MS));
 });
 
 async function getTextToCopy({ copy, copyUrl, copyFrom }) {

@@ -181,6 +181,24 @@ def test_screen_readers_are_not_flooded(site: ZkDashProcess, open_page: OpenPage
         assert page.evaluate("window.said") == announced
 
 
+def test_news_is_not_repeated_after_another_announcement(site: ZkDashProcess, open_page: OpenPage) -> None:
+    sockets: list[WebSocketRoute] = []
+    page = open_page(own=True, permissions=["clipboard-write"])
+    page.route_web_socket(re.compile(r"/live\?"), lambda socket: sockets.append(socket))
+    page.clock.install(time="2026-11-03T11:00Z")
+    page.clock.pause_at("2026-11-03T12:00Z")
+    page.goto(site.url("/locale"))
+    page.evaluate(RECORD_ANNOUNCEMENTS)
+    site.wait_for(lambda: page.title() and sockets, 0, "the websocket")
+
+    sockets[0].send(to_hx_partial("news", "<p>1 lost.</p>", "innerHTML"))
+    expect(page.locator("#announcer")).to_have_text("1 lost.")
+    page.keyboard.press("y")
+    expect(page.locator("#announcer")).to_have_text("Link copied")
+    page.clock.run_for(4000)
+    assert page.evaluate("window.said") == ["1 lost.", "Link copied"]
+
+
 def test_loading_indicator_appears_after_300_ms(gallery: Page) -> None:
     gallery.emulate_media(reduced_motion="no-preference")
     assert gallery.locator("#loading .waits").evaluate(SHOWN_AFTER) == ["hidden", "hidden", "visible"]

@@ -43,3 +43,21 @@ def test_copy_button_copies_all_of_the_data(site: ZkDashProcess, open_page: Open
     button.click()
     expect(button).to_have_attribute("data-local", "copied")
     assert page.evaluate("navigator.clipboard.readText()").startswith("00000000  7b")
+
+
+def test_second_copy_is_confirmed_as_long_as_the_first(site: ZkDashProcess, open_page: OpenPage) -> None:
+    page = open_page(own=True, permissions=["clipboard-write"])
+    page.clock.install(time="2026-11-03T11:00Z")
+    page.clock.pause_at("2026-11-03T12:00Z")
+    page.goto(site.url(JSON))
+    button = page.get_by_role("button", name="Copy", exact=True)
+    announcer = page.locator("#announcer")
+    for _ in range(2):
+        announcer.evaluate("announcer => announcer.replaceChildren()")
+        button.click()
+        expect(announcer).to_have_text("Copied")
+        page.clock.run_for(1000)
+        expect(button).to_have_attribute("data-local", "copied")
+
+    page.clock.run_for(500)
+    expect(button).not_to_have_attribute("data-local", "copied")

@@ -12,7 +12,7 @@ from playwright.sync_api import APIResponse, Browser, Page, Route, WebSocketRout
 
 from tests.browser.conftest import MakeProcess, OpenPage
 from tests.support.browser.live_elements import Part, pages
-from tests.support.browser.live_pages import LIVE, STOP_CLOCKS, never_reloaded, open_live
+from tests.support.browser.live_pages import LIVE, STOP_CLOCKS, never_reloaded, open_live, run_clock_until_visible
 from tests.support.deadlines import patience_s
 from tests.support.network.faults import Proxy
 from tests.support.processes.zkdash_process import ZkDashProcess
@@ -278,6 +278,34 @@ def test_silent_websocket_is_replaced(unprobed_site: ZkDashProcess, link: Proxy,
     expect(page.locator("#live")).to_have_text("live")
     assert len(wire.sockets) > len(wire.silent)
     assert never_reloaded(page)
+
+
+def test_page_reports_and_outlasts_each_loss_of_its_connection(site: ZkDashProcess, open_page: OpenPage) -> None:
+    page = open_page(own=True)
+    page.clock.install()
+    wire = Wire(page)
+    open_live(page, site, "/glossary")
+    for _ in range(2):
+        wire.refuses = True
+        wire.sockets[-1].close(code=1001)
+        run_clock_until_visible(page.locator("#live[data-state=polling]"))
+        expect(page.locator("#announcer")).to_have_text(re.compile("^(not live|no response)"))
+
+        wire.refuses = False
+        run_clock_until_visible(page.locator("#live[data-state=live]"))
+        expect(page.locator("#announcer")).to_have_text("live again")
+        page.clock.run_for(5000)  # polling ends after its last pause
+    assert never_reloaded(page)
+
+
+def test_page_repairs_itself_a_second_time_without_a_reload(unprobed_site: ZkDashProcess, faulty_page: Page) -> None:
+    open_live(faulty_page, unprobed_site, "/")
+    for count in (1, 2):
+        faulty_page.evaluate(REMOVE, "#cluster-prod")
+        expect(faulty_page.locator("#cluster-prod")).to_be_attached()
+        expect(faulty_page.locator("#live")).to_have_text("live")
+        assert unprobed_site.page_repairs()["ids"] == count
+        assert never_reloaded(faulty_page)
 
 
 def test_hidden_tab_keeps_its_title_and_icon_true(unprobed_site: ZkDashProcess, link: Proxy, page: Page) -> None:

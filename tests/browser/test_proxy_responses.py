@@ -12,6 +12,7 @@ import pytest
 from playwright.sync_api import Browser, Page, expect
 
 from tests.support.browser.axe import violations
+from tests.support.browser.live_pages import run_clock_until_visible
 from tests.support.deadlines import patience_s
 from tests.support.network.faults import Proxy
 from tests.support.processes.zkdash_process import ZkDashProcess
@@ -57,6 +58,7 @@ class Front:
 @pytest.fixture(scope="module")
 def process(tree_of_file: Tree, tmp_path_factory: pytest.TempPathFactory) -> Iterator[ZkDashProcess]:
     tree_of_file.client.create(f"{tree_of_file.root}/first", b"content of first")
+    tree_of_file.client.create(f"{tree_of_file.root}/second")
     config = "[web]\nlisten = 127.0.0.1:0\nbase_path = /zkdash\n[status:shop]\nclusters = *\npublic = yes\n"
     with closing(ZkDashProcess(tmp_path_factory.mktemp("zkdash"), config, f"prod={tree_of_file.address}")) as started:
         started.start()
@@ -100,6 +102,19 @@ def test_click_that_got_a_502_keeps_the_content_and_is_repeated(front: Front, pa
     expect(page.locator("#node")).to_contain_text("content of first")
     expect(page).to_have_url(f"{front.address}/clusters/prod/znodes/first")
     expect(page.locator("#outdated")).to_be_empty()
+
+
+def test_click_during_a_second_outage_is_reported_and_repeated_too(front: Front, page: Page) -> None:
+    page.clock.install()
+    open_live(page, f"{front.address}/clusters/prod/znodes/")
+    for name in ("first", "second"):
+        front.upstream.refuse()
+        page.locator("#tree").get_by_text(name).click()
+        run_clock_until_visible(page.get_by_text(STALE))
+
+        front.upstream.heal()
+        run_clock_until_visible(page.locator(f'#node [data-title*="{name}"]'))
+        expect(page.locator("#outdated")).to_be_empty()
 
 
 def test_status_page_survives_a_502(front: Front, page: Page) -> None:

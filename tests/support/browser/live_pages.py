@@ -1,12 +1,13 @@
-"""Open a live page in the browser, notice if it reloads, and stop its clocks."""
+"""Open a live page in the browser, notice if it reloads, and control its clocks."""
 
 from __future__ import annotations
 
 import re
 
-from playwright.sync_api import Page, expect
+from playwright.sync_api import Locator, Page, expect
 
 from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.until import block_until
 
 LIVE = re.compile("^live$")
 
@@ -20,6 +21,16 @@ def open_live(page: Page, site: ZkDashProcess, path: str) -> None:
 
 def never_reloaded(page: Page) -> bool:
     return bool(page.evaluate("window.neverReloaded === true"))
+
+
+def run_clock_until_visible(element: Locator) -> None:
+    """Advance the installed clock of an element's page, instead of waiting for the page's timers."""
+
+    def is_visible() -> bool:
+        element.page.clock.run_for(250)
+        return element.is_visible()
+
+    block_until(is_visible, f"{element}")
 
 
 STOP_CLOCKS = """(() => {

@@ -24,6 +24,8 @@ class Effects:
         for name, part in parts.items():
             if "::" in name:
                 self._parts_by_file[file_of(name)].append(name)
+            for data_file in part.data_files:
+                self._users[data_file].add(name)
             for dotted_name in part.names:
                 for used in self._resolve(dotted_name):
                     self._users[used].add(name)
@@ -48,7 +50,8 @@ class Effects:
     def find_affected(self, changed: str) -> set[str]:
         """Return a changed part, with all others that may behave differently because of it."""
         affected = set()
-        waiting = [changed, *self._find_readers(changed), *self._find_callers_that_run_once(changed)]
+        sources = [changed, *self._find_readers(changed)]
+        waiting = [*sources, *self._find_callers_that_run_once(sources)]
         while waiting:
             name = waiting.pop()
             if name not in affected:
@@ -68,16 +71,14 @@ class Effects:
         elif changed.startswith("docs/") and path.suffix == ".md":
             readers += self.list_parts("zkdash/features/help/manual.py")
         elif changed.startswith("zkdash/") and path.suffix != ".py":
-            for file in self._parts_by_file:
-                if PurePath(file).parent == path.parent:
-                    readers += self.list_parts(file)
+            readers += self._users[changed] or self.list_parts(str(path.with_suffix(".py")))
         return readers
 
-    def _find_callers_that_run_once(self, changed: str) -> list[str]:
-        """Return the constants, classes and cached functions that a function helps to compute."""
+    def _find_callers_that_run_once(self, functions: list[str]) -> list[str]:
+        """Return the constants, classes and cached functions that these functions help to compute."""
         found = []
         seen = set()
-        waiting = [changed]
+        waiting = list(functions)
         while waiting:
             for caller in self._callers[waiting.pop()] - seen:
                 seen.add(caller)

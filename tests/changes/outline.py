@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import ast
 import hashlib
+import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
 from tests.changes.probes import FUNCTION, find_functions, has_probes
 
+FILE_NAME = re.compile(r"\w+(\.[a-z]+)+")
 CACHES = {"cache", "lru_cache", "cached"}
 
 
@@ -23,6 +25,8 @@ class Part:
     """Dotted names, such as `zkdash.store.Store.open`."""
     calls: set[str] = field(default_factory=set)
     """Those of the names that it calls itself."""
+    data_files: set[str] = field(default_factory=set)
+    """The files beside its module that its strings may name."""
     origin: str = ""
     """For an import, the dotted name of what it stands for."""
 
@@ -98,6 +102,8 @@ class ModuleOutline:
         part.digest = digest_of(f"{part.digest}{ast.dump(node)}".encode())
         for child in walk_without_signatures(node):
             part.names.update(self._resolve(child))
+            if isinstance(child, ast.Constant) and isinstance(child.value, str) and FILE_NAME.fullmatch(child.value):
+                part.data_files.add(f"{self._file.rpartition('/')[0]}/{child.value}")
         for call in find_calls(node):
             part.calls.update(self._resolve(call.func))
         return part

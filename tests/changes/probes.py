@@ -15,6 +15,7 @@ import zlib
 from collections.abc import Iterator
 from importlib.machinery import PathFinder, SourceFileLoader
 
+__tracebackhide__ = True
 ROOT = __file__.removesuffix("tests/changes/probes.py")
 MARKS_VARIABLE = "ZKDASH_TEST_MARKS"
 SLOTS = 1 << 22

@@ -1,4 +1,4 @@
-"""A plugin of pytest for `make test-changed`. One run writes a list of tests, and others run only those."""
+"""A plugin of pytest for `make test-changed`. One run lists the tests, and others run only those."""
 
 from __future__ import annotations
 
@@ -15,28 +15,45 @@ from tests.changes.record import Record
 from tests.changes.selection import Selection, Selector
 
 MAX_NAMED_FILES = 5
+SUMMARY = pytest.StashKey[list[str]]()
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--list-changed", type=Path, metavar="FILE", help="write the tests that have to run to FILE")
+    parser.addoption("--list-changed", type=Path, metavar="DIR", help="list the tests that have to run in DIR")
     parser.addoption("--only-listed", type=Path, metavar="FILE", help="run only the tests in FILE")
 
 
-def pytest_collection_finish(session: pytest.Session) -> None:
-    if file := session.config.getoption("list_changed"):
+@pytest.hookimpl(trylast=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    if file := config.getoption("only_listed"):
+        items[:] = [item for item in items if item.nodeid in read_list(file)]
+    elif directory := config.getoption("list_changed"):
         with closing(Record()) as record:
             selector = Selector(record.outline_repository(), record.load_runs(), record.load_versions())
-        selection = selector.select(item.nodeid for item in session.items)
-        file.write_text(json.dumps(selection.tests) if selection.tests else "")
+        selection = selector.select(item.nodeid for item in items)
+        config.stash[SUMMARY] = list(describe(selection, len(items))) if items else []
 
-        terminal = session.config.pluginmanager.get_plugin("terminalreporter")
-        for line in describe(selection, len(session.items)):
-            terminal.write_line(f"zkdash: {line}")
+        selected = set(selection.tests)
+        items[:] = [item for item in items if item.nodeid in selected]
+        write_list(directory / "alone", [item.nodeid for item in items if item.get_closest_marker("realtime")])
+        write_list(directory / "together", [item.nodeid for item in items if not item.get_closest_marker("realtime")])
+
+
+def pytest_sessionfinish(session: pytest.Session) -> None:
+    """It's a success that no test has to run, unless the arguments have matched none."""
+    if session.config.stash.get(SUMMARY, None) and session.exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED:
+        session.exitstatus = pytest.ExitCode.OK
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
+    if "error" not in terminalreporter.stats:
+        for line in terminalreporter.config.stash.get(SUMMARY, []):
+            terminalreporter.write_line(f"zkdash: {line}")
 
 
 def describe(selection: Selection, test_count: int) -> Iterable[str]:
     if selection.changed_files:
-        yield f"changed: {name_files(selection.changed_files)}"
+        yield f"changed since their tests passed: {name_files(selection.changed_files)}"
     if selection.unknown_files:
         yield f"any test may use {name_files(selection.unknown_files)}"
 
@@ -61,7 +78,8 @@ def name_files(files: set[str]) -> str:
 
 
 def format_time(seconds: float) -> str:
-    return f"{seconds / 60:.1f} min without workers"
+    duration = f"{seconds:.0f} s" if seconds < 120 else f"{seconds / 60:.0f} min"
+    return f"{duration} without workers"
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
@@ -71,9 +89,9 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     return str(collection_path.relative_to(config.rootpath)) not in read_list(file) or None
 
 
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    if file := config.getoption("only_listed"):
-        items[:] = [item for item in items if item.nodeid in read_list(file)]
+def write_list(file: Path, tests: list[str]) -> None:
+    if tests:
+        file.write_text(json.dumps(tests))
 
 
 @cache

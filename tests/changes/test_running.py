@@ -133,6 +133,14 @@ def test_file_that_cannot_be_imported_fails_although_no_test_is_selected(reposit
     result = repository.run(".ci/test", sys.prefix, "changed", "0")
     assert result.returncode == 1
     assert "No module named 'missing'" in result.stdout
+    assert "no test has to run" not in result.stdout
+
+
+def test_arguments_that_match_no_test_are_an_error(repository):
+    result = repository.run(".ci/test", sys.prefix, "changed", "0", "zkdash/words.py")
+    assert result.returncode == 1
+    assert "ARGS selects no test" in result.stderr
+    assert "no test has to run" not in result.stdout
 
 
 def test_only_slow_test_is_repeated_and_a_failure_hides_no_other_test(repository):

@@ -19,7 +19,7 @@ from functools import cache
 def kilobytes(count): return 1000 * count
 MAX_SIZE = kilobytes(5)
 @cache
-def load_units(): return ["B"]
+def load_units(): return ["B", *read("units.toml")]
 def format_size(size): return f"{size} {load_units()}"
 """,
     "zkdash/limits/units.toml": "",
@@ -83,7 +83,8 @@ CHANGES = {
     "a new overriding method": (replace("zkdash/checks.py", "tries = 3", "tries = 3\n    def run(self): 0"), "large"),
     "a method that runs on import": (replace("zkdash/checks.py", "pass", "self.tries = 1"), "large greet"),
     "a syntax error": (replace("zkdash/checks.py", "def greet", "de greet"), "large greet"),
-    "data of a package": ({"zkdash/limits/units.toml": "x = 1"}, "large format"),
+    "data of a package": ({"zkdash/limits/units.toml": "x = 1"}, "format"),
+    "data with its module's name": ({"zkdash/checks.toml": "x = 1"}, "large greet"),
     "a template": ({"templates/notes/list.html": "<ol>"}, "page"),
     "a script": ({"static/js/go.js": "go()"}, "browser"),
     "a file of another program": ({"etc/helm/values.yaml": "x: 1"}, "helm"),

@@ -123,7 +123,7 @@ CASES = {
     ),
     "overlap": (
         one_run(LOSS | {5: fires("app-unavailable"), 40: NEW_SESSION, 50: resolves("app-unavailable")}),
-        ["Application unavailable 5-50", "Unreachable 10-40", "down 45 of 100"],
+        ["Application problem 5-50", "Unreachable 10-40", "down 45 of 100"],
     ),
     "warning of an application": (
         one_run({5: replace(fires("app-unavailable"), severity=Severity.WARNING)}),
@@ -137,7 +137,7 @@ CASES = {
                 9: resolves("app-unavailable"),
             }
         ),
-        ["Application unavailable 5-9", "Application unavailable 6-101 or longer", "down 96 of 100"],
+        ["Application problem 5-9", "SolrCloud problem 6-101 or longer", "down 96 of 100"],
     ),
     "denied": (one_run({10: AuthFailed("denied"), 40: NEW_SESSION}), ["Not monitored 10-40", "down 0 of 70"]),
     "denied after a loss": (

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from zkdash.alerts.causes import JOIN_WINDOW_MS, get_cause_name
 from zkdash.alerts.incidents import STATE_RULES, Incident
+from zkdash.apps.application import application_types
 from zkdash.rules.rule import Impact
 from zkdash.status.story import FaultLocation
 from zkdash.store.outages import OutageKind
@@ -14,7 +15,6 @@ from zkdash.timeline.wording import is_momentary
 _TITLE_BY_IMPACT = {
     Impact.NO_WRITES: "Writes stalled",
     Impact.DATA_LOST: "Data loss",
-    Impact.APP_UNAVAILABLE: "Application unavailable",
     Impact.NONE: "Disconnect",
 }
 _TITLE_BY_FAULT = {FaultLocation.ENSEMBLE: "Down", FaultLocation.ELECTION: "No leader"}
@@ -34,7 +34,7 @@ class Outage:
     rule: str
     """The most significant rule that fired in it."""
     subject: str = ""
-    """That of its first alert, to keep applications apart. It may name a znode, so it's never shown."""
+    """That of its first alert, to keep applications apart. It may name a znode, so only the type is shown."""
     impact: Impact
     """The worst impact that it had."""
     started_at: int
@@ -81,11 +81,26 @@ class Outage:
         """A few words that say no more than is known: "Down" needs evidence."""
         if self.is_own_fault and not self.is_disconnect:
             return "Not monitored"
+        if self.application_title:
+            return f"{self.application_title} problem"  # it may be a single partition
         if self.impact is not Impact.UNAVAILABLE:
             return _TITLE_BY_IMPACT[self.impact]
         if self.fault is FaultLocation.ENSEMBLE and self.has_lost_quorum:
             return "No quorum"
         return "Unreachable" if self.is_only_unreachable else _TITLE_BY_FAULT.get(self.fault, "Down")
+
+    @property
+    def application_title(self) -> str:
+        """The title of the application that it's about, such as "Kafka"; empty if it's about ZooKeeper."""
+        if self.impact is not Impact.APP_UNAVAILABLE:
+            return ""
+        type_name, _, _root = self.subject.partition(" ")
+        app_type = application_types().get(type_name)
+        return "Application" if app_type is None else app_type.title
+
+    @property
+    def title_in_sentence(self) -> str:
+        return self.title if self.application_title else self.title.lower()
 
     @property
     def is_only_unreachable(self) -> bool:

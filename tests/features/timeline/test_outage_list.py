@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import AsyncIterator
+from dataclasses import replace
 from html import unescape
 from pathlib import Path
 
@@ -82,6 +83,32 @@ def test_outages_at_once_and_repeated_ones_are_one_row_each() -> None:
         "d-eu: unreachable, 17 min",
         "d-eu: 4 outages, 4 min total",
         "3 clusters in us: unreachable, 3 min",
+    ]
+
+
+async def test_steps_of_an_application_say_what_failed_and_leave_out_other_applications(site: Site) -> None:
+    for subject, reason in (("kafka /a", "Kafka: one partition is offline."), ("flink /b", "Flink: no leader.")):
+        firing = Observation("a-us", now_ms(), EventKind.RULE, Cause.FIRING, rule="app-unavailable", subject=subject)
+        site.platform.events.record(replace(firing, severity=Severity.CRITICAL, reason=reason))
+    await site.settled()
+
+    rows, _, explanation = (await site.text("/timeline")).partition('id="explanation"')
+    assert "Kafka problem" in rows
+    assert "Flink: no leader" in explanation
+    assert "Kafka" not in explanation
+
+
+def test_trouble_of_an_application_has_its_name_and_rows_of_its_own() -> None:
+    def of_kafka(record: Outage) -> Outage:
+        return replace(record, rule="app-unavailable", subject="kafka /secret", impact=Impact.APP_UNAVAILABLE)
+
+    at_once = [outage("a-us", 0, 3), outage("b-us", 0, 3), of_kafka(outage("c-us", 0, 3))]
+    repeated = [of_kafka(outage("d-eu", minute)) for minute in (100, 110, 120, 130)]
+    assert sorted(row.headline for row in to_rows(*at_once, *repeated)) == [
+        "a-us: unreachable, 3 min",
+        "b-us: unreachable, 3 min",
+        "c-us: Kafka problem, 3 min",
+        "d-eu: 4 Kafka problems, 4 min total",
     ]
 
 

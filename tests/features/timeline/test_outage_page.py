@@ -201,9 +201,7 @@ async def test_alert_that_outlasts_its_outage_can_be_acknowledged(site: Site) ->
     assert "rules=server-down" in page
 
 
-@pytest.mark.parametrize(
-    ("rule", "title"), [("data-lost", "Data loss"), ("app-unavailable", "Application unavailable")]
-)
+@pytest.mark.parametrize(("rule", "title"), [("data-lost", "Data loss"), ("app-unavailable", "Application problem")])
 async def test_rule_with_an_impact_has_the_page_while_the_session_is_connected(
     site: Site, rule: str, title: str
 ) -> None:

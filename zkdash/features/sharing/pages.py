@@ -101,7 +101,7 @@ async def build_outage_title(page: SharedPage, *, as_ongoing: bool = False) -> s
     began_at = datetime.fromtimestamp(outage.started_at / 1000, UTC)
     day = f"{began_at:%b} {began_at.day}"
     if outage.is_ongoing or as_ongoing:
-        title = f"{label}: {outage.title.lower()} since {began_at:%H:%M} UTC, {day}"
+        title = f"{label}: {outage.title_in_sentence} since {began_at:%H:%M} UTC, {day}"
     else:
         title = f"{label}: {format_heading(outage).lower()}, {day}"
     return title[:MAX_TITLE_LENGTH]

@@ -53,7 +53,8 @@ class OutageRow:
 
     @property
     def noun(self) -> str:
-        return NOUN_BY_KIND[self.first.kind]
+        is_about_application = self.first.application_title and self.first.is_downtime
+        return self.first.title if is_about_application else NOUN_BY_KIND[self.first.kind]
 
     @property
     def symbol(self) -> str:
@@ -126,7 +127,8 @@ class OutageRow:
     def headline(self) -> str:
         """The row as a heading: "16 clusters in US: unreachable, 3 min"."""
         subject = f"{len(self.outages)} clusters{self.location_suffix}" if self.has_many_clusters else self.name
-        return f"{subject}: {self.title.lower()}, {self.duration_text}"
+        title = self.title if self.first.application_title else self.title.lower()
+        return f"{subject}: {title}, {self.duration_text}"
 
     def split(self, limit: int) -> list[OutageRow]:
         """Return a row for each of its first records."""
@@ -146,9 +148,9 @@ def group_into_rows(
     Those of one cluster that follow each other within `repeats_within_ms` are one row.
     The records before those with `cut_ids` are missing.
     """
-    similar_outages: dict[tuple[OutageKind, bool], list[Outage]] = {}
+    similar_outages: dict[tuple[OutageKind, bool, str], list[Outage]] = {}
     for outage in sorted(outages, key=lambda outage: (outage.started_at, outage.id)):
-        similar_outages.setdefault((outage.kind, outage.is_ongoing), []).append(outage)
+        similar_outages.setdefault((outage.kind, outage.is_ongoing, outage.application_title), []).append(outage)
 
     groups: list[list[Outage]] = []
     for similar in similar_outages.values():

@@ -12,7 +12,7 @@ from zkdash.features.clusters.sequence import EventLine
 from zkdash.status.outages import Outage
 from zkdash.store.deliveries import DeliveryFilter
 from zkdash.timeline.events import Event
-from zkdash.timeline.wording import format_event_title
+from zkdash.timeline.wording import describe_event, format_event_title
 from zkdash.web.components.notified import describe_delivery
 from zkdash.web.core.urls import url_for_event, url_for_incident
 from zkdash.web.core.visibility import Visible
@@ -29,7 +29,7 @@ async def read_steps(visible: Visible, outage: Outage, now: int) -> list[EventLi
     events = await visible.events.find(
         clusters=[outage.cluster], after=outage.event_id - 1, since=outage.started_at, until=end + 1, limit=MAX_EVENTS
     )
-    steps = _describe_events(events, outage.rule)
+    steps = _describe_events(events, outage)
 
     since = outage.started_at - PROBE_MARGIN_MS
     changes = await visible.unfiltered.server_states.between(outage.cluster, since, end + PROBE_MARGIN_MS)
@@ -44,13 +44,17 @@ async def read_steps(visible: Visible, outage: Outage, now: int) -> list[EventLi
     return sorted(steps, key=lambda step: step.at)
 
 
-def _describe_events(events: Sequence[Event], rule: str) -> list[EventLine]:
-    """Describe the events of zkdash's session and of this rule, without the details of applications."""
+def _describe_events(events: Sequence[Event], outage: Outage) -> list[EventLine]:
+    """Describe the events of zkdash's session and of the outage's rule. Each application has its own outage."""
     session_events = [event for event in events if event.kind in (EventKind.STATE, EventKind.NOTICE)]
     lines = list(sequence.describe_events(session_events))
     for event in events:
-        if event.rule == rule:
+        if event.rule != outage.rule:
+            continue
+        if not outage.application_title:
             lines.append(EventLine(event.at, format_event_title(replace(event, subject="")), url_for_event(event.id)))
+        elif event.subject in (outage.subject, outage.subject.partition(" ")[0]):  # the reader may not see its path
+            lines.append(EventLine(event.at, describe_event(event), url_for_event(event.id)))
     return lines
 
 

@@ -13,6 +13,7 @@ from zkdash.access.audit import AuditLog
 from zkdash.access.service import AccessService
 from zkdash.alerts.heartbeat import Heartbeat
 from zkdash.alerts.service import AlertService
+from zkdash.apps.memory import KEEP_UNSEEN_DAYS, ApplicationMemory
 from zkdash.apps.rule_service import ApplicationRules
 from zkdash.apps.service import ApplicationService
 from zkdash.apps.znode_rules import ZnodeRules
@@ -40,7 +41,7 @@ from zkdash.status.blindness import BlindPeriods
 from zkdash.status.outage_log import OutageLog
 from zkdash.status.recorder import OutageRecorder
 from zkdash.status.service import StatusService
-from zkdash.store import Store, access, events, incidents, outages, server_history
+from zkdash.store import Store, access, applications, events, incidents, outages, server_history
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.retention import Retention
 from zkdash.store.rows import from_row
@@ -167,7 +168,9 @@ class Platform:
         )
         self.rules = RuleEngine(self.bus, self._get_config, self.clusters, log)
         self.server_rules = ServerRules(self.bus, self.clusters, self.ensemble, self.rules)
-        self.apps = ApplicationService(self.bus, self._get_config, self.clusters)
+        self.app_memory = ApplicationMemory(self.bus, self.store)
+        self.retention.add(applications.prune, days=lambda _config: KEEP_UNSEEN_DAYS)
+        self.apps = ApplicationService(self.bus, self._get_config, self.clusters, self.app_memory, self.rules)
         self.app_rules = ApplicationRules(self.bus, self.clusters, self.apps, self.rules)
         self.znode_rules = ZnodeRules(self.bus, self.clusters, self.apps, self.rules)
         self.zone_rules = ZoneRules(self.bus, self._get_config, self.clusters, self.replicas.zones, self.rules)
@@ -224,7 +227,7 @@ class Platform:
 
         self.ensemble.earlier_restarts = await self._read_restarts()
         await running.start(self.rules, self.server_rules, self.ensemble)
-        await running.start(self.apps, self.app_rules, self.znode_rules, self.zone_rules, self.status)
+        await running.start(self.app_memory, self.apps, self.app_rules, self.znode_rules, self.zone_rules, self.status)
         await self._join_replicas()
         await running.start(self.outage_recorder, self.heartbeat)
 
@@ -282,6 +285,7 @@ class Platform:
         """Start recording events and sending alerts."""
         self._replicas_changed_at = time.monotonic()
         await self.events.live_store.save_or_abandon()
+        await self.app_memory.become_active(was_standby=was_standby)
         await self._load_rules()  # before recording starts, or a rule that resolves meanwhile would be loaded as firing
         unlogged_observations = await self.events.start_recording(was_standby=was_standby)
         self.rules.forget_resolved(unlogged_observations)
@@ -295,6 +299,7 @@ class Platform:
 
     async def become_standby(self, flush_pending: bool) -> None:
         """Stop recording events and sending alerts. If `flush_pending`, also write the waiting events."""
+        self.app_memory.become_standby()
         await self._running_while_active.stop()
         await self.history.stop()
         await self.history.start(records=False)

@@ -58,10 +58,15 @@ async def test_tables_that_do_not_fit_are_not_read_in_part(monkeypatch: pytest.M
     monkeypatch.setattr("zkdash.apps.reading.MAX_ZNODES", 100)
     server = Replayed(with_parents(tuple(znode for at in range(40) for znode in table(f"/clickhouse/tables/{at}"))))
     (application,) = (await find_applications(server, tuple(application_types().values()))).applications
-    snapshot = await ApplicationReader(application).read(server)
-    read = [path for path in snapshot.znodes if path.endswith("is_active")]
-    assert not snapshot.complete
-    assert len(read) == sum(path.endswith("/replicas") for path in snapshot.znodes) == 10
+    part_count = (await ApplicationReader(application).read(server, turn=0)).part_count
+    all_read = []
+    for turn in range(part_count):
+        snapshot = await ApplicationReader(application).read(server, turn)
+        read = [path for path in snapshot.znodes if path.endswith("is_active")]
+        assert len(snapshot.znodes) <= 100
+        assert len(read) == sum(path.endswith("/replicas") for path in snapshot.znodes) < 40
+        all_read += read
+    assert len(set(all_read)) == 40
 
 
 async def clickhouse(znodes: tuple[Captured, ...]) -> ClickHouse:

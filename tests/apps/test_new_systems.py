@@ -12,9 +12,10 @@ import pytest
 from tests.support.builders.models import statuses_of
 from tests.support.servers.replay import Captured, Replayed, tree
 from tests.support.website.application_pages import rendered
-from zkdash.apps.application import ApplicationStatus, keep_applications_without_members
+from zkdash.apps.application import ApplicationStatus
 from zkdash.apps.parsing import build_status
 from zkdash.apps.reading import ApplicationReader
+from zkdash.apps.search import SearchResult, add_known_applications
 from zkdash.apps.systems.druid import Druid
 from zkdash.apps.systems.hiveserver2 import SqlServers
 from zkdash.apps.systems.nifi import NiFi
@@ -178,7 +179,7 @@ async def test_instances_of_kyuubi_before_1_8_1_are_found(registry: str) -> None
 
 async def test_name_nodes_that_have_both_shut_down_cleanly_are_missed() -> None:
     (before,) = await statuses_of(tree("hadoop-hdfs"), "hadoop")
-    (application,) = keep_applications_without_members((), [before.application])
+    (application,) = add_known_applications(SearchResult((), complete=True), [before.application])
     server = Replayed(tuple(znode for znode in tree("hadoop-hdfs") if "/Active" not in znode.path))
     status = await build_status(application, await ApplicationReader(application).read(server), before)
     assert status is not None

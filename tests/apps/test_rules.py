@@ -14,9 +14,9 @@ from tests.support.services.plugins import installed_plugin
 from tests.support.services.rule_desk import list_outcomes, track_incidents
 from zkdash.alerts.redaction import Redactor
 from zkdash.apps.application import Application, ApplicationStatus, ClusterApplications, application_types
-from zkdash.apps.model import Rule, Unclear
-from zkdash.apps.reading import DENIED
-from zkdash.apps.rule_service import VANISHED_GRACE_PERIOD_MS, ApplicationRules
+from zkdash.apps.coverage import Coverage
+from zkdash.apps.model import Rule
+from zkdash.apps.rule_service import ApplicationRules
 from zkdash.apps.systems.locks import Entry, Locks, Queue, QueueKind
 from zkdash.apps.systems.patroni import Patroni
 from zkdash.common.clock import format_iso_time
@@ -45,7 +45,7 @@ class Judge:
         )
         self.log: list[Observation] = []
         self.engine = RuleEngine(Mock(), lambda: self.config, Mock(), RuleLog(self.log.append, now=lambda: self.now))
-        self.rules = ApplicationRules(Mock(), Mock(), Mock(), self.engine)
+        self.rules = ApplicationRules(Mock(), Mock(), Mock(latest=lambda _cluster: ClusterApplications()), self.engine)
 
     def watch(self, applications: ClusterApplications, seconds: int, *, read: bool = True) -> None:
         """Evaluate the rules every 5 s. Unless `read` is false, the applications are read again each time."""
@@ -67,14 +67,14 @@ class Judge:
 
 async def test_departures_and_new_leaders_are_logged_immediately() -> None:
     judge, down, up = Judge(), await known("kafka-broker-down", "kafka"), await known("kafka", "kafka")
-    for applications in (up, up, down, replace(down, statuses=()), down, up):
+    for applications in (up, up, down, ClusterApplications(), down, up):
         judge.rules.record_changes("prod", applications)
     assert {(one.kind, one.subject) for one in judge.log} == {(EventKind.APPLICATION, "kafka /kafka")}
     assert [one.reason for one in judge.log] == [
         "Kafka: broker 2 left; broker 3 is now the controller; Topic single: partition 1 offline (no leader)",
         "Kafka: broker 2 joined; broker 2 is now the controller",
     ]
-    denied = replace(down.statuses[0], unclear=(Unclear("/kafka/brokers/ids", DENIED),))
+    denied = replace(down.statuses[0], coverage=Coverage(member_gaps=frozenset({"/kafka/brokers/ids/2"})))
     judge.rules.record_changes("prod", replace(down, statuses=(denied,)))
     assert len(judge.log) == 2
     judge.named = False
@@ -192,20 +192,6 @@ async def test_an_application_that_was_deleted_while_it_served_has_no_problems()
     ]
 
 
-async def test_an_application_that_vanishes_during_its_outage_stays_in_trouble_until_it_serves() -> None:
-    judge = Judge()
-    judge.watch(await known("kafka-broker-down", "kafka"), 130)
-    judge.log.clear()
-
-    judge.watch(ClusterApplications(at=1), 600)
-    (event,) = judge.log
-    assert (event.kind, event.subject) == (EventKind.APPLICATION, "kafka /kafka")
-    assert "disappeared during its outage" in event.reason
-
-    judge.watch(await known("kafka", "kafka"), 0)
-    assert ("app-unavailable", "kafka /kafka", Cause.RESOLVED) in judge.said()
-
-
 async def test_alert_stays_open_while_the_plugin_of_its_application_cannot_be_loaded(tmp_path) -> None:
     (status,) = (await known("kafka-broker-down", "kafka")).statuses
     own_application = replace(status.application, type=replace(status.application.type, name="own"))
@@ -218,16 +204,6 @@ async def test_alert_stays_open_while_the_plugin_of_its_application_cannot_be_lo
         judge.watch(ClusterApplications(at=1), 600)
 
     assert judge.log == []
-
-
-async def test_an_application_that_does_not_return_for_a_day_counts_as_removed() -> None:
-    judge = Judge()
-    judge.watch(await known("kafka-broker-down", "kafka"), 40)
-    judge.watch(ClusterApplications(at=1), 0)
-    judge.now += VANISHED_GRACE_PERIOD_MS
-    judge.watch(ClusterApplications(at=1), 0)
-    assert judge.said()[-1] == ("app-unavailable", "kafka /kafka", Cause.RESOLVED)
-    assert "assumes it was removed" in judge.log[-1].reason
 
 
 async def test_events_contain_no_names_if_a_grant_is_limited_to_paths() -> None:

@@ -40,6 +40,7 @@ def start_dash(folder, tree, kafka_server, kafka_timeout_s):
     sample_data.create_znodes(
         tree.client, {tree.root + path: value for path, value in sample_data.build_orders_znodes().items()}
     )
+    tree.make("/brokers/ids/1", b'{"host":"kafka1","port":9092}', ephemeral=True)  # or Kafka would be inactive
     config = f"""\
 {QUIET}
 {ada_is_admin(folder)}

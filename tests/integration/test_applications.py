@@ -235,7 +235,7 @@ def test_an_application_whose_members_have_all_failed_stays(site: ZkDashProcess,
         assert problem in " ".join(one["text"] for one in app(site, "failing", name)["problems"])
 
 
-def test_asab_microservice_appears_and_disappears(
+def test_asab_microservice_appears_and_is_missed(
     site: ZkDashProcess, zookeeper: ZooKeeperServer, tmp_path: Path
 ) -> None:
     command = [sys.executable, "-m", "tests.support.servers.microservice", zookeeper.address, f"{free_port()}"]
@@ -250,7 +250,8 @@ def test_asab_microservice_appears_and_disappears(
         process = spawn(command, folder=tmp_path, output=log, environment=environment)
     wait_summary(site, "asab", "1 instance of 1 service, 1 needs attention", "services")
     stop_process(process)
-    wait_summary(site, "asab", "", "services")
+    wait_summary(site, "asab", "0 instances of 0 services", "services")
+    assert [problem["text"] for problem in app(site, "services", "asab")["problems"]] == ["parser has no instance."]
 
 
 def test_data_of_applications_shows_its_age_during_an_outage(
@@ -259,7 +260,8 @@ def test_data_of_applications_shows_its_age_during_an_outage(
     with kazoo_client(own_server.address) as client:
         for path in ("available/readonly", "cookies/bookie1:3181", "LAYOUT"):
             client.create(f"/ledgers/{path}", makepath=True)
-    site = zkdash(f"prod={own_server.address}", config="[rules]\napp_member_missing = for 1s\n").start()
+    config = "[zookeeper]\napp = bookkeeper:/ledgers\n[rules]\napp_member_missing = for 1s\n"
+    site = zkdash(f"prod={own_server.address}", config=config).start()
     site.wait_state("prod", "CONNECTED", 10)
     pages = ("/clusters/prod", "/clusters/prod/apps", "/clusters/prod/apps/bookkeeper")
 

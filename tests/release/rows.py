@@ -6,7 +6,12 @@ before a release: copy them from a zkdash that has used it, with awkward values,
 
 from __future__ import annotations
 
+import json
+from dataclasses import asdict
+
 import zkdash
+from zkdash.apps.lifecycle import History
+from zkdash.apps.members import GroupHistory
 
 NOW = 1_798_262_501_378
 ACTIVE = "5f0c1d7e9b3a4c62a1e8d04b7c69f213"
@@ -56,6 +61,16 @@ WATCH_PERIOD = {
     "is_connecting": False,
     "has_new_addresses": True,
 }
+APPLICATION = {"cluster": "retired", "type": "asab", "root": "/asab"}
+APPLICATION_HISTORY = asdict(
+    History(
+        places={"/asab": 0},
+        was_alive=True,
+        has_counted_members=True,
+        groups=[GroupHistory(noun="instance", service="billing", path="", members=["billing-1"], expected=2)],
+        harmless_gaps={"app-member-missing": []},
+    )
+)
 
 ROWS: dict[str, list[dict[str, object]]] = {
     "replicas": [
@@ -93,6 +108,11 @@ ROWS: dict[str, list[dict[str, object]]] = {
     "watch_periods": [
         WATCH_PERIOD,
         WATCH_PERIOD | {"event_id": 900_008, "started_at": NOW, "ended_at": None, "has_new_addresses": False},
+    ],
+    "application_histories": [APPLICATION | {"history": json.dumps(APPLICATION_HISTORY), "saved_at": NOW}],
+    "application_dismissals": [
+        APPLICATION
+        | {"problem": "", "rule": "", "severity": "warning", "count": 0, "by": "Bereitschaft Zürich", "at": NOW}
     ],
     "blind_periods": [{"started_at": NOW - 700_000, "ended_at": NOW - 686_000}],
     "outage_progress": [{"id": 1, "last_event_id": 0, "revision": 19, "started_at": NOW - 900_000}],

@@ -19,13 +19,14 @@ from tests.support.until import until
 from zkdash.access.audit import AuditLog
 from zkdash.access.service import AccessService
 from zkdash.alerts.silences import Matchers, SilenceDraft
+from zkdash.apps.topics import DISMISSALS_CHANGED
 from zkdash.common.clock import now_ms
 from zkdash.replicas import relay
 from zkdash.replicas.relay import Relay
 from zkdash.store import Store
 from zkdash.timeline.service import EventService
 
-HEARD = ("Event.recorded!", "Incident.changed!", "Silence.changed!", "Access.changed!")
+HEARD = ("Event.recorded!", "Incident.changed!", "Silence.changed!", "Access.changed!", "Dismissals.changed!")
 
 
 class Dash:
@@ -91,6 +92,10 @@ async def test_changes_reach_other_replicas_immediately(
     await first.access.end([session])
     await until(lambda: other.access.sessions.find(secret) is None)
     await until(lambda: other.bus.heard["Access.changed!"])
+
+    heard_before = len(first.bus.heard["Dismissals.changed!"])
+    other.bus.publish(DISMISSALS_CHANGED)
+    await until(lambda: len(first.bus.heard["Dismissals.changed!"]) > heard_before)
 
 
 async def test_acknowledgements_and_silences_are_read_again_after_listening_was_interrupted(

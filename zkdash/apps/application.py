@@ -9,7 +9,9 @@ from pathlib import Path
 from typing import Any, NamedTuple
 from urllib.parse import unquote
 
-from zkdash.apps.model import Model, Problem, Reading, Unclear
+from zkdash.apps.coverage import Coverage
+from zkdash.apps.model import Model, Problem, Reading, Rule, Unclear
+from zkdash.apps.standing import ForgottenProblem, Phase, Presence, Standing
 from zkdash.common import plugins
 from zkdash.common.clock import format_duration, format_iso_time
 from zkdash.common.events import Severity
@@ -160,7 +162,9 @@ class ApplicationType:
     sequence numbers first. With `names_clients`, its page asks the servers for the client addresses of its sessions.
     `tree` recognises the root of a tree that contains many subtrees of a type; a configured path is such a root, too.
     A `lasting` type is recognised by its members, but as long as its root znode exists, it's still there when all of
-    them have failed. `template` is the text of a plugin's template; the others are in `templates/apps/`.
+    them have failed. A `transient` type comes and goes with its clients, and is never missed. No problem depends on the
+    subtrees in `details`, so it's fully checked without them. `template` is the text of a plugin's template; the
+    others are in `templates/apps/`.
     """
 
     name: str
@@ -175,6 +179,8 @@ class ApplicationType:
     tree: Signature | None = None
     lasting: bool = False
     template: str = field(default="", repr=False)
+    transient: bool = False
+    details: Sequence[str] = field(default=(), compare=False)
 
     @property
     def is_one_per_cluster(self) -> bool:
@@ -239,37 +245,19 @@ class Application:
     """An application in a cluster. `root` is the path of its root znode, or "/" if its type is `together`.
 
     `complete` is False if its tree has more znodes than were searched, so that some of its subtrees may be missing.
+    `is_recognised` is False if the search hasn't found it, and zkdash only knows it from before.
     """
 
     type: ApplicationType
     root: str
     places: tuple[Subtree, ...]
     complete: bool = True
+    is_recognised: bool = True
 
     @property
     def key(self) -> tuple[str, str]:
         """The type's name and the root path, which identify the application in its cluster."""
         return self.type.name, self.root
-
-
-def keep_applications_without_members(
-    current: Iterable[Application], earlier: Iterable[Application]
-) -> list[Application]:
-    """Add the earlier applications of `lasting` types, and their earlier subtrees, to those that are recognised now.
-
-    ZooKeeper deletes the containers of an election when nobody takes part in it any more.
-    """
-    applications_by_key = {application.key: application for application in current}
-    for old in earlier:
-        outlives_its_members = old.type.lasting
-        if not outlives_its_members:
-            continue
-
-        new = applications_by_key.get(old.key, old)
-        subtree_by_path = {subtree.path: subtree for subtree in (*old.places, *new.places)}
-        merged_subtrees = tuple(subtree_by_path[path] for path in sorted(subtree_by_path))
-        applications_by_key[old.key] = replace(new, places=merged_subtrees)
-    return list(applications_by_key.values())
 
 
 class ZnodeDescription(NamedTuple):
@@ -316,6 +304,9 @@ class ApplicationStatus:
     `incomplete` means that it has more znodes than zkdash reads, `outdated` that its cluster couldn't be read since.
     `member_paths` are the znodes to watch for members that leave or join. `member_czxids` are those of their ephemeral
     znodes: another one means that the member has been away.
+
+    `presence` and `coverage` are what this reading shows. `changed_at` is when its znodes last changed, if it has no
+    members. `standing` is what the life cycle makes of that; None for a past moment.
     """
 
     application: Application
@@ -327,13 +318,63 @@ class ApplicationStatus:
     outdated: bool = False
     member_paths: tuple[str, ...] = ()
     member_czxids: Mapping[str, int] = field(default_factory=dict)
+    presence: Presence = Presence.ALIVE
+    coverage: Coverage = field(default_factory=Coverage)
+    changed_at: int = 0
+    standing: Standing | None = None
+
+    @property
+    def is_checked(self) -> bool:
+        """Whether this reading shows if the application is alive."""
+        return self.model is not None or self.presence in (Presence.DEAD, Presence.GONE)
+
+    @property
+    def is_partly_checked(self) -> bool:
+        return self.incomplete or bool(self.coverage.gaps)
+
+    @property
+    def has_left_zookeeper(self) -> bool:
+        return self.model is not None and self.model.has_left_zookeeper()
+
+    @property
+    def forgotten(self) -> tuple[ForgottenProblem, ...]:
+        return () if self.standing is None else self.standing.forgotten
+
+    @property
+    def phase(self) -> Phase:
+        if self.standing is not None and self.standing.retirement is not None:
+            return Phase.RETIRED
+        if not self.is_checked:
+            return Phase.NOT_CHECKED
+        if self.presence is not Presence.ALIVE and not self.problems:
+            return Phase.INACTIVE
+        if self.outdated:
+            return Phase.NOT_CHECKED
+        if not self.problems:
+            return Phase.PARTLY_CHECKED if self.is_partly_checked else Phase.OK
+
+        lacks_only_members = all(problem.rule == Rule.MEMBER_MISSING for problem in self.problems)
+        return Phase.MISSING if lacks_only_members or self.presence is not Presence.ALIVE else Phase.PROBLEM
+
+    @property
+    def is_monitored(self) -> bool:
+        return self.phase not in (Phase.INACTIVE, Phase.RETIRED)
+
+    @property
+    def is_verdict_current(self) -> bool:
+        """Whether it's known to be OK or to have a problem. Only then does it get a colour."""
+        return self.phase in (Phase.OK, Phase.PROBLEM, Phase.MISSING)
 
     @property
     def summary(self) -> str:
         """A one-line summary of the application."""
-        if self.model is None:
-            return self.trouble or "unrecognised data"
-        return self.model.summary
+        if self.model is not None:
+            return self.model.summary
+        if self.presence is Presence.GONE:
+            return "no znodes"
+        if self.presence is Presence.DEAD:
+            return "no members"
+        return self.trouble or "unrecognised data"
 
     def summary_at(self, now: int) -> str:
         """Return the summary including its duration: "2 locks, longest wait 4 min".
@@ -349,8 +390,14 @@ class ApplicationStatus:
         return text
 
     @property
+    def found_problems(self) -> tuple[Problem, ...]:
+        """The problems that its znodes show, whether they count or not."""
+        return () if self.model is None else self.coverage.merge_problems(self.model.problems)
+
+    @property
     def problems(self) -> tuple[Problem, ...]:
-        return self.model.problems if self.model is not None else ()
+        """The problems that count for the cluster's status and for alerts."""
+        return self.found_problems if self.standing is None else self.standing.problems
 
     @property
     def severity(self) -> Severity | None:
@@ -365,13 +412,20 @@ class ClusterApplications:
     """The applications of a cluster, those with the worst problems first.
 
     `at` is the time of the last search (UTC ms), None before the first one. `trouble` says why the cluster can't be
-    searched now. `complete` is False if the cluster has more znodes than were searched.
+    searched now. `complete` is False if the cluster has more znodes than were searched. `denied_paths` are
+    znodes outside of known applications that zkdash has no permission to search.
     """
 
     statuses: tuple[ApplicationStatus, ...] = ()
     at: int | None = None
     trouble: str = ""
     complete: bool = True
+    denied_paths: tuple[str, ...] = ()
+
+    @property
+    def monitored(self) -> tuple[ApplicationStatus, ...]:
+        """Those that are neither inactive nor retired."""
+        return tuple(status for status in self.statuses if status.is_monitored)
 
     def as_outdated(self) -> ClusterApplications:
         """Return a copy in which every application is marked as outdated."""
@@ -396,7 +450,13 @@ def keep_with_problems(statuses: Iterable[ApplicationStatus]) -> tuple[Applicati
 def sort_worst_first(statuses: Sequence[ApplicationStatus]) -> tuple[ApplicationStatus, ...]:
     worst_first = [*Severity, None]
 
-    def sort_key(status: ApplicationStatus) -> tuple[int, str, str]:
-        return worst_first.index(status.severity), status.application.type.title, status.application.root
+    def sort_key(status: ApplicationStatus) -> tuple[int, int, str, str]:
+        application = status.application
+        return (
+            worst_first.index(status.severity),
+            list(Phase).index(status.phase),
+            application.type.title,
+            application.root,
+        )
 
     return tuple(sorted(statuses, key=sort_key))

@@ -6,10 +6,12 @@ Nothing here raises an exception because of bad data. Unexpected data is noted w
 from __future__ import annotations
 
 import enum
+import hashlib
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from functools import partial
+from itertools import islice
 from typing import Any
 
 import orjson
@@ -17,10 +19,14 @@ from kazoo.protocol.states import ZnodeStat
 
 from zkdash.common.events import Severity
 from zkdash.znodes.formats.protobuf import NotAMessage, message
+from zkdash.znodes.formats.registry import may_be_packed, unpack_layers
+from zkdash.znodes.masking import list_applied_rules
 from zkdash.zookeeper import paths
 
 MAX_NOTES = 20
-"""The maximum number of notes about data that zkdash can't parse."""
+"""How many notes about data that zkdash can't parse are shown."""
+MAX_DECOMPRESSED_BYTES = 256 << 20
+"""How much is decompressed in one reading. Each znode also has the limits of the znode viewer."""
 MAX_DIGITS = 18
 SEQUENCE_DIGITS = 10
 MAX_LISTED_NAMES = 5
@@ -59,7 +65,8 @@ class Problem:
 
     `rule` is the monitoring rule that it belongs to. `subject` identifies the affected part and stays the same while
     the problem lasts. `path` is the znode that shows it. `since` is when it began (UTC ms), if a znode's stat tells.
-    A `brief` problem usually passes within seconds, so that it's no event of its own.
+    A `brief` problem usually passes within seconds, so that it's no event of its own. `count` is how many parts it
+    affects: a problem that an operator has forgotten is reported again when that grows.
     """
 
     rule: Rule
@@ -69,6 +76,13 @@ class Problem:
     path: str = ""
     since: int = 0
     brief: bool = False
+    count: int = 1
+
+    @property
+    def id(self) -> str:
+        """Identifies the problem in its application for as long as it lasts."""
+        identity = f"{self.rule} {self.subject or self.path}"
+        return hashlib.sha256(identity.encode(errors="replace")).hexdigest()[:16]
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,6 +105,27 @@ class Membership:
 
     members: frozenset[str]
     roles: Mapping[str, str] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
+class MemberGroup:
+    """Live members that can replace each other: the instances of a `service`, or all region servers.
+
+    `noun` is what one of them is called, and `members` are their names, "" for one that has none. `path` is the znode
+    below which they register. zkdash reports when there are fewer than usual, unless `is_counted` is False: for
+    members that come and go, or if the application itself records which ones it needs.
+    """
+
+    noun: str
+    members: tuple[str, ...]
+    service: str = ""
+    path: str = ""
+    is_counted: bool = True
+
+    @property
+    def name(self) -> str:
+        """Identifies the group in its application."""
+        return self.service or self.noun
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,6 +161,15 @@ class Model:
     def membership(self) -> Membership | None:
         """Return the members and roles, whose changes appear in the timeline; None if they are unknown."""
         return None
+
+    def member_groups(self) -> Sequence[MemberGroup] | None:
+        """Return the live members. With None, zkdash can't tell whether the application runs, and assumes it does."""
+        membership = self.membership()
+        return None if membership is None else [MemberGroup("member", tuple(sorted(membership.members)))]
+
+    def has_left_zookeeper(self) -> bool:
+        """Return whether the application has moved its state elsewhere, so that no member is expected here."""
+        return False
 
     def named_parts(self, root: str) -> Iterable[NamedPart]:
         """Return what "Go to" finds by name. `root` is the application's path, "" for the root of the tree."""
@@ -169,7 +213,11 @@ class Snapshot:
 
     `listing_errors` says why a znode's children can't be listed. `complete` is False if the application has
     more znodes than zkdash reads. `pzxid_counts_deletions` is only known of Apache ZooKeeper: on ClickHouse Keeper,
-    only the creation of a child changes its parent's pzxid.
+    only the creation of a child changes its parent's pzxid. `has_own_znodes` is False if nothing was found below the
+    application's root.
+
+    An application with too many znodes is read in `part_count` parts, of which `turn` selects one. The `skipped`
+    subtrees belong to the others.
     """
 
     at: int
@@ -178,6 +226,10 @@ class Snapshot:
     listing_errors: Mapping[str, str] = field(default_factory=dict)
     complete: bool = True
     pzxid_counts_deletions: bool = False
+    has_own_znodes: bool = True
+    part_count: int = 1
+    turn: int = 0
+    skipped: frozenset[str] = frozenset()
 
 
 class Fields:
@@ -284,10 +336,18 @@ class ProtobufMessage:
         return nested_message or ProtobufMessage({})
 
 
+@dataclass(slots=True)
+class _DecompressionBudget:
+    bytes_left: int
+
+
 class Znodes:
     """The znodes of a subtree. Paths are relative to its root, which is ""."""
 
-    def __init__(self, root: str, snapshot: Snapshot, notes: dict[str, str]) -> None:
+    def __init__(
+        self, root: str, snapshot: Snapshot, notes: dict[str, str], budget: _DecompressionBudget | None = None
+    ) -> None:
+        self._budget = budget or _DecompressionBudget(MAX_DECOMPRESSED_BYTES)
         self.root = root
         self.pzxid_counts_deletions = snapshot.pzxid_counts_deletions
         self._snapshot = snapshot
@@ -324,13 +384,28 @@ class Znodes:
         return None if znode is None else znode.stat
 
     def data(self, path: str = "") -> bytes:
-        """Return a znode's data; empty if there is none."""
+        """Return a znode's data as it's stored; empty if there is none. The methods below also decompress it."""
         znode = self.get(path)
         return b"" if znode is None else znode.value or b""
 
+    def _decompress(self, path: str) -> bytes:
+        data = self.data(path)
+        if not may_be_packed(data):
+            return data
+        if self._budget.bytes_left <= 0:
+            self.note(path, "not decompressed: the application has too much compressed data")
+            return b""
+
+        layers, content, problem = unpack_layers(data)
+        self._budget.bytes_left -= sum(layer.size for layer in layers)
+        if layers and problem:
+            self.note(path, problem)
+            return b""
+        return content
+
     def text(self, path: str = "") -> str:
         """Return a znode's data as text."""
-        return self.data(path).decode(errors="replace")
+        return self._decompress(path).decode(errors="replace")
 
     def number(self, path: str) -> int | None:
         """Parse a znode's data as an integer; None if it isn't one."""
@@ -351,13 +426,13 @@ class Znodes:
 
     def _parse_json_as(self, path: str, expected_type: type) -> Any:
         """Return an empty value of the type if the znode has none."""
-        data = self.data(path)
+        data = self._decompress(path)
         if not data:
             return expected_type()
         try:
             value = orjson.loads(bytes(data))  # orjson doesn't accept a MaskedValue
         except ValueError:
-            self.note(path, "invalid JSON")
+            self.note(path, "masked as a whole" if list_applied_rules(data) else "invalid JSON")
             return expected_type()
 
         if not isinstance(value, expected_type):
@@ -367,16 +442,22 @@ class Znodes:
 
     def message(self, path: str) -> ProtobufMessage:
         """Return the Protocol Buffers message in a znode; an empty one if there is none."""
-        data = self.data(path)
-        message = ProtobufMessage.decode(data)
+        message = ProtobufMessage.decode(self._decompress(path))
         if message is None:
             self.note(path, "not a Protocol Buffers message")
         return message or ProtobufMessage({})
 
     def note(self, path: str, reason: str) -> None:
         """Note why a znode can't be parsed. Only the first reason for each znode is kept."""
-        if len(self._reasons_by_unclear_path) < MAX_NOTES:
-            self._reasons_by_unclear_path.setdefault(self.path(path), reason)
+        self._reasons_by_unclear_path.setdefault(self.path(path), reason)
+
+    def is_unclear(self, path: str) -> bool:
+        """Return whether a znode that was asked for couldn't be read or parsed, so that its emptiness says nothing."""
+        full_path = self.path(path)
+        unlisted = self._snapshot.listing_errors
+        return full_path in self._reasons_by_unclear_path or any(
+            parent in unlisted for parent in paths.ancestors(full_path)
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -400,13 +481,14 @@ class Reading:
 
     @property
     def unclear(self) -> tuple[Unclear, ...]:
-        return tuple(Unclear(path, reason) for path, reason in self.notes.items())
+        return tuple(Unclear(path, reason) for path, reason in islice(self.notes.items(), MAX_NOTES))
 
 
 def build_reading(roots: Sequence[str], snapshot: Snapshot, before: Model | None = None, before_at: int = 0) -> Reading:
     """Build the input for an application's module from a snapshot of its znodes."""
     notes: dict[str, str] = {}
-    subtrees = tuple(Znodes(path, snapshot, notes) for path in sorted(roots))
+    budget = _DecompressionBudget(MAX_DECOMPRESSED_BYTES)
+    subtrees = tuple(Znodes(path, snapshot, notes, budget) for path in sorted(roots))
     return Reading(places=subtrees, at=snapshot.at, before=before, before_at=before_at, notes=notes)
 
 

@@ -5,9 +5,12 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
+import zlib
+from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
+from itertools import chain
+from typing import TYPE_CHECKING, NamedTuple
 
 from kazoo.exceptions import NoAuthError, NoNodeError
 
@@ -15,6 +18,7 @@ from zkdash.apps.application import Application, Subtree
 from zkdash.apps.model import Snapshot, Znode
 from zkdash.common.clock import now_ms
 from zkdash.common.log import get_logger
+from zkdash.common.priority import in_slices
 from zkdash.common.tasks import Wakeup, pause_after_work
 from zkdash.znodes.stat import SEQUENTIAL
 from zkdash.znodes.walk import DENIED
@@ -29,7 +33,9 @@ if TYPE_CHECKING:
 
 L = get_logger(__name__)
 MAX_ZNODES = 100_000
-"""The maximum number of znodes to read from an application."""
+"""The maximum number of znodes to read from an application at a time."""
+MAX_PARTS = 64
+"""In how many parts a larger one is read, at most."""
 FIRST_BATCH_SIZE = 32
 MAX_BATCH_SIZE = 512
 MIN_PAUSE_BETWEEN_READS_S = 0.1
@@ -53,10 +59,35 @@ class _ReadPlan:
     """A dict, because it keeps the order."""
     child_names: dict[str, tuple[str, ...]] = field(default_factory=dict)
     is_complete: bool = True
+    """False if the matches of some patterns were cut off."""
+    skipped: set[str] = field(default_factory=set)
+    """The subtrees that belong to other parts."""
+    large_patterns: frozenset[str] = frozenset()
+    """If it was given up because it has too many znodes: the patterns that match most of them."""
 
 
-_PartialMatch = tuple[str, list[str]]
-"""A path that the start of a pattern matches, and the pattern's remaining parts."""
+class _PartialMatch(NamedTuple):
+    """A path that the start of a pattern matches, and the pattern's remaining parts."""
+
+    path: str
+    rest: list[str]
+    pattern: str
+
+
+@dataclass(frozen=True, slots=True)
+class _Part:
+    """One of `count` parts of an application.
+
+    Several subtrees are divided among the parts. In a single one, the names at the first * of `patterns` are. The name
+    alone decides, so that all znodes of a topic are read together.
+    """
+
+    turn: int = 0
+    count: int = 1
+    patterns: frozenset[str] = frozenset()
+
+    def includes(self, name: str) -> bool:
+        return zlib.crc32(name.encode(errors="replace")) % self.count == self.turn % self.count
 
 
 class ApplicationReader:
@@ -67,6 +98,7 @@ class ApplicationReader:
         self._child_names_by_path: dict[str, tuple[str, ...]] = {}
         self._znodes_by_path: dict[str, Znode | None] = {}
         self._listing_error_by_path: dict[str, str] = {}
+        self._missing_parents: set[str] = set()
 
     def forget(self, change: ZnodeChange) -> None:
         """Remove changed znodes from the cache, so that the next read() fetches them again."""
@@ -84,69 +116,106 @@ class ApplicationReader:
                 self._child_names_by_path.pop(path, None)
                 self._znodes_by_path.pop(path, None)
 
-    async def read(self, reads: BulkReads) -> Snapshot:
-        """Return the application's current znodes. Raises ClusterUnavailable."""
-        began_at = now_ms()
-        subtrees = self.application.places
-        plan = await self._expand_patterns(reads, subtrees)
-        is_complete = plan.is_complete
+    async def read(self, reads: BulkReads, turn: int | None = None) -> Snapshot:
+        """Return the application's current znodes. Raises ClusterUnavailable.
 
-        # If there are too many znodes, read some subtrees completely instead of all of them in part.
-        while not plan.is_complete and len(subtrees) > 1:
-            subtrees = subtrees[: len(subtrees) // 2]
-            plan = await self._expand_patterns(reads, subtrees)
+        If there are too many, successive values of `turn` read one part after another. Without it, the rest is cut off.
+        """
+        began_at = now_ms()
+        part = _Part(turn or 0)
+        plan = await self._expand_patterns(reads, part, may_give_up=turn is not None)
+        while plan.large_patterns:
+            part = _Part(part.turn, 2 * part.count, part.patterns | plan.large_patterns)
+            plan = await self._expand_patterns(reads, part, may_give_up=part.count < MAX_PARTS)
 
         await self._read_data(reads, [path for path in plan.paths if path not in self._znodes_by_path])
 
         # The cache keeps only what is still needed.
         self._znodes_by_path = {path: self._znodes_by_path.get(path) for path in plan.paths}
         self._child_names_by_path = plan.child_names
+        self._missing_parents &= plan.child_names.keys()
+        errors = self._listing_error_by_path
+        self._listing_error_by_path = {path: errors[path] for path in errors if path in plan.child_names}
+
+        znodes = {path: znode for path, znode in self._znodes_by_path.items() if znode is not None}
         return Snapshot(
             at=began_at,
-            znodes={path: znode for path, znode in self._znodes_by_path.items() if znode is not None},
-            child_names=plan.child_names,
+            znodes=znodes,
+            child_names=dict(plan.child_names),
             listing_errors=dict(self._listing_error_by_path),
-            complete=is_complete,
+            complete=plan.is_complete,
+            has_own_znodes=self._has_own_znodes(znodes, plan),
+            part_count=part.count,
+            turn=part.turn if part.count > 1 else 0,
+            skipped=frozenset(plan.skipped),
         )
 
-    async def _expand_patterns(self, reads: BulkReads, subtrees: Iterable[Subtree]) -> _ReadPlan:
+    def _has_own_znodes(self, znodes: Iterable[str], plan: _ReadPlan) -> bool:
+        roots = {subtree.path for subtree in self.application.places}
+        listed_parents = (path for path in plan.child_names if path not in self._missing_parents)
+        found_paths = chain(znodes, listed_parents, plan.skipped)
+        return any(not roots.isdisjoint((path, *paths.ancestors(path))) for path in found_paths)
+
+    async def _expand_patterns(self, reads: BulkReads, part: _Part, *, may_give_up: bool) -> _ReadPlan:
         """Follow the patterns down the tree, one level at a time. "a/*" reads all children of a, "a/" their names."""
         plan = _ReadPlan()
         partial_matches: list[_PartialMatch] = []
-        for subtree in subtrees:
-            partial_matches += [_begin_pattern_match(subtree, pattern) for pattern in subtree.read_patterns]
+        for subtree in self.application.places:
+            if len(self.application.places) > 1 and not part.includes(subtree.path):
+                plan.skipped.add(subtree.path)
+            else:
+                partial_matches += [_begin_pattern_match(subtree, pattern) for pattern in subtree.read_patterns]
 
+        read_counts: Counter[str] = Counter()
         while partial_matches:
-            parents = dict.fromkeys(path for path, pattern_rest in partial_matches if _needs_child_names(pattern_rest))
+            parents = dict.fromkeys(match.path for match in partial_matches if _needs_child_names(match.rest))
             await self._read_child_names(reads, [path for path in parents if path not in self._child_names_by_path])
             plan.child_names |= {path: self._child_names_by_path[path] for path in parents}
 
-            plan.paths |= dict.fromkeys(path for path, pattern_rest in partial_matches if not pattern_rest)
-            partial_matches = self._match_next_part(partial_matches)
+            plan.paths |= dict.fromkeys(match.path for match in partial_matches if not match.rest)
+            read_counts.update(match.pattern for match in partial_matches if not match.rest)
+            partial_matches = await self._match_next_part(partial_matches, part, plan)
 
             remaining_znode_budget = MAX_ZNODES - len(plan.paths)
-            if _has_more_paths_than(partial_matches, remaining_znode_budget):
-                partial_matches = partial_matches[:remaining_znode_budget]
-                plan.is_complete = False
+            if not _has_more_paths_than(partial_matches, remaining_znode_budget):
+                continue
+            if may_give_up:
+                counts = read_counts + Counter(match.pattern for match in partial_matches)
+                largest = max(counts.values())
+                return _ReadPlan(large_patterns=frozenset(name for name in counts if counts[name] >= largest / 4))
+            partial_matches = partial_matches[:remaining_znode_budget]
+            plan.is_complete = False
         return plan
 
-    def _match_next_part(self, partial_matches: Iterable[_PartialMatch]) -> list[_PartialMatch]:
+    async def _match_next_part(
+        self, partial_matches: Iterable[_PartialMatch], part: _Part, plan: _ReadPlan
+    ) -> list[_PartialMatch]:
+        divided_patterns = part.patterns if len(self.application.places) == 1 else frozenset()
         next_matches: list[_PartialMatch] = []
-        for path, pattern_rest in partial_matches:
-            if not pattern_rest or not pattern_rest[0]:
+        async for match in in_slices(partial_matches):
+            if not match.rest or not match.rest[0]:
                 continue  # the pattern is complete, or ends with a slash
-            next_part, *remaining_parts = pattern_rest
-            names = self._child_names_by_path[path] if next_part == "*" else (next_part,)
-            next_matches += [(paths.join(path, name), remaining_parts) for name in names]
+            next_part, *remaining_parts = match.rest
+            names = self._child_names_by_path[match.path] if next_part == "*" else (next_part,)
+
+            if next_part == "*" and match.pattern in divided_patterns and _is_at_first_wildcard(match):
+                plan.skipped.update(paths.join(match.path, name) for name in names if not part.includes(name))
+                names = tuple(filter(part.includes, names))
+            next_matches += [
+                _PartialMatch(paths.join(match.path, name), remaining_parts, match.pattern) for name in names
+            ]
         return next_matches
 
     async def _read_child_names(self, reads: BulkReads, parents: list[str]) -> None:
         for batch in _split_into_batches(parents):
             for path, answer in zip(batch, await reads.children(batch), strict=True):
                 self._listing_error_by_path.pop(path, None)
+                self._missing_parents.discard(path)
                 if isinstance(answer, NoAuthError):
                     self._listing_error_by_path[path] = DENIED
-                elif isinstance(answer, Exception) and not isinstance(answer, NoNodeError):
+                elif isinstance(answer, NoNodeError):
+                    self._missing_parents.add(path)
+                elif isinstance(answer, Exception):
                     self._listing_error_by_path[path] = str(answer)
 
                 self._child_names_by_path[path] = (
@@ -174,9 +243,13 @@ class ApplicationReader:
 
 def _begin_pattern_match(subtree: Subtree, pattern: str) -> _PartialMatch:
     if not pattern:
-        return subtree.path, []
+        return _PartialMatch(subtree.path, [], pattern)
     start = "/" if pattern.startswith("/") else subtree.path
-    return start, pattern.removeprefix("/").split("/")
+    return _PartialMatch(start, pattern.removeprefix("/").split("/"), pattern)
+
+
+def _is_at_first_wildcard(match: _PartialMatch) -> bool:
+    return match.rest.count("*") == match.pattern.split("/").count("*")
 
 
 def _needs_child_names(pattern_rest: list[str]) -> bool:
@@ -189,7 +262,7 @@ def _needs_child_names(pattern_rest: list[str]) -> bool:
 def _has_more_paths_than(partial_matches: list[_PartialMatch], limit: int) -> bool:
     if len(partial_matches) <= limit:
         return False
-    distinct_paths = {path for path, _ in partial_matches}  # patterns may share paths
+    distinct_paths = {match.path for match in partial_matches}  # patterns may share paths
     return len(distinct_paths) > limit
 
 
@@ -210,7 +283,10 @@ def _sequence_sort_key(name: str) -> tuple[str, str]:
 
 
 class ApplicationWatcher:
-    """Reads an application after each change, until stop(). `get_application` returns its current description."""
+    """Reads an application after each change, until stop(). `get_application` returns its current description.
+
+    `get_next_turn` returns the `turn` for ApplicationReader.read. It's asked whenever everything is read again.
+    """
 
     def __init__(
         self,
@@ -220,7 +296,10 @@ class ApplicationWatcher:
         open_reads: Callable[[ClusterContainer], BulkReads],
         get_application: Callable[[], Application | None],
         on_snapshot: Callable[[Snapshot], Awaitable[None]],
+        get_next_turn: Callable[[], int | None] = lambda: None,
     ) -> None:
+        self._get_next_turn = get_next_turn
+        self._turn: int | None = None
         self.viewer_count = 0
         self.is_current = False
         """Whether the data is current: the server would have reported a change since the last read."""
@@ -284,10 +363,12 @@ class ApplicationWatcher:
         self._pending_changes = []
         for change in changes:
             reader.forget(change)
+        if self._turn is None or any(change.kind is ChangeKind.GAP for change in changes):
+            self._turn = self._get_next_turn()
 
         started_at = time.monotonic()
         try:
-            snapshot = await reader.read(self._open_reads(container))
+            snapshot = await reader.read(self._open_reads(container), self._turn)
             await self._on_snapshot(snapshot)
             self._first_read.set()
             self.is_current = not self._pending_changes and not _may_miss_changes(subscriptions)

@@ -7,13 +7,20 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Hashable, Iterable, Mapping
 from dataclasses import replace
 from functools import partial
+from itertools import product
 from typing import Any
 
 from zkdash.apps.application import ApplicationStatus, ClusterApplications
-from zkdash.apps.changes import describe_changes
-from zkdash.apps.model import Rule
-from zkdash.apps.rules import APPLICATION_RULES, ApplicationEvidence, DataEvaluation, to_incident_subject
+from zkdash.apps.changes import describe_changes, describe_phase_change, shows_all_members
+from zkdash.apps.rules import (
+    APPLICATION_RULES,
+    ApplicationEvidence,
+    DataEvaluation,
+    explain_dismissal,
+    to_incident_subject,
+)
 from zkdash.apps.service import ApplicationService
+from zkdash.apps.standing import Phase
 from zkdash.apps.subjects import assign_subjects
 from zkdash.apps.topics import APPLICATIONS_CHANGED
 from zkdash.common import plugins
@@ -30,20 +37,12 @@ from zkdash.ensemble.notifications import may_send_names
 from zkdash.rules.engine import RuleEngine, RuleTracker
 from zkdash.rules.firing import RuleKey, RuleState
 from zkdash.rules.rule import UNKNOWN, Evaluation
-from zkdash.znodes.walk import DENIED
 from zkdash.zookeeper.container import ClusterContainer
 from zkdash.zookeeper.service import ClusterService
 
 L = get_logger("zkdash.apps.rules")  # its name in released versions
 RECONFIGURED_REASON = "No longer checked after a configuration change"
 GONE_REASON = "The application no longer exists"
-VANISHED_GRACE_PERIOD_MS = 24 * 3_600_000
-"""How long the incidents of an application stay open after its znodes have vanished during an outage."""
-VANISHED_REASON = Phrase(
-    "The application's znodes disappeared during its outage. It counts as unavailable until they return, for "
-    "up to 24 hours"
-)
-NOT_RETURNED_REASON = "The application's znodes have been missing for 24 hours, so zkdash assumes it was removed"
 EVALUATION_INTERVAL_S = 5.0
 _LOCK_RULES = ("app-deadlock", "app-lock-held")
 
@@ -132,7 +131,9 @@ class ContentRules(Service, ABC):
                 began_at = max(evaluation.began_at or evaluation.at, last_false_at)
                 new_state = RuleState(since=min(began_at, evaluation.at), last_seen_at=now)
                 state = self.tracker.states_by_cluster[cluster].setdefault(key, new_state)
-                was_read_after_delay = evaluation.at - state.since >= 1000 * settings.for_s
+                was_read_after_delay = (
+                    evaluation.at - max(state.since, evaluation.postponed_to) >= 1000 * settings.for_s
+                )
                 marked[key] = replace(evaluation, is_confirmed=was_read_after_delay)
         return marked
 
@@ -145,8 +146,8 @@ class ApplicationRules(ContentRules):
         self._apps = apps
         self._last_statuses_by_cluster: dict[str, dict[tuple[str, str], ApplicationStatus]] = {}
         """The last status of each application, by cluster and application key."""
-        self._vanished_at_by_cluster: dict[str, dict[str, int]] = {}
-        """Since when applications are missing that were unavailable (UTC ms), by cluster and subject."""
+        self._last_readable_by_cluster: dict[str, dict[tuple[str, str], ApplicationStatus]] = {}
+        """The same for the last status that showed all members."""
         self._search_scope_by_cluster: dict[str, Hashable] = {}
         """The options that decide which applications are found."""
 
@@ -155,6 +156,7 @@ class ApplicationRules(ContentRules):
 
     def _check_cluster(self, container: ClusterContainer) -> None:
         self._follow_configuration(container.config)
+        self._end_dismissed(container.name)
         if not container.is_connected():
             return
 
@@ -172,6 +174,19 @@ class ApplicationRules(ContentRules):
             self._reconfigured_keys[cluster] = set(self.tracker.states_by_cluster.get(cluster, {}))
         self._search_scope_by_cluster[cluster] = search_scope
 
+    def _end_dismissed(self, cluster: str) -> None:
+        """End the rules of what operators have retired or forgotten, even while the cluster can't be read."""
+        states = self.tracker.states_by_cluster.get(cluster, {})
+        if not states:
+            return
+        statuses = {to_incident_subject(status.application): status for status in self._apps.latest(cluster).statuses}
+
+        def explain(key: RuleKey) -> str:
+            rule, subject = key
+            return explain_dismissal(statuses[subject], rule, states) if subject in statuses else ""
+
+        self.tracker.end_unwatched(cluster, explain)
+
     def _has_pending_rule(self, cluster: str) -> bool:
         """Return whether a condition was true just now, but its rule isn't firing yet."""
         cutoff = self._rule_log.now() - 1000 * EVALUATION_INTERVAL_S
@@ -183,80 +198,67 @@ class ApplicationRules(ContentRules):
         if applications.at is None or applications.trouble or self._rule_log.offline():
             return  # without current data, nothing can be evaluated
 
-        evidence = ApplicationEvidence(applications, self._rule_log.now())
-        evaluations = self.tracker.check_conditions(cluster, evidence)
-
-        if applications.complete:
-            self._note_vanished_applications(cluster, applications)
-        self._report_evaluations(
-            cluster, evaluations, partial(self._evaluate_absence, cluster, is_search_complete=applications.complete)
+        evidence = ApplicationEvidence(
+            applications, self._rule_log.now(), self.tracker.states_by_cluster.get(cluster, {})
         )
+        evaluations = self.tracker.check_conditions(cluster, evidence)
+        self._note_inactive(cluster, applications)
+        self._report_evaluations(cluster, evaluations, partial(self._evaluate_absence, cluster))
 
-    def _note_vanished_applications(self, cluster: str, applications: ClusterApplications) -> None:
-        """Remember which applications have vanished during an outage, and record that once.
-
-        ZooKeeper deletes container znodes when the last member has left, which looks as if somebody had removed them.
-        """
-        present_subjects = set()
+    def _note_inactive(self, cluster: str, applications: ClusterApplications) -> None:
+        """Give a leftover that is started again the rules' delays, however old the problems in its znodes are."""
         for status in applications.statuses:
-            present_subjects.add(to_incident_subject(status.application, with_path=True))
-            present_subjects.add(to_incident_subject(status.application, with_path=False))
+            if status.phase is Phase.INACTIVE:
+                subjects = (to_incident_subject(status.application), status.application.type.name)
+                for rule, subject in product(APPLICATION_RULES, subjects):
+                    self._last_false_at[cluster, (rule.name, subject)] = status.at
 
-        vanished_earlier = self._vanished_at_by_cluster.get(cluster, {})
-        vanished_at_by_subject: dict[str, int] = {}
-        self._vanished_at_by_cluster[cluster] = vanished_at_by_subject
-        now = self._rule_log.now()
-        for (rule, subject), state in self.tracker.states_by_cluster.get(cluster, {}).items():
-            is_unavailable = rule == Rule.UNAVAILABLE and state.firing_severity is not None
-            is_reconfigured = (rule, subject) in self._reconfigured_keys.get(cluster, ())
-            if not is_unavailable or is_reconfigured or subject in present_subjects or _is_of_unavailable_type(subject):
-                continue
-            vanished_at_by_subject[subject] = vanished_earlier.get(subject, now)
-            if subject not in vanished_earlier:
-                event = Observation(cluster, now, EventKind.APPLICATION, Cause.APPLICATION, subject=subject)
-                self._engine.record(event, VANISHED_REASON)
-
-    def _evaluate_absence(self, cluster: str, key: RuleKey, *, is_search_complete: bool) -> Evaluation:
-        """Evaluate a rule about an application that is no longer found."""
+    def _evaluate_absence(self, cluster: str, key: RuleKey) -> Evaluation:
+        """Evaluate a rule about an application that has been removed."""
         if key in self._reconfigured_keys.get(cluster, ()):
             return Evaluation.unwatched(RECONFIGURED_REASON)
-        if not is_search_complete:
-            return UNKNOWN  # the search may have missed it
 
         rule, subject = key
         if _is_of_unavailable_type(subject):
             return UNKNOWN
-        vanished_at = self._vanished_at_by_cluster[cluster].get(subject)
-        if vanished_at is None:
-            # Locks that are gone have been released. Anything else that is gone hasn't recovered.
-            return Evaluation(is_true=False, summary=GONE_REASON, is_unwatched=rule not in _LOCK_RULES)
-        is_grace_period_over = self._rule_log.now() - vanished_at >= VANISHED_GRACE_PERIOD_MS
-        return Evaluation.unwatched(NOT_RETURNED_REASON) if is_grace_period_over else UNKNOWN
+        # Locks that are gone have been released. Anything else that is gone hasn't recovered.
+        return Evaluation(is_true=False, summary=GONE_REASON, is_unwatched=rule not in _LOCK_RULES)
 
     def _on_applications_changed(self, _message: str, cluster: str) -> None:
         self.record_changes(cluster, self._apps.latest(cluster))
+        self._end_dismissed(cluster)
 
     def record_changes(self, cluster: str, applications: ClusterApplications) -> None:
         """Record how a cluster's applications have changed since the last call."""
-        last_statuses = self._last_statuses_by_cluster.setdefault(cluster, {})
-        for status in applications.statuses:
-            has_unreadable_znodes = any(note.reason == DENIED for note in status.unclear)
-            if status.model is None or has_unreadable_znodes:
-                continue  # members that can't be read may still exist
-
-            previous = last_statuses.get(status.application.key)
-            last_statuses[status.application.key] = status
-            if previous is not None:
-                self._record_status_change(cluster, previous, status)
-
-    def _record_status_change(self, cluster: str, previous: ApplicationStatus, current: ApplicationStatus) -> None:
-        changes = describe_changes(previous, current)
-        if not changes:
+        if applications.at is None:
             return
 
+        previous_by_key = self._last_statuses_by_cluster.get(cluster, {})
+        current_by_key = {status.application.key: status for status in applications.statuses}
+        self._last_statuses_by_cluster[cluster] = current_by_key
+        last_readable = self._last_readable_by_cluster.setdefault(cluster, {})
+
+        for key in previous_by_key.keys() - current_by_key.keys():
+            removed = previous_by_key[key]
+            last_readable.pop(key, None)
+            if removed.is_monitored and not removed.application.type.transient:
+                self._record_change(cluster, removed, ["no longer exists"])
+
+        for key, status in current_by_key.items():
+            changes = describe_phase_change(previous_by_key[key], status) if key in previous_by_key else []
+            previous = last_readable.get(key)
+            if shows_all_members(status):
+                last_readable[key] = status
+                changes += describe_changes(previous, status) if previous is not None else []
+            if changes:
+                self._record_change(cluster, status, changes, previous.at if previous and previous.outdated else None)
+
+    def _record_change(
+        self, cluster: str, current: ApplicationStatus, changes: list[str], unobserved_since: int | None = None
+    ) -> None:
         title = current.application.type.title
         description = Phrase(f"{title}: {'; '.join(changes)}", instead=f"{title} has changed", path="/")
-        time_note = f", sometime after {format_iso_time(previous.at)}" if previous.outdated else ""
+        time_note = f", sometime after {format_iso_time(unobserved_since)}" if unobserved_since is not None else ""
 
         subject = to_incident_subject(current.application, with_path=self._may_name_paths(cluster))
         event = Observation(cluster, self._rule_log.now(), EventKind.APPLICATION, Cause.APPLICATION, subject=subject)

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -11,10 +12,15 @@ from zkdash.common.events import Severity
 from zkdash.common.sentences import Phrase
 from zkdash.common.words import count
 from zkdash.config.rules import RuleConfig, Unit
+from zkdash.rules.firing import RuleKey, RuleState
 from zkdash.rules.rule import CauseGroup, Evaluation, Evaluations, Impact, IncidentType, Rule
 
 if TYPE_CHECKING:
     from zkdash.apps.application import Application, ApplicationStatus, ClusterApplications
+    from zkdash.apps.model import Problem
+
+RETIRED_REASON = "An operator has retired the application"
+FORGOTTEN_REASON = "An operator has chosen to forget the problem"
 
 
 def to_incident_subject(application: Application, *, with_path: bool = True) -> str:
@@ -24,18 +30,23 @@ def to_incident_subject(application: Application, *, with_path: bool = True) -> 
 
 @dataclass(frozen=True, slots=True)
 class DataEvaluation(Evaluation):
-    """An evaluation of data that was read `at` this time. `began_at` is what the data says, else 0 (UTC ms)."""
+    """An evaluation of data that was read `at` this time. `began_at` is what the data says, else 0 (UTC ms).
+
+    The rule's delay doesn't count before `postponed_to`.
+    """
 
     at: int = 0
     began_at: int = 0
+    postponed_to: int = 0
 
 
 @dataclass(frozen=True, slots=True)
 class ApplicationEvidence:
-    """A cluster's applications at the time `now` (UTC ms)."""
+    """A cluster's applications at the time `now` (UTC ms), and the `states` of its rules so far."""
 
     applications: ClusterApplications
     now: int
+    states: Mapping[RuleKey, RuleState] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,22 +56,41 @@ class _Finding:
 
 
 def _evaluate_applications(rule: str, evidence: ApplicationEvidence, settings: RuleConfig) -> Evaluations:
-    return {
-        to_incident_subject(status.application): _evaluate_application(
-            status, rule=rule, settings=settings, now=evidence.now
-        )
-        for status in evidence.applications.statuses
-    }
+    evaluations: dict[str, Evaluation] = {}
+    for status in evidence.applications.statuses:
+        subject = to_incident_subject(status.application)
+        if reason := explain_dismissal(status, rule, evidence.states):
+            evaluations[subject] = Evaluation.unwatched(reason)
+        elif status.is_monitored:
+            evaluations[subject] = _evaluate_application(status, rule=rule, settings=settings, now=evidence.now)
+    return evaluations
+
+
+def explain_dismissal(status: ApplicationStatus, rule: str, states: Mapping[RuleKey, RuleState]) -> str:
+    """Return why a rule's condition ends without a recovery; "" unless an operator has ended it since it began."""
+    standing = status.standing
+    own_state = states.get((rule, to_incident_subject(status.application)))
+    state = own_state or states.get((rule, to_incident_subject(status.application, with_path=False)))
+    if standing is None or state is None:
+        return ""
+    if standing.retirement is not None:
+        return RETIRED_REASON if own_state or standing.retirement.at >= state.since else ""
+
+    if any(problem.rule == rule for problem in standing.problems):
+        return ""
+    dismissals = [forgotten.dismissal for forgotten in standing.forgotten if forgotten.problem.rule == rule]
+    return FORGOTTEN_REASON if any(dismissal.at >= state.since for dismissal in dismissals) else ""
 
 
 def _evaluate_application(status: ApplicationStatus, *, rule: str, settings: RuleConfig, now: int) -> DataEvaluation:
-    if status.model is None or status.outdated:
+    if not status.is_checked or status.outdated:
         return DataEvaluation(is_true=None, at=status.at)
 
     problems = [problem for problem in status.problems if problem.rule == rule]
     findings = [_Finding(problem.severity, problem.text.rstrip(".")) for problem in problems]
 
-    timed_problems = [timed_problem for timed_problem in status.model.lasting() if timed_problem.rule == rule]
+    all_timed_problems = () if status.model is None else status.model.lasting()
+    timed_problems = [timed_problem for timed_problem in all_timed_problems if timed_problem.rule == rule]
     for timed_problem in sorted(timed_problems, key=lambda timed_problem: timed_problem.since):
         if severity := _find_severity_of_duration(now - timed_problem.since, settings):
             findings.append(_Finding(severity, f"{timed_problem.text} {format_duration(now - timed_problem.since)}"))
@@ -78,15 +108,27 @@ def _evaluate_application(status: ApplicationStatus, *, rule: str, settings: Rul
                 path="/",
             ),
             advice="the application page",
-            at=status.at,
+            at=_find_time_of_evidence(status, problems),
             began_at=min((problem.since for problem in problems if problem.since), default=0),
+            postponed_to=status.standing.replacing_at if status.standing and rule == "app-member-missing" else 0,
         )
+
+    if status.standing is not None and rule in status.standing.unverified_rules:
+        return DataEvaluation(is_true=None, at=status.at)
 
     if any(_find_severity_of_duration(now - timed_problem.earliest, settings) for timed_problem in timed_problems):
         return DataEvaluation(is_true=None, at=status.at)  # zkdash hasn't watched for long enough to know
 
     summary = Phrase(f"{title}: {status.summary_at(now)}", instead=f"{title} has recovered", path="/")
     return DataEvaluation(is_true=False, summary=summary, at=status.at)
+
+
+def _find_time_of_evidence(status: ApplicationStatus, problems: Sequence[Problem]) -> int:
+    """Return when the newest of these problems was seen. That may have been in an earlier part of the application."""
+    if not problems or not status.coverage.carried:
+        return status.at
+    seen_at_by_problem = {id(carried.problem): carried.at for carried in status.coverage.carried}
+    return max(seen_at_by_problem.get(id(problem), status.at) for problem in problems)
 
 
 def _find_severity_of_duration(duration_ms: int, settings: RuleConfig) -> Severity | None:
@@ -120,7 +162,7 @@ APPLICATION_RULES: tuple[Rule[ApplicationEvidence], ...] = (
     Rule(
         name="app-member-missing",
         title="application member missing",
-        description="A broker, replica or node is missing.",
+        description="A broker, replica, node or service is [missing](applications.md#missing-members).",
         severity="warning",
         default="for 2m",
         condition=partial(_evaluate_applications, "app-member-missing"),

@@ -11,7 +11,9 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+
+from kazoo.exceptions import NoAuthError
 
 from zkdash.apps.application import Application, ApplicationType, ChildNames, Signature, Subtree
 from zkdash.common.log import RepeatedWarning, get_logger
@@ -40,10 +42,12 @@ class SearchResult:
     """The applications found in a cluster.
 
     `complete` is False if it has more znodes than were searched, or if a plugin failed to look at some.
+    zkdash has no permission to list the `denied_paths`.
     """
 
     applications: tuple[Application, ...]
     complete: bool
+    denied_paths: frozenset[str] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,6 +75,28 @@ async def find_applications(
     return await asyncio.to_thread(search.build_result)
 
 
+def add_known_applications(search: SearchResult, known: Iterable[Application]) -> list[Application]:
+    """Return the applications that were found, and the known ones, whose znodes will show what has become of them.
+
+    The search misses an application whose members have all left, or whose znodes it may no longer list.
+    """
+    applications_by_key = {application.key: application for application in search.applications}
+    for old in known:
+        new = applications_by_key.get(old.key)
+        if new is None:
+            applications_by_key[old.key] = replace(old, is_recognised=False)
+        elif old.type.is_one_per_cluster:
+            old_subtrees = [place for place in old.places if old.type.lasting or _is_denied(place.path, search)]
+            subtree_by_path = {subtree.path: subtree for subtree in (*old_subtrees, *new.places)}
+            merged_subtrees = tuple(subtree_by_path[path] for path in sorted(subtree_by_path))
+            applications_by_key[old.key] = replace(new, places=merged_subtrees)
+    return list(applications_by_key.values())
+
+
+def _is_denied(path: str, search: SearchResult) -> bool:
+    return bool(search.denied_paths) and not search.denied_paths.isdisjoint((path, *paths.ancestors(path)))
+
+
 class _Search:
     """The state of one search.
 
@@ -87,6 +113,7 @@ class _Search:
         self._deep_root_signatures = [app_type.tree for app_type in types if app_type.tree is not None]
         self._too_wide_paths = too_wide
         self._child_names = ChildNames()
+        self._denied_paths: set[str] = set()
         self._depth = 0
         self._shallow_listing_count = 0
         self._has_skipped_children = False
@@ -110,6 +137,9 @@ class _Search:
     def descend(self, listings: Sequence[list[str] | Exception]) -> None:
         """Process the children of the current level, and choose those to list next."""
         self._child_names.add(self.paths_to_list, listings)
+        for path, listing in zip(self.paths_to_list, listings, strict=True):
+            if isinstance(listing, NoAuthError):
+                self._denied_paths.add(path)
         self._depth += 1
         self._too_wide_paths.update(
             path
@@ -225,7 +255,9 @@ class _Search:
                 applications.append(Application(match.type, root=path, places=(match.subtree,)))
 
         applications += [self._merge_matches(matches) for matches in matches_to_merge_by_type.values()]
-        return SearchResult(tuple(applications), complete=self._has_searched_everything())
+        return SearchResult(
+            tuple(applications), complete=self._has_searched_everything(), denied_paths=frozenset(self._denied_paths)
+        )
 
     def _merge_matches(self, matches: Sequence[_Match]) -> Application:
         """Return the one application that all subtrees of a type form."""

@@ -4,22 +4,25 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable, Hashable, Iterable
+from collections.abc import Callable, Collection, Hashable, Iterable, Iterator
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
 from zkdash.apps.application import (
     Application,
     ApplicationStatus,
     ClusterApplications,
     application_types,
-    keep_applications_without_members,
     sort_worst_first,
 )
-from zkdash.apps.model import Snapshot
-from zkdash.apps.parsing import build_status
+from zkdash.apps.coverage import is_within_any
+from zkdash.apps.lifecycle import Setting
+from zkdash.apps.memory import ApplicationKey, ApplicationMemory
+from zkdash.apps.model import Rule, Snapshot
+from zkdash.apps.parsing import build_status, build_status_without_model, find_last_change
 from zkdash.apps.reading import ApplicationReader, ApplicationWatcher
-from zkdash.apps.search import find_applications
+from zkdash.apps.rules import to_incident_subject
+from zkdash.apps.search import SearchResult, add_known_applications, find_applications
 from zkdash.apps.topics import APPLICATIONS_CHANGED
 from zkdash.common.bus import Bus, Subscriber
 from zkdash.common.clock import now_ms
@@ -28,6 +31,8 @@ from zkdash.common.moments import is_moment
 from zkdash.common.services import Service
 from zkdash.common.tasks import Work
 from zkdash.config import Config
+from zkdash.config.clusters import ClusterConfig
+from zkdash.rules.engine import RuleEngine
 from zkdash.znodes.reader import ClusterReader
 from zkdash.znodes.unrestricted import EVERYTHING
 from zkdash.zookeeper import ClusterUnavailable, InvalidPath
@@ -57,18 +62,14 @@ MAX_CONCURRENT_CLUSTERS = 4
 LONG_AGO = -1e9
 
 
-class _WatcherKey(NamedTuple):
-    cluster: str
-    type_name: str
-    root: str
-
-
 @dataclass(slots=True)
 class _ClusterState:
     """The service's internal state for one cluster. All times are from the monotonic clock."""
 
     config: Hashable
     next_read_at: float
+    is_first: bool = True
+    """False if the cluster was read before a reload changed its configuration."""
     applications: ClusterApplications = field(default_factory=ClusterApplications)
     last_read_at: float = LONG_AGO
     read_duration_s: float = 0.0
@@ -96,12 +97,22 @@ class ApplicationService(Service):
     Followed ones are read after each change. Changes are published as APPLICATIONS_CHANGED, with the cluster's name.
     """
 
-    def __init__(self, bus: Bus, config: Callable[[], Config], clusters: ClusterService) -> None:
+    def __init__(
+        self,
+        bus: Bus,
+        config: Callable[[], Config],
+        clusters: ClusterService,
+        memory: ApplicationMemory,
+        rules: RuleEngine,
+    ) -> None:
+        self.memory = memory
+        memory.on_dismissals_changed = self._judge_again
+        self._rules = rules
         self._bus = bus
         self._config = config
         self._clusters = clusters
         self._states_by_cluster: dict[str, _ClusterState] = {}
-        self._watchers: dict[_WatcherKey, ApplicationWatcher] = {}
+        self._watchers: dict[ApplicationKey, ApplicationWatcher] = {}
         self._running_read_by_cluster: dict[str, asyncio.Task[None]] = {}
 
     def subscribers(self) -> Iterable[Subscriber]:
@@ -145,7 +156,9 @@ class ApplicationService(Service):
         """Return a cluster's state, which begins anew when its configuration changes."""
         state = self._states_by_cluster.get(container.name)
         if state is None or state.config != container.config:
-            state = _ClusterState(container.config, next_read_at=time.monotonic() + FIRST_READ_DELAY_S)
+            next_read_at = time.monotonic() + FIRST_READ_DELAY_S
+            is_first = state is None or (state.is_first and state.applications.at is None)
+            state = _ClusterState(container.config, next_read_at=next_read_at, is_first=is_first)
             self._states_by_cluster[container.name] = state
         return state
 
@@ -174,6 +187,19 @@ class ApplicationService(Service):
             return  # what was wrong in the past causes no events or alerts
         if state.applications.without_timestamps() != previous.without_timestamps():
             self._bus.publish(APPLICATIONS_CHANGED, container.name)
+
+    def _judge_again(self, cluster: str) -> None:
+        container = self._clusters.get(cluster)
+        if container is not None:
+            state = self._get_state(container)
+            statuses = self._judge(cluster, state.applications.statuses)
+            self._store_and_publish(container, state, replace(state.applications, statuses=statuses))
+
+    def _judge(self, cluster: str, statuses: Iterable[ApplicationStatus]) -> tuple[ApplicationStatus, ...]:
+        """Return the applications that haven't been removed, with their standing."""
+        if not is_moment(cluster):
+            statuses = filter(None, (self.memory.judge(cluster, status) for status in statuses))
+        return sort_worst_first(list(statuses))
 
     # Reading
 
@@ -218,6 +244,8 @@ class ApplicationService(Service):
             L.exception("Failed to read applications.", struct_data={"cluster": cluster})
         finally:
             del self._running_read_by_cluster[cluster]
+        if not all(status.coverage.has_read_every_part for status in state.applications.statuses):
+            self.read_again_soon(cluster)
 
     def read_again_soon(self, cluster: str) -> None:
         """Read a cluster's applications again in a few seconds, because a rule waits to see whether a problem lasts."""
@@ -254,8 +282,8 @@ class ApplicationService(Service):
         configured = [(types[name], path) for name, path in container.config.applications if name in types]
         search = await find_applications(reads, types.values(), configured, too_wide=state.too_wide_paths)
 
-        earlier = [status.application for status in state.applications.statuses]
-        applications = keep_applications_without_members(search.applications, earlier)
+        applications = add_known_applications(search, self.memory.list_known(container.name))
+        applications += _list_unknown_subjects(self._list_expected_subjects(container, state), applications)
         statuses = [await self._read_unless_followed(container, application, reads) for application in applications]
         state.set_member_watches(container, _choose_paths_to_watch(filter(None, statuses)))
 
@@ -265,7 +293,45 @@ class ApplicationService(Service):
             newest = self._get_followed_status(container.name, application, cluster_answered_at=began_at) or status
             if newest is not None:
                 newest_statuses.append(newest)
-        return ClusterApplications(sort_worst_first(newest_statuses), at=now_ms(), complete=search.complete)
+
+        self._advance(container, newest_statuses)
+        return ClusterApplications(
+            statuses=self._judge(container.name, newest_statuses),
+            at=now_ms(),
+            complete=search.complete,
+            denied_paths=_list_foreign_denied_paths(search, newest_statuses),
+        )
+
+    def _list_expected_subjects(self, container: ClusterContainer, state: _ClusterState) -> list[str]:
+        """Return the configured types, and at first what has alerts: an earlier version may have kept no history."""
+        if is_moment(container.name):
+            return []
+        types = application_types()
+        subjects = [name for name, _ in container.config.applications or () if name in types and types[name].together]
+        if state.is_first and state.applications.at is None:
+            subjects += [subject for _, subject in self._list_firing_rules(container.name)]
+        return subjects
+
+    def _list_firing_rules(self, cluster: str) -> list[tuple[str, str]]:
+        return [(rule, subject) for rule, subject in self._rules.list_firing(cluster) if rule in list(Rule)]
+
+    def _advance(self, container: ClusterContainer, statuses: Iterable[ApplicationStatus]) -> None:
+        """Add readings to the histories of their applications."""
+        if is_moment(container.name) or self._clusters.get(container.name) is not container:
+            return
+        for status in statuses:
+            self.memory.advance(container.name, status, self._describe_setting(container, status.application))
+
+    def _describe_setting(self, container: ClusterContainer, application: Application) -> Setting:
+        config = container.config
+        subjects = (to_incident_subject(application), to_incident_subject(application, with_path=False))
+        firing_rules = self._list_firing_rules(container.name)
+        return Setting(
+            chroot=config.path,
+            servers=" ".join(sorted(f"{host}:{port}" for host, port in config.servers)),
+            is_configured=_is_configured(config, application),
+            firing_rules=frozenset(rule for rule, subject in firing_rules if subject in subjects),
+        )
 
     async def _read_unless_followed(
         self, container: ClusterContainer, application: Application, reads: BulkReads
@@ -273,8 +339,14 @@ class ApplicationService(Service):
         status = self._get_followed_status(container.name, application)
         if status is not None:
             return status
-        snapshot = await ApplicationReader(application).read(reads)
+        turn = self._get_next_turn(ApplicationKey(container.name, *application.key))
+        snapshot = await ApplicationReader(application).read(reads, turn)
         return await self._build_status(container, application, snapshot)
+
+    def _get_next_turn(self, key: ApplicationKey) -> int:
+        """Return which part to read next, in case the application has too many znodes."""
+        status = self._find_status(*key)
+        return 0 if status is None or status.coverage.part_count == 1 else status.coverage.turn + 1
 
     async def _build_status(
         self, container: ClusterContainer, application: Application, snapshot: Snapshot
@@ -285,14 +357,18 @@ class ApplicationService(Service):
         if isinstance(container, MomentContainer):
             return await _build_past_status(application, snapshot, container.as_of_ms)
 
-        previous = self._find_status(container.name, *application.key)
-        return await build_status(application, snapshot, previous)
+        key = ApplicationKey(container.name, *application.key)
+        status = await build_status(application, snapshot, self._find_status(*key))
+        is_expected = (
+            self.memory.knows(key) or not application.is_recognised or _is_configured(container.config, application)
+        )
+        return build_status_without_model(application, snapshot) if status is None and is_expected else status
 
     def _get_followed_status(
         self, cluster: str, application: Application, cluster_answered_at: int = 0
     ) -> ApplicationStatus | None:
         """Return an application's status if it has a watcher. Times are UTC ms."""
-        key = _WatcherKey(cluster, *application.key)
+        key = ApplicationKey(cluster, *application.key)
         status = self._find_status(*key)
         watcher = self._watchers.get(key)
         if status is None or watcher is None or status.application != application:
@@ -310,7 +386,7 @@ class ApplicationService(Service):
 
         Returns when it has been read, or after a short timeout.
         """
-        key = _WatcherKey(cluster, type_name, root)
+        key = ApplicationKey(cluster, type_name, root)
         if key not in self._watchers:
             self._watchers[key] = ApplicationWatcher(
                 cluster,
@@ -318,6 +394,7 @@ class ApplicationService(Service):
                 open_reads=self.open_reads,
                 get_application=lambda: self._find_application(key),
                 on_snapshot=lambda snapshot: self._on_watcher_snapshot(key, snapshot),
+                get_next_turn=lambda: self._get_next_turn(key),
             )
 
         watcher = self._watchers[key]
@@ -330,7 +407,7 @@ class ApplicationService(Service):
 
     def unfollow(self, cluster: str, type_name: str, root: str) -> None:
         """Remove a viewer of an application."""
-        key = _WatcherKey(cluster, type_name, root)
+        key = ApplicationKey(cluster, type_name, root)
         watcher = self._watchers.get(key)
         if watcher is None:
             return
@@ -340,11 +417,11 @@ class ApplicationService(Service):
             watcher.stop()
             del self._watchers[key]
 
-    def _find_application(self, key: _WatcherKey) -> Application | None:
+    def _find_application(self, key: ApplicationKey) -> Application | None:
         status = self._find_status(*key)
         return None if status is None else status.application
 
-    async def _on_watcher_snapshot(self, key: _WatcherKey, snapshot: Snapshot) -> None:
+    async def _on_watcher_snapshot(self, key: ApplicationKey, snapshot: Snapshot) -> None:
         container = self._clusters.get(key.cluster)
         application = self._find_application(key)
         if container is None or application is None:
@@ -355,18 +432,47 @@ class ApplicationService(Service):
         if new_status is None or state is None or self._clusters.get(key.cluster) is not container:
             return  # it's no longer such an application, or a reload has replaced the cluster meanwhile
 
+        self._advance(container, [new_status])
         statuses = [
             new_status if old.application.key == application.key else old for old in state.applications.statuses
         ]
-        self._store_and_publish(container, state, replace(state.applications, statuses=sort_worst_first(statuses)))
+        self._store_and_publish(
+            container, state, replace(state.applications, statuses=self._judge(key.cluster, statuses))
+        )
 
 
 async def _build_past_status(application: Application, snapshot: Snapshot, at: int | None) -> ApplicationStatus | None:
     """Build the status at a past moment. It's marked as outdated, so that its durations end then, and not now."""
     if at is None:
-        at = max((znode.stat.mtime for znode in snapshot.znodes.values() if znode.stat), default=0)
+        at = find_last_change(snapshot)
     status = await build_status(application, replace(snapshot, at=at))
     return None if status is None else replace(status, outdated=True)
+
+
+def _is_configured(config: ClusterConfig, application: Application) -> bool:
+    paths = [path for name, path in config.applications or () if name == application.type.name]
+    return bool(paths) if application.type.is_one_per_cluster else application.root in paths
+
+
+def _list_unknown_subjects(subjects: Iterable[str], known: Collection[Application]) -> Iterator[Application]:
+    """Yield the applications that subjects such as "kafka /prod" or "kafka" name, unless they are known."""
+    known_subjects = {to_incident_subject(application) for application in known}
+    known_subjects |= {application.type.name for application in known}
+    for subject in sorted(set(subjects) - known_subjects):
+        type_name, _, root = subject.partition(" ")
+        app_type = application_types().get(type_name)
+        if app_type is None:
+            continue
+        if app_type.is_one_per_cluster or not root:
+            yield Application(app_type, "/", places=(), is_recognised=False)
+        else:
+            yield Application(app_type, root, places=(app_type.forms[0].at(root),), is_recognised=False)
+
+
+def _list_foreign_denied_paths(search: SearchResult, statuses: Iterable[ApplicationStatus]) -> tuple[str, ...]:
+    """Return where further applications may be hidden."""
+    roots = {place.path for status in statuses for place in status.application.places} - {"/"}
+    return tuple(sorted(path for path in search.denied_paths if not is_within_any(path, roots)))
 
 
 def _choose_paths_to_watch(statuses: Iterable[ApplicationStatus]) -> set[str]:

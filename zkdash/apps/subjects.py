@@ -38,6 +38,10 @@ def assign_subjects(
 
 
 def _pick_worst(evaluations: list[Evaluation]) -> Evaluation:
-    """Return the most severe evaluation that is true. If there is none, prefer an unknown one to a false one."""
+    """Return the most severe evaluation that is true. If there is none, prefer what claims no recovery."""
     rank_by_result = {True: 0, None: 1, False: 2}
-    return min(evaluations, key=lambda evaluation: (rank_by_result[evaluation.is_true], evaluation.severity.rank))
+
+    def rank(evaluation: Evaluation) -> tuple[int, bool, int]:
+        return rank_by_result[evaluation.is_true], not evaluation.is_unwatched, evaluation.severity.rank
+
+    return min(evaluations, key=rank)

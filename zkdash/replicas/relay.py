@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 from zkdash.access.topics import ACCESS_CHANGED
 from zkdash.alerts.incidents import Incident
 from zkdash.alerts.topics import DELIVERY_CHANGED, INCIDENT_CHANGED, SILENCE_CHANGED
+from zkdash.apps.topics import DISMISSALS_CHANGED
 from zkdash.common.bus import Bus, Subscriber
 from zkdash.common.log import get_logger
 from zkdash.common.priority import in_slices
@@ -34,7 +35,7 @@ BATCH_WINDOW_S = 0.05
 """Changes within this time are combined into one notice."""
 MAX_EVENTS_PER_READ = 1_000
 ALERT_TOPIC_NAMES = (INCIDENT_CHANGED.name, DELIVERY_CHANGED.name, SILENCE_CHANGED.name)
-CHANGES_ASSUMED_AFTER_RECONNECT = (SILENCE_CHANGED.name, ACCESS_CHANGED.name)
+CHANGES_ASSUMED_AFTER_RECONNECT = (SILENCE_CHANGED.name, ACCESS_CHANGED.name, DISMISSALS_CHANGED.name)
 """What is published after reconnecting, because notices may have been missed."""
 
 
@@ -72,6 +73,7 @@ class Relay(Service):
         yield SILENCE_CHANGED.subscriber(self._bus, self._queue_outgoing_change)
         yield EVENT_RECORDED.subscriber(self._bus, self._queue_outgoing_change)
         yield ACCESS_CHANGED.subscriber(self._bus, self._queue_outgoing_change)
+        yield DISMISSALS_CHANGED.subscriber(self._bus, self._queue_outgoing_change)
         yield HISTORY_TROUBLE.subscriber(self._bus, self._on_history_trouble)
 
     def background(self) -> Iterable[Work]:
@@ -145,6 +147,9 @@ class Relay(Service):
             await self._publish_events_of_active_replica()
             await self._publish_access_changes(incoming)
             await self._publish_alert_changes(incoming)
+            if DISMISSALS_CHANGED.name in incoming:
+                with self._suppress_outgoing_notices():
+                    self._bus.publish(DISMISSALS_CHANGED)
         except Exception:
             # Start again with a new connection, and put the changes back in front of those that were queued meanwhile.
             await self._channel.close()

@@ -91,6 +91,14 @@ class RuleEngine(Service):
                     if key not in states or states[key].firing_severity is None:  # its delay may still be running here
                         states[key] = state
 
+    def list_firing(self, cluster: str) -> list[RuleKey]:
+        """Return the rules that fire in a cluster, with their subjects."""
+        firing = []
+        for tracker in self._trackers:
+            states = tracker.states_by_cluster.get(cluster, {})
+            firing += [key for key, state in states.items() if state.firing_severity is not None]
+        return firing
+
     def forget_resolved(self, saved_observations: Iterable[Observation]) -> None:
         """Forget loaded rules that saved observations have resolved, so that they aren't resolved twice."""
         rule_events = [event for event in saved_observations if event.kind is EventKind.RULE]

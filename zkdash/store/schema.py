@@ -393,6 +393,21 @@ recorder_positions = Table(
     *_columns(BigInteger, "zxid", "at"),
 )
 # Sessions that were lost together, and why. See zkdash.features.sessions.
+application_histories = Table(
+    "application_histories",
+    metadata,
+    *(Column(name, Text, primary_key=True) for name in ("cluster", "type", "root")),
+    Column("history", Text, nullable=False),  # JSON; see zkdash.apps.lifecycle
+    Column("saved_at", BigInteger, nullable=False),
+)
+application_dismissals = Table(
+    "application_dismissals",
+    metadata,
+    *(Column(name, Text, primary_key=True) for name in ("cluster", "type", "root")),
+    Column("problem", Text, primary_key=True),  # empty if the whole application is retired
+    *_columns(Text, "rule", "severity", "by"),
+    *_columns(BigInteger, "count", "at"),
+)
 losses = _table_with_ids(
     "losses",
     Column("first", BigInteger, nullable=False),  # when the first of them ended

@@ -331,6 +331,7 @@ def test_actions_refuse_cross_site_requests_and_wrong_content_types(
     zkdash: ZkDashProcess, method: str, path: str
 ) -> None:
     address = real(zkdash, path.replace("{id}", "DELIVERY" if "deliveries" in path else "1").replace("{route}", "hook"))
+    address = address.replace("{name}", "prod").replace("{app}", "kafka")
     refused = [{"Origin": "https://evil.example"}, {"Sec-Fetch-Site": "cross-site"}, {"User-Agent": "Mozilla/5.0"}]
     for headers in refused:
         answer = act(zkdash, method, address, {}, **headers)

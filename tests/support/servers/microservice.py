@@ -1,6 +1,6 @@
 """An asab microservice that registers itself in ZooKeeper and reports that it needs attention.
 
-python -m tests.support.servers.microservice SERVERS PORT
+python -m tests.support.servers.microservice SERVERS PORT [PATH]
 
 It runs in its own process, because asab allows only one application per process.
 """
@@ -34,12 +34,12 @@ class ParserApp(asab.Application):  # type: ignore[misc]  # asab has no types
         self.api.attention_required({"message": "No input for 10 minutes"})
 
 
-def main(servers: str, port: str) -> None:
+def main(servers: str, port: str, path: str = "/asab") -> None:
     """Run the microservice until it's stopped."""
     asab.Config.add_defaults(
         {
             "web": {"listen": f"127.0.0.1 {port}"},
-            "zookeeper": {"servers": servers, "path": "/asab"},
+            "zookeeper": {"servers": servers, "path": path},
             "general": {"manifest": ""},
         }
     )

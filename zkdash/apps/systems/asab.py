@@ -9,11 +9,13 @@ import re
 from dataclasses import dataclass
 
 from zkdash.apps.application import ChildNames, application_type
-from zkdash.apps.model import Membership, Model, Problem, Reading, Rule, Znodes, parse_iso_time
+from zkdash.apps.model import MemberGroup, Membership, Model, Problem, Reading, Rule, Znodes, parse_iso_time
 from zkdash.common.words import count
 from zkdash.zookeeper import paths
 
 INSTANCE_NAME = re.compile(r".+\.\d{10}\Z")
+DEFAULT_ROOT_NAME = "asab"
+"""Recognised even without instances."""
 WILDCARD_ADDRESSES = ("0.0.0.0", "::")  # noqa: S104 - what services say that they listen on
 
 
@@ -46,10 +48,21 @@ class Services(Model):
     def membership(self) -> Membership:
         return Membership(frozenset(instance.id for instance in self.instances))
 
+    def member_groups(self) -> list[MemberGroup]:
+        by_service: dict[str, list[Instance]] = {}
+        for instance in self.instances:
+            by_service.setdefault(instance.service, []).append(instance)
+        return [
+            MemberGroup("instance", tuple(instance.id for instance in instances), service=service)
+            for service, instances in by_service.items()
+        ]
+
 
 def _looks_like_root(child_names: ChildNames, path: str) -> bool:
     if "run" not in child_names.get_children(path):
         return False
+    if paths.last_name(path) == DEFAULT_ROOT_NAME:
+        return True
     return any(INSTANCE_NAME.fullmatch(name) for name in child_names.get_children(paths.join(path, "run")))
 
 

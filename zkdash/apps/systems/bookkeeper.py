@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from zkdash.apps.application import application_type
-from zkdash.apps.model import Membership, Model, Problem, Reading, Rule, Znodes
+from zkdash.apps.model import MemberGroup, Membership, Model, Problem, Reading, Rule, Znodes
 from zkdash.common.events import Severity
 from zkdash.common.words import count
 
@@ -27,6 +27,9 @@ class BookKeeper(Model):
 
     def membership(self) -> Membership:
         return Membership(frozenset(f"bookie {name}" for name in (*self.writable, *self.read_only)))
+
+    def member_groups(self) -> list[MemberGroup]:
+        return [MemberGroup("bookie", (*self.writable, *self.read_only), is_counted=False)]  # cookies name them
 
 
 def _read_model(reading: Reading) -> BookKeeper:
@@ -57,7 +60,9 @@ def _read_model(reading: Reading) -> BookKeeper:
         summary_parts.append(f"{under_replicated:,} under-replicated")
         note = ". AutoRecovery is disabled" if znodes.has("underreplication/disable") else ""
         text = f"{count(under_replicated, 'ledger')} {'is' if under_replicated == 1 else 'are'} under-replicated{note}."
-        problems.append(Problem(Rule.BEHIND, text, "ledgers", path=znodes.path(UNDER_REPLICATED_PATH)))
+        problems.append(
+            Problem(Rule.BEHIND, text, "ledgers", path=znodes.path(UNDER_REPLICATED_PATH), count=under_replicated)
+        )
 
     return BookKeeper(
         summary=", ".join(summary_parts),

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from zkdash.apps.application import ChildNames, application_type
 from zkdash.apps.model import (
     MAX_LISTED_NAMES,
+    MemberGroup,
     Membership,
     Model,
     NamedPart,
@@ -95,6 +96,11 @@ class ClickHouse(Model):
     def membership(self) -> Membership:
         is_alive_by_server = _find_liveness_by_server(self.tables)
         return Membership(frozenset(f"server {server}" for server, is_alive in is_alive_by_server.items() if is_alive))
+
+    def member_groups(self) -> list[MemberGroup] | None:
+        if not self.tables:
+            return None  # servers only register as replicas
+        return [MemberGroup("server", tuple(self.membership().members), is_counted=False)]  # the tables name them
 
 
 def _find_liveness_by_server(tables: Iterable[ReplicatedTable]) -> dict[str, bool]:

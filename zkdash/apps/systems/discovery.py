@@ -9,7 +9,7 @@ import re
 from dataclasses import dataclass
 
 from zkdash.apps.application import ChildNames, application_type
-from zkdash.apps.model import Model, Reading, Znodes
+from zkdash.apps.model import MemberGroup, Model, Reading, Znodes
 from zkdash.common.words import count
 from zkdash.zookeeper import paths
 
@@ -40,6 +40,14 @@ class Registry(Model):
     """All services of a registry."""
 
     services: tuple[Service, ...]
+
+    def member_groups(self) -> list[MemberGroup]:
+        groups = []
+        for service in self.services:
+            addresses = tuple(instance.address for instance in service.instances)
+            path = paths.parent(service.instances[0].path) or ""
+            groups.append(MemberGroup("instance", addresses, service=service.name, path=path))
+        return groups
 
 
 def _looks_like_root(child_names: ChildNames, path: str) -> bool:

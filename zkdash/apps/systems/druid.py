@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from zkdash.apps.application import ChildNames, application_type
-from zkdash.apps.model import Membership, Model, Problem, Reading, Rule, Znodes, sort_by_sequence_number
+from zkdash.apps.model import MemberGroup, Membership, Model, Problem, Reading, Rule, Znodes, sort_by_sequence_number
 from zkdash.common.events import Severity
 from zkdash.common.words import count
 from zkdash.zookeeper import paths
@@ -24,6 +24,8 @@ EFFECT_BY_REQUIRED_ROLE = {
     "historical": "stored data can't be queried",
 }
 """What happens without a server of a role. The other roles may have none, though Druid creates their znodes."""
+TASK_ROLE = "peon"
+"""A peon runs one task, and ends with it."""
 WORKER_ROLES = {"middle manager", "indexer"}
 """Without any of them, tasks only run in Kubernetes."""
 
@@ -47,6 +49,9 @@ class Druid(Model):
         members = frozenset(f"{role.name} {server}" for role in self.roles for server in role.servers)
         leaders = {f"leading {role.name}": role.leader for role in self.roles if role.leader is not None}
         return Membership(members, leaders)
+
+    def member_groups(self) -> list[MemberGroup]:
+        return [MemberGroup(role.name, role.servers, is_counted=role.name != TASK_ROLE) for role in self.roles]
 
 
 def _looks_like_root(child_names: ChildNames, path: str) -> bool:

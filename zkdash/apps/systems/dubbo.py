@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from urllib.parse import parse_qsl, unquote, urlsplit
 
 from zkdash.apps.application import ChildNames, application_type
-from zkdash.apps.model import MAX_LISTED_NAMES, Model, Problem, Reading, Rule, Znodes
+from zkdash.apps.model import MAX_LISTED_NAMES, MemberGroup, Model, Problem, Reading, Rule, Znodes
 from zkdash.common.words import count, listed
 from zkdash.zookeeper import paths
 
@@ -73,6 +73,17 @@ class Dubbo(Model):
 
     interfaces: tuple[Interface, ...]
 
+    def member_groups(self) -> list[MemberGroup]:
+        groups = []
+        for interface in self.interfaces:
+            addresses = tuple(provider.address for provider in interface.providers)
+            unnamed = ("",) * sum(interface.applications.values())
+            any_endpoint, *_ = (*interface.providers, *interface.consumers)
+            path = paths.ancestors(any_endpoint.path)[-2]
+            groups.append(MemberGroup("provider", addresses + unnamed, service=interface.name, path=path))
+            groups.append(MemberGroup("consumer", ("",) * len(interface.consumers), is_counted=False))
+        return groups
+
 
 def _looks_like_root(child_names: ChildNames, path: str) -> bool:
     for interface in child_names.get_children(path):
@@ -85,9 +96,12 @@ def _looks_like_root(child_names: ChildNames, path: str) -> bool:
 def _read_model(reading: Reading) -> Dubbo | None:
     znodes = reading.root
     interfaces = []
+    unreadable_names = set()
     for name in znodes.names():
         providers = tuple(_read_endpoints(znodes, f"{name}/providers"))
         consumers = tuple(_read_endpoints(znodes, f"{name}/consumers"))
+        if znodes.is_unclear(f"{name}/providers"):
+            unreadable_names.add(unquote(name))
         if providers or consumers:
             interfaces.append(
                 Interface(
@@ -100,7 +114,9 @@ def _read_model(reading: Reading) -> Dubbo | None:
     interfaces.sort(key=lambda interface: (interface.serves_all_consumers, interface.name))
 
     problems = tuple(
-        _report_unserved_consumers(interface) for interface in interfaces if not interface.serves_all_consumers
+        _report_unserved_consumers(interface)
+        for interface in interfaces
+        if not interface.serves_all_consumers and interface.name not in unreadable_names
     )
     summary = count(len(interfaces), "interface")
     if problems:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from zkdash.apps.application import application_type
-from zkdash.apps.model import Membership, Model, Problem, Reading, Rule, Znodes, parse_integer
+from zkdash.apps.model import MemberGroup, Membership, Model, Problem, Reading, Rule, Znodes, parse_integer
 from zkdash.common.events import Severity
 from zkdash.common.words import count
 from zkdash.zookeeper import paths
@@ -28,16 +28,20 @@ class FlinkJob:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Flink(Model):
-    """A Flink cluster. `standby` is the number of standby job managers."""
+    """A Flink cluster. `standby` is the number of standby job managers, `candidates` that of all."""
 
     dispatcher: str
     resource_manager: str
     rest: str
     standby: int
     jobs: tuple[FlinkJob, ...]
+    candidates: int = 0
 
     def membership(self) -> Membership:
         return Membership(frozenset(), {"leader": self.rest})
+
+    def member_groups(self) -> list[MemberGroup]:
+        return [MemberGroup("JobManager", ("",) * self.candidates)]
 
 
 def _read_model(reading: Reading) -> Flink:
@@ -71,6 +75,7 @@ def _read_model(reading: Reading) -> Flink:
         rest=_read_leader_address(znodes, "rest_server"),
         standby=standby_count,
         jobs=jobs,
+        candidates=candidate_count,
     )
 
 

@@ -43,7 +43,7 @@ def _read_model(reading: Reading) -> Hadoop:
     if not znodes.has(LOCK_ZNODE):
         text = f"No {role} is active. The last one was {last_active}." if last_active else f"No {role} is active."
         problems.append(Problem(Rule.UNAVAILABLE, text, name, Severity.CRITICAL, znodes.path()))
-    elif last_active and last_active != active:
+    elif active and last_active and last_active != active:
         text = f"The last failover wasn't clean: {last_active} may still consider itself active."
         problems.append(Problem(Rule.ATTENTION, text, name, path=znodes.path(BREADCRUMB_ZNODE)))
 

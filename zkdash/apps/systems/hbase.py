@@ -8,7 +8,17 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from zkdash.apps.application import application_type
-from zkdash.apps.model import Membership, Model, Problem, ProtobufMessage, Reading, Rule, Znodes, parse_integer
+from zkdash.apps.model import (
+    MemberGroup,
+    Membership,
+    Model,
+    Problem,
+    ProtobufMessage,
+    Reading,
+    Rule,
+    Znodes,
+    parse_integer,
+)
 from zkdash.common.events import Severity
 from zkdash.common.words import count
 
@@ -46,6 +56,13 @@ class HBase(Model):
     def membership(self) -> Membership:
         members = frozenset(f"region server {server.address}" for server in self.region_servers)
         return Membership(members, {"master": self.master})
+
+    def member_groups(self) -> list[MemberGroup]:
+        masters = (self.master, *(server.address for server in self.backup_masters))
+        return [
+            MemberGroup("region server", tuple(server.address for server in self.region_servers)),
+            MemberGroup("master", tuple(filter(None, masters))),
+        ]
 
 
 def _read_model(reading: Reading) -> HBase:

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from zkdash.apps.application import application_type
-from zkdash.apps.model import MAX_LISTED_NAMES, Membership, Model, Problem, Reading, Rule, Znodes
+from zkdash.apps.model import MAX_LISTED_NAMES, MemberGroup, Membership, Model, Problem, Reading, Rule, Znodes
 from zkdash.common.events import Severity
 from zkdash.common.words import count, listed
 from zkdash.zookeeper import paths
@@ -40,6 +40,9 @@ class Helix(Model):
     def membership(self) -> Membership:
         return Membership(frozenset(self.instances), {"controller": self.controller})
 
+    def member_groups(self) -> list[MemberGroup]:
+        return [MemberGroup("instance", self.instances, is_counted=False)]  # INSTANCES names them
+
 
 def _read_model(reading: Reading) -> Helix:
     znodes = reading.root
@@ -69,7 +72,11 @@ def _read_model(reading: Reading) -> Helix:
 
 def _read_resource(znodes: Znodes, name: str) -> Resource:
     ideal_state = znodes.json(f"IDEALSTATES/{name}")
-    external_view = znodes.json(f"EXTERNALVIEW/{name}").fields("mapFields")
+    view_path = f"EXTERNALVIEW/{name}"
+    view = znodes.json(view_path)
+    external_view = view.fields("mapFields")
+    if view.fields("simpleFields").number("BUCKET_SIZE"):
+        znodes.note(view_path, "its partitions are in buckets, which zkdash doesn't read")
     settings = ideal_state.fields("simpleFields")
     partitions = sorted({*ideal_state.fields("mapFields"), *ideal_state.fields("listFields"), *external_view})
     required_replicas = settings.number("REPLICAS") if settings.text("REPLICAS").isdigit() else None
@@ -82,7 +89,7 @@ def _read_resource(znodes: Znodes, name: str) -> Resource:
         if "ERROR" in states:
             in_error.append(partition)
         serving_count = sum(state not in NOT_SERVING_STATES for state in states)
-        if required_replicas is not None and serving_count < required_replicas:
+        if required_replicas is not None and serving_count < required_replicas and not znodes.is_unclear(view_path):
             under_replicated.append(partition)
     return Resource(
         name=name,
@@ -104,11 +111,11 @@ def _find_problems(znodes: Znodes, missing: tuple[str, ...], resources: tuple[Re
         if resource.errors:
             verb = "is" if len(resource.errors) == 1 else "are"
             text = f"{resource.name}: {listed(resource.errors, MAX_LISTED_NAMES)} {verb} in ERROR state."
-            yield Problem(Rule.ATTENTION, text, resource.name, path=path)
+            yield Problem(Rule.ATTENTION, text, resource.name, path=path, count=len(resource.errors))
         if resource.short:
             partitions = count(len(resource.short), "partition")
             text = f"{resource.name}: {partitions} with fewer than {resource.replicas} replicas."
-            yield Problem(Rule.BEHIND, text, resource.name, path=path)
+            yield Problem(Rule.BEHIND, text, resource.name, path=path, count=len(resource.short))
 
 
 APPLICATION = application_type(__file__, _read_model)

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 
 from zkdash.apps.application import ChildNames, application_type
-from zkdash.apps.model import Membership, Model, Problem, Reading, Rule, Znodes
+from zkdash.apps.model import MemberGroup, Membership, Model, Problem, Reading, Rule, Znodes
 from zkdash.common.events import Severity
 from zkdash.common.words import count
 from zkdash.zookeeper import paths
@@ -42,6 +42,13 @@ class SqlServers(Model):
     def membership(self) -> Membership:
         instances = (instance for registry in self.registries.values() for instance in registry)
         return Membership(frozenset(f"server {instance.address}" for instance in instances if not instance.engine))
+
+    def member_groups(self) -> list[MemberGroup]:
+        groups = []
+        for path, instances in self.registries.items():
+            addresses = tuple(instance.address for instance in instances if not instance.engine)
+            groups.append(MemberGroup("server", addresses, service=path, path=path))
+        return groups
 
 
 def _looks_like_root(child_names: ChildNames, path: str) -> bool:

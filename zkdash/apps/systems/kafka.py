@@ -15,6 +15,7 @@ from zkdash.apps.application import application_type
 from zkdash.apps.model import (
     MAX_LISTED_NAMES,
     Fields,
+    MemberGroup,
     Membership,
     Model,
     NamedPart,
@@ -234,6 +235,15 @@ class Kafka(Model):
             return None  # brokers that have migrated to KRaft are no longer registered in ZooKeeper
         live = frozenset(f"broker {broker.id}" for broker in self.brokers if broker.live)
         return Membership(live, {"controller": "" if self.controller is None else f"broker {self.controller}"})
+
+    def member_groups(self) -> list[MemberGroup] | None:
+        if self.kraft:
+            return None
+        live = tuple(str(broker.id) for broker in self.brokers if broker.live)
+        return [MemberGroup("broker", live, is_counted=False)]  # the partitions name those that are needed
+
+    def has_left_zookeeper(self) -> bool:
+        return self.kraft == KRAFT_STOPPED_WRITING
 
     def cautions(self) -> Iterator[str]:
         for broker in self.brokers:
@@ -474,10 +484,17 @@ def _check_offline_partitions(znodes: Znodes, kafka: Kafka) -> Iterator[Problem]
         text = f"Topic {name}: {noun} {numbers} offline (no leader)."
         since = min(partition.since for partition in partitions)
         yield Problem(
-            Rule.UNAVAILABLE, text, name, Severity.CRITICAL, path=znodes.path(f"brokers/topics/{name}"), since=since
+            Rule.UNAVAILABLE,
+            text,
+            name,
+            Severity.CRITICAL,
+            path=znodes.path(f"brokers/topics/{name}"),
+            since=since,
+            count=len(partitions),
         )
     if (more_topics := len(offline_by_topic) - MAX_TOPIC_PROBLEMS) > 0:
-        yield Problem(Rule.UNAVAILABLE, f"{more_topics:,} more topics have offline partitions.", "*", Severity.CRITICAL)
+        text = f"{more_topics:,} more topics have offline partitions."
+        yield Problem(Rule.UNAVAILABLE, text, "*", Severity.CRITICAL, count=more_topics)
 
     if electing := sum(partition.electing for topic in kafka.topics_in_use for partition in topic.partitions):
         text = f"{count(electing, 'partition')} offline until the controller elects a new leader."
@@ -491,10 +508,10 @@ def _check_replication(znodes: Znodes, kafka: Kafka) -> Iterator[Problem]:
             yield Problem(Rule.MEMBER_MISSING, text, f"broker {broker.id}", path=znodes.path("brokers/ids"))
     if unwritable := sum(topic.below_min_isr_count or 0 for topic in kafka.topics_in_use):
         text = f"{count(unwritable, 'partition')} below min ISR: writes with acks=all will fail."
-        yield Problem(Rule.BEHIND, text, "min.insync.replicas")
+        yield Problem(Rule.BEHIND, text, "min.insync.replicas", count=unwritable)
     if under_replicated := sum(topic.under_replicated_count for topic in kafka.topics_in_use):
         text = f"{count(under_replicated, 'partition')} {'is' if under_replicated == 1 else 'are'} under-replicated."
-        yield Problem(Rule.BEHIND, text, "under-replicated")
+        yield Problem(Rule.BEHIND, text, "under-replicated", count=under_replicated)
 
 
 def _check_deletions(znodes: Znodes, kafka: Kafka) -> Iterator[Problem]:
@@ -530,7 +547,8 @@ def _check_reassignments(znodes: Znodes, kafka: Kafka) -> Iterator[Problem]:
     # A rate has no effect without a list of replicas, nor the list without a rate.
     throttle_texts = " ".join(setting.text for setting in kafka.throttles)
     is_throttled = "throttled.rate" in throttle_texts and "throttled.replicas" in throttle_texts
-    if is_throttled and not kafka.reassignments:
+    knows_all_topics = all(topic.partitions for topic in kafka.topics) and not znodes.is_unclear("brokers/topics")
+    if is_throttled and knows_all_topics and not kafka.reassignments:
         text = (
             "Replication is still throttled, though no partition is being reassigned, so a broker may never catch up "
             "after a restart. kafka-reassign-partitions.sh --verify, with the file of the last reassignment, removes "

@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from zkdash.apps.application import ChildNames, application_type
-from zkdash.apps.model import Membership, Model, Problem, Reading, Rule, Znodes, sort_by_sequence_number
+from zkdash.apps.model import MemberGroup, Membership, Model, Problem, Reading, Rule, Znodes, sort_by_sequence_number
 from zkdash.common.events import Severity
 from zkdash.common.words import count
 from zkdash.zookeeper import paths
@@ -31,6 +31,9 @@ class NiFi(Model):
     def membership(self) -> Membership:
         roles = {"cluster coordinator": self.coordinator, "primary node": self.primary}
         return Membership(frozenset(f"node {name}" for name in self.nodes), roles)
+
+    def member_groups(self) -> list[MemberGroup]:
+        return [MemberGroup("node", self.nodes)]
 
 
 def _looks_like_root(child_names: ChildNames, path: str) -> bool:

@@ -69,7 +69,7 @@ def _read_model(reading: Reading) -> Patroni:
     paused = config.flag("pause")
 
     problems = list(_find_problems(znodes, primary, missing, members))
-    if config.flag("synchronous_mode") and not standby and primary:
+    if config.flag("synchronous_mode") and not standby and primary and not znodes.is_unclear("sync"):
         text = "Synchronous mode is on, but no standby is in sync: if the primary fails, none will be promoted."
         problems.append(Problem(Rule.BEHIND, text, "synchronous standby", path=znodes.path("sync")))
 

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from itertools import pairwise
 
 from zkdash.apps.application import ChildNames, application_type
-from zkdash.apps.model import Membership, Model, Problem, Reading, Rule, Znodes
+from zkdash.apps.model import MemberGroup, Membership, Model, Problem, Reading, Rule, Znodes
 from zkdash.common.events import Severity
 from zkdash.common.words import count
 
@@ -47,6 +47,12 @@ class Pulsar(Model):
         if self.migrated:
             return None
         return Membership(frozenset(f"broker {name}" for name in self.brokers), {"leader": self.leader})
+
+    def member_groups(self) -> list[MemberGroup]:
+        return [MemberGroup("broker", tuple(self.brokers))]
+
+    def has_left_zookeeper(self) -> bool:
+        return self.migrated
 
 
 def _looks_like_root(child_names: ChildNames, path: str) -> bool:

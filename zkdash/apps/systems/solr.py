@@ -12,7 +12,18 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from zkdash.apps.application import application_type
-from zkdash.apps.model import Fields, Membership, Model, NamedPart, Problem, Reading, Rule, Znodes, parse_integer
+from zkdash.apps.model import (
+    Fields,
+    MemberGroup,
+    Membership,
+    Model,
+    NamedPart,
+    Problem,
+    Reading,
+    Rule,
+    Znodes,
+    parse_integer,
+)
 from zkdash.common.events import Severity
 from zkdash.common.words import count
 
@@ -93,6 +104,9 @@ class Solr(Model):
 
     def membership(self) -> Membership:
         return Membership(frozenset(self.nodes), {"overseer": self.overseer})
+
+    def member_groups(self) -> list[MemberGroup]:
+        return [MemberGroup("node", self.nodes, is_counted=False)]  # the replicas name those that are needed
 
 
 def _read_model(reading: Reading) -> Solr:

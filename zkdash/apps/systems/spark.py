@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from zkdash.apps.application import application_type
-from zkdash.apps.model import Model, Problem, Reading, Rule, Znodes, sort_by_sequence_number
+from zkdash.apps.model import MemberGroup, Model, Problem, Reading, Rule, Znodes, sort_by_sequence_number
 from zkdash.common.events import Severity
 from zkdash.common.words import count
 from zkdash.znodes.stat import hex_id
@@ -33,6 +33,9 @@ class Spark(Model):
     workers: tuple[str, ...]
     applications: tuple[str, ...]
     drivers: tuple[str, ...]
+
+    def member_groups(self) -> list[MemberGroup]:
+        return [MemberGroup("master", ("",) * len(self.masters))]
 
 
 def _read_model(reading: Reading) -> Spark:

@@ -31,7 +31,7 @@ def render_verdict(visible: Visible, cluster: ClusterFacts, context: OutageConte
     ensemble = condition.ensemble
     context = context or OutageContext(assess_progress(ensemble, (), condition.since))
     alerts = redact_alert_summary(summarize_alerts(dashboard, cluster.name, now_ms()), visible.reader)
-    applications = dashboard.apps.latest(cluster.name).statuses
+    applications = dashboard.apps.latest(cluster.name).monitored
     may_name_applications = visible.permissions.sees_in_all([cluster.name])
     status = build_status_view(
         cluster.name, condition, alerts, applications, may_name_applications=may_name_applications

@@ -232,7 +232,7 @@ class Cards(dict[str, Card]):
         return redact_alert_summary(self.alerts.get(name), Reader(self._dashboard, viewer))
 
     def list_applications(self, card: Card, sees_all_paths: bool) -> tuple[ApplicationStatus, ...]:
-        return self._dashboard.apps.latest(card.cluster.name).statuses if sees_all_paths else ()
+        return self._dashboard.apps.latest(card.cluster.name).monitored if sees_all_paths else ()
 
     def list_application_titles(self, card: Card, sees_all_paths: bool) -> list[str]:
         return list_distinct_titles(self.list_applications(card, sees_all_paths))

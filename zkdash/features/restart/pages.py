@@ -67,7 +67,7 @@ def _list_cautions(request: web.Request, cluster: ClusterReader) -> list[tuple[A
     applications = visible_applications(request.app[ZKDASH].apps.latest(cluster.name), cluster)
 
     cautions = []
-    for status in applications.statuses:
+    for status in applications.monitored:
         if status.model is not None:
             cautions += [(status.application, caution) for caution in status.model.cautions()]
     return cautions

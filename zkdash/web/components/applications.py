@@ -24,7 +24,11 @@ from zkdash.zookeeper import paths
 def visible_applications(applications: ClusterApplications, cluster: ClusterReader) -> ClusterApplications:
     """Return a cluster's applications, without those or their parts whose znodes the user can't see."""
     statuses = [_keep_visible_parts(status, cluster) for status in applications.statuses]
-    return replace(applications, statuses=tuple(status for status in statuses if status is not None))
+    return replace(
+        applications,
+        statuses=tuple(status for status in statuses if status is not None),
+        denied_paths=tuple(filter(cluster.may_see_all, applications.denied_paths)),
+    )
 
 
 def _keep_visible_parts(status: ApplicationStatus, cluster: ClusterReader) -> ApplicationStatus | None:
@@ -36,7 +40,19 @@ def _keep_visible_parts(status: ApplicationStatus, cluster: ClusterReader) -> Ap
     if model is None:
         return None
     unclear = tuple(znode for znode in status.unclear if cluster.may_see_all(znode.path))
-    return replace(status, model=model, unclear=unclear)
+    coverage = replace(status.coverage, gaps=frozenset(filter(cluster.may_see_all, status.coverage.gaps)), carried=())
+    visible = replace(status, model=model, unclear=unclear, coverage=coverage, changed_at=0)
+    if status.standing is None:
+        return visible
+
+    # A problem of the whole may be worded with hidden parts, so take that of the visible model.
+    counting_ids = {problem.id for problem in status.problems}
+    found_ids = {problem.id for problem in status.found_problems}
+    problems = [problem for problem in visible.found_problems if problem.id in counting_ids]
+    for problem in status.problems:
+        if problem.id not in found_ids and problem.path and cluster.may_see_all(problem.path):
+            problems.append(problem)
+    return replace(visible, standing=replace(status.standing, problems=tuple(problems), forgotten=()))
 
 
 def find_application(

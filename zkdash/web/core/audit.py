@@ -58,6 +58,8 @@ async def _may_read_entry(request: web.Request, entry: AuditEntry, permissions: 
         return len(page_url) < MAX_AUDIT_TEXT_LENGTH and await is_page_visible(request, page_url, permissions)
     if entry.cluster and entry.what.startswith("/"):
         return len(entry.what) < MAX_AUDIT_TEXT_LENGTH and permissions.sees_name(entry.cluster, entry.what)
+    if entry.action.startswith("app-"):  # it names a path, and may quote data
+        return permissions.sees_whole(entry.cluster)
     if entry.action.startswith("silence-"):  # it contains the reason
         return reader.may_read_text(entry.what)
     return not entry.action.startswith("share-")  # entries of earlier versions don't say what was shared

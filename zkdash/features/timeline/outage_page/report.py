@@ -187,7 +187,10 @@ def _list_applications(
     for cluster in filter(visible.permissions.sees_whole, clusters):
         for status in visible.unfiltered.apps.latest(cluster).statuses:
             application = status.application
-            if status.model and (not is_about_application or to_incident_subject(application) in failed_subjects):
+            is_affected = (
+                to_incident_subject(application) in failed_subjects if is_about_application else status.is_monitored
+            )
+            if status.model and is_affected:
                 url_by_title.setdefault(application.type.title, build_application_url(cluster, application))
     return url_by_title
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
@@ -13,6 +14,7 @@ from tests.support.services.plugins import installed_plugin
 from tests.support.until import until
 from zkdash.apps.memory import ApplicationKey
 from zkdash.apps.standing import Phase
+from zkdash.apps.topics import DISMISSALS_CHANGED
 from zkdash.common.clock import now_ms
 from zkdash.common.plugins import APPLICATIONS
 from zkdash.store import applications as queries
@@ -43,6 +45,21 @@ async def test_replica_that_takes_over_knows_what_the_other_has_seen(tmp_path: P
         await standby.restart()
         await standby.watch()
         assert standby.problems == ["billing has no instance.", "test has no instance."]
+
+
+async def test_active_replica_closes_the_alert_of_what_was_retired_on_another(tmp_path: Path, postgresql) -> None:
+    url = postgresql.new_database()
+    async with application_desk(tmp_path, url) as active, application_desk(tmp_path, url, is_active=False) as standby:
+        run(standby, "billing", 1)
+        await standby.watch()
+        active.configure(applications=(("asab", "/asab"),))
+        with patch("zkdash.apps.reading.now_ms", lambda: active.now):
+            await active.watch(A_WHILE)
+        assert active.firing == {MISSING}
+
+        await standby.retire()
+        active.bus.publish(DISMISSALS_CHANGED)  # as the relay does
+        await until(lambda: active.history_of(MISSING) == ["warning", "unwatched"])
 
 
 async def test_standby_saves_no_history(tmp_path: Path) -> None:

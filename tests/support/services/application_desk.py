@@ -64,7 +64,7 @@ class ApplicationDesk:
             rules=RulesConfig(default_rule_settings(), {}),
             access=SimpleNamespace(limits_paths=lambda _cluster: not self.may_name_paths),
         )
-        bus = Bus()
+        self.bus = bus = Bus()
         clusters = Mock(get=lambda _name: self.container)
         engine = RuleEngine(bus, lambda: config, clusters, RuleLog(self.log.append, now=lambda: self.now))
         self.memory = ApplicationMemory(bus, self.store)

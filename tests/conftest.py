@@ -313,8 +313,8 @@ def zkdash(tmp_path: Path) -> Iterator[Callable[..., ZkDashProcess]]:
 
 @pytest.fixture(scope="session")
 def shared_dash(zookeeper: ZooKeeperServer, tmp_path_factory: pytest.TempPathFactory) -> Iterator[ZkDashProcess]:
-    """A zkdash for tests that only read. It watches the shared server as "prod"."""
-    with watching_dash(zookeeper, tmp_path_factory.mktemp("shared-dash")) as process:
+    """A zkdash for tests that only read. It watches the shared server as "prod", but not other tests' applications."""
+    with watching_dash(zookeeper, tmp_path_factory.mktemp("shared-dash"), "app = off\n") as process:
         yield process
 
 

@@ -11,6 +11,7 @@ import pytest
 from tests.apps.test_lifecycle import A_WHILE, UNAVAILABLE, run, take_offline
 from tests.support.servers.replay import names, tree
 from tests.support.services.application_desk import ApplicationDesk
+from tests.support.website.application_pages import rendered
 from zkdash.apps.standing import Phase
 from zkdash.common.spans import HOUR_MS
 
@@ -43,11 +44,25 @@ async def test_problem_that_can_no_longer_be_read_does_not_resolve(desk: Applica
     await desk.restart()
     await desk.watch(HOUR_MS)
     assert (desk.status.phase, desk.firing) == (Phase.PARTLY_CHECKED, {UNAVAILABLE})
+    assert "its alert doesn't resolve" in rendered(desk.status)
 
     desk.denied = ""
     take_offline(desk, "test", leader=1)
     await desk.watch()
     assert (desk.status.phase, desk.firing) == (Phase.OK, set())
+
+
+@pytest.mark.parametrize(
+    ("name", "denied", "all_clear"),
+    [("kafka", "/topics/single", ">in sync<"), ("helix", "/EXTERNALVIEW/", ">in ideal state<")],
+)
+async def test_unreadable_row_is_not_green(desk: ApplicationDesk, name: str, denied: str, all_clear: str) -> None:
+    desk.plant(tree(name))
+    await desk.watch()
+    green_count = rendered(desk.status).count(all_clear)
+    desk.denied = denied
+    await desk.watch()
+    assert rendered(desk.status).count(all_clear) == green_count - 1
 
 
 async def test_recovery_that_was_seen_resolves_beside_an_old_gap(desk: ApplicationDesk) -> None:

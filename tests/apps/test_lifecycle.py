@@ -145,6 +145,7 @@ async def test_member_that_keeps_restarting_hides_no_dead_one(desk: ApplicationD
         run(desk, "web", 1, number)
         await desk.watch(MINUTE_MS, readings=1)
     assert desk.history_of(MISSING) == ["warning"]
+    assert desk.problems == ["web is missing 1 of 3 instances."], "it's unknown which one was replaced"
 
 
 async def test_jobs_and_daily_autoscaling_are_quiet(desk: ApplicationDesk) -> None:
@@ -183,6 +184,14 @@ async def test_flink_job_that_ends_and_cleans_up_is_quiet(desk: ApplicationDesk)
     await desk.watch(A_WHILE)
     assert (desk.statuses, desk.firing) == ((), set())
     assert "Flink: no longer exists" in desk.timeline
+
+
+async def test_running_kafka_whose_znodes_are_deleted_is_missed(desk: ApplicationDesk) -> None:
+    desk.plant(tree("kafka"))
+    await desk.watch()
+    desk.delete("/kafka")
+    await desk.watch(A_WHILE)
+    assert (desk.status.phase, desk.history_of(MISSING)) == (Phase.MISSING, ["warning"])
 
 
 async def test_application_that_vanishes_during_its_outage_stays_in_trouble_for_a_day(desk: ApplicationDesk) -> None:
@@ -243,6 +252,38 @@ async def test_forgotten_problem_alerts_when_it_grows(desk: ApplicationDesk) -> 
     take_offline(desk, "test", partition_count=2)
     await desk.watch(A_WHILE)
     assert desk.firing == {UNAVAILABLE}
+
+
+async def test_forgotten_partition_hides_no_other_one_of_its_topic(desk: ApplicationDesk) -> None:
+    def set_leaders(*leaders: int) -> None:
+        for number, leader in enumerate(leaders):
+            state = json.dumps({"leader": leader, "isr": [1]}).encode()
+            desk.put(f"/kafka/brokers/topics/test/partitions/{number}/state", state)
+
+    desk.plant(tree("kafka"))
+    take_offline(desk, "test", partition_count=3)
+    set_leaders(-1, -1, 1)
+    await desk.watch()
+    await desk.forget("test")
+    await desk.restart()
+    set_leaders(-1, 1, 1)
+    await desk.watch(A_WHILE)
+    assert desk.firing == set()
+
+    set_leaders(1, 1, -1)
+    await desk.watch(A_WHILE)
+    assert desk.firing == {UNAVAILABLE}
+
+
+async def test_frequent_job_that_is_the_only_member_warns_once(desk: ApplicationDesk) -> None:
+    for number in range(3):
+        run(desk, "backup", number)
+        await desk.watch()
+        run(desk, "backup")
+        await desk.watch(A_WHILE)
+        if number == 0:
+            await desk.forget("backup")
+    assert (desk.status.phase, desk.history_of(MISSING)) == (Phase.INACTIVE, ["warning", "unwatched"])
 
 
 async def test_forgetting_members_lowers_what_is_expected(desk: ApplicationDesk) -> None:

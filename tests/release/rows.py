@@ -112,7 +112,8 @@ ROWS: dict[str, list[dict[str, object]]] = {
     "application_histories": [APPLICATION | {"history": json.dumps(APPLICATION_HISTORY), "saved_at": NOW}],
     "application_dismissals": [
         APPLICATION
-        | {"problem": "", "rule": "", "severity": "warning", "count": 0, "by": "Bereitschaft Zürich", "at": NOW}
+        | {"problem": "", "rule": "", "severity": "warning", "count": 0, "parts": ""}
+        | {"by": "Bereitschaft Zürich", "at": NOW}
     ],
     "blind_periods": [{"started_at": NOW - 700_000, "ended_at": NOW - 686_000}],
     "outage_progress": [{"id": 1, "last_event_id": 0, "revision": 19, "started_at": NOW - 900_000}],

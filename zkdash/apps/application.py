@@ -162,9 +162,9 @@ class ApplicationType:
     sequence numbers first. With `names_clients`, its page asks the servers for the client addresses of its sessions.
     `tree` recognises the root of a tree that contains many subtrees of a type; a configured path is such a root, too.
     A `lasting` type is recognised by its members, but as long as its root znode exists, it's still there when all of
-    them have failed. A `transient` type comes and goes with its clients, and is never missed. No problem depends on the
-    subtrees in `details`, so it's fully checked without them. `template` is the text of a plugin's template; the
-    others are in `templates/apps/`.
+    them have failed. A `transient` type comes and goes with its clients, and is never missed. One that `cleans_up`
+    deletes its znodes when it ends. No problem depends on the subtrees in `details`, so it's fully checked without
+    them. `template` is the text of a plugin's template; the others are in `templates/apps/`.
     """
 
     name: str
@@ -180,6 +180,7 @@ class ApplicationType:
     lasting: bool = False
     template: str = field(default="", repr=False)
     transient: bool = False
+    cleans_up: bool = False
     details: Sequence[str] = field(default=(), compare=False)
 
     @property

@@ -16,13 +16,13 @@ from zkdash.apps.standing import Dismissal, ForgottenProblem, Presence, Standing
 from zkdash.common.spans import DAY_MS, HOUR_MS
 
 CLEAN_REMOVAL_MS = 30_000
-"""An application whose znodes go this soon after its members was removed on purpose, like a Flink job that has ended.
+"""A type that `cleans_up` has ended on purpose if its znodes go this soon after its members.
 ZooKeeper takes longer to delete the empty containers of one that has failed."""
 MISSED_WITHOUT_ZNODES_MS = DAY_MS
 REINSTALLED_AFTER_MS = DAY_MS
 """An application that was retired while it ran is a new one if it starts after so long without members."""
 FORGOTTEN_FOR_GOOD_MS = HOUR_MS
-"""Forgotten members that return later than this are new ones."""
+"""Forgotten members that return later than this are new ones, and so is a forgotten service at any time."""
 MAX_UNDO_MS = 30 * DAY_MS
 """After so long, forgotten members are no longer listed."""
 MAX_STORED_GAPS = 100
@@ -137,8 +137,7 @@ def _is_removed(history: History, status: ApplicationStatus, setting: Setting) -
     if history.gone_since is not None:
         return status.at - history.gone_since >= MISSED_WITHOUT_ZNODES_MS
     has_failed = history.dead_since is not None and status.at - history.dead_since >= CLEAN_REMOVAL_MS
-    consists_of_members = not application.type.certain  # so its znodes may go before anybody has seen it fail
-    return not (has_failed or consists_of_members or Rule.UNAVAILABLE in setting.firing_rules)
+    return application.type.cleans_up and not has_failed and Rule.UNAVAILABLE not in setting.firing_rules
 
 
 def _has_returned_from_retirement(dismissal: Dismissal, history: History, status: ApplicationStatus) -> bool:
@@ -205,7 +204,12 @@ def _forget_members_for_good(history: History, dismissal: Dismissal, status: App
     forgotten = _find_forgotten_group(history, dismissal)
     if forgotten is None and dismissal.rule == Rule.MEMBER_MISSING and len(history.groups) == 1:
         forgotten = history.groups[0]  # the application has named the member itself, and no longer does
-    if forgotten is None or (not forgotten.missing_count and status.at - dismissal.at < FORGOTTEN_FOR_GOOD_MS):
+    if forgotten is None:
+        return history
+
+    is_back_soon = not forgotten.missing_count and status.at - dismissal.at < FORGOTTEN_FOR_GOOD_MS
+    may_be_job = bool(forgotten.service) and dismissal.count >= forgotten.expected
+    if is_back_soon and not may_be_job:
         return history
     groups = tuple(expect_fewer(group, dismissal.count) if group is forgotten else group for group in history.groups)
     return replace(history, groups=groups)
@@ -238,7 +242,7 @@ def judge(status: ApplicationStatus, history: History, dismissals: Iterable[Dism
     forgotten = []
     for problem in all_problems:
         dismissal = dismissal_by_problem.get(problem.id)
-        if dismissal is None or counts[problem.id] > dismissal.count or problem.severity.rank < dismissal.severity.rank:
+        if dismissal is None or _has_outgrown(problem, counts[problem.id], dismissal):
             problems.append(problem)
         else:
             forgotten.append(ForgottenProblem(problem, dismissal))
@@ -257,6 +261,17 @@ def judge(status: ApplicationStatus, history: History, dismissals: Iterable[Dism
     return replace(status, standing=standing)
 
 
+def _has_outgrown(problem: Problem, affected_count: int, dismissal: Dismissal) -> bool:
+    """Return whether a problem is no longer the one that an operator has forgotten."""
+    if affected_count > dismissal.count or problem.severity.rank < dismissal.severity.rank:
+        return True
+    return not set(_format_parts([problem]).splitlines()) <= set(dismissal.parts.splitlines())
+
+
+def _format_parts(problems: Iterable[Problem]) -> str:
+    return "\n".join(ascii(part) for problem in problems for part in problem.parts)  # any name can be stored so
+
+
 def count_affected(problems: Iterable[Problem]) -> Counter[str]:
     """Return how many parts each problem affects, by its id. A plugin may report several with one subject."""
     counts: Counter[str] = Counter()
@@ -269,5 +284,12 @@ def dismiss_problem(status: ApplicationStatus, problem_id: str, *, by: str, now:
     """Return the dismissal that forgets one of an application's problems as it is now."""
     problems = [problem for problem in status.problems if problem.id == problem_id]
     worst = min(problems, key=lambda problem: problem.severity.rank)
-    count = count_affected(problems)[problem_id]
-    return Dismissal(at=now, by=by, problem=problem_id, rule=str(worst.rule), count=count, severity=worst.severity)
+    return Dismissal(
+        at=now,
+        by=by,
+        problem=problem_id,
+        rule=str(worst.rule),
+        count=count_affected(problems)[problem_id],
+        parts=_format_parts(problems),
+        severity=worst.severity,
+    )

@@ -32,7 +32,7 @@ class GroupHistory:
     members: Sequence[str]
     expected: int
     departed: Sequence[str] = ()
-    """The names of the missing members, as far as they are known."""
+    """The names of members that have left during the shortage. Others may have replaced some of them."""
     short_since: int | None = None
     joined_at: int = 0
     """When a member last joined while others were missing."""
@@ -114,7 +114,7 @@ def _follow_shortage(history: GroupHistory, members: Sequence[str], now: int) ->
     return replace(
         history,
         members=members,
-        departed=tuple(departed[len(members) - history.expected :]),  # the earlier ones have been replaced
+        departed=tuple(departed[: 2 * history.expected]),
         short_since=short_since,
         joined_at=now if has_progressed else history.joined_at,
         surplus_since=None,
@@ -152,7 +152,8 @@ def _describe_shortage(history: GroupHistory) -> str:
         return f"{history.service} has no {history.noun}." if history.service else f"No {history.noun} is running."
 
     share = f"{history.missing_count:,} of {count(history.expected, history.noun)}"
-    names = f": {listed(sorted(history.departed), MAX_LISTED_NAMES)}" if history.departed else ""
+    knows_names = 0 < len(history.departed) <= history.missing_count
+    names = f": {listed(sorted(history.departed), MAX_LISTED_NAMES)}" if knows_names else ""
     if history.service:
         return f"{history.service} is missing {share}{names}."
     return f"{share} {'is' if history.missing_count == 1 else 'are'} missing{names}."

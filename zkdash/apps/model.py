@@ -66,7 +66,8 @@ class Problem:
     `rule` is the monitoring rule that it belongs to. `subject` identifies the affected part and stays the same while
     the problem lasts. `path` is the znode that shows it. `since` is when it began (UTC ms), if a znode's stat tells.
     A `brief` problem usually passes within seconds, so that it's no event of its own. `count` is how many parts it
-    affects: a problem that an operator has forgotten is reported again when that grows.
+    affects, and `parts` are their names, if they have any: a problem that an operator has forgotten is reported again
+    when it affects more or other ones.
     """
 
     rule: Rule
@@ -77,6 +78,7 @@ class Problem:
     since: int = 0
     brief: bool = False
     count: int = 1
+    parts: tuple[str, ...] = ()
 
     @property
     def id(self) -> str:

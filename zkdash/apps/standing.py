@@ -36,7 +36,7 @@ class Phase(enum.StrEnum):
 class Dismissal:
     """An operator has retired an application, or has forgotten the problem with this id, `at` this time (UTC ms).
 
-    `rule`, `count` and `severity` are those of the problem at that time.
+    `rule`, `count`, `parts` (one in each line) and `severity` are those of the problem at that time.
     """
 
     at: int
@@ -44,6 +44,7 @@ class Dismissal:
     problem: str = ""
     rule: str = ""
     count: int = 0
+    parts: str = ""
     severity: Severity = Severity.WARNING
 
 

@@ -405,7 +405,7 @@ application_dismissals = Table(
     metadata,
     *(Column(name, Text, primary_key=True) for name in ("cluster", "type", "root")),
     Column("problem", Text, primary_key=True),  # empty if the whole application is retired
-    *_columns(Text, "rule", "severity", "by"),
+    *_columns(Text, "rule", "severity", "by", "parts"),
     *_columns(BigInteger, "count", "at"),
 )
 losses = _table_with_ids(

@@ -34,6 +34,7 @@ SUMMARIES = {
 
 def rendered(status: ApplicationStatus, path: str = "") -> str:
     cluster = SimpleNamespace(name="prod", label="Production", status=SimpleNamespace(state="CONNECTED"))
+    cluster.may_see_all = lambda _path: True
     return str(
         fragment(
             "apps/_application.html",

@@ -26,6 +26,7 @@ class Resource:
     replicas: int | None
     short: tuple[str, ...]
     errors: tuple[str, ...]
+    is_checked: bool = True
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -97,6 +98,7 @@ def _read_resource(znodes: Znodes, name: str) -> Resource:
         replicas=required_replicas,
         short=tuple(under_replicated),
         errors=tuple(in_error),
+        is_checked=not znodes.is_unclear(view_path) and not znodes.is_unclear(f"IDEALSTATES/{name}"),
     )
 
 
@@ -111,11 +113,13 @@ def _find_problems(znodes: Znodes, missing: tuple[str, ...], resources: tuple[Re
         if resource.errors:
             verb = "is" if len(resource.errors) == 1 else "are"
             text = f"{resource.name}: {listed(resource.errors, MAX_LISTED_NAMES)} {verb} in ERROR state."
-            yield Problem(Rule.ATTENTION, text, resource.name, path=path, count=len(resource.errors))
+            yield Problem(
+                Rule.ATTENTION, text, resource.name, path=path, count=len(resource.errors), parts=resource.errors
+            )
         if resource.short:
             partitions = count(len(resource.short), "partition")
             text = f"{resource.name}: {partitions} with fewer than {resource.replicas} replicas."
-            yield Problem(Rule.BEHIND, text, resource.name, path=path, count=len(resource.short))
+            yield Problem(Rule.BEHIND, text, resource.name, path=path, count=len(resource.short), parts=resource.short)
 
 
 APPLICATION = application_type(__file__, _read_model)

@@ -491,6 +491,7 @@ def _check_offline_partitions(znodes: Znodes, kafka: Kafka) -> Iterator[Problem]
             path=znodes.path(f"brokers/topics/{name}"),
             since=since,
             count=len(partitions),
+            parts=tuple(str(partition.number) for partition in partitions),
         )
     if (more_topics := len(offline_by_topic) - MAX_TOPIC_PROBLEMS) > 0:
         text = f"{more_topics:,} more topics have offline partitions."

@@ -115,6 +115,8 @@ async def find_requested_application(request: web.Request) -> tuple[ApplicationS
 
     if applications.trouble:
         raise web.HTTPServiceUnavailable(text=applications.trouble)
+    if path == "/" and candidates:
+        raise web.HTTPNotFound(text=f"{cluster.label} has more than one {app_type.title}. Choose one with ?path=.")
     where = f" at {path}" if path != "/" else ""
     raise web.HTTPNotFound(text=f"{cluster.label} has no {app_type.title}{where} that you can access.")
 

@@ -18,7 +18,7 @@ def upgrade() -> None:
     )
     op.create_table(
         "application_dismissals",
-        *(sa.Column(name, sa.Text(), nullable=False) for name in (*KEY, "problem", "rule", "severity", "by")),
+        *(sa.Column(name, sa.Text(), nullable=False) for name in (*KEY, "problem", "rule", "severity", "by", "parts")),
         *(sa.Column(name, sa.BigInteger(), nullable=False) for name in ("count", "at")),
         sa.PrimaryKeyConstraint(*KEY, "problem", name="pk_application_dismissals"),
     )

@@ -14,6 +14,7 @@ import sys
 import zlib
 from collections.abc import Iterator
 from importlib.machinery import PathFinder, SourceFileLoader
+from itertools import pairwise
 
 __tracebackhide__ = True
 ROOT = __file__.removesuffix("tests/changes/probes.py")
@@ -141,8 +142,9 @@ def mark_files(event: str, arguments: tuple) -> None:
     elif event in ("os.scandir", "os.listdir"):
         mark_unless_routine(arguments[0], "/")
     elif event == "subprocess.Popen":
-        for argument in arguments[1]:
-            mark_unless_routine(argument, "/**")
+        for previous, argument in pairwise(["", *arguments[1]]):
+            if previous != "-m":  # `python -m zkdash` marks by itself what it uses
+                mark_unless_routine(argument, "/**")
 
 
 def mark_unless_routine(path: object, suffix: str) -> None:

@@ -26,7 +26,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     if file := config.getoption("only_listed"):
-        items[:] = [item for item in items if item.nodeid in read_list(file)]
+        item_by_id = {item.nodeid: item for item in items}
+        items[:] = [item_by_id[test] for test in read_list(file) if test in item_by_id]
     elif directory := config.getoption("list_changed"):
         with closing(Record()) as record:
             selector = Selector(record.outline_repository(), record.load_runs(), record.load_versions())
@@ -35,6 +36,8 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
         selected = set(selection.tests)
         items[:] = [item for item in items if item.nodeid in selected]
+        packages = {Path(file).parent.name for file in selection.changed_files}
+        items.sort(key=lambda item: item.path.parent.name not in packages)  # their own tests are most likely to fail
         write_list(directory / "alone", [item.nodeid for item in items if item.get_closest_marker("realtime")])
         write_list(directory / "together", [item.nodeid for item in items if not item.get_closest_marker("realtime")])
 
@@ -86,7 +89,7 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     file = config.getoption("only_listed")
     if file is None or not collection_path.match("test_*.py"):
         return None
-    return str(collection_path.relative_to(config.rootpath)) not in read_list(file) or None
+    return str(collection_path.relative_to(config.rootpath)) not in list_files(file) or None
 
 
 def write_list(file: Path, tests: list[str]) -> None:
@@ -94,8 +97,10 @@ def write_list(file: Path, tests: list[str]) -> None:
         file.write_text(json.dumps(tests))
 
 
+def read_list(file: Path) -> list[str]:
+    return json.loads(file.read_text())
+
+
 @cache
-def read_list(file: Path) -> set[str]:
-    """Return the listed tests and their files."""
-    tests = json.loads(file.read_text())
-    return {*tests, *map(file_of, tests)}
+def list_files(file: Path) -> set[str]:
+    return set(map(file_of, read_list(file)))

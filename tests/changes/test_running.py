@@ -128,6 +128,13 @@ def test_only_tests_that_use_a_change_run_until_they_pass(repository):
     assert repository.test("changed") == failures
 
 
+def test_tests_of_the_changed_package_run_first(repository):
+    repository.write("tests/zkdash/test_own.py", "from zkdash import words\ndef test_own(): words.greet()")
+    repository.test("main")
+    repository.write("zkdash/words.py", FILES["zkdash/words.py"].replace('"hello"', '"hel" + "lo"'))
+    assert next(iter(repository.test("changed"))) == "own"
+
+
 def test_file_that_cannot_be_imported_fails_although_no_test_is_selected(repository):
     repository.write("tests/test_words.py", "import missing")
     result = repository.run(".ci/test", sys.prefix, "changed", "0")

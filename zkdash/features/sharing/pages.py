@@ -103,7 +103,8 @@ async def build_outage_title(page: SharedPage, *, as_ongoing: bool = False) -> s
     if outage.is_ongoing or as_ongoing:
         title = f"{label}: {outage.title_in_sentence} since {began_at:%H:%M} UTC, {day}"
     else:
-        title = f"{label}: {format_heading(outage).lower()}, {day}"
+        heading = format_heading(outage)
+        title = f"{label}: {heading if outage.application_title else heading.lower()}, {day}"
     return title[:MAX_TITLE_LENGTH]
 
 

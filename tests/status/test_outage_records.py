@@ -1,106 +1,39 @@
 """Which records and which uptime zkdash derives from a log. Times are seconds after the log's start."""
 
-from contextlib import asynccontextmanager
 from dataclasses import replace
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from sqlalchemy import select
 
-from tests.support.builders.observations import notice, starting
+from tests.support.builders.event_logs import (
+    ALL_KINDS,
+    DROP,
+    KILLED,
+    LOSS,
+    NEW_SESSION,
+    SAME_SESSION,
+    START,
+    START_WITH_NEW_ADDRESSES,
+    at,
+    describe_history,
+    fires,
+    one_run,
+    resolves,
+    site_after,
+)
+from tests.support.builders.observations import notice
 from tests.support.fakes.broken_store import failing_commits
-from tests.support.services.stores import sqlite_store
 from tests.support.until import until
 from tests.support.website.site import config_of, running_site
 from tests.support.website.trouble import report_rule
 from zkdash.common.clock import now_ms
-from zkdash.common.events import Cause, EventKind, Observation, Severity
-from zkdash.common.sentences import Sentence, to_phrases
+from zkdash.common.events import Cause, Severity
 from zkdash.ensemble.offline import OwnProblem
 from zkdash.status import recorder
 from zkdash.status.uptime import Period, subtract_periods
-from zkdash.store import Store, schema
-from zkdash.store.outages import OutageFilter, OutageKind
-from zkdash.store.queries import fetch, insert_one
-from zkdash.timeline.events import to_event_row
-from zkdash.zookeeper.states import AuthFailed, Connected, Dropped, NoAnswer, Started, Stopped, TimeoutPassed, step
-
-T0 = now_ms() - 3_600_000
-ALL_KINDS = OutageFilter(kinds=tuple(OutageKind))
-START = {0: Started(), 1: Connected(1, "zk1:2181")}
-DROP = Dropped("connection reset")
-LOSS = {10: DROP, 20: TimeoutPassed()}
-SAME_SESSION = Connected(1, "zk1:2181")
-NEW_SESSION = Connected(2, "zk1:2181")
-START_WITH_NEW_ADDRESSES = replace(starting("a"), subject="zk9:2181", reason="zk9:2181 instead of zk1:2181")
-KILLED = None
-
-
-def at(seconds):
-    return T0 + 1000 * seconds
-
-
-def fires(rule, since=None):
-    phrases = Sentence(to_phrases("it fires"), "a", since=since and at(since)).to_json()
-    return Observation(
-        "a", 0, EventKind.RULE, Cause.FIRING, rule=rule, severity=Severity.CRITICAL, reason_phrases=phrases
-    )
-
-
-def resolves(rule):
-    return replace(fires(rule), cause=Cause.RESOLVED)
-
-
-async def write_run(connection, steps):
-    """Write the events of one run as a version without outages did. The run ends with its last step."""
-    run_id = await insert_one(connection, schema.runs, {"started_at": at(min(steps)), "alive_at": at(max(steps))})
-    status = None
-    observations = []
-    for seconds, happening in sorted(steps.items()):
-        new = [happening] if isinstance(happening, Observation) else []
-        if not new and happening is not KILLED:
-            status, new = step(status, happening)
-        observations += [replace(observation, cluster="a", at=at(seconds)) for observation in new]
-    rows = [to_event_row(observation, run_id, seq) for seq, observation in enumerate(observations)]
-    await connection.execute(schema.events.insert(), rows)
-
-
-@asynccontextmanager
-async def site_after(tmp_path, runs, *, store_url="", blind=None):
-    """Run a site on a store with these runs. Its cluster "a" is no longer watched."""
-    store_url = store_url or sqlite_store(tmp_path)
-    store = Store(store_url)
-    await store.open()
-    async with store.begin() as connection:
-        for steps in runs:
-            await write_run(connection, steps)
-        if blind:
-            await connection.execute(
-                schema.blind_periods.insert(), {"started_at": at(blind[0]), "ended_at": at(blind[1])}
-            )
-    events_before = await store.read(fetch, select(schema.events))
-    await store.close()
-
-    async with running_site(tmp_path, store_url=store_url, features=()) as site:
-        await site.platform.outage_recorder.update()
-        assert await site.platform.store.read(fetch, select(schema.events)) == events_before
-        yield site
-
-
-async def describe_history(site):
-    lines = []
-    for outage in reversed(await site.platform.outages.find(ALL_KINDS, 10)):
-        period = f"{(outage.started_at - T0) // 1000}-{(outage.ended_at - T0) // 1000}"
-        lines.append(f"{outage.title} {period}{' or longer' if outage.is_unwatched else ''}")
-    history = await site.platform.outages.read_uptime(["a"], T0)
-    uptime = history["a"].compute_uptime(T0, now_ms())
-    return [*lines, f"down {uptime.down_ms // 1000} of {uptime.monitored_ms // 1000}"]
-
-
-def one_run(steps):
-    return [START | steps | {101: Stopped()}]
-
+from zkdash.store.outages import OutageFilter
+from zkdash.zookeeper.states import AuthFailed, NoAnswer, Started, Stopped, TimeoutPassed
 
 CASES = {
     "nothing": (one_run({}), ["down 0 of 100"]),
@@ -123,8 +56,9 @@ CASES = {
     ),
     "overlap": (
         one_run(LOSS | {5: fires("app-unavailable"), 40: NEW_SESSION, 50: resolves("app-unavailable")}),
-        ["Application problem 5-50", "Unreachable 10-40", "down 45 of 100"],
+        ["Application problem 5-50", "Unreachable 10-40", "down 30 of 100"],
     ),
+    "data loss": (one_run({5: fires("data-lost"), 90: resolves("data-lost")}), ["Data loss 5-90", "down 0 of 100"]),
     "warning of an application": (
         one_run({5: replace(fires("app-unavailable"), severity=Severity.WARNING)}),
         ["down 0 of 100"],
@@ -137,7 +71,7 @@ CASES = {
                 9: resolves("app-unavailable"),
             }
         ),
-        ["Application problem 5-9", "SolrCloud problem 6-101 or longer", "down 96 of 100"],
+        ["Application problem 5-9", "SolrCloud problem 6-101 or longer", "down 0 of 100"],
     ),
     "denied": (one_run({10: AuthFailed("denied"), 40: NEW_SESSION}), ["Not monitored 10-40", "down 0 of 70"]),
     "denied after a loss": (

@@ -191,6 +191,10 @@ class AlertQueries:
         """Like `find_silences_not_over`, but also with those that somebody has ended since."""
         return await self._read_silences(silence_rows.find_since, since)
 
+    async def find_maintenance_since(self, since: int) -> list[Silence]:
+        """Like `find_silences_since`, but only planned maintenance."""
+        return await self._read_silences(silence_rows.find_maintenance_since, since)
+
     async def find_last_ended_silences(self, now: int, limit: int) -> list[Silence]:
         """Return the silences that are over, by their end, latest first."""
         silences = await self._read_silences(silence_rows.find_last_ended, now, limit)

@@ -81,6 +81,8 @@ class SilenceDraft:
     ends_at: int | None = None
     window: str = ""
     source: SilenceSource = SilenceSource.PAGE
+    is_maintenance: bool = False
+    public_message: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,6 +104,10 @@ class Silence:
     name: str = ""
     ended_at: int | None = None
     ended_by: str = ""
+    is_maintenance: bool = False
+    """Whether it's planned maintenance: see `status/maintenance.py`."""
+    public_message: str = ""
+    """What status pages and team views say about the maintenance. Unlike the reason, anybody may read it."""
 
     @classmethod
     def from_row(cls, row: Row) -> Silence:
@@ -160,6 +166,8 @@ async def create_silence(connection: Connection, draft: SilenceDraft, now: int, 
         source=draft.source,
         created_at=now,
         name=name,
+        is_maintenance=draft.is_maintenance,
+        public_message=draft.public_message,
     )
     row = {**to_row_without_id(silence), "matchers": json.dumps(asdict(silence.matchers))}
     return replace(silence, id=await silence_rows.add(connection, row))

@@ -7,7 +7,8 @@ import math
 import re
 import zoneinfo
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import datetime, timedelta
+from itertools import pairwise
 
 from zkdash.common.spans import DAY_MS, MINUTE_MS
 
@@ -15,6 +16,7 @@ DAYS = ("mon", "tue", "wed", "thu", "fri", "sat", "sun")
 EXAMPLE = "Sat,Sun 02:00-04:00 Europe/Prague"
 MAX_WINDOWS = 20
 _DAY_MINUTES = 24 * 60
+_CLOCK_STEP_MINUTES = 15  # clocks change by multiples of this
 _LAST_MS = 250_000_000_000_000  # close to the end of the calendar
 
 _COMMA_AFTER_WINDOW = re.compile(r"(:\d\d(?:\s+[A-Z][\w/+-]*)?)\s*,")
@@ -45,6 +47,22 @@ class Window:
         is_open_since_yesterday = (day - 1) % 7 in self.days and minute < self.end
         return has_opened_today or is_open_since_yesterday
 
+    def list_possible_edges(self, day_start: int) -> list[int]:
+        """Return times (UTC ms) that include all at which it opens or closes in the 24 hours from a UTC midnight."""
+        offsets = {self._get_offset_ms(at) for at in (day_start, day_start + DAY_MS)}
+        edges = [
+            day_start + (minute * MINUTE_MS - offset) % DAY_MS
+            for minute in (self.start, self.end)
+            for offset in offsets
+        ]
+        if len(offsets) > 1:  # the change of the clocks may be an edge, too
+            edges += range(day_start, day_start + DAY_MS, _CLOCK_STEP_MINUTES * MINUTE_MS)
+        return edges
+
+    def _get_offset_ms(self, at: int) -> int:
+        offset = datetime.fromtimestamp(at / 1000, time_zone(self.zone)).utcoffset() or timedelta()
+        return offset // timedelta(milliseconds=1)
+
 
 @dataclass(frozen=True, slots=True)
 class Windows:
@@ -61,10 +79,19 @@ class Windows:
         """Return whether any window is open at a time, UTC ms."""
         return any(part.contains(at) for part in self.parts)
 
+    def list_open_times(self, since: int, until: int) -> list[tuple[int, int]]:
+        """Return the (start, end) of the times in [since, until] (UTC ms) with an open window. They may touch."""
+        edges = {since, until}
+        for day_start in range(since - since % DAY_MS, until, DAY_MS):
+            for window in self.parts:
+                edges.update(window.list_possible_edges(day_start))
+        edges_inside = sorted(at for at in edges if since <= at <= until)
+        return [(start, end) for start, end in pairwise(edges_inside) if self.contains(start)]
+
     @functools.lru_cache(maxsize=256)  # noqa: B019 - it takes a millisecond, and many incidents ask at the same time
     def next_edge(self, at: int) -> int:
         """Return when a window next opens or closes (UTC ms), or when to check again if that's over a week away."""
-        step_minutes = 15  # clocks change by multiples of this
+        step_minutes = _CLOCK_STEP_MINUTES
         for window in self.parts:
             step_minutes = math.gcd(step_minutes, window.start, window.end)
         step_ms = step_minutes * MINUTE_MS

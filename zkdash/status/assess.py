@@ -67,7 +67,7 @@ def assess_cluster(signals: Signals, now: int, previous: ClusterCondition | None
         rule=main.rule,
         zookeeper=zookeeper,
         alert_id=next((alert.id for alert in alerts if _adds_to(zookeeper, alert)), None),
-        outage_id=outage.id if outage and outage.is_downtime else None,
+        outage_id=outage.id if outage and outage.is_outage else None,
         is_urgent=_is_urgent(level, signals.alerts),
         session=signals.session,
         ensemble=signals.ensemble,

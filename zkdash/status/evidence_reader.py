@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import Protocol
 
@@ -13,6 +13,7 @@ from zkdash.history import HistoryService
 from zkdash.history.state_log import ServerStateLog
 from zkdash.status.blindness import BlindPeriods
 from zkdash.status.evidence import EVIDENCE_MARGIN_MS, FAILURE_DETECTION_MS, RESTART_DETECTION_MS, Evidence
+from zkdash.status.maintenance import Maintenance, list_maintenance
 from zkdash.store import Store
 from zkdash.store.deliveries import was_any_alert_delivered
 from zkdash.timeline.events import Event
@@ -43,6 +44,14 @@ class Sources(Protocol):
 
     @property
     def clusters(self) -> Clusters: ...
+
+
+async def read_maintenance(
+    sources: Sources, clusters: Collection[str], since: int, until: int
+) -> dict[str, list[Maintenance]]:
+    """Return the planned maintenance of each cluster that overlaps a window (UTC ms)."""
+    label_by_cluster = {cluster: sources.alerts.names.label(cluster) for cluster in clusters}
+    return list_maintenance(await sources.alerts.find_maintenance_since(since), label_by_cluster, since, until)
 
 
 async def add_other_clusters(sources: Sources, evidence: Evidence) -> Evidence:

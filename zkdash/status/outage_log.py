@@ -11,13 +11,14 @@ from zkdash.common.events import EventKind
 from zkdash.common.priority import in_slices
 from zkdash.common.spans import DAY_MS
 from zkdash.status.blindness import was_blind_at
-from zkdash.status.evidence_reader import Sources, read_outage_transitions
+from zkdash.status.evidence_reader import Sources, read_maintenance, read_outage_transitions
+from zkdash.status.maintenance import Maintenance, list_excused_periods
 from zkdash.status.outages import Outage, RepeatedOutage
 from zkdash.status.recorder import OutageRecorder
 from zkdash.status.review import SETTLING_TIME_MS, review_cause
 from zkdash.status.rows import outage_from_row, repeats_from_row, tracked_from_row
 from zkdash.status.story import FaultLocation
-from zkdash.status.uptime import Period, PeriodIndex, UptimeHistory, subtract_periods
+from zkdash.status.uptime import Period, PeriodIndex, UptimeHistory, intersect_periods, subtract_periods
 from zkdash.store import outages as outage_rows
 from zkdash.store.outages import OutageFilter, OutageKind
 from zkdash.store.periods import ClusterPeriod
@@ -75,8 +76,8 @@ class OutageLog:
     async def find_during(
         self, periods: Sequence[ClusterPeriod], repeats: Sequence[RepeatedOutage] = ()
     ) -> list[Outage]:
-        """Return the outages and own faults that overlap any period, in any order, except those in `repeats`."""
-        kinds = (OutageKind.DOWNTIME, OutageKind.OWN_FAULT)
+        """Return the records that overlap any period, in any order, except disconnects and those in `repeats`."""
+        kinds = [kind for kind in OutageKind if kind is not OutageKind.DISCONNECT]
         return await self._read_records(outage_rows.find_during, periods, kinds, [to_row(each) for each in repeats])
 
     async def _read_records(self, query: Callable[..., Awaitable[list[Row]]], *arguments: object) -> list[Outage]:
@@ -132,6 +133,10 @@ class OutageLog:
         filters = OutageFilter((cluster,), since=since, until=until, kinds=tuple(OutageKind))
         return await self.find(filters, _MAX_CANDIDATES)
 
+    async def read_maintenance(self, clusters: Collection[str], since: int, until: int) -> dict[str, list[Maintenance]]:
+        """Return the planned maintenance that overlaps a window (UTC ms), which may lie in the future."""
+        return await read_maintenance(self._sources, clusters, since, until)
+
     async def read_uptime(self, clusters: Collection[str], since: int) -> dict[str, UptimeHistory]:
         """Return what the uptime of these clusters is computed from, for windows between `since` (UTC ms) and now."""
         await self._recorder.wait_for_recorded_events()
@@ -152,6 +157,7 @@ class OutageLog:
         async for cluster in in_slices(clusters):
             downtimes[cluster] = PeriodIndex(*_parse_starts_and_ends(times[cluster], "downtime", now))
         proven = await self._find_proven_afterwards(downtimes, blind, now)
+        announced = await self.read_maintenance(clusters, since, now)
 
         histories = {}
         async for cluster in in_slices(clusters):
@@ -160,7 +166,14 @@ class OutageLog:
                 gaps += subtract_periods([own_fault], downtimes[cluster].list_pieces(own_fault))
             monitored = subtract_periods(_to_watched_periods(watches[cluster], end_by_run), gaps)
             changes = [row["started_at"] for row in watches[cluster] if row["has_new_addresses"]]
-            histories[cluster] = UptimeHistory(monitored, downtimes[cluster], new_addresses_at=max(changes, default=0))
+            planned = list(map(Period, *_parse_starts_and_ends(times[cluster], "planned", now)))
+            maintenance = [*list_excused_periods(announced[cluster]), *planned]
+            histories[cluster] = UptimeHistory(
+                monitored,
+                downtimes[cluster],
+                new_addresses_at=max(changes, default=0),
+                maintenance=_index_maintenance(maintenance, monitored, downtimes[cluster]),
+            )
         return histories
 
     async def _find_proven_afterwards(
@@ -180,6 +193,13 @@ class OutageLog:
             if outage.is_downtime and outage.fault is FaultLocation.ENSEMBLE and was_blind_at(blind, outage.started_at):
                 proven[outage.cluster].append(Period(outage.started_at, outage.end_as_of(now)))
         return proven
+
+
+def _index_maintenance(periods: Sequence[Period], monitored: Sequence[Period], downtimes: PeriodIndex) -> PeriodIndex:
+    """Return the monitored part of the maintenance. What was recorded as downtime stays that."""
+    periods = intersect_periods(periods, monitored)
+    overlapping = [piece for period in periods for piece in downtimes.list_pieces(period)]
+    return PeriodIndex.of(subtract_periods(periods, overlapping))
 
 
 def _group_by_cluster(rows: Sequence[Row]) -> Mapping[str, list[Row]]:

@@ -9,7 +9,7 @@ from zkdash.alerts.incidents import STATE_RULES, Incident
 from zkdash.apps.application import application_types
 from zkdash.rules.rule import Impact
 from zkdash.status.story import FaultLocation
-from zkdash.store.outages import OutageKind
+from zkdash.store.outages import OUTAGE_KINDS, OutageKind, OutageMark
 from zkdash.timeline.wording import is_momentary
 
 _TITLE_BY_IMPACT = {
@@ -17,12 +17,13 @@ _TITLE_BY_IMPACT = {
     Impact.DATA_LOST: "Data loss",
     Impact.NONE: "Disconnect",
 }
+_KIND_BY_IMPACT = {Impact.DATA_LOST: OutageKind.DATA_LOSS, Impact.APP_UNAVAILABLE: OutageKind.APPLICATION}
 _TITLE_BY_FAULT = {FaultLocation.ENSEMBLE: "Down", FaultLocation.ELECTION: "No leader"}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Outage:
-    """A period in which a cluster didn't work for its clients, or only seemed not to: see `is_downtime`.
+    """A period in which a cluster didn't work for its clients, or only seemed not to: see `kind`.
 
     Except for `subject`, it names no other cluster, no znode and no client: all who see the cluster may read it.
     """
@@ -50,6 +51,13 @@ class Outage:
     """A sentence or two."""
     reasons: tuple[str, ...] = ()
     """Sentences with the evidence for the cause."""
+    is_planned: bool = False
+    """Whether it happened during planned maintenance of the whole cluster."""
+    is_continuation: bool = False
+    """Whether it continues another record, because maintenance began or ended at `started_at`."""
+    is_continued: bool = False
+    """Whether another record continues it from `ended_at`."""
+    mark: OutageMark = OutageMark.NONE
 
     @property
     def cause_name(self) -> str:
@@ -66,15 +74,26 @@ class Outage:
         return self.impact is Impact.NONE
 
     @property
+    def is_outage(self) -> bool:
+        """Whether it had an impact on clients that nobody has planned or denied."""
+        return self.kind in OUTAGE_KINDS
+
+    @property
     def is_downtime(self) -> bool:
-        """Whether it counts as an outage, on every page and in the uptime."""
-        return not self.is_disconnect and not self.is_own_fault
+        """Whether it's an outage of ZooKeeper itself, which lowers the uptime."""
+        return self.kind is OutageKind.DOWNTIME
 
     @property
     def kind(self) -> OutageKind:
         if self.is_disconnect:
             return OutageKind.DISCONNECT
-        return OutageKind.OWN_FAULT if self.is_own_fault else OutageKind.DOWNTIME
+        if self.is_own_fault:
+            return OutageKind.OWN_FAULT
+        if self.is_planned or self.mark is OutageMark.PLANNED:
+            return OutageKind.PLANNED
+        if self.mark is OutageMark.NOT_AN_OUTAGE:
+            return OutageKind.NOT_AN_OUTAGE
+        return _KIND_BY_IMPACT.get(self.impact, OutageKind.DOWNTIME)
 
     @property
     def title(self) -> str:
@@ -149,7 +168,9 @@ class RepeatedOutage(Outage):
 
     def stands_for(self, other: Outage) -> bool:
         is_similar = (other.rule, other.subject, other.impact) == (self.rule, self.subject, self.impact)
-        if not is_similar or other.cluster != self.cluster or other.ended_at is None or other.is_unwatched:
+        if not is_similar or other.kind is not self.kind:
+            return False
+        if other.cluster != self.cluster or other.ended_at is None or other.is_unwatched:
             return False
         return self.started_at <= other.started_at and other.ended_at <= self.end_as_of(0)
 

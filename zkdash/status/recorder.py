@@ -17,7 +17,8 @@ from zkdash.common.log import get_logger
 from zkdash.common.priority import give_way, in_slices
 from zkdash.common.services import Service
 from zkdash.common.tasks import Version, later
-from zkdash.status.evidence_reader import Sources
+from zkdash.status.evidence_reader import Sources, read_maintenance
+from zkdash.status.maintenance import list_excused_periods
 from zkdash.status.outages import Outage
 from zkdash.status.review import plan_next_review, review_cause
 from zkdash.status.rows import outage_from_row, outage_to_row, tracked_from_row, tracked_to_row
@@ -158,6 +159,7 @@ class OutageRecorder(Service):
                 progress = await self._read_progress(connection)
                 rows = await event_rows.find(connection, after=progress.last_event_id, limit=EVENTS_PER_STEP)
                 tracker = await self._track(connection, rows)
+            await self._apply_maintenance(tracker, rows[-1]["at"] if len(rows) == EVENTS_PER_STEP else self._now())
 
             if rows or tracker.changed_outages:
                 last_event_id = rows[-1]["id"] if rows else progress.last_event_id
@@ -187,6 +189,16 @@ class OutageRecorder(Service):
             firing = {IncidentKey(row["cluster"], row["rule"], row["subject"]) for row in conditions}
             tracker.end_abandoned(self._is_watched, firing, self._now())
         return tracker
+
+    async def _apply_maintenance(self, tracker: OutageTracker, until: int) -> None:
+        records = tracker.list_excusable()
+        if not records:
+            return
+        clusters = {tracked.outage.cluster for tracked in records}
+        since = min(tracked.outage.started_at for tracked in records)
+        maintenance = await read_maintenance(self._sources, clusters, since, until)
+        async for tracked in in_slices(records):
+            tracker.split_at_maintenance(tracked, list_excused_periods(maintenance[tracked.outage.cluster]), until)
 
     async def _load_tracker(self, connection: Connection, new_event_rows: Sequence[Row]) -> OutageTracker:
         on_same_ensemble = self._sources.clusters.on_same_ensemble

@@ -18,6 +18,7 @@ from zkdash.rules.catalog import get_impact
 from zkdash.rules.rule import Impact
 from zkdash.status.outages import Outage
 from zkdash.status.story import FaultLocation
+from zkdash.status.uptime import Period
 from zkdash.timeline.events import Event
 from zkdash.timeline.wording import find_condition_start, format_event_title
 
@@ -27,6 +28,8 @@ _DENIED_ACCESS = "denied access"
 """A cause of its own: it hides nothing that probes still see."""
 _FIRST_CHECKS_MS = 30_000
 """What ends this soon after zkdash's start has probably ended while zkdash was stopped."""
+MAINTENANCE_GRACE_MS = 5_000
+"""How far a planned outage may reach beyond its maintenance. Probes and reconnects take about that long."""
 
 
 @dataclass(slots=True)
@@ -114,6 +117,47 @@ class OutageTracker:
                 self._stop_watching(cluster, now)
                 self._end_all_as_unwatched(cluster, now)
 
+    # Planned maintenance
+
+    def list_excusable(self) -> list[TrackedOutage]:
+        """Return the ongoing and the changed records that maintenance would excuse. It excuses no data loss."""
+        ongoing = (tracked for records in self._ongoing_by_cluster.values() for tracked in records)
+        return [
+            tracked
+            for tracked in dict.fromkeys([*self.changed_outages, *ongoing])
+            if tracked.outage.impact not in (Impact.NONE, Impact.DATA_LOST) and not tracked.outage.is_own_fault
+        ]
+
+    def split_at_maintenance(self, tracked: TrackedOutage, maintenance: Sequence[Period], now: int) -> None:
+        """Continue a record in a new one wherever maintenance began or ended, so that each is planned or isn't."""
+        known_until = tracked.outage.end_as_of(now)
+        if tracked.unseen_since is not None and self._is_first_check(tracked.outage.cluster, now):
+            known_until = min(known_until, tracked.unseen_since)
+
+        for period in maintenance:
+            if period.end <= tracked.outage.started_at or period.start > known_until:
+                continue
+            if period.start - tracked.outage.started_at > MAINTENANCE_GRACE_MS:
+                tracked = self._continue_at(tracked, period.start)
+            if not tracked.outage.is_planned:
+                tracked.outage = replace(tracked.outage, is_planned=True)
+                self._mark_changed(tracked)
+            if known_until - period.end > MAINTENANCE_GRACE_MS:
+                tracked = self._continue_at(tracked, period.end)
+
+    def _continue_at(self, tracked: TrackedOutage, at: int) -> TrackedOutage:
+        """End a record, and return the one that continues it."""
+        rest = replace(tracked.outage, id=NOT_STORED, started_at=at, is_planned=False, is_continuation=True)
+        continuation = replace(tracked, outage=rest, conditions=set(tracked.conditions))
+        if rest.is_ongoing:
+            ongoing = self._ongoing_by_cluster[rest.cluster]
+            ongoing[ongoing.index(tracked)] = continuation
+        tracked.outage = replace(tracked.outage, ended_at=at, is_unwatched=False, is_continued=True)
+        tracked.conditions.clear()
+        self._mark_changed(tracked)
+        self._mark_changed(continuation)
+        return continuation
+
     # Watch periods
 
     def _update_watch_period(self, transition: Event, run_id: int) -> None:
@@ -151,7 +195,13 @@ class OutageTracker:
                 shared = {key for key in tracked.conditions if not is_about_one_cluster(key.rule)}
                 if shared:
                     outage = replace(
-                        tracked.outage, id=NOT_STORED, cluster=start.cluster, event_id=start.id, started_at=start.at
+                        tracked.outage,
+                        id=NOT_STORED,
+                        cluster=start.cluster,
+                        event_id=start.id,
+                        started_at=start.at,
+                        is_planned=False,
+                        is_continuation=False,
                     )
                     self._add(TrackedOutage(outage, shared))
 
@@ -249,12 +299,14 @@ class OutageTracker:
             if tracked.conditions:
                 continue
 
-            watch = self._watch_by_cluster.get(cluster)
-            is_first_check = watch is None or at - watch.started_at < _FIRST_CHECKS_MS
-            if tracked.unseen_since is not None and is_first_check:
+            if tracked.unseen_since is not None and self._is_first_check(cluster, at):
                 self._end(tracked, tracked.unseen_since, is_unwatched=True)
             else:
                 self._end(tracked, at, is_unwatched=is_unwatched)
+
+    def _is_first_check(self, cluster: str, at: int) -> bool:
+        watch = self._watch_by_cluster.get(cluster)
+        return watch is None or at - watch.started_at < _FIRST_CHECKS_MS
 
     def _end_all_as_unwatched(self, cluster: str, at_latest: int) -> None:
         for tracked in self._list_ongoing(cluster):
@@ -277,7 +329,8 @@ def _merge(tracked: TrackedOutage, addition: TrackedOutage) -> None:
     old, new = tracked.outage, addition.outage
     tracked.conditions |= addition.conditions
     tracked.unseen_since = None
-    tracked.outage = replace(old, started_at=min(old.started_at, new.started_at))
+    if not old.is_continuation:
+        tracked.outage = replace(old, started_at=min(old.started_at, new.started_at))
     if _rank(new) >= _rank(old):
         tracked.session_event_id = tracked.session_event_id or addition.session_event_id
         return

@@ -1,4 +1,4 @@
-"""How much of a time window a cluster was up, down and not monitored. Pure. Times are UTC ms."""
+"""How much of a time window a cluster was up, down, in maintenance and not monitored. Pure. Times are UTC ms."""
 
 from __future__ import annotations
 
@@ -71,10 +71,12 @@ class Uptime:
     monitored_ms: int
     down_ms: int
     outage_count: int
+    maintenance_ms: int = 0
+    """The part of the monitored time that counts as neither up nor down."""
 
     @property
     def up_ms(self) -> int:
-        return self.monitored_ms - self.down_ms
+        return self.monitored_ms - self.maintenance_ms - self.down_ms
 
     @property
     def not_monitored_ms(self) -> int:
@@ -82,8 +84,9 @@ class Uptime:
 
     @property
     def ratio(self) -> float | None:
-        """The share of the monitored time without an outage, 0 to 1; None if nothing was monitored."""
-        return 1 - self.down_ms / self.monitored_ms if self.monitored_ms else None
+        """The share of the monitored time outside maintenance without downtime, 0 to 1; None if there is none."""
+        counted_ms = self.monitored_ms - self.maintenance_ms
+        return 1 - self.down_ms / counted_ms if counted_ms else None
 
     @property
     def monitored_fraction(self) -> float:
@@ -97,16 +100,19 @@ class DayUptime:
     length_ms: int
     monitored_ms: int
     outage_ms: int
+    maintenance_ms: int = 0
 
 
 @dataclass(frozen=True, slots=True)
 class UptimeHistory:
-    """When a cluster was monitored, in order and without overlaps, and the periods of its outages."""
+    """When a cluster was monitored, in order and without overlaps, and the periods of its downtime."""
 
     monitored: Sequence[Period] = ()
     outages: PeriodIndex = field(default_factory=PeriodIndex)
     new_addresses_at: int = 0
     """Outages that ended until then don't count, because they may be those of another ensemble."""
+    maintenance: PeriodIndex = field(default_factory=PeriodIndex)
+    """It lies within the monitored time, and overlaps no downtime."""
 
     def compute_uptime_by_window(self, now: int) -> dict[str, Uptime]:
         return {name: self.compute_uptime(now - window_ms, now) for name, window_ms in WINDOWS_MS.items()}
@@ -121,6 +127,7 @@ class UptimeHistory:
             monitored_ms=sum(period.end - period.start for period in monitored),
             down_ms=sum(self.outages.sum_ms(period.start, period.end) for period in monitored),
             outage_count=self._count_outages(since, until),
+            maintenance_ms=self.maintenance.sum_ms(since, until),
         )
 
     def _count_outages(self, since: int, until: int) -> int:
@@ -130,10 +137,12 @@ class UptimeHistory:
 
     def compute_days(self, since: int, until: int) -> list[DayUptime]:
         """Return the days from `since`, at which the first one starts, to the one that contains `until`."""
-        edges = [*range(since, until + 1, DAY_MS), until]
+        return self.compute_days_between([*range(since, until + 1, DAY_MS), until])
+
+    def compute_days_between(self, edges: Sequence[int]) -> list[DayUptime]:
         lengths = [end - start for start, end in pairwise(edges)]
-        monitored = PeriodIndex.of(self.monitored).sum_ms_between(edges)
-        return list(map(DayUptime, lengths, monitored, self.outages.sum_ms_between(edges)))
+        indexes = (PeriodIndex.of(self.monitored), self.outages, self.maintenance)
+        return list(map(DayUptime, lengths, *(index.sum_ms_between(edges) for index in indexes)))
 
 
 def merge_periods(periods: Iterable[Period]) -> list[Period]:
@@ -164,3 +173,8 @@ def subtract_periods(periods: Iterable[Period], gaps: Iterable[Period]) -> list[
             remaining_gaps.popleft()
         parts.append(Period(start, period.end))
     return [part for part in parts if part.start < part.end]
+
+
+def intersect_periods(periods: Collection[Period], others: Iterable[Period]) -> list[Period]:
+    """Return the parts of the periods that are in any of the others, in order."""
+    return subtract_periods(periods, subtract_periods(periods, others))

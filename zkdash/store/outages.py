@@ -24,20 +24,43 @@ from zkdash.store.schema import Connection, blind_periods, incidents, outage_pro
 
 
 class OutageKind(enum.StrEnum):
-    """What a record turned out to be. Only DOWNTIME is called an outage."""
+    """What a record turned out to be. Only DOWNTIME, in which clients couldn't use ZooKeeper, lowers the uptime."""
 
     DOWNTIME = "downtime"
+    DATA_LOSS = "data-loss"
+    APPLICATION = "application"
+    PLANNED = "planned"
+    NOT_AN_OUTAGE = "not-an-outage"
     DISCONNECT = "disconnect"
     OWN_FAULT = "own-fault"
 
 
+class OutageMark(enum.StrEnum):
+    """What an operator has said about a past outage. It's stored beside what was measured."""
+
+    NONE = ""
+    PLANNED = "planned"
+    NOT_AN_OUTAGE = "not-an-outage"
+
+
+OUTAGE_KINDS = (OutageKind.DOWNTIME, OutageKind.DATA_LOSS, OutageKind.APPLICATION)
+"""The kinds with an impact on clients that nobody has planned or denied."""
+
 _MAX_SEPARATE_CLUSTERS = 50
 _HAS_IMPACT = outages.c.impact != "none"
+_IS_ABOUT_ZOOKEEPER = outages.c.impact.in_(("unavailable", "no-writes"))
+_IS_MEASURED = _HAS_IMPACT & ~outages.c.is_own_fault
+_IS_UNEXCUSED = _IS_MEASURED & ~outages.c.is_planned & (outages.c.mark == OutageMark.NONE.value)
 _IS_OF_KIND = {
-    OutageKind.DOWNTIME: _HAS_IMPACT & ~outages.c.is_own_fault,
+    OutageKind.DOWNTIME: _IS_UNEXCUSED & _IS_ABOUT_ZOOKEEPER,
+    OutageKind.DATA_LOSS: _IS_UNEXCUSED & (outages.c.impact == "data-lost"),
+    OutageKind.APPLICATION: _IS_UNEXCUSED & (outages.c.impact == "app-unavailable"),
+    OutageKind.PLANNED: _IS_MEASURED & (outages.c.is_planned | (outages.c.mark == OutageMark.PLANNED.value)),
+    OutageKind.NOT_AN_OUTAGE: _IS_MEASURED & ~outages.c.is_planned & (outages.c.mark == OutageMark.NOT_AN_OUTAGE.value),
     OutageKind.DISCONNECT: ~_HAS_IMPACT,
     OutageKind.OWN_FAULT: _HAS_IMPACT & outages.c.is_own_fault,
 }
+"""Like `Outage.kind`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +72,7 @@ class OutageFilter:
     until: int | None = None
     before: int | None = None
     event_id: int | None = None
-    kinds: Collection[OutageKind] = (OutageKind.DOWNTIME,)
+    kinds: Collection[OutageKind] = OUTAGE_KINDS
 
 
 def _select_matching(filters: OutageFilter, *columns: Any) -> list[Select[Any]]:
@@ -148,7 +171,7 @@ def _is_downtime_inside(period: ClusterPeriod) -> ColumnElement[bool]:
         outages.c.cluster == period.cluster,
         outages.c.ended_at.between(period.since, period.until),
         outages.c.started_at >= period.since,
-        _IS_OF_KIND[OutageKind.DOWNTIME],
+        _IS_UNEXCUSED,
         ~outages.c.is_unwatched,
     )
 
@@ -162,16 +185,17 @@ async def count_by_cluster(connection: Connection, filters: OutageFilter) -> dic
 
 
 async def find_periods(connection: Connection, clusters: Collection[str], since: int) -> list[Row]:
-    """Return up to two rows for each cluster, with the times of its downtimes and own faults for `parse_numbers`.
+    """Return up to two rows for each cluster, with the times of its records for `parse_numbers`.
 
-    The row of the ongoing ones has no ends.
+    Only records about ZooKeeper itself count. The row of the ongoing ones has no ends.
     """
     columns = []
-    for name, is_included in (("downtime", ~outages.c.is_own_fault), ("own_fault", outages.c.is_own_fault)):
+    for kind in (OutageKind.DOWNTIME, OutageKind.PLANNED, OutageKind.OWN_FAULT):
+        name, is_included = kind.name.lower(), _IS_OF_KIND[kind]
         columns.append(collect_numbers(outages.c.started_at, only=is_included).label(f"{name}_starts"))
         columns.append(collect_numbers(outages.c.ended_at, only=is_included).label(f"{name}_ends"))
 
-    query = select(outages.c.cluster, *columns).where(outages.c.cluster.in_(clusters), _HAS_IMPACT)
+    query = select(outages.c.cluster, *columns).where(outages.c.cluster.in_(clusters), _IS_ABOUT_ZOOKEEPER)
     return await fetch(
         connection, union_all(*split_by_end(query.group_by(outages.c.cluster), outages.c.ended_at, since))
     )

@@ -213,8 +213,14 @@ outages = _table_with_ids(
     *_columns(BigInteger, "ended_at", "session_event_id", "unseen_since", nullable=True),
     Column("review_at", BigInteger, index=True),  # when to look at the evidence for its cause again
     *_columns(Boolean, "is_unwatched", "is_own_fault"),
-    Column("has_lost_quorum", Boolean, nullable=False, server_default=sa.false()),
-    Index(None, "cluster", "ended_at", "started_at", "impact", "is_own_fault"),  # all that the uptime needs
+    *(
+        Column(name, Boolean, nullable=False, server_default=sa.false())
+        for name in ("has_lost_quorum", "is_planned", "is_continuation", "is_continued")
+    ),
+    # What an operator has said about it. Only the team reads the reason.
+    *(Column(name, Text, nullable=False, server_default="") for name in ("mark", "mark_reason", "marked_by")),
+    Column("marked_at", BigInteger),
+    Index("ix_outages_uptime", "cluster", "ended_at", "started_at", "impact", "is_own_fault", "is_planned", "mark"),
     Index(None, "cluster", "id"),
     Index(None, "event_id"),
     Index(None, "ended_at"),
@@ -294,6 +300,8 @@ silences = _table_with_ids(
     Column("created_at", BigInteger, nullable=False),
     Column("ended_at", BigInteger),
     Column("ended_by", Text, nullable=False),
+    Column("is_maintenance", Boolean, nullable=False, server_default=sa.false()),
+    Column("public_message", Text, nullable=False, server_default=""),
     Index(None, "ended_at", "ends_at"),
     Index(None, "source", "ended_at"),
 )

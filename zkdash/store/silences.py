@@ -57,9 +57,17 @@ async def find_not_ended(connection: Connection, at: int) -> list[Row]:
 
 async def find_since(connection: Connection, since: int) -> list[Row]:
     """Return the silences that weren't over at a time (UTC ms), including those that somebody has ended since."""
+    return await fetch(connection, _select_since(since))
+
+
+async def find_maintenance_since(connection: Connection, since: int) -> list[Row]:
+    """Like `find_since`, but only planned maintenance."""
+    return await fetch(connection, _select_since(since).where(silences.c.is_maintenance))
+
+
+def _select_since(since: int) -> Select[Any]:
     ended_later = select(silences.c.id).where(silences.c.ended_at > since).correlate(None)
-    ids = union_all(*select_ids_not_ended(since), ended_later)
-    return await fetch(connection, _SELECT_NEWEST_FIRST.where(silences.c.id.in_(ids)))
+    return _SELECT_NEWEST_FIRST.where(silences.c.id.in_(union_all(*select_ids_not_ended(since), ended_later)))
 
 
 async def find_last_ended(connection: Connection, now: int, limit: int) -> list[Row]:

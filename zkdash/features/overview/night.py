@@ -49,7 +49,7 @@ def summarize_night(records: Iterable[Outage], on_same_ensemble: Callable[[str],
     """Summarise the records since yesterday evening. What paths of one ensemble had at the same time counts once."""
     since = compute_night_start(now)
     recent = [record for record in records if record.end_as_of(now) >= since]
-    outages = _drop_duplicates((record for record in recent if record.is_downtime), on_same_ensemble, now)
+    outages = _drop_duplicates((record for record in recent if record.is_outage), on_same_ensemble, now)
     disconnects = _drop_duplicates((record for record in recent if record.is_disconnect), on_same_ensemble, now)
     return Night(since, outages, len(disconnects), min((record.started_at for record in recent), default=None))
 

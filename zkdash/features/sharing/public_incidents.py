@@ -195,7 +195,7 @@ def describe_trouble(
     records = [record for record in records if record.started_at <= until and record.end_as_of(since) >= since]
 
     alerts_with_impact = list(filter(_has_impact, alerts))
-    downtimes = [record for record in records if record.is_downtime]
+    downtimes = [record for record in records if record.is_outage]
     outages = [outage for outage in downtimes if any(map(outage.includes_alert, alerts_with_impact))]
     if outages:
         return _describe_outages(outages, now)

@@ -17,10 +17,22 @@ MIN_REPEATS_TO_FOLD = 4
 MAX_NAMED_CLUSTERS = 3
 NOUN_BY_KIND = {
     OutageKind.DOWNTIME: "outage",
+    OutageKind.DATA_LOSS: "data loss",
+    OutageKind.APPLICATION: "application problem",
+    OutageKind.PLANNED: "planned outage",
+    OutageKind.NOT_AN_OUTAGE: "false alarm",
     OutageKind.DISCONNECT: "disconnect",
     OutageKind.OWN_FAULT: "monitoring gap",
 }
-SYMBOL_BY_KIND = {OutageKind.DOWNTIME: "lost", OutageKind.DISCONNECT: "suspended", OutageKind.OWN_FAULT: "unknown"}
+SYMBOL_BY_KIND = {
+    OutageKind.DOWNTIME: "lost",
+    OutageKind.DATA_LOSS: "lost",
+    OutageKind.APPLICATION: "lost",
+    OutageKind.PLANNED: "maintenance",
+    OutageKind.NOT_AN_OUTAGE: "unknown",
+    OutageKind.DISCONNECT: "suspended",
+    OutageKind.OWN_FAULT: "unknown",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,7 +65,7 @@ class OutageRow:
 
     @property
     def noun(self) -> str:
-        is_about_application = self.first.application_title and self.first.is_downtime
+        is_about_application = self.first.application_title and self.first.is_outage
         return self.first.title if is_about_application else NOUN_BY_KIND[self.first.kind]
 
     @property

@@ -2,15 +2,30 @@
 
 from __future__ import annotations
 
+import enum
 from http import HTTPStatus
 
 from aiohttp import web
 
 from zkdash.status.outages import Outage
-from zkdash.store.outages import OutageFilter, OutageKind
+from zkdash.store.outages import OUTAGE_KINDS, OutageFilter, OutageKind
 from zkdash.web.api import Fields, Id, Limit, get, read_limit
 from zkdash.web.core.query import Query, find_by_id
 from zkdash.web.core.visibility import visible_to
+
+
+class RecordKind(enum.StrEnum):
+    """`OutageKind` in the API, where all outages have been "downtime" since its release."""
+
+    DOWNTIME = "downtime"
+    PLANNED = "planned"
+    NOT_AN_OUTAGE = "not-an-outage"
+    DISCONNECT = "disconnect"
+    OWN_FAULT = "own-fault"
+
+    @classmethod
+    def of(cls, kind: OutageKind) -> RecordKind:
+        return cls.DOWNTIME if kind in OUTAGE_KINDS else cls(kind)
 
 
 class OutageRecord(Fields, source=Outage):
@@ -18,8 +33,11 @@ class OutageRecord(Fields, source=Outage):
 
     id: The record's id. IDs increase over time.
     cluster: The cluster's name.
-    kind: downtime: an outage. disconnect: only zkdash's connection dropped. own-fault: zkdash was offline, paused or
-        denied access, so the cluster wasn't monitored. Only downtime lowers the uptime.
+    kind: downtime: an outage of ZooKeeper or an application, or a data loss. planned: it happened during planned
+        maintenance, or was marked as planned. not-an-outage: it was marked as that. disconnect: only zkdash's
+        connection dropped. own-fault: zkdash was offline, paused, cut off or denied access, so the cluster wasn't
+        monitored.
+    lowers_uptime: Whether clients couldn't use ZooKeeper itself, and nobody had planned that.
     title: What happened, in a few words.
     impact: The worst impact on clients. For own-fault: how it looked to zkdash.
     rule: The most significant rule that fired in it.
@@ -32,6 +50,8 @@ class OutageRecord(Fields, source=Outage):
     event_id: The id of the event that started it, which may belong to another cluster on the same servers.
     """
 
+    kind: RecordKind
+    lowers_uptime: bool
     unwatched: bool
 
 
@@ -66,7 +86,7 @@ class OutagesParameters(Fields):
     """
 
     cluster: list[str]
-    kind: list[OutageKind]
+    kind: list[RecordKind]
     since: Id
     until: Id
     before: Id
@@ -80,12 +100,13 @@ async def list_outages(request: web.Request) -> Outages:
     For the next page, set `before` to the id of the last one that you have.
     """
     query = Query(request)
+    wanted_kinds = query.choices("kind", RecordKind) or (RecordKind.DOWNTIME,)
     filters = OutageFilter(
         clusters=query.texts("cluster") or None,
         since=query.integer("since"),
         until=query.integer("until"),
         before=query.integer("before"),
-        kinds=query.choices("kind", OutageKind) or (OutageKind.DOWNTIME,),
+        kinds=[kind for kind in OutageKind if RecordKind.of(kind) in wanted_kinds],
     )
     if filters.since is not None and filters.until is not None and filters.since > filters.until:
         raise web.HTTPBadRequest(text="The parameter since must not be after until.")
@@ -105,4 +126,6 @@ async def get_outage(request: web.Request) -> OutageDetails:
 
 
 def _to_json(outage: Outage) -> OutageRecord:
-    return OutageRecord.from_object(outage, unwatched=outage.is_unwatched)
+    return OutageRecord.from_object(
+        outage, kind=RecordKind.of(outage.kind), lowers_uptime=outage.is_downtime, unwatched=outage.is_unwatched
+    )

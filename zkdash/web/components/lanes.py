@@ -288,7 +288,7 @@ def overlay_outages(lane: Sequence[LaneSpan], records: Collection[Outage]) -> tu
     own_faults = []
     for record in records:
         period = Period(record.started_at, record.end_as_of(beyond_lane))
-        if record.is_downtime:
+        if record.is_outage:
             downtimes.append(period)
         elif not record.is_disconnect:
             own_faults.append(period)

@@ -21,6 +21,7 @@ from zkdash.common.moments import is_moment, is_moment_without_cluster
 from zkdash.common.priority import in_slices
 from zkdash.config.alerts import AlertConfig
 from zkdash.rules.catalog import is_about_data
+from zkdash.status.maintenance import Maintenance
 from zkdash.status.model import ClusterCondition
 from zkdash.status.outages import Outage
 from zkdash.status.service import NOT_WATCHED
@@ -196,6 +197,10 @@ class VisibleOutages:
 
     async def find_of_incident(self, incident: Incident) -> Outage | None:
         return self._keep_if_visible(await self._unfiltered.find_of_incident(incident))
+
+    async def read_maintenance(self, clusters: Collection[str], since: int, until: int) -> dict[str, list[Maintenance]]:
+        found = await self._unfiltered.read_maintenance(list(filter(self._clusters.sees, clusters)), since, until)
+        return {name: found.get(name, []) for name in clusters}
 
     async def read_uptime(self, clusters: Collection[str], since: int) -> dict[str, UptimeHistory]:
         histories = await self._unfiltered.read_uptime(list(filter(self._clusters.sees, clusters)), since)

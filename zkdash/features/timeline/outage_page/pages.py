@@ -84,7 +84,7 @@ async def render_outage_page(
     entries = chronology.drop_middle(matching_entries)
 
     open_alert = _choose_alert_to_act_on(visible, report.alerts, alert)
-    can_be_published = audience is Audience.TEAM and outage.is_downtime and bool(report.alerts)
+    can_be_published = audience is Audience.TEAM and outage.is_outage and bool(report.alerts)
     timeline = TimelineAddress(TimelineQuery(clusters=(outage.cluster,)), View.EVENTS)
     return render(
         request,

@@ -163,7 +163,7 @@ async def _read_charts(visible: Visible, outage: Outage, window: Period) -> list
 
 
 async def _read_clients(visible: Visible, outage: Outage, now: int) -> AffectedClients | None:
-    if not outage.is_downtime or outage.impact is Impact.APP_UNAVAILABLE:
+    if not outage.is_outage or outage.impact is Impact.APP_UNAVAILABLE:
         return None
     dashboard = visible.unfiltered
     # Later on, the servers' latest responses no longer say what there was before.
@@ -176,7 +176,7 @@ def _list_applications(
     visible: Visible, outage: Outage, alerts: Sequence[Incident], related: RelatedOutages | None
 ) -> dict[str, str]:
     """Return the URLs of the affected applications by title, also those on other paths of the failed ensemble."""
-    clusters = [outage.cluster] if outage.is_downtime else []
+    clusters = [outage.cluster] if outage.is_outage else []
     is_about_application = outage.impact is Impact.APP_UNAVAILABLE
     if clusters and related is not None and not is_about_application:
         paths = visible.clusters.clusters_on_same_ensemble(outage.cluster)

@@ -34,7 +34,7 @@ def choose_badge(outage: Outage) -> Badge:
         return Badge("Resolved", "connected")
     if outage.is_own_fault:
         return Badge("Ongoing", "unknown")
-    return Badge("Ongoing", "lost" if outage.is_downtime else "suspended")
+    return Badge("Ongoing", "lost" if outage.is_outage else "suspended")
 
 
 def is_named_with_duration(outage: Outage) -> bool:

@@ -1,0 +1,57 @@
+"""When clusters are in planned maintenance, which is a property of silences. Pure. Times are UTC ms."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+
+from zkdash.alerts.silences import Silence
+from zkdash.common.spans import DAY_MS
+from zkdash.status.uptime import Period, merge_periods
+
+_LONGEST_WINDOW_MS = 7 * DAY_MS
+
+
+@dataclass(frozen=True, slots=True)
+class Maintenance:
+    """One occurrence of a planned maintenance. It has nothing of its silence that is private."""
+
+    silence_id: int
+    period: Period
+    public_message: str
+    is_of_whole_cluster: bool
+    """Otherwise it's limited to some servers, rules or severities. Then it's announced, but excuses no outage."""
+
+
+def list_maintenance(
+    silences: Iterable[Silence], label_by_cluster: Mapping[str, str], since: int, until: int
+) -> dict[str, list[Maintenance]]:
+    """Return the occurrences that overlap a window, for each of the clusters."""
+    maintenance_by_cluster: dict[str, list[Maintenance]] = {cluster: [] for cluster in label_by_cluster}
+    for silence in silences:
+        if not silence.is_maintenance:
+            continue
+        occurrences = [
+            Maintenance(silence.id, period, silence.public_message, silence.matchers.matches_every_problem)
+            for period in _list_occurrences(silence, since, until)
+        ]
+        for cluster, label in label_by_cluster.items():
+            if silence.matchers.matches_cluster(cluster, label):
+                maintenance_by_cluster[cluster] += occurrences
+    return maintenance_by_cluster
+
+
+def list_excused_periods(maintenance: Iterable[Maintenance]) -> list[Period]:
+    """Return the time in which a cluster counts as neither up nor down, in order."""
+    return merge_periods(each.period for each in maintenance if each.is_of_whole_cluster)
+
+
+def _list_occurrences(silence: Silence, since: int, until: int) -> list[Period]:
+    start = max(silence.starts_at, silence.created_at)  # a start in the past excuses nothing that has happened
+    ends = [at for at in (silence.ends_at, silence.ended_at) if at is not None]
+    if silence.windows is None:
+        periods = [Period(start, min(ends, default=until))]
+    else:
+        start, end = max(start, since - _LONGEST_WINDOW_MS), min([*ends, until + _LONGEST_WINDOW_MS])
+        periods = [Period(*times) for times in silence.windows.list_open_times(start, end)]
+    return [period for period in merge_periods(periods) if period.start <= until and period.end > since]

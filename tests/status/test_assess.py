@@ -12,6 +12,7 @@ import pytest
 from zkdash.alerts.causes import IncidentGroup
 from zkdash.alerts.current import ClusterAlerts
 from zkdash.alerts.incidents import STATE_RULES, Incident
+from zkdash.alerts.silences import Matchers, Silence, SilenceSource
 from zkdash.apps.model import Problem, Rule
 from zkdash.common.events import Cause, Severity, State
 from zkdash.ensemble.samples import Sample
@@ -51,13 +52,16 @@ def given(
     *,
     alerts: Sequence[Incident] = (),
     is_silenced: bool = False,
+    maintenance: Sequence[Silence] = (),
     down: tuple[str, ...] = (),
     **others: Any,
 ) -> Signals:
     samples = {"zk1:2181": Sample("a", "zk1:2181", PROBED_AT, ok=True)}
     ensemble = EnsembleStatus("a", samples=samples, verdict=Verdict(Health(health), "as probed", servers=3, down=down))
     groups = tuple(IncidentGroup((each,)) for each in alerts)
-    cluster_alerts = ClusterAlerts(groups, silence=PRESENT if is_silenced else None)
+    cluster_alerts = ClusterAlerts(
+        groups, silence=PRESENT if is_silenced else None, maintenance_silences=tuple(maintenance)
+    )
     return Signals(session, ensemble, dict.fromkeys(Rule, PRESENT), cluster_alerts)._replace(**others)
 
 
@@ -68,10 +72,25 @@ OFFLINE_PARTITION = application(Rule.UNAVAILABLE)
 RECORD = Outage(id=7, cluster="a", event_id=1, rule="lost", impact=Impact.UNAVAILABLE, started_at=30)
 OWN_FAULT = replace(RECORD, is_own_fault=True, fault=FaultLocation.ZKDASH)
 STUCK_WITHOUT_PROBES = EnsembleStatus("a", verdict=Verdict(Health.NO_WRITES, "nothing can be written"))
+PLANNED = Silence(3, Matchers(("a",)), 20, NOW + 50, "", "why", "ada", SilenceSource.API, 20, is_maintenance=True)
+PLANNED_FOR_ZK1 = replace(PLANNED, matchers=Matchers(("a",), subjects=("zk1:2181",)))
 
 # The expected level, impact, problem and public level.
 CASES = {
     "healthy": (given(), "ok none none ok"),
+    "maintenance, up": (given(maintenance=[PLANNED]), "maintenance none maintenance maintenance"),
+    "maintenance, off": (
+        given(LOST, "no-quorum", alerts=[alert("no-leader")], maintenance=[PLANNED_FOR_ZK1, PLANNED]),
+        "maintenance none maintenance maintenance",
+    ),
+    "maintenance hides no data loss": (
+        given(LOST, "no-quorum", alerts=[DATA_LOST], maintenance=[PLANNED]),
+        "critical data-lost alert critical",
+    ),
+    "maintenance of one server": (
+        given(LOST, "no-quorum", maintenance=[PLANNED_FOR_ZK1]),
+        "critical unavailable no-quorum critical",
+    ),
     "not probed": (given(health="not-probed"), "ok none none ok"),
     "probes don't tell": (given(health="unknown"), "unknown none health-unknown ok"),
     "a follower has failed": (given(health="degraded"), "warning none degraded ok"),
@@ -221,3 +240,17 @@ def test_missing_path_is_named_with_what_to_do() -> None:
         "/app doesn't exist in this cluster.",
         "Connected. zkdash never creates the configured path. Check the path option.",
     )
+
+
+@pytest.mark.parametrize("records", [[], [RECORD], [replace(RECORD, is_planned=True)]])
+def test_an_outage_that_outlasts_a_maintenance_counts_from_its_end(records: list[Outage]) -> None:
+    off = given(LOST, "no-quorum", alerts=[alert("no-leader")], ongoing_outages=records)
+    planned = off._replace(alerts=replace(off.alerts, maintenance_silences=(PLANNED,)))
+
+    during = assess_cluster(planned, NOW)
+    after = assess_cluster(off, NOW + 60, during)
+    later = assess_cluster(off, NOW + 900, after)
+
+    assert (during.since, during.is_urgent, during.zookeeper.problem) == (PLANNED.starts_at, False, "no-quorum")
+    assert (after.level, after.since, after.is_urgent) == ("critical", PLANNED.ends_at, True)
+    assert later.since == PLANNED.ends_at

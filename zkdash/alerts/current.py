@@ -50,6 +50,8 @@ class ClusterAlerts:
     """Whether a critical incident will open if nothing changes, and nobody has acknowledged its cause yet."""
     silenced_ids: frozenset[int] = frozenset()
     """The open incidents that silences mute."""
+    maintenance_silences: tuple[Silence, ...] = ()
+    """The active silences of this cluster that are planned maintenance, whatever covers its neighbours."""
 
     @property
     def has_undelivered_critical_alert(self) -> bool:
@@ -130,6 +132,11 @@ def summarize_by_cluster(
             silence=full_silences[0] if full_silences else None,
             partial_silences=tuple(partial_silences),
             is_about_to_worsen=cluster in worsening_clusters,
+            maintenance_silences=tuple(
+                _hide_reason_if_for_other_clusters(silence, cluster)
+                for silence in active_silences
+                if silence.is_maintenance and silence.matchers.matches_cluster(cluster, cluster_lookup.label(cluster))
+            ),
         )
         if incidents:
             notifications = _select_notifications(alerts, {incident.id for incident in incidents})

@@ -20,6 +20,7 @@ from zkdash.ensemble.verdict import EnsembleStatus, Health
 from zkdash.rules.catalog import get_impact
 from zkdash.rules.rule import CauseGroup, Impact
 from zkdash.status.audiences import apply_silence
+from zkdash.status.maintenance import list_current_maintenance
 from zkdash.status.model import ClusterCondition, Finding, Level, Problem
 from zkdash.status.outages import Outage
 from zkdash.status.story import FaultLocation
@@ -56,19 +57,31 @@ def assess_cluster(signals: Signals, now: int, previous: ClusterCondition | None
     if signals.alerts.silence is not None:
         findings = [apply_silence(finding) for finding in findings]
 
+    maintenance = list_current_maintenance(signals.alerts.maintenance_silences, now)
+    is_in_maintenance = any(each.is_of_whole_cluster for each in maintenance)
+    if is_in_maintenance:
+        planned = Finding(Problem.MAINTENANCE, Level.MAINTENANCE, since=maintenance[0].period.start)
+        findings = [planned, *(finding for finding in findings if finding.impact is Impact.DATA_LOST)]
+
     level = min((finding.level for finding in findings), key=lambda level: level.rank)
-    main = min((finding for finding in findings if finding.level.needs_attention), key=_rank, default=zookeeper)
+    main = min((finding for finding in findings if finding.level.needs_attention), key=_rank, default=findings[0])
     outage = _find_outage(main, signals.ongoing_outages)
+    since = outage.started_at if outage else _find_start(main, signals, now, previous)
+    maintenance_ended_at = 0 if is_in_maintenance else _find_end_of_maintenance(previous, now)
+    if _is_excused_by_maintenance(main, outage):
+        since = max(since, maintenance_ended_at)
     return ClusterCondition(
         level=level,
         impact=main.impact,
         problem=main.problem,
-        since=outage.started_at if outage else _find_start(main, signals, now, previous),
+        since=since,
         rule=main.rule,
         zookeeper=zookeeper,
         alert_id=next((alert.id for alert in alerts if _adds_to(zookeeper, alert)), None),
         outage_id=outage.id if outage and outage.is_outage else None,
         is_urgent=_is_urgent(level, signals.alerts),
+        maintenance=maintenance,
+        maintenance_ended_at=maintenance_ended_at,
         session=signals.session,
         ensemble=signals.ensemble,
         may_probes_predate_failure=_may_probes_predate_failure(zookeeper, signals),
@@ -82,7 +95,7 @@ def _rank(finding: Finding) -> tuple[int, bool, int, bool]:
 
 
 def _is_urgent(level: Level, alerts: ClusterAlerts) -> bool:
-    if alerts.silence is not None or level in (Level.OK, Level.CONNECTING):
+    if alerts.silence is not None or level in (Level.OK, Level.MAINTENANCE, Level.CONNECTING):
         return False
     if alerts.is_about_to_worsen:
         return True
@@ -247,6 +260,18 @@ def _find_start(finding: Finding, signals: Signals, now: int, previous: ClusterC
         if not alert.is_flapping and _began_with(finding, alert, previous)
     ]
     return min(starts)
+
+
+def _find_end_of_maintenance(previous: ClusterCondition | None, now: int) -> int:
+    if previous is None:
+        return 0
+    return min(previous.maintenance[0].period.end, now) if previous.is_in_maintenance else previous.maintenance_ended_at
+
+
+def _is_excused_by_maintenance(finding: Finding, outage: Outage | None) -> bool:
+    """Return whether a problem counts only from the end of a maintenance, and its record doesn't say so yet."""
+    begins_at_that_end = outage is not None and outage.is_continuation and not outage.is_planned
+    return finding.impact is not Impact.DATA_LOST and not begins_at_that_end
 
 
 def _continues(finding: Finding, previous: ClusterCondition) -> bool:

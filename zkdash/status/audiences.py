@@ -31,6 +31,8 @@ def get_public_level(condition: ClusterCondition) -> Level:
     """Return the level for status pages and badges."""
     if condition.impact is not Impact.NONE:
         return Level.CRITICAL
+    if condition.level is Level.MAINTENANCE:
+        return Level.MAINTENANCE
     return _PUBLIC_LEVELS.get(condition.zookeeper.problem, Level.OK)
 
 

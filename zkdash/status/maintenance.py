@@ -31,14 +31,17 @@ def list_maintenance(
     for silence in silences:
         if not silence.is_maintenance:
             continue
-        occurrences = [
-            Maintenance(silence.id, period, silence.public_message, silence.matchers.matches_every_problem)
-            for period in _list_occurrences(silence, since, until)
-        ]
+        occurrences = _list_occurrences(silence, since, until)
         for cluster, label in label_by_cluster.items():
             if silence.matchers.matches_cluster(cluster, label):
                 maintenance_by_cluster[cluster] += occurrences
     return maintenance_by_cluster
+
+
+def list_current_maintenance(silences: Iterable[Silence], now: int) -> tuple[Maintenance, ...]:
+    """Return what is going on of a cluster's maintenance: that of the whole cluster first, the latest end first."""
+    current = (each for silence in silences for each in _list_occurrences(silence, now, now))
+    return tuple(sorted(current, key=lambda each: (not each.is_of_whole_cluster, -each.period.end)))
 
 
 def list_excused_periods(maintenance: Iterable[Maintenance]) -> list[Period]:
@@ -46,7 +49,7 @@ def list_excused_periods(maintenance: Iterable[Maintenance]) -> list[Period]:
     return merge_periods(each.period for each in maintenance if each.is_of_whole_cluster)
 
 
-def _list_occurrences(silence: Silence, since: int, until: int) -> list[Period]:
+def _list_occurrences(silence: Silence, since: int, until: int) -> list[Maintenance]:
     start = max(silence.starts_at, silence.created_at)  # a start in the past excuses nothing that has happened
     ends = [at for at in (silence.ends_at, silence.ended_at) if at is not None]
     if silence.windows is None:
@@ -54,4 +57,8 @@ def _list_occurrences(silence: Silence, since: int, until: int) -> list[Period]:
     else:
         start, end = max(start, since - _LONGEST_WINDOW_MS), min([*ends, until + _LONGEST_WINDOW_MS])
         periods = [Period(*times) for times in silence.windows.list_open_times(start, end)]
-    return [period for period in merge_periods(periods) if period.start <= until and period.end > since]
+    return [
+        Maintenance(silence.id, period, silence.public_message, silence.matchers.matches_every_problem)
+        for period in merge_periods(periods)
+        if period.start <= until and period.end > since
+    ]

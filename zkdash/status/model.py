@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from zkdash.common.events import State
 from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.rules.rule import Impact
+from zkdash.status.maintenance import Maintenance
 from zkdash.zookeeper.states import ClusterStatus
 
 
@@ -18,6 +19,7 @@ class Level(enum.StrEnum):
     WARNING = "warning"
     CONNECTING = "connecting"
     UNKNOWN = "unknown"
+    MAINTENANCE = "maintenance"
     OK = "ok"
 
     @property
@@ -37,6 +39,7 @@ class Problem(enum.StrEnum):
     """What is wrong with a cluster, or why that isn't known. docs/reference/status.md explains each."""
 
     NONE = "none"
+    MAINTENANCE = "maintenance"
 
     # From zkdash's session
     CONNECTING = "connecting"
@@ -94,6 +97,10 @@ class ClusterCondition:
     """The ongoing outage, as soon as it's recorded."""
     is_urgent: bool
     """Whether it's critical or about to be, and not silenced."""
+    maintenance: tuple[Maintenance, ...]
+    """The planned maintenance that is going on. That of the whole cluster comes first, with the latest end first."""
+    maintenance_ended_at: int = field(compare=False)
+    """When this process last saw maintenance of the whole cluster end (UTC ms), or 0."""
 
     # What the wording needs. A change of these alone is no change of the status.
     session: ClusterStatus = field(compare=False)
@@ -105,6 +112,11 @@ class ClusterCondition:
     @property
     def needs_attention(self) -> bool:
         return self.level.needs_attention or self.problem is Problem.NOT_MONITORED
+
+    @property
+    def is_in_maintenance(self) -> bool:
+        """Whether the whole cluster is in maintenance. Then that is its level, too, unless it has lost data."""
+        return any(each.is_of_whole_cluster for each in self.maintenance)
 
     @property
     def is_connected(self) -> bool:

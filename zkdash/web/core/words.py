@@ -65,6 +65,7 @@ LEVEL_SYMBOLS = {
     Level.WARNING: "suspended",
     Level.CONNECTING: "connecting",
     Level.UNKNOWN: "unknown",
+    Level.MAINTENANCE: "maintenance",
     Level.OK: "connected",
 }
 """The shape and colour of each level of a cluster's status."""
@@ -74,6 +75,7 @@ COUNT_LABELS = {
     "warning": "warning",
     "connecting": "connecting",
     "unknown": "unknown",
+    "maintenance": "in maintenance",
     "fine": "healthy",
 }
 """The label of each value of `name_level`, worst first. The values are part of URLs, so they can't change."""
@@ -83,6 +85,7 @@ COUNT_SYMBOLS = {
     "warning": "suspended",
     "connecting": "connecting",
     "unknown": "unknown",
+    "in maintenance": "maintenance",
     "healthy": "connected",
 }
 """The shape and colour of each label under which clusters are counted."""

@@ -135,7 +135,7 @@ bench-quick: setup ## a first picture of the same, in under 3 minutes
 	@.ci/ensure zookeeper
 	@exec $(BIN)/python -m bench --runs 1 viewers pages states start transitions
 
-chaos: setup ## real servers and a real zkdash under random faults, by a seed (ARGS="--seed 7 --minutes 30")
+chaos: setup ## a real zkdash under random faults, then its outages compared with those of clients (ARGS="--seed 7 --minutes 30")
 	@.ci/ensure zookeeper
 	@exec $(BIN)/python -m tests.chaos $(ARGS)
 

@@ -1,4 +1,4 @@
-"""python -m tests.chaos [--seed N] [--minutes M]: random faults, followed by a check of everything. Ctrl-C ends it."""
+"""python -m tests.chaos [--seed N] [--minutes M]: random faults, a check of everything, then the referee's match."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ import sys
 import tempfile
 from pathlib import Path
 
+from tests.chaos import referee
 from tests.chaos.account import Account
 from tests.chaos.checker import problems
 from tests.chaos.schedule import Kind, schedule
@@ -35,6 +36,7 @@ def main() -> int:
         account = world.account()
         found = problems(account)
         tell(len(faults), account, found)  # before the process is closed, which fails if zkdash has logged errors
+    found += referee.play_match(options.seed, minutes=min(options.minutes, referee.MINUTES_PER_DECK))
     return 1 if found else 0
 
 

@@ -103,7 +103,7 @@ def test_new_epoch_is_logged_for_every_server() -> None:
 def test_values_missing_in_a_sample_keep_their_last_state() -> None:
     before = ServerStatus(ServerState.FOLLOWER, sample(uptime_ms=9), 7, "3.8.4")
     known, _ = advance_server_status(before, sample())
-    assert known == before
+    assert replace(known, probed_at=None, activity=None) == before
 
 
 async def test_log_returns_changes_with_their_previous_state(store: Store) -> None:

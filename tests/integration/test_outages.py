@@ -192,9 +192,13 @@ def test_an_ensemble_without_a_quorum_is_lost_though_a_server_runs(own_ensemble:
     lost = dash.wait_cause("prod", "session-timeout")
     assert own_ensemble.servers[2].running
     wait_whose(dash, lost, "ensemble")
-    sentence = "1 of 3 up; quorum needs 2."
-    story = f"/timeline/events/{lost['id']}/story.md"
-    dash.wait_for(lambda: sentence in dash.get(story).text, 15, "the sentence, even if the third server answers late")
+
+    def names_both() -> bool:
+        cause = dash.api("/outages")["outages"][0]["cause"]
+        report = dash.get(f"/timeline/events/{lost['id']}/story.md").text
+        return "stopped" in cause and all(server.address in cause for server in dead) and cause in report
+
+    dash.wait_for(names_both, 15, "the cause, even if the third server answers late")
     for server in dead:
         server.launch()
     own_ensemble.wait_ready()

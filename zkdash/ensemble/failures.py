@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from zkdash.common.words import listed
+from zkdash.ensemble.server_states import QuorumFinding
 from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict, shorten_server_names
 
 MAX_NAMED_SERVERS = 3
@@ -33,6 +34,21 @@ def name_proven_outage(status: EnsembleStatus | None) -> ProvenOutage | None:
     if status.verdict.servers != 1:
         return ProvenOutage.NO_QUORUM
     return ProvenOutage.DOWN if status.verdict.down else ProvenOutage.NOT_SERVING
+
+
+def summarize_votes(verdict: Verdict) -> QuorumFinding:
+    are_enough_up = verdict.quorum_size is not None and count_answering_servers(verdict) >= verdict.quorum_size
+    are_too_many_absent = bool(verdict.down or verdict.silent or verdict.closing) and not are_enough_up
+    if verdict.health is Health.NO_QUORUM:
+        return QuorumFinding.TOO_FEW_UP if are_too_many_absent else QuorumFinding.NO_LEADER
+    if verdict.quorum is None and not verdict.serving and are_too_many_absent:
+        return QuorumFinding.TOO_FEW_RESPONDING
+    return QuorumFinding.NONE
+
+
+def is_cut_off_from_quorum(verdict: Verdict) -> bool:
+    """Return whether the servers that respond have no leader, and the others might still have one."""
+    return bool(verdict.looking) and summarize_votes(verdict) is QuorumFinding.TOO_FEW_RESPONDING
 
 
 class _FailedGroup(NamedTuple):
@@ -100,6 +116,8 @@ def describe_answering_count(verdict: Verdict) -> str:
 
 def describe_effect_on_clients(verdict: Verdict) -> str:
     """Return what clients can't do while an ensemble has no quorum."""
+    if is_cut_off_from_quorum(verdict):
+        return "Clients can't read or write, unless the servers that zkdash can't reach still serve them."
     if verdict.out_of_quorum:
         return "Clients can't write, and can only read from servers in read-only mode."
     return "Clients can't read or write."
@@ -182,8 +200,10 @@ class QuorumLoss:
 
 
 def describe_quorum_loss(status: EnsembleStatus | None) -> QuorumLoss | None:
-    """Return what is known if an ensemble has no quorum. None if it has one, or if probes can't tell."""
-    if status is None or status.verdict.health is not Health.NO_QUORUM or not are_all_members_known(status.verdict):
+    """Return what is known if the servers that respond have no quorum. None if they have, or if probes can't tell."""
+    if status is None or not are_all_members_known(status.verdict):
+        return None
+    if status.verdict.health is not Health.NO_QUORUM and not is_cut_off_from_quorum(status.verdict):
         return None
     unused_address = ("", 0)  # it's only for the step's command, which isn't shown
     step = choose_first_step(status, advice="Check the server logs.", fallback_address=unused_address)

@@ -8,11 +8,15 @@ from dataclasses import dataclass, replace
 from itertools import pairwise
 from typing import TYPE_CHECKING
 
+from zkdash.ensemble.activity import Activity, advance_activity, has_kept_serving
 from zkdash.ensemble.samples import ServerRole, can_show_restarts, has_restarted
 from zkdash.zookeeper.admin import FailureReason
 
 if TYPE_CHECKING:
     from zkdash.ensemble.samples import Sample
+
+_MAX_BACKDATING_MS = 1_500
+"""A change is dated halfway between two probes. If probes are rare, that would only be a guess."""
 
 
 class ServerState(enum.StrEnum):
@@ -53,6 +57,18 @@ class ServerState(enum.StrEnum):
         return not self.serves and not is_unknown
 
 
+class QuorumFinding(enum.StrEnum):
+    """What the votes found to be wrong with an ensemble or a standalone server."""
+
+    NONE = "none"
+    TOO_FEW_UP = "too-few-up"
+    NO_LEADER = "no-leader"
+    """No server is serving, although enough are up."""
+    TOO_FEW_RESPONDING = "too-few-responding"
+    """No server is known to be serving, but those that zkdash can't reach might have a quorum among themselves."""
+    NOT_RECORDED = ""
+
+
 @dataclass(frozen=True, slots=True)
 class ServerStatus:
     """The last known state of a server. `epoch` is the upper half of its zxid, None if unknown.
@@ -64,6 +80,9 @@ class ServerStatus:
     restart_baseline: Sample | None = None
     epoch: int | None = None
     version: str = ""
+    probed_at: int | None = None
+    """The time (UTC ms) of the last cheap probe."""
+    activity: Activity | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,14 +101,24 @@ class ServerStateChange:
     epoch: int | None = None
     version: str = ""
     why: str = ""
+    since: int | None = None
+    """When the state probably began. `at` is later: a server only counts as silent after two probes."""
+    quorum: QuorumFinding = QuorumFinding.NOT_RECORDED
+    kept_serving: bool = False
+    """Whether it turned out to have served other clients while zkdash couldn't reach it."""
+
+    @property
+    def began_at(self) -> int:
+        return self.at if self.since is None else self.since
 
 
 def to_server_status(sample: Sample) -> ServerStatus:
     """Convert a sample to a server status."""
+    probed_at = None if sample.full else sample.at
     if not sample.ok:
-        return ServerStatus(to_server_state(sample))
+        return ServerStatus(to_server_state(sample), probed_at=probed_at)
     restart_baseline = sample if can_show_restarts(sample) else None
-    return ServerStatus(to_server_state(sample), restart_baseline, sample.epoch, sample.version)
+    return ServerStatus(to_server_state(sample), restart_baseline, sample.epoch, sample.version, probed_at)
 
 
 def advance_server_status(
@@ -100,7 +129,7 @@ def advance_server_status(
     is_restart = False
     if previous is not None:
         is_restart = current.restart_baseline is not None and has_restarted(previous.restart_baseline, sample)
-        current = _fill_in_missing_values(current, previous)
+        current = _fill_in_missing_values(current, previous, sample)
         if not is_restart and not _has_changed(previous, current):
             return current, None  # there is no change to record
 
@@ -114,16 +143,35 @@ def advance_server_status(
         epoch=current.epoch,
         version=current.version,
         why="" if sample.ok or sample.refusal is None else sample.refusal.reason,
+        since=None if previous is None else _estimate_start(previous, sample),
+        kept_serving=previous is not None and _was_only_out_of_reach(previous, sample),
     )
     return current, change
 
 
-def _fill_in_missing_values(current: ServerStatus, previous: ServerStatus) -> ServerStatus:
+def _estimate_start(previous: ServerStatus, sample: Sample) -> int | None:
+    if previous.probed_at is None or sample.full:
+        return None
+    at_latest = sample.at if sample.ok else max(sample.at - round(sample.took_ms), previous.probed_at)
+    return min(max((previous.probed_at + at_latest) // 2, at_latest - _MAX_BACKDATING_MS), sample.at)
+
+
+def _was_only_out_of_reach(previous: ServerStatus, sample: Sample) -> bool:
+    was_absent = previous.state in (ServerState.SILENT, ServerState.DOWN, ServerState.CLOSING)
+    return was_absent and sample.ok and previous.activity is not None and has_kept_serving(previous.activity, sample)
+
+
+def _fill_in_missing_values(current: ServerStatus, previous: ServerStatus, sample: Sample) -> ServerStatus:
+    activity = previous.activity
+    if sample.ok and not sample.full:  # a full sample repeats the zxid of the cheap one
+        activity = advance_activity(activity if previous.state is current.state else None, sample)
     return ServerStatus(
         state=current.state,
         restart_baseline=current.restart_baseline or previous.restart_baseline,
         epoch=previous.epoch if current.epoch is None else current.epoch,
         version=current.version or previous.version,
+        probed_at=current.probed_at or previous.probed_at,
+        activity=activity,
     )
 
 

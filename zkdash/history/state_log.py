@@ -13,6 +13,7 @@ from zkdash.common.clock import ClockWatch, now_ms
 from zkdash.common.events import Cause, State
 from zkdash.common.services import Service
 from zkdash.common.spans import HOUR_MS
+from zkdash.ensemble.failures import summarize_votes
 from zkdash.ensemble.samples import Sample
 from zkdash.ensemble.server_states import ServerState, ServerStateChange, ServerStatus, advance_server_status
 from zkdash.ensemble.service import EnsembleService
@@ -123,7 +124,10 @@ class ServerStateLog(Service):
         """Forget all times, because later ones can't be compared with them: servers would seem to have restarted."""
         self._watched_since = {}
         self._recorded_at = {}
-        self._statuses = {key: replace(status, restart_baseline=None) for key, status in self._statuses.items()}
+        self._statuses = {
+            key: replace(status, restart_baseline=None, probed_at=None, activity=None)
+            for key, status in self._statuses.items()
+        }
 
     def _on_sampled(self, message: str, clusters: Sequence[str], samples: Collection[Sample]) -> None:
         self._clock_watch.check_for_jump()
@@ -139,6 +143,8 @@ class ServerStateLog(Service):
             if change is None and self._recorded_at.get(key, 0) < watched_since:
                 _, change = advance_server_status(None, sample)
             if change is not None and self._writer.running:  # else another replica records it
+                if (status := self._ensemble.latest(clusters[0])) is not None:
+                    change = replace(change, quorum=summarize_votes(status.verdict))
                 self._writer.add([replace(change, cluster=cluster) for cluster in clusters])
                 self._recorded_at[key] = change.at
 

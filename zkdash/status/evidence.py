@@ -13,8 +13,12 @@ from zkdash.timeline.events import Event
 
 FAILURE_DETECTION_MS = 5_000
 """How long before or after a disconnect a probe may show the server's failure: just over two probe intervals."""
+SILENCE_DETECTION_MS = 30_000
+"""How much sooner than the session probes may notice silence: about two thirds of the longest usual timeout."""
 RESTART_DETECTION_MS = 20_000
 """The longest time until a full probe detects a restart."""
+MAX_RECONNECT_DELAY_MS = 15_000
+"""If zkdash's session took longer than this after the servers were back, so may those of other clients."""
 EVIDENCE_MARGIN_MS = 10 * 60_000
 """How long before and after the outage the evidence covers."""
 MEMBER_STATES = {ServerState.LEADER, ServerState.FOLLOWER, ServerState.OBSERVER, ServerState.READ_ONLY}
@@ -38,6 +42,8 @@ class Evidence:
     """In order, starting early enough to include each server's state before the outage."""
     rule_events: tuple[Event, ...] = ()
     notices: tuple[Event, ...] = ()
+    earlier_disconnects: tuple[int, ...] = ()
+    """When the session left CONNECTED in the minutes before."""
     other_clusters: Mapping[str, str] = field(default_factory=dict)
     """The clusters of other ensembles that were connected when the outage began, each with the name of its ensemble."""
     also_affected: tuple[str, ...] = ()

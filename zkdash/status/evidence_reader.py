@@ -118,6 +118,9 @@ async def read_own_evidence(sources: Sources, event: Event, now: int) -> Evidenc
         changes=tuple(changes),
         rule_events=tuple(candidate for candidate in reversed(newest_first) if candidate.kind is EventKind.RULE),
         notices=tuple(notice for notice in reversed(newest_first) if notice.kind is EventKind.NOTICE),
+        earlier_disconnects=tuple(
+            each.at for each in newest_first if each.cause is Cause.CONNECTION_LOST and each.at < evidence.start
+        ),
         is_probed_often=_is_probed_often(sources.clusters.get(cluster)),
         servers_with_uptime=servers_with_uptime,
         was_blind=await sources.blind_periods.covers(evidence.start, evidence.until),

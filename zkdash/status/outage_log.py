@@ -7,10 +7,11 @@ from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, 
 
 from zkdash.alerts.causes import JOIN_WINDOW_MS, get_cause_name
 from zkdash.alerts.incidents import LOST, Incident
-from zkdash.common.events import EventKind
+from zkdash.common.events import Cause, EventKind
 from zkdash.common.priority import in_slices
 from zkdash.common.spans import DAY_MS
 from zkdash.status.blindness import was_blind_at
+from zkdash.status.evidence import MAX_RECONNECT_DELAY_MS
 from zkdash.status.evidence_reader import Sources, read_maintenance, read_outage_transitions
 from zkdash.status.maintenance import Maintenance, list_excused_periods
 from zkdash.status.outages import Outage, RepeatedOutage
@@ -114,8 +115,11 @@ class OutageLog:
 
     async def _find_around(self, event: Event) -> Outage | None:
         cause_name = get_cause_name(event.rule or LOST, event.subject)
-        for outage in await self._find_any_kind(event.cluster, since=event.at, until=event.at):
-            if outage.event_id <= event.id and outage.cause_name == cause_name:
+        # Probes may date a record before its first event, and end it before its last.
+        since = event.at - MAX_RECONNECT_DELAY_MS if event.cause is Cause.RESOLVED else event.at
+        for outage in await self._find_any_kind(event.cluster, since=since, until=event.at):
+            has_begun = outage.event_id <= event.id or (outage.started_at <= event.at and not outage.is_disconnect)
+            if has_begun and outage.cause_name == cause_name:
                 return await self.get(outage.id)
         return None
 

@@ -19,6 +19,9 @@ _TITLE_BY_IMPACT = {
 }
 _KIND_BY_IMPACT = {Impact.DATA_LOST: OutageKind.DATA_LOSS, Impact.APP_UNAVAILABLE: OutageKind.APPLICATION}
 _TITLE_BY_FAULT = {FaultLocation.ENSEMBLE: "Down", FaultLocation.ELECTION: "No leader"}
+"""For records without a name."""
+UNREACHABLE = "unreachable"
+"""The name of an outage that the votes didn't prove."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -43,10 +46,12 @@ class Outage:
     is_unwatched: bool = False
     """Whether zkdash only stopped watching at `ended_at`, so that it may have lasted longer."""
     is_own_fault: bool = False
-    """Whether zkdash was offline, paused or denied access, so that nothing is known about the cluster."""
+    """Whether zkdash was offline, paused, cut off or denied access, so that nothing is known about the cluster."""
     fault: FaultLocation = FaultLocation.UNKNOWN
     has_lost_quorum: bool = False
     """If the fault is that of the ensemble: whether it has several servers, of which too few were left."""
+    name: str = ""
+    """What the status and notifications called it: a `ProvenOutage` or UNREACHABLE. Up to 1.3, it wasn't recorded."""
     cause: str = ""
     """A sentence or two."""
     reasons: tuple[str, ...] = ()
@@ -104,6 +109,8 @@ class Outage:
             return f"{self.application_title} problem"  # it may be a single partition
         if self.impact is not Impact.UNAVAILABLE:
             return _TITLE_BY_IMPACT[self.impact]
+        if self.name:
+            return self.name.capitalize()
         if self.fault is FaultLocation.ENSEMBLE and self.has_lost_quorum:
             return "No quorum"
         return "Unreachable" if self.is_only_unreachable else _TITLE_BY_FAULT.get(self.fault, "Down")
@@ -123,7 +130,9 @@ class Outage:
 
     @property
     def is_only_unreachable(self) -> bool:
-        """Whether all that is known is that zkdash lost its connection."""
+        """Whether nothing proves that other clients were affected."""
+        if self.name:
+            return self.impact is Impact.UNAVAILABLE and self.name == UNREACHABLE
         return self.impact is Impact.UNAVAILABLE and self.rule in STATE_RULES and self.fault not in _TITLE_BY_FAULT
 
     @property

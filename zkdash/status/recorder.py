@@ -28,6 +28,7 @@ from zkdash.store import events as event_rows
 from zkdash.store import incidents as incident_rows
 from zkdash.store import outages as outage_rows
 from zkdash.store.errors import StoreUnavailable
+from zkdash.store.periods import ClusterPeriod
 from zkdash.store.queries import Upsert, find_row, save
 from zkdash.store.rows import Row, from_row, to_row
 from zkdash.store.schema import Connection, outage_progress, outages, watch_periods
@@ -257,6 +258,9 @@ class OutageRecorder(Service):
                     if outage != outage_from_row(row):
                         values |= outage_to_row(outage) | {"revision": progress.revision}
                     await outage_rows.update_if_unchanged(connection, row, values)
+                    if outage.started_at < row["started_at"] and not outage.is_own_fault:
+                        backdated = ClusterPeriod(outage.cluster, outage.started_at, row["started_at"])
+                        await outage_rows.delete_disconnects_inside(connection, backdated)
             await self._announce(progress)
         return len(rows) == _REVIEWS_PER_STEP
 

@@ -1,4 +1,4 @@
-"""Decide the cause of an outage, and whether it was zkdash's own fault, from the evidence so far."""
+"""Decide an outage's name, cause and times, and whether it was zkdash's own fault, from the evidence so far."""
 
 from __future__ import annotations
 
@@ -8,19 +8,18 @@ from zkdash.alerts.incidents import CLUSTER_IS_GONE
 from zkdash.common.spans import MINUTE_MS
 from zkdash.ensemble.server_states import find_states_during
 from zkdash.rules.rule import CauseGroup, Impact
-from zkdash.status.evidence import RESTART_DETECTION_MS, Evidence
+from zkdash.status.dating import date_outage
+from zkdash.status.evidence import FAILURE_DETECTION_MS, RESTART_DETECTION_MS, SILENCE_DETECTION_MS, Evidence
 from zkdash.status.evidence_reader import Sources, add_other_clusters, read_own_evidence
-from zkdash.status.outages import Outage
+from zkdash.status.outages import UNREACHABLE, Outage
 from zkdash.status.story import FaultLocation, Story, explain_outage, list_past_failures
 from zkdash.status.tracker import TrackedOutage
 from zkdash.store.incidents import IncidentFilter
 
 SETTLING_TIME_MS = MINUTE_MS
 """How long after an outage probes may still change its explanation."""
-_SILENCE_DETECTION_MS = 30_000
-"""How much sooner than the session probes may notice silence: about two thirds of the longest usual timeout."""
 _MIN_INTERVAL_MS = 2_000
-_NETWORK_FAULTS = (FaultLocation.UNREACHABLE, FaultLocation.ZKDASH)
+NETWORK_FAULTS = (FaultLocation.UNREACHABLE, FaultLocation.ZKDASH)
 
 
 def plan_next_review(outage: Outage, now: int) -> int | None:
@@ -40,7 +39,7 @@ async def review_cause(sources: Sources, tracked: TrackedOutage, now: int) -> Ou
     outage = tracked.outage
     if tracked.cause_name != CauseGroup.OUTAGE:
         return outage  # the states of the servers don't explain it
-    if tracked.session_event_id is None or outage.impact not in (Impact.UNAVAILABLE, Impact.NONE):
+    if tracked.session_event_id is None:
         return await _add_failed_servers(sources, outage, now)
 
     watched_until = outage.end_as_of(now) if outage.is_unwatched else now
@@ -48,31 +47,51 @@ async def review_cause(sources: Sources, tracked: TrackedOutage, now: int) -> Ou
     evidence = None if event is None else await read_own_evidence(sources, event, watched_until)
     if evidence is None:
         return outage
-    if outage.is_own_fault:
+    if outage.fault is FaultLocation.ZKDASH and outage.is_own_fault and not outage.is_continuation:
         outage = replace(outage, started_at=evidence.start)  # the last review has dated it back
     story = await _explain(sources, outage, evidence)
+    if outage.impact is Impact.NO_WRITES and not _explains_stall(story, outage):
+        return await _add_failed_servers(sources, outage, now)
     if story.whose is FaultLocation.CREDENTIALS:
         return outage  # a later denial has its own record
-    if story.whose is FaultLocation.ZKDASH and _has_trouble_outside(evidence, outage, now):
+
+    is_own_fault = story.whose is FaultLocation.ZKDASH or story.were_others_served
+    if is_own_fault and _has_trouble_outside(evidence, outage, now):
         cause = "The cluster also had a problem while zkdash was connected."
         outage = replace(outage, is_own_fault=False, fault=FaultLocation.UNKNOWN, cause=cause)
         return await _add_failed_servers(sources, outage, now)
-    if story.whose is FaultLocation.ZKDASH and not outage.is_disconnect:
+    if story.whose is not FaultLocation.ZKDASH:
+        outage = date_outage(outage, story, evidence)
+    elif not outage.is_disconnect and not outage.is_continuation:
         # A session is only found to be lost when a pause is over.
         outage = replace(outage, started_at=await sources.blind_periods.find_start(outage.started_at))
     return replace(
         outage,
-        is_own_fault=story.whose is FaultLocation.ZKDASH,
+        is_own_fault=is_own_fault,
         fault=story.whose,
         has_lost_quorum=story.has_lost_quorum,
+        name=_choose_name(outage, story),
         cause=story.sentence,
-        reasons=() if story.whose in _NETWORK_FAULTS else story.further_reasons,  # those name other clusters
+        reasons=() if story.whose in NETWORK_FAULTS else story.further_reasons,  # those name other clusters
     )
+
+
+def _choose_name(outage: Outage, story: Story) -> str:
+    """Keep the first name that the votes have proven: a restart of zkdash, or of a server, doesn't rename an outage."""
+    is_proven = outage.name not in ("", UNREACHABLE)
+    return outage.name if is_proven else story.proven_outage or UNREACHABLE
+
+
+def _explains_stall(story: Story, stall: Outage) -> bool:
+    """Return whether writes stalled with the failure of a server, and didn't just lead to one."""
+    if story.failure is None or story.whose not in (FaultLocation.ENSEMBLE, FaultLocation.ELECTION):
+        return False
+    return stall.is_continuation or story.failure.began_at <= stall.started_at + FAILURE_DETECTION_MS
 
 
 def _has_trouble_outside(session: Evidence, outage: Outage, now: int) -> bool:
     """Return whether a rule found trouble well before the session broke, or well after it was back."""
-    began_earlier = outage.started_at < session.start - _SILENCE_DETECTION_MS
+    began_earlier = outage.started_at < session.start - SILENCE_DETECTION_MS
     return began_earlier or outage.end_as_of(now) > session.until + SETTLING_TIME_MS
 
 

@@ -7,11 +7,13 @@ from typing import NamedTuple
 from zkdash.common.words import capitalise, count, listed
 from zkdash.ensemble.failures import (
     are_all_members_known,
-    count_answering_servers,
     describe_answering_count,
     describe_failed_servers,
     explain_lost_quorum,
+    is_cut_off_from_quorum,
+    summarize_votes,
 )
+from zkdash.ensemble.server_states import QuorumFinding
 from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict, describe_fault_tolerance, shorten_server_names
 
 SERVING_HEALTHS = (Health.HEALTHY, Health.DEGRADED, Health.AT_RISK)
@@ -55,6 +57,8 @@ def explain_servers(ensemble: EnsembleStatus) -> Reason:
             return Reason(start="", point="Writes are stalled", end=details)
         case Health.NO_QUORUM:
             return Reason(*explain_lost_quorum(ensemble))
+        case Health.UNKNOWN if is_cut_off_from_quorum(verdict):
+            return Reason(*explain_lost_quorum(ensemble))
         case Health.AT_RISK:
             details = f": {failed_servers}." if failed_servers else "."
             return Reason(f"{headline}, ", "no fault tolerance left", details)
@@ -81,6 +85,8 @@ def describe_answering_servers(ensemble: EnsembleStatus) -> str:
         subject = "The server" if verdict.voters == 1 else "The only configured server"
         return f"{subject} is up but not serving requests." if answering_count else f"{subject} isn't responding."
 
+    if is_cut_off_from_quorum(verdict) and are_all_members_known(verdict):
+        return f"Unreachable: {describe_answering_count(verdict)}."
     if answering_count == 0:
         return "No server is responding."
     if answering_count == 1:
@@ -94,8 +100,7 @@ def describe_missing_quorum(verdict: Verdict) -> str:
             return "The server is down."
         return "The server isn't responding." if verdict.silent else "The server is up but not serving requests."
 
-    are_enough_up = verdict.quorum_size is not None and count_answering_servers(verdict) >= verdict.quorum_size
-    if are_enough_up or not (verdict.down or verdict.silent):
+    if summarize_votes(verdict) is QuorumFinding.NO_LEADER:
         return "No quorum: no leader has been elected."
     return f"No quorum: {describe_answering_count(verdict)}."
 

@@ -5,12 +5,13 @@ questions are asked in turn, and the first yes locates the fault:
 
 1. Did the servers reject zkdash's credentials? Or was zkdash offline or paused, and nothing proves a failure?
 2. Did no probe reach any server? Then nothing more can be said.
-3. Were all servers silent at the same moment? Unless they turn out to have failed, it may have been the network.
-4. Did the only server of a standalone ZooKeeper fail?
-5. Were so many voters absent that there was no quorum?
-6. Was there an election, or a time without a leader?
-7. Did the server that the session was connected to fail?
-8. Do the probes prove that this server kept serving? Only then it was the connection.
+3. Did the servers that were out of reach turn out to have served other clients meanwhile?
+4. Were all servers silent at the same moment? Unless they turn out to have failed, it may have been the network.
+5. Did the only server of a standalone ZooKeeper fail?
+6. Did the votes find too few servers for a quorum?
+7. Was there an election, or a time without a leader?
+8. Did the server that the session was connected to fail?
+9. Do the probes prove that this server kept serving? Only then it was the connection.
 
 If all answers are no, the story says that zkdash can't tell.
 """
@@ -19,14 +20,16 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from zkdash.common import released_texts
 from zkdash.common.events import Cause, Diagnosis
 from zkdash.common.words import count, listed
-from zkdash.ensemble.server_states import ServerState, ServerStateChange, find_states_at
+from zkdash.ensemble.failures import ProvenOutage
+from zkdash.ensemble.server_states import QuorumFinding, ServerState, ServerStateChange
 from zkdash.status.evidence import (
     FAILURE_DETECTION_MS,
+    MAX_RECONNECT_DELAY_MS,
     MEMBER_STATES,
     RESTART_DETECTION_MS,
     Evidence,
@@ -34,12 +37,21 @@ from zkdash.status.evidence import (
     has_restarted_between_probes,
     summarize_servers,
 )
+from zkdash.status.quorum import (
+    ABSENT_STATES,
+    Snapshot,
+    describe_failures,
+    find_loss_of_quorum,
+    find_worst_snapshot,
+    is_majority_missing,
+    is_service_proven,
+    list_failures,
+    name_outage,
+    take_snapshots,
+)
 
-ABSENT_STATES = {ServerState.DOWN, ServerState.SILENT, ServerState.CLOSING}
-"""The states of a server that takes no part in the ensemble."""
 _REPORTED_FAILURES = {ServerState.DOWN, ServerState.NOT_SERVING, ServerState.READ_ONLY}
 """The failures that zkdash only knows from a response."""
-StatesByServer = Mapping[str, ServerState]
 
 
 class FaultLocation(enum.StrEnum):
@@ -71,7 +83,7 @@ _TITLES = {
 class Story:
     """The explanation of an outage: a sentence that locates the fault, and further ones that give the evidence.
 
-    The names of the fields, except the last, are those of the API.
+    The names of the first four fields are those of the API.
     """
 
     whose: FaultLocation
@@ -79,6 +91,12 @@ class Story:
     why: tuple[str, ...]
     servers: tuple[ServerDuringOutage, ...]
     reasons_repeat_sentence: bool = False
+    proven_outage: ProvenOutage | None = None
+    were_others_served: bool = False
+    """Whether only zkdash was cut off from the servers."""
+    failure: ServerStateChange | None = None
+    """The change of a server that began it, if probes saw one."""
+    recovery: ServerStateChange | None = None
 
     @property
     def further_reasons(self) -> tuple[str, ...]:
@@ -87,7 +105,7 @@ class Story:
 
     @property
     def has_lost_quorum(self) -> bool:
-        return self.whose is FaultLocation.ENSEMBLE and len(self.servers) > 1
+        return self.whose is FaultLocation.ENSEMBLE and self.proven_outage is ProvenOutage.NO_QUORUM
 
     @property
     def title(self) -> str:
@@ -105,6 +123,9 @@ class Fault:
     sentence: str
     reasons: Sequence[str] = ()
     reasons_repeat_sentence: bool = False
+    were_others_served: bool = False
+    failure: ServerStateChange | None = None
+    recovery: ServerStateChange | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,22 +134,29 @@ class Elections:
 
     signs: Sequence[str]
     previous_leader: str | None
+    last_sign: ServerStateChange | None = None
+    """The change that proved the last election."""
 
 
 def explain_outage(evidence: Evidence) -> Story:
     """Explain an outage from its evidence."""
     servers = summarize_servers(evidence)
-    fault = _locate_fault(evidence, servers)
+    snapshots = take_snapshots(evidence, servers)
+    fault = _locate_fault(evidence, servers, snapshots)
     return Story(
         whose=fault.location,
         sentence=fault.sentence,
         why=tuple(fault.reasons),
         servers=servers,
         reasons_repeat_sentence=fault.reasons_repeat_sentence,
+        proven_outage=name_outage(evidence, snapshots),
+        were_others_served=fault.were_others_served,
+        failure=fault.failure,
+        recovery=fault.recovery,
     )
 
 
-def _locate_fault(evidence: Evidence, servers: Sequence[ServerDuringOutage]) -> Fault:
+def _locate_fault(evidence: Evidence, servers: Sequence[ServerDuringOutage], snapshots: Sequence[Snapshot]) -> Fault:
     if any(event.cause is Cause.AUTH_FAILED for event in evidence.session_events):
         return Fault(FaultLocation.CREDENTIALS, "The servers denied access to zkdash.", _quote_session_errors(evidence))
 
@@ -144,14 +172,17 @@ def _locate_fault(evidence: Evidence, servers: Sequence[ServerDuringOutage]) -> 
         sentence = f"The servers' status is unknown because {reason}."
         return Fault(FaultLocation.UNKNOWN, sentence, _quote_session_errors(evidence))
 
-    snapshots = _take_snapshots(evidence, servers)
-    if not is_failure_proven and any(_are_all_silent(snapshot, servers) for snapshot in snapshots):
-        return _blame_network(evidence, servers)
+    if cut := _find_cut(evidence, snapshots):
+        return cut
+    silence = next((snapshot for snapshot in snapshots if _are_all_silent(snapshot, servers)), None)
+    if silence is not None and not is_failure_proven:
+        return _date_fault(_blame_network(evidence, servers), evidence, silence)
 
     first = servers[0]
     is_standalone = len(servers) == 1 and MEMBER_STATES.isdisjoint(first.during)
     if is_standalone and first.has_failed:
-        return Fault(FaultLocation.ENSEMBLE, f"{first.server} {_describe_failure(first)}.")
+        fault = Fault(FaultLocation.ENSEMBLE, f"{first.server} {_describe_failure(first)}.")
+        return _date_fault(fault, evidence, next((each for each in snapshots if each.absent_voters), snapshots[0]))
 
     elections = _find_elections(evidence, servers, until=evidence.until + FAILURE_DETECTION_MS)
     ensemble_fault = _find_ensemble_fault(evidence, servers, snapshots, elections)
@@ -170,17 +201,16 @@ def _describe_missing_probes(*, is_ongoing: bool, was_probed: bool) -> str:
     return "zkdash wasn't probing them at the time"
 
 
-def _take_snapshots(evidence: Evidence, servers: Sequence[ServerDuringOutage]) -> list[StatesByServer]:
-    """Return the states of the servers at the start of the outage and after each change."""
-    since, until = evidence.probes_since, evidence.probes_until
-    change_times = [change.at for change in evidence.changes if since < change.at <= until]
-    names = {server.server for server in servers}
-
-    snapshots: list[StatesByServer] = []
-    for at in (since, *change_times):
-        states = find_states_at(evidence.changes, at)
-        snapshots.append({name: state for name, state in states.items() if name in names})
-    return snapshots
+def _date_fault(fault: Fault, evidence: Evidence, trouble: Snapshot) -> Fault:
+    """Add the last failure that led to a snapshot, and the last change with which the servers were serving again."""
+    failures = list_failures(evidence.changes, trouble.absent_voters, trouble.at)
+    states = dict(trouble.states)
+    recovery = None
+    for change in evidence.changes:
+        if change.server in states and trouble.at < change.at <= evidence.until + FAILURE_DETECTION_MS:
+            states[change.server] = change.now
+            recovery = (recovery or change) if is_service_proven(states) else None
+    return replace(fault, failure=failures[-1] if failures else None, recovery=recovery)
 
 
 # The network
@@ -190,24 +220,44 @@ def _is_failure_proven(servers: Sequence[ServerDuringOutage]) -> bool:
     """Return whether too many voters for a quorum have failed in ways that no problem of zkdash's network explains."""
     voters = [server for server in servers if server.is_voter]
     failed = [voter for voter in voters if voter.restarted or not _REPORTED_FAILURES.isdisjoint(voter.during)]
-    return bool(failed) and _breaks_quorum(failed, voters)
+    return bool(failed) and is_majority_missing(failed, voters)
 
 
-def _are_all_silent(snapshot: StatesByServer, servers: Sequence[ServerDuringOutage]) -> bool:
-    return all(snapshot.get(server.server) is ServerState.SILENT for server in servers if server.was_reached)
+def _find_cut(evidence: Evidence, snapshots: Sequence[Snapshot]) -> Fault | None:
+    """Return the fault if zkdash couldn't reach a quorum, and its servers then proved that they had been serving."""
+    trouble = find_worst_snapshot(snapshots)
+    if trouble is None or evidence.is_ongoing or trouble.at > evidence.start + MAX_RECONNECT_DELAY_MS:
+        return None
+
+    first_responses: dict[str, ServerStateChange] = {}
+    for change in evidence.changes:
+        is_back = change.server in trouble.absent_voters and change.now not in ABSENT_STATES
+        if is_back and trouble.at < change.at <= evidence.until + FAILURE_DETECTION_MS:
+            first_responses.setdefault(change.server, change)
+    witnesses = [name for name, change in sorted(first_responses.items()) if change.kept_serving]
+    if not witnesses or first_responses[witnesses[0]].at < evidence.until - MAX_RECONNECT_DELAY_MS:
+        return None  # or something else kept the session away afterwards
+
+    sentence = "zkdash was cut off from the servers, but they kept serving other clients."
+    reason = f"Transactions or requests on {listed(witnesses)} went on meanwhile, and there was no election."
+    return _date_fault(Fault(FaultLocation.LINK, sentence, [reason], were_others_served=True), evidence, trouble)
+
+
+def _are_all_silent(snapshot: Snapshot, servers: Sequence[ServerDuringOutage]) -> bool:
+    return all(snapshot.states.get(server.server) is ServerState.SILENT for server in servers if server.was_reached)
 
 
 def _blame_network(evidence: Evidence, servers: Sequence[ServerDuringOutage]) -> Fault:
     """Explain why all servers were silent. Where zkdash didn't record being offline, other clusters show it."""
     reached_count = sum(server.was_reached for server in servers)
-    subject = "The only server" if reached_count == 1 else f"All {reached_count} servers"
+    subject = "the only server" if reached_count == 1 else f"all {reached_count} servers"
     if reached_count < len(servers):
-        subject += " that zkdash can reach"
+        subject += " that it could reach"
     comparison = _compare_with_other_clusters(evidence)
 
     if evidence.was_blind is None and evidence.affects_all_ensembles and not evidence.was_alert_delivered:
         sentence = (
-            f"{subject} stopped responding, and so did other clusters at the same time: the problem was on "
+            f"zkdash lost contact with {subject}, and with other clusters at the same time: the problem was on "
             "zkdash's side."
         )
         if evidence.has_hidden_clusters:
@@ -216,7 +266,7 @@ def _blame_network(evidence: Evidence, servers: Sequence[ServerDuringOutage]) ->
         return Fault(FaultLocation.ZKDASH, sentence, [f"{comparison} {watched}."])
 
     hosts = "its host" if reached_count == 1 else "all hosts"
-    sentence = f"{subject} stopped responding. zkdash can't tell a network problem from a failure of {hosts}."
+    sentence = f"zkdash lost contact with {subject}. It can't tell a network problem from a failure of {hosts}."
     return Fault(FaultLocation.UNREACHABLE, sentence, [comparison])
 
 
@@ -238,26 +288,20 @@ def _compare_with_other_clusters(evidence: Evidence) -> str:
 
 
 def _find_ensemble_fault(
-    evidence: Evidence, servers: Sequence[ServerDuringOutage], snapshots: Sequence[StatesByServer], elections: Elections
+    evidence: Evidence, servers: Sequence[ServerDuringOutage], snapshots: Sequence[Snapshot], elections: Elections
 ) -> Fault | None:
     """Return the fault if the ensemble had no quorum or no leader."""
-    voters = [server for server in servers if server.is_voter]
-    without_quorum = [snapshot for snapshot in snapshots if not _may_have_quorum(snapshot, voters)]
-    has_no_quorum_now = evidence.is_ongoing and not _may_have_quorum(snapshots[-1], voters)
     reasons = [*_list_failures(servers), *elections.signs]
+    has_several_voters = sum(server.is_voter for server in servers) > 1
+    loss = find_loss_of_quorum(snapshots)
+    if has_several_voters and loss is not None:
+        sentence = _describe_loss_of_quorum(evidence, loss, snapshots)
+        return _date_fault(Fault(FaultLocation.ENSEMBLE, sentence, reasons), evidence, loss)
 
-    was_interrupted = len(voters) > 1 and bool(without_quorum)
-    if was_interrupted:
-        most_absent = max((_find_absent(voters, snapshot) for snapshot in without_quorum), key=len)
-        absent_now = [voter for voter in voters if voter.current in ABSENT_STATES]
-        if _breaks_quorum(most_absent, voters):
-            if has_no_quorum_now and _breaks_quorum(absent_now, voters):
-                return Fault(FaultLocation.ENSEMBLE, _describe_missing_quorum(absent_now, voters), reasons)
-            return Fault(FaultLocation.ENSEMBLE, _describe_lost_quorum(most_absent, voters), reasons)
-
+    was_interrupted = has_several_voters and any(snapshot.is_interrupted for snapshot in snapshots)
     if not was_interrupted and not elections.signs:
         return None
-    if has_no_quorum_now:
+    if evidence.is_ongoing and snapshots[-1].is_interrupted:
         sentence = "The ensemble has no leader"
     elif elections.signs:
         sentence = "The ensemble elected a leader"
@@ -270,51 +314,29 @@ def _find_ensemble_fault(
 
     sentence += f" after its leader {failed_leader.server} {_describe_past_failure(failed_leader)}."
     is_only_reason = len(reasons) == 1 and not _is_still_failing(failed_leader)
-    return Fault(FaultLocation.ELECTION, sentence, reasons, reasons_repeat_sentence=is_only_reason)
+    failures = [change for change in evidence.changes if change.server == failed_leader.server and change.now.fails]
+    return Fault(
+        FaultLocation.ELECTION,
+        sentence,
+        reasons,
+        reasons_repeat_sentence=is_only_reason,
+        failure=next((change for change in reversed(failures) if _has_ended_leadership(change, evidence)), None),
+        recovery=elections.last_sign,
+    )
 
 
-def _may_have_quorum(snapshot: StatesByServer, voters: Sequence[ServerDuringOutage]) -> bool:
-    if any(state.serves and state is not ServerState.LEADER for state in snapshot.values()):
-        return True  # a follower is connected to a leader with a quorum, even if zkdash can't see that leader
-
-    failing_states = {state for state in ServerState if state.fails}
-    if ServerState.LEADER in snapshot.values():
-        # Silent servers may still follow: a leader without followers soon stops leading.
-        failing_states.discard(ServerState.SILENT)
-    failing = [voter for voter in voters if snapshot.get(voter.server) in failing_states]
-    return not _breaks_quorum(failing, voters)
+def _has_ended_leadership(failure: ServerStateChange, evidence: Evidence) -> bool:
+    return failure.was is ServerState.LEADER and failure.now in ABSENT_STATES and failure.at <= evidence.probes_until
 
 
-def _find_absent(voters: Sequence[ServerDuringOutage], snapshot: StatesByServer) -> list[ServerDuringOutage]:
-    return [voter for voter in voters if snapshot.get(voter.server) in ABSENT_STATES]
-
-
-def _breaks_quorum(absent: Collection[ServerDuringOutage], voters: Collection[ServerDuringOutage]) -> bool:
-    return len(voters) - len(absent) < _quorum_size(voters)
-
-
-def _quorum_size(voters: Collection[ServerDuringOutage]) -> int:
-    return len(voters) // 2 + 1
-
-
-def _describe_missing_quorum(absent: Sequence[ServerDuringOutage], voters: Sequence[ServerDuringOutage]) -> str:
-    are_down = all(voter.current is ServerState.DOWN for voter in absent)
-    return _count_remaining(absent, voters, are_absent_down=are_down)
-
-
-def _describe_lost_quorum(absent: Sequence[ServerDuringOutage], voters: Sequence[ServerDuringOutage]) -> str:
-    were_down = all(ServerState.DOWN in voter.during for voter in absent)
-    return _count_remaining(absent, voters, are_absent_down=were_down)
-
-
-def _count_remaining(
-    absent: Sequence[ServerDuringOutage], voters: Sequence[ServerDuringOutage], *, are_absent_down: bool
-) -> str:
-    """Return "1 of 3 up; quorum needs 2."."""
-    remaining = [voter for voter in voters if voter not in absent]
-    hedge = "" if all(voter.was_reached for voter in remaining) else "At most "
-    state = "up" if are_absent_down else "responding"
-    return f"{hedge}{len(remaining)} of {len(voters)} {state}; quorum needs {_quorum_size(voters)}."
+def _describe_loss_of_quorum(evidence: Evidence, loss: Snapshot, snapshots: Sequence[Snapshot]) -> str:
+    """Name the servers that failed, in order, until the most were absent."""
+    worst = find_worst_snapshot(snapshots) or loss
+    sentence = describe_failures(list_failures(evidence.changes, worst.absent_voters, worst.at))
+    left_alone = sorted(name for name, state in worst.states.items() if state is ServerState.NOT_SERVING)
+    if worst.finding is QuorumFinding.TOO_FEW_RESPONDING and left_alone:
+        return f"{sentence}, which left {listed(left_alone)} without a quorum."
+    return f"{sentence}."
 
 
 def _find_elections(evidence: Evidence, servers: Sequence[ServerDuringOutage], until: int) -> Elections:
@@ -328,6 +350,7 @@ def _find_elections(evidence: Evidence, servers: Sequence[ServerDuringOutage], u
     leader_before_elections = None
     highest_epoch = 0
     signs: list[str] = []
+    last_sign = None
 
     for change in evidence.changes:
         if change.server not in names or change.at > until:
@@ -341,13 +364,14 @@ def _find_elections(evidence: Evidence, servers: Sequence[ServerDuringOutage], u
         names_winner = takes_lead and bool(signs)
         if change.at > evidence.probes_since and (proves_election or names_winner):
             signs.append(_describe_election(change, takes_lead=takes_lead))
+            last_sign = change if proves_election else last_sign
 
         if takes_lead:
             leader = change.server
         if not signs:
             leader_before_elections = leader
         highest_epoch = max(highest_epoch, change.epoch or 0)
-    return Elections(signs, leader_before_elections)
+    return Elections(signs, leader_before_elections, last_sign)
 
 
 def _describe_election(change: ServerStateChange, *, takes_lead: bool) -> str:

@@ -16,7 +16,7 @@ from zkdash.common.events import Cause, EventKind, Severity, State, explain
 from zkdash.common.words import as_sentence
 from zkdash.rules.catalog import get_impact
 from zkdash.rules.rule import Impact
-from zkdash.status.outages import Outage
+from zkdash.status.outages import UNREACHABLE, Outage
 from zkdash.status.story import FaultLocation
 from zkdash.status.uptime import Period
 from zkdash.timeline.events import Event
@@ -275,7 +275,8 @@ class OutageTracker:
             # The event's subject and reason may name znodes.
             cause = f"{as_sentence(format_event_title(replace(event, subject='')))}."
             started_at = find_condition_start(event.reason, event.reason_phrases, fired_at=event.at)
-            return TrackedOutage(replace(outage, started_at=started_at, cause=cause), {key})
+            outage = replace(outage, started_at=started_at, name=event.proven_outage or "", cause=cause)
+            return TrackedOutage(outage, {key})
 
         outage = replace(outage, cause=explain(event.cause, event.reason))
         if event.cause is Cause.AUTH_FAILED:
@@ -331,6 +332,8 @@ def _merge(tracked: TrackedOutage, addition: TrackedOutage) -> None:
     tracked.unseen_since = None
     if not old.is_continuation:
         tracked.outage = replace(old, started_at=min(old.started_at, new.started_at))
+    if new.name and old.name in ("", UNREACHABLE):
+        tracked.outage = replace(tracked.outage, name=new.name)
     if _rank(new) >= _rank(old):
         tracked.session_event_id = tracked.session_event_id or addition.session_event_id
         return

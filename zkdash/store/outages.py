@@ -20,7 +20,16 @@ from zkdash.store.queries import (
     update_rows,
 )
 from zkdash.store.rows import Row
-from zkdash.store.schema import Connection, blind_periods, incidents, outage_progress, outages, runs, watch_periods
+from zkdash.store.schema import (
+    Connection,
+    blind_periods,
+    incidents,
+    outage_notes,
+    outage_progress,
+    outages,
+    runs,
+    watch_periods,
+)
 
 
 class OutageKind(enum.StrEnum):
@@ -248,6 +257,15 @@ async def find_due_for_review(connection: Connection, now: int, limit: int) -> l
 
 async def update_if_unchanged(connection: Connection, row: Row, values: Mapping[str, object]) -> None:
     await update_rows(connection, outages, outages.c.id == row["id"], outages.c.revision == row["revision"], **values)
+
+
+async def delete_disconnects_inside(connection: Connection, period: ClusterPeriod) -> None:
+    """Delete the disconnects that an outage has turned out to include, unless somebody has written a note on them."""
+    is_inside = and_(outages.c.started_at >= period.since, outages.c.ended_at.between(period.since, period.until))
+    has_note = select(outage_notes.c.id).where(outage_notes.c.outage_id == outages.c.id).exists()
+    await connection.execute(
+        delete(outages).where(outages.c.cluster == period.cluster, is_inside, ~_HAS_IMPACT, ~has_note)
+    )
 
 
 async def find_changed_clusters(connection: Connection, after_revision: int) -> set[str]:

@@ -217,6 +217,7 @@ outages = _table_with_ids(
         Column(name, Boolean, nullable=False, server_default=sa.false())
         for name in ("has_lost_quorum", "is_planned", "is_continuation", "is_continued")
     ),
+    Column("name", Text, nullable=False, server_default=""),
     # What an operator has said about it. Only the team reads the reason.
     *(Column(name, Text, nullable=False, server_default="") for name in ("mark", "mark_reason", "marked_by")),
     Column("marked_at", BigInteger),
@@ -363,6 +364,9 @@ server_changes = _table_with_ids(
     Column("restarted", Boolean, nullable=False),
     Column("epoch", BigInteger),
     *_columns(Text, "version", "why"),
+    Column("since", BigInteger),
+    Column("quorum", Text, nullable=False, server_default=""),
+    Column("kept_serving", Boolean, nullable=False, server_default=sa.false()),
     Index(None, "cluster", "server", "at"),
     Index(None, "cluster", "at"),
 )

@@ -102,7 +102,7 @@ def test_two_of_three_servers_down_is_a_lost_quorum() -> None:
         )
     )
     assert story.whose is FaultLocation.ENSEMBLE
-    assert story.sentence == "1 of 3 up; quorum needs 2."
+    assert story.sentence == "zk1 and the leader zk2 stopped."
 
 
 NO_QUORUM = [
@@ -115,14 +115,14 @@ NO_QUORUM = [
 @pytest.mark.parametrize(
     ("changes", "sentence"),
     [
-        (NO_QUORUM, "1 of 3 up; quorum needs 2."),
+        (NO_QUORUM, "zk1 and the leader zk2 stopped."),
         (
             [
                 *NO_QUORUM,
                 change(5, "zk2", ServerState.DOWN, ServerState.LEADER),
                 change(5, "zk3", ServerState.NOT_SERVING, ServerState.FOLLOWER),
             ],
-            "1 of 3 up; quorum needs 2.",
+            "zk1 and the leader zk2 stopped.",
         ),
         (
             NO_QUORUM[:1],
@@ -178,7 +178,7 @@ def test_standalone_server_beside_an_ensemble_is_ignored(removed: bool) -> None:
         )
     )
     assert story.whose is FaultLocation.ENSEMBLE
-    assert story.sentence == "0 of 3 up; quorum needs 2."
+    assert story.sentence == "zk1, the leader zk2 and zk3 stopped."
     assert [one.server for one in story.servers] == ["zk1", "zk2", "zk3"]
     assert not any("zk9" in reason for reason in story.why)
 
@@ -278,7 +278,7 @@ def test_sentence_for_a_single_server_is_singular() -> None:
     silent = change(1, "zk1", ServerState.STANDALONE, ServerState.SILENT)
     story = explain_outage(evidence(silent, first={"zk1": ServerState.STANDALONE}, other_clusters={"prod-2": "prod-2"}))
     assert story.sentence == (
-        "The only server stopped responding. zkdash can't tell a network problem from a failure of its host."
+        "zkdash lost contact with the only server. It can't tell a network problem from a failure of its host."
     )
     assert story.why == ("1 other cluster wasn't affected.",)
 
@@ -430,7 +430,7 @@ def fall_silent(*servers: str) -> list[ServerStateChange]:
 
 def test_silence_is_only_claimed_of_servers_that_zkdash_can_reach() -> None:
     story = explain_outage(evidence(*fall_silent("zk1", "zk2"), first=LEADING | {"zk3": ServerState.NOT_REACHABLE}))
-    assert story.sentence.startswith("All 2 servers that zkdash can reach stopped responding.")
+    assert story.sentence.startswith("zkdash lost contact with all 2 servers that it could reach.")
 
 
 @pytest.mark.parametrize(
@@ -447,8 +447,8 @@ def test_silent_majority_is_not_called_down() -> None:
     changes = [*fall_silent("zk1", "zk2"), change(2, "zk3", ServerState.FOLLOWER, ServerState.NOT_SERVING)]
     ongoing = explain_outage(evidence(*changes, transitions=(SUSPENDED, LOST)))
     over = explain_outage(evidence(*changes))
-    assert ongoing.sentence == "1 of 3 responding; quorum needs 2."
-    assert over.sentence == "1 of 3 responding; quorum needs 2."
+    sentence = "zk1 and the leader zk2 stopped responding, which left zk3 without a quorum."
+    assert ongoing.sentence == over.sentence == sentence
 
 
 def test_no_election_is_claimed_without_a_sign_of_it() -> None:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 from zkdash.common.events import Cause, EventKind, State
 from zkdash.ensemble.server_states import ServerState, ServerStateChange
 from zkdash.status.evidence import Evidence
@@ -28,8 +30,11 @@ def change(
     *,
     restarted: bool = False,
     epoch: int | None = 4,
+    since_s: float | None = None,
+    **others: Any,
 ) -> ServerStateChange:
-    return ServerStateChange("prod", server, T0 + round(at_s * 1000), was, now, restarted, epoch)
+    since = None if since_s is None else T0 + round(since_s * 1000)
+    return ServerStateChange("prod", server, T0 + round(at_s * 1000), was, now, restarted, epoch, since=since, **others)
 
 
 def evidence(

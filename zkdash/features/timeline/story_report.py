@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from zkdash.common.events import CAUSE_WORDS, Cause, EventKind, State
+from zkdash.ensemble.failures import ProvenOutage
 from zkdash.ensemble.server_states import ServerState, ServerStateChange, find_resumed_leaders
 from zkdash.status.evidence import (
     EphemeralCounts,
@@ -14,6 +15,8 @@ from zkdash.status.evidence import (
     hide_other_clusters,
 )
 from zkdash.status.evidence_reader import METRICS_WINDOW_MS, Sources, add_other_clusters, read_own_evidence
+from zkdash.status.outages import Outage
+from zkdash.status.review import NETWORK_FAULTS
 from zkdash.status.story import Story, explain_outage
 from zkdash.timeline.events import Event
 from zkdash.timeline.wording import describe_event
@@ -135,6 +138,15 @@ async def read_report(sources: Sources, event: Event, visible: Collection[str], 
     ephemerals = await _read_ephemeral_counts(sources.history, event.cluster, evidence)
     evidence = replace(evidence, ephemerals=ephemerals)
     return StoryReport(event, evidence, explain_outage(evidence))
+
+
+def take_cause_from_record(story: Story, record: Outage) -> Story:
+    """Return the story with the conclusion of the outage's review, which has more evidence than one session."""
+    if record.fault is story.whose and record.fault in NETWORK_FAULTS:
+        return story  # its reasons name the other clusters that the reader may see, which a record can't
+    proven_outage = ProvenOutage.NO_QUORUM if record.has_lost_quorum else None
+    why = story.why if record.cause == story.sentence and not record.reasons else record.reasons
+    return replace(story, whose=record.fault, sentence=record.cause, why=why, proven_outage=proven_outage)
 
 
 async def _read_ephemeral_counts(history: HistoryService, cluster: str, evidence: Evidence) -> EphemeralCounts | None:

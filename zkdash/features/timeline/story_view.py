@@ -37,6 +37,10 @@ async def require_report(request: web.Request) -> StoryReport:
     if report is None:
         raise web.HTTPNotFound(text="This event isn't part of an outage.")
 
+    record = await visible.outages.find_of_event(event)
+    if record is not None:
+        report = replace(report, story=story_report.take_cause_from_record(report.story, record))
+
     redacted_events = tuple(map(visible.reader.redact_event, report.evidence.rule_events))
     evidence = replace(report.evidence, rule_events=redacted_events)
     period = Period(evidence.start, evidence.until)

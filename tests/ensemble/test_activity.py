@@ -1,0 +1,73 @@
+"""What a server's next response proves about the time in which zkdash couldn't reach it, and when that began."""
+
+from dataclasses import replace
+
+import pytest
+
+from zkdash.ensemble.samples import Sample, ServerRole
+from zkdash.ensemble.server_states import advance_server_status
+from zkdash.zookeeper.admin import Command, CommandFailure, FailureReason
+
+EPOCH = 4 << 32
+
+
+def response(at_s, *, transactions, packets, connections=5, epoch=EPOCH):
+    metrics = {"packets_received": packets, "num_alive_connections": connections}
+    return Sample("a", "zk1", at_s * 1000, True, role=ServerRole.LEADER, zxid=epoch + transactions, metrics=metrics)
+
+
+def timeout(at_s, *, took_s=4):
+    refusal = CommandFailure("zk1", Command.SRVR, FailureReason.SILENT, "timed out")
+    return Sample("a", "zk1", at_s * 1000, False, refusal=refusal, took_ms=took_s * 1000)
+
+
+def find_last_change(samples):
+    status = change = None
+    for sample in samples:
+        status, change = advance_server_status(status, sample)
+    return change
+
+
+def is_back(*, rate, gap_s=30, growth, reads=0, read_growth=0, connections=5, **others):
+    """A server with so many transactions and reads a second is out of reach after 100 s, and then responds again."""
+    before = [
+        response(at, transactions=rate * at, packets=(rate + reads) * at, connections=connections)
+        for at in range(0, 101, 2)
+    ]
+    packets = (rate + reads) * 100 + growth + read_growth
+    back = response(100 + gap_s, transactions=rate * 100 + growth, packets=packets, **others)
+    return find_last_change([*before, timeout(106), back])
+
+
+@pytest.mark.parametrize(
+    ("situation", "kept_serving"),
+    [
+        pytest.param({"rate": 30, "growth": 900}, True, id="writes went on"),
+        pytest.param({"rate": 0, "growth": 0, "reads": 50, "read_growth": 1500}, True, id="reads went on"),
+        pytest.param({"rate": 30, "growth": 8}, False, id="frozen"),
+        pytest.param({"rate": 5000, "growth": 12_000}, False, id="frozen, and busy again before the next probe"),
+        pytest.param({"rate": 1, "growth": 3000, "connections": 1000}, False, id="frozen, then sessions expire"),
+        pytest.param({"rate": 30, "growth": 300}, False, id="frozen for most of the time"),
+        pytest.param({"rate": 0, "growth": 2}, False, id="idle"),
+        pytest.param({"rate": 30, "growth": 900, "epoch": 5 << 32}, False, id="election"),
+        pytest.param({"rate": 30, "growth": 900, "read_growth": -3500}, False, id="restart"),
+        pytest.param({"rate": 500, "growth": 4000, "gap_s": 8}, False, id="too brief to tell"),
+    ],
+)
+def test_only_usual_activity_proves_that_others_were_served(situation, kept_serving):
+    assert is_back(**situation).kept_serving is kept_serving
+
+
+def test_nothing_is_proven_without_knowing_what_is_usual():
+    first = response(0, transactions=0, packets=0)
+    samples = [first, replace(first, at=2000), timeout(6), response(40, transactions=900, packets=900)]
+    assert not find_last_change(samples).kept_serving
+
+
+@pytest.mark.parametrize(
+    ("failure", "since_ms"), [(timeout(16), 11_000), (timeout(12, took_s=0), 11_000), (timeout(74), 68_500)]
+)
+def test_failure_is_dated_between_the_last_response_and_the_next_request(failure, since_ms):
+    last = response(10, transactions=0, packets=0)
+    stale_full_sample = replace(last, at=11_900, full=True)
+    assert find_last_change([last, stale_full_sample, failure]).since == since_ms

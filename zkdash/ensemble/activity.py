@@ -1,0 +1,63 @@
+"""Tell from a server's counters whether it served other clients while zkdash couldn't reach it. Pure.
+
+Its uptime doesn't tell, because that of a frozen server is unbroken, too. Neither does just any growth of a counter: a
+server that thaws expires sessions, and processes the requests that have been waiting.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from zkdash.ensemble.samples import Sample
+
+_BASELINE_MS = 30_000
+_MIN_BASELINE_MS = 4_000
+_MIN_GAP_MS = 10_000
+"""In a shorter gap, what happened between a thaw and the next probe could pass for the usual activity."""
+_BURST_PER_CONNECTION = 10
+_MIN_BURST = 50
+"""With the line above: how much a counter may grow in the moment of a thaw. Other servers' sessions count, too."""
+
+
+class Activity(NamedTuple):
+    """A server's last response, and two earlier ones of the same epoch, from which its usual activity follows."""
+
+    oldest: Sample
+    older: Sample
+    last: Sample
+
+
+def advance_activity(activity: Activity | None, sample: Sample) -> Activity:
+    """Add the cheap sample of a serving server."""
+    if activity is None or not _is_comparable(activity.last, sample):
+        return Activity(sample, sample, sample)
+    if sample.at - activity.older.at > _BASELINE_MS:
+        return Activity(activity.older, sample, sample)
+    return Activity(activity.oldest, activity.older, sample)
+
+
+def has_kept_serving(activity: Activity, sample: Sample) -> bool:
+    """Return whether transactions or requests went on, at half their usual rate or more, since the last response."""
+    oldest, _, last = activity
+    baseline_ms, gap_ms = last.at - oldest.at, sample.at - last.at
+    if baseline_ms < _MIN_BASELINE_MS or gap_ms < _MIN_GAP_MS or not _is_comparable(last, sample):
+        return False
+
+    burst = _MIN_BURST + _BURST_PER_CONNECTION * last.metrics.get("num_alive_connections", 0)
+    for first, before, after in zip(*map(_read_counters, (oldest, last, sample)), strict=True):
+        if first is None or before is None or after is None:
+            continue
+        usual_growth = (before - first) * gap_ms / baseline_ms
+        if after - before > usual_growth / 2 + burst:
+            return True
+    return False
+
+
+def _read_counters(sample: Sample) -> tuple[float | None, float | None]:
+    return sample.zxid, sample.metrics.get("packets_received")
+
+
+def _is_comparable(before: Sample, after: Sample) -> bool:
+    """Return whether there is no sign of an election or a restart between two samples."""
+    has_counted_on = after.metrics.get("packets_received", 0) >= before.metrics.get("packets_received", 0)
+    return has_counted_on and before.role is after.role and before.epoch == after.epoch

@@ -44,7 +44,8 @@ class Observed:
         return max(own, key=lambda gap: gap[1] - gap[0], default=(episode.start, episode.start))
 
     def find_records(self, episode: Episode) -> list[dict[str, Any]]:
-        return [one for one in self.records if get_span(one)[0] < episode.end and get_span(one)[1] > episode.start]
+        """Return those that began in an episode. Probes may date one a moment before its cause."""
+        return [one for one in self.records if episode.start <= get_span(one)[0] + EDGE_ERROR_S < episode.end]
 
     def find_titles(self, episode: Episode) -> list[str]:
         return [title for at, title in self.titles if episode.start <= at < episode.end]

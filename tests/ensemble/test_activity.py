@@ -58,6 +58,13 @@ def test_only_usual_activity_proves_that_others_were_served(situation, kept_serv
     assert is_back(**situation).kept_serving is kept_serving
 
 
+@pytest.mark.parametrize(("uptime_s", "kept_serving"), [(500, True), (20, False)])
+def test_uptime_rules_out_an_election_if_the_response_has_no_zxid(uptime_s, kept_serving):
+    before = [response(at, transactions=30 * at, packets=30 * at) for at in (0, 2, 10)]
+    from_mntr = replace(response(40, transactions=0, packets=1200), zxid=None, uptime_ms=uptime_s * 1000)
+    assert find_last_change([*before, timeout(16), from_mntr]).kept_serving is kept_serving
+
+
 def test_nothing_is_proven_without_knowing_what_is_usual():
     first = response(0, transactions=0, packets=0)
     samples = [first, replace(first, at=2000), timeout(6), response(40, transactions=900, packets=900)]

@@ -60,4 +60,8 @@ def _read_counters(sample: Sample) -> tuple[float | None, float | None]:
 def _is_comparable(before: Sample, after: Sample) -> bool:
     """Return whether there is no sign of an election or a restart between two samples."""
     has_counted_on = after.metrics.get("packets_received", 0) >= before.metrics.get("packets_received", 0)
-    return has_counted_on and before.role is after.role and before.epoch == after.epoch
+    if after.epoch is None:  # mntr has none, but an election resets the uptime
+        is_same_epoch = (after.uptime_ms or 0) >= after.at - before.at
+    else:
+        is_same_epoch = before.epoch == after.epoch
+    return has_counted_on and before.role is after.role and is_same_epoch

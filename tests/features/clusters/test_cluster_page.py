@@ -368,7 +368,7 @@ def test_an_address_of_another_ensemble_is_named_and_not_counted() -> None:
     ("servers", "known", "sentence"),
     [
         ("not serving", "members not listed", "The only configured server is up but not serving requests."),
-        ("not serving, 2 × silent", "", "1 server is up but not serving requests."),
+        ("not serving, 2 × silent", "", "Unreachable: 1 of 3 responding; quorum needs 2."),
         ("2 × not serving", "member types unknown; 3 servers vote", "2 servers are up but not serving requests."),
         ("3 × silent", "", "No server is responding."),
     ],

@@ -225,12 +225,14 @@ class StoryLineJson(Fields, source=StoryLine):
 class StoryJson(Fields, source=Story):
     """The explanation of an outage, based on zkdash's own session and on the servers' responses to probes.
 
+    Its cause is that of the outage's record.
+
     from: When the outage started.
     to: When it ended; null while it's ongoing.
     event_id: The id of the requested event.
     cluster: The cluster's name.
     whose: Where the fault was. link: the connection between zkdash and the cluster. server: the server that zkdash was
-        connected to. ensemble: there was no quorum. election: there was briefly no leader. unreachable: the
+        connected to. ensemble: too few servers were left. election: there was briefly no leader. unreachable: the
         network, or all servers at once. zkdash: its own network.
     title: A human-readable form of `whose`.
     sentence: The conclusion, in one sentence.

@@ -2,6 +2,8 @@
 #
 #   rule_files: [zkdash.rules.yml]
 #
+# During planned maintenance of a whole cluster, only damaged or lost data is reported about it.
+#
 # Tested by: promtool test rules tests/data/zkdash.rules.test.yml
 groups:
   - name: zkdash
@@ -10,12 +12,14 @@ groups:
       - alert: ZooKeeperClusterLost
         expr: zkdash_cluster_state{state="LOST"} == 1
           unless ignoring (state, level) zkdash_cluster_status{level="connecting"} == 1
+          unless on (cluster) zkdash_cluster_status{level="maintenance"} == 1
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.cluster }}: zkdash's session is LOST"
           description: "No server of {{ $labels.cluster }} has responded to zkdash within the session timeout."
       - alert: ZooKeeperServerDown
         expr: zkdash_server_up == 0
+          unless on (cluster) zkdash_cluster_status{level="maintenance"} == 1
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -23,6 +27,7 @@ groups:
           description: "Look at the machine and the process of the server, and at its log."
       - alert: ZooKeeperQuorumAtRisk
         expr: zkdash_cluster_may_fail <= 0 and on (cluster) zkdash_cluster_servers >= 3
+          unless on (cluster) zkdash_cluster_status{level="maintenance"} == 1
         for: 30s
         labels: {severity: warning}
         annotations:
@@ -30,6 +35,7 @@ groups:
           description: "Look at the servers that don't serve."
       - alert: ZooKeeperNoQuorum
         expr: zkdash_cluster_health{health="no-quorum"} == 1
+          unless on (cluster) zkdash_cluster_status{level="maintenance"} == 1
         for: 10s
         labels: {severity: critical}
         annotations:
@@ -37,6 +43,7 @@ groups:
           description: "Clients can't write. Check the server logs and the network between the servers."
       - alert: ZooKeeperWritesStuck
         expr: min by (cluster) (zkdash_cluster_writes_answered) == 0
+          unless on (cluster) zkdash_cluster_status{level="maintenance"} == 1
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.cluster }}: writes stalled"
@@ -56,6 +63,7 @@ groups:
           description: "The cluster's page in zkdash shows the cause and the next step."
       - alert: ZooKeeperElection
         expr: sum by (cluster) (increase(zkdash_server_elections_total[5m])) > 0
+          unless on (cluster) max_over_time(zkdash_cluster_status{level="maintenance"}[5m]) == 1
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.cluster }}: a leader was elected"
@@ -63,6 +71,7 @@ groups:
       # The current average latency. Servers before 3.6 report only the average since they began to serve.
       - alert: ZooKeeperLatencyHigh
         expr: zkdash_server_latency_average_seconds > 0.1
+          unless on (cluster) zkdash_cluster_status{level="maintenance"} == 1
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -70,6 +79,7 @@ groups:
           description: "Check outstanding requests, fsync time and the busiest clients."
       - alert: ZooKeeperOutstandingRequests
         expr: zkdash_server_outstanding_requests > 20
+          unless on (cluster) zkdash_cluster_status{level="maintenance"} == 1
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -77,6 +87,7 @@ groups:
           description: "Check fsync time, CPU and the busiest clients."
       - alert: ZooKeeperFsyncSlow
         expr: rate(zkdash_server_fsync_seconds_total[1m]) > 0.1
+          unless on (cluster) zkdash_cluster_status{level="maintenance"} == 1
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -84,12 +95,14 @@ groups:
           description: "Check the dataLogDir disk, and what else is writing to it."
       - alert: ZooKeeperConnectionsRejected
         expr: increase(zkdash_server_connections_rejected_total[5m]) > 0
+          unless on (cluster) max_over_time(zkdash_cluster_status{level="maintenance"}[5m]) == 1
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.cluster }}: {{ $labels.server }} is rejecting connections"
           description: "Check connections per client address against maxClientCnxns."
       - alert: ZooKeeperFileDescriptors
         expr: zkdash_server_open_files / zkdash_server_open_files_limit > 0.85
+          unless on (cluster) zkdash_cluster_status{level="maintenance"} == 1
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -106,6 +119,7 @@ groups:
         expr: >-
           increase(zkdash_server_unrecoverable_errors_total[5m]) > 0
           unless on (cluster) increase(zkdash_server_elections_total[5m]) > 0
+          unless on (cluster) max_over_time(zkdash_cluster_status{level="maintenance"}[5m]) == 1
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.cluster }}: unrecoverable error on {{ $labels.server }}"

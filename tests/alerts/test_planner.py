@@ -405,6 +405,27 @@ def test_incident_is_notified_when_its_silence_ends() -> None:
     assert story.why[2] == "it resolved while silenced by ada"
 
 
+MAINTENANCE = replace(silence(0, 600, clusters=("a",)), is_maintenance=True)
+
+
+def test_loss_is_sent_if_it_outlasts_a_maintenance_by_more_than_a_reconnect() -> None:
+    assert Story(silences=(MAINTENANCE,)).lose("a").at(604).regain("a").at(HOUR).told == []
+    assert Story(silences=(MAINTENANCE,)).lose("a").at(HOUR).told == [(605, "ops", "firing", ["a lost"])]
+
+
+def test_alerts_of_a_planned_outage_get_time_to_resolve_after_the_maintenance() -> None:
+    def back_just_in_time() -> Story:
+        return Story(silences=(MAINTENANCE,)).lose("a").see(stuck()).at(599).regain("a")
+
+    assert back_just_in_time().at(608).see(stuck(fires=False)).at(HOUR).told == []
+    assert back_just_in_time().at(HOUR).told == [(610, "ops", "firing", ["a sync-timeout"])]
+
+
+def test_loss_that_begins_after_a_maintenance_is_sent_at_once() -> None:
+    story = Story(silences=(MAINTENANCE,)).lose("a").at(500).regain("a").at(601).lose("a").at(HOUR)
+    assert story.told == [(601, "ops", "firing", ["a lost"])]
+
+
 def test_resolved_notice_is_sent_despite_a_later_silence() -> None:
     story = Story(silences=(silence(10, 600, clusters=("a",)),)).lose("a").at(300).regain("a").at(HOUR)
     assert story.kinds == [(0, "firing"), (300, "resolved")]

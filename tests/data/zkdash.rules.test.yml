@@ -106,6 +106,28 @@ tests:
         eval_time: 15s
         exp_samples: [{labels: '{cluster="dead"}', value: 2}]
   - interval: 1m
+    name: maintenance mutes its own cluster until it ends, and its election isn't reported afterwards
+    input_series:
+      - {series: 'zkdash_cluster_status{cluster="planned",level="maintenance"}', values: '1 1 1 1 0 0 0 0 0 0'}
+      - {series: 'zkdash_cluster_state{cluster="planned",state="LOST"}', values: '1x9'}
+      - {series: 'zkdash_cluster_health{cluster="planned",health="no-quorum"}', values: '1x9'}
+      - {series: 'zkdash_cluster_writes_answered{cluster="planned",check="sync"}', values: '0x9'}
+      - {series: 'zkdash_server_up{cluster="planned",server="zk1"}', values: '0x9'}
+      - {series: 'zkdash_server_elections_total{cluster="planned",server="zk2"}', values: '0 0 1x7'}
+      - {series: 'zkdash_cluster_status{cluster="neighbour",level="maintenance"}', values: '0x9'}
+      - {series: 'zkdash_cluster_state{cluster="neighbour",state="LOST"}', values: '1x9'}
+    promql_expr_test:
+      - expr: count(ALERTS{cluster!=""}) by (cluster)
+        eval_time: 3m
+        exp_samples: [{labels: '{cluster="neighbour"}', value: 1}]
+      - expr: count(ALERTS{alertstate="firing",cluster="planned"}) by (alertname)
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="ZooKeeperClusterLost"}', value: 1}
+          - {labels: '{alertname="ZooKeeperNoQuorum"}', value: 1}
+          - {labels: '{alertname="ZooKeeperServerDown"}', value: 1}
+          - {labels: '{alertname="ZooKeeperWritesStuck"}', value: 1}
+  - interval: 1m
     name: zkdash is absent when its last replica is gone, but not during a restart
     input_series:
       - {series: 'zkdash_build_info{instance="a"}', values: '1 stale'}

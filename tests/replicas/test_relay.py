@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
+from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -84,8 +85,9 @@ async def test_changes_reach_other_replicas_immediately(
     await other.alerts.actions.acknowledge(incident.id, "Ada")
     await until(lambda: [group.first.acknowledged_by for group in first.alerts.current.get("a").groups] == ["Ada"])
     silence = SilenceDraft(Matchers(clusters=("a",)), "maintenance", "Ada", ends_at=now_ms() + 3_600_000)
-    await other.alerts.actions.add_silence(silence)
+    await other.alerts.actions.add_silence(replace(silence, is_maintenance=True))
     await until(lambda: first.alerts.current.get("a").silence is not None)
+    await until(lambda: all(each.alerts.current.get("a").maintenance_silences for each in (first, other)))
 
     session, secret = await first.access.sessions.begin("ada", (), "none", lifetime_s=3600.0)
     await other.access.sessions.cache_from_store(secret)

@@ -275,6 +275,10 @@ class ShareLinks:
         rows = await self._store.read(access.find_shares, made_by, now_ms(), MAX_LINKS_LISTED, self._normalize)
         return list(map(self._from_row, rows))
 
+    async def list_team_views(self) -> list[ShareLink]:
+        """Return everybody's team views that have neither expired nor been revoked."""
+        return list(map(self._from_row, await self._store.read(access.find_team_views, now_ms())))
+
     async def opened(self, share: ShareLink) -> None:
         """Count a visit. While the store can't be written, it's counted in memory."""
         self._unsaved_visits[share.id] += 1

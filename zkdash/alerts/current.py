@@ -52,6 +52,8 @@ class ClusterAlerts:
     """The open incidents that silences mute."""
     maintenance_silences: tuple[Silence, ...] = ()
     """The active silences of this cluster that are planned maintenance, whatever covers its neighbours."""
+    scheduled_maintenance: tuple[Silence, ...] = ()
+    """Those that start later or recur, whether they are active or not."""
 
     @property
     def has_undelivered_critical_alert(self) -> bool:
@@ -117,6 +119,7 @@ def summarize_by_cluster(
         )
     worsening_clusters = find_worsening_clusters(predicted_incidents, alerts.incidents, cluster_lookup)
     active_silences = [silence for silence in context.silences if silence.is_active(context.now)]
+    scheduled_silences = [silence for silence in context.silences if silence.window or silence.starts_at > context.now]
     silenced_ids = {
         incident.id
         for incident in alerts.incidents
@@ -132,11 +135,8 @@ def summarize_by_cluster(
             silence=full_silences[0] if full_silences else None,
             partial_silences=tuple(partial_silences),
             is_about_to_worsen=cluster in worsening_clusters,
-            maintenance_silences=tuple(
-                _hide_reason_if_for_other_clusters(silence, cluster)
-                for silence in active_silences
-                if silence.is_maintenance and silence.matchers.matches_cluster(cluster, cluster_lookup.label(cluster))
-            ),
+            maintenance_silences=_select_maintenance(active_silences, cluster, cluster_lookup),
+            scheduled_maintenance=_select_maintenance(scheduled_silences, cluster, cluster_lookup),
         )
         if incidents:
             notifications = _select_notifications(alerts, {incident.id for incident in incidents})
@@ -200,6 +200,14 @@ def _is_whole_cluster_covered(
         return all(find_silences_of_incident(unlimited, incident, cluster_lookup) for incident in incidents)
     sibling_clusters = (cluster, *cluster_lookup.clusters_on_same_ensemble(cluster))
     return bool(find_silences_of_clusters(unlimited, sibling_clusters, cluster_lookup))
+
+
+def _select_maintenance(silences: Iterable[Silence], cluster: str, lookup: ClusterLookup) -> tuple[Silence, ...]:
+    return tuple(
+        _hide_reason_if_for_other_clusters(silence, cluster)
+        for silence in silences
+        if silence.is_maintenance and silence.matchers.matches_cluster(cluster, lookup.label(cluster))
+    )
 
 
 def _hide_reason_if_for_other_clusters(silence: Silence, cluster: str) -> Silence:

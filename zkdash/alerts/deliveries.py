@@ -224,7 +224,7 @@ class Notification:
     """A route's notification about an incident. Times are UTC ms.
 
     `since` is when its waiting times start, `next_at` when to check it again. `why` says what it waits for or why
-    nothing was sent; `muted` is what holds it back (held, inhibited, silenced, off-hours), empty for nothing.
+    nothing was sent; `muted` is what holds it back (held, inhibited, silenced, maintenance, off-hours), if anything.
     `group_id` is the delivery that first included the incident. `thread` identifies the problem at a pager, and only
     changes there if the severity rises. `severity` and `acknowledged_at` are those that the receiver last got.
     """

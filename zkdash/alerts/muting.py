@@ -15,6 +15,7 @@ from zkdash.config.alerts import AlertConfig
 HELD = "held"
 INHIBITED = "inhibited"
 SILENCED = "silenced"
+MAINTENANCE = "maintenance"
 OFF_HOURS = "off-hours"
 
 MAX_HOLD_MS = 5 * 60_000
@@ -96,7 +97,8 @@ def _build_silence_mute(silences: Sequence[Silence], now: int) -> Mute:
     # Not everybody who sees the incident may read a silence's reason, or know who has silenced another cluster.
     reason = f"silenced by {silences[0].author}" if len(silences) == 1 else "silenced"
     ends = [end for silence in silences if (end := silence.until(now)) is not None]
-    return Mute(SILENCED, reason, until=min(ends, default=None), silence_ids=tuple(silence.id for silence in silences))
+    kind = MAINTENANCE if any(silence.is_maintenance for silence in silences) else SILENCED
+    return Mute(kind, reason, until=min(ends, default=None), silence_ids=tuple(silence.id for silence in silences))
 
 
 def _find_hold(incident: Incident, context: PlanningContext) -> Mute | None:

@@ -22,6 +22,7 @@ from typing import Any
 from zkdash.alerts.causes import get_group_key, is_consequence_of, is_news
 from zkdash.alerts.deliveries import OPEN_STATES, DeliveryKind, Notification, NotificationState
 from zkdash.alerts.incidents import (
+    CLUSTER_IS_GONE,
     NOTIFIED_LATE_SUFFIX,
     SESSION_LOSS_RULES,
     SESSION_REPLACED,
@@ -31,8 +32,9 @@ from zkdash.alerts.incidents import (
     IncidentKey,
     list_equivalent_rules,
 )
-from zkdash.alerts.muting import HELD, INHIBITED, OFF_HOURS, Mute, PlanningContext, find_mute
+from zkdash.alerts.muting import HELD, INHIBITED, MAINTENANCE, OFF_HOURS, Mute, PlanningContext, find_mute
 from zkdash.alerts.notifiers import can_acknowledge, is_pager
+from zkdash.alerts.silences import MAINTENANCE_GRACE_MS
 from zkdash.common.events import Severity
 from zkdash.common.sentences import Sentence, to_phrases
 from zkdash.config.alerts import AlertConfig
@@ -360,7 +362,7 @@ def _decide_first_message(candidate: _Candidate, route: AlertConfig, context: Pl
     group_wait_ms = 0 if is_escalation else get_group_wait_ms(route, incident)
     delay_ms = must_last_ms + group_wait_ms
 
-    delay_started_at = _find_start_of_delay(candidate.notification, delay_ms, context)
+    delay_started_at = _find_start_of_delay(candidate, delay_ms, context)
     due_at = delay_started_at + delay_ms
     candidate = candidate.with_notification(since=delay_started_at, muted="", why="")
 
@@ -402,17 +404,20 @@ def _decide_first_message(candidate: _Candidate, route: AlertConfig, context: Pl
     return replace(candidate, kind_to_send=kind, due_at=due_at, batch_key=f"group wait of {group_wait_ms} ms")
 
 
-def _find_start_of_delay(notification: Notification, delay_ms: int, context: PlanningContext) -> int:
-    """After an outage or a hold, it's unknown whether the problem lasted, so the delay starts over."""
+def _find_start_of_delay(candidate: _Candidate, delay_ms: int, context: PlanningContext) -> int:
+    """After an outage, a maintenance or a hold, it's unknown whether the problem lasted, so the delay starts over."""
+    notification = candidate.notification
     unmuted_at = None
-    if notification.muted == INHIBITED:
+    if notification.muted in (INHIBITED, MAINTENANCE):
         unmuted_at = context.now
     elif notification.muted == HELD:
         unmuted_at = context.watching_since
     if unmuted_at is None:
         return notification.since
 
-    extra_delay_ms = max(0, _MIN_DELAY_AFTER_OUTAGE_MS - delay_ms)
+    is_planned_loss = notification.muted == MAINTENANCE and candidate.incident.rule in CLUSTER_IS_GONE
+    min_delay_ms = MAINTENANCE_GRACE_MS if is_planned_loss else _MIN_DELAY_AFTER_OUTAGE_MS
+    extra_delay_ms = max(0, min_delay_ms - delay_ms)
     return max(notification.since, unmuted_at + extra_delay_ms)
 
 

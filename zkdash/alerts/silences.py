@@ -18,6 +18,8 @@ from zkdash.store.schema import Connection
 
 MAX_TEXT_LENGTH = 500
 MAX_PATTERNS = 100
+MAINTENANCE_GRACE_MS = 5_000
+"""How far a planned outage may reach beyond its maintenance. Probes and reconnects take about that long."""
 _MAX_PATTERN_LENGTH = 200
 _TEN_YEARS_MS = 10 * 366 * 86_400_000
 
@@ -207,8 +209,13 @@ def clean_line(text: str, description: str) -> str:
 
 
 def validate_draft(draft: SilenceDraft, starts_at: int, now: int) -> None:
-    """Validate the filters and times of a draft. Raises ValueError with a readable message."""
+    """Validate the filters, times and public message of a draft. Raises ValueError with a readable message."""
     _validate_matchers(draft.matchers)
+
+    if draft.public_message:
+        clean_line(draft.public_message, description="the public message")
+        if not draft.is_maintenance:
+            raise ValueError("only planned maintenance has a public message")
 
     if draft.window:
         parse_windows(draft.window)  # raises ValueError
@@ -278,6 +285,8 @@ def _config_to_draft(config: SilenceConfig) -> SilenceDraft:
         ends_at=config.ends_at,
         window=config.window,
         source=SilenceSource.CONFIG,
+        is_maintenance=config.is_maintenance,
+        public_message=config.public_message,
     )
 
 
@@ -288,6 +297,8 @@ def _equals_draft(silence: Silence, draft: SilenceDraft) -> bool:
         and silence.author == draft.author
         and silence.ends_at == draft.ends_at
         and silence.window == draft.window
+        and silence.is_maintenance == draft.is_maintenance
+        and silence.public_message == draft.public_message
         and (draft.starts_at is None or silence.starts_at == draft.starts_at)
     )
 

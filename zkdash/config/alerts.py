@@ -373,6 +373,10 @@ class SilenceConfig:
     """Why. Needed."""
     author: str = option("author", "", values.one_line)
     """Who created it. Required."""
+    is_maintenance: bool = option("maintenance", "no", values.yes_no)
+    """Planned maintenance, which is announced and doesn't count against uptime: yes or no."""
+    public_message: str = option("public_message", "", values.one_line)
+    """What status pages and team views say about the maintenance. Anybody may read it."""
 
 
 def read_silences(document: Document) -> tuple[SilenceConfig, ...]:
@@ -391,6 +395,8 @@ def _read_silence(document: Document, section: str) -> SilenceConfig:
         reader.error("reason", "enter a reason")
     if not silence.author.strip():
         reader.error("author", "enter the author")
+    if silence.public_message and not silence.is_maintenance:
+        reader.error("public_message", "only planned maintenance has one: add maintenance = yes, or remove it")
     return silence
 
 

@@ -44,6 +44,11 @@ def list_current_maintenance(silences: Iterable[Silence], now: int) -> tuple[Mai
     return tuple(sorted(current, key=lambda each: (not each.is_of_whole_cluster, -each.period.end)))
 
 
+def find_next_maintenance(silence: Silence, now: int, until: int) -> Maintenance | None:
+    """Return the first occurrence of a planned maintenance that begins after `now`, and by `until`."""
+    return next((each for each in _list_occurrences(silence, now, until) if each.period.start > now), None)
+
+
 def list_excused_periods(maintenance: Iterable[Maintenance]) -> list[Period]:
     """Return the time in which a cluster counts as neither up nor down, in order."""
     return merge_periods(each.period for each in maintenance if each.is_of_whole_cluster)

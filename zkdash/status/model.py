@@ -128,6 +128,10 @@ class ClusterCondition:
         return self.zookeeper.level is Level.CRITICAL
 
     @property
+    def is_lost_unplanned(self) -> bool:
+        return self.is_lost and not self.is_in_maintenance
+
+    @property
     def is_serving(self) -> bool:
         """Whether zkdash is connected, and neither its session nor the probes show a problem."""
         return self.zookeeper.problem in (Problem.NONE, Problem.HEALTH_UNKNOWN)

@@ -63,9 +63,7 @@ def list_search_words(condition: ClusterCondition) -> str:
 
 def name_level(condition: ClusterCondition) -> str:
     """Return the value by which a cluster is counted and filtered, as in URLs. Pages show a label instead."""
-    if condition.is_lost and not condition.is_in_maintenance:
-        return "lost"
-    return _WORD_BY_LEVEL.get(condition.level, condition.level.value)
+    return "lost" if condition.is_lost_unplanned else _WORD_BY_LEVEL.get(condition.level, condition.level.value)
 
 
 def describe_condition(condition: ClusterCondition) -> Description:

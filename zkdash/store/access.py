@@ -96,6 +96,13 @@ async def find_shares(
     return await fetch(connection, query)
 
 
+async def find_team_views(connection: Connection, now: int) -> list[Row]:
+    """Return the team views that have neither expired nor been revoked, without previews, oldest first."""
+    is_working = shares.c.revoked_at.is_(None) & (shares.c.expires_at > now) & ~shares.c.is_preview
+    query = select(shares).where(shares.c.team_scope.is_not(None), is_working).order_by(shares.c.id)
+    return await fetch(connection, query)
+
+
 async def count_share_visits(connection: Connection, share_id: int, count: int, last_at: int) -> None:
     """Add to a share link's visit counter."""
     await update_row(connection, shares, share_id, opened=shares.c.opened + count, opened_at=last_at)

@@ -534,7 +534,9 @@ async def find_last_sent(
             incidents.c.cluster,
             incidents.c.acknowledged_at,
             is_ongoing.label("is_ongoing"),
-            its_notification.where(notifications.c.muted == "silenced").exists().label("is_silenced"),
+            its_notification.where(notifications.c.muted.in_(("silenced", "maintenance")))
+            .exists()
+            .label("is_silenced"),
             newest_number,
         )
         .select_from(deliveries)

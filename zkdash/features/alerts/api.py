@@ -229,8 +229,11 @@ class SilenceJson(Fields, source=Silence):
     created_at: When it was created.
     ended_at: When it was ended early; null if it wasn't.
     ended_by: Who ended it early; empty if it wasn't.
+    maintenance: Whether it's planned maintenance.
+    public_message: What status pages and team views say about the maintenance; may be empty.
     """
 
+    maintenance: bool
     state: Literal["active", "upcoming", "over"]
     matchers: MatchersJson
     window: str | None
@@ -255,7 +258,7 @@ class DraftMatchers(MatchersJson, optional=("clusters", "rules", "severities", "
     """The incidents to silence. All lists that aren't empty must match, and at least one must not be empty."""
 
 
-class SilenceDraftJson(Fields, optional=("starts_at", "lasts", "ends_at", "window")):
+class SilenceDraftJson(Fields, optional=("starts_at", "lasts", "ends_at", "window", "maintenance", "public_message")):
     """A silence to create. `lasts`, `ends_at` or `window` is required.
 
     starts_at: When it starts, in ISO 8601; UTC unless it has a time zone. Default: now.
@@ -263,9 +266,14 @@ class SilenceDraftJson(Fields, optional=("starts_at", "lasts", "ends_at", "windo
     ends_at: When it ends, in ISO 8601; UTC unless it has a time zone.
     window: A recurring window, such as Sat,Sun 02:00-04:00 Europe/Prague.
     reason: The reason, shown to your team.
+    maintenance: Whether it's planned maintenance, which status pages and team views announce. Unless it's limited to
+        some rules, severities or subjects, its time doesn't count against uptime. Default: false.
+    public_message: What they say about it. Anybody may read this. It requires `maintenance`.
     """
 
     matchers: DraftMatchers
+    maintenance: bool
+    public_message: Annotated[str, Keywords(maxLength=MAX_TEXT_LENGTH)]
     window: Annotated[str, Keywords(maxLength=MAX_WINDOW_LENGTH)]
     reason: Annotated[str, Keywords(maxLength=MAX_TEXT_LENGTH)]
     by: Person
@@ -430,7 +438,7 @@ def _delivery_to_json(delivery: Delivery) -> DeliveryJson:
 
 def _silence_to_json(silence: Silence) -> SilenceJson:
     """Return a silence as JSON."""
-    return SilenceJson.from_object(silence, state=silence_state(silence, now_ms()))
+    return SilenceJson.from_object(silence, state=silence_state(silence, now_ms()), maintenance=silence.is_maintenance)
 
 
 def _route_to_json(route: AlertConfig, is_failing: bool) -> AlertRoute:

@@ -19,6 +19,7 @@ from zkdash.common.spans import parse_spans_ms
 from zkdash.common.words import capitalise
 from zkdash.config.windows import add_missing_zones
 from zkdash.features.alerts.incident_lists import read_rows_by_cause, render_rows
+from zkdash.features.alerts.maintenance_hint import render_maintenance_hint
 from zkdash.features.alerts.silence_schedule import (
     DEFAULT_DURATION,
     EXTENSION_CHOICES,
@@ -44,12 +45,13 @@ from zkdash.web.core.visibility import visible_to
 _MAX_ENDED_LISTED = 50
 """The maximum number of ended silences in the list."""
 MATCHER_FIELDS = ("clusters", "rules", "severities", "subjects", "labels")
-_FORM_FIELDS = (*MATCHER_FIELDS, *SCHEDULE_FIELDS, "reason", "by", "everything", "zone", "back")
+_MAINTENANCE_FIELDS = ("maintenance", "public_message")
+_FORM_FIELDS = (*MATCHER_FIELDS, *SCHEDULE_FIELDS, *_MAINTENANCE_FIELDS, "reason", "by", "everything", "zone", "back")
 _ADVANCED_FIELDS = ("rules", "severities", "subjects", "labels", "starts_at", "ends_at", "window")
 """The fields in the collapsible part of the form, which is open if one of them is used."""
 _DIALOG_DURATIONS_MS = parse_spans_ms("30m", "2h")
 _MAX_LIST_LENGTH = 2000
-JSON_FIELDS = ("matchers", "starts_at", "lasts", "ends_at", "window", "reason", "by")
+JSON_FIELDS = ("matchers", "starts_at", "lasts", "ends_at", "window", "reason", "by", *_MAINTENANCE_FIELDS)
 MAX_PATTERN_LENGTH = 200
 _UNWRITABLE_DATABASE = (
     "Can't write to the database. Try again when it's back. Until then, mute notifications at the receiver."
@@ -107,6 +109,7 @@ async def show_form(request: web.Request) -> web.Response:
         more=str(request.rel_url),
         ends={name: now_ms() + duration_ms for name, duration_ms in _DIALOG_DURATIONS_MS.items()},
         preview=form.describe_matches(request),
+        maintenance_hint=await render_maintenance_hint(request, form.parse_matchers()),
     )
 
 
@@ -168,6 +171,8 @@ async def show_preview(request: web.Request) -> web.Response:
 
 async def _render_preview(request: web.Request, form: SilenceForm) -> Markup:
     matches = escape(form.describe_matches(request))
+    if form.is_maintenance:
+        matches += await render_maintenance_hint(request, form.parse_matchers())
     if not any(form.typed[name] for name in SCHEDULE_FIELDS):
         return matches
 
@@ -225,7 +230,11 @@ async def end_silence(request: web.Request) -> web.Response:
 
 async def audit_silence(request: web.Request, action: str, silence: Silence, by: str) -> None:
     """Record an action on a silence in the audit log."""
-    await write_audit_entry(request, action, f"silence {silence.id}: {silence.reason or silence.name}", by=by)
+    what = f"silence {silence.id}: {silence.reason or silence.name}"
+    if silence.is_maintenance:
+        await write_audit_entry(request, action, what, by=by, maintenance="yes", public_message=silence.public_message)
+    else:
+        await write_audit_entry(request, action, what, by=by)
 
 
 def require_right_to_change(person: Person, silence: Silence) -> None:
@@ -247,9 +256,13 @@ class SilenceForm:
         self.problems: dict[str, str] = {}
         self.is_everything = False
 
+    @property
+    def is_maintenance(self) -> bool:
+        return self.typed["maintenance"] == "yes"
+
     def to_draft(self, by: str) -> SilenceDraft | None:
         """Return the silence described by the form, or None if there are errors."""
-        matchers = self._parse_matchers()
+        matchers = self.parse_matchers()
         if matchers.is_empty and not any(name in self.problems for name in MATCHER_FIELDS):
             self.problems["clusters"] = "Choose what to silence. * matches every cluster."
 
@@ -257,17 +270,21 @@ class SilenceForm:
         if self.is_everything and not matchers.is_empty and self.typed["everything"] != "yes":
             self.problems["everything"] = "This silences all alerts. Select the checkbox to confirm."
 
+        if self.typed["maintenance"] not in ("yes", "no", ""):
+            self.problems["maintenance"] = "maintenance must be yes or no."
+
         schedule = parse_form_schedule(self.typed, self.problems)
-        return parse_draft(self.typed, matchers, schedule, by=by, source=SilenceSource.PAGE, problems=self.problems)
+        fields = {**self.typed, "maintenance": self.is_maintenance}
+        return parse_draft(fields, matchers, schedule, by=by, source=SilenceSource.PAGE, problems=self.problems)
 
     def describe_matches(self, request: web.Request) -> str:
         """Describe the current matches of the entered filters in a sentence, or return "" without filters."""
-        matchers = self._parse_matchers()
+        matchers = self.parse_matchers()
         if matchers.is_empty:
             return ""
         return preview_silence(matchers, visible_to(request).clusters, request.app[ZKDASH])
 
-    def _parse_matchers(self) -> Matchers:
+    def parse_matchers(self) -> Matchers:
         return Matchers(**{name: self._parse_patterns(name) for name in MATCHER_FIELDS})
 
     def _parse_patterns(self, name: str) -> tuple[str, ...]:
@@ -292,6 +309,15 @@ def parse_draft(
     if not reason:
         problems.setdefault("reason", "Enter a reason.")
 
+    is_maintenance = fields.get("maintenance")
+    if not isinstance(is_maintenance, bool | None):
+        problems["maintenance"] = "maintenance must be true or false."
+    public_message = read_text_field(fields, "public_message", MAX_TEXT_LENGTH, problems)
+    if public_message and not is_maintenance:
+        problems["public_message"] = (
+            "Only planned maintenance has a public message. Mark the silence as maintenance, or remove the message."
+        )
+
     if problems:
         return None
     return SilenceDraft(
@@ -302,6 +328,8 @@ def parse_draft(
         ends_at=schedule.ends_at,
         window=schedule.window,
         source=source,
+        is_maintenance=bool(is_maintenance),
+        public_message=public_message,
     )
 
 

@@ -19,6 +19,7 @@ from zkdash.features.clusters import servers as server_rows
 from zkdash.features.clusters.chart_data import CHART_BY_METRIC, CHARTS, MAX_POINTS, ChartKind, ChartSeries
 from zkdash.features.clusters.pages import require_server
 from zkdash.features.clusters.views import CLUSTER_VIEWS
+from zkdash.status.maintenance import Maintenance
 from zkdash.status.model import ClusterCondition
 from zkdash.status.wording import describe_condition
 from zkdash.web.api import SESSION_STATE_DESCRIPTION, Fields, Id, Keywords, Rounded, Time, get
@@ -37,19 +38,36 @@ CONCLUSIVE_HEALTHS = tuple(health for health in Health if health not in (Health.
 MISSING_SAMPLE = SimpleNamespace(role=ServerRole.UNKNOWN, at=None, way=None, took_ms=None, version="", uptime_ms=None)
 
 
+class MaintenanceJson(Fields, source=Maintenance):
+    """Planned maintenance that is going on.
+
+    start: When it began.
+    end: When it's planned to end. For a recurring one, when this window closes.
+    public_message: What status pages and team views say about it; may be empty.
+    whole_cluster: false if it's limited to some servers, rules or severities. Then it changes no level.
+    """
+
+    start: Time
+    end: Time
+    whole_cluster: bool
+
+
 class ClusterStatusJson(Fields, source=ClusterCondition):
     """A cluster's status, as all pages show it.
 
-    level: The worst of what zkdash's session, the probes, the alerts and the applications say.
+    level: The worst of what zkdash's session, the probes, the alerts and the applications say. maintenance: the whole
+        cluster is in planned maintenance, and has lost no data.
     impact: What the problem means for clients. Any but none is an outage.
     problem: The most important problem. Later versions may add values.
     rule: The rule behind the problem; empty if it comes from the session or the probes.
-    summary: The status as text.
+    summary: The status as text. During maintenance, what the session and the probes say.
     since: When the problem began, or else when the last one ended. During an outage, when that began.
     outage_id: The ongoing outage; null if none is recorded.
+    maintenance: The planned maintenance that is going on.
     """
 
     summary: str
+    maintenance: list[MaintenanceJson]
 
 
 class ClusterJson(Fields, source=ClusterStatus):
@@ -254,8 +272,19 @@ def _to_cluster_json(dashboard: Dashboard, cluster: ClusterFacts) -> ClusterJson
         server=status.server,
         session_id=hex_id(status.session_id) if status.session_id else None,
         health=to_health_word(status.state, status.cause, _find_verdict(dashboard, cluster.name)),
-        status=ClusterStatusJson.from_object(condition, summary=describe_condition(condition).sentence),
+        status=_status_to_json(condition),
     )
+
+
+def _status_to_json(condition: ClusterCondition) -> ClusterStatusJson:
+    maintenance = [
+        MaintenanceJson.from_object(
+            each, start=each.period.start, end=each.period.end, whole_cluster=each.is_of_whole_cluster
+        )
+        for each in condition.maintenance
+    ]
+    summary = describe_condition(condition).sentence
+    return ClusterStatusJson.from_object(condition, summary=summary, maintenance=maintenance)
 
 
 def to_health_word(state: State, cause: Cause, verdict: Verdict | None) -> str:

@@ -31,6 +31,7 @@ from zkdash.history.state_log import NewestChanges
 from zkdash.status.uptime import WINDOW_WORDS, Uptime
 from zkdash.store.outages import OutageFilter
 from zkdash.web.components.applications import render_applications_section
+from zkdash.web.components.maintenance import list_upcoming_maintenance
 from zkdash.web.components.numbers import compute_numbers
 from zkdash.web.components.slots import CLUSTER_PAGE, CLUSTER_WARNINGS, render_slot
 from zkdash.web.core import ZKDASH
@@ -89,6 +90,7 @@ async def show_cluster(request: web.Request) -> web.Response:
         "clusters/page.html",
         cluster=cluster,
         verdict=render_verdict(visible_to(request), cluster, stored.outage),
+        upcoming_maintenance=list_upcoming_maintenance(dashboard, [cluster], now_ms()),
         lanes=stored.lanes,
         vitals=list_vitals(numbers, views.get_sparkline_history(cluster.name)),
         versions=numbers.versions,

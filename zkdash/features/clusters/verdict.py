@@ -13,7 +13,7 @@ from zkdash.ensemble.verdict import Health
 from zkdash.features.clusters.outage_context import OutageContext
 from zkdash.rules.rule import Impact
 from zkdash.status.model import ClusterCondition, Level, Problem
-from zkdash.status.server_wording import format_verdict_sentence
+from zkdash.status.server_wording import Description, format_verdict_sentence
 from zkdash.status.wording import describe_condition, describe_zookeeper, explain_zookeeper
 from zkdash.web.components.cluster_status import build_status_view, render_connection_advice
 from zkdash.web.components.notified import AlertSummary, redact_alert_summary, summarize_alerts
@@ -37,10 +37,8 @@ def render_verdict(visible: Visible, cluster: ClusterFacts, context: OutageConte
         cluster.name, condition, alerts, applications, may_name_applications=may_name_applications
     )
 
-    # An alert without an impact has a line of its own, below what the servers do.
     has_impact = condition.impact is not Impact.NONE
-    is_headline = has_impact or condition.problem is Problem.FLAPPING
-    description = describe_condition(condition) if is_headline else describe_zookeeper(condition)
+    description = _choose_headline(condition)
     are_servers_fine = (
         condition.is_serving and ensemble.verdict.health is Health.HEALTHY and are_all_members_known(ensemble.verdict)
     )
@@ -75,6 +73,14 @@ def render_verdict(visible: Visible, cluster: ClusterFacts, context: OutageConte
         first_step=choose_first_step(ensemble, _suggest_what_to_check(dashboard, alerts), cluster.config.servers[0]),
         outage_path=f"/timeline/outages/{outage_id}" if outage_id else "",
     )
+
+
+def _choose_headline(condition: ClusterCondition) -> Description:
+    if condition.problem is Problem.MAINTENANCE:
+        return Description("Planned maintenance", " ".join(describe_zookeeper(condition)))
+    if condition.impact is not Impact.NONE or condition.problem is Problem.FLAPPING:
+        return describe_condition(condition)
+    return describe_zookeeper(condition)  # an alert without an impact has a line of its own, below this
 
 
 def _describe_beside_applications(condition: ClusterCondition) -> str:

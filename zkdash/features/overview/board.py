@@ -68,7 +68,7 @@ class Board(SitePart):
         self.getting_started = GettingStarted(dashboard, self.cards)
         self._recent_events = RecentEvents(dashboard, self.cards)
         problem_rows = ProblemRows(dashboard, self.cards, self.history)
-        self.content = Content(self.cards, self.history, problem_rows, self.table_rows, self._recent_events)
+        self.content = Content(dashboard, self.cards, self.history, problem_rows, self.table_rows, self._recent_events)
         self._failing_routes: tuple[str, ...] = ()
         self._zone_disagreements: Mapping[str, str] = {}
         self.change_counter = Version()

@@ -40,7 +40,8 @@ class Section(enum.IntEnum):
     SOMEBODY_ON_IT = 1
     CAN_WAIT = 2
     CONNECTING = 3
-    HEALTHY = 4
+    MAINTENANCE = 4
+    HEALTHY = 5
 
     @property
     def title(self) -> str:
@@ -52,6 +53,7 @@ SECTION_TITLES = {
     Section.SOMEBODY_ON_IT: "Acknowledged",
     Section.CAN_WAIT: "Low priority",
     Section.CONNECTING: "Connecting",
+    Section.MAINTENANCE: "In maintenance",
     Section.HEALTHY: "Healthy",
 }
 
@@ -260,6 +262,8 @@ def _choose_section(condition: ClusterCondition, alerts: AlertSummary) -> Sectio
     """Return the section of the overview where a cluster belongs."""
     if condition.level is Level.CONNECTING:
         return Section.CONNECTING
+    if condition.level is Level.MAINTENANCE:
+        return Section.MAINTENANCE
     if not condition.needs_attention:
         return Section.HEALTHY
     if not condition.is_urgent:

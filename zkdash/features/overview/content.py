@@ -16,6 +16,8 @@ from zkdash.features.overview.problem_rows import ProblemRows
 from zkdash.features.overview.recent_events import RecentEvents
 from zkdash.features.overview.table import COLUMN_TITLES, COLUMNS_HIDDEN_IN_SHARE_LINKS, DEFAULT_ORDER, SortOrder
 from zkdash.features.overview.table_rows import TableRows
+from zkdash.web.components.maintenance import list_upcoming_maintenance
+from zkdash.web.core import Dashboard
 from zkdash.web.core.rendering import fragment
 from zkdash.web.core.urls import get_base_path, url_for, with_query
 
@@ -28,12 +30,14 @@ class Content:
 
     def __init__(
         self,
+        dashboard: Dashboard,
         cards: Cards,
         history: RecentHistory,
         problem_rows: ProblemRows,
         table_rows: TableRows,
         recent_events: RecentEvents,
     ) -> None:
+        self._dashboard = dashboard
         self._cards = cards
         self._history = history
         self._problem_rows = problem_rows
@@ -107,9 +111,11 @@ class Content:
             (column, title, _url_for_order(query or {}, order.get_order_after_click(column)))
             for column, title in COLUMN_TITLES.items()
         ]
+        clusters = [card.cluster for card in self._cards.list_visible(viewer)]
         return fragment(
             "overview/_board.html",
             problem_rows=self._problem_rows.render_rows(viewer, has_many_clusters=has_many_clusters),
+            upcoming_maintenance=list_upcoming_maintenance(self._dashboard, clusters, now_ms()),
             table_groups=table_groups,
             connected_count=len(healthy_rows),
             unknown_health_count=sum(not row.is_healthy for row in healthy_rows),

@@ -54,11 +54,12 @@ STATE_LABELS = {
     "warning": "Warning",
     "degraded": "Critical or warning",
     "unknown": "Unknown",
+    "maintenance": "Maintenance",
     "silenced": "Silenced",
     "fine": "Healthy",
 }
 """The states to filter by, as in URLs."""
-RARE_STATES = ("critical", "unknown")
+RARE_STATES = ("critical", "unknown", "maintenance")
 """The states that are only offered while a cluster has them."""
 FORMER_STATES = ("degraded",)
 """The states that only saved links filter by."""

@@ -8,7 +8,7 @@ from itertools import chain
 from zkdash.access.permissions import Permissions
 from zkdash.alerts.wording import describe_observation
 from zkdash.features.overview.cards import Card, Cards
-from zkdash.status.model import Problem
+from zkdash.status.model import Level, Problem
 from zkdash.web.components.labels import find_common_parts
 from zkdash.web.components.lost_at_once import MIN_GROUP_SIZE, group_simultaneous_losses
 from zkdash.web.core import Dashboard
@@ -39,7 +39,8 @@ class ProblemGroups:
         same_problem_groups = []
         lost_groups = []
         for group in cards_by_problem.values():
-            if group[0].condition.is_lost or group[0].condition.problem is Problem.NOT_MONITORED:
+            condition = group[0].condition
+            if condition.is_lost_unplanned or condition.problem is Problem.NOT_MONITORED:
                 lost_at = min(card.condition.since for card in group)
                 label = find_common_parts([card.label for card in group]) if len(group) > 1 else group[0].label
                 lost_groups.append((lost_at, label, group))
@@ -66,10 +67,9 @@ class ProblemGroups:
         name = card.cluster.name
         condition = card.condition
         alerts = self._cards.alerts.get(name)
-        needs_own_row = (
-            alerts.is_silenced or not condition.needs_attention or not self._cards.sees_all_paths(viewer, name)
-        )
-        if needs_own_row:
+        has_unsilenced_problem = condition.needs_attention and not alerts.is_silenced
+        may_share_row = has_unsilenced_problem or condition.level is Level.MAINTENANCE
+        if not may_share_row or not self._cards.sees_all_paths(viewer, name):
             return name
 
         acknowledged_by = alerts.acknowledged.acknowledged_by if alerts.acknowledged else None
@@ -77,7 +77,8 @@ class ProblemGroups:
         application_problems = tuple((problem.title, problem.text) for problem in status.application_problems)
         servers = None if condition.is_serving else (self.get_ensemble_name(card), condition.session.missing_path)
         alert = (status.alert.rule, describe_observation(status.alert)) if status.alert else None
-        return card.section, status.word, status.symbol, acknowledged_by, application_problems, servers, alert
+        state = (card.section, status.word, status.symbol, condition.maintenance)
+        return state, acknowledged_by, application_problems, servers, alert
 
     def get_ensemble_name(self, card: Card) -> str:
         """Return the name of the first cluster on the same servers."""

@@ -97,7 +97,7 @@ class ProblemRows:
         readable_applications = [
             status for status in self._cards.list_applications(card, sees_all_paths) if status.model
         ]
-        is_only_problem_elsewhere = condition.is_serving and condition.needs_attention
+        are_servers_irrelevant = condition.is_serving and (condition.needs_attention or bool(grouped_cards))
         waiting = self._list_waiting_groups(cards_in_row, viewer)
 
         return fragment(
@@ -114,7 +114,7 @@ class ProblemRows:
             status=status,
             shows_duration=card.had_problem or card.section is not Section.HEALTHY,
             is_healthy=condition.level is Level.OK and condition.ensemble.verdict.health is Health.HEALTHY,
-            reason=None if is_only_problem_elsewhere else explain_zookeeper(condition),
+            reason=None if are_servers_irrelevant else explain_zookeeper(condition),
             latency_and_connections=_format_latency_and_connections(condition.ensemble) if condition.is_serving else "",
             zone_disagreement=self._dashboard.replicas.zones.disagreements.get(name, ""),
             advice=render_connection_advice(cluster),

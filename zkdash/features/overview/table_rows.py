@@ -99,6 +99,7 @@ class TableRows:
             is_probed=health is not Health.NOT_PROBED,
             zone_disagreement=self._dashboard.replicas.zones.disagreements.get(name, ""),
             alerts=self._cards.get_redacted_alerts(name, viewer),
+            maintenance=condition.maintenance,
             marks=server_marks,
             numbers=meter.numbers,
             sees_clients=_sees_clients(viewer, self._cards.list_names_on_ensemble(name)),

@@ -9,7 +9,7 @@ from zkdash.features.sharing.rail import SAVED_VIEW_CACHE, SavedViewCache, add_s
 from zkdash.features.sharing.service import SHARED_PAGE_TOPICS, SHARING, Sharing
 from zkdash.features.sharing.status import STATUS_PAGE_CACHE, StatusPageCache
 from zkdash.features.sharing.team_views import TEAM_VIEWS, TeamViews, remember_websocket
-from zkdash.web.core import Live, menus
+from zkdash.web.core import SHARE_LINKS, Live, menus
 from zkdash.web.core.menus import Menu, MenuItem
 
 
@@ -17,6 +17,7 @@ def setup(app: App) -> None:
     site = app.site
     sharing = app.services.add(Sharing(site.dashboard))
     site.provide(SHARING, sharing)
+    site.provide(SHARE_LINKS, sharing.links)
     site.provide(TEAM_VIEWS, app.services.add(TeamViews(site.dashboard, sharing.links)))
     site.app.on_response_prepare.append(remember_websocket)
     site.provide(STATUS_PAGE_CACHE, app.services.add(StatusPageCache(site.dashboard)).pages)

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from zkdash.access.audit import AuditLog
     from zkdash.access.permissions import RequiredRole
     from zkdash.access.service import AccessService
-    from zkdash.access.sharing import SavedView
+    from zkdash.access.sharing import SavedView, ShareLinks
     from zkdash.alerts.heartbeat import Heartbeat
     from zkdash.alerts.service import AlertService
     from zkdash.apps.service import ApplicationService
@@ -127,5 +127,7 @@ SHARE_MODES: web.AppKey[Mapping[str, ShareMode]] = web.AppKey("shared")
 """The pages that can be shared, by route."""
 ClusterFilter = Callable[[web.Request], list[str] | None]
 """Returns the visible clusters that the filter in a page's URL matches now; None if the URL has no filter."""
+SHARE_LINKS: web.AppKey[ShareLinks] = web.AppKey("share links")
+"""Missing without the feature that shares pages."""
 CLUSTER_FILTERS: web.AppKey[Mapping[str, ClusterFilter]] = web.AppKey("cluster filters")
 """The filters that narrow the permissions of share links, by route."""

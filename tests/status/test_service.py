@@ -84,6 +84,7 @@ async def test_api_dates_an_outage_like_its_record(site: Site) -> None:
         "summary": "The cluster has lost data.",
         "since": format_iso_time(outage.started_at),
         "outage_id": outage.id,
+        "maintenance": [],
     }
     assert "data loss" in await site.text("/go?q=critical")
 

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field, replace
 
 from zkdash.alerts.causes import get_rank_in_cause
 from zkdash.alerts.incidents import STATE_RULES, IncidentKey, is_about_one_cluster
+from zkdash.alerts.silences import MAINTENANCE_GRACE_MS
 from zkdash.alerts.tracker import RuleResult, evaluate_event
 from zkdash.common.events import Cause, EventKind, Severity, State, explain
 from zkdash.common.words import as_sentence
@@ -28,8 +29,6 @@ _DENIED_ACCESS = "denied access"
 """A cause of its own: it hides nothing that probes still see."""
 _FIRST_CHECKS_MS = 30_000
 """What ends this soon after zkdash's start has probably ended while zkdash was stopped."""
-MAINTENANCE_GRACE_MS = 5_000
-"""How far a planned outage may reach beyond its maintenance. Probes and reconnects take about that long."""
 
 
 @dataclass(slots=True)

@@ -24,7 +24,7 @@ _TEAM_VIEWS_TIMEOUT_S = 1.0
 
 
 async def render_maintenance_hint(request: web.Request, matchers: Matchers) -> Markup:
-    """Return the hint for a maintenance with these filters; nothing if it has no cluster, or the user may not create it."""
+    """Return the hint for a maintenance with these filters; nothing unless the user can create it for a cluster."""
     dashboard = request.app[ZKDASH]
     clusters = {each.name for each in visible_to(request).clusters if matchers.matches_cluster(each.name, each.label)}
     if matchers.is_empty or not clusters or find_reason_against_silencing(get_permissions(request), matchers.clusters):

@@ -143,7 +143,7 @@ async def test_hint_names_only_what_the_user_may_know(site_with_users):
         await share_team_view(root, pattern="*", name="Board")
         await share_team_view(root, "billing", name="Accounts")
 
-        expected = "Appears on the status page Acme Shop and in the team view Support and 1 other."
+        expected = "Appears on the status page Acme Shop and in the team view Support and 1 other. It doesn't count"
         assert expected in (await read(ada, f"{preview}orders")).replace(" .", ".")
         assert "Support" in await read(ada, "/alerts/silences/new?clusters=orders", headers={"HX-Request": "true"})
         assert "team views Support and Board" in await read(root, f"{preview}orders")

@@ -437,7 +437,7 @@ def test_the_summary_counts_worst_first() -> None:
     assert summarize_counts(["fine", "lost", "fine"]) == "1 unavailable, 2 healthy"
     assert (
         summarize_counts(sorted(COUNT_LABELS))
-        == "1 unavailable, 1 critical, 1 warning, 1 connecting, 1 unknown, 1 healthy"
+        == "1 unavailable, 1 critical, 1 warning, 1 connecting, 1 unknown, 1 in maintenance, 1 healthy"
     )
 
 

@@ -61,7 +61,9 @@ def test_six_tabs_and_a_menu_lead_to_the_pages_of_a_cluster(site: ZkDashProcess,
 
     page.wait_for_load_state()  # a script opens the dialog
     page.get_by_role("button", name="Maintenance").click()
-    expect(page.locator("#maintenance").get_by_role("link")).to_have_text(["Silence alerts…", "Rolling restart"])
+    expect(page.locator("#maintenance").get_by_role("link")).to_have_text(
+        ["Silence alerts…", "Plan maintenance…", "Rolling restart"]
+    )
     assert violations(page, "#maintenance") == {}
     page.get_by_role("link", name="Silence alerts").click()
     expect(page.get_by_role("dialog", name="Silence Production")).to_be_visible()

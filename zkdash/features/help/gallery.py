@@ -12,8 +12,11 @@ from zkdash.alerts.silences import Matchers, Silence, SilenceSource
 from zkdash.common.events import Cause, Severity, State
 from zkdash.common.spans import HOUR_MS
 from zkdash.ensemble.samples import ServerRole
+from zkdash.status.maintenance import Maintenance
+from zkdash.status.uptime import Period
 from zkdash.web.components.cluster_status import ServerMark
 from zkdash.web.components.lanes import LaneSpan, list_ticks, render_swimlane
+from zkdash.web.components.maintenance import UpcomingMaintenance
 from zkdash.web.components.notified import AlertSummary, NotificationLine
 from zkdash.web.components.sparkline import SPARKLINE_POINTS, to_svg_path
 from zkdash.web.core import ZKDASH
@@ -35,9 +38,10 @@ async def show_gallery(request: web.Request) -> web.Response:
     return render(
         request,
         "help/gallery.html",
-        display_states=[*DisplayState, "unknown"],
+        display_states=[*DisplayState, "unknown", "maintenance"],
         severities=[*Severity, "over"],
         attentions=ALERT_SUMMARIES,
+        announcement=UpcomingMaintenance(MAINTENANCE, "Production"),
         marks=[
             ServerMark(state, f"zk{number} {state}")
             for number, state in enumerate(("leader", *DisplayState, "unknown"))
@@ -110,6 +114,7 @@ ALERT_SUMMARIES = (
         silenced_until=EXAMPLE_TIME + HOUR_MS,
     ),
 )
+MAINTENANCE = Maintenance(1, Period(EXAMPLE_TIME, EXAMPLE_TIME + HOUR_MS), "New disks.", is_of_whole_cluster=True)
 FAILURES = (
     Failure(404, "Znode not found", "/apps/nowhere doesn't exist, or it has just been deleted."),
     Failure(403, "Access denied", ACL_DENIED_MESSAGE),

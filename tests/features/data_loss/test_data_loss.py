@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 from dataclasses import replace
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -15,12 +16,20 @@ from zkdash.config.rules import default_rule_settings
 from zkdash.ensemble.samples import ServerRole
 from zkdash.ensemble.topics import SERVERS_SAMPLED
 from zkdash.ensemble.verdict import EnsembleStatus
-from zkdash.features.data_loss.positions import DataLoss, Position, Positions, advance_positions, find_loss
+from zkdash.features.data_loss.positions import (
+    DataLoss,
+    Position,
+    Positions,
+    advance_positions,
+    find_loss,
+    suspect_replaced_tree,
+)
 from zkdash.features.data_loss.queries import read_last_positions
 from zkdash.features.data_loss.rules import DATA_LOST, LossStatus
 from zkdash.features.data_loss.service import DataLossService
 from zkdash.history.rows import sample_to_row
 from zkdash.store import Store, server_history
+from zkdash.zookeeper.tree_origin import TreeOrigin
 
 THREE = "leader, follower, follower"
 
@@ -129,3 +138,72 @@ async def test_loss_while_zkdash_was_stopped_is_reported_once(store: Store) -> N
 
     assert service.get_status("prod").loss == DataLoss(server, before=Position(500), after=Position(0))
     on_loss.assert_called_once()
+
+
+def with_znodes(count: int, status: EnsembleStatus) -> EnsembleStatus:
+    samples = {name: replace(one, metrics={"znode_count": count}) for name, one in status.samples.items()}
+    return replace(status, samples=samples)
+
+
+FULL = with_znodes(2006, at_zxids("standalone", 0x7D3))
+JOINED = at_zxids("follower", 0x100000002)
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "is_suspected"),
+    [
+        (FULL, with_znodes(5, JOINED), True),
+        (FULL, with_znodes(1500, JOINED), True),
+        (with_znodes(90, BEFORE), with_znodes(5, at_zxids(THREE, 0x300000000, 0, 0)), True),
+        (FULL, with_znodes(2006, JOINED), False),
+        (FULL, JOINED, False),
+        (FULL, with_znodes(5, at_zxids("standalone", 0x7D4)), False),
+        (FULL, with_znodes(5, at_zxids("not serving", 0x100000002)), False),
+        (FULL, with_znodes(5, at_zxids("other ensemble", 0x100000002)), False),
+        (with_znodes(5, FULL), with_znodes(4, JOINED), False),
+    ],
+    ids=["empty", "refilled", "ensemble", "kept", "no count", "same epoch", "syncing", "foreign", "downgrade"],
+)
+def test_fewer_znodes_in_a_new_epoch_are_suspicious(
+    before: EnsembleStatus, after: EnsembleStatus, is_suspected: bool
+) -> None:
+    assert (suspect_replaced_tree(advance_positions({}, before), after) is not None) is is_suspected
+
+
+@ONE_ENGINE
+@pytest.mark.parametrize(
+    ("origins", "is_lost"),
+    [
+        ([TreeOrigin(1, first_epoch=1)], True),
+        ([None, TreeOrigin(0, first_epoch=0), TreeOrigin(1, first_epoch=1)], True),
+        ([TreeOrigin(1, first_epoch=0)], False),
+        ([TreeOrigin(1, first_epoch=None)], False),
+    ],
+    ids=["new tree", "session follows later", "old tree", "unknown"],
+)
+async def test_tree_decides_once_about_a_suspicion_from_before_zkdash_started(
+    store: Store, monkeypatch: pytest.MonkeyPatch, origins: list[TreeOrigin | None], is_lost: bool
+) -> None:
+    (server,) = FULL.samples
+    async with store.begin() as connection:
+        ids = await server_history.find_or_create_server_ids(connection, {("prod", server)})
+        row = sample_to_row(sample(1_000, server, zxid=0x7D3, znode_count=2006)) | {"server_id": ids["prod", server]}
+        await server_history.add_samples(connection, [row])
+
+    read_tree_origin = AsyncMock(side_effect=origins)
+    monkeypatch.setattr("zkdash.features.data_loss.service.read_tree_origin", read_tree_origin)
+    bus, on_loss = Bus(), Mock()
+    bus.ensemble.latest = lambda _cluster: with_znodes(5, JOINED)
+    no_incidents = Mock(current=Mock(get=lambda _cluster: Mock(groups=())))
+    service = DataLossService(
+        bus, store=store, clusters=Mock(), ensemble=bus.ensemble, alerts=no_incidents, on_loss=on_loss
+    )
+    await service.start()
+    for _ in range(10):
+        bus.publish(SERVERS_SAMPLED, ["prod", "neighbour"], [])
+        await asyncio.sleep(0)
+    await service.stop()
+
+    assert read_tree_origin.await_count == len(origins)
+    assert on_loss.call_count == is_lost
+    assert [service.get_status(name).loss is not None for name in ("prod", "neighbour")] == [is_lost, is_lost]

@@ -1,6 +1,7 @@
 """Compare the servers' last transactions with those that they had before. Pure.
 
 A server's zxid never falls, not even after a restart: it only serves once it has all committed transactions.
+But it may rise although data is lost, if empty servers elect a leader: a new epoch is later than all before it.
 """
 
 from __future__ import annotations
@@ -10,9 +11,12 @@ from dataclasses import dataclass
 
 from zkdash.ensemble.samples import Sample, ServerRole
 from zkdash.ensemble.verdict import EnsembleStatus
+from zkdash.zookeeper.protocol import get_epoch
 
 ZXIDS_PER_EPOCH = 1 << 32
 """A zxid is its epoch times this, plus the number of transactions in that epoch."""
+BUILT_IN_ZNODE_COUNT = 5
+"""What servers report for an empty tree. Before 3.5, it's 4."""
 LEADING_ROLES = (ServerRole.LEADER, ServerRole.STANDALONE)
 FOLLOWING_ROLES = (ServerRole.FOLLOWER, ServerRole.OBSERVER)
 
@@ -27,11 +31,12 @@ class Position:
 
 @dataclass(frozen=True, slots=True)
 class DataLoss:
-    """A server has gone back to an earlier transaction, and no other one serves the later ones."""
+    """A server has gone back to an earlier transaction that no other one is beyond, or its tree was replaced."""
 
     server: str
     before: Position
     after: Position
+    is_tree_replaced: bool = False
 
 
 Positions = Mapping[str, Position]
@@ -47,6 +52,21 @@ def find_loss(furthest_positions: Positions, status: EnsembleStatus) -> DataLoss
         before = furthest_positions.get(server)
         if before is not None and before.zxid > newest_zxid and _is_real_transaction(before.zxid):
             return DataLoss(server, before, position)
+    return None
+
+
+def suspect_replaced_tree(furthest_positions: Positions, status: EnsembleStatus) -> DataLoss | None:
+    """Return the possible loss if a server has fewer znodes in a new epoch. Only the tree shows whether it's one."""
+    current_positions = read_positions(status)
+    newest_epoch = max((get_epoch(position.zxid) for position in current_positions.values()), default=0)
+
+    for server, position in current_positions.items():
+        before = furthest_positions.get(server)
+        if before is None or before.znode_count is None or position.znode_count is None:
+            continue
+        has_shrunk = before.znode_count > max(position.znode_count, BUILT_IN_ZNODE_COUNT)
+        if has_shrunk and newest_epoch > get_epoch(before.zxid):
+            return DataLoss(server, before, position, is_tree_replaced=True)
     return None
 
 

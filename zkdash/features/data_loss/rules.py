@@ -38,6 +38,12 @@ def _evaluate_data_lost(status: LossStatus, _settings: RuleConfig) -> Evaluation
 def _describe_loss(loss: DataLoss) -> str:
     before = loss.before
     after = loss.after
+    if loss.is_tree_replaced:
+        return (
+            f"the znode count on {loss.server} fell from {before.znode_count:,} to {after.znode_count:,} without a "
+            "deletion: the servers began a new epoch with an empty tree, so all earlier znodes are lost"
+        )
+
     text = f"the last zxid on {loss.server} went back from {before.zxid:#x} to {after.zxid:#x}"
     if before.znode_count is not None and after.znode_count is not None and before.znode_count != after.znode_count:
         text += f", and its znode count from {before.znode_count:,} to {after.znode_count:,}"
@@ -48,8 +54,8 @@ DATA_LOST = Rule(
     name="data-lost",
     title="data loss",
     description=(
-        "The servers have [gone back to an earlier transaction](rules.md#lost-data), for example after starting "
-        "without their volumes. Resolves when acknowledged."
+        "The servers have [gone back to an earlier transaction or an empty tree](rules.md#lost-data), for example "
+        "after starting without their volumes. Resolves when acknowledged."
     ),
     severity="critical",
     default="on",
@@ -58,7 +64,8 @@ DATA_LOST = Rule(
     resolved="has lost data (acknowledged)",
     impact=Impact.DATA_LOST,
     affected=(
-        "The servers reject clients that have seen a later zxid. Java clients may keep retrying until restarted."
+        "Clients are missing data. Those that have seen a later zxid are rejected, and Java clients may keep retrying "
+        "until restarted."
     ),
 )
 RULES = (DATA_LOST,)

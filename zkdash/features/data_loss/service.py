@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import replace
 
@@ -11,16 +12,19 @@ from zkdash.alerts.topics import INCIDENT_CHANGED
 from zkdash.common.bus import Bus, Subscriber
 from zkdash.common.log import get_logger
 from zkdash.common.services import Service
+from zkdash.common.tasks import cancel
 from zkdash.ensemble.samples import Sample
 from zkdash.ensemble.service import EnsembleService
 from zkdash.ensemble.topics import SERVERS_SAMPLED
 from zkdash.features.data_loss import queries
-from zkdash.features.data_loss.positions import Positions, advance_positions, find_loss
+from zkdash.features.data_loss.positions import DataLoss, Positions, advance_positions, find_loss, suspect_replaced_tree
 from zkdash.features.data_loss.rules import DATA_LOST, LossStatus
 from zkdash.store import Store
 from zkdash.store.errors import StoreUnavailable
-from zkdash.zookeeper.facts import Clusters
+from zkdash.zookeeper.protocol import get_epoch
+from zkdash.zookeeper.service import ClusterService
 from zkdash.zookeeper.topics import CLUSTERS_CHANGED
+from zkdash.zookeeper.tree_origin import read_tree_origin
 
 L = get_logger(__name__)
 
@@ -33,7 +37,7 @@ class DataLossService(Service):
         bus: Bus,
         *,
         store: Store,
-        clusters: Clusters,
+        clusters: ClusterService,
         ensemble: EnsembleService,
         alerts: AlertService,
         on_loss: Callable[[], None],
@@ -47,6 +51,9 @@ class DataLossService(Service):
         self._positions_before_start: dict[str, Positions] = {}
         """The positions from before zkdash started, until a cluster's first round of probes."""
         self._furthest_positions: dict[str, Positions] = {}
+        self._suspected_losses: dict[str, DataLoss] = {}
+        """They wait until zkdash's session can read the tree."""
+        self._tree_checks: dict[str, asyncio.Task[None]] = {}
         self._loss_statuses: dict[str, LossStatus] = {}
 
     def subscribers(self) -> Iterable[Subscriber]:
@@ -63,6 +70,10 @@ class DataLossService(Service):
             )
         await super().start()
 
+    async def stop(self) -> None:
+        await super().stop()
+        await cancel(*self._tree_checks.values())
+
     def get_status(self, cluster: str) -> LossStatus:
         """Return whether a cluster has lost data, and whether that has been acknowledged."""
         for group in self._alerts.current.get(cluster).groups:
@@ -78,12 +89,38 @@ class DataLossService(Service):
             return
 
         furthest = self._positions_before_start.pop(cluster, None) or self._furthest_positions.get(cluster, {})
-        loss = find_loss(furthest, status)
-        if loss is not None:
-            furthest = {}  # begin anew, so that the loss is reported once
-            self._loss_statuses |= dict.fromkeys(clusters, LossStatus(loss))
-            self._on_loss()
+        if (loss := find_loss(furthest, status)) is not None:
+            self._report(clusters, loss)
+            furthest = {}
+        elif (suspected_loss := suspect_replaced_tree(furthest, status)) is not None:
+            self._suspected_losses.setdefault(cluster, suspected_loss)
         self._furthest_positions[cluster] = advance_positions(furthest, status)
+
+        if cluster in self._suspected_losses and cluster not in self._tree_checks:
+            self._tree_checks[cluster] = asyncio.create_task(self._check_tree(clusters))
+            self._tree_checks[cluster].add_done_callback(lambda _task: self._tree_checks.pop(cluster))
+
+    async def _check_tree(self, clusters: Sequence[str]) -> None:
+        """Confirm or dismiss a suspected loss. If that isn't possible yet, the next round tries again."""
+        container = next((one for one in map(self._clusters.get, clusters) if one and one.is_connected()), None)
+        origin = None if container is None else await read_tree_origin(container)
+        loss = self._suspected_losses.get(clusters[0])
+        if origin is None or loss is None:
+            return
+
+        epoch_before = get_epoch(loss.before.zxid)
+        if origin.current_epoch <= epoch_before:
+            return  # the session is still on a server with the old tree
+        del self._suspected_losses[clusters[0]]
+        if origin.first_epoch is not None and origin.first_epoch > epoch_before:
+            self._report(clusters, loss)
+
+    def _report(self, clusters: Sequence[str], loss: DataLoss) -> None:
+        # Begin anew, so that the loss is reported once.
+        self._furthest_positions.pop(clusters[0], None)
+        self._suspected_losses.pop(clusters[0], None)
+        self._loss_statuses |= dict.fromkeys(clusters, LossStatus(loss))
+        self._on_loss()
 
     def _on_incident_changed(self, _message: str, incident: Incident) -> None:
         """Follow the incident, which another replica may have opened and resolved."""
@@ -102,4 +139,5 @@ class DataLossService(Service):
         self._furthest_positions = {
             cluster: positions for cluster, positions in self._furthest_positions.items() if cluster in watched
         }
+        self._suspected_losses = {name: loss for name, loss in self._suspected_losses.items() if name in watched}
         self._loss_statuses = {cluster: status for cluster, status in self._loss_statuses.items() if cluster in watched}

@@ -49,6 +49,8 @@ class ServerConfig:
     `number` is the server's own id. `settings` are those that should be equal on all servers. `digests` are digests of
     its data at some recent zxids. `voters` are the voting members that it knows, by id, as lines of /zookeeper/config.
 
+    `conf_members` are the lines about members in its answer to `conf`, by id, without its own.
+
     `transactions_since_snapshot` is the minimum number of transactions since its last snapshot. `disk_bytes` is the
     size of its snapshots and transaction logs. `certificate_expiry` (UTC ms) is when its client port's TLS certificate
     expires. `election_port` is the port where the other servers vote with it. `read_at` (s, monotonic) is when
@@ -65,6 +67,7 @@ class ServerConfig:
     election_port: int | None = None
     read_at: float = field(default=0.0, compare=False)
     refuses_conf: bool = False
+    conf_members: Mapping[int, str] = field(default_factory=dict)
 
 
 def parse_server_config(answers: Mapping[Command, Mapping[str, Any]], zxid: int | None = None) -> ServerConfig:
@@ -126,7 +129,19 @@ def add_conf_answer(config: ServerConfig, answer: bytes) -> ServerConfig:
         disk_bytes=_parse_conf_disk_bytes(value_by_key) or config.disk_bytes,
         election_port=_parse_conf_election_port(value_by_key) or config.election_port,
         refuses_conf=False,
+        conf_members=_parse_conf_members(value_by_key),
     )
+
+
+def _parse_conf_members(value_by_key: Mapping[bytes, bytes]) -> dict[int, str]:
+    """Return the other members' lines without their election ports and types: "server.1=HOST:QUORUM_PORT"."""
+    line_by_server_id: dict[int, str] = {}
+    for key, value in value_by_key.items():
+        id_match = re.fullmatch(rb"server\.([0-9]{1,9})", key)
+        address_match = re.match(rb"(\[[0-9A-Za-z:.%]{1,60}\]|[A-Za-z0-9._-]{1,260}):[0-9]{1,5}", value)
+        if id_match and address_match and id_match[1] != value_by_key.get(b"serverId"):
+            line_by_server_id[int(id_match[1])] = f"{key.decode()}={address_match[0].decode()}"
+    return line_by_server_id if len(line_by_server_id) <= MAX_VOTERS else {}
 
 
 def _parse_conf_disk_bytes(value_by_key: Mapping[bytes, bytes]) -> int | None:

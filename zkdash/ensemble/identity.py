@@ -35,6 +35,7 @@ MAX_MEMBER_LAG_S = 30.0
 """The maximum lag between members of one ensemble: leaders drop followers after syncLimit, which is usually 10 s."""
 EVIDENCE_TTL_S = 300.0
 """How long a server counts as part of another ensemble after the last evidence."""
+STANDALONE_EVIDENCE = "it's running standalone"
 ZXID_COUNTER_BITS = 32
 ZXID_COUNTER_MASK = 0xFFFFFFFF
 """The lower half of a zxid, which counts the transactions of an epoch."""
@@ -325,7 +326,17 @@ class ForeignServers:
         new_evidence_by_server = {
             name: evidence for name, evidence in new_evidence_by_server.items() if name not in removed_members
         }
+        self._forget_standalone_servers_that_have_joined(samples)
         self._add_and_expire_evidence(new_evidence_by_server, now)
+        self._past_members.difference_update(self.evidence_by_server)  # the list that named them was another ensemble's
+
+    def _forget_standalone_servers_that_have_joined(self, samples: Mapping[str, Sample]) -> None:
+        joined = {name for name, sample in samples.items() if sample.ok and sample.role is not ServerRole.STANDALONE}
+        self.evidence_by_server = {
+            name: evidence
+            for name, evidence in self.evidence_by_server.items()
+            if evidence != STANDALONE_EVIDENCE or name not in joined
+        }
 
     def _swap_earlier_samples_if_old_enough(self, samples: Mapping[str, Sample], now: float) -> Mapping[str, Sample]:
         """Return the stored samples and store these instead; or return {} if the stored ones are too recent."""
@@ -366,7 +377,10 @@ def find_foreign_servers(
 
     def find_evidence_against_ensemble(name: str, ensemble: Iterable[str]) -> str:
         for member in ensemble:
-            member_lists_agree = not _have_different_member_lists(configs.get(name), configs.get(member))
+            member_lists_agree = not (
+                _have_different_member_lists(configs.get(name), configs.get(member))
+                or _is_only_one_listed(server_by_name[name], server_by_name[member])
+            )
             evidence = find_evidence_of_other_data(
                 name, member, samples, earlier_samples, member_lists_agree=member_lists_agree
             )
@@ -375,6 +389,7 @@ def find_foreign_servers(
         return ""
 
     servers = tuple(servers)
+    server_by_name = {server.name: server for server in servers}
     answering = {name for name, sample in samples.items() if sample.ok}
     serving = [server.name for server in servers if server.name in answering and not server.balanced]
     if all(samples[name].role is ServerRole.STANDALONE for name in serving):
@@ -398,6 +413,12 @@ def find_foreign_servers(
     return {name: find_evidence_against_ensemble(name, own_ensemble) for name in foreign_names}
 
 
+def _is_only_one_listed(server: Server, other: Server) -> bool:
+    """Return whether the list that zkdash's session has read is known to have one of them, and lacks the other."""
+    # Without an id, a server was only matched by elimination, and the other one might have been matched instead.
+    return server.listed != other.listed and (server.number is not None or other.number is not None)
+
+
 def _have_different_member_lists(config: ServerConfig | None, other_config: ServerConfig | None) -> bool:
     # This is only a hint, because members may list each other under different names.
     addresses = _get_quorum_addresses(config)
@@ -419,7 +440,7 @@ def find_evidence_of_other_data(
     If nothing in their lists of members differs (`member_lists_agree`), it takes more evidence.
     """
     if samples[server].role is ServerRole.STANDALONE:
-        return "it's running standalone"
+        return STANDALONE_EVIDENCE
     if samples[member].role is ServerRole.STANDALONE:
         return f"it's in an ensemble, but {member} is standalone"
 
@@ -438,10 +459,10 @@ def _get_quorum_addresses(config: ServerConfig | None) -> dict[int, str]:
 
     own_id = config.number
     address_by_server_id = {}
-    for server_id, line in config.voters.items():
+    for server_id, line in (config.voters or config.conf_members).items():
         address = line.partition("=")[2].partition(";")[0]  # server.N=QUORUM_ADDRESS;CLIENT_ADDRESS
         host = address.rpartition(":")[0].strip("[]")
-        may_be_own_entry = own_id is None or own_id == server_id
+        may_be_own_entry = server_id not in config.conf_members and own_id in (None, server_id)
         if may_be_own_entry and is_local_only(host):
             continue  # others know this server by another address
         address_by_server_id[server_id] = address

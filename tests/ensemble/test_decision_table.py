@@ -43,5 +43,5 @@ def test_decision_table_contains_every_health_and_every_server_state() -> None:
 
 def test_documentation_shows_sentences_that_zkdash_says() -> None:
     examples = cells_of(HEALTH.read_text().partition("## What you will see")[2].partition("\n## ")[0])[1:]
-    assert len(examples) == 10
+    assert len(examples) == 11
     assert [row[:2] for row in examples if row[:2] not in [known[2:4] for known in ROWS]] == []

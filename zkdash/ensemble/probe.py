@@ -346,6 +346,35 @@ class Probe:
         self._refused_commands.note_answer(request)
         return stats
 
+    async def find_leader_behind_balancer(self, full_sample: Sample, timeout_s: float) -> Sample | None:
+        """Return the leader's full sample, which may be this one; None if it doesn't answer. Raises nothing."""
+        if full_sample.role is ServerRole.LEADER:
+            return full_sample
+        # AdminServer is no use here: its connection is kept, so it always leads to the same server.
+        if not full_sample.ok or not self._may_send(WORD_MNTR):
+            return None
+
+        started_at = time.monotonic()
+        futures = [
+            asyncio.ensure_future(self._fetch_stats(WORD_MNTR, timeout_s)) for _ in range(PARALLEL_BALANCER_REQUESTS)
+        ]
+        try:
+            for answer in asyncio.as_completed(futures, timeout=timeout_s):
+                try:
+                    stats = await answer
+                except CommandError as failure:
+                    if failure.kind is FailureReason.NOT_ALLOWED:  # other failures are those of a single server
+                        self._refused_commands.add(WORD_MNTR, failure)
+                    continue
+                if stats.state == ServerRole.LEADER:
+                    return _merge_stats(full_sample, Transport.WORD, stats, (time.monotonic() - started_at) * 1000)
+        except TimeoutError:
+            return None
+        finally:
+            for future in futures:
+                discard_request(future)
+        return None
+
     async def read_config(self, timeout_s: float, *, force: bool = False) -> None:
         """Read rarely changing information, if it's due or `force`. Raises nothing."""
         is_due = force or time.monotonic() - self._config_read_at > CONFIG_READ_INTERVAL_S

@@ -131,6 +131,8 @@ class EnsembleProber:
         """Requests of the last round that slow servers may still answer in the next one."""
         self._failures_by_balancer: dict[str, list[Sample]] = {}
         """For each load balancer, the failures of the last BALANCER_FAILURE_WINDOW_MS, if others were answered."""
+        self._leader_sample_by_balancer: dict[str, Sample] = {}
+        """For each load balancer, the last full sample that came from the leader."""
         self._answered_at_by_server: dict[str, int] = {}
         """The time (UTC ms) of each server's last answer, without servers that have never answered."""
         self._last_role_by_server: dict[str, ServerRole] = {}
@@ -198,6 +200,7 @@ class EnsembleProber:
         )
         self._answered_at_by_server = shift_timestamps(self._answered_at_by_server)
         self._last_uptime_samples = shift_samples(self._last_uptime_samples)
+        self._leader_sample_by_balancer = shift_samples(self._leader_sample_by_balancer)
         self._failures_by_balancer = {}
         if self._any_server_answered_at:
             self._any_server_answered_at += by_ms
@@ -521,12 +524,19 @@ class EnsembleProber:
             await self._check_outsiders(self._server_search.discovered)
 
     async def _collect_full_samples(self, probes: Sequence[Probe]) -> list[Sample]:
-        requests = [
-            probe.run_full_probe(self.status.samples[probe.server.name], FULL_PROBE_TIMEOUT_S) for probe in probes
-        ]
+        requests = [self._run_full_probe(probe, self.status.samples[probe.server.name]) for probe in probes]
         samples = self._clamp_times_and_add_latency(await asyncio.gather(*requests))
         balancers = {probe.server.name for probe in probes if probe.server.balanced}
         return [drop_values_of_single_server(sample) if sample.server in balancers else sample for sample in samples]
+
+    async def _run_full_probe(self, probe: Probe, cheap_sample: Sample) -> Sample:
+        sample = await probe.run_full_probe(cheap_sample, FULL_PROBE_TIMEOUT_S)
+        if probe.server.balanced and self.status.verdict.leader is None:
+            # A load balancer hides servers that have failed, but the leader misses them.
+            leader_sample = await probe.find_leader_behind_balancer(sample, BALANCER_TIMEOUT_S)
+            if leader_sample is not None and "synced_followers" in leader_sample.metrics:
+                self._leader_sample_by_balancer[probe.server.name] = leader_sample
+        return sample
 
     async def _read_server_configs(self, probes: Sequence[Probe]) -> None:
         await asyncio.gather(*(probe.read_config(FULL_PROBE_TIMEOUT_S) for probe in probes))
@@ -731,6 +741,7 @@ class EnsembleProber:
             status.samples,
             now_ms(),
             full_samples=status.full_samples,
+            leader_sample_by_balancer=self._leader_sample_by_balancer,
             server_configs=server_configs,
             is_leader_by_admin=self._is_leader_by_admin,
             listed_voter_count=voter_count,

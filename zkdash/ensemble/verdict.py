@@ -161,6 +161,7 @@ def assess_ensemble(
     now: int,
     *,
     full_samples: Mapping[str, Sample] = MappingProxyType({}),
+    leader_sample_by_balancer: Mapping[str, Sample] = MappingProxyType({}),
     server_configs: Mapping[str, ServerConfig] = MappingProxyType({}),
     is_leader_by_admin: Mapping[str, bool] = MappingProxyType({}),
     listed_voter_count: int | None = None,
@@ -182,6 +183,7 @@ def assess_ensemble(
         servers=servers,
         samples=samples,
         full_samples=full_samples,
+        leader_sample_by_balancer=leader_sample_by_balancer,
         is_leader_by_admin=is_leader_by_admin,
         listed_voter_count=listed_voter_count,
         has_majority_quorum=has_majority_quorum,
@@ -238,7 +240,7 @@ def _find_group_corrections(
         listed_at_configured_address = {server.name for server in evidence.servers if server.confirmed}
         corrections |= dict.fromkeys(never_answered - listed_at_configured_address, Group.UNREACHABLE)
 
-    if votes.voter_count and votes.are_all_synced and votes.is_synced_count_current:
+    if votes.leader and votes.voter_count and votes.are_all_synced and votes.is_synced_count_current:
         # They're serving, but accept no more connections, or none at this port any more.
         corrections |= dict.fromkeys(closing - observers, Group.UNKNOWN)
         corrections |= dict.fromkeys(down - observers, Group.UNREACHABLE)
@@ -292,7 +294,7 @@ def _conclude_from_votes(groups: AllGroups, votes: Votes, evidence: Evidence) ->
         serving=len(serving) or len(groups.balanced),
         voters=votes.voter_count,
         quorum_size=votes.quorum_size,
-        synced=votes.synced_count if leader else None,
+        synced=None if has_quorum is False else votes.synced_count,
         may_fail=tolerance.tolerated_failures,
         at_least=tolerance.is_lower_bound,
         contested=is_contested,
@@ -425,7 +427,7 @@ def _describe_ensemble(verdict: Verdict, short_names: Mapping[str, str], leader_
     if verdict.standalone:
         return "standalone server, serving"
     if verdict.is_behind_balancer:
-        return "serving through a load balancer"
+        return ", ".join(filter(None, ["serving through a load balancer", describe_missing_voters(verdict)]))
 
     phrases = (
         _describe_serving_count(verdict),
@@ -474,6 +476,14 @@ def describe_fault_tolerance(verdict: Verdict) -> str:
         return "no fault tolerance left"
     failures = count(verdict.may_fail, "failure")
     return f"tolerates at least {failures}" if verdict.at_least else f"tolerates {failures}"
+
+
+def describe_missing_voters(verdict: Verdict) -> str:
+    """Return "2 of 3 voting servers in sync, no fault tolerance left"; empty unless the leader misses a voter."""
+    if verdict.synced is None or verdict.voters is None or verdict.synced >= verdict.voters:
+        return ""
+    in_sync = f"{verdict.synced} of {verdict.voters} voting servers in sync"
+    return ", ".join(filter(None, [in_sync, describe_fault_tolerance(verdict)]))
 
 
 def _describe_servers_not_serving(verdict: Verdict, short_names: Mapping[str, str]) -> list[str]:

@@ -16,6 +16,10 @@ from zkdash.ensemble.samples import MemberType, Sample, Server, ServerRole
 
 MAX_SYNCED_COUNT_AGE_MS = 20_000
 """The maximum age of a leader's own count of its followers."""
+MAX_BALANCED_COUNT_AGE_MS = 120_000
+"""The same behind a load balancer, where it's a matter of luck whether a probe reaches the leader."""
+MAX_BALANCED_SHORTFALL_AGE_MS = 600_000
+"""The same if the leader has missed a voter, so that bad luck doesn't look like a recovery."""
 SMALLEST_QUORUM = 2
 UNKNOWN_COUNT = -1
 MAX_PLAUSIBLE_FOLLOWERS = 1 << 31
@@ -31,6 +35,8 @@ class Evidence:
     servers: Sequence[Server]
     samples: Mapping[str, Sample]
     full_samples: Mapping[str, Sample]
+    leader_sample_by_balancer: Mapping[str, Sample]
+    """For each load balancer, the last full sample that came from the leader."""
     is_leader_by_admin: Mapping[str, bool]
     """Whether each server leads according to its AdminServer."""
     listed_voter_count: int | None
@@ -156,6 +162,8 @@ class Votes:
     @property
     def are_voters_missing(self) -> bool:
         """Whether some voters are known to be outside the quorum."""
+        if self.quorum_size is None and self.synced_count is not None:  # weights don't change the leader's count
+            return max(self.synced_count, self.serving_count) < (self.voter_count or 0)
         in_quorum = self.voters_in_quorum
         return in_quorum is not None and in_quorum.maximum < (self.voter_count or 0)
 
@@ -175,7 +183,8 @@ class Votes:
 def count_votes(groups: AllGroups, evidence: Evidence) -> Votes:
     voting_servers = _find_voting_servers(evidence).difference(groups.foreign)
     leader = _choose_leader(groups.leaders, evidence)
-    synced_count = _count_synced_voters(leader, evidence)
+    leader_sample = _find_recent_leader_sample(leader, groups, evidence)
+    synced_count = _count_synced_voters(leader_sample)
 
     # With leaderServes=no, the leader says that it isn't serving, like a server that is looking for a leader.
     is_leader_hidden = groups.has_followers and not groups.leaders
@@ -183,6 +192,9 @@ def count_votes(groups: AllGroups, evidence: Evidence) -> Votes:
 
     has_unknown_voters = (is_leader_hidden and not leader_candidates) or (synced_count or 0) > len(voting_servers)
     voter_count = _count_voters(groups, voting_servers, evidence, has_unknown_voters=has_unknown_voters)
+    if leader is None and leader_sample is not None:
+        # A count from behind a load balancer may be older than a `reconfig`, so both numbers must be of the same time.
+        voter_count = _get_reported_voter_count(leader_sample) or voter_count
     nameless_count = max(0, (voter_count or 0) - len(voting_servers))
 
     possible_leader = next(iter(leader_candidates)) if len(leader_candidates) == 1 else None
@@ -199,9 +211,8 @@ def count_votes(groups: AllGroups, evidence: Evidence) -> Votes:
     hidden_leader_count = 1 if leader_candidates and leader is None else 0  # one of those that seem to be out
 
     is_synced_count_current = False
-    if leader is not None and synced_count is not None:
-        counted_at = evidence.full_samples[leader].at
-        is_synced_count_current = _must_leader_have_noticed(down | silent | closing, counted_at, evidence)
+    if leader_sample is not None and synced_count is not None:
+        is_synced_count_current = _must_leader_have_noticed(down | silent | closing, leader_sample.at, evidence)
 
     leader_count = 1 if leader is not None or groups.has_followers else 0
     return Votes(
@@ -287,13 +298,32 @@ def _count_synced_followers(full_sample: Sample | None) -> float:
     return metrics.get("synced_followers", UNKNOWN_COUNT) - metrics.get("synced_non_voting_followers", 0)
 
 
-def _count_synced_voters(leader: str | None, evidence: Evidence) -> int | None:
-    """Return how many voters are in sync with the leader, itself included, by its own recent count; None if unknown."""
-    if leader is None or leader not in evidence.full_samples:
-        return None
+def _find_recent_leader_sample(leader: str | None, groups: AllGroups, evidence: Evidence) -> Sample | None:
+    """Return the leader's last full sample, from its own address or a serving load balancer, unless it's too old."""
+    if leader is not None:
+        sample = evidence.full_samples.get(leader)
+        return sample if sample is not None and evidence.now - sample.at <= MAX_SYNCED_COUNT_AGE_MS else None
 
-    sample = evidence.full_samples[leader]
-    if evidence.now - sample.at > MAX_SYNCED_COUNT_AGE_MS:
+    samples = [sample for name, sample in evidence.leader_sample_by_balancer.items() if name in groups.balanced]
+    if not samples:
+        return None
+    sample = max(samples, key=lambda sample: sample.at)
+    synced_count = _count_synced_voters(sample)
+    if synced_count is None:
+        return None
+    has_shortfall = synced_count < (_get_reported_voter_count(sample) or evidence.listed_voter_count or 0)
+    max_age_ms = MAX_BALANCED_SHORTFALL_AGE_MS if has_shortfall else MAX_BALANCED_COUNT_AGE_MS
+    return sample if evidence.now - sample.at <= max_age_ms else None
+
+
+def _get_reported_voter_count(full_sample: Sample) -> int:
+    """Return the number of voters according to a server; 0 before ZooKeeper 3.6."""
+    return int(full_sample.metrics.get("quorum_size", 0))  # all voters, despite its name
+
+
+def _count_synced_voters(sample: Sample | None) -> int | None:
+    """Return how many voters are in sync with a leader, itself included, by its own count; None if unknown."""
+    if sample is None:
         return None
     is_other_product = sample.version and not sample.version.startswith("3.")
     if is_other_product:
@@ -320,9 +350,9 @@ def _count_voters(
 
     for names in (groups.leaders, groups.followers):
         samples = [evidence.full_samples[name] for name in names if name in evidence.full_samples]
-        reported_counts = [sample.metrics.get("quorum_size", 0) for sample in samples]  # all voters, despite its name
+        reported_counts = [_get_reported_voter_count(sample) for sample in samples]
         if any(reported_counts):
-            return max(int(max(reported_counts)), len(voting_servers))
+            return max(*reported_counts, len(voting_servers))
 
     may_have_old_addresses = not voting_servers.isdisjoint(groups.unreachable)
     if has_unknown_voters or may_have_old_addresses or len(voting_servers) < MIN_SERVERS_FOR_WHOLE_ENSEMBLE:

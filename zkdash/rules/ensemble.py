@@ -45,7 +45,10 @@ def _check_quorum_at_risk(probes: Probes) -> Evaluation:
     else:
         summary = f"the ensemble tolerates {count(tolerated_failures, 'failure')}"
     is_at_risk = voter_count >= 3 and tolerated_failures <= 0
-    return Evaluation(is_at_risk, summary=summary, advice="the servers that aren't serving")
+    advice = "the servers that aren't serving"
+    if probes.status.verdict.is_behind_balancer:
+        advice = "which servers behind the load balancer aren't serving"
+    return Evaluation(is_at_risk, summary=summary, advice=advice)
 
 
 def _check_several_leaders(probes: Probes) -> Evaluation:

@@ -14,7 +14,14 @@ from zkdash.ensemble.failures import (
     summarize_votes,
 )
 from zkdash.ensemble.server_states import QuorumFinding
-from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict, describe_fault_tolerance, shorten_server_names
+from zkdash.ensemble.verdict import (
+    EnsembleStatus,
+    Health,
+    Verdict,
+    describe_fault_tolerance,
+    describe_missing_voters,
+    shorten_server_names,
+)
 
 SERVING_HEALTHS = (Health.HEALTHY, Health.DEGRADED, Health.AT_RISK)
 
@@ -111,6 +118,9 @@ def describe_connected_cluster(verdict: Verdict) -> Description:
 
     effect_on_clients = " ".join(["Clients can read and write.", *_list_wrong_addresses(verdict)])
     if verdict.is_behind_balancer:
+        if missing_voters := describe_missing_voters(verdict):
+            advice = "Check each server behind the load balancer, and don't restart one that is serving."
+            return Description(f"{missing_voters}.", f"{effect_on_clients} {advice}")
         if verdict.unsteady:
             return Description("Some connections through the load balancer get no response.", effect_on_clients)
         return Description("The servers behind the load balancer are serving.", effect_on_clients)

@@ -90,6 +90,8 @@ def view_of(words: str, known: str = "") -> EnsembleStatus:
     session, full, writes = None, {}, WriteStatus()
     outsiders: tuple[str, ...] = ()
     silent_ms = 60_000
+    hidden_leader: dict[str, Sample] = {}
+    has_majority_quorum = True
     for fact in filter(None, known.split("; ")):
         if fact == "zkdash's session reads":
             session = next((name for name, one in samples.items() if one.ok), servers[0].name)
@@ -121,6 +123,15 @@ def view_of(words: str, known: str = "") -> EnsembleStatus:
                 for name, one in samples.items()
                 if one.role is ServerRole.LEADER
             }
+        elif match := re.fullmatch(r"the hidden leader reported (.+) (\d+) min ago", fact):
+            metrics = {name: float(value) for name, value in re.findall(r"(\w+)=(\d+)", match[1])}
+            hidden_leader = {
+                one.name: replace(sample(one.name, "leader"), at=NOW - int(match[2]) * 60_000, metrics=metrics)
+                for one in servers
+                if one.balanced
+            }
+        elif fact == "votes have weights":
+            has_majority_quorum = False
         else:
             raise AssertionError(f"what does {fact!r} mean?")
     answered = {
@@ -133,7 +144,9 @@ def view_of(words: str, known: str = "") -> EnsembleStatus:
         samples,
         NOW,
         full_samples=full,
+        leader_sample_by_balancer=hidden_leader,
         listed_voter_count=voters,
+        has_majority_quorum=has_majority_quorum,
         session_server=session,
         last_answered_at=answered,
         outsiders=outsiders,

@@ -32,12 +32,15 @@ class FailureImpact:
 def predict_failure(
     status: EnsembleStatus, servers: Collection[str], clients: ConnectedClients | None = None
 ) -> FailureImpact:
-    """Return what happens if these servers fail now. `clients` is None if they aren't known."""
+    """Return what happens if these servers fail now. `clients` is None if they aren't known.
+
+    The address of a load balancer stands for one of the voters behind it.
+    """
     failed_servers = set(servers)
     servers_not_down_yet = failed_servers - set(status.verdict.down)
 
     lost_connections: int | None
-    if clients is not None and servers_not_down_yet <= set(clients.heard):
+    if clients is not None and servers_not_down_yet <= set(clients.heard).difference(status.verdict.balanced):
         lost_connections = _count_listed_connections(clients, failed_servers)
         may_include_own = False
     else:
@@ -59,7 +62,7 @@ def _does_quorum_survive(verdict: Verdict, failed_servers: set[str]) -> bool | N
     if verdict.may_fail is None:
         return None
 
-    possible_voters = {verdict.leader, *verdict.followers} | _find_servers_in_unknown_state(verdict)
+    possible_voters = {verdict.leader, *verdict.followers, *verdict.balanced} | _find_servers_in_unknown_state(verdict)
     if len(failed_servers & possible_voters) <= verdict.may_fail:
         return True
     if verdict.at_least:

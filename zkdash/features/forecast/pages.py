@@ -217,10 +217,14 @@ async def show_cluster_risks(request: web.Request) -> web.Response:
 
 def _list_scenarios(status: EnsembleStatus, servers: list[str], chosen_servers: list[str]) -> list[_Scenario]:
     """Return what can fail: the user's choice, hosts with several servers, and each server."""
+
+    def describe(server: str) -> str:
+        return f"One server behind {server}" if server in status.verdict.balanced else server
+
     scenarios = []
     if len(chosen_servers) > 1:
-        scenarios.append(_Scenario(listed(chosen_servers), chosen_servers))
+        scenarios.append(_Scenario(listed(map(describe, chosen_servers)), chosen_servers))
     for host, servers_on_host in group_servers_by_host(status).items():
         if len(servers_on_host) > 1:
             scenarios.append(_Scenario(f"Host {host}", servers_on_host))
-    return scenarios + [_Scenario(server, [server]) for server in servers]
+    return scenarios + [_Scenario(describe(server), [server]) for server in servers]

@@ -163,6 +163,11 @@ def _advise_on_servers(verdict: Verdict) -> str:
         return f"Wait: {synced_count} of {voter_count} voting servers are in sync with the leader."
     if verdict.diverged:
         return "Wait: the servers' data has diverged. Find the correct copy first: a restart can spread bad data."
+    if verdict.balanced:
+        return (
+            f"zkdash can't tell which server to restart next: several respond at {listed(verdict.balanced)}. "
+            "List each server's own address in zkdash's configuration instead."
+        )
     return ""
 
 

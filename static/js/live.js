@@ -107,18 +107,19 @@ function onSocketEvent(name, handle) {
   });
 }
 
-/** [data-holds-input] isn't updated while something is typed into it, because an update may remove the field. */
+/** [data-holds-input] isn't updated while something is typed or chosen in it, because an update may remove the field. */
 function holdUpdatesWhileTyping({ target }) {
   const section = target.closest("[data-holds-input]");
   if (!section) return;
 
   const fields = [...section.querySelectorAll("input")];
-  const hasTypedText = fields.some((field) => field.name !== "by" && field.value !== field.defaultValue);
+  const isChanged = (field) => field.value !== field.defaultValue || field.checked !== field.defaultChecked;
+  const hasInput = fields.some((field) => field.name !== "by" && isChanged(field));
   const wasHeld = section.hasAttribute("hx-morph-skip");
-  section.toggleAttribute("hx-morph-skip", hasTypedText);
+  section.toggleAttribute("hx-morph-skip", hasInput);
 
   // A new websocket gets what the section has missed.
-  if (wasHeld && !hasTypedText) getFeed(document.getElementById("socket")).connect();
+  if (wasHeld && !hasInput) getFeed(document.getElementById("socket")).connect();
 }
 
 onSocketEvent("before:connection", (feed, { connection }) => feed.onConnecting(connection));

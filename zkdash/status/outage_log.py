@@ -14,6 +14,7 @@ from zkdash.status.blindness import was_blind_at
 from zkdash.status.evidence import MAX_RECONNECT_DELAY_MS
 from zkdash.status.evidence_reader import Sources, read_maintenance, read_outage_transitions
 from zkdash.status.maintenance import Maintenance, list_excused_periods
+from zkdash.status.marks import Marking, read_marking
 from zkdash.status.outages import Outage, RepeatedOutage
 from zkdash.status.recorder import OutageRecorder
 from zkdash.status.review import SETTLING_TIME_MS, review_cause
@@ -61,6 +62,13 @@ class OutageLog:
         if is_review_overdue:  # after an upgrade, thousands wait for theirs
             return await review_cause(self._sources, tracked_from_row(row), now)
         return outage_from_row(row)
+
+    async def read_marking(self, outage_id: int) -> Marking | None:
+        return await self._store.read(read_marking, outage_id)
+
+    async def mark(self, seen: Sequence[Outage], marking: Marking) -> None:
+        """Mark all of these records, or raise MarkConflict if one isn't as its operator has seen it."""
+        await self._recorder.mark(seen, marking)
 
     async def find(self, filters: OutageFilter, limit: int) -> list[Outage]:
         """Return the latest records that match the filter, highest id first."""

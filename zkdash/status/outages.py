@@ -148,6 +148,11 @@ class Outage:
     def duration_ms(self, now: int) -> int:
         return self.end_as_of(now) - self.started_at
 
+    def continues(self, other: Outage) -> bool:
+        """Return whether this is the next part of a record that was split where maintenance began or ended."""
+        is_same_outage = (other.cluster, other.event_id) == (self.cluster, self.event_id) and other.id != self.id
+        return is_same_outage and self.is_continuation and other.is_continued and other.ended_at == self.started_at
+
     def overlaps(self, other: Outage, now: int) -> bool:
         return self.started_at <= other.end_as_of(now) and other.started_at <= self.end_as_of(now)
 

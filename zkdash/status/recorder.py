@@ -7,6 +7,7 @@ catch up after a crash, a rollback or an outage of the database. Alerts never wa
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import time
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
@@ -19,6 +20,7 @@ from zkdash.common.services import Service
 from zkdash.common.tasks import Version, later
 from zkdash.status.evidence_reader import Sources, read_maintenance
 from zkdash.status.maintenance import list_excused_periods
+from zkdash.status.marks import Marking, save_marking
 from zkdash.status.outages import Outage
 from zkdash.status.review import plan_next_review, review_cause
 from zkdash.status.rows import outage_from_row, outage_to_row, tracked_from_row, tracked_to_row
@@ -230,6 +232,25 @@ class OutageRecorder(Service):
         self._announced_revision = progress.revision
         for cluster in clusters:
             self._bus.publish(OUTAGES_CHANGED, cluster)
+
+    # Marks
+
+    async def mark(self, seen: Sequence[Outage], marking: Marking) -> None:
+        """Mark all of these records or none, in any replica. Raises MarkConflict and StoreUnavailable.
+
+        That is a revision like any other: a review of an earlier one isn't saved, and every replica announces it.
+        """
+        async with self._write_lock:
+            is_saved = False
+            while not is_saved:  # another replica may take the revision first
+                async with self._store.begin() as connection:
+                    progress = await self._read_progress(connection)
+                    progress = replace(progress, revision=progress.revision + 1)
+                    is_saved = await outage_rows.save_next_progress(connection, to_row(progress))
+                    if is_saved:
+                        await save_marking(connection, seen, marking, progress.revision)
+            with contextlib.suppress(StoreUnavailable):  # it's saved, and the next step will announce it
+                await self._announce(progress)
 
     # Reviewing causes
 

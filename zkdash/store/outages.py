@@ -54,6 +54,8 @@ class OutageMark(enum.StrEnum):
 
 OUTAGE_KINDS = (OutageKind.DOWNTIME, OutageKind.DATA_LOSS, OutageKind.APPLICATION)
 """The kinds with an impact on clients that nobody has planned or denied."""
+MEASURED_KINDS = (*OUTAGE_KINDS, OutageKind.PLANNED, OutageKind.NOT_AN_OUTAGE)
+"""The kinds in which zkdash has measured an impact on clients, whatever they count as."""
 
 _MAX_SEPARATE_CLUSTERS = 50
 _HAS_IMPACT = outages.c.impact != "none"

@@ -177,6 +177,14 @@ async def find_state_changes_between(
     return sorted([*last_by_server.values(), *rows], key=lambda row: (int(row["at"]), int(row["id"])))
 
 
+async def find_newest_state_changes(
+    connection: Connection, cluster: str, since: int, until: int, limit: int
+) -> list[Row]:
+    """Return the last state changes for since < time <= until, newest first."""
+    query = select(server_changes).where(_change.cluster == cluster, _change.at > since, _change.at <= until)
+    return await fetch(connection, query.order_by(_change.at.desc()).limit(limit))
+
+
 async def find_time_before_newest(connection: Connection, cluster: str, since: int, until: int, count: int) -> int:
     """Return `since`, or a later time if more than `count` state changes follow it up to `until`."""
     query = select(_change.at).where(_change.cluster == cluster, _change.at > since, _change.at <= until)

@@ -146,7 +146,7 @@ async def test_page_explains_the_problem_its_effect_and_who_is_notified_next(sha
         "Previous outages",
         "Escalates to boss at",
         "Outage report",
-        "is refusing connections",
+        "zk1:2181 is down",
     ):
         assert words in text, words
 

@@ -27,6 +27,13 @@ def test_only_a_recovery_that_was_seen_is_one() -> None:
     assert find_recent_recovery([ENDED, replace(ENDED, ended_at=None)], 30) is None
 
 
+def test_outage_that_outlasted_its_maintenance_is_one_recovery() -> None:
+    planned = replace(ENDED, is_planned=True, is_continued=True)
+    rest = replace(ENDED, id=2, started_at=20, ended_at=50, is_continuation=True)
+    assert find_recent_recovery([planned], 30) is None
+    assert find_recent_recovery([rest, planned], 60) == replace(rest, started_at=10)
+
+
 @pytest.mark.parametrize(
     ("previous", "answer"),
     [

@@ -27,13 +27,16 @@ from zkdash.common.events import Cause, EventKind, Observation, Severity
 from zkdash.common.spans import DAY_MS
 from zkdash.config.web import SharingConfig, StatusConfig
 from zkdash.features.timeline.outage_page import wording
-from zkdash.features.timeline.outage_page.chronology import ENTRIES_AT_EACH_END
 from zkdash.features.timeline.outage_page.pages import escape_markdown
 from zkdash.features.timeline.outage_page.recording import MAX_ROWS
 from zkdash.rules.rule import Impact
 from zkdash.status.outages import Outage
+from zkdash.status.story import FaultLocation
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.incidents import IncidentFilter
+from zkdash.store.queries import update_rows
+from zkdash.store.schema import outages
+from zkdash.web.components.chronology import ENTRIES_AT_EACH_END
 
 OUTAGE = "/timeline/outages/1"
 
@@ -127,6 +130,49 @@ async def test_page_and_postmortem_have_servers_session_and_load(site: Site) -> 
     filtered = await site.text(f"{OUTAGE}?show=session")
     assert "Session LOST" in filtered
     assert "is back up" not in filtered
+
+
+async def test_every_page_has_the_same_words_and_the_first_failure(site: Site) -> None:
+    await record_past_outage(site, "orders")
+    for url in (OUTAGE, "/clusters/orders", "/timeline?range=1h"):
+        text = Page(await site.text(url)).text.replace(" · ", " ")
+        assert "zk3:2181 elected leader" in text, url
+        assert "Session CONNECTED New session on zk1:2181" in text, url
+    assert "zk2:2181 is down Connection refused" in text  # 80 s before the outage
+
+
+async def test_figure_reaches_from_the_first_failure_to_the_reconnect(site: Site) -> None:
+    outage = await record_past_outage(site, "orders")
+    early_end = outage.started_at + 20_000  # so the margins are shorter than the time before and after it
+    await site.platform.store.write(update_rows, outages, ended_at=early_end, review_at=None)
+
+    page = await site.text(OUTAGE)
+    assert 'aria-label="Follower, Down"' in page
+    assert 'aria-label="CONNECTED, SUSPENDED, LOST, CONNECTED"' in page
+    assert "Session CONNECTED" in page
+
+
+@READS
+async def test_alert_is_folded_into_its_transition_and_has_a_row_under_alerts(shared_site: Site) -> None:
+    alert = await wait_for_alert(shared_site, "lost")
+    rows = (await shared_site.text(OUTAGE)).split('<li class="entry ')
+    (row,) = (row for row in rows if "Alert fired" in row)
+    assert "Session LOST" in row
+    assert f'href="/alerts/incidents/{alert.id}"' in row.partition("</li>")[0]
+
+    filtered = await shared_site.text(f"{OUTAGE}?show=alerts")
+    assert "Alert fired" in filtered
+    assert "Session LOST" not in filtered
+
+
+async def test_alert_that_paths_share_is_folded_on_the_page_of_each(site: Site) -> None:
+    site.platform.clusters.paths = ["a", "zqother"]
+    await lose(site)
+    await lose(site, "zqother")
+
+    for url in (OUTAGE, "/timeline/outages/2"):
+        rows = [row for row in (await site.text(url)).split('<li class="entry ') if "Alert fired" in row]
+        assert ["Session LOST" in row for row in rows] == [True], url
 
 
 async def test_week_of_crashes_shows_its_beginning_and_its_end(site: Site) -> None:
@@ -249,6 +295,8 @@ def test_impact_says_no_more_than_is_known() -> None:
     not_monitored = replace(outage, is_own_fault=True)
     assert wording.describe_impact(not_monitored).startswith("Unknown")
     assert wording.choose_badge(not_monitored).symbol == "unknown"
+    assert "other clients were served" in wording.describe_impact(replace(not_monitored, fault=FaultLocation.LINK))
+    assert wording.choose_badge(replace(outage, is_planned=True)).symbol == "maintenance"
 
 
 def test_markdown_in_server_messages_is_escaped() -> None:

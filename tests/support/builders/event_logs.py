@@ -59,7 +59,7 @@ async def write_run(connection, steps):
 
 
 @asynccontextmanager
-async def site_after(tmp_path, runs, *, store_url="", blind=None, silences=()):
+async def site_after(tmp_path, runs, *, store_url="", blind=None, silences=(), features=()):
     """Run a site on a store with these runs. Its cluster "a" is no longer watched."""
     store_url = store_url or sqlite_store(tmp_path)
     store = Store(store_url)
@@ -76,7 +76,7 @@ async def site_after(tmp_path, runs, *, store_url="", blind=None, silences=()):
     events_before = await store.read(fetch, select(schema.events))
     await store.close()
 
-    async with running_site(tmp_path, store_url=store_url, features=()) as site:
+    async with running_site(tmp_path, store_url=store_url, features=features) as site:
         await site.platform.outage_recorder.update()
         assert await site.platform.store.read(fetch, select(schema.events)) == events_before
         yield site

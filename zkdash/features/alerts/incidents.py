@@ -16,7 +16,6 @@ from zkdash.features.alerts.incident_lists import MAX_LISTED
 from zkdash.features.notes.audiences import ScopedNote, find_status_pages, list_choices, read_public_notes
 from zkdash.features.notes.model import Destination
 from zkdash.features.notes.writing import add_public_note, read_note_form
-from zkdash.features.timeline.outage_page.chronology import list_alert_entries
 from zkdash.features.timeline.outage_page.pages import render_outage_page
 from zkdash.features.timeline.outage_page.related import vouch_for_time
 from zkdash.rules.catalog import is_about_data
@@ -26,6 +25,7 @@ from zkdash.store.incidents import IncidentFilter
 from zkdash.store.outages import OutageFilter
 from zkdash.web.components.alert_history import Entry, list_acknowledgements, read_notification_history, sort_by_time
 from zkdash.web.components.applications import build_application_url, find_application, summarize_problems
+from zkdash.web.components.chronology import list_alert_entries
 from zkdash.web.components.open_alerts import build_acknowledgement_filter
 from zkdash.web.core import ZKDASH, forms
 from zkdash.web.core.audit import write_audit_entry
@@ -184,7 +184,7 @@ async def _read_history(visible: Visible, incident: Incident, group: IncidentGro
     """Return the history of an incident, which `group` contains. Raises StoreUnavailable."""
     notifications = await read_notification_history(visible.alerts, [incident], group)
     events = await visible.events.find(ids=[incident.opened_event_id])
-    entries = list_alert_entries([incident], events) + list_acknowledgements([incident])
+    entries = list_alert_entries(incident, events) + list_acknowledgements([incident])
     return sort_by_time([*entries, *notifications.entries])
 
 

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from zkdash.apps.application import application_types
 from zkdash.common.spans import DAY_MS
 from zkdash.ensemble.server_states import ServerStateChange
 from zkdash.rules.rule import Impact
 from zkdash.status.outages import Outage
-from zkdash.store.outages import OutageFilter
+from zkdash.store.outages import OutageFilter, OutageKind
 from zkdash.web.components.outage import AffectedClients, Progress, assess_progress, read_impact
 from zkdash.web.core import Dashboard
 from zkdash.web.core.visibility import Visible
@@ -24,7 +24,7 @@ MIN_MONITORED_FRACTION = 0.99
 
 @dataclass(frozen=True, slots=True)
 class PreviousOutages:
-    """The outages in the 30 days before the current problem, and how much of that time was monitored."""
+    """ZooKeeper's own outages in the 30 days before the current problem, and how much of that time was monitored."""
 
     count: int
     latest: Outage | None
@@ -55,10 +55,11 @@ async def read_outage_context(
     condition = visible.status.get(cluster)
     progress = assess_progress(condition.ensemble, changes, condition.since)
     if condition.is_lost:
+        since = _find_start_of_loss(recent_outages, condition.since)
         return OutageContext(
             progress,
-            impact=await read_impact(dashboard.history, cluster, condition.since, condition.ensemble),
-            previous=await _read_previous_outages(visible, cluster, before=condition.since),
+            impact=await read_impact(dashboard.history, cluster, since, condition.ensemble),
+            previous=await _read_previous_outages(visible, cluster, before=since),
             application_titles=await _read_application_titles(dashboard, cluster, now),
         )
 
@@ -69,14 +70,32 @@ async def read_outage_context(
     return OutageContext(progress, impact=impact, recovered=recovered)
 
 
+def _find_start_of_loss(outages: Sequence[Outage], session_lost_at: int) -> int:
+    """Return when the outage of a lost session began. Probes may have noticed it first."""
+    starts = [
+        _join_earlier_parts(outage, outages).started_at
+        for outage in outages
+        if outage.is_ongoing and outage.impact is Impact.UNAVAILABLE
+    ]
+    return min([session_lost_at, *starts])
+
+
+def _join_earlier_parts(outage: Outage, outages: Sequence[Outage]) -> Outage:
+    """Return a record from the start of its first part, if it was split where maintenance began or ended."""
+    earlier = next((other for other in outages if outage.continues(other)), None)
+    return outage if earlier is None else replace(outage, started_at=_join_earlier_parts(earlier, outages).started_at)
+
+
 def find_recent_recovery(outages: Sequence[Outage], now: int) -> Outage | None:
     """Return the latest outage if zkdash has seen the cluster recover from it within the last hour."""
     latest = max(outages, key=lambda outage: outage.end_as_of(now), default=None)
-    if latest is None or latest.ended_at is None or latest.is_unwatched:
+    if latest is None or latest.ended_at is None or latest.is_unwatched or latest.is_continued:
+        return None
+    if latest.kind is OutageKind.NOT_AN_OUTAGE:
         return None
     if latest.impact is Impact.DATA_LOST:
         return None  # it ends with an acknowledgement, which brings no data back
-    return latest if now - latest.ended_at < RECOVERY_SHOWN_FOR_MS else None
+    return _join_earlier_parts(latest, outages) if now - latest.ended_at < RECOVERY_SHOWN_FOR_MS else None
 
 
 async def _read_previous_outages(visible: Visible, cluster: str, *, before: int) -> PreviousOutages | None:
@@ -84,7 +103,8 @@ async def _read_previous_outages(visible: Visible, cluster: str, *, before: int)
         return None
     since, until = before - LOOKBACK_MS, before - 1
     uptime = (await visible.outages.read_uptime([cluster], since))[cluster].compute_uptime(since, until)
-    newest = await visible.outages.find(OutageFilter([cluster], since=since, until=until), limit=1)
+    downtime = OutageFilter([cluster], since=since, until=until, kinds=(OutageKind.DOWNTIME,))
+    newest = await visible.outages.find(downtime, limit=1)
     return PreviousOutages(uptime.outage_count, latest=next(iter(newest), None), monitored_ms=uptime.monitored_ms)
 
 

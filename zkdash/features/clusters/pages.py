@@ -22,14 +22,14 @@ from zkdash.features.clusters.chart_marks import ClusterLanes
 from zkdash.features.clusters.charts import has_only_srvr
 from zkdash.features.clusters.metrics import build_metric_rows
 from zkdash.features.clusters.outage_context import OutageContext, read_outage_context
-from zkdash.features.clusters.sequence import MAX_LINES, RECENT_EVENTS_PERIOD_MS, render_recent_events
+from zkdash.features.clusters.recent_events import MAX_LINES, RECENT_EVENTS_PERIOD_MS, render_recent_events
 from zkdash.features.clusters.servers import merge_latest_metrics
 from zkdash.features.clusters.verdict import render_verdict
 from zkdash.features.clusters.views import CLUSTER_VIEWS
 from zkdash.features.clusters.vitals import list_vitals
 from zkdash.history.state_log import NewestChanges
 from zkdash.status.uptime import WINDOW_WORDS, Uptime
-from zkdash.store.outages import OutageFilter
+from zkdash.store.outages import MEASURED_KINDS, OutageFilter
 from zkdash.web.components.applications import render_applications_section
 from zkdash.web.components.maintenance import list_upcoming_maintenance
 from zkdash.web.components.numbers import compute_numbers
@@ -133,7 +133,8 @@ async def _read_stored_parts(request: web.Request, cluster: ClusterReader) -> St
         visible, cluster, servers, since=period.since(now), until=now, live_span_ms=period.live
     )
 
-    outages = await visible.outages.find(OutageFilter([cluster.name], since=now - RECENT_EVENTS_PERIOD_MS), MAX_LINES)
+    recent = OutageFilter([cluster.name], since=now - RECENT_EVENTS_PERIOD_MS, kinds=MEASURED_KINDS)
+    outages = await visible.outages.find(recent, MAX_LINES)
     newest = await visible.unfiltered.server_states.newest_between(cluster.name, now - RECENT_EVENTS_PERIOD_MS, now)
     server_changes = newest.changes
     return StoredParts(

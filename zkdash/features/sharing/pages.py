@@ -15,8 +15,8 @@ from zkdash.access.sharing import CURRENT_EDITION
 from zkdash.common.moments import is_moment
 from zkdash.features.sharing.sanitizing import sanitize
 from zkdash.features.timeline.outage_page.lookup import EVENT_ROUTE, OUTAGE_ROUTE, require_outage
-from zkdash.features.timeline.outage_page.wording import format_heading
 from zkdash.store.errors import StoreUnavailable
+from zkdash.web.components.outage import format_heading
 from zkdash.web.core import CLUSTER_FILTERS, SHARE_MODES, ZKDASH, ShareMode, menus
 from zkdash.web.core.editions import LINK_EDITION
 from zkdash.web.core.elements import pause_collecting

@@ -10,12 +10,12 @@ from dataclasses import dataclass, field, replace
 from zkdash.common.priority import give_way
 from zkdash.common.spans import HOUR_MS
 from zkdash.common.words import count
-from zkdash.features.clusters.sequence import EventLine
 from zkdash.features.timeline.address import TimelineAddress
+from zkdash.features.timeline.outage_page.recording import read_steps
 from zkdash.features.timeline.outage_rows import NOUN_BY_KIND, OutageRow, group_into_rows
-from zkdash.features.timeline.outage_steps import read_steps
 from zkdash.status.outages import Outage
 from zkdash.store.outages import OutageFilter, OutageKind
+from zkdash.web.components.alert_history import Entry
 from zkdash.web.core.visibility import Visible
 
 OUTAGES_PER_PAGE = 30
@@ -55,7 +55,7 @@ class OutageList:
     rows: Sequence[OutageRow] = ()
     before: int | None = None
     selected: OutageRow | None = None
-    steps: Sequence[EventLine] = ()
+    steps: Sequence[Entry] = ()
 
 
 async def read_outages_of_period(

@@ -3,13 +3,20 @@
 from __future__ import annotations
 
 import enum
+from dataclasses import replace
 from http import HTTPStatus
+from typing import Annotated, Any
 
 from aiohttp import web
 
+from zkdash.features.timeline.outage_page import marking
+from zkdash.features.timeline.outage_page.marking import CountsAs
+from zkdash.status.marks import MarkConflict, Marking
 from zkdash.status.outages import Outage
 from zkdash.store.outages import OUTAGE_KINDS, OutageFilter, OutageKind
-from zkdash.web.api import Fields, Id, Limit, get, read_limit
+from zkdash.web.api import Fields, Id, Keywords, Limit, Time, alert_action, get, read_limit
+from zkdash.web.core import forms
+from zkdash.web.core.permissions import require_operator, require_person
 from zkdash.web.core.query import Query, find_by_id
 from zkdash.web.core.visibility import visible_to
 
@@ -55,13 +62,49 @@ class OutageRecord(Fields, source=Outage):
     unwatched: bool
 
 
+class OutageMarkJson(Fields, source=Marking):
+    """What an operator has last said about an outage.
+
+    counts_as: outage: an earlier mark was taken back.
+    reason: Why.
+    by: Who said it.
+    at: When.
+    """
+
+    counts_as: CountsAs
+    reason: str
+    by: str
+    at: Time
+
+
+class OutageMarkChange(Fields, optional=("by", "was", "also")):
+    """How a past outage should count.
+
+    counts_as: planned: like planned maintenance. not-an-outage: as if nothing had happened. outage: as it was measured.
+    reason: Why, for your team. Status pages and share links don't show it.
+    by: Your name, for the record. Required unless you're signed in or use a token.
+    was: Change nothing unless it still counts as this.
+    also: Ids from `other_path_ids`, to change them, too. That requires the operator role on their clusters.
+    """
+
+    counts_as: CountsAs
+    reason: Annotated[str, Keywords(minLength=1, maxLength=marking.MAX_REASON_LENGTH)]
+    by: Annotated[str, Keywords(maxLength=forms.MAX_ACTOR_NAME_LENGTH)]
+    was: CountsAs
+    also: list[Id]
+
+
 class OutageDetails(OutageRecord):
     """An outage with its alerts.
 
     incident_ids: The ids of its alerts in /api/v1/incidents, newest first.
+    mark: The last change of how it counts; null if there was none.
+    other_path_ids: The records of the same outage that other paths of the ensemble have, if they can be marked.
     """
 
     incident_ids: list[int]
+    mark: OutageMarkJson | None
+    other_path_ids: list[int]
 
 
 class Outages(Fields):
@@ -119,10 +162,62 @@ async def list_outages(request: web.Request) -> Outages:
 @get("/api/v1/outages/{id}", tag="events", errors=[HTTPStatus.SERVICE_UNAVAILABLE])
 async def get_outage(request: web.Request) -> OutageDetails:
     """Get an outage and the ids of its alerts."""
+    return await _read_details(request)
+
+
+@alert_action("POST", "/api/v1/outages/{id}/mark", tag="events", errors=[HTTPStatus.CONFLICT], body=OutageMarkChange)
+async def mark_outage(request: web.Request) -> OutageDetails:
+    """Mark a past outage as planned or as not an outage, or take that back.
+
+    This changes its `kind` and the uptime, but nothing that was measured. Ongoing outages, disconnects, monitoring gaps
+    and outages during planned maintenance can't be marked.
+    """
+    person = require_person(request)
+    outage = await _require_outage(request)
+    require_operator(person, outage.cluster)
+
+    body = await forms.read_json(request, OutageMarkChange.types())
+    errors: dict[str, str] = {}
+    by = person.name or forms.read_text_field(body, "by", forms.MAX_ACTOR_NAME_LENGTH, errors)
+    if not by:
+        errors.setdefault("by", "by is required: enter your name.")
+    was = marking.parse_counts_as(body, "was", errors) if "was" in body else CountsAs.of(outage.mark)
+    others = await _find_other_records(request, outage, body.get("also", []), errors)
+    change = marking.parse_marking(body, by, errors)
+    if change is None or was is None:
+        raise forms.InvalidFields(errors)
+
+    try:
+        await marking.mark_and_audit(request, [replace(outage, mark=was.mark), *others], change)
+    except MarkConflict as conflict:
+        raise web.HTTPConflict(text=str(conflict)) from None
+    return await _read_details(request)
+
+
+async def _find_other_records(request: web.Request, outage: Outage, ids: Any, errors: dict[str, str]) -> list[Outage]:
+    other_by_id = {other.id: other for other in await marking.find_on_other_paths(visible_to(request), outage)}
+    if isinstance(ids, list) and all(type(each) is int and each in other_by_id for each in ids):
+        return [other_by_id[each] for each in dict.fromkeys(ids)]
+    errors["also"] = f"also must be a list of ids from other_path_ids, which is {list(other_by_id)}."
+    return []
+
+
+async def _require_outage(request: web.Request) -> Outage:
     visible = visible_to(request)
-    outage = await find_by_id(request, visible.outages.get, visible.events.describe_missing("Outage"))
+    return await find_by_id(request, visible.outages.get, visible.events.describe_missing("Outage"))
+
+
+async def _read_details(request: web.Request) -> OutageDetails:
+    visible = visible_to(request)
+    outage = await _require_outage(request)
     alerts = await visible.outages.find_alerts(outage)
-    return OutageDetails(_to_json(outage), incident_ids=sorted((alert.id for alert in alerts), reverse=True))
+    marked = await marking.read_marking(request, outage)
+    return OutageDetails(
+        _to_json(outage),
+        incident_ids=sorted((alert.id for alert in alerts), reverse=True),
+        mark=marked and OutageMarkJson.from_object(marked, counts_as=CountsAs.of(marked.mark)),
+        other_path_ids=[other.id for other in await marking.find_on_other_paths(visible, outage)],
+    )
 
 
 def _to_json(outage: Outage) -> OutageRecord:

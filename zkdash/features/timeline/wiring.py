@@ -6,7 +6,13 @@ from zkdash.context import App
 from zkdash.features.recorder.pages import RECORDER
 from zkdash.features.timeline import api, event_page, outages_api, pages
 from zkdash.features.timeline.api import STREAMS, EventStreams
-from zkdash.features.timeline.outage_page.pages import OUTAGE_UPDATES, add_note, download_postmortem, show_outage
+from zkdash.features.timeline.outage_page.pages import (
+    OUTAGE_UPDATES,
+    add_note,
+    change_mark,
+    download_postmortem,
+    show_outage,
+)
 from zkdash.features.timeline.views import RECORD_TOPICS, TIMELINE, TimelineViews
 from zkdash.status.topics import STATUS_CHANGED
 from zkdash.store.topics import HISTORY_TROUBLE
@@ -37,6 +43,7 @@ def setup(app: App) -> None:
     site.add_resource("/timeline/outages/{id}/story.md", download_postmortem)
     site.add_resource("/timeline/events/{id}/story.md", download_postmortem)
     site.add_action("/timeline/outages/{id}/notes", add_note)
+    site.add_action("/timeline/outages/{id}/mark", change_mark)
     site.add_api(api)
     site.add_api(outages_api)
     menus.add(

@@ -335,13 +335,15 @@ def get(
     return lambda handler: Operation(handler, "GET", path, tag, error_statuses, role, **operation_fields)
 
 
-def alert_action(method: str, path: str, *, errors: Sequence[HTTPStatus] = (), **operation_fields: Any) -> Register:
-    """Make a handler an operation that changes something about alerts. For `operation_fields` see `Operation`."""
+def alert_action(
+    method: str, path: str, *, tag: str = "alerts", errors: Sequence[HTTPStatus] = (), **operation_fields: Any
+) -> Register:
+    """Make a handler an operation of operators, mostly about alerts. For `operation_fields` see `Operation`."""
     error_statuses = [*COMMON_ERROR_STATUSES, *_list_path_errors(path), *errors, HTTPStatus.SERVICE_UNAVAILABLE]
     if "body" in operation_fields:
         error_statuses += [HTTPStatus.REQUEST_ENTITY_TOO_LARGE, HTTPStatus.UNSUPPORTED_MEDIA_TYPE]
     return lambda handler: Operation(
-        handler, method, path, "alerts", error_statuses, RequiredRole.OPERATOR, **operation_fields
+        handler, method, path, tag, error_statuses, RequiredRole.OPERATOR, **operation_fields
     )
 
 

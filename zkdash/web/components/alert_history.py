@@ -18,7 +18,7 @@ from zkdash.web.components.notified import (
     describe_delivery,
     describe_group_notifications,
 )
-from zkdash.web.core.urls import url_for_delivery, url_for_route, url_for_silence
+from zkdash.web.core.urls import url_for_delivery, url_for_incident, url_for_route, url_for_silence
 from zkdash.web.core.visibility import VisibleAlerts
 
 MAX_DELIVERIES = 100
@@ -44,6 +44,10 @@ class Entry:
     icon: str = ""
     symbol: str = "unknown"
     href: str = ""
+    source_url: str = ""
+    """The page of its server, event or alert. Short lists link its time to that, or else to `href`."""
+    repeats: tuple[Entry, ...] = ()
+    """The alerts that only say the same again."""
     event_id: int | None = None
     has_failed: bool = False
     edit_url: str = ""
@@ -73,9 +77,7 @@ async def read_notification_history(
 
     incident_ids = [incident.id for incident in incidents]
     deliveries = await alerts.deliveries(DeliveryFilter(incidents=incident_ids), MAX_DELIVERIES)
-    entries = [
-        _to_entry(describe_delivery(delivery), url_for_delivery(delivery.id)) for delivery in reversed(deliveries)
-    ]
+    entries = list_deliveries(deliveries)
 
     lines = await _describe_other_routes(alerts, incidents, group, deliveries)
     clusters = {incident.cluster for incident in incidents}
@@ -92,6 +94,10 @@ async def read_notification_history(
         entries.append(Entry(at=None, kind=EntryKind.NOTIFICATIONS, icon="bell", text=text))
         first_sent_at = None
     return NotificationHistory(entries + await _read_silence_entries(alerts, incident_ids), first_sent_at)
+
+
+def list_deliveries(newest_first: Sequence[Delivery]) -> list[Entry]:
+    return [_to_entry(describe_delivery(each), url_for_delivery(each.id)) for each in reversed(newest_first)]
 
 
 async def _describe_other_routes(
@@ -133,15 +139,19 @@ async def _read_silence_entries(alerts: VisibleAlerts, incident_ids: Sequence[in
 
 def list_acknowledgements(incidents: Iterable[Incident]) -> list[Entry]:
     """Return an entry for each acknowledgement, which may cover several of the incidents."""
-    entries = (
-        Entry(
-            at=incident.acknowledged_at,
-            kind=EntryKind.NOTES,
-            icon="check",
-            text=f"Acknowledged by {incident.acknowledged_by}",
-            detail=incident.acknowledged_note,
-        )
+    incident_by_acknowledgement = {
+        (incident.acknowledged_at, incident.acknowledged_by, incident.acknowledged_note): incident
         for incident in incidents
         if incident.is_acknowledged
-    )
-    return list(dict.fromkeys(entries))
+    }
+    return [
+        Entry(
+            at=at,
+            kind=EntryKind.NOTES,
+            icon="check",
+            text=f"Acknowledged by {person}",
+            detail=note,
+            source_url=url_for_incident(incident.id),
+        )
+        for (at, person, note), incident in incident_by_acknowledgement.items()
+    ]

@@ -7,13 +7,17 @@ import itertools
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
+from zkdash.common.clock import format_duration
 from zkdash.common.words import count
 from zkdash.ensemble.failures import count_answering_servers
 from zkdash.ensemble.server_states import ServerState, ServerStateChange
 from zkdash.ensemble.verdict import EnsembleStatus, Health, shorten_server_names
 from zkdash.history import HistoryService
 from zkdash.history.rollups import Series
+from zkdash.rules.rule import Impact
+from zkdash.status.outages import Outage
 from zkdash.status.server_wording import SERVING_HEALTHS
+from zkdash.store.outages import OutageKind
 
 CONNECTIONS = "num_alive_connections"
 EPHEMERALS = "ephemerals_count"
@@ -23,6 +27,32 @@ IMPACT_POINTS = 12
 MAX_BRIEF_CONNECTIONS = 1
 """A probe may coincide with the session that checks commits, or with another four-letter word."""
 AWAY_STATES = (ServerState.DOWN, ServerState.SILENT, ServerState.CLOSING)
+EXCUSE_BY_KIND = {OutageKind.PLANNED: "Planned maintenance", OutageKind.NOT_AN_OUTAGE: "Not an outage"}
+
+
+def is_named_with_duration(outage: Outage) -> bool:
+    return outage.impact is not Impact.DATA_LOST  # "Data lost for 2 min" would read as how much was lost
+
+
+def format_heading(outage: Outage) -> str:
+    """Return "Down for 3 min 20 s", or only "Down" while it's ongoing."""
+    if outage.ended_at is None or not is_named_with_duration(outage):
+        return outage.title
+    duration = format_duration(outage.ended_at - outage.started_at)
+    return f"{outage.title} for at least {duration}" if outage.is_unwatched else f"{outage.title} for {duration}"
+
+
+def name_excuse(outage: Outage) -> str:
+    """Return what a record counts as in spite of its measured impact; "" for all others."""
+    return EXCUSE_BY_KIND.get(outage.kind, "")
+
+
+def choose_outage_symbol(outage: Outage) -> str:
+    if outage.is_outage:
+        return "lost"
+    if outage.kind is OutageKind.PLANNED:
+        return "maintenance"
+    return "suspended" if outage.is_disconnect and not outage.is_own_fault else "unknown"
 
 
 @dataclass(frozen=True, slots=True)

@@ -60,7 +60,7 @@ async def _may_read_entry(request: web.Request, entry: AuditEntry, permissions: 
         return len(entry.what) < MAX_AUDIT_TEXT_LENGTH and permissions.sees_name(entry.cluster, entry.what)
     if entry.action.startswith("app-"):  # it names a path, and may quote data
         return permissions.sees_whole(entry.cluster)
-    if entry.action.startswith("silence-"):  # it contains the reason
+    if entry.action.startswith(("silence-", "outage-mark")):  # it contains the reason
         return reader.may_read_text(entry.what)
     return not entry.action.startswith("share-")  # entries of earlier versions don't say what was shared
 

@@ -1,9 +1,10 @@
-"""The page of an outage, its postmortem and the team's notes: GET /timeline/outages/{id}."""
+"""The page of an outage, its postmortem, the team's notes and its mark: GET /timeline/outages/{id}."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import replace
 from typing import Any
 
 from aiohttp import web
@@ -21,17 +22,21 @@ from zkdash.features.notes.queries import MAX_INTERNAL_NOTES, find_internal
 from zkdash.features.notes.writing import add_internal_note, read_note_form
 from zkdash.features.sessions.views import advise_on_loss
 from zkdash.features.timeline.address import TimelineAddress, View
-from zkdash.features.timeline.outage_page import chronology, wording
+from zkdash.features.timeline.outage_page import marking, wording
 from zkdash.features.timeline.outage_page.lookup import OUTAGE_ROUTE, require_outage
 from zkdash.features.timeline.outage_page.report import Audience, OutageReport, read_outage_report
+from zkdash.status.marks import MarkConflict, find_reason_against_marking
 from zkdash.status.outages import Outage
 from zkdash.status.topics import OUTAGES_CHANGED, STATUS_CHANGED
 from zkdash.status.wording import describe_condition
+from zkdash.store.outages import MEASURED_KINDS
 from zkdash.store.topics import HISTORY_TROUBLE
 from zkdash.timeline.topics import EVENT_RECORDED
 from zkdash.timeline.wording import is_momentary
+from zkdash.web.components import chronology
 from zkdash.web.components.alert_history import EntryKind
 from zkdash.web.components.applications import find_application, summarize_problems
+from zkdash.web.components.outage import choose_outage_symbol, format_heading, is_named_with_duration, name_excuse
 from zkdash.web.core import ZKDASH, Live, forms
 from zkdash.web.core.audit import write_audit_entry
 from zkdash.web.core.editions import is_for_first_edition_link
@@ -66,11 +71,12 @@ async def render_outage_page(
     errors: Mapping[str, str] | None = None,
     internal_draft: str = "",
     public_draft: str = "",
+    mark_draft: Mapping[str, str] | None = None,
     status: int = 200,
 ) -> web.Response:
     """Return the page, which points out the event or the alert in its URL.
 
-    `errors` and the drafts of notes are those of a rejected form.
+    `errors` and the drafts are those of a rejected form.
     """
     audience = _determine_audience(request)
     visible = visible_to(request)
@@ -80,11 +86,13 @@ async def render_outage_page(
     now = now_ms()
     report = await read_outage_report(request, visible, outage, audience=audience, now=now)
     shown_kind = next((kind for kind in EntryKind if kind == request.query.get("show")), None)
-    matching_entries = [entry for entry in report.entries if shown_kind in (None, entry.kind)]
+    listed_entries = chronology.unfold(report.entries) if shown_kind is EntryKind.ALERTS else report.entries
+    matching_entries = [entry for entry in listed_entries if shown_kind in (None, entry.kind)]
     entries = chronology.drop_middle(matching_entries)
 
     open_alert = _choose_alert_to_act_on(visible, report.alerts, alert)
-    can_be_published = audience is Audience.TEAM and outage.is_outage and bool(report.alerts)
+    can_be_published = audience is Audience.TEAM and outage.kind in MEASURED_KINDS and bool(report.alerts)
+    can_be_marked = audience is Audience.TEAM and not find_reason_against_marking(outage)
     timeline = TimelineAddress(TimelineQuery(clusters=(outage.cluster,)), View.EVENTS)
     return render(
         request,
@@ -107,6 +115,11 @@ async def render_outage_page(
         note_choices=list_choices(visible.unfiltered, report.alerts[0], [outage.cluster]) if can_be_published else (),
         internal_draft=internal_draft,
         public_draft=public_draft,
+        can_be_marked=can_be_marked,
+        other_paths=await marking.find_on_other_paths(visible, outage) if can_be_marked else (),
+        to_choice=_to_choice,
+        mark_draft=mark_draft or {},
+        max_reason_length=marking.MAX_REASON_LENGTH,
         timeline_url=timeline.url_around(outage.started_at, outage.end_as_of(now), now, outage),
         what_to_check=advise_on_loss,
     )
@@ -152,9 +165,18 @@ def _build_common_context(visible: Visible, report: OutageReport, audience: Audi
         "cluster": cluster,
         "label": visible.clusters.label,
         "is_for_team": is_for_team,
-        "heading": wording.format_heading(outage),
-        "shows_duration": wording.is_named_with_duration(outage),
+        "heading": format_heading(outage),
+        "shows_duration": is_named_with_duration(outage),
         "badge": wording.choose_badge(outage),
+        "symbol": choose_outage_symbol(outage),
+        "format_heading": format_heading,
+        "name_excuse": name_excuse,
+        "counting": wording.describe_counting(outage),
+        "marking": report.marking,
+        "mark_names": wording.name_marks(outage),
+        "counts_as": marking.CountsAs.of,
+        "why_it_starts": wording.explain_start(outage),
+        "why_it_ends": wording.explain_end(outage),
         "cause": wording.describe_cause(outage, report.alerts),
         "impact": wording.describe_impact(outage),
         "status_now": describe_condition(condition).sentence.rstrip(".") if cluster and is_for_team else "",
@@ -210,3 +232,40 @@ async def add_note(request: web.Request) -> web.Response:
 
     await add_internal_note(request, form, outage)
     return forms.remember_name(forms.redirect(url_for_outage(outage.id), "noted"), form.by)
+
+
+async def change_mark(request: web.Request) -> web.Response:
+    """POST /timeline/outages/{id}/mark (by, counts_as, reason, was, also): `was` is what the form showed"""
+    person = require_person(request)
+    outage = await require_outage(request)
+    require_operator(person, outage.cluster)
+
+    fields = ("by", "counts_as", "reason", "was", "also")
+    form = await forms.read_form(request, fields, max_fields=len(fields) + marking.MAX_OTHER_PATHS)
+    errors: dict[str, str] = {}
+    was = marking.parse_counts_as(form, "was", errors)
+    change = marking.parse_marking(form, forms.determine_actor(request, person, form, errors), errors)
+    if change is None or was is None:
+        return await render_outage_page(request, outage, errors=errors, mark_draft=form, status=400)
+
+    try:
+        others = await _find_chosen_records(request, outage, set(form["also"].split(",")) - {""})
+        await marking.mark_and_audit(request, [replace(outage, mark=was.mark), *others], change)
+    except MarkConflict as conflict:
+        current = await require_outage(request)
+        return await render_outage_page(request, current, errors={"was": str(conflict)}, mark_draft=form, status=409)
+    return forms.remember_name(forms.redirect(url_for_outage(outage.id), "marked"), change.by)
+
+
+async def _find_chosen_records(request: web.Request, outage: Outage, choices: Collection[str]) -> list[Outage]:
+    """Return the records of other paths that a form has chosen. Raises MarkConflict if one has changed since."""
+    on_other_paths = await marking.find_on_other_paths(visible_to(request), outage)
+    chosen = [other for other in on_other_paths if _to_choice(other) in choices]
+    if len(chosen) < len(choices):
+        raise MarkConflict("The outage of another cluster has changed meanwhile. Check it, and try again.")
+    return chosen
+
+
+def _to_choice(outage: Outage) -> str:
+    """Return what a form calls a record. That changes with its mark, so that an outdated page can't overwrite it."""
+    return f"{outage.id}.{marking.CountsAs.of(outage.mark)}"

@@ -5,18 +5,32 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from zkdash.common.events import EventKind, State
 from zkdash.common.spans import MINUTE_MS
 from zkdash.ensemble.server_states import ServerStateChange
+from zkdash.rules.rule import CauseGroup
 from zkdash.status.outages import Outage
 from zkdash.status.uptime import Period
+from zkdash.store.deliveries import DeliveryFilter
+from zkdash.store.rows import from_row
+from zkdash.store.server_history import find_newest_state_changes
 from zkdash.timeline.events import Event, LaneSegment
+from zkdash.web.components.alert_history import Entry, list_acknowledgements, list_deliveries, sort_by_time
+from zkdash.web.components.chronology import list_entries
 from zkdash.web.core.visibility import Visible
 
 MAX_ROWS = 500
 """How many events, and how many changes of servers, one recording has at most."""
 MIN_MARGIN_MS = MINUTE_MS
 MAX_MARGIN_MS = 5 * MINUTE_MS
+PROBE_MARGIN_MS = 10_000
+"""Servers' changes this long before or after an outage belong to it, because they're probed only every few seconds."""
+MAX_LEAD_UP_MS = 30 * MINUTE_MS
+"""How long before an outage its figure may begin. With more, the outage itself would be too narrow to see."""
 _ENDING_MS = 2 * MAX_MARGIN_MS
+_MAX_EVENTS_UNTIL_RECONNECT = 30
+_MAX_EVENTS_OF_STEPS = 200
+_MAX_DELIVERIES_OF_STEPS = 30
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,11 +43,55 @@ class Recording:
     session: Sequence[LaneSegment]
 
 
-def choose_window(outage: Outage, now: int, max_margin_ms: int = MAX_MARGIN_MS) -> Period:
-    """Return the time of an outage with a margin on both sides, as far as it has passed."""
-    margin_ms = min(max(outage.duration_ms(now) // 2, MIN_MARGIN_MS), max_margin_ms)
-    end = outage.end_as_of(now)
-    return Period(outage.started_at - margin_ms, max(end, min(end + margin_ms, now)))
+async def read_window(visible: Visible, outage: Outage, now: int) -> Period:
+    """Return the time of an outage from the first failure to the reconnect, with margins. Raises StoreUnavailable."""
+    margin_ms = min(max(outage.duration_ms(now) // 2, MIN_MARGIN_MS), MAX_MARGIN_MS)
+    start = min(outage.started_at - margin_ms, await _find_first_failure(visible, outage) - PROBE_MARGIN_MS)
+    return Period(start, await _find_end_of_window(visible, outage, margin_ms, now))
+
+
+async def read_narrow_window(visible: Visible, outage: Outage, now: int) -> Period:
+    """Return only the time of an outage, until the reconnect. Raises StoreUnavailable."""
+    return Period(outage.started_at - PROBE_MARGIN_MS, await _find_end_of_window(visible, outage, PROBE_MARGIN_MS, now))
+
+
+async def _find_first_failure(visible: Visible, outage: Outage) -> int:
+    """Return since when the servers had been failing that were out when an outage began."""
+    if outage.cause_name != CauseGroup.OUTAGE or outage.is_continuation or outage.is_disconnect:
+        return outage.started_at
+
+    since = outage.started_at - MAX_LEAD_UP_MS
+    newest_first = await visible.unfiltered.store.read(
+        find_newest_state_changes, outage.cluster, since, outage.started_at, MAX_ROWS
+    )
+    failed_at_by_server: dict[str, int] = {}
+    for row in reversed(newest_first):
+        change = from_row(ServerStateChange, row)
+        if change.now.fails:
+            failed_at_by_server.setdefault(change.server, change.began_at)
+        else:
+            failed_at_by_server.pop(change.server, None)
+    return min(failed_at_by_server.values(), default=outage.started_at)
+
+
+async def _find_end_of_window(visible: Visible, outage: Outage, margin_ms: int, now: int) -> int:
+    """Probes end an outage when the servers are back, which may be a while before zkdash reconnects."""
+    if outage.ended_at is None:
+        return outage.end_as_of(now)
+
+    end = outage.ended_at + margin_ms
+    if outage.cause_name == CauseGroup.OUTAGE and not outage.is_continued and not outage.is_unwatched:
+        events = await visible.events.find(
+            clusters=[outage.cluster],
+            since=outage.ended_at,
+            until=outage.ended_at + MAX_MARGIN_MS,
+            by_time=True,
+            limit=_MAX_EVENTS_UNTIL_RECONNECT,
+        )
+        edge = next((event for event in events if State.CONNECTED in (event.from_state, event.to_state)), None)
+        if edge is not None and edge.to_state is State.CONNECTED:
+            end = max(end, edge.at + PROBE_MARGIN_MS)
+    return max(outage.ended_at, min(end, now))
 
 
 async def read_recordings(visible: Visible, cluster: str, window: Period) -> list[Recording]:
@@ -64,3 +122,33 @@ async def _read_as_far_as_fits(visible: Visible, cluster: str, period: Period) -
         changes=changes,
         session=lanes[cluster],
     )
+
+
+async def read_steps(visible: Visible, outage: Outage, now: int) -> list[Entry]:
+    """Return the short chronology beside the list of outages, oldest first. Raises StoreUnavailable."""
+    window = await read_narrow_window(visible, outage, now)
+    events = await visible.events.find(
+        clusters=[outage.cluster], since=window.start, until=window.end + 1, by_time=True, limit=_MAX_EVENTS_OF_STEPS
+    )
+    changes = await visible.unfiltered.server_states.between(outage.cluster, window.start, window.end, MAX_ROWS)
+    steps = list_entries([event for event in events if _is_step(event, outage)], changes, window.start)
+
+    alerts = await visible.outages.find_alerts(outage)
+    main_alert = min(alerts, key=lambda alert: (alert.rule != outage.rule, alert.severity.rank), default=None)
+    if main_alert is not None:
+        filters = DeliveryFilter(incidents=[main_alert.id])
+        responses = list_deliveries(await visible.alerts.deliveries(filters, _MAX_DELIVERIES_OF_STEPS))
+        responses += list_acknowledgements([main_alert])
+        # An alert that flaps has earlier outages, too.
+        steps += [entry for entry in responses if entry.at and entry.at >= window.start]
+    return sort_by_time(steps)
+
+
+def _is_step(event: Event, outage: Outage) -> bool:
+    """Return whether an event is one of zkdash's session or of the outage's rule. Each application has its own."""
+    if event.id < outage.event_id and event.at < outage.started_at:
+        return False
+    if event.kind in (EventKind.STATE, EventKind.NOTICE):
+        return True
+    subjects = (outage.subject, outage.subject.partition(" ")[0])  # the reader may not see its path
+    return event.rule == outage.rule and (not outage.application_title or event.subject in subjects)

@@ -9,7 +9,7 @@ from zkdash.common.clock import format_duration
 from zkdash.common.spans import DAY_MS
 from zkdash.rules.rule import Impact
 from zkdash.status.outages import Outage
-from zkdash.store.outages import OutageFilter, OutageKind
+from zkdash.store.outages import MEASURED_KINDS, OutageFilter, OutageKind
 from zkdash.web.core.visibility import Visible
 
 LOOKBACK_MS = 90 * DAY_MS
@@ -27,20 +27,45 @@ class RelatedOutages:
     """One for each other cluster."""
     ongoing: Outage | None
     """A later outage of the same cluster that hasn't ended."""
+    earlier_part: Outage | None
+    later_part: Outage | None
+    """The other records of the same outage, if it was split where maintenance began or ended."""
 
 
 async def read_related(visible: Visible, outage: Outage, now: int) -> RelatedOutages:
     """Raises StoreUnavailable."""
     since = outage.started_at - LOOKBACK_MS
     filters = OutageFilter((outage.cluster,), since=since, until=outage.started_at - 1)
-    previous = await visible.outages.find(filters, MAX_PREVIOUS)
+    previous = [other for other in await visible.outages.find(filters, MAX_PREVIOUS) if not _are_parts(other, outage)]
+    parts = await _find_parts(visible, outage)
 
     return RelatedOutages(
         previous=previous,
         no_previous_words="" if previous else await vouch_for_time(visible, outage.cluster, since, outage.started_at),
         simultaneous=await _find_simultaneous(visible, outage),
         ongoing=await _find_later_ongoing(visible, outage, now),
+        earlier_part=next((part for part in parts if outage.continues(part)), None),
+        later_part=next((part for part in parts if part.continues(outage)), None),
     )
+
+
+def _are_parts(one: Outage, other: Outage) -> bool:
+    is_split = one.is_continued or one.is_continuation
+    return is_split and (one.cluster, one.event_id) == (other.cluster, other.event_id)
+
+
+async def _find_parts(visible: Visible, outage: Outage) -> list[Outage]:
+    """Return the records that begin or end where this one does, and began with the same event."""
+    if not outage.is_continuation and not outage.is_continued:
+        return []
+    filters = OutageFilter(
+        (outage.cluster,),
+        since=outage.started_at - 1,
+        until=outage.ended_at,
+        event_id=outage.event_id,
+        kinds=tuple(OutageKind),
+    )
+    return await visible.outages.find(filters, MAX_PREVIOUS)
 
 
 async def vouch_for_time(visible: Visible, cluster: str, since: int, until: int) -> str:
@@ -60,8 +85,8 @@ async def _find_simultaneous(visible: Visible, outage: Outage) -> list[Outage]:
     other_clusters = [name for name in visible.clusters.names() if name != outage.cluster]
     if not other_clusters:
         return []
-    kind = OutageKind.OWN_FAULT if outage.is_own_fault else OutageKind.DOWNTIME
-    filters = OutageFilter(other_clusters, since=outage.started_at, until=outage.ended_at, kinds=(kind,))
+    kinds = (OutageKind.OWN_FAULT,) if outage.is_own_fault else MEASURED_KINDS
+    filters = OutageFilter(other_clusters, since=outage.started_at, until=outage.ended_at, kinds=kinds)
     first_by_cluster = {other.cluster: other for other in await visible.outages.find(filters, MAX_SIMULTANEOUS)}
     return [first_by_cluster[name] for name in other_clusters if name in first_by_cluster]
 
@@ -72,4 +97,5 @@ async def _find_later_ongoing(visible: Visible, outage: Outage, now: int) -> Out
     if visible.unfiltered.status.get(outage.cluster).impact is Impact.NONE:
         return None
     current = await visible.outages.find(OutageFilter((outage.cluster,), since=now), limit=1)
-    return next((other for other in current if other.is_ongoing and other.id > outage.id), None)
+    later = (other for other in current if other.is_ongoing and other.id > outage.id)
+    return next((other for other in later if not _are_parts(other, outage)), None)

@@ -11,23 +11,23 @@ from aiohttp import web
 from zkdash.alerts.causes import IncidentGroup, group_by_cause
 from zkdash.alerts.incidents import Incident
 from zkdash.apps.rules import to_incident_subject
-from zkdash.common.events import State
+from zkdash.common.events import EventKind, State
 from zkdash.common.spans import DAY_MS, MINUTE_MS
 from zkdash.features.notes.audiences import ScopedNote, read_outage_notes
 from zkdash.features.notes.model import PublicNote
 from zkdash.features.sessions.losses import Loss
-from zkdash.features.timeline.outage_page.chronology import list_alert_entries, list_recorded_entries
 from zkdash.features.timeline.outage_page.figure import CHART_TITLES, Chart, Figure, build_charts, build_figure
-from zkdash.features.timeline.outage_page.recording import Recording, choose_window, read_recordings
+from zkdash.features.timeline.outage_page.marking import read_marking
+from zkdash.features.timeline.outage_page.recording import Recording, read_narrow_window, read_recordings, read_window
 from zkdash.features.timeline.outage_page.related import RelatedOutages, read_related
-from zkdash.features.timeline.story_report import OUTAGE_MARGIN_MS
 from zkdash.features.timeline.story_view import read_losses_in_outage
 from zkdash.rules.rule import Impact
+from zkdash.status.marks import Marking
 from zkdash.status.outages import Outage
 from zkdash.status.story import FaultLocation
 from zkdash.status.uptime import Period
+from zkdash.store.outages import MEASURED_KINDS
 from zkdash.timeline.events import Event
-from zkdash.timeline.wording import is_momentary
 from zkdash.web.components.alert_history import (
     Entry,
     EntryKind,
@@ -37,6 +37,7 @@ from zkdash.web.components.alert_history import (
     sort_by_time,
 )
 from zkdash.web.components.applications import build_application_url
+from zkdash.web.components.chronology import list_entries
 from zkdash.web.components.outage import AffectedClients, read_impact
 from zkdash.web.core.visibility import Visible
 
@@ -74,6 +75,7 @@ class OutageReport:
     disconnect: Event | None = None
     """The transition in which zkdash's session lost its server."""
     first_notified_at: int | None = None
+    marking: Marking | None = None
 
 
 async def read_outage_report(
@@ -81,19 +83,16 @@ async def read_outage_report(
 ) -> OutageReport:
     """Raises StoreUnavailable."""
     is_story = audience is Audience.STORY_LINK
-    window = choose_window(outage, now, OUTAGE_MARGIN_MS) if is_story else choose_window(outage, now)
+    window = await (read_narrow_window if is_story else read_window)(visible, outage, now)
     recordings = await read_recordings(visible, outage.cluster, window)
     alerts = await _read_alerts(visible, outage)
     if audience is not Audience.TEAM:
         alerts = [replace(alert, acknowledged_note="") for alert in alerts]
 
     listed_alerts = [] if is_story else alerts
-    entries = []
-    for recording in recordings:
-        entries += list_recorded_entries(recording, listed_alerts)
-    # Restarts and elections are already among the changes of the servers.
-    lasting_alerts = [alert for alert in listed_alerts if not is_momentary(alert.rule)]
-    entries += list_alert_entries(lasting_alerts, recordings[0].events) + list_acknowledgements(listed_alerts)
+    entries = _list_recorded_entries(recordings, listed_alerts) + list_acknowledgements(listed_alerts)
+    if is_story:
+        entries = [entry for entry in entries if entry.at and entry.at > window.start]
 
     notifications = NotificationHistory()
     if audience is Audience.TEAM:
@@ -118,7 +117,17 @@ async def read_outage_report(
         versions=() if is_story else _list_versions(recordings[0]),
         disconnect=_find_disconnect(recordings[0], outage) if audience is Audience.TEAM else None,
         first_notified_at=notifications.first_sent_at,
+        marking=await read_marking(request, outage),
     )
+
+
+def _list_recorded_entries(recordings: Sequence[Recording], alerts: Sequence[Incident]) -> list[Entry]:
+    first, *others = recordings
+    changes = list(first.changes)
+    for recording in others:
+        changes += [change for change in recording.changes if change.at > recording.period.start]
+    events = [event for each in recordings for event in each.events if event.kind is not EventKind.APPLICATION]
+    return list_entries(events, changes, first.period.start, alerts)
 
 
 async def _read_alerts(visible: Visible, outage: Outage) -> list[Incident]:
@@ -163,7 +172,7 @@ async def _read_charts(visible: Visible, outage: Outage, window: Period) -> list
 
 
 async def _read_clients(visible: Visible, outage: Outage, now: int) -> AffectedClients | None:
-    if not outage.is_outage or outage.impact is Impact.APP_UNAVAILABLE:
+    if outage.kind not in MEASURED_KINDS or outage.impact is Impact.APP_UNAVAILABLE or outage.is_continuation:
         return None
     dashboard = visible.unfiltered
     # Later on, the servers' latest responses no longer say what there was before.
@@ -176,7 +185,7 @@ def _list_applications(
     visible: Visible, outage: Outage, alerts: Sequence[Incident], related: RelatedOutages | None
 ) -> dict[str, str]:
     """Return the URLs of the affected applications by title, also those on other paths of the failed ensemble."""
-    clusters = [outage.cluster] if outage.is_outage else []
+    clusters = [outage.cluster] if outage.kind in MEASURED_KINDS else []
     is_about_application = outage.impact is Impact.APP_UNAVAILABLE
     if clusters and related is not None and not is_about_application:
         paths = visible.clusters.clusters_on_same_ensemble(outage.cluster)

@@ -5,11 +5,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
-from zkdash.alerts.incidents import STATE_RULES, Incident
-from zkdash.common.clock import format_duration
+from zkdash.alerts.incidents import Incident
+from zkdash.features.timeline.outage_page.marking import CountsAs
 from zkdash.rules.rule import Impact
 from zkdash.status.outages import Outage
 from zkdash.status.story import FaultLocation
+from zkdash.store.outages import OutageKind
+from zkdash.web.components.outage import EXCUSE_BY_KIND, choose_outage_symbol, name_excuse
 from zkdash.web.core.words import explain_incident
 
 _IMPACT_WORDS = {
@@ -18,7 +20,7 @@ _IMPACT_WORDS = {
     Impact.DATA_LOST: "Data that clients had written is missing.",
     Impact.APP_UNAVAILABLE: "Full or partial outage of an application that uses this cluster.",
 }
-_FAULTS_OF_CLUSTER = (FaultLocation.ENSEMBLE, FaultLocation.ELECTION)
+_MEASURED_NAMES = {Impact.DATA_LOST: "Data loss", Impact.APP_UNAVAILABLE: "Application problem"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,35 +32,64 @@ class Badge:
 def choose_badge(outage: Outage) -> Badge:
     if outage.is_unwatched:
         return Badge("End unknown", "unknown")
+    if outage.is_continued:
+        return Badge("Continued", "unknown")
     if not outage.is_ongoing:
         return Badge("Resolved", "connected")
-    if outage.is_own_fault:
-        return Badge("Ongoing", "unknown")
-    return Badge("Ongoing", "lost" if outage.is_outage else "suspended")
-
-
-def is_named_with_duration(outage: Outage) -> bool:
-    return outage.impact is not Impact.DATA_LOST  # "Data lost for 2 min" would read as how much was lost
-
-
-def format_heading(outage: Outage) -> str:
-    """Return "Down for 3 min 20 s", or only "Down" while it's ongoing."""
-    if outage.ended_at is None or not is_named_with_duration(outage):
-        return outage.title
-    duration = format_duration(outage.ended_at - outage.started_at)
-    return f"{outage.title} for at least {duration}" if outage.is_unwatched else f"{outage.title} for {duration}"
+    return Badge("Ongoing", choose_outage_symbol(outage))
 
 
 def describe_impact(outage: Outage) -> str:
+    if outage.is_own_fault and outage.fault is FaultLocation.LINK:
+        return "Only zkdash was cut off, and other clients were served. This doesn't count as downtime."
     if outage.is_own_fault:
         return "Unknown, because zkdash couldn't monitor the cluster. This doesn't count as downtime."
     if outage.is_disconnect and (outage.is_ongoing or outage.is_unwatched):
         return "None known. It counts as downtime only if zkdash's session times out."
     if outage.is_disconnect:
         return "zkdash reconnected in time, so this doesn't count as downtime."
-    if outage.impact is Impact.UNAVAILABLE and outage.rule in STATE_RULES and outage.fault not in _FAULTS_OF_CLUSTER:
-        return "No reads or writes for zkdash, and possibly for other clients."
-    return _IMPACT_WORDS[outage.impact]
+
+    impact = _IMPACT_WORDS[outage.impact]
+    if outage.is_only_unreachable:
+        impact = "No reads or writes for zkdash, and possibly for other clients."
+    return f"As measured: {impact}" if outage.kind is OutageKind.NOT_AN_OUTAGE else impact
+
+
+def describe_counting(outage: Outage) -> str:
+    """Say how a record counts that is planned or isn't an outage; "" for all others."""
+    excuse = name_excuse(outage)
+    if not excuse or outage.impact in _MEASURED_NAMES:  # these never change the uptime
+        return excuse
+    if outage.kind is OutageKind.PLANNED:
+        return f"{excuse}, which is neither uptime nor downtime."
+    return f"{excuse}, so this time counts as uptime."
+
+
+def name_marks(outage: Outage) -> dict[CountsAs, str]:
+    """Return what a record can count as."""
+    return {
+        CountsAs.OUTAGE: _MEASURED_NAMES.get(outage.impact, "Outage"),
+        CountsAs.PLANNED: EXCUSE_BY_KIND[OutageKind.PLANNED],
+        CountsAs.NOT_AN_OUTAGE: EXCUSE_BY_KIND[OutageKind.NOT_AN_OUTAGE],
+    }
+
+
+def explain_start(outage: Outage) -> str:
+    """Say why a record that continues another one begins where it does; "" for all others."""
+    if not outage.is_continuation:
+        return ""
+    if outage.is_planned:
+        return "This part begins with the planned maintenance. The problem had started before."
+    return "This part begins at the end of the planned maintenance, which the problem outlasted."
+
+
+def explain_end(outage: Outage) -> str:
+    """Say why a record that another one continues ends where it does; "" for all others."""
+    if not outage.is_continued:
+        return ""
+    if outage.is_planned:
+        return "This part ends with the planned maintenance. The problem lasted longer."
+    return "This part ends where planned maintenance began. The problem lasted longer."
 
 
 def describe_cause(outage: Outage, alerts: Sequence[Incident]) -> str:

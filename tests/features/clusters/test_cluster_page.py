@@ -70,9 +70,9 @@ async def site_without_quorum(folder: Path, there: Receiver) -> AsyncIterator[Si
             *(serving(server) for server in SERVERS[:2]), serving(SERVERS[2], ServerRole.LEADER)
         )
         running["a"].drop()
-        running["a"].time_out()
-        running.platform.ensemble.told(*map(dead, SERVERS[:2]))
         running.platform.ensemble.judged("a", NO_QUORUM)
+        running.platform.ensemble.told(*map(dead, SERVERS[:2]))
+        running["a"].time_out()
         for rule, subject, severity in (
             ("no-leader", "", Severity.CRITICAL),
             ("server-down", "zk1:2181", Severity.WARNING),

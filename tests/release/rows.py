@@ -104,6 +104,7 @@ ROWS: dict[str, list[dict[str, object]]] = {
         },
     ],
     "outages": [OUTAGE, ONGOING_OUTAGE],
+    "outage_alerts": [{"outage_id": 1, "incident_id": 1, "cluster": "retired"}],
     "outage_notes": [{"outage_id": 1, "at": NOW, "by": "Bereitschaft Zürich", "text": "<b>100 %</b> of the disk"}],
     "watch_periods": [
         WATCH_PERIOD,

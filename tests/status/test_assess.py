@@ -85,7 +85,7 @@ CASES = {
     ),
     "maintenance hides no data loss": (
         given(LOST, "no-quorum", alerts=[DATA_LOST], maintenance=[PLANNED]),
-        "critical data-lost alert critical",
+        "critical data-lost alert warning",
     ),
     "maintenance of one server": (
         given(LOST, "no-quorum", maintenance=[PLANNED_FOR_ZK1]),
@@ -119,7 +119,7 @@ CASES = {
     "reconnected": (given(RECONNECTED, "no-quorum", alerts=[alert("lost"), alert("server-down")]), "ok none none ok"),
     "reconnected without data": (
         given(RECONNECTED, "no-quorum", alerts=[DATA_LOST]),
-        "critical data-lost alert critical",
+        "critical data-lost alert warning",
     ),
     "zkdash is offline": (
         given(LOST, "no-quorum", alerts=[alert("no-leader")], is_zkdash_offline=True),
@@ -133,7 +133,7 @@ CASES = {
     "info": (given(alerts=[alert("election", Severity.INFO)]), "ok none none ok"),
     "warning": (given(alerts=[SLOW]), "warning none alert ok"),
     "critical alert, at risk": (given(health="at-risk", alerts=[alert("slow")]), "critical none at-risk ok"),
-    "data lost, at risk": (given(health="at-risk", alerts=[DATA_LOST]), "critical data-lost alert critical"),
+    "data lost, at risk": (given(health="at-risk", alerts=[DATA_LOST]), "critical data-lost alert warning"),
     "rule that no longer exists": (given(alerts=[alert("removed")]), "critical none alert ok"),
     "flapping, not firing": (given(alerts=[FLAPPING]), "critical none flapping ok"),
     "flapping and firing": (given(alerts=[replace(FLAPPING, firing=True)]), "critical unavailable alert critical"),
@@ -141,7 +141,7 @@ CASES = {
     "silenced, at risk": (given(health="at-risk", is_silenced=True), "warning none at-risk ok"),
     "application unavailable": (
         given(applications=[OFFLINE_PARTITION]),
-        "critical app-unavailable application critical",
+        "critical app-unavailable application warning",
     ),
     "its rule is off": (given(applications=[OFFLINE_PARTITION], rules={}), "ok none none ok"),
     "outdated application": (given(applications=[application(Rule.UNAVAILABLE, outdated=True)]), "ok none none ok"),

@@ -6,6 +6,7 @@ import re
 from dataclasses import replace
 
 import pytest
+from sqlalchemy import select
 
 from tests.support.builders.aged_store import FLAPPING_CLUSTER, Age, fill_stores, name_cluster
 from tests.support.builders.observations import record, starting
@@ -17,8 +18,8 @@ from zkdash.common.clock import now_ms
 from zkdash.common.spans import DAY_MS
 from zkdash.config.web import StatusConfig
 from zkdash.features.clusters.session_availability import compute_session_availability
-from zkdash.features.sharing import status_records
 from zkdash.features.sharing.status_content import build_status_page
+from zkdash.status import outage_log
 from zkdash.store import schema
 from zkdash.store.outages import OutageFilter, OutageKind
 from zkdash.store.queries import fetch
@@ -70,7 +71,7 @@ async def test_restart_while_flapping_stays_a_gap(store_url, tmp_path):
 async def test_status_page_counts_all_outages_of_a_flapping_alert(site, monkeypatch):
     config = StatusConfig("all", clusters=("*",))
     summed_up = await build_status_page(site.platform, config, None)
-    monkeypatch.setattr(status_records, "MIN_FLAPPING_MS", 1_000 * DAY_MS)
+    monkeypatch.setattr(outage_log, "MAX_SEPARATE_REPEATS", 100_000)
     exact = await build_status_page(site.platform, config, None)
 
     def describe(page):
@@ -170,6 +171,8 @@ async def test_made_up_outages_are_those_that_zkdash_derives(calm_days, store, s
     columns = schema.outages.c["cluster", "event_id", "rule", "impact", "started_at", "ended_at"]
     query = schema.outages.select().with_only_columns(*columns).order_by(schema.outages.c.event_id)
     made_up = await store.read(fetch, query)
+    links = select(schema.outages.c.event_id, schema.outage_alerts.c.incident_id).join(schema.outage_alerts)
+    made_up_links = await store.read(fetch, links.order_by(schema.outages.c.event_id))
     async with store.begin() as connection:
         for table in (schema.outages, schema.watch_periods, schema.outage_progress):
             await connection.execute(table.delete())
@@ -178,3 +181,4 @@ async def test_made_up_outages_are_those_that_zkdash_derives(calm_days, store, s
         await site.platform.outages.count(OutageFilter(kinds=tuple(OutageKind)))  # waits for the records
 
         assert await store.read(fetch, query) == made_up
+        assert await store.read(fetch, links.order_by(schema.outages.c.event_id)) == made_up_links != []

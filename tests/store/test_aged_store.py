@@ -48,7 +48,9 @@ FREE_STEPS, STEPS_PER_ROW = 1_500, 100
 ALLOWED_ON_PAGES = {
     "AS downtime_starts": "sums up the outages of the shown period",
     "AS first_connection_id": "sums up its transitions",
-    "outages.ended_at >= wanted.since": "skips a cluster's later outages, and those that were summed up",
+    "outages.ended_at >= wanted.since": "skips a cluster's later outages",
+    "AS outage_ids": "collects the outages of the shown alerts",
+    "AS repeat_ids": "sums up those of an alert that flapped",
     "count(*) AS count": "counts them",
     "row_number() OVER (PARTITION BY anon": "ranks the outages of the shown period",
     "min(events.id + ?)": "finds the first event of the shown period",

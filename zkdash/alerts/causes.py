@@ -38,11 +38,6 @@ def get_cause_name(rule: str, subject: str = "") -> str:
     return f"{cause} {subject}".rstrip()
 
 
-def list_rules_with_same_cause(rule: str) -> tuple[str, ...]:
-    cause_name = get_cause_name(rule)
-    return tuple(name for name in {rule, *incident_types()} if get_cause_name(name) == cause_name)
-
-
 def get_rank_in_cause(rule: str) -> int:
     incident_type = incident_types().get(rule)
     return 0 if incident_type is None else incident_type.rank_in_cause

@@ -123,6 +123,13 @@ class AlertQueries:
         incidents = await self._read_incidents(incident_rows.find_during, periods)
         return [_assign_to_matching_cluster(incident, filters, self.names) for incident in incidents]
 
+    async def find_incidents_by_ids(self, clusters: tuple[str, ...], ids: Collection[int]) -> list[Incident]:
+        """Return those of the incidents that affect any of `clusters`, with the name of one, newest first."""
+        filters = IncidentFilter(clusters=clusters)
+        incidents = await self._read_incidents(incident_rows.find_by_ids, ids) if ids else []
+        assigned = (_assign_to_matching_cluster(incident, filters, self.names) for incident in reversed(incidents))
+        return [incident for incident in assigned if incident.cluster in clusters]
+
     async def find_incidents_muted_by(self, silence_id: int) -> list[Incident]:
         """Return the incidents that a silence held back, newest first."""
         return await self._read_dataclasses(Incident, silence_rows.find_muted_incidents, silence_id)

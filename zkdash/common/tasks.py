@@ -9,6 +9,7 @@ import os
 import signal
 import time
 from collections.abc import AsyncIterator, Callable, Coroutine
+from functools import partial
 from typing import Any, Generic, TypeAlias, TypeVar
 
 from zkdash.common.log import get_logger
@@ -215,6 +216,14 @@ class TimedCache(Generic[T]):
     def clear(self) -> None:
         """Remove all values from the cache."""
         self._tasks.clear()
+
+    def expire(self) -> None:
+        """Like `clear`, but callers still share a running computation until it has finished."""
+        for key, task in list(self._tasks.items()):
+            if task.done():
+                del self._tasks[key]
+            else:
+                task.add_done_callback(partial(self._forget, key))
 
     async def stop(self) -> None:
         """Cancel all running computations."""

@@ -10,6 +10,8 @@ from zkdash.rules.catalog import get_impact, is_about_data
 from zkdash.rules.rule import Impact
 from zkdash.status.model import ClusterCondition, Finding, Level, Problem
 
+DISRUPTIONS = (Impact.DATA_LOST, Impact.APP_UNAVAILABLE)
+"""The impacts with which ZooKeeper itself still works. Outsiders aren't told which of them it is."""
 _PUBLIC_LEVELS = {
     Problem.DISCONNECTED: Level.WARNING,
     Problem.CONNECTING: Level.CONNECTING,
@@ -30,7 +32,7 @@ _SILENCED_LEVELS = {
 def get_public_level(condition: ClusterCondition) -> Level:
     """Return the level for status pages and badges."""
     if condition.impact is not Impact.NONE:
-        return Level.CRITICAL
+        return Level.WARNING if condition.impact in DISRUPTIONS else Level.CRITICAL
     if condition.level is Level.MAINTENANCE:
         return Level.MAINTENANCE
     return _PUBLIC_LEVELS.get(condition.zookeeper.problem, Level.OK)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 
-from zkdash.alerts.causes import JOIN_WINDOW_MS, get_cause_name
+from zkdash.alerts.causes import get_cause_name
 from zkdash.alerts.incidents import LOST, Incident
 from zkdash.common.events import Cause, EventKind
 from zkdash.common.priority import in_slices
@@ -15,22 +15,25 @@ from zkdash.status.evidence import MAX_RECONNECT_DELAY_MS
 from zkdash.status.evidence_reader import Sources, read_maintenance, read_outage_transitions
 from zkdash.status.maintenance import Maintenance, list_excused_periods
 from zkdash.status.marks import Marking, read_marking
-from zkdash.status.outages import Outage, RepeatedOutage
+from zkdash.status.outages import Outage
 from zkdash.status.recorder import OutageRecorder
 from zkdash.status.review import SETTLING_TIME_MS, review_cause
 from zkdash.status.rows import outage_from_row, repeats_from_row, tracked_from_row
 from zkdash.status.story import FaultLocation
 from zkdash.status.uptime import Period, PeriodIndex, UptimeHistory, intersect_periods, subtract_periods
+from zkdash.store import outage_alerts as link_rows
 from zkdash.store import outages as outage_rows
 from zkdash.store.outages import OutageFilter, OutageKind
 from zkdash.store.periods import ClusterPeriod
 from zkdash.store.queries import find_row, parse_numbers
-from zkdash.store.rows import Row, to_row
+from zkdash.store.rows import Row
 from zkdash.store.schema import outages
 from zkdash.timeline.events import Event
+from zkdash.timeline.wording import is_momentary
 
 _MAX_CANDIDATES = 50
-"""How many records around an event or an alert are looked at."""
+"""How many records around an event are looked at."""
+MAX_SEPARATE_REPEATS = 100
 
 
 class OutageLog:
@@ -82,12 +85,15 @@ class OutageLog:
         """Return the latest records in any order. The clusters, for which `count` gave `counts`, share the limit."""
         return await self._read_records(outage_rows.find_latest_in_turns, filters, counts, limit)
 
-    async def find_during(
-        self, periods: Sequence[ClusterPeriod], repeats: Sequence[RepeatedOutage] = ()
-    ) -> list[Outage]:
-        """Return the records that overlap any period, in any order, except disconnects and those in `repeats`."""
+    async def find_during(self, periods: Sequence[ClusterPeriod]) -> list[Outage]:
+        """Return the records that overlap any period, in any order, except disconnects."""
         kinds = [kind for kind in OutageKind if kind is not OutageKind.DISCONNECT]
-        return await self._read_records(outage_rows.find_during, periods, kinds, [to_row(each) for each in repeats])
+        return await self._read_records(outage_rows.find_during, periods, kinds)
+
+    async def find_marked(self, clusters: Collection[str], since: int, limit: int) -> dict[Outage, int]:
+        """Return the records whose marks were set or removed last, and when that was (UTC ms)."""
+        rows = await self._store.read(outage_rows.find_marked, clusters, since, limit)
+        return {outage_from_row(row): row["marked_at"] for row in rows}
 
     async def _read_records(self, query: Callable[..., Awaitable[list[Row]]], *arguments: object) -> list[Outage]:
         await self._recorder.wait_for_recorded_events()
@@ -95,11 +101,6 @@ class OutageLog:
         if self._recorder.is_far_behind:  # the end of an old one may not have been derived yet
             return [record for record in records if not record.is_ongoing or record.started_at >= self._started_at]
         return records
-
-    async def sum_up_repeats(self, period: ClusterPeriod) -> list[RepeatedOutage]:
-        """Return the outages that lie wholly in a period: one record for all with the same rule, subject and impact."""
-        await self._recorder.wait_for_recorded_events()
-        return [repeats_from_row(row) for row in await self._store.read(outage_rows.sum_up_repeats, period)]
 
     async def find_ongoing(self) -> list[Outage]:
         """Return the records of all kinds that haven't ended, without waiting for the latest events."""
@@ -125,25 +126,77 @@ class OutageLog:
         cause_name = get_cause_name(event.rule or LOST, event.subject)
         # Probes may date a record before its first event, and end it before its last.
         since = event.at - MAX_RECONNECT_DELAY_MS if event.cause is Cause.RESOLVED else event.at
-        for outage in await self._find_any_kind(event.cluster, since=since, until=event.at):
+        filters = OutageFilter((event.cluster,), since=since, until=event.at, kinds=tuple(OutageKind))
+        for outage in await self.find(filters, _MAX_CANDIDATES):
             has_begun = outage.event_id <= event.id or (outage.started_at <= event.at and not outage.is_disconnect)
             if has_begun and outage.cause_name == cause_name:
                 return await self.get(outage.id)
         return None
 
+    async def find_alert_ids(self, outage_ids: Collection[int]) -> set[int]:
+        """Return the alerts that belong to any of these records."""
+        await self._recorder.wait_for_recorded_events()
+        return await self._store.read(link_rows.find_alert_ids, outage_ids)
+
+    async def are_alerts_missing(self) -> bool:
+        """Return whether some outages haven't got their alerts yet, as after an upgrade."""
+        return await self._store.read(link_rows.has_records_without_links)
+
     async def find_of_incident(self, incident: Incident) -> Outage | None:
         """Return the latest outage that an alert belongs to, or else the disconnect that it's about."""
-        since = incident.began_at - JOIN_WINDOW_MS
-        candidates = await self._find_any_kind(incident.cluster, since=since, until=incident.resolved_at)
-        including = [outage for outage in candidates if outage.includes_alert(incident)]
-        outage = next((outage for outage in including if not outage.is_disconnect), None)
-        if outage is None and not incident.is_from_rule:
-            outage = next(iter(including), None)
-        return None if outage is None else await self.get(outage.id)
+        await self._recorder.wait_for_recorded_events()
+        alerts = [(incident.id, incident.cluster)]
+        (row,) = await self._store.read(link_rows.find_first_and_last, alerts)
+        if row["last_id"] is None and not incident.is_from_rule:
+            (row,) = await self._store.read(link_rows.find_first_and_last, alerts, with_disconnects=True)
+        return None if row["last_id"] is None else await self.get(row["last_id"])
 
-    async def _find_any_kind(self, cluster: str, *, since: int, until: int | None) -> list[Outage]:
-        filters = OutageFilter((cluster,), since=since, until=until, kinds=tuple(OutageKind))
-        return await self.find(filters, _MAX_CANDIDATES)
+    async def find_first_of_alerts(self, alerts: Sequence[Incident]) -> dict[int, Outage]:
+        """Return the outage in which each alert opened, or else the one that it led to, by the alert's id."""
+        if not alerts:
+            return {}
+        await self._recorder.wait_for_recorded_events()
+        rows = await self._store.read(link_rows.find_first_and_last, [(alert.id, alert.cluster) for alert in alerts])
+        # A restart also belongs to an outage that had ended just before the one in which it happened.
+        momentary_ids = {alert.id for alert in alerts if is_momentary(alert.rule)}
+        ids = {row["alert_id"]: row["last_id" if row["alert_id"] in momentary_ids else "first_id"] for row in rows}
+        records = {each.id: each for each in await self._read_by_ids(set(filter(None, ids.values())))}
+        return {alert_id: records[outage_id] for alert_id, outage_id in ids.items() if outage_id in records}
+
+    async def find_all_of_alerts(self, alerts: Sequence[Incident]) -> Mapping[tuple[int, str], Sequence[Outage]]:
+        """Return the records of alerts, except disconnects, by the alert's id and cluster.
+
+        Very many outages with the same alerts are summed up.
+        """
+        await self._recorder.wait_for_recorded_events()
+        keys_by_record_id = defaultdict(list)
+        for row in await self._store.read(link_rows.find_all_outage_ids, {(each.id, each.cluster) for each in alerts}):
+            async for record_id in in_slices(parse_numbers(row["outage_ids"])):
+                keys_by_record_id[record_id].append((row["alert_id"], row["cluster"]))
+
+        ids_by_keys = defaultdict(list)
+        async for record_id, keys in in_slices(keys_by_record_id.items()):
+            ids_by_keys[tuple(keys)].append(record_id)
+        records: list[Outage] = []
+        for ids in ids_by_keys.values():
+            if len(ids) > MAX_SEPARATE_REPEATS:
+                records += map(repeats_from_row, await self._store.read(outage_rows.sum_up_repeats, ids))
+        records += await self._read_by_ids(set(keys_by_record_id).difference(*(each.ids for each in records)))
+
+        records_by_key = defaultdict(list)
+        for record in records:
+            for key in keys_by_record_id[record.id]:
+                records_by_key[key].append(record)
+        return records_by_key
+
+    async def _read_by_ids(self, ids: Collection[int]) -> list[Outage]:
+        return await self._read_records(outage_rows.find_by_ids, ids) if ids else []
+
+    async def read_disruptions(self, clusters: Collection[str], since: int) -> dict[str, PeriodIndex]:
+        """Return when each cluster had lost data, or an outage of an application. That is no downtime."""
+        times = _group_by_cluster(await self._store.read(outage_rows.find_disruptions, clusters, since))
+        now = self._now()
+        return {name: PeriodIndex(*_parse_starts_and_ends(times[name], "disruption", now)) for name in clusters}
 
     async def read_maintenance(self, clusters: Collection[str], since: int, until: int) -> dict[str, list[Maintenance]]:
         """Return the planned maintenance that overlaps a window (UTC ms), which may lie in the future."""

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from dataclasses import dataclass
 
-from zkdash.alerts.causes import JOIN_WINDOW_MS, get_cause_name
-from zkdash.alerts.incidents import STATE_RULES, Incident
+from zkdash.alerts.causes import get_cause_name
+from zkdash.alerts.incidents import STATE_RULES
 from zkdash.apps.application import application_types
 from zkdash.rules.rule import Impact
 from zkdash.status.story import FaultLocation
 from zkdash.store.outages import OUTAGE_KINDS, OutageKind, OutageMark
-from zkdash.timeline.wording import is_momentary
 
 _TITLE_BY_IMPACT = {
     Impact.NO_WRITES: "Writes stalled",
@@ -136,11 +136,9 @@ class Outage:
         return self.impact is Impact.UNAVAILABLE and self.rule in STATE_RULES and self.fault not in _TITLE_BY_FAULT
 
     @property
-    def count(self) -> int:
-        return 1
-
-    def stands_for(self, other: Outage) -> bool:
-        return other.id == self.id
+    def ids(self) -> Collection[int]:
+        """The records that it stands for."""
+        return (self.id,)
 
     def end_as_of(self, now: int) -> int:
         return max(now, self.started_at) if self.ended_at is None else self.ended_at
@@ -156,37 +154,17 @@ class Outage:
     def overlaps(self, other: Outage, now: int) -> bool:
         return self.started_at <= other.end_as_of(now) and other.started_at <= self.end_as_of(now)
 
-    def includes_alert(self, incident: Incident) -> bool:
-        """Return whether an alert of this cluster belongs to the outage. One that flaps may belong to several."""
-        if get_cause_name(incident.rule, incident.subject) != self.cause_name:
-            return False
-        if is_momentary(incident.rule):
-            # A restart or an election is noticed afterwards, and its alert stays open for minutes.
-            is_too_late = self.ended_at is not None and incident.opened_at > self.ended_at + JOIN_WINDOW_MS
-            return incident.opened_at >= self.started_at and not is_too_late
-        began_afterwards = self.ended_at is not None and incident.began_at > self.ended_at
-        ended_before = incident.resolved_at is not None and incident.resolved_at < self.started_at
-        return not began_afterwards and not ended_before
-
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RepeatedOutage(Outage):
     """The many outages of an alert that flapped, from the start of the first to the end of the last."""
 
-    repeat_count: int
+    repeat_ids: frozenset[int]
     total_ms: int
 
     @property
-    def count(self) -> int:
-        return self.repeat_count
-
-    def stands_for(self, other: Outage) -> bool:
-        is_similar = (other.rule, other.subject, other.impact) == (self.rule, self.subject, self.impact)
-        if not is_similar or other.kind is not self.kind:
-            return False
-        if other.cluster != self.cluster or other.ended_at is None or other.is_unwatched:
-            return False
-        return self.started_at <= other.started_at and other.ended_at <= self.end_as_of(0)
+    def ids(self) -> Collection[int]:
+        return self.repeat_ids
 
     def duration_ms(self, now: int) -> int:
         return self.total_ms

@@ -13,11 +13,13 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 
 from zkdash.alerts.incidents import CLUSTER_UNWATCHED_REASON, IncidentKey
+from zkdash.alerts.topics import INCIDENT_CHANGED
 from zkdash.common.bus import Bus, Subscriber
 from zkdash.common.log import get_logger
 from zkdash.common.priority import give_way, in_slices
 from zkdash.common.services import Service
 from zkdash.common.tasks import Version, later
+from zkdash.status.alert_links import derive_links
 from zkdash.status.evidence_reader import Sources, read_maintenance
 from zkdash.status.maintenance import list_excused_periods
 from zkdash.status.marks import Marking, save_marking
@@ -59,6 +61,8 @@ class _Progress:
     started_at: int
     last_event_id: int = 0
     revision: int = 0
+    last_alert_id: int = 0
+    """The last alert whose records were looked up."""
 
 
 class OutageRecorder(Service):
@@ -83,6 +87,7 @@ class OutageRecorder(Service):
         self._announced_revision: int | None = None
         self.is_far_behind = False
         """Whether many events are still to be applied, as after an upgrade."""
+        self._has_more_to_link = False
         self._steps = Version()
         self._write_lock = asyncio.Lock()
         self._follower = Worker("record outages", self._follow_log, later, min_interval_s=0.02)
@@ -90,6 +95,7 @@ class OutageRecorder(Service):
 
     def subscribers(self) -> Iterable[Subscriber]:
         yield EVENT_RECORDED.subscriber(self._bus, self._on_change)
+        yield INCIDENT_CHANGED.subscriber(self._bus, self._on_change)
         yield CLUSTERS_CHANGED.subscriber(self._bus, self._on_change)
 
     async def start(self) -> None:
@@ -121,7 +127,7 @@ class OutageRecorder(Service):
 
     async def update(self) -> None:
         """Do now all that the background would do soon. Raises StoreUnavailable."""
-        while await self._apply_next_events():
+        while await self._apply_next_events() or self._has_more_to_link:
             pass
         while await self._review_due():
             pass
@@ -142,7 +148,7 @@ class OutageRecorder(Service):
             if self._may_write:
                 await self._sources.blind_periods.save()
                 self.is_far_behind = await self._apply_next_events()
-                return 0 if self.is_far_behind else _IDLE_INTERVAL_S
+                return 0 if self.is_far_behind or self._has_more_to_link else _IDLE_INTERVAL_S
             if self._sources.events.trouble:
                 return _IDLE_INTERVAL_S
             return await self._follow_active_replica()
@@ -169,11 +175,27 @@ class OutageRecorder(Service):
                 progress = replace(progress, last_event_id=last_event_id, revision=progress.revision + 1)
                 if not await self._store.write(_save_changes, tracker, progress, self._now()):
                     return True
+            if len(rows) < EVENTS_PER_STEP:  # until then, an old record may only seem to be ongoing
+                progress = await self._link_alerts(progress)
             await self._announce(progress)
 
         if any(not tracked.outage.is_disconnect for tracked in tracker.changed_outages):
             self._reviewer.wake()  # disconnects are frequent, and can wait for its next round
         return len(rows) == EVENTS_PER_STEP
+
+    async def _link_alerts(self, progress: _Progress) -> _Progress:
+        """Store which alerts belong to some new or changed records. Returns the progress afterwards."""
+        changes = await self._store.read(derive_links, self._sources.alerts.names, progress.last_alert_id)
+        self._has_more_to_link = changes is not None
+        if changes is None:
+            return progress
+        following = replace(progress, last_alert_id=changes.last_alert_id, revision=progress.revision + 1)
+        async with self._store.begin() as connection:
+            if not await outage_rows.save_next_progress(connection, to_row(following)):
+                return progress
+            await changes.save(connection, following.revision)
+        self._has_more_to_link = changes.has_more
+        return following
 
     async def _read_progress(self, connection: Connection) -> _Progress:
         row = await find_row(connection, outage_progress)

@@ -10,6 +10,7 @@ from zkdash.rules.rule import Impact
 from zkdash.status.outages import Outage, RepeatedOutage
 from zkdash.status.story import FaultLocation
 from zkdash.status.tracker import NOT_STORED, TrackedOutage
+from zkdash.store.queries import parse_numbers
 from zkdash.store.rows import Row, from_row, to_row
 
 
@@ -19,10 +20,13 @@ def outage_from_row(row: Row) -> Outage:
 
 def repeats_from_row(row: Row) -> RepeatedOutage:
     """Convert a row of `store.outages.sum_up_repeats`."""
-    columns = {name: row[name] for name in ("id", "cluster", "event_id", "rule", "subject", "started_at", "ended_at")}
+    columns = {
+        name: row[name] for name in ("id", "cluster", "event_id", "rule", "subject", "name", "started_at", "ended_at")
+    }
     fault = FaultLocation(row["fault"]) if row["fault_count"] == 1 else FaultLocation.UNKNOWN
+    ids = frozenset(parse_numbers(row["repeat_ids"]))
     return RepeatedOutage(
-        impact=Impact(row["impact"]), fault=fault, repeat_count=row["count"], total_ms=int(row["total_ms"]), **columns
+        impact=Impact(row["impact"]), fault=fault, repeat_ids=ids, total_ms=int(row["total_ms"]), **columns
     )
 
 

@@ -26,7 +26,16 @@ from sqlalchemy.sql import ColumnElement
 from zkdash.common.events import Cause
 from zkdash.store.deliveries import IS_OPEN_NOTICE, IS_PENDING, drop_pending, select_incident_ids_since
 from zkdash.store.periods import ClusterPeriod, find_overlapping
-from zkdash.store.queries import Upsert, delete_first, execute_batch, fetch, fetch_one, select_distinct, update_rows
+from zkdash.store.queries import (
+    Upsert,
+    delete_first,
+    execute_batch,
+    fetch,
+    fetch_one,
+    is_among,
+    select_distinct,
+    update_rows,
+)
 from zkdash.store.rows import Row
 from zkdash.store.schema import (
     Connection,
@@ -301,7 +310,7 @@ async def find_during(connection: Connection, periods: Sequence[ClusterPeriod], 
 
 
 async def find_by_ids(connection: Connection, ids: Collection[int]) -> list[Row]:
-    return await fetch(connection, select(incidents).where(incidents.c.id.in_(ids)).order_by(incidents.c.id))
+    return await fetch(connection, select(incidents).where(is_among(incidents.c.id, ids)).order_by(incidents.c.id))
 
 
 async def find_by_event(connection: Connection, event_id: int) -> list[Row]:

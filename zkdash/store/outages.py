@@ -7,7 +7,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
-from sqlalchemy import ColumnElement, Select, and_, delete, false, func, or_, select, union_all
+from sqlalchemy import ColumnElement, Select, and_, delete, false, func, literal_column, or_, select, union_all
 
 from zkdash.store.periods import ClusterPeriod, find_overlapping
 from zkdash.store.queries import (
@@ -16,6 +16,7 @@ from zkdash.store.queries import (
     delete_first,
     fetch,
     insert_into,
+    is_among,
     split_by_end,
     update_rows,
 )
@@ -72,6 +73,8 @@ _IS_OF_KIND = {
     OutageKind.OWN_FAULT: _HAS_IMPACT & outages.c.is_own_fault,
 }
 """Like `Outage.kind`."""
+IS_UNLINKED = outages.c.linked_revision != outages.c.revision
+WAS_NEVER_LINKED = IS_UNLINKED & (outages.c.linked_revision == 0)
 
 
 @dataclass(frozen=True, slots=True)
@@ -151,40 +154,53 @@ async def find_latest_in_turns(
 
 
 async def find_during(
-    connection: Connection, periods: Sequence[ClusterPeriod], kinds: Collection[OutageKind], skipped: Sequence[Row] = ()
+    connection: Connection, periods: Sequence[ClusterPeriod], kinds: Collection[OutageKind]
 ) -> list[Row]:
-    """Return the records that overlap any period, except those in these rows of `sum_up_repeats`."""
-    conditions = [_is_of_any_kind(kinds)]
-    for repeats in skipped:
-        is_inside = _is_downtime_inside(ClusterPeriod(repeats["cluster"], repeats["started_at"], repeats["ended_at"]))
-        is_similar = and_(*(outages.c[name] == repeats[name] for name in ("rule", "subject", "impact")))
-        conditions.append(outages.c.ended_at.is_(None) | ~(is_inside & is_similar))
-    return await find_overlapping(connection, periods, *conditions, start=outages.c.started_at, end=outages.c.ended_at)
+    """Return the records that overlap any period."""
+    is_wanted = _is_of_any_kind(kinds)
+    return await find_overlapping(connection, periods, is_wanted, start=outages.c.started_at, end=outages.c.ended_at)
 
 
-async def sum_up_repeats(connection: Connection, period: ClusterPeriod) -> list[Row]:
-    """Sum up the outages that began and ended in a period, for each rule, subject and impact."""
+async def find_by_ids(connection: Connection, ids: Collection[int]) -> list[Row]:
+    return await fetch(connection, select(outages).where(is_among(outages.c.id, ids)))
+
+
+async def sum_up_repeats(connection: Connection, ids: Collection[int]) -> list[Row]:
+    """Sum up those of the records that are outages with a known end, for each rule, subject and impact."""
     similar = outages.c["cluster", "rule", "subject", "impact"]
     query = select(
         *similar,
         *(func.min(column).label(column.name) for column in outages.c["id", "event_id", "started_at"]),
         func.max(outages.c.ended_at).label("ended_at"),
+        func.max(outages.c.name).label("name"),  # "unreachable" is the last, and the one that claims least
         func.min(outages.c.fault).label("fault"),
         func.count(outages.c.fault.distinct()).label("fault_count"),
-        func.count().label("count"),
+        collect_numbers(outages.c.id).label("repeat_ids"),
         func.sum(outages.c.ended_at - outages.c.started_at).label("total_ms"),
     )
-    return await fetch(connection, query.where(_is_downtime_inside(period)).group_by(*similar))
+    has_known_end = outages.c.ended_at.is_not(None) & ~outages.c.is_unwatched
+    query = query.where(is_among(outages.c.id, ids), _IS_UNEXCUSED, has_known_end)
+    return await fetch(connection, query.group_by(*similar))
 
 
-def _is_downtime_inside(period: ClusterPeriod) -> ColumnElement[bool]:
-    return and_(
-        outages.c.cluster == period.cluster,
-        outages.c.ended_at.between(period.since, period.until),
-        outages.c.started_at >= period.since,
-        _IS_UNEXCUSED,
-        ~outages.c.is_unwatched,
+async def find_marked(connection: Connection, clusters: Collection[str], since: int, limit: int) -> list[Row]:
+    """Return the records whose marks were changed last, of those that ended at `since` or later."""
+    query = select(outages).where(outages.c.marked_at.is_not(None), outages.c.cluster.in_(clusters))
+    query = query.where(outages.c.ended_at >= since)
+    return await fetch(connection, query.order_by(outages.c.marked_at.desc()).limit(limit))
+
+
+async def find_disruptions(connection: Connection, clusters: Collection[str], since: int) -> list[Row]:
+    """Like `find_periods`, for data loss and outages of applications."""
+    # Literals instead of parameters, so that the query planner can use the partial index.
+    is_disruption = outages.c.impact.in_((literal_column("'data-lost'"), literal_column("'app-unavailable'")))
+    query = select(
+        outages.c.cluster,
+        collect_numbers(outages.c.started_at).label("disruption_starts"),
+        collect_numbers(outages.c.ended_at).label("disruption_ends"),
     )
+    query = query.where(outages.c.cluster.in_(clusters), is_disruption, _IS_UNEXCUSED).group_by(outages.c.cluster)
+    return await fetch(connection, union_all(*split_by_end(query, outages.c.ended_at, since)))
 
 
 async def count_by_cluster(connection: Connection, filters: OutageFilter) -> dict[str, int]:
@@ -253,8 +269,9 @@ async def find_closing_times(connection: Connection, reason: str) -> dict[str, l
 
 
 async def find_due_for_review(connection: Connection, now: int, limit: int) -> list[Row]:
-    query = select(outages).where(outages.c.review_at <= now).order_by(outages.c.review_at.desc()).limit(limit)
-    return await fetch(connection, query)
+    """A record gets its alerts first, because the review may move its start and end."""
+    query = select(outages).where(outages.c.review_at <= now, ~WAS_NEVER_LINKED)
+    return await fetch(connection, query.order_by(outages.c.review_at.desc()).limit(limit))
 
 
 async def update_if_unchanged(connection: Connection, row: Row, values: Mapping[str, object]) -> None:

@@ -221,6 +221,7 @@ outages = _table_with_ids(
     # What an operator has said about it. Only the team reads the reason.
     *(Column(name, Text, nullable=False, server_default="") for name in ("mark", "mark_reason", "marked_by")),
     Column("marked_at", BigInteger),
+    Column("linked_revision", BigInteger, nullable=False, server_default="0"),  # at which its alerts were looked up
     Index("ix_outages_uptime", "cluster", "ended_at", "started_at", "impact", "is_own_fault", "is_planned", "mark"),
     Index(None, "cluster", "id"),
     Index(None, "event_id"),
@@ -235,6 +236,15 @@ watch_periods = Table(
     Column("ended_at", BigInteger),
     *_columns(Boolean, "is_connecting", "has_new_addresses"),
     Index(None, "cluster", "ended_at"),
+)
+# Which alerts belong to which record. `cluster` is that of the record: an alert may be about a thousand paths.
+outage_alerts = Table(
+    "outage_alerts",
+    metadata,
+    Column("outage_id", _Id, ForeignKey("outages.id", ondelete="CASCADE"), primary_key=True),
+    Column("incident_id", _Id, ForeignKey("incidents.id", ondelete="CASCADE"), primary_key=True),
+    Column("cluster", Text, nullable=False),
+    Index(None, "incident_id", "cluster", "outage_id"),
 )
 # Only the team reads these, unlike `public_notes`.
 outage_notes = _table_with_ids(
@@ -255,6 +265,7 @@ outage_progress = Table(
     metadata,
     Column("id", Integer, primary_key=True, autoincrement=False),
     *_columns(BigInteger, "last_event_id", "revision", "started_at"),
+    Column("last_alert_id", BigInteger, nullable=False, server_default="0"),
 )
 # Whether each rule fires for each subject, with the data for its delay and for detecting flapping.
 conditions = Table(
@@ -512,6 +523,13 @@ _declare_partial_index(
 )
 _declare_partial_index(
     "ix_notifications_live", notifications.c.route, notifications.c.next_at, where="state IN ('waiting', 'told')"
+)
+_declare_partial_index("ix_outages_unlinked", outages.c.id, where="linked_revision != revision")
+_declare_partial_index("ix_outages_marked", *outages.c["cluster", "ended_at"], where="marked_at IS NOT NULL")
+_declare_partial_index(
+    "ix_outages_disruptions",
+    *outages.c["cluster", "ended_at", "started_at", "impact", "is_own_fault", "is_planned", "mark"],
+    where="impact IN ('data-lost', 'app-unavailable')",
 )
 _declare_partial_index("ix_deliveries_owed", deliveries.c.route, deliveries.c.next_try_at, where="state = 'owed'")
 for _table, _column in ((samples, "rest"), (sample_blocks, "data")):  # they are compressed already

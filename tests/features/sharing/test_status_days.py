@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from zkdash.common.spans import DAY_MS, HOUR_MS, MINUTE_MS
 from zkdash.features.sharing.status_days import DayState, build_day_runs
+from zkdash.rules.rule import Impact
 from zkdash.status.uptime import Period, PeriodIndex, UptimeHistory
 
 TODAY = 20_000 * DAY_MS
@@ -12,7 +13,7 @@ ALWAYS = (Period(0, NOW),)
 
 
 def list_runs(history: UptimeHistory, now: int = NOW) -> list[tuple[int, DayState, str]]:
-    return [(run.length, run.state, run.text) for run in build_day_runs(history, now)]
+    return [(run.length, run.state, run.text) for run in build_day_runs(history, PeriodIndex(), now)]
 
 
 def test_days_without_outages_are_one_run() -> None:
@@ -43,9 +44,23 @@ def test_outage_over_midnight_is_split_and_overlaps_count_once() -> None:
 
 
 def test_today_shows_an_outage_before_it_is_recorded() -> None:
-    runs = build_day_runs(UptimeHistory(ALWAYS), NOW, is_down=True)
+    runs = build_day_runs(UptimeHistory(ALWAYS), PeriodIndex(), NOW, Impact.UNAVAILABLE)
     assert [(run.length, run.text) for run in runs] == [(89, "No downtime"), (1, "Ongoing outage")]
 
 
 def test_there_are_90_days_at_midnight() -> None:
-    assert sum(run.length for run in build_day_runs(UptimeHistory(ALWAYS), TODAY)) == 90
+    assert sum(run.length for run in build_day_runs(UptimeHistory(ALWAYS), PeriodIndex(), TODAY)) == 90
+
+
+def test_outage_wins_over_a_disruption_and_that_over_maintenance() -> None:
+    def on_days(days_ago: range, hour: int) -> PeriodIndex:
+        starts = [TODAY - days * DAY_MS + hour * HOUR_MS for days in days_ago]
+        return PeriodIndex(starts, [start + HOUR_MS for start in starts])
+
+    history = UptimeHistory(ALWAYS, outages=on_days(range(1), 1), maintenance=on_days(range(3), 2))
+    assert [(run.state, run.text) for run in build_day_runs(history, on_days(range(2), 3), NOW)] == [
+        (DayState.UP, "No downtime"),
+        (DayState.MAINTENANCE, "Maintenance for 1 h"),
+        (DayState.DISRUPTION, "Disruption without downtime, and maintenance for 1 h"),
+        (DayState.OUTAGE, "Outage for 1 h, and maintenance for 1 h"),
+    ]

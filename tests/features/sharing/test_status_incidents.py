@@ -11,7 +11,8 @@ import pytest
 
 from tests.support.until import until
 from tests.support.website.site import Site, running_site
-from tests.support.website.trouble import block_writes_briefly, publish_note, report_rule
+from tests.support.website.status_pages import read_section
+from tests.support.website.trouble import block_writes_briefly, deny_access, publish_note, report_rule
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Cause
 from zkdash.common.spans import DAY_MS, HOUR_MS, MINUTE_MS
@@ -34,12 +35,6 @@ async def site(tmp_path: Path, store_url: str, monkeypatch: pytest.MonkeyPatch) 
         sharing = SharingConfig(statuses=(StatusConfig("shop", ("*",), public=True),))
         running.platform.config = replace(running.platform.config, sharing=sharing)
         yield running
-
-
-async def read_section(site: Site, section_id: str) -> str:
-    """Return the words in a section of the page."""
-    html = re.search(f'id="{section_id}"[^>]*>(.*?)</section>', await site.text("/status/shop"), re.DOTALL)[1]
-    return " ".join(re.sub("<[^>]+>", "", html).split())
 
 
 async def read_feed_ids(site: Site) -> list[str]:
@@ -201,3 +196,27 @@ async def test_entry_keeps_its_id_and_note_when_its_first_alert_is_no_longer_rec
 
     assert await read_atom_ids(site) == [feed_id, entry_id]
     assert "We are replacing a disk." in await read_section(site, "past")
+
+
+async def test_feed_gets_no_other_ids_while_the_alerts_of_old_outages_are_derived(site: Site) -> None:
+    await block_writes_briefly(site, "orders")
+    await report_rule(site, "search", "sync-timeout")
+    before = await read_atom_ids(site)
+    await site.platform.outage_recorder.stop()
+    async with site.platform.store.begin() as connection:  # as version 1.3 leaves them
+        await connection.execute(schema.outage_alerts.delete())
+        await connection.execute(schema.outages.update().values(linked_revision=0))
+
+    assert await read_atom_ids(site) == before[:2]
+    assert "incomplete" in await read_section(site, "past")
+
+    await site.platform.outage_recorder.update()
+
+    assert await read_atom_ids(site) == before
+    assert "orders was down for" in await read_section(site, "past")
+
+
+async def test_denied_access_gets_no_correction_in_the_feed(site: Site) -> None:
+    await deny_access(site, "orders")
+
+    assert await read_feed_ids(site) == []

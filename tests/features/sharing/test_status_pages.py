@@ -173,16 +173,16 @@ def test_status_page_options_are_read(tmp_path: Path) -> None:
     assert "write a duration from 60s" in configured.error("[sharing]\nlongest = 1s\n")
 
 
-async def test_service_is_down_while_an_application_in_it_cannot_be_used(site: Site) -> None:
+async def test_service_is_disrupted_while_an_application_in_it_cannot_be_used(site: Site) -> None:
     site.platform.config = replace(site.platform.config, rules=RulesConfig(default_rule_settings(), {}))
     (kafka,) = await statuses_of(tree("kafka-broker-down"), "kafka")
     assert kafka.severity is Severity.CRITICAL
     site.platform.apps._get_state(site["prod"]).applications = ClusterApplications((kafka,), at=1)
     text = await site.text("/status/shop")
-    assert ("All systems operational" in text, ">Major outage<" in text) == (False, True)
+    assert ("All systems operational" in text, ">Partial outage<" in text) == (False, True)
 
 
-async def test_service_is_down_before_its_application_has_been_read_after_a_restart(site: Site) -> None:
+async def test_service_is_disrupted_before_its_application_has_been_read_after_a_restart(site: Site) -> None:
     unusable = Observation(
         "prod",
         now_ms(),
@@ -195,12 +195,11 @@ async def test_service_is_down_before_its_application_has_been_read_after_a_rest
     site.platform.events.record(unusable)
     await site.settled()
     assert site.platform.alerts.current.get("prod").groups
-    assert ">Major outage<" in await site.text("/status/shop")
+    assert ">Partial outage<" in await site.text("/status/shop")
 
 
-@pytest.mark.parametrize("rule", ["app-unavailable", "sync-timeout"])
-async def test_rule_with_an_impact_takes_the_service_down_and_lowers_its_availability(site: Site, rule: str) -> None:
-    await report_rule(site, "prod", rule)
+async def test_stalled_writes_take_the_service_down_and_lower_its_availability(site: Site) -> None:
+    await report_rule(site, "prod", "sync-timeout")
     await site.settled()
     assert site.platform.alerts.current.get("prod").groups
     page = await site.text("/status/shop")
@@ -283,17 +282,17 @@ def loss(start_ms: int) -> Outage:
     )
 
 
-def test_entry_has_only_the_outages_of_its_alerts_and_none_of_zkdashs_own_time() -> None:
-    records = [loss(900), replace(loss(500), is_own_fault=True), loss(200), loss(90), loss(0)]
+def test_entry_has_none_of_zkdashs_own_time() -> None:
+    records = [replace(loss(500), is_own_fault=True), loss(200), loss(90)]
     lost = replace(incident(1, 100, Severity.CRITICAL, 800), rule="lost")
-    trouble = describe_trouble([lost], records, T0 + 1000, hostnames=False)
+    trouble = describe_trouble({lost: records}, [lost], T0 + 1000, hostnames=False)
     assert (trouble.opened_at, trouble.resolved_at, trouble.outage_count, trouble.down_ms) == (T0 + 90, T0 + 220, 2, 40)
 
 
 def test_server_that_was_down_before_zkdash_went_offline_stays_listed() -> None:
     down = replace(incident(1, 0, Severity.WARNING, 600_000), rule="server-down", cause=Cause.FIRING)
     offline = replace(loss(300_000), is_own_fault=True)
-    trouble = describe_trouble([down], [offline], T0 + 900_000, hostnames=False)
+    trouble = describe_trouble({down: [offline]}, [down], T0 + 900_000, hostnames=False)
     assert trouble.description == "A component of the service failed"
 
 

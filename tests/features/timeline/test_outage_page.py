@@ -275,7 +275,7 @@ async def test_outage_of_a_removed_cluster_is_not_called_resolved(site: Site) ->
 async def test_alert_has_its_own_page_while_outages_cannot_be_read(shared_site: Site) -> None:
     alert = await wait_for_alert(shared_site, "lost")
 
-    with mock.patch.object(shared_site.platform.outages, "find", side_effect=StoreUnavailable("away")):
+    with mock.patch.object(shared_site.platform.outages, "find_of_incident", side_effect=StoreUnavailable("away")):
         assert '/acknowledge"' in await shared_site.text(f"/alerts/incidents/{alert.id}")
 
 

@@ -83,6 +83,7 @@ class _Past:
             episode(name_cluster(number), self.age.address_of(number), self.end - minutes_ago * MINUTE_MS)
 
         progress = {"last_event_id": len(self.rows[schema.events]), "revision": 1}
+        progress["last_alert_id"] = len(self.rows[schema.incidents])
         self._add(schema.outage_progress, started_at=self.end - self.age.days * DAY_MS, **progress)
         if self.age.has_metrics:
             self._add_metrics()
@@ -187,6 +188,7 @@ class _Past:
             reasons=json.dumps([f"{suspension['server']} refused connections.", "Other clusters were connected."]),
             conditions="[]",
             revision=1,
+            linked_revision=1,
             **columns,
         )
 
@@ -206,6 +208,7 @@ class _Past:
             resolved_event_id=recovery["id"],
             resolved_why="it is connected",
         )
+        self._link_to_last_outage(incident)
         for route in (WORKING_ROUTE, FAILING_ROUTE):
             told = {"told_at": loss["at"], "last_told_at": loss["at"], "resolved_told_at": recovery["at"]}
             notification = {"route": route, "incident_id": incident["id"], "since": at, "severity": "critical"}
@@ -222,6 +225,11 @@ class _Past:
             return
         _, recovery = self._lose(cluster, server, at)
         self.flapping_incident |= {"last_seen_at": recovery["at"], "resolved_at": recovery["at"]}
+        self._link_to_last_outage(self.flapping_incident)
+
+    def _link_to_last_outage(self, incident: Row) -> None:
+        outage_id = len(self.rows[schema.outages])
+        self._add(schema.outage_alerts, outage_id=outage_id, incident_id=incident["id"], cluster=incident["cluster"])
 
     def _deliver(self, route: str, kind: DeliveryKind, incident: Row, event: Row) -> None:
         at = event["at"]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
@@ -12,7 +13,6 @@ from zkdash.common.clock import now_ms
 from zkdash.common.priority import in_slices
 from zkdash.status.outages import Outage
 from zkdash.store.incidents import IncidentFilter
-from zkdash.store.periods import ClusterPeriod
 from zkdash.timeline.wording import is_momentary
 from zkdash.web.components.open_alerts import group_open_alerts
 from zkdash.web.core.visibility import Visible
@@ -69,54 +69,35 @@ async def read_page_of_alerts(visible: Visible, filters: IncidentFilter, size: i
 async def group_by_outage(visible: Visible, alerts: Sequence[Incident]) -> list[IncidentGroup]:
     """Return a group for each outage, and the other alerts by cause, newest first. Raises StoreUnavailable."""
     by_cause = group_by_cause(alerts, visible.alerts.names_of_clusters)
-    outages_by_cluster = await _read_outages_by_cluster(visible, [alert for alert in alerts if alert.has_impact])
+    several = [alert for group in by_cause if _count_impacts(group) > 1 for alert in group.incidents]
+    outage_by_alert_id = await visible.outages.find_first_of_alerts(several)
 
     groups = []
     async for group in in_slices(by_cause):
-        groups += [_lead_with_worst(part) for part in _split_by_outage(group, outages_by_cluster)]
+        groups += [_lead_with_worst(part) for part in _split_by_outage(group, outage_by_alert_id)]
     return sorted(groups, key=lambda group: group.first.id, reverse=True)
 
 
-async def _read_outages_by_cluster(visible: Visible, alerts: Sequence[Incident]) -> Mapping[str, list[Outage]]:
-    """Return the outages in which these alerts opened."""
-    outages_by_cluster: dict[str, list[Outage]] = defaultdict(list)
-    if alerts:
-        moments = {ClusterPeriod(alert.cluster, alert.opened_at, alert.opened_at) for alert in alerts}
-        for outage in await visible.outages.find_during(moments):
-            outages_by_cluster[outage.cluster].append(outage)
-    return outages_by_cluster
+def _count_impacts(group: IncidentGroup) -> int:
+    return sum(alert.has_impact for alert in group.incidents)
 
 
-def _split_by_outage(group: IncidentGroup, outages_by_cluster: Mapping[str, list[Outage]]) -> list[Sequence[Incident]]:
+def _split_by_outage(group: IncidentGroup, outage_by_alert_id: Mapping[int, Outage]) -> Iterable[Sequence[Incident]]:
     """Separate outages that an alert connects by staying open, such as that about a restart."""
     now = now_ms()
-    with_impact = [alert for alert in group.incidents if alert.has_impact]
-    records = [
-        outage
-        for alert in with_impact
-        for outage in outages_by_cluster[alert.cluster]
-        if outage.started_at <= alert.opened_at <= outage.end_as_of(now) and outage.includes_alert(alert)
-    ]
-
+    records = filter(None, (outage_by_alert_id.get(alert.id) for alert in group.incidents if alert.has_impact))
     outages: list[Outage] = []
-    for outage in sorted(records, key=lambda outage: (outage.started_at, -outage.id)):
+    for record in sorted(records, key=lambda record: record.started_at):
         # Each path of an ensemble has its own record of the same outage.
-        if not (outages and outage.overlaps(outages[-1], now)):
-            outages.append(outage)
-    if len(outages) <= 1:
-        return [group.incidents]
+        if not (outages and record.overlaps(outages[-1], now)):
+            outages.append(record)
 
-    alerts_by_outage: dict[int, list[Incident]] = {}
+    later_starts = [outage.started_at for outage in outages[1:]]
+    parts = defaultdict(list)
     for alert in group.incidents:
-        alerts_by_outage.setdefault(_choose_outage(alert, outages).id, []).append(alert)
-    return list(alerts_by_outage.values())
-
-
-def _choose_outage(alert: Incident, outages: Sequence[Outage]) -> Outage:
-    """Return the outage in or after which an alert opened, or else the one that it led to."""
-    candidates = [outage for outage in outages if outage.includes_alert(alert)] or outages
-    begun = [outage for outage in candidates if outage.started_at <= alert.opened_at]
-    return begun[-1] if begun else candidates[0]
+        at = outage_by_alert_id[alert.id].started_at if alert.id in outage_by_alert_id else alert.opened_at
+        parts[bisect_right(later_starts, at)].append(alert)
+    return parts.values()
 
 
 def _lead_with_worst(alerts: Iterable[Incident]) -> IncidentGroup:

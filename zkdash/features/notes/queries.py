@@ -51,6 +51,12 @@ async def find_latest_public(
     return await _add_alerts(connection, await fetch(connection, query.order_by(public_notes.c.id.desc()).limit(limit)))
 
 
+async def find_ids_of_noted_alerts(connection: Connection, since: int, limit: int) -> set[int]:
+    """Return the alerts of the latest public notes since a time (UTC ms), even if those were retracted."""
+    query = select(public_notes.c.incident_id).where(public_notes.c.at >= since)
+    return set(await connection.scalars(query.order_by(public_notes.c.id.desc()).limit(limit)))
+
+
 async def _add_alerts(connection: Connection, rows: list[Row]) -> list[tuple[PublicNote, Incident]]:
     if not rows:
         return []

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from uuid import UUID, uuid5
 
 from zkdash.features.sharing.public_incidents import PublicIncident
+from zkdash.features.sharing.status_maintenance import PublicMaintenance
 from zkdash.store import Store
 from zkdash.store.queries import find_row
 from zkdash.store.rows import from_row
@@ -31,6 +32,9 @@ class FeedIds:
         if self.last_legacy_event_id is not None and entry.first_event_id <= self.last_legacy_event_id:
             return f"urn:zkdash:status:{page}:incident:{entry.id}"
         return uuid5(UUID(self.namespace), f"{page} {entry.cluster} {entry.origin}").urn
+
+    def for_maintenance(self, page: str, entry: PublicMaintenance) -> str:
+        return uuid5(UUID(self.namespace), f"{page} maintenance {entry.id} {entry.announced_at}").urn
 
 
 async def read_feed_ids(store: Store) -> FeedIds:

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from aiohttp import web
 
 from zkdash.access.permissions import Permissions
+from zkdash.alerts.topics import SILENCE_CHANGED
 from zkdash.common.bus import Subscriber
 from zkdash.common.tasks import TimedCache
 from zkdash.config.web import StatusConfig
@@ -17,6 +18,7 @@ from zkdash.features.sharing.feed_ids import FeedIds, read_feed_ids
 from zkdash.features.sharing.status_content import StatusPage, build_status_page, describe_level
 from zkdash.features.sharing.status_days import DAYS, DAYS_ON_PHONES
 from zkdash.status.model import Level
+from zkdash.status.topics import OUTAGES_CHANGED, STATUS_CHANGED
 from zkdash.web.core import ZKDASH, Dashboard, SitePart
 from zkdash.web.core.permissions import SIGN_IN_MESSAGE, current_person, sign_in_required
 from zkdash.web.core.query import Query, check_for_unknown_parameters
@@ -34,6 +36,7 @@ BADGE_COLOURS: Mapping[Level, str] = {
     Level.OK: "#15742f",
     Level.WARNING: "#8f4f00",
     Level.CRITICAL: "#b91c2c",
+    Level.MAINTENANCE: "#2f4ac0",
 }
 UNKNOWN_COLOUR = "#5b5b64"
 
@@ -48,17 +51,23 @@ class CachedStatus:
 
 
 class StatusPageCache(SitePart):
-    """Forgets the pages when a note changes, so that a retracted one is gone at once."""
+    """Forgets the pages when their content changes, so that a retracted note or a wrong outage is gone at once."""
 
     def __init__(self, dashboard: Dashboard) -> None:
         super().__init__(dashboard)
         self.pages: TimedCache[CachedStatus] = TimedCache()
 
     def subscribers(self) -> Iterable[Subscriber]:
-        yield NOTES_CHANGED.subscriber(self._bus, self._on_notes_changed)
+        yield NOTES_CHANGED.subscriber(self._bus, self._on_announcement_changed)
+        yield SILENCE_CHANGED.subscriber(self._bus, self._on_announcement_changed)
+        yield OUTAGES_CHANGED.subscriber(self._bus, self._on_cluster_changed)
+        yield STATUS_CHANGED.subscriber(self._bus, self._on_cluster_changed)
 
-    def _on_notes_changed(self, _message: str) -> None:
+    def _on_announcement_changed(self, _message: str) -> None:
         self.pages.clear()
+
+    def _on_cluster_changed(self, _message: str, _cluster: str) -> None:
+        self.pages.expire()  # in a large outage, changes are too frequent to begin a page again for each
 
 
 STATUS_PAGE_CACHE: web.AppKey[TimedCache[CachedStatus]] = web.AppKey("statuses")

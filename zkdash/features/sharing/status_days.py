@@ -8,7 +8,9 @@ from itertools import groupby
 
 from zkdash.common.clock import format_duration
 from zkdash.common.spans import DAY_MS
-from zkdash.status.uptime import DayUptime, UptimeHistory
+from zkdash.rules.rule import Impact
+from zkdash.status.audiences import DISRUPTIONS
+from zkdash.status.uptime import DayUptime, PeriodIndex, UptimeHistory
 
 DAYS = 90
 DAYS_ON_PHONES = 30
@@ -20,6 +22,8 @@ MIN_MONITORED_FRACTION = 0.99
 class DayState(enum.StrEnum):
     UP = "up"
     OUTAGE = "outage"
+    DISRUPTION = "disruption"
+    MAINTENANCE = "maintenance"
     PARTLY_MONITORED = "partly-monitored"
     NOT_MONITORED = "not-monitored"
 
@@ -44,26 +48,40 @@ def find_first_day(now: int, days: int) -> int:
     return (now // DAY_MS - days + 1) * DAY_MS
 
 
-def build_day_runs(history: UptimeHistory, now: int, *, is_down: bool = False) -> tuple[DayRun, ...]:
-    """Return a service's bars, oldest first. Equal days are drawn as one shape, which keeps large pages small."""
+def build_day_runs(
+    history: UptimeHistory, disruptions: PeriodIndex, now: int, impact: Impact = Impact.NONE
+) -> tuple[DayRun, ...]:
+    """Return a service's bars, oldest first. Equal days are drawn as one shape, which keeps large pages small.
+
+    `impact` is the current one, behind which the records lag.
+    """
     since = find_first_day(now, DAYS)
-    descriptions = list(map(_describe_day, history.compute_days(since, now)))
-    state_today, _ = descriptions[-1]
-    if is_down and state_today is not DayState.OUTAGE:  # the records lag behind the status
+    edges = [*range(since, now + 1, DAY_MS), now]
+    days = history.compute_days_between(edges)
+    disrupted_ms = disruptions.sum_ms_between(edges)
+    descriptions = list(map(_describe_day, days, map(bool, disrupted_ms)))
+    if impact in DISRUPTIONS:
+        descriptions[-1] = _describe_day(days[-1], was_disrupted=True)
+    elif impact is not Impact.NONE and not days[-1].outage_ms:
         descriptions[-1] = (DayState.OUTAGE, "Ongoing outage")
 
     runs = []
     offset = 0
-    for (state, text), days in groupby(descriptions):
-        length = len(list(days))
+    for (state, text), equal_days in groupby(descriptions):
+        length = len(list(equal_days))
         runs.append(DayRun(offset=offset, length=length, first_day_at=since + offset * DAY_MS, state=state, text=text))
         offset += length
     return tuple(runs)
 
 
-def _describe_day(day: DayUptime) -> tuple[DayState, str]:
+def _describe_day(day: DayUptime, was_disrupted: bool) -> tuple[DayState, str]:
+    also_maintenance = f", and maintenance for {format_duration(day.maintenance_ms)}" if day.maintenance_ms else ""
     if day.outage_ms:
-        return DayState.OUTAGE, f"Outage for {format_duration(day.outage_ms)}"
+        return DayState.OUTAGE, f"Outage for {format_duration(day.outage_ms)}{also_maintenance}"
+    if was_disrupted:
+        return DayState.DISRUPTION, f"Disruption without downtime{also_maintenance}"
+    if day.maintenance_ms:
+        return DayState.MAINTENANCE, f"Maintenance for {format_duration(day.maintenance_ms)}"
     if not day.monitored_ms:
         return DayState.NOT_MONITORED, "Not monitored"
     if day.monitored_ms < day.length_ms * MIN_MONITORED_FRACTION:

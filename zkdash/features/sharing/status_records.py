@@ -5,31 +5,26 @@ The services take turns, so that one with many outages can't push those of the o
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import islice
 
-from zkdash.alerts.causes import JOIN_WINDOW_MS, get_cause_name, group_by_cause
+from zkdash.alerts.causes import JOIN_WINDOW_MS, group_by_cause
 from zkdash.alerts.incidents import ClusterLookup, Incident
 from zkdash.common.spans import DAY_MS, HOUR_MS
+from zkdash.features.notes.queries import find_ids_of_noted_alerts
+from zkdash.status.alert_links import extend_to_ensembles
 from zkdash.status.audiences import may_be_on_status_pages
-from zkdash.status.outages import Outage, RepeatedOutage
-from zkdash.status.uptime import Period, merge_periods
+from zkdash.status.outages import Outage
 from zkdash.store.incidents import IncidentFilter
 from zkdash.store.outages import OutageFilter
 from zkdash.store.periods import ClusterPeriod
-from zkdash.timeline.wording import is_momentary
 from zkdash.web.core import Dashboard
 
 MAX_OUTAGES = 100
 """In addition to one for each service."""
 MAX_RECENT_ALERTS = 100
-MIN_FLAPPING_MS = HOUR_MS
-MAX_REPEATED_OUTAGES = 100
-"""Each is a condition of one query, whose size is limited. The outages of further ones are read one by one."""
-LEAD_UP_MS = HOUR_MS
-"""How long before an outage its alerts are looked for."""
+MAX_NOTES = 1_000
 LOOK_BACK_STEPS_MS = (JOIN_WINDOW_MS, HOUR_MS, 6 * HOUR_MS, DAY_MS, 7 * DAY_MS, 30 * DAY_MS)
 """How much further each query looks back for the first alert of an entry, as long as earlier ones join it."""
 MAX_EARLIER_ALERTS = 1_000
@@ -41,71 +36,50 @@ class StatusRecords:
     """Clusters on the same servers share alerts, but here each service has its own copy."""
 
     outages: Sequence[Outage]
-    """The outages that must be listed."""
+    """The outages that must be listed, and the marked records that the feed must correct."""
+    marked_at_by_id: Mapping[int, int]
     recent_alerts: Sequence[Incident]
     """The open and the newest alerts. They are listed even without an outage."""
     further_alerts: Sequence[Incident]
     """Alerts that may have the ids and the notes of the entries."""
     recorded_cluster_by_alert_id: Mapping[int, str]
-    records_by_cluster: Mapping[str, Sequence[Outage]]
-    """The outages and own faults from the time of any of these alerts."""
+    records_by_alert: Mapping[tuple[int, str], Sequence[Outage]]
+    """By the id and the cluster of an alert."""
+    are_alerts_missing: bool
+    """Whether an outage without alerts, or an alert without records, may only seem so."""
 
 
-async def read_status_records(dashboard: Dashboard, clusters: tuple[str, ...], since: int, now: int) -> StatusRecords:
+async def read_status_records(dashboard: Dashboard, clusters: tuple[str, ...], since: int) -> StatusRecords:
     """Return what happened to these clusters since a time (UTC ms). Raises StoreUnavailable."""
     limit = MAX_OUTAGES + len(clusters)
     filters = OutageFilter(clusters, since=since)
-    counts = await dashboard.outages.count(filters)
-    outages = await dashboard.outages.find_latest_in_turns(filters, counts, limit)
+    latest = await dashboard.outages.find_latest_in_turns(filters, await dashboard.outages.count(filters), limit)
+    marked = await dashboard.outages.find_marked(clusters, since, limit)
+    outages = {outage.id: outage for outage in (*latest, *marked)}
+    are_alerts_missing = await dashboard.outages.are_alerts_missing()
 
+    ids = await dashboard.outages.find_alert_ids(outages)
+    ids |= await dashboard.store.read(find_ids_of_noted_alerts, since, MAX_NOTES)
     recent = await dashboard.alerts.incidents(IncidentFilter(clusters=clusters, since=since), MAX_RECENT_ALERTS)
-    near = await dashboard.alerts.find_incidents_during(clusters, _list_outage_periods(dashboard, outages, now))
+    older = await dashboard.alerts.find_incidents_by_ids(clusters, ids)
 
     recent_copies = list(islice(_copy_for_services(dashboard, recent, set(clusters)), limit))
     copied = {(alert.id, alert.cluster) for alert in recent_copies}
-    near_copies = [
-        alert
-        for alert in _copy_for_services(dashboard, near, {outage.cluster for outage in outages})
-        if (alert.id, alert.cluster) not in copied
+    further = [
+        each for each in _copy_for_services(dashboard, older, set(clusters)) if (each.id, each.cluster) not in copied
     ]
 
-    recorded_cluster_by_alert_id = {alert.id: alert.cluster for alert in (*recent, *near)}
-    earlier_copies = await _read_earlier_alerts(
-        dashboard, clusters, recent_copies + near_copies, recorded_cluster_by_alert_id
-    )
-
-    alerts = recent_copies + near_copies + earlier_copies
-    alerts_of_busy_clusters = [alert for alert in alerts if counts.get(alert.cluster, 0) > MAX_OUTAGES]
-    repeats = await _sum_up_flapping(dashboard, alerts_of_busy_clusters, now)
+    recorded_cluster_by_alert_id = {alert.id: alert.cluster for alert in (*recent, *older)}
+    further += await _read_earlier_alerts(dashboard, clusters, recent_copies + further, recorded_cluster_by_alert_id)
     return StatusRecords(
-        outages=outages,
+        outages=list(outages.values()),
+        marked_at_by_id={outage.id: at for outage, at in marked.items()},
         recent_alerts=recent_copies,
-        further_alerts=near_copies + earlier_copies,
+        further_alerts=further,
         recorded_cluster_by_alert_id=recorded_cluster_by_alert_id,
-        records_by_cluster=await _read_records_during(dashboard, alerts, repeats, now),
+        records_by_alert=await dashboard.outages.find_all_of_alerts(recent_copies + further),
+        are_alerts_missing=are_alerts_missing,
     )
-
-
-def _list_outage_periods(dashboard: Dashboard, outages: Iterable[Outage], now: int) -> list[ClusterPeriod]:
-    periods = [
-        ClusterPeriod(outage.cluster, outage.started_at - LEAD_UP_MS, outage.end_as_of(now) + JOIN_WINDOW_MS)
-        for outage in outages
-    ]
-    return _extend_to_ensembles(dashboard, periods)
-
-
-def _extend_to_ensembles(dashboard: Dashboard, wanted: Iterable[ClusterPeriod]) -> list[ClusterPeriod]:
-    """Return where the alerts of these periods can be: those about servers are stored for any one path to them."""
-    periods_by_ensemble = defaultdict(list)
-    for each in wanted:
-        ensemble = tuple(dashboard.clusters.on_same_ensemble(each.cluster))
-        periods_by_ensemble[ensemble].append(Period(each.since, each.until))
-
-    periods: list[ClusterPeriod] = []
-    for ensemble, ensemble_periods in periods_by_ensemble.items():
-        for period in merge_periods(ensemble_periods):
-            periods += [ClusterPeriod(cluster, period.start, period.end) for cluster in ensemble]
-    return periods
 
 
 async def _read_earlier_alerts(
@@ -124,7 +98,9 @@ async def _read_earlier_alerts(
         if not firsts or len(earlier) >= MAX_EARLIER_ALERTS:
             break
         periods = [ClusterPeriod(first.cluster, first.opened_at - step_ms, first.opened_at) for first in firsts]
-        found = await dashboard.alerts.find_incidents_during(clusters, _extend_to_ensembles(dashboard, periods))
+        found = await dashboard.alerts.find_incidents_during(
+            clusters, extend_to_ensembles(periods, dashboard.alerts.names)
+        )
         recorded_clusters.update({alert.id: alert.cluster for alert in found})
         copies = _copy_for_services(dashboard, filter(may_be_on_status_pages, found), {each.cluster for each in firsts})
         candidates = [alert for alert in copies if (alert.id, alert.cluster) not in known]
@@ -148,38 +124,3 @@ def _copy_for_services(
     lookup = ClusterLookup(clusters_on_same_ensemble=dashboard.clusters.on_same_ensemble)
     for alert in alerts:
         yield from (replace(alert, cluster=name) for name in lookup.affected_clusters(alert) if name in clusters)
-
-
-async def _sum_up_flapping(dashboard: Dashboard, alerts: Iterable[Incident], now: int) -> list[RepeatedOutage]:
-    """Return the outages of alerts that have very many. Alerts with one cause that overlap are one entry."""
-    periods_by_cause = defaultdict(list)
-    for alert in alerts:
-        if alert.has_impact and not is_momentary(alert.rule):
-            cause = (alert.cluster, get_cause_name(alert.rule, alert.subject))
-            periods_by_cause[cause].append(Period(alert.opened_at, alert.resolved_at or now))
-
-    repeats = []
-    for (cluster, cause_name), periods in periods_by_cause.items():
-        long_periods = [period for period in merge_periods(periods) if period.end - period.start > MIN_FLAPPING_MS]
-        for period in long_periods:
-            candidates = await dashboard.outages.sum_up_repeats(ClusterPeriod(cluster, period.start, period.end))
-            repeats += [each for each in candidates if each.cause_name == cause_name and each.count > MAX_OUTAGES]
-    return repeats[:MAX_REPEATED_OUTAGES]
-
-
-async def _read_records_during(
-    dashboard: Dashboard, alerts: Iterable[Incident], repeats: Sequence[RepeatedOutage], now: int
-) -> dict[str, list[Outage]]:
-    periods_by_cluster = defaultdict(list)
-    for alert in alerts:
-        period = Period(alert.began_at - JOIN_WINDOW_MS, (alert.resolved_at or now) + JOIN_WINDOW_MS)
-        periods_by_cluster[alert.cluster].append(period)
-
-    periods: list[ClusterPeriod] = []
-    for cluster, cluster_periods in periods_by_cluster.items():
-        periods += [ClusterPeriod(cluster, period.start, period.end) for period in merge_periods(cluster_periods)]
-
-    records_by_cluster: dict[str, list[Outage]] = {cluster: [] for cluster in periods_by_cluster}
-    for record in (*repeats, *await dashboard.outages.find_during(periods, repeats)):
-        records_by_cluster[record.cluster].append(record)
-    return records_by_cluster

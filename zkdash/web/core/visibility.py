@@ -11,7 +11,7 @@ from aiohttp import web
 
 from zkdash.access.permissions import Grant, Permissions, Role, ZnodePermissions
 from zkdash.access.sharing import hash_masking_rules
-from zkdash.alerts.causes import JOIN_WINDOW_MS, IncidentGroup, get_group_key, list_rules_with_same_cause
+from zkdash.alerts.causes import IncidentGroup, get_group_key
 from zkdash.alerts.current import ExpectedNotification
 from zkdash.alerts.deliveries import Attempt, Delivery, DeliveryKind, Notification, hide_payload
 from zkdash.alerts.incidents import ClusterLookup, Incident
@@ -29,7 +29,6 @@ from zkdash.status.uptime import UptimeHistory
 from zkdash.store.deliveries import DeliveryFilter, VisibleTo
 from zkdash.store.incidents import IncidentFilter
 from zkdash.store.outages import OutageFilter
-from zkdash.store.periods import ClusterPeriod
 from zkdash.timeline.events import Event, LaneSegment
 from zkdash.web.core import ZKDASH, Dashboard
 from zkdash.web.core.permissions import cluster_not_found, current_person, get_permissions, get_route
@@ -186,9 +185,6 @@ class VisibleOutages:
     async def find_page(self, filters: OutageFilter, limit: int) -> list[Outage]:
         return await self._unfiltered.find_page(self._limit_to_visible(filters), limit)
 
-    async def find_during(self, periods: Iterable[ClusterPeriod]) -> list[Outage]:
-        return await self._unfiltered.find_during([period for period in periods if self._clusters.sees(period.cluster)])
-
     async def count(self, filters: OutageFilter) -> dict[str, int]:
         return await self._unfiltered.count(self._limit_to_visible(filters))
 
@@ -197,6 +193,11 @@ class VisibleOutages:
 
     async def find_of_incident(self, incident: Incident) -> Outage | None:
         return self._keep_if_visible(await self._unfiltered.find_of_incident(incident))
+
+    async def find_first_of_alerts(self, alerts: Iterable[Incident]) -> dict[int, Outage]:
+        return await self._unfiltered.find_first_of_alerts(
+            [each for each in alerts if self._clusters.sees(each.cluster)]
+        )
 
     async def read_maintenance(self, clusters: Collection[str], since: int, until: int) -> dict[str, list[Maintenance]]:
         found = await self._unfiltered.read_maintenance(list(filter(self._clusters.sees, clusters)), since, until)
@@ -208,14 +209,8 @@ class VisibleOutages:
 
     async def find_alerts(self, outage: Outage) -> list[Incident]:
         """Return the alerts that belong to an outage, newest first."""
-        filters = IncidentFilter(
-            clusters=(outage.cluster,),
-            rules=list_rules_with_same_cause(outage.rule),
-            since=outage.started_at,
-            until=None if outage.ended_at is None else outage.ended_at + JOIN_WINDOW_MS,
-        )
-        incidents = await self._alerts.find_incidents(filters, MAX_ALERTS_OF_OUTAGE)
-        return [replace(incident, cluster=outage.cluster) for incident in incidents if outage.includes_alert(incident)]
+        ids = sorted(await self._unfiltered.find_alert_ids([outage.id]))
+        return await self._alerts.find_incidents_by_ids(outage.cluster, ids[-MAX_ALERTS_OF_OUTAGE:])
 
     def _limit_to_visible(self, filters: OutageFilter) -> OutageFilter:
         return replace(filters, clusters=self._events.limit_to_visible(filters.clusters))
@@ -328,6 +323,11 @@ class VisibleAlerts:
     async def find_incidents(self, filters: IncidentFilter, limit: int, *, open_first: bool = False) -> list[Incident]:
         """Like `AlertQueries.incidents`."""
         incidents = await self._alerts.incidents(replace(filters, within=self.within), limit, open_first=open_first)
+        return list(map(self.reader.redact_incident, incidents))
+
+    async def find_incidents_by_ids(self, cluster: str, ids: Collection[int]) -> list[Incident]:
+        """Like `AlertQueries.find_incidents_by_ids`."""
+        incidents = await self._alerts.find_incidents_by_ids((cluster,), ids) if self._clusters.sees(cluster) else []
         return list(map(self.reader.redact_incident, incidents))
 
     async def incident(self, incident_id: int) -> Incident | None:

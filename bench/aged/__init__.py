@@ -11,6 +11,7 @@ lowest of three rounds.
 | default range | a page's CPU time, compared with a one-day store (median of all pages) | 2 for each page |
 | longest range | the same at a page's longest range (median of the pages with a range selector) | 10 for each page |
 | ten times | a page's CPU time, compared with a tenth of the clusters (the worst page) | 10 |
+| uptime | the CPU time of this or last month's uptime, whichever is more, compared with the 30-day timeline | 1 |
 | hook | the time from LOST to the hook during heavy pages, pruning and a backup, compared with idle | 2 |
 | longest stall | how late a timer on the event loop was meanwhile, at most | 100 ms |
 | slowest response | the longest that a health check took meanwhile, including its client's own delays | |
@@ -42,6 +43,7 @@ UNITS = {
     "longest range": "times",
     "ten times": "times",
     "longest timeline": "ms",
+    "uptime": "times",
     "hook": "times",
     "hook under load": "ms",
     "longest stall": "ms",
@@ -88,6 +90,8 @@ def _measure_stores(
     figures["default range"] = statistics.median(figures[f"ratio of {page}"] for page in costs if page not in longest)
     figures["longest range"] = statistics.median(figures[f"ratio of {page}"] for page in longest)
     figures["longest timeline"] = costs["timeline, 30 days"].cpu_ms
+    uptime_ms = max(costs["uptime, last month"].cpu_ms, costs["uptime, this month"].cpu_ms)
+    figures["uptime"] = uptime_ms / figures["longest timeline"]
 
     heaviest = [cost.url for cost in sorted(costs.values(), reverse=True)[:HEAVIEST_COUNT]]
     return figures | measure_alerts(fleet, database, aged_url, clusters, heaviest), costs

@@ -1,7 +1,7 @@
 // Time fields in forms are in the reader's zone and sent in UTC. input[data-zone] sends the name of the zone, for
 // values such as "until 8:00". [data-zone-name] shows that name, and [data-utc] is shown while fields are in UTC.
 import { setText } from "./lib/dom.js";
-import { getZone } from "./lib/zone.js";
+import { getZone, getZoneName } from "./lib/zone.js";
 
 const FIELDS = "input[type=datetime-local]";
 const zonesByField = new WeakMap();
@@ -39,7 +39,7 @@ function setZoneName(field, zoneName) {
 
 function updateFields() {
   const zone = getZone();
-  const zoneName = zone === "utc" ? "UTC" : Intl.DateTimeFormat().resolvedOptions().timeZone;
+  const zoneName = getZoneName();
   for (const label of document.querySelectorAll("[data-zone-name]")) setText(label, zoneName);
   for (const label of document.querySelectorAll("[data-utc]")) label.hidden = zone !== "utc";
   for (const field of document.querySelectorAll(FIELDS)) convertField(field, zone);

@@ -312,6 +312,16 @@ VIEWS = {
         large=PAGED,
         error=("/timeline?range=zzz", "Unknown range 'zzz'"),
     ),
+    "/timeline/uptime": View(
+        "/timeline/uptime",
+        first=("/timeline/uptime", "No clusters configured"),
+        connecting=("/timeline/uptime?cluster=away", "No uptime data"),
+        empty=("/timeline/uptime?q=nothing", "No matching clusters"),
+        partly=("/timeline/uptime", "1 cluster"),
+        lost=("/timeline/uptime?cluster=gone", "1 outage"),
+        large="all clusters are on one page",
+        error=("/timeline/uptime?month=zzz", "Invalid month"),
+    ),
     "/timeline/events/{id}": View(
         "/timeline/events/STARTED",
         first=("/timeline/events/1", "Event not found"),

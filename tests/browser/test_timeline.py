@@ -52,6 +52,18 @@ def test_timeline_is_filtered_in_place_and_zoomed_by_dragging_and_by_keys(site: 
     expect(page).to_have_url(filtered)
 
 
+def test_uptime_puts_the_month_and_the_readers_zone_into_the_url(site: ZkDashProcess, page: Page) -> None:
+    page.context.new_cdp_session(page).send("Emulation.setTimezoneOverride", {"timezoneId": "Asia/Tokyo"})
+    page.goto(site.url("/timeline"))
+
+    page.get_by_role("link", name="Uptime", exact=True).click()
+
+    expect(page).to_have_url(re.compile(r"/timeline/uptime\?zone=Asia%2FTokyo&month=\d{4}-\d\d$"))
+    expect(page.locator("#uptime-totals")).to_contain_text("time zone Asia/Tokyo")
+    page.goto(site.url("/timeline/uptime?zone=America/Lima"))
+    expect(page).to_have_url(re.compile("zone=America%2FLima&month="))
+
+
 def shown_hours(page: Page) -> int:
     return round(page.locator("#axis").evaluate("(axis) => axis.dataset.until - axis.dataset.since") / HOUR_MS)
 

@@ -42,6 +42,7 @@ FILTERED_URLS = {
         "/timeline?cluster=acme-eu&cluster=acme-us&view=outages",
         "/timeline?cluster=acme-eu&view=outages",
     ),
+    "/timeline/uptime": ("/timeline/uptime?q=acme", "/timeline/uptime?cluster=acme-eu&zone=Asia/Tokyo"),
     "/timeline/outages/{id}": ("/timeline/outages/{outage}?cluster=acme-eu",),
     "/timeline/events/{id}": ("/timeline/events/{event}?cluster=acme-eu",),
     "/timeline/events/{id}/story": ("/timeline/events/{event}/story?cluster=acme-eu",),

@@ -125,7 +125,7 @@ async def test_old_outage_is_not_called_ongoing_while_its_end_is_being_derived(s
         text = Page(await site.text(url)).text
         assert "ongoing" not in text
         assert "Some outages may be missing" in text
-    assert "Availability isn't known yet" in text
+    assert "Uptime isn't known yet" in text
 
 
 async def test_outages_at_former_addresses_are_on_the_axis_but_not_in_the_availability(site):

@@ -10,9 +10,10 @@ from tests.support.fakes.ensembles import HEALTHY
 from tests.support.fakes.webhook import receiver
 from tests.support.services.alerting import route
 from tests.support.until import until
+from tests.support.website.fleet import add_connected
 from tests.support.website.html import Page
 from tests.support.website.site import running_site
-from tests.support.website.trouble import report_rule
+from tests.support.website.trouble import block_writes_briefly, report_rule, start_maintenance
 from zkdash.common.events import Cause
 from zkdash.config.web import SharingConfig, StatusConfig
 from zkdash.ensemble.offline import OwnProblem
@@ -23,8 +24,16 @@ from zkdash.rules.rule import Impact, IncidentType
 from zkdash.zookeeper.states import AuthFailed, Dropped, TimeoutPassed
 
 pytestmark = pytest.mark.usefixtures("sqlite_without_thread")
-LEVEL_BY_SYMBOL = {"connected": "ok", "suspended": "warning", "lost": "critical", "unknown": "unknown"}
-LEVEL_BY_BADGE = {"operational": "ok", "disrupted": "warning", "down": "critical", "unknown": "unknown"}
+SAME_WORDS = {"unknown": "unknown", "maintenance": "maintenance"}
+LEVEL_BY_SYMBOL = {"connected": "ok", "suspended": "warning", "lost": "critical"} | SAME_WORDS
+LEVEL_BY_BADGE = {"operational": "ok", "disrupted": "warning", "down": "critical"} | SAME_WORDS
+NOUN_BY_IMPACT = {
+    "none": "",
+    "unavailable": "outage",
+    "no-writes": "outage",
+    "data-lost": "data loss",
+    "app-unavailable": "application problem",
+}
 LOSS = (Dropped("connection reset"), TimeoutPassed())
 NEW_RULE = IncidentType(
     name="quota-full",
@@ -153,17 +162,27 @@ async def read_outage_counts(site):
         "overview": int(await find(site, "/", r'id="night"><a [^>]*>(\d+) outage') or 0),
         "timeline": int(await find(site, "/timeline", r'id="outage-totals">(\d+) outage') or 0),
         "availability": int(re.search(r'data-label="Outages">(\d+)', availability)[1]),
-        "its list": availability.count('<a href="/timeline/outages/'),
-        "API": len((await read_json(site, "outages"))["outages"]),
+        "month": int(await find(site, "/timeline/uptime", r"(\d+) outage") or 0),
+        "API": sum(outage["lowers_uptime"] for outage in (await read_json(site, "outages"))["outages"]),
+        "API's month": (await read_json(site, "uptime"))["outage_count"],
         "API's uptime": (await read_json(site, "clusters/a/availability"))["windows"][0]["uptime"]["outage_count"],
     }
 
 
-async def read_whether_uptime_is_full(site):
-    pages = {
-        url: Page(await site.text(url)).text for url in ("/status/shop", "/clusters/a/availability", "/clusters/a")
+async def read_records(site):
+    """Return what the totals of each page begin with, except disconnects and gaps."""
+    phrase = r"\b(\d+ (?:outage|data loss|application problem|planned))"
+    return {
+        "overview": await find(site, "/", rf'id="night"><a [^>]*>{phrase}'),
+        "timeline": await find(site, "/timeline", rf'id="outage-totals">{phrase}'),
+        "availability": await find(site, "/clusters/a/availability", rf'lead__details">{phrase}'),
+        "month": await find(site, "/timeline/uptime", rf"clusters? · {phrase}"),
     }
-    return {url: bool(re.search(r"100\s?%", text)) for url, text in pages.items()}
+
+
+async def read_whether_uptime_is_full(site):
+    urls = ("/status/shop", "/clusters/a/availability", "/clusters/a", "/timeline/uptime")
+    return {url: bool(re.search(r"100\s?% uptime", Page(await site.text(url)).text)) for url in urls}
 
 
 async def assert_all_show(site, read_places, expected):
@@ -182,7 +201,8 @@ async def assert_all_show(site, read_places, expected):
 @pytest.mark.parametrize("name", TROUBLES)
 async def test_all_places_agree(site, webhook, name):
     trouble = TROUBLES[name]
-    outage_count = 0 if trouble.impact == "none" else 1
+    noun = NOUN_BY_IMPACT[trouble.impact]
+    outage_count = 1 if noun == "outage" else 0
 
     await begin(site, trouble)
 
@@ -190,7 +210,8 @@ async def test_all_places_agree(site, webhook, name):
     await assert_all_show(site, read_public_levels, trouble.public_level)
     await assert_all_show(site, read_impacts, trouble.impact)
     await assert_all_show(site, read_outage_counts, outage_count)
-    if outage_count:
+    await assert_all_show(site, read_records, f"1 {noun}" if noun else None)
+    if noun:
         await until(lambda: webhook.hits)
         data = webhook.hits[0].json()["data"]
         notified = data.get("cluster_status") or data["incidents"][0]["cluster_status"]
@@ -205,8 +226,42 @@ async def test_all_places_agree(site, webhook, name):
     await assert_all_show(site, read_public_levels, "ok")
     await assert_all_show(site, read_impacts, "none")
     await assert_all_show(site, read_outage_counts, outage_count)
+    await assert_all_show(site, read_records, f"1 {noun}" if noun else None)
     await assert_all_show(site, read_whether_uptime_is_full, outage_count == 0)
-    if outage_count:
+    if noun:
         assert "Ongoing" not in await site.text("/timeline/outages/1")
     if trouble.public_level == "unknown":
         assert "<article" not in await site.text("/status/shop")
+
+
+@pytest.mark.parametrize("name", ["lost", "no writes", "application"])
+async def test_all_places_agree_that_maintenance_is_no_outage(site, name):
+    trouble = TROUBLES[name]
+    silence = await start_maintenance(site, "a")
+    await assert_all_show(site, read_levels, "maintenance")
+
+    await begin(site, trouble)
+
+    await assert_all_show(site, read_records, "1 planned")
+    await assert_all_show(site, read_levels, "maintenance")
+    await assert_all_show(site, read_public_levels, "maintenance")
+    await assert_all_show(site, read_impacts, "none")
+
+    await recover(site, trouble)
+    await site.platform.alerts.actions.end_silence(silence.id, "ada")
+
+    await assert_all_show(site, read_levels, "ok")
+    await assert_all_show(site, read_public_levels, "ok")
+    await assert_all_show(site, read_outage_counts, 0)
+    await assert_all_show(site, read_whether_uptime_is_full, True)
+
+
+async def test_all_places_count_an_outage_of_two_paths_once(site):
+    site.platform.clusters.paths = ["a", "b"]
+    add_connected(site, "b")
+    await site.settled()
+
+    await block_writes_briefly(site, "a")
+
+    assert len((await read_json(site, "outages"))["outages"]) == 2
+    await assert_all_show(site, read_records, "1 outage")

@@ -47,6 +47,8 @@ FREE_STEPS, STEPS_PER_ROW = 1_500, 100
 """A statement with more steps reads far more rows than it returns."""
 ALLOWED_ON_PAGES = {
     "AS downtime_starts": "sums up the outages of the shown period",
+    "AS starts,": "collects the times of its records",
+    "AS first_watched_at": "finds when each cluster was added, among its restarts",
     "AS first_connection_id": "sums up its transitions",
     "outages.ended_at >= wanted.since": "skips a cluster's later outages",
     "AS outage_ids": "collects the outages of the shown alerts",

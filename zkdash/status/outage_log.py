@@ -111,6 +111,21 @@ class OutageLog:
         await self._recorder.wait_for_recorded_events()
         return await self._store.read(outage_rows.count_by_cluster, filters)
 
+    async def read_periods(self, filters: OutageFilter) -> dict[str, dict[OutageKind, list[Period]]]:
+        """Return the times of all records that match the filter, by cluster and kind. Ongoing ones end now."""
+        await self._recorder.wait_for_recorded_events()
+        periods: dict[str, dict[OutageKind, list[Period]]] = {}
+        ongoing_until = 0 if self._recorder.is_far_behind else self._now()  # their ends may not have been derived yet
+        async for row in in_slices(await self._store.read(outage_rows.find_times_by_kind, filters, ongoing_until)):
+            starts = parse_numbers(row["starts"])
+            ends = map(max, starts, parse_numbers(row["ends"]))
+            periods.setdefault(row["cluster"], {})[OutageKind(row["kind"])] = list(map(Period, starts, ends))
+        return periods
+
+    async def find_first_watched(self, clusters: Collection[str]) -> dict[str, int]:
+        """Return when zkdash began to watch each cluster (UTC ms), as far as retention has kept that."""
+        return await self._store.read(outage_rows.find_first_watched, clusters)
+
     async def find_of_event(self, event: Event) -> Outage | None:
         """Return the record that an event began or ended, or in which it happened with the same cause."""
         if event.kind is EventKind.APPLICATION:
@@ -202,14 +217,19 @@ class OutageLog:
         """Return the planned maintenance that overlaps a window (UTC ms), which may lie in the future."""
         return await read_maintenance(self._sources, clusters, since, until)
 
-    async def read_uptime(self, clusters: Collection[str], since: int) -> dict[str, UptimeHistory]:
-        """Return what the uptime of these clusters is computed from, for windows between `since` (UTC ms) and now."""
+    async def read_uptime(
+        self, clusters: Collection[str], since: int, until: int | None = None
+    ) -> dict[str, UptimeHistory]:
+        """Return what the uptime of these clusters is computed from, from `since` to `until` (UTC ms) or now.
+
+        Addresses that were replaced after `until` change nothing.
+        """
         await self._recorder.wait_for_recorded_events()
         if self._recorder.is_far_behind:
             return dict.fromkeys(clusters, UptimeHistory())
         async with self._store.connect() as connection:
-            times = _group_by_cluster(await outage_rows.find_periods(connection, clusters, since))
-            watch_rows = await outage_rows.find_watch_periods(connection, clusters, since)
+            times = _group_by_cluster(await outage_rows.find_periods(connection, clusters, since, until))
+            watch_rows = await outage_rows.find_watch_periods(connection, clusters, since, until)
             run_ids = {row["run_id"] for row in watch_rows if row["ended_at"] is None}
             run_rows = await outage_rows.find_runs(connection, run_ids)
         blind = await self._sources.blind_periods.read(since)
@@ -222,7 +242,7 @@ class OutageLog:
         async for cluster in in_slices(clusters):
             downtimes[cluster] = PeriodIndex(*_parse_starts_and_ends(times[cluster], "downtime", now))
         proven = await self._find_proven_afterwards(downtimes, blind, now)
-        announced = await self.read_maintenance(clusters, since, now)
+        announced = await self.read_maintenance(clusters, since, until or now)
 
         histories = {}
         async for cluster in in_slices(clusters):

@@ -7,7 +7,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
-from sqlalchemy import ColumnElement, Select, and_, delete, false, func, literal_column, or_, select, union_all
+from sqlalchemy import ColumnElement, Select, and_, case, delete, false, func, literal_column, or_, select, union_all
 
 from zkdash.store.periods import ClusterPeriod, find_overlapping
 from zkdash.store.queries import (
@@ -211,7 +211,17 @@ async def count_by_cluster(connection: Connection, filters: OutageFilter) -> dic
     return counts
 
 
-async def find_periods(connection: Connection, clusters: Collection[str], since: int) -> list[Row]:
+async def find_times_by_kind(connection: Connection, filters: OutageFilter, ongoing_until: int) -> list[Row]:
+    """Return a row for each cluster and kind, with the `starts` and `ends` of its records in the same order."""
+    kind = case(*((_IS_OF_KIND[kind], kind.value) for kind in filters.kinds)).label("kind")
+    end = func.coalesce(outages.c.ended_at, ongoing_until).label("ended_at")
+    records = union_all(*_select_matching(filters, outages.c.cluster, kind, outages.c.started_at, end)).subquery()
+    times = collect_numbers(records.c.started_at).label("starts"), collect_numbers(records.c.ended_at).label("ends")
+    group = records.c["cluster", "kind"]
+    return await fetch(connection, select(*group, *times).group_by(*group))
+
+
+async def find_periods(connection: Connection, clusters: Collection[str], since: int, until: int | None) -> list[Row]:
     """Return up to two rows for each cluster, with the times of its records for `parse_numbers`.
 
     Only records about ZooKeeper itself count. The row of the ongoing ones has no ends.
@@ -223,16 +233,28 @@ async def find_periods(connection: Connection, clusters: Collection[str], since:
         columns.append(collect_numbers(outages.c.ended_at, only=is_included).label(f"{name}_ends"))
 
     query = select(outages.c.cluster, *columns).where(outages.c.cluster.in_(clusters), _IS_ABOUT_ZOOKEEPER)
+    if until is not None:
+        query = query.where(outages.c.started_at <= until)
     return await fetch(
         connection, union_all(*split_by_end(query.group_by(outages.c.cluster), outages.c.ended_at, since))
     )
 
 
-async def find_watch_periods(connection: Connection, clusters: Collection[str], since: int) -> list[Row]:
-    """Return the periods that lasted until `since` or haven't been closed, in order."""
+async def find_watch_periods(
+    connection: Connection, clusters: Collection[str], since: int, until: int | None
+) -> list[Row]:
+    """Return the periods that began before `until`, and lasted until `since` or haven't been closed, in order."""
     query = select(watch_periods).where(watch_periods.c.cluster.in_(clusters))
+    if until is not None:
+        query = query.where(watch_periods.c.started_at < until)
     rows = await fetch(connection, union_all(*split_by_end(query, watch_periods.c.ended_at, since)))
     return sorted(rows, key=lambda row: int(row["event_id"]))
+
+
+async def find_first_watched(connection: Connection, clusters: Collection[str]) -> dict[str, int]:
+    query = select(watch_periods.c.cluster, func.min(watch_periods.c.started_at).label("first_watched_at"))
+    rows = await fetch(connection, query.where(watch_periods.c.cluster.in_(clusters)).group_by(watch_periods.c.cluster))
+    return {row["cluster"]: row["first_watched_at"] for row in rows}
 
 
 async def find_blind_periods(connection: Connection, since: int) -> list[Row]:

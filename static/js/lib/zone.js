@@ -14,6 +14,11 @@ export function getZone() {
   return currentZone;
 }
 
+/** Return its name, such as "Europe/Prague". */
+export function getZoneName() {
+  return currentZone === "utc" ? "UTC" : Intl.DateTimeFormat().resolvedOptions().timeZone;
+}
+
 export function chooseZone(zone) {
   try {
     localStorage.setItem(STORAGE_KEY, zone);

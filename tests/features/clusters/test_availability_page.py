@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
 
 from tests.support.website.html import Page
-from tests.support.website.site import READS, Site, running_site
-from tests.support.website.trouble import block_writes_briefly, disconnect_briefly
-from zkdash.features.clusters.availability import Stretch, drop_redundant_windows, list_stretches
-from zkdash.status.uptime import WINDOWS_MS, Period, PeriodIndex, UptimeHistory
+from tests.support.website.site import READS, Site, config_of, running_site
+from tests.support.website.trouble import block_writes_briefly, disconnect_briefly, start_maintenance
+from zkdash.features.clusters.availability import drop_redundant_windows
+from zkdash.status.uptime import WINDOWS_MS, Period, UptimeHistory
 from zkdash.web.core.formatting import format_percent
 
 
@@ -55,14 +56,21 @@ async def test_selected_window_has_a_row_even_if_monitoring_began_later(shared_s
     assert "?window=24h" not in rows
 
 
-def test_bar_has_outages_and_gaps_at_their_times() -> None:
-    history = UptimeHistory([Period(1000, 2000), Period(2500, 3000)], PeriodIndex.of([Period(1200, 1201)]))
-    assert list_stretches(history, history.compute_uptime(0, 3000)) == [
-        Stretch(0, 20, is_outage=False),
-        Stretch(20, 1, is_outage=True),
-        Stretch(21, 79, is_outage=False),
-        Stretch(150, 50, is_outage=False),
-    ]
+async def test_time_in_maintenance_is_neither_up_nor_down(site: Site) -> None:
+    await start_maintenance(site, "b")
+    site.add(config_of("b"))
+    site["b"].connect()
+    await block_writes_briefly(site, "b")
+
+    uptime = json.loads(await site.text("/api/v1/clusters/b/availability"))["windows"][0]["uptime"]
+    page = await site.text("/clusters/b/availability")
+
+    assert (uptime["ratio"], uptime["up"], uptime["down"], uptime["outage_count"]) == (None, 0, 0, 0)
+    assert uptime["maintenance"] > 0
+    assert re.search(r"Only maintenance since .*1 planned.*Writes stalled planned", Page(page).text, re.DOTALL)
+    assert '<a class="uptime-bar--maintenance"' in page
+    assert '<a class="uptime-bar--outage"' not in page
+    assert "– uptime" not in Page(await site.text("/clusters/b")).text
 
 
 @READS

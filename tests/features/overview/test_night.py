@@ -11,6 +11,7 @@ from zkdash.features.overview.groups import Grouping, group_clusters
 from zkdash.features.overview.night import compute_night_start, summarize_night
 from zkdash.rules.catalog import get_impact
 from zkdash.status.outages import Outage
+from zkdash.store.outages import OutageMark
 from zkdash.web.components.labels import find_common_parts
 
 
@@ -31,9 +32,9 @@ def test_night_counts_outages_since_yesterday_evening() -> None:
             ended_at=end,
         )
 
-    def summarize(*records: Outage) -> tuple[int, int | None, int]:
+    def summarize(*records: Outage) -> tuple[str, int | None]:
         night = summarize_night(records, lambda _name: ("a", "other path"), now)
-        return len(night.outages), night.longest_ms, night.disconnect_count
+        return ", ".join(night.phrases), night.longest_ms
 
     records = (
         outage("a", since - 91 * MINUTE_MS, 90),
@@ -44,8 +45,13 @@ def test_night_counts_outages_since_yesterday_evening() -> None:
         outage("a", since + 20 * MINUTE_MS, 1, "suspended"),
         replace(outage("a", since + 30 * MINUTE_MS, 50), is_own_fault=True),
     )
-    assert summarize(*records) == (3, 17 * MINUTE_MS, 1)
-    assert summarize(*records, replace(outage("a", now - 5, 0), ended_at=None)) == (4, None, 1)
+    others = "2 application problems, 1 disconnect"
+    assert summarize(*records) == (f"1 outage, {others}", 17 * MINUTE_MS)
+    assert summarize(*records, replace(outage("a", now - 5, 0), ended_at=None)) == (f"2 outages, {others}", None)
+    planned = replace(outage("a", since, 60), is_planned=True)
+    denied = replace(outage("a", since + 70 * MINUTE_MS, 90), mark=OutageMark.NOT_AN_OUTAGE)
+    assert summarize(planned, denied) == ("1 planned outage", 60 * MINUTE_MS)
+    assert summarize(planned, outage("a", now - MINUTE_MS, 1)) == ("1 outage, 1 planned outage", MINUTE_MS)
 
     night = summarize_night([outage("a", since + 900, 1)], lambda _name: ("a",), now)
     starts_of_monitoring = (None, since - 1, since + 500, now)

@@ -15,7 +15,13 @@ from tests.support.builders.changes import change, record
 from tests.support.network.http import OUR_FORM
 from tests.support.website.people import Door, grant, may
 from tests.support.website.site import Site, config_of, message, message_with, running_site
-from tests.support.website.trouble import block_writes_briefly, deny_access, disconnect_briefly, report_rule
+from tests.support.website.trouble import (
+    block_writes_briefly,
+    deny_access,
+    disconnect_briefly,
+    report_rule,
+    start_maintenance,
+)
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Cause, EventKind, Observation, Severity
 from zkdash.common.spans import HOUR_MS, MINUTE_MS
@@ -133,7 +139,7 @@ def test_row_names_a_cause_only_if_all_its_outages_have_it() -> None:
 
 
 def list_bars(page: str, name: str) -> set[str]:
-    return set(re.findall(r"lane__bar--(\w+)", page.partition(f'id="lane-{name}"')[2].partition("</g>")[0]))
+    return set(re.findall(r"lane__bar--([\w-]+)", page.partition(f'id="lane-{name}"')[2].partition("</g>")[0]))
 
 
 async def test_heading_lanes_and_rows_count_the_same_outages(site: Site) -> None:
@@ -142,13 +148,39 @@ async def test_heading_lanes_and_rows_count_the_same_outages(site: Site) -> None
     await disconnect_briefly(site, "a-us")
     await deny_access(site, "b-us")
     page = await site.text("/timeline")
-    assert ">2 outages, 1 disconnect, 1 monitoring gap<" in page
+    assert ">2 outages · 1 disconnect · 1 monitoring gap<" in page
     assert 'class="lanes__note">2 outages<' in page
     titles = re.findall(r'episode__what"><strong>.*?</strong> ([\w ]+)', page)
     assert titles == ["Not monitored", "Disconnect", "Writes stalled", "Writes stalled"]
     assert {"outage", "suspended"} < list_bars(page, "a-us")
     assert "lost" not in list_bars(page, "b-us")
     assert "4 clusters with no outages" in page
+
+
+async def test_each_kind_has_its_own_name_and_only_downtime_is_red(site: Site) -> None:
+    await start_maintenance(site, "c-us")
+    await lose(site, "c-us")
+    await block_writes_briefly(site, "a-us")
+    await report_rule(site, "b-us", "app-unavailable")
+    await report_rule(site, "d-eu", "data-lost")
+    await report_rule(site, "e-eu", "data-lost")
+
+    page = await site.text("/timeline")
+
+    assert ">1 outage · 2 data losses · 1 application problem · 1 planned<" in page
+    assert "Unreachable (planned)." in page
+    assert 'lanes__note--maintenance">maintenance now<' in page
+    for name, state in {"b-us": "application-problem", "c-us": "maintenance", "d-eu": "data-loss"}.items():
+        assert list_bars(page, name) - {"unknown", "connecting"} == {"connected", state}
+
+
+@pytest.mark.parametrize("url", ["/timeline", "/"])
+async def test_open_page_gets_the_maintenance_of_a_cluster_that_stays_up(site: Site, url: str) -> None:
+    async with await site.listen(url) as viewer:
+        assert "lane__bar--maintenance" not in await message(viewer)
+        await start_maintenance(site, "a-us")
+        await message_with(viewer, 'id="lane-a-us"', "lane__bar--maintenance")
+    assert "maintenance" not in list_bars(await site.text(url), "b-us")
 
 
 async def test_outages_beyond_the_limit_are_still_counted(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -5,11 +5,13 @@ from __future__ import annotations
 import re
 from collections.abc import Awaitable, Callable
 from typing import Any
+from zoneinfo import ZoneInfo
 
 from tests.support.builders.aged_store import FAILING_ROUTE, FLAPPING_CLUSTER
 from tests.support.website.routes import ROUTES
 from zkdash.common.clock import format_iso_time, now_ms
 from zkdash.common.spans import DAY_MS
+from zkdash.features.timeline.months import Month
 
 STATUS_PAGE = "all"
 STREAMS = ("/live", "/api/v1/events/stream")
@@ -48,12 +50,15 @@ def list_longest_urls() -> dict[str, str]:
     """Return the URLs with the longest range that each page offers, or with a year if it takes any."""
     now = now_ms()
     a_year_ago = format_iso_time(now - 365 * DAY_MS)
+    this_month = Month.containing(now, ZoneInfo("Europe/Prague"))
     cluster = f"/clusters/{FLAPPING_CLUSTER}"
     return {
         "timeline, 30 days": "/timeline?range=30d",
         "timeline of one cluster, 30 days": f"/timeline?range=30d&cluster={FLAPPING_CLUSTER}",
         "elections, 30 days": "/timeline?range=30d&view=elections",
         "events, 30 days": "/timeline?range=30d&view=events",
+        "uptime, last month": f"/timeline/uptime?month={this_month.previous.name}&zone={this_month.zone.key}",
+        "uptime, this month": f"/timeline/uptime?month={this_month.name}&zone={this_month.zone.key}",
         "availability, 90 days": f"{cluster}/availability?window=90d",
         "charts, 7 days": f"{cluster}/charts?range=7d",
         "the charts' data, 7 days": f"{cluster}/series.json?range=7d",

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from tests.support.website.site import Site
+from zkdash.alerts.silences import Matchers, Silence, SilenceDraft
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Cause, EventKind, Observation, Severity
+from zkdash.common.spans import HOUR_MS
 from zkdash.zookeeper.states import AuthFailed
 
 
@@ -31,6 +33,13 @@ async def disconnect_briefly(site: Site, name: str) -> None:
 async def deny_access(site: Site, name: str) -> None:
     site[name].signal(AuthFailed("denied"))
     await site.settled()
+
+
+async def start_maintenance(site: Site, name: str) -> Silence:
+    draft = SilenceDraft(Matchers((name,)), "upgrade", "ada", ends_at=now_ms() + HOUR_MS, is_maintenance=True)
+    silence = await site.platform.alerts.actions.add_silence(draft)
+    await site.settled()
+    return silence
 
 
 async def publish_note(site: Site, alert_id: int, text: str) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from itertools import pairwise
 from unittest.mock import patch
 
@@ -12,6 +13,8 @@ from hypothesis import strategies as st
 from zkdash.common.events import State
 from zkdash.rules.rule import Impact
 from zkdash.status.outages import Outage
+from zkdash.status.uptime import Period
+from zkdash.store.outages import OutageMark
 from zkdash.timeline.events import LaneSegment
 from zkdash.web.components.lanes import (
     DRAWING_ORDER,
@@ -189,3 +192,22 @@ def test_lane_is_unknown_while_zkdash_is_blind_unless_an_outage_is_known() -> No
     lane = [LaneSpan("connected", 0, 10), LaneSpan("lost", 10, 50), LaneSpan("lost", 50, 50)]
     spans = overlay_outages(lane, [record(10, None, is_own_fault=True), record(20, 30)])
     assert [span.state for span in spans] == ["connected", "unknown", "lost", "unknown", "unknown"]
+
+
+@pytest.mark.parametrize(
+    ("changes", "maintenance", "expected"),
+    [
+        ({"is_planned": True}, [], "connected maintenance maintenance maintenance connected"),
+        ({"mark": OutageMark.PLANNED}, [], "connected maintenance maintenance maintenance connected"),
+        ({"mark": OutageMark.NOT_AN_OUTAGE}, [], "connected not-an-outage connected"),
+        ({"impact": Impact.DATA_LOST}, [], "connected data-loss lost data-loss connected"),
+        ({"impact": Impact.APP_UNAVAILABLE}, [], "connected application-problem lost application-problem connected"),
+        ({"impact": Impact.APP_UNAVAILABLE, "mark": OutageMark.PLANNED}, [], "connected lost connected"),
+        ({}, [Period(0, 90)], "maintenance outage lost outage maintenance"),
+        ({"is_own_fault": True}, [Period(0, 90)], "maintenance unknown maintenance"),
+    ],
+)
+def test_lane_is_only_down_for_downtime(changes: dict, maintenance: list[Period], expected: str) -> None:
+    lane = [LaneSpan("connected", 0, 20), LaneSpan("lost", 20, 30), LaneSpan("connected", 30, 90)]
+    spans = overlay_outages(lane, [replace(record(10, 40), **changes)], maintenance)
+    assert " ".join(span.state for span in spans) == expected

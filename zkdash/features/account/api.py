@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import csv
 import enum
-import io
 from collections.abc import AsyncGenerator
 from http import HTTPStatus
-from typing import Annotated, Any
+from typing import Annotated
 
 import orjson
 from aiohttp import web
@@ -17,14 +15,13 @@ from zkdash.access.permissions import RequiredRole
 from zkdash.features.account.audit import CONTENT_TYPES, PAGE_SIZE, parse_audit_filter
 from zkdash.store.access import AuditFilter
 from zkdash.web.api import Fields, Id, Keywords, get
+from zkdash.web.api.csv_files import to_csv_line
 from zkdash.web.api.streams import stream
 from zkdash.web.core import ZKDASH
 from zkdash.web.core.audit import redact_entry, write_audit_entry
 from zkdash.web.core.query import Query
 
 MAX_LIMIT = 1000
-FORMULA_PREFIXES = ("=", "+", "-", "@", "\t", "\r")
-"""Spreadsheets run a value as a formula if it starts with one of these."""
 
 
 class AuditEntryJson(Fields, source=AuditEntry):
@@ -120,19 +117,11 @@ async def _stream_lines(
 ) -> AsyncGenerator[bytes, None]:
     """Yield all entries as the lines of a file."""
     column_names = AuditEntryJson.types().keys()
-    yield _to_csv_line(column_names) if file_format is AuditFormat.CSV else b""
+    yield to_csv_line(column_names) if file_format is AuditFormat.CSV else b""
 
     async for entry in request.app[ZKDASH].audit.all(audit_filter):
         row = await _to_visible_json(request, entry)
         if file_format is AuditFormat.LINES:
             yield orjson.dumps(row) + b"\n"
         else:
-            yield _to_csv_line((row | {"details": orjson.dumps(row["details"]).decode()}).values())
-
-
-def _to_csv_line(values: Any) -> bytes:
-    """Return a line of CSV. Values that a spreadsheet would run as formulas are marked as text."""
-    out = io.StringIO()
-    texts = [str(value) for value in values]
-    csv.writer(out).writerow([f"'{text}" if text.startswith(FORMULA_PREFIXES) else text for text in texts])
-    return out.getvalue().encode()
+            yield to_csv_line(map(str, (row | {"details": orjson.dumps(row["details"]).decode()}).values()))

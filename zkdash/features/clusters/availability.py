@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
-from itertools import groupby
+from dataclasses import replace
 
 from aiohttp import web
 
 from zkdash.common.clock import now_ms
-from zkdash.status.uptime import LONGEST_WINDOW_MS, WINDOW_WORDS, WINDOWS_MS, PeriodIndex, Uptime, UptimeHistory
-from zkdash.store.outages import OutageFilter
+from zkdash.status.outage_counts import PeriodsByKind
+from zkdash.status.uptime import LONGEST_WINDOW_MS, WINDOW_WORDS, WINDOWS_MS, Uptime, UptimeHistory
+from zkdash.store.outages import OutageFilter, OutageKind
+from zkdash.web.components.outage_kinds import REMARK_BY_KIND, SYMBOL_BY_KIND, describe_counts
+from zkdash.web.components.uptime_bars import REPORTED_KINDS, list_bars, url_for_outages
+from zkdash.web.core.formatting import format_utc
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import render
 from zkdash.web.core.time_range import CUSTOM_RANGE, RANGES_MS, TimelineQuery
@@ -20,17 +23,7 @@ from zkdash.web.core.visibility import Visible, require_cluster, visible_to
 DEFAULT_WINDOW = "30d"
 MAX_LISTED_OUTAGES = 200
 """The maximum number of outages in the list, newest first."""
-BAR_STEPS = 200
-"""The resolution of a bar. Even the shortest outage fills one step."""
-
-
-@dataclass(frozen=True, slots=True)
-class Stretch:
-    """A monitored part of a bar, measured in steps."""
-
-    start: int
-    length: int
-    is_outage: bool
+BAR_COUNT = 30
 
 
 async def show_availability(request: web.Request) -> web.Response:
@@ -46,22 +39,29 @@ async def show_availability(request: web.Request) -> web.Response:
     uptime_by_window = history.compute_uptime_by_window(now)
     uptime = uptime_by_window[window]
     rows = choose_rows(uptime_by_window, window)
-    filters = OutageFilter((cluster.name,), since=uptime.since, until=uptime.until)
+    filters = OutageFilter((cluster.name,), since=uptime.since, until=uptime.until, kinds=REPORTED_KINDS)
     outages = await visible.outages.find(filters, MAX_LISTED_OUTAGES)
+    records_by_cluster = await visible.outages.read_periods(replace(filters, since=now - LONGEST_WINDOW_MS))
+    records = records_by_cluster.get(cluster.name, {})
+    counts = _count_records(records, uptime.since)
     return render(
         request,
         "clusters/availability.html",
         cluster=cluster,
         windows=rows,
-        bars={name: list_stretches(history, row) for name, row in rows.items()},
-        bar_steps=BAR_STEPS,
+        bars={name: list_bars(history, records, _list_bar_edges(row)) for name, row in rows.items()},
+        name_time=format_utc,
+        url_for_outages=url_for_outages,
+        totals=describe_counts(counts | {OutageKind.DOWNTIME: uptime.outage_count}),
+        symbols=SYMBOL_BY_KIND,
+        remarks=REMARK_BY_KIND,
         window=window,
         timeline_url=_url_of_timeline(cluster.name, window, uptime),
         uptime=uptime,
         window_words=WINDOW_WORDS,
         new_addresses_at=history.new_addresses_at if history.new_addresses_at > uptime.since else None,
         outages=outages,
-        unlisted_count=max(uptime.outage_count - MAX_LISTED_OUTAGES, 0),
+        unlisted_count=max(sum(counts.values()) - MAX_LISTED_OUTAGES, 0),
         is_incomplete=visible.outages.is_incomplete,
     )
 
@@ -75,21 +75,14 @@ def choose_rows(uptime_by_window: Mapping[str, Uptime], selected: str) -> dict[s
     return rows
 
 
-def list_stretches(history: UptimeHistory, uptime: Uptime) -> list[Stretch]:
-    """Return when a cluster was up and down, from the first monitored time in a window to its end."""
-    span_ms = uptime.until - uptime.monitored_since
-    edges = [uptime.monitored_since + span_ms * step // BAR_STEPS for step in range(BAR_STEPS + 1)]
-    monitored = map(bool, PeriodIndex.of(history.monitored).sum_ms_between(edges))
-    down = map(bool, history.outages.sum_ms_between(edges))
+def _list_bar_edges(uptime: Uptime) -> list[int]:
+    """Divide a window evenly, from its first monitored time on."""
+    start = uptime.monitored_since if uptime.monitored_ms else uptime.since
+    return [start + (uptime.until - start) * step // BAR_COUNT for step in range(BAR_COUNT + 1)]
 
-    stretches = []
-    start = 0
-    for (is_monitored, is_outage), steps in groupby(zip(monitored, down, strict=True)):
-        length = len(list(steps))
-        if is_monitored:
-            stretches.append(Stretch(start, length, is_outage))
-        start += length
-    return stretches
+
+def _count_records(records: PeriodsByKind, since: int) -> dict[OutageKind, int]:
+    return {kind: sum(period.end >= since for period in periods) for kind, periods in records.items()}
 
 
 def _url_of_timeline(cluster: str, window: str, uptime: Uptime) -> str:

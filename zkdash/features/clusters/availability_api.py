@@ -23,15 +23,17 @@ from zkdash.web.core.visibility import require_cluster, visible_to
 class UptimeJson(Fields, source=Uptime):
     """The uptime that pages show, computed from the records in /api/v1/outages.
 
-    ratio: The share of the monitored time without an outage, 0 to 1; null if the cluster wasn't monitored.
-    up: Seconds without an outage.
-    down: Seconds with an outage.
+    ratio: The share of the monitored time outside maintenance without downtime, 0 to 1; null if there is no such time.
+    up: Seconds without downtime or maintenance.
+    down: Seconds with an outage of ZooKeeper itself. Data loss and problems of applications aren't downtime.
+    maintenance: Seconds of planned maintenance, which count as neither up nor down.
     not_monitored: Seconds in which zkdash was stopped, offline, denied access or still connecting.
-    outage_count: The number of outages in the window.
+    outage_count: The number of outages of ZooKeeper itself in the window.
     """
 
     up: float
     down: float
+    maintenance: float
     not_monitored: float
 
 
@@ -111,6 +113,10 @@ def _to_window_json(window: str, session: SessionAvailability, uptime: Uptime) -
         outages_total=len(session.interruptions) + session.unlisted_count,
         outages=session.interruptions[:MAX_LISTED_OUTAGES],
         uptime=UptimeJson.from_object(
-            uptime, up=uptime.up_ms / 1000, down=uptime.down_ms / 1000, not_monitored=uptime.not_monitored_ms / 1000
+            uptime,
+            up=uptime.up_ms / 1000,
+            down=uptime.down_ms / 1000,
+            maintenance=uptime.maintenance_ms / 1000,
+            not_monitored=uptime.not_monitored_ms / 1000,
         ),
     )

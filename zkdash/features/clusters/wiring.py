@@ -74,10 +74,10 @@ def setup(app: App) -> None:
         ),
         MenuItem(
             key="availability",
-            text="Availability",
+            text="Uptime",
             href="/clusters/{name}/availability",
             shortcut="c a",
-            search_terms="outages",
+            search_terms="availability outages",
             order=8,
             parent_key="timeline",
         ),

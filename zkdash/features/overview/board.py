@@ -8,7 +8,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from aiohttp import web
 
 from zkdash.access.topics import MISSING_GROUPS_CHANGED, USERS_TROUBLE
-from zkdash.alerts.topics import ALERTS_CHANGED, DELIVERY_CHANGED, HEARTBEAT_CHANGED, HOLD_CHANGED
+from zkdash.alerts.topics import ALERTS_CHANGED, DELIVERY_CHANGED, HEARTBEAT_CHANGED, HOLD_CHANGED, SILENCE_CHANGED
 from zkdash.apps.topics import APPLICATIONS_CHANGED
 from zkdash.common.bus import Subscriber, Topic
 from zkdash.common.clock import now_ms
@@ -92,6 +92,7 @@ class Board(SitePart):
             yield topic.subscriber(self._bus, self._announce_change)
         yield STATUS_CHANGED.subscriber(self._bus, self._on_cluster_changed)
         yield OUTAGES_CHANGED.subscriber(self._bus, self._on_outages_changed)
+        yield SILENCE_CHANGED.subscriber(self._bus, self.history.schedule_maintenance_read)
         yield EVENT_RECORDED.subscriber(self._bus, self._on_event_recorded)
         yield CLUSTERS_CHANGED.subscriber(self._bus, self._on_clusters_changed)
         yield REPLICAS_CHANGED.subscriber(self._bus, self._on_replicas_changed)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from dataclasses import dataclass
 from itertools import chain
 
@@ -16,7 +17,9 @@ from zkdash.common.priority import in_slices
 from zkdash.common.spans import DAY_MS
 from zkdash.features.overview.cards import Cards
 from zkdash.features.overview.night import compute_night_start, summarize_night
+from zkdash.status.maintenance import list_excused_periods
 from zkdash.status.outages import Outage
+from zkdash.status.uptime import Period
 from zkdash.store.outages import OutageFilter, OutageKind
 from zkdash.timeline.events import LaneSegment
 from zkdash.web.components.lanes import MIN_LANE_SPAN_MS, build_lane, overlay_outages, render_swimlane
@@ -33,6 +36,8 @@ MAX_READ_RECORDS = 10_000
 LANES_MIN_INTERVAL_S = 1.0
 """The minimum delay between two reads of the lanes. Rows always show the current state."""
 LANES_RETRY_DELAY_S = 5.0
+MAINTENANCE_READ_INTERVAL_S = 3600.0
+"""Maintenance is read a day ahead, because it recurs without a change of its silence."""
 L = get_logger("zkdash.web.overview.board")  # its name in released versions
 
 
@@ -56,6 +61,7 @@ class RecentHistory:
         self._lane_html_cache: dict[str, _RenderedLane] = {}
         self._records: dict[str, list[Outage]] = {}
         """The records of all kinds, for the lanes and for the last night."""
+        self._maintenance: dict[str, list[Period]] = {}
         self._watched_since: int | None = None
         self.outage_impacts: dict[str, AffectedClients] = {}
         """What the clusters that are lost had right before."""
@@ -73,9 +79,14 @@ class RecentHistory:
         self._clusters_with_outdated_lane.add(name)
         self._lanes_outdated.set()
 
+    def schedule_maintenance_read(self, *_: object) -> None:
+        self._lanes_outdated.set()
+
     async def keep_lanes_current(self) -> None:
         while True:
-            await self._lanes_outdated.wait()
+            with suppress(TimeoutError):
+                async with asyncio.timeout(MAINTENANCE_READ_INTERVAL_S):
+                    await self._lanes_outdated.wait()
             await self._dashboard.outages.wait_until_current()  # one read for an event and for its outage
             self._lanes_outdated.clear()
             names = [name for name in self._clusters_with_outdated_lane if name in self._cards]
@@ -88,6 +99,7 @@ class RecentHistory:
                 filters = OutageFilter(names, since=since, kinds=tuple(OutageKind))
                 records = await self._dashboard.outages.find(filters, MAX_READ_RECORDS)
                 await self._read_outage_impacts(names)
+                await self._read_maintenance(since, now + DAY_MS)
             except Exception as error:
                 L.warning("Failed to read state history.", struct_data={"error": str(error)})
                 self._clusters_with_outdated_lane.update(names)
@@ -109,6 +121,16 @@ class RecentHistory:
                 impact = await read_impact(self._dashboard.history, name, card.condition.since, card.condition.ensemble)
                 if impact:
                     self.outage_impacts[name] = impact
+
+    async def _read_maintenance(self, since: int, until: int) -> None:
+        """Read that of all clusters, and render the rows again in which it has changed. Raises StoreUnavailable."""
+        found = await self._dashboard.outages.read_maintenance(list(self._cards), since, until)
+        previous = self._maintenance
+        self._maintenance = {name: list_excused_periods(each) for name, each in found.items() if each}
+        for name in self._cards:
+            if self._maintenance.get(name) != previous.get(name):
+                self._cards[name].row_cache.clear()
+                self._cards[name].table_row_cache.clear()
 
     def _set_lanes(self, lanes: dict[str, tuple[LaneSegment, ...]], records: Iterable[Outage]) -> None:
         """Update the recorded states and outages of these clusters, and render their rows again."""
@@ -133,7 +155,7 @@ class RecentHistory:
     def render_lane(self, cluster: ClusterFacts, now: int) -> Markup:
         """Return a cluster's lane. Without a change, it stays the same for a while, because browsers move it."""
         lane = build_lane(cluster, self._lane_segments.get(cluster.name, ()), now)
-        lane = overlay_outages(lane, self._records.get(cluster.name, ()))
+        lane = overlay_outages(lane, self._records.get(cluster.name, ()), self._maintenance.get(cluster.name, ()))
         state_changes = [(span.state, span.start) for span in lane]
         fingerprint = (state_changes, now // LANE_RENDER_INTERVAL_MS)
         cached = self._lane_html_cache.get(cluster.name)

@@ -2,26 +2,35 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
-from zkdash.alerts.causes import get_cause_name
-from zkdash.rules.catalog import is_about_data
+from zkdash.status.outage_counts import OnSameEnsemble, count_records
 from zkdash.status.outages import Outage
+from zkdash.status.uptime import Period
+from zkdash.store.outages import OUTAGE_KINDS, OutageKind
+from zkdash.web.components.outage_kinds import count_kind
 
+HEADLINE_KINDS = (*OUTAGE_KINDS, OutageKind.PLANNED)
+"""The worst comes first. Disconnects are only mentioned after one of these."""
 EVENING_HOUR = 18
 """The hour when the night begins, in the time zone of zkdash's machine."""
 
 
 @dataclass(frozen=True, slots=True)
 class Night:
-    """The outages since the evening (UTC ms), and how often zkdash reconnected without one."""
+    """How many records of each kind there are since the evening (UTC ms). `outages` are those of the worst kind."""
 
     since: int
     outages: Sequence[Outage]
-    disconnect_count: int
+    counts: Mapping[OutageKind, int]
     first_record_at: int | None
+
+    @property
+    def phrases(self) -> list[str]:
+        """Such as "2 outages", "1 planned outage" and "1 disconnect"."""
+        return [count_kind(number, kind) for kind, number in self.counts.items()]
 
     def get_known_since(self, monitored_since: int | None) -> int:
         """Return `since`, or when monitoring began if that was later, but never a time after one of the records."""
@@ -45,25 +54,23 @@ def compute_night_start(now: int) -> int:
     return round(yesterday_evening.timestamp() * 1000)
 
 
-def summarize_night(records: Iterable[Outage], on_same_ensemble: Callable[[str], Sequence[str]], now: int) -> Night:
+def summarize_night(records: Iterable[Outage], on_same_ensemble: OnSameEnsemble, now: int) -> Night:
     """Summarise the records since yesterday evening. What paths of one ensemble had at the same time counts once."""
     since = compute_night_start(now)
     recent = [record for record in records if record.end_as_of(now) >= since]
-    outages = _drop_duplicates((record for record in recent if record.is_outage), on_same_ensemble, now)
-    disconnects = _drop_duplicates((record for record in recent if record.is_disconnect), on_same_ensemble, now)
-    return Night(since, outages, len(disconnects), min((record.started_at for record in recent), default=None))
+    recent.sort(key=lambda record: record.started_at)
 
+    periods_by_cluster: dict[str, dict[OutageKind, list[Period]]] = {}
+    for record in recent:
+        if record.kind in HEADLINE_KINDS or record.is_disconnect:
+            periods = periods_by_cluster.setdefault(record.cluster, {}).setdefault(record.kind, [])
+            periods.append(Period(record.started_at, record.end_as_of(now)))
+    counts = count_records(periods_by_cluster, on_same_ensemble)
 
-def _drop_duplicates(
-    records: Iterable[Outage], on_same_ensemble: Callable[[str], Sequence[str]], now: int
-) -> list[Outage]:
-    distinct = []
-    latest_by_source: dict[tuple[str, str], Outage] = {}
-    for record in sorted(records, key=lambda record: record.started_at):
-        owner = record.cluster if is_about_data(record.rule) else on_same_ensemble(record.cluster)[0]
-        source = (owner, get_cause_name(record.rule))
-        latest = latest_by_source.get(source)
-        if latest is None or latest.cluster == record.cluster or not latest.overlaps(record, now):
-            latest_by_source[source] = record
-            distinct.append(record)
-    return distinct
+    worst_kind = next((kind for kind in HEADLINE_KINDS if kind in counts), None)
+    return Night(
+        since=since,
+        outages=[record for record in recent if record.kind is worst_kind],
+        counts=counts,
+        first_record_at=recent[0].started_at if recent else None,
+    )

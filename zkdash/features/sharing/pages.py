@@ -117,7 +117,7 @@ def build_menu_title(page: SharedPage) -> str:
     """Return what the menus call a page, such as "Timeline" or "Orders: Charts"; "" if they don't have it."""
     url_fields = page.request.match_info
     if "name" not in url_fields:
-        return _find_menu_text(menus.list_main_pages(), page.route)
+        return _find_menu_text(menus.list_items(menus.Menu.MAIN, menus.Menu.OTHERS), page.route)
 
     if "path" in url_fields:
         page_name = f"/{url_fields['path']}"

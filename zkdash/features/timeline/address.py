@@ -5,11 +5,13 @@ from __future__ import annotations
 import enum
 from dataclasses import dataclass, replace
 from typing import Any
-from urllib.parse import parse_qsl
+from urllib.parse import parse_qsl, urlencode
 
 from multidict import MultiDict, MultiMapping
 
+from zkdash.common.clock import now_ms
 from zkdash.common.spans import MINUTE_MS
+from zkdash.features.timeline.months import parse_month
 from zkdash.status.outages import Outage
 from zkdash.web.core.time_range import (
     DEFAULT_RANGE,
@@ -140,12 +142,16 @@ def parse_address(query: MultiMapping[str], *, is_shared: bool = False) -> tuple
 
 
 def spell_out_defaults(url: str) -> str:
-    """Return the URL of a timeline with its view and range spelt out, so that a share link shows the same.
+    """Return the URL of a timeline with its view and time spelt out, so that a share link shows the same.
 
     URLs of other pages are returned as they are.
     """
     path, _, query_string = url.partition("?")
     query = MultiDict(parse_qsl(query_string))
+    if path == "/timeline/uptime" and not query.get("month"):
+        month, _problems = parse_month("", query.get("zone", ""), now_ms())
+        query["month"] = month.name
+        return f"{path}?{urlencode(list(query.items()))}"
     if path != "/timeline" or "view" in query:
         return url
 

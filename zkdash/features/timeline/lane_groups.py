@@ -10,9 +10,10 @@ from zkdash.alerts.incidents import Incident
 from zkdash.common.events import Severity
 from zkdash.common.spans import MINUTE_MS
 from zkdash.common.words import count
-from zkdash.features.timeline.outage_rows import NOUN_BY_KIND, OutageRow
+from zkdash.features.timeline.outage_rows import OutageRow
 from zkdash.store.outages import OutageKind
 from zkdash.web.components.lanes import TROUBLE_STATES, LaneSpan, name_lane_state
+from zkdash.web.components.outage_kinds import describe_counts
 
 MIN_GAP_FRACTION = 0.01
 """A folded lane mentions gaps if a cluster was watched for so much less of the time than another one."""
@@ -38,8 +39,14 @@ class ClusterLane:
         return self.current_state in TROUBLE_STATES
 
     @property
+    def is_in_maintenance(self) -> bool:
+        return self.current_state == "maintenance"
+
+    @property
     def is_uneventful(self) -> bool:
-        if self.is_down_now or self.record_counts.total() or any(span.state in TROUBLE_STATES for span in self.spans):
+        if self.is_down_now or self.is_in_maintenance or self.record_counts.total():
+            return False
+        if any(span.state in TROUBLE_STATES for span in self.spans):
             return False
         return all(incident.severity is not Severity.CRITICAL for incident in self.incidents)
 
@@ -54,13 +61,13 @@ class ClusterLane:
     @property
     def note(self) -> str:
         """What stands at the end of the lane: "LOST now", "2 outages", "1 disconnect"."""
-        if self.is_down_now:
+        if self.is_down_now or self.is_in_maintenance:
             return f"{self.failure or name_lane_state(self.current_state)} now"
-        for kind in (OutageKind.DOWNTIME, OutageKind.DISCONNECT):
+        for kind in OutageKind:
             if self.record_counts[kind]:
-                return count(self.record_counts[kind], NOUN_BY_KIND[kind])
-        if self.record_counts[OutageKind.OWN_FAULT]:
-            return "with gaps"
+                return (
+                    "with gaps" if kind is OutageKind.OWN_FAULT else describe_counts({kind: self.record_counts[kind]})
+                )
         return count(len(self.incidents), "alert") if self.incidents else ""
 
 
@@ -109,9 +116,9 @@ def _fold_shared_outage(row: OutageRow, members: Sequence[ClusterLane]) -> LaneG
     if row.first.kind is OutageKind.OWN_FAULT:
         note = "with gaps"
     elif row.first.is_ongoing:
-        note = f"{count(len(members), row.noun)} now"
+        note = f"{row.count_with_noun(len(members))} now"
     else:
-        note = count(len(members), row.noun)
+        note = row.count_with_noun(len(members))
     return LaneGroup(
         key=f"at-once-{row.id}",
         lanes=members,

@@ -9,13 +9,14 @@ from dataclasses import dataclass, field, replace
 
 from zkdash.common.priority import give_way
 from zkdash.common.spans import HOUR_MS
-from zkdash.common.words import count
 from zkdash.features.timeline.address import TimelineAddress
 from zkdash.features.timeline.outage_page.recording import read_steps
-from zkdash.features.timeline.outage_rows import NOUN_BY_KIND, OutageRow, group_into_rows
+from zkdash.features.timeline.outage_rows import OutageRow, group_into_rows
+from zkdash.status.outage_counts import count_records
 from zkdash.status.outages import Outage
 from zkdash.store.outages import OutageFilter, OutageKind
 from zkdash.web.components.alert_history import Entry
+from zkdash.web.components.outage_kinds import describe_counts
 from zkdash.web.core.visibility import Visible
 
 OUTAGES_PER_PAGE = 30
@@ -33,6 +34,8 @@ class OutagesOfPeriod:
     records_by_cluster: Mapping[str, Sequence[Outage]] = field(default_factory=dict)
     rows: Sequence[OutageRow] = ()
     counts: Mapping[OutageKind, Counter[str]] = field(default_factory=dict)
+    totals: Mapping[OutageKind, int] = field(default_factory=dict)
+    """What paths of one ensemble had at the same time counts once."""
     is_truncated: bool = False
     is_incomplete: bool = False
 
@@ -41,8 +44,11 @@ class OutagesOfPeriod:
 
     @property
     def totals_text(self) -> str:
-        """Such as "5 outages, 1 disconnect"."""
-        return ", ".join(count(counts.total(), NOUN_BY_KIND[kind]) for kind, counts in self.counts.items() if counts)
+        return describe_counts(self.totals)
+
+    @property
+    def has_shared_records(self) -> bool:
+        return any(self.totals[kind] < counts.total() for kind, counts in self.counts.items())
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,15 +68,19 @@ async def read_outages_of_period(
     visible: Visible, clusters: Collection[str], since: int, until: int
 ) -> OutagesOfPeriod:
     """Return the records that overlap a period (UTC ms). Raises StoreUnavailable."""
+    filters = OutageFilter(clusters, since=since, until=until, kinds=tuple(OutageKind))
+    periods_by_cluster = await visible.outages.read_periods(filters)
+    counts: dict[OutageKind, Counter[str]] = {}
+    for cluster, periods_by_kind in periods_by_cluster.items():
+        for kind, periods in periods_by_kind.items():
+            counts.setdefault(kind, Counter())[cluster] = len(periods)
+
     records = []
-    counts = {}
     cut_ids: set[int] = set()
-    for kind in OutageKind:  # each has its own limit, so that disconnects don't displace outages
-        filters = OutageFilter(clusters, since=since, until=until, kinds=(kind,))
-        counts[kind] = Counter(await visible.outages.count(filters))
-        newest = await _read_newest(visible, filters, counts[kind])
+    for kind, count_by_cluster in counts.items():  # each has its own limit, so that disconnects don't displace outages
+        newest = await _read_newest(visible, replace(filters, kinds=(kind,)), count_by_cluster)
         records += newest
-        cut_ids |= _find_where_cut(newest, counts[kind])
+        cut_ids |= _find_where_cut(newest, count_by_cluster)
 
     records_by_cluster: dict[str, list[Outage]] = {}
     for record in records:
@@ -89,7 +99,8 @@ async def read_outages_of_period(
         records_by_cluster=records_by_cluster,
         rows=rows,
         counts=counts,
-        is_truncated=sum(counts[kind].total() for kind in OutageKind) > len(records),
+        totals=count_records(periods_by_cluster, visible.unfiltered.clusters.on_same_ensemble),
+        is_truncated=sum(count_by_cluster.total() for count_by_cluster in counts.values()) > len(records),
         is_incomplete=visible.outages.is_incomplete,
     )
 

@@ -12,27 +12,10 @@ from zkdash.status.story import FaultLocation
 from zkdash.store.outages import OutageKind
 from zkdash.web.components.labels import find_common_parts
 from zkdash.web.components.lost_at_once import MIN_GROUP_SIZE, SIMULTANEOUS_WINDOW_MS, group_simultaneous_losses
+from zkdash.web.components.outage_kinds import NOUN_BY_KIND, REMARK_BY_KIND, SYMBOL_BY_KIND, count_kind
 
 MIN_REPEATS_TO_FOLD = 4
 MAX_NAMED_CLUSTERS = 3
-NOUN_BY_KIND = {
-    OutageKind.DOWNTIME: "outage",
-    OutageKind.DATA_LOSS: "data loss",
-    OutageKind.APPLICATION: "application problem",
-    OutageKind.PLANNED: "planned outage",
-    OutageKind.NOT_AN_OUTAGE: "false alarm",
-    OutageKind.DISCONNECT: "disconnect",
-    OutageKind.OWN_FAULT: "monitoring gap",
-}
-SYMBOL_BY_KIND = {
-    OutageKind.DOWNTIME: "lost",
-    OutageKind.DATA_LOSS: "lost",
-    OutageKind.APPLICATION: "lost",
-    OutageKind.PLANNED: "maintenance",
-    OutageKind.NOT_AN_OUTAGE: "unknown",
-    OutageKind.DISCONNECT: "suspended",
-    OutageKind.OWN_FAULT: "unknown",
-}
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,8 +48,17 @@ class OutageRow:
 
     @property
     def noun(self) -> str:
-        is_about_application = self.first.application_title and self.first.is_outage
-        return self.first.title if is_about_application else NOUN_BY_KIND[self.first.kind]
+        return self.first.title if self.first.kind is OutageKind.APPLICATION else NOUN_BY_KIND[self.first.kind]
+
+    def count_with_noun(self, number: int) -> str:
+        if self.first.kind is OutageKind.APPLICATION:
+            return count(number, self.noun)
+        return count_kind(number, self.first.kind)
+
+    @property
+    def remark(self) -> str:
+        """Why it doesn't count, if its title doesn't say so: "planned"."""
+        return REMARK_BY_KIND.get(self.first.kind, "") if self.title == self.first.title else ""
 
     @property
     def symbol(self) -> str:
@@ -94,9 +86,9 @@ class OutageRow:
     def title(self) -> str:
         """What is true of all its records: "No writes", "4 disconnects"."""
         if self.is_repeated and self.may_lack_older:
-            return f"At least {count(len(self.outages), self.noun)}"
+            return f"At least {self.count_with_noun(len(self.outages))}"
         if self.is_repeated or any(outage.title != self.first.title for outage in self.outages):
-            return count(len(self.outages), self.noun)
+            return self.count_with_noun(len(self.outages))
         return self.first.title
 
     @property
@@ -140,6 +132,8 @@ class OutageRow:
         """The row as a heading: "16 clusters in US: unreachable, 3 min"."""
         subject = f"{len(self.outages)} clusters{self.location_suffix}" if self.has_many_clusters else self.name
         title = self.title if self.first.application_title else self.title.lower()
+        if self.remark:
+            title += f" ({self.remark})"
         return f"{subject}: {title}, {self.duration_text}"
 
     def split(self, limit: int) -> list[OutageRow]:

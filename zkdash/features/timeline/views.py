@@ -12,7 +12,7 @@ from markupsafe import Markup
 
 from zkdash.access.permissions import Permissions
 from zkdash.alerts.incidents import Incident
-from zkdash.alerts.topics import DELIVERY_CHANGED, INCIDENT_CHANGED
+from zkdash.alerts.topics import DELIVERY_CHANGED, INCIDENT_CHANGED, SILENCE_CHANGED
 from zkdash.common.bus import Subscriber
 from zkdash.common.clock import now_ms
 from zkdash.common.priority import in_slices
@@ -23,6 +23,7 @@ from zkdash.features.timeline.happenings import Happenings, read_elections, read
 from zkdash.features.timeline.lane_groups import ClusterLane, LaneGroup, group_lanes, to_own_group
 from zkdash.features.timeline.outage_list import OutageList, OutagesOfPeriod, read_outages_of_period, read_page
 from zkdash.rules.rule import Impact
+from zkdash.status.maintenance import Maintenance, list_excused_periods
 from zkdash.status.model import Problem
 from zkdash.status.review import SETTLING_TIME_MS
 from zkdash.status.topics import OUTAGES_CHANGED
@@ -55,7 +56,7 @@ MAX_CACHED_ROWS = 1000
 EVENTS_PER_PAGE = 100
 """The number of events per page."""
 UNREADABLE_DATABASE = "The database can't be read, so past events are missing here. Current states are still accurate."
-RECORD_TOPICS = EVENT_RECORDED, OUTAGES_CHANGED, INCIDENT_CHANGED, DELIVERY_CHANGED, CLUSTERS_CHANGED
+RECORD_TOPICS = EVENT_RECORDED, OUTAGES_CHANGED, INCIDENT_CHANGED, DELIVERY_CHANGED, SILENCE_CHANGED, CLUSTERS_CHANGED
 """The messages after which a view must be read again."""
 MAX_SHORT_PERIOD_MS = 36 * HOUR_MS
 TICKS_OF_SHORT_PERIOD = 8
@@ -75,6 +76,7 @@ class TimelineView:
     permissions: Permissions
     segments: Mapping[str, Sequence[LaneSegment]] = field(default_factory=dict)
     incidents: Mapping[str, Sequence[Incident]] = field(default_factory=dict)
+    maintenance: Mapping[str, Sequence[Maintenance]] = field(default_factory=dict)
     period: OutagesOfPeriod = field(default_factory=OutagesOfPeriod)
     outages: OutageList = field(default_factory=OutageList)
     happenings: Happenings = field(default_factory=Happenings)
@@ -111,6 +113,22 @@ class RenderedLanes:
     ticks: Sequence[Tick]
     since: int
     until: int
+
+    @property
+    def legend(self) -> dict[str, str]:
+        """The texts by the classes of their bars. It has the rare states only if a lane does."""
+        states: set[str] = set()
+        for group in self.groups:
+            for lane in group.lanes:
+                states.update(span.state for span in lane.spans)
+
+        texts = {"connected": "CONNECTED", "suspended": "SUSPENDED", "lost": "LOST or outage"}
+        if states & {"data-loss", "application-problem"}:
+            texts["data-loss"] = "Data loss or application problem"
+        if "not-an-outage" in states:
+            texts["not-an-outage"] = "Not an outage"
+        texts["maintenance"] = "Maintenance"
+        return {f"lane__bar--{state}": text for state, text in texts.items()}
 
     def to_percent(self, at: int) -> float:
         """Return the position of a time on the axis."""
@@ -179,6 +197,7 @@ class TimelineViews(SitePart):
             permissions=permissions,
             segments=segments,
             incidents=group_by_cluster(incidents),
+            maintenance=await visible.outages.read_maintenance(list(segments), since, until + VIEW_MAX_AGE_MS),
             period=await read_outages_of_period(visible, list(segments), since, until),
             read_at=now,
         )
@@ -265,7 +284,8 @@ class TimelineViews(SitePart):
         async for name in in_slices(view.segments or find_matching_clusters(visible, view.address)):
             cluster = self._dashboard.clusters.get(name) if visible.clusters.sees(name) else None
             spans = build_lane(cluster, view.segments.get(name, ()), now, to_now=extends_to_now)
-            spans = lanes.overlay_outages(spans, view.period.records_by_cluster.get(name, ()))
+            maintenance = list_excused_periods(view.maintenance.get(name, ()))
+            spans = lanes.overlay_outages(spans, view.period.records_by_cluster.get(name, ()), maintenance)
 
             current_state = ""
             failure = ""

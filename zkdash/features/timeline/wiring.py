@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from zkdash.context import App
 from zkdash.features.recorder.pages import RECORDER
-from zkdash.features.timeline import api, event_page, outages_api, pages
+from zkdash.features.timeline import api, event_page, outages_api, pages, uptime_api, uptime_page
 from zkdash.features.timeline.api import STREAMS, EventStreams
 from zkdash.features.timeline.outage_page.pages import (
     OUTAGE_UPDATES,
@@ -33,6 +33,15 @@ def setup(app: App) -> None:
         share_link=ShareMode.LIVE_PAGE,
         cluster_filter=pages.filter_clusters,
     )
+    site.add_page(
+        "/timeline/uptime",
+        uptime_page.show_uptime,
+        share_link=ShareMode.LIVE_PAGE,
+        cluster_filter=pages.filter_clusters,
+    )
+    site.add_to_team_views(TeamViewPart.STATUS, "/timeline/uptime")
+    site.add_parameters_without_names("month", "zone")
+    site.add_api(uptime_api)
     for route, handler in (
         ("/timeline/outages/{id}", show_outage),
         ("/timeline/events/{id}", event_page.show_event),
@@ -56,6 +65,16 @@ def setup(app: App) -> None:
             search_terms="events transitions outages",
             order=3,
             icon="clock",
+        ),
+    )
+    menus.add(
+        Menu.OTHERS,
+        MenuItem(
+            key="uptime",
+            text="Uptime",
+            href="/timeline/uptime",
+            search_terms="availability month report sla downtime csv",
+            parent_key="timeline",
         ),
     )
     menus.add(

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import math
 from bisect import bisect_left, bisect_right
-from collections import Counter
-from collections.abc import Collection, Iterable, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from itertools import chain, pairwise
@@ -17,8 +17,10 @@ from zkdash.common.clock import format_duration
 from zkdash.common.events import State
 from zkdash.common.spans import HOUR_MS
 from zkdash.common.words import count
+from zkdash.rules.rule import Impact
 from zkdash.status.outages import Outage
 from zkdash.status.uptime import Period, PeriodIndex, merge_periods, subtract_periods
+from zkdash.store.outages import OutageKind
 from zkdash.timeline.events import Flapping, LaneSegment
 from zkdash.web.core.rendering import fragment
 from zkdash.web.core.urls import url_for_incident
@@ -35,10 +37,12 @@ OVERHANG_PERCENT = 100
 """How far the current state extends beyond the right edge, because the browser moves a live lane to the left."""
 MAX_CLOCK_AXIS_MS = 36 * HOUR_MS
 """A longer axis is labelled with days."""
-DRAWING_ORDER = ("connected", "unknown", "connecting", "suspended", "outage", "lost")
-"""The states in drawing order. Later ones are drawn on top. In an "outage", zkdash's session is connected."""
 TROUBLE_STATES = ("suspended", "outage", "lost")
-WORST_FIRST = ("lost", "outage", "suspended", "connected", "connecting")
+NOTABLE_STATES = ("not-an-outage", "maintenance", "application-problem", "data-loss", *TROUBLE_STATES)
+"""They have a minimum width. Only the TROUBLE_STATES are time in which ZooKeeper was away."""
+DRAWING_ORDER = ("connected", "unknown", "connecting", *NOTABLE_STATES)
+"""The states in drawing order. Later ones are drawn on top. In an "outage", zkdash's session is connected."""
+WORST_FIRST = (*reversed(NOTABLE_STATES), "connected", "connecting")
 MIN_LANE_SPAN_MS = 60_000
 """The shortest time span of a lane."""
 TICK_STEPS_MS = tuple(
@@ -132,7 +136,7 @@ def lay_out_bars(
     until: int,
     extends_to_present: bool = False,
     drawing_order: Sequence[str] = DRAWING_ORDER,
-    trouble_states: Collection[str] = TROUBLE_STATES,
+    trouble_states: Collection[str] = NOTABLE_STATES,
 ) -> list[Bar]:
     """Return the bars of a lane from `since` to `until`, in drawing order. `trouble_states` have a minimum width.
 
@@ -213,7 +217,7 @@ def merge_lanes(lanes: Iterable[Sequence[LaneSpan]]) -> tuple[LaneSpan, ...]:
 
 def name_lane_state(state: str) -> str:
     """Return the name of a lane's state for people. Those of the session are in capitals, as in ZooKeeper."""
-    return state.upper() if state.upper() in State.__members__ else state
+    return state.upper() if state.upper() in State.__members__ else state.replace("-", " ")
 
 
 def describe_lane(lane: Sequence[LaneSpan], since: int, until: int) -> str:
@@ -275,40 +279,57 @@ def build_lane(
     return append_current_state(lane, display_state(status.state, status.cause), status.since, now)
 
 
-def overlay_outages(lane: Sequence[LaneSpan], records: Collection[Outage]) -> tuple[LaneSpan, ...]:
-    """Turn the lane of a session into that of its cluster, given the records of the kinds DOWNTIME and OWN_FAULT.
+def overlay_outages(
+    lane: Sequence[LaneSpan], records: Collection[Outage], maintenance: Collection[Period] = ()
+) -> tuple[LaneSpan, ...]:
+    """Turn the lane of a session into that of its cluster, given its records and the maintenance of all of it.
 
-    It's never connected during an outage, and it's unknown while the fault was zkdash's own.
+    It's never connected during an outage, and never down in time that the records don't count as downtime.
     """
-    if not lane or not records:
-        return tuple(lane)
+    if not lane:
+        return ()
 
     beyond_lane = lane[-1].end + 1
-    downtimes = []
-    own_faults = []
+    periods: dict[OutageKind, list[Period]] = defaultdict(list)
     for record in records:
-        period = Period(record.started_at, record.end_as_of(beyond_lane))
-        if record.is_outage:
-            downtimes.append(period)
-        elif not record.is_disconnect:
-            own_faults.append(period)
-
-    if not downtimes and not own_faults:
+        is_about_zookeeper = record.impact in (Impact.UNAVAILABLE, Impact.NO_WRITES)
+        if is_about_zookeeper or record.is_outage:
+            periods[record.kind].append(Period(record.started_at, record.end_as_of(beyond_lane)))
+    if not periods and not maintenance:
         return tuple(lane)
 
+    downtimes = merge_periods(periods[OutageKind.DOWNTIME])
+    excuses = {
+        "unknown": periods[OutageKind.OWN_FAULT],
+        "maintenance": [*maintenance, *periods[OutageKind.PLANNED]],
+        "not-an-outage": periods[OutageKind.NOT_AN_OUTAGE],
+    }
+    excuses = {state: subtract_periods(times, downtimes) for state, times in excuses.items() if times}
     if any(span.flapping for span in lane):
-        downtime_index, own_fault_index = PeriodIndex.of(downtimes), PeriodIndex.of(own_faults)
-        lane = [_overlay_flapping(span, downtime_index, own_fault_index) if span.flapping else span for span in lane]
-    lane = _replace_states(lane, merge_periods(downtimes), old=("connected",), new="outage")
-    return _replace_states(lane, subtract_periods(own_faults, downtimes), old=("suspended", "lost"), new="unknown")
+        downtime_index = PeriodIndex.of(downtimes)
+        excuse_indexes = {state: PeriodIndex.of(times) for state, times in excuses.items()}
+        lane = [_overlay_flapping(span, downtime_index, excuse_indexes) if span.flapping else span for span in lane]
+
+    for state, times in excuses.items():
+        lane = _replace_states(lane, times, old=("suspended", "lost"), new=state)
+    while_connected = {
+        "outage": downtimes,
+        "data-loss": merge_periods(periods[OutageKind.DATA_LOSS]),
+        "application-problem": merge_periods(periods[OutageKind.APPLICATION]),
+        "maintenance": excuses.get("maintenance", []),
+    }
+    for state, times in while_connected.items():
+        lane = _replace_states(lane, times, old=("connected",), new=state)
+    return tuple(lane)
 
 
-def _overlay_flapping(span: LaneSpan, downtimes: PeriodIndex, own_faults: PeriodIndex) -> LaneSpan:
+def _overlay_flapping(span: LaneSpan, downtimes: PeriodIndex, excuses: Mapping[str, PeriodIndex]) -> LaneSpan:
     """Such a span can't be split, because the times of its states aren't known."""
     if downtimes.sum_ms(span.start, span.end):
         return replace(span, state="outage") if span.state == "suspended" else span
-    if own_faults.sum_ms(span.start, span.end):
-        return LaneSpan("unknown", span.start, span.end, is_merged=True)
+    for state, periods in excuses.items():
+        if periods.sum_ms(span.start, span.end):
+            return LaneSpan(state, span.start, span.end, is_merged=True)
     return span
 
 
@@ -316,6 +337,8 @@ def _replace_states(
     lane: Sequence[LaneSpan], periods: Sequence[Period], *, old: Collection[str], new: str
 ) -> tuple[LaneSpan, ...]:
     """Replace some states during the periods, which are in order and don't overlap."""
+    if not periods:
+        return tuple(lane)
     edges = list(chain.from_iterable((period.start, period.end) for period in periods))
     spans = []
     for span in lane:

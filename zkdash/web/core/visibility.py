@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
 from fnmatch import fnmatchcase
 from typing import Any
@@ -23,6 +23,7 @@ from zkdash.config.alerts import AlertConfig
 from zkdash.rules.catalog import is_about_data
 from zkdash.status.maintenance import Maintenance
 from zkdash.status.model import ClusterCondition
+from zkdash.status.outage_counts import PeriodsByKind
 from zkdash.status.outages import Outage
 from zkdash.status.service import NOT_WATCHED
 from zkdash.status.uptime import UptimeHistory
@@ -185,8 +186,11 @@ class VisibleOutages:
     async def find_page(self, filters: OutageFilter, limit: int) -> list[Outage]:
         return await self._unfiltered.find_page(self._limit_to_visible(filters), limit)
 
-    async def count(self, filters: OutageFilter) -> dict[str, int]:
-        return await self._unfiltered.count(self._limit_to_visible(filters))
+    async def read_periods(self, filters: OutageFilter) -> Mapping[str, PeriodsByKind]:
+        return await self._unfiltered.read_periods(self._limit_to_visible(filters))
+
+    async def find_first_watched(self, clusters: Collection[str]) -> dict[str, int]:
+        return await self._unfiltered.find_first_watched(list(filter(self._clusters.sees, clusters)))
 
     async def find_of_event(self, event: Event) -> Outage | None:
         return self._keep_if_visible(await self._unfiltered.find_of_event(event))
@@ -203,8 +207,10 @@ class VisibleOutages:
         found = await self._unfiltered.read_maintenance(list(filter(self._clusters.sees, clusters)), since, until)
         return {name: found.get(name, []) for name in clusters}
 
-    async def read_uptime(self, clusters: Collection[str], since: int) -> dict[str, UptimeHistory]:
-        histories = await self._unfiltered.read_uptime(list(filter(self._clusters.sees, clusters)), since)
+    async def read_uptime(
+        self, clusters: Collection[str], since: int, until: int | None = None
+    ) -> dict[str, UptimeHistory]:
+        histories = await self._unfiltered.read_uptime(list(filter(self._clusters.sees, clusters)), since, until)
         return {name: histories.get(name, UptimeHistory()) for name in clusters}
 
     async def find_alerts(self, outage: Outage) -> list[Incident]:

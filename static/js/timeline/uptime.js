@@ -1,0 +1,23 @@
+// A month's uptime: puts the month and the reader's time zone into the URL, so that a link shows the same figures.
+import { getZoneName } from "../lib/zone.js";
+
+function spellOutUrl() {
+  const { month } = document.getElementById("month").dataset;
+  if (!month) return; // the URL is invalid
+
+  const url = new URL(location.href);
+  if (!url.searchParams.get("zone")) {
+    url.searchParams.set("zone", getZoneName());
+    // The page is in UTC. In another zone, even the current month may be another one.
+    if (getZoneName() !== "UTC") return location.replace(url);
+  }
+  url.searchParams.set("month", month);
+  history.replaceState(history.state, "", url);
+}
+
+document.addEventListener("focusin", ({ target }) => {
+  if (target.list?.id !== "zones" || target.list.options.length) return;
+  const names = new Set([getZoneName(), "UTC", ...Intl.supportedValuesOf("timeZone")]);
+  target.list.append(...[...names].map((name) => new Option(name)));
+});
+spellOutUrl();

@@ -108,7 +108,8 @@ async def test_outage_during_maintenance_is_only_shown_as_maintenance(site: Site
     await end(site, silence_id)
 
     assert await read_section(site, "now") == "All systems operational"
-    assert "No past incidents. Past maintenance orders We are" in await read_section(site, "past")
+    assert "No past incidents. Past maintenance orders " in await read_section(site, "past")
+    await assert_nowhere(site, "upgrading")
     (after,) = await read_feed(site)
     assert (after["id"], after["published"]) == (during["id"], during["published"])
     assert after["title"] == "orders: Maintenance completed"

@@ -40,6 +40,7 @@ class PublicMaintenance:
     """Only those on the page."""
     services: str
     message: str
+    """Empty once it's over, so that ending a silence retracts a mistaken message."""
     window: str
     """When it recurs; empty if it doesn't."""
     is_of_whole_cluster: bool
@@ -117,7 +118,7 @@ def _build_entry(
         id=silence.id,
         clusters=frozenset(label_by_cluster),
         services="All services" if is_of_all else listed(label_by_cluster.values(), _MAX_NAMED_SERVICES),
-        message=silence.public_message,
+        message="" if silence.is_over(now) else silence.public_message,
         window=silence.window_with_zones,
         is_of_whole_cluster=silence.matchers.matches_every_problem,
         announced_at=silence.created_at,

@@ -329,6 +329,7 @@ def test_every_dependency_has_a_documented_reason() -> None:
 @pytest.mark.slow
 def test_every_dependency_is_used() -> None:
     drivers = {"aiosqlite", "asyncpg"}  # SQLAlchemy imports them, by the URL of the store
+    drivers.add("tzdata")  # zoneinfo does
     source = "\n".join(path.read_text() for path in (ROOT / "zkdash").rglob("*.py"))
     imported = set(re.findall(r"^\s*(?:import|from) (\w+)", source, re.MULTILINE))
     distributions = importlib.metadata.packages_distributions()

@@ -6,6 +6,7 @@ import pytest
 
 from tests.support.builders.stories import LEADING, T0, change, moved
 from tests.support.website.site import config_of, running_site
+from zkdash.alerts.silences import Matchers, SilenceDraft, create_silence
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Cause, EventKind, Observation, Severity, State
 from zkdash.ensemble.server_states import QuorumFinding, ServerState
@@ -212,6 +213,14 @@ async def test_earlier_disconnect_is_kept(tmp_path, store_url):
     async with running_site(tmp_path, store_url=store_url) as site:
         records = await record(site, [*disconnect(-10, -9), *events], changes)
         assert [(one.title, *times) for one, *times in records] == [("Disconnect", -10, -9), ("Unreachable", 0, 31)]
+
+
+async def test_frozen_leader_during_maintenance_is_planned(tmp_path):
+    async with running_site(tmp_path) as site:
+        draft = SilenceDraft(Matchers(clusters=("prod",)), "migration", "ada", ends_at=now_ms(), is_maintenance=True)
+        await site.platform.store.write(create_silence, draft, now_ms() - 400_000)
+        ((outage, *times),) = await record(site, disconnect(10, 14), FROZEN_LEADER)
+        assert (outage.kind, *times) == (OutageKind.PLANNED, 0, 11)
 
 
 async def test_stall_that_led_to_an_election_is_not_blamed_on_it(tmp_path):

@@ -5,12 +5,14 @@ from __future__ import annotations
 from dataclasses import replace
 
 from zkdash.alerts.incidents import CLUSTER_IS_GONE
+from zkdash.alerts.silences import MAINTENANCE_GRACE_MS
 from zkdash.common.spans import MINUTE_MS
 from zkdash.ensemble.server_states import find_states_during
 from zkdash.rules.rule import CauseGroup, Impact
 from zkdash.status.dating import date_outage
 from zkdash.status.evidence import FAILURE_DETECTION_MS, RESTART_DETECTION_MS, SILENCE_DETECTION_MS, Evidence
-from zkdash.status.evidence_reader import Sources, add_other_clusters, read_own_evidence
+from zkdash.status.evidence_reader import Sources, add_other_clusters, read_maintenance, read_own_evidence
+from zkdash.status.maintenance import list_excused_periods
 from zkdash.status.outages import UNREACHABLE, Outage
 from zkdash.status.story import FaultLocation, Story, explain_outage, list_past_failures
 from zkdash.status.tracker import TrackedOutage
@@ -62,6 +64,8 @@ async def review_cause(sources: Sources, tracked: TrackedOutage, now: int) -> Ou
         return await _add_failed_servers(sources, outage, now)
     if story.whose is not FaultLocation.ZKDASH:
         outage = date_outage(outage, story, evidence)
+        if tracked.outage.is_disconnect and not outage.is_disconnect:  # it has ended, so the tracker won't see it again
+            outage = replace(outage, is_planned=await _began_in_maintenance(sources, outage))
     elif not outage.is_disconnect and not outage.is_continuation:
         # A session is only found to be lost when a pause is over.
         outage = replace(outage, started_at=await sources.blind_periods.find_start(outage.started_at))
@@ -80,6 +84,12 @@ def _choose_name(outage: Outage, story: Story) -> str:
     """Keep the first name that the votes have proven: a restart of zkdash, or of a server, doesn't rename an outage."""
     is_proven = outage.name not in ("", UNREACHABLE)
     return outage.name if is_proven else story.proven_outage or UNREACHABLE
+
+
+async def _began_in_maintenance(sources: Sources, outage: Outage) -> bool:
+    until = outage.started_at + MAINTENANCE_GRACE_MS
+    maintenance = await read_maintenance(sources, [outage.cluster], outage.started_at, until)
+    return bool(list_excused_periods(maintenance[outage.cluster]))
 
 
 def _explains_stall(story: Story, stall: Outage) -> bool:

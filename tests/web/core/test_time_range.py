@@ -64,7 +64,8 @@ async def test_session_states_have_their_own_names_on_the_timeline(site: Site) -
     ]
     assert re.findall(r'name="state" value="\w+"><span>(\w+)', html) == ["CONNECTED", "SUSPENDED", "LOST"]
     legend = html.partition('class="legend"')[2].partition("</ul>")[0]
-    assert re.findall(r"</svg>([^<]+)</li>", legend) == ["CONNECTED", "SUSPENDED", "LOST or outage", "Not monitored"]
+    words = ["CONNECTED", "SUSPENDED", "LOST or outage", "Maintenance", "Not monitored"]
+    assert re.findall(r"</svg>([^<]+)</li>", legend) == words
 
 
 @pytest.mark.parametrize(("printed", "name"), [("15 min", "15m"), ("1 h", "1h"), ("1 d", "24h")])

@@ -11,7 +11,6 @@ from dataclasses import dataclass
 
 from zkdash.ensemble.samples import Sample, ServerRole
 from zkdash.ensemble.verdict import EnsembleStatus
-from zkdash.zookeeper.protocol import get_epoch
 
 ZXIDS_PER_EPOCH = 1 << 32
 """A zxid is its epoch times this, plus the number of transactions in that epoch."""
@@ -27,6 +26,10 @@ class Position:
 
     zxid: int
     znode_count: int | None = None
+
+    @property
+    def epoch(self) -> int:
+        return self.zxid >> 32
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,14 +61,14 @@ def find_loss(furthest_positions: Positions, status: EnsembleStatus) -> DataLoss
 def suspect_replaced_tree(furthest_positions: Positions, status: EnsembleStatus) -> DataLoss | None:
     """Return the possible loss if a server has fewer znodes in a new epoch. Only the tree shows whether it's one."""
     current_positions = read_positions(status)
-    newest_epoch = max((get_epoch(position.zxid) for position in current_positions.values()), default=0)
+    newest_epoch = max((position.epoch for position in current_positions.values()), default=0)
 
     for server, position in current_positions.items():
         before = furthest_positions.get(server)
         if before is None or before.znode_count is None or position.znode_count is None:
             continue
         has_shrunk = before.znode_count > max(position.znode_count, BUILT_IN_ZNODE_COUNT)
-        if has_shrunk and newest_epoch > get_epoch(before.zxid):
+        if has_shrunk and newest_epoch > before.epoch:
             return DataLoss(server, before, position, is_tree_replaced=True)
     return None
 

@@ -64,8 +64,8 @@ DATA_LOST = Rule(
     resolved="has lost data (acknowledged)",
     impact=Impact.DATA_LOST,
     affected=(
-        "Clients are missing data. Those that have seen a later zxid are rejected, and Java clients may keep retrying "
-        "until restarted."
+        "Clients are missing data. The servers reject clients that have seen a later zxid. Java clients may keep "
+        "retrying until restarted."
     ),
 )
 RULES = (DATA_LOST,)

@@ -21,7 +21,6 @@ from zkdash.features.data_loss.positions import DataLoss, Positions, advance_pos
 from zkdash.features.data_loss.rules import DATA_LOST, LossStatus
 from zkdash.store import Store
 from zkdash.store.errors import StoreUnavailable
-from zkdash.zookeeper.protocol import get_epoch
 from zkdash.zookeeper.service import ClusterService
 from zkdash.zookeeper.topics import CLUSTERS_CHANGED
 from zkdash.zookeeper.tree_origin import read_tree_origin
@@ -108,7 +107,7 @@ class DataLossService(Service):
         if origin is None or loss is None:
             return
 
-        epoch_before = get_epoch(loss.before.zxid)
+        epoch_before = loss.before.epoch
         if origin.current_epoch <= epoch_before:
             return  # the session is still on a server with the old tree
         del self._suspected_losses[clusters[0]]

@@ -35,6 +35,7 @@ SHARED_STYLESHEETS = (
             "outage",
             "timeline",
             "tree",
+            "uptime",
             "usage",
         )
     ),

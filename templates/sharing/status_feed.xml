@@ -36,7 +36,8 @@
         {% if trouble and trouble.became_maintenance %}
           Planned maintenance began {{ trouble.resolved_at|utc }}.
         {% endif %}
-        {% if trouble and not trouble.became_maintenance %}{{ "Resolved " ~ trouble.resolved_at|utc ~ "." if trouble.resolved_at else "Ongoing." }}{% endif %}</content>
+        {% if trouble and not trouble.became_maintenance %}{{
+          "Resolved " ~ trouble.resolved_at|utc ~ "." if trouble.resolved_at else "Ongoing." }}{% endif %}</content>
     </entry>
   {% endfor %}
   {% for maintenance in status.maintenance %}
@@ -56,7 +57,8 @@
         {% if maintenance.window %}
           Schedule: {{ maintenance.window }}.
         {% endif %}
-        {{ "Started" if maintenance.starts_at <= status.at and outcome != "cancelled" and not maintenance.window else "Scheduled from" }} {{ maintenance.starts_at|utc }}.
+        {% set has_started = maintenance.starts_at <= status.at and outcome != "cancelled" and not maintenance.window %}
+        {{ "Started" if has_started else "Scheduled from" }} {{ maintenance.starts_at|utc }}.
         {% if maintenance.is_over %}
           {{ outcome|capitalize }} {{ maintenance.ends_at|utc }}{{ ", but the service hadn't recovered yet" if is_overrun }}.
         {% elif maintenance.ends_at %}

@@ -83,7 +83,7 @@ VIEWS = {
     ),
     "/clusters/{name}": of_cluster(
         "",
-        connecting=("/clusters/away", "monitoring started"),
+        connecting=("/clusters/away", "Monitoring started"),
         empty=NOT_EMPTY,
         partly=("/clusters/prod", "Connected (new session)."),
         lost=("/clusters/gone", "zkdash couldn't connect"),
@@ -474,7 +474,7 @@ VIEWS = {
     "/s/{token}": plain(
         "/s/PRODSHARE",
         first=(f"/s/{'x' * 43}", "This link has expired or was revoked"),
-        connecting=("/s/AWAYSHARE", "monitoring started"),
+        connecting=("/s/AWAYSHARE", "Monitoring started"),
         partly="its readers need no grant",
         lost=("/s/GONESHARE", "zkdash couldn't connect"),
         error=(f"/s/{'x' * 43}", "Ask the person who sent it to you for a new one."),

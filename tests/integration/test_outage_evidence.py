@@ -73,7 +73,12 @@ def test_status_and_record_agree_about_weighted_votes(zkdash, tmp_path):
     weights = {"group.1": "1:2:3", "weight.1": "3", "weight.2": "1", "weight.3": "1"}
     with Ensemble(3, tmp_path / "ensemble", config=weights) as ensemble:
         dash = zkdash(f"prod={ensemble.hosts}", config=CONFIG).start()
-        dash.wait_for(lambda: dash.api("/clusters/prod/ensemble")["sentence"].startswith("3 of 3"), 0, "all servers")
+
+        def knows_the_weights():  # until it has read them, it counts a tolerated failure
+            sentence = dash.api("/clusters/prod/ensemble")["sentence"]
+            return sentence.startswith("3 of 3") and "tolerates" not in sentence
+
+        dash.wait_for(knows_the_weights, 0, "all servers and their weights")
         heavy = ensemble.servers[0]
         heavy.kill()
 

@@ -61,6 +61,7 @@ class AlertSettings:
     """Whether other replicas run with another configuration, so that they may have routes that are unknown here."""
     is_watched: Callable[[str], bool] = lambda _cluster: True
     """Whether this process watches a cluster. With several replicas, incidents of others stay open for a while."""
+    is_in_maintenance: Callable[[str], bool] = lambda _cluster: False
     closes_unwatched: bool = False
     """Whether it's known that no other replica watches further clusters, so that their incidents can be closed."""
 
@@ -186,6 +187,7 @@ async def _load_tracker(connection: Connection, clusters: Iterable[str], setting
     return IncidentTracker(
         settings.alerting,
         cluster_lookup=settings.cluster_lookup,
+        is_in_maintenance=settings.is_in_maintenance,
         conditions=[_condition_from_row(row) for row in condition_rows],
         incidents=[from_row(Incident, row) for row in open_rows],
     )

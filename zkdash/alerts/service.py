@@ -218,6 +218,7 @@ class AlertService(AlertQueries, Service):
             replicas_differ=self._replicas_differ,
             describe_status=self._describe_status,
             is_watched=self._is_watched,
+            is_in_maintenance=self._is_in_maintenance,
             is_confirmed_loss=self._confirmed_losses.includes,
             closes_unwatched=False,
         )
@@ -357,6 +358,9 @@ class AlertService(AlertQueries, Service):
     def _publish_delivery(self, delivery: Delivery) -> None:
         self._bus.publish(DELIVERY_CHANGED, delivery)
         self.current.worker.wake()
+
+    def _is_in_maintenance(self, cluster: str) -> bool:
+        return any(silence.matchers.matches_every_problem for silence in self.current.get(cluster).maintenance_silences)
 
     def _on_silences_changed(self) -> None:
         self.recheck()

@@ -167,11 +167,13 @@ class IncidentTracker:
         config: AlertingConfig,
         *,
         cluster_lookup: ClusterLookup,
+        is_in_maintenance: Callable[[str], bool] = lambda _cluster: False,
         conditions: Iterable[Condition] = (),
         incidents: Iterable[Incident] = (),
     ) -> None:
         self._config = config
         self._cluster_lookup = cluster_lookup
+        self._is_in_maintenance = is_in_maintenance
         self._flap_window_ms = round(config.flap_within_s * 1000)
         self._stable_after_ms = round(config.flap_calm_s * 1000)
         self._suspended_for_ms = round(config.suspended_for_s * 1000)
@@ -403,7 +405,8 @@ class IncidentTracker:
     def _stop_firing(self, condition: Condition, incident: Incident, event: Event, result: RuleResult) -> None:
         is_flapping = incident.is_flapping
         is_brief_loss = condition.rule == LOST and event.at - condition.since < _MIN_FLAPPING_LOSS_MS
-        if result.is_unwatched:  # nobody will see it become stable
+        is_planned = all(map(self._is_in_maintenance, self._cluster_lookup.affected_clusters(incident)))
+        if result.is_unwatched or is_planned:  # nobody will see it become stable, or nobody expects that
             is_flapping = False
             incident = replace(incident, flapping_since=None)
             condition = replace(condition, changes=())

@@ -269,3 +269,27 @@ async def test_end_of_an_applications_outage_is_no_recovery_of_the_cluster(site)
     await report_rule(site, "orders", "app-unavailable", Cause.RESOLVED)
 
     assert "Application problem resolved after" in await read_part(site, "/clusters/orders", "verdict", "section")
+
+
+@pytest.mark.parametrize(("planned", "is_flapping"), [("orders", False), ("billing", True)])
+async def test_planned_stops_do_not_count_as_flapping(site, planned, is_flapping):
+    await plan(site, planned)
+    for cause in (Cause.FIRING, Cause.RESOLVED) * 4:
+        await report_rule(site, "orders", "sync-timeout", cause)
+    await site.settled()
+
+    still_open = [alert for group in site.platform.alerts.current.get("orders").groups for alert in group.incidents]
+    assert [alert.is_flapping for alert in still_open] == ([True] if is_flapping else [])
+
+
+@pytest.mark.parametrize("path", ["/alerts", "/", "/clusters/orders"])
+async def test_shared_pages_leave_out_the_reason_and_the_author(site, path):
+    await plan(site, "orders")
+    await report_rule(site, "orders", "sync-timeout")
+    await site.settled()
+    assert "secret plan" in await read(site.client, "/alerts")
+
+    form = {"of": path, "lasts": "7d", "kind": "live"}
+    async with site.client.post("/shares", data=form, headers={"Sec-Fetch-Site": "same-origin"}) as response:
+        link = re.search(r"/s/[\w-]+", await response.text())[0]
+    assert not re.search("secret plan|Zoe", await site.text(link))

@@ -272,3 +272,12 @@ async def test_disruption_does_not_hide_downtime_and_maintenance_does_not_hide_d
     now = await read_section(site, "now")
     assert now.startswith("Partial outage 1 of 2 services is down search is down")
     assert "orders is disrupted" in now
+
+
+async def test_feed_is_updated_when_an_entry_gets_another_outage(site: Site) -> None:
+    await report_rule(site, "orders", "sync-timeout")
+    await report_rule(site, "orders", "sync-timeout", Cause.RESOLVED)
+    (first,) = await read_feed(site)
+    await report_rule(site, "orders", "sync-timeout")
+
+    assert max(entry["updated"] for entry in await read_feed(site)) > first["updated"]

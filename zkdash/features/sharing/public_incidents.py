@@ -134,7 +134,8 @@ class PublicIncident:
         resolved_at = None if self.trouble is None else self.trouble.resolved_at
         ended_at = None if self.excused is None else self.excused.ended_at
         note_times = [note.changed_at or note.at for note in (*self.notes, *self.retracted_notes)]
-        return max(self.opened_at, resolved_at or 0, ended_at or 0, self.corrected_at, *note_times)
+        starts = [outage.started_at for outage in self.outages]  # an entry may get another outage
+        return max(self.opened_at, resolved_at or 0, ended_at or 0, self.corrected_at, *starts, *note_times)
 
 
 async def read_public_incidents(

@@ -120,14 +120,14 @@ def test_states_are_distinguishable_with_colour_blindness(gallery: Page) -> None
         cdp.send("Emulation.setEmulatedVisionDeficiency", {"type": deficiency})
         shapes = [each.screenshot() for each in gallery.locator("#state .glyph").all()]
         words = gallery.locator("#state .state__word").all_inner_texts()
-        assert len(shapes) == len(set(shapes)) == len(set(words)) == 5, deficiency
+        assert len(shapes) == len(set(shapes)) == len(set(words)) == 6, deficiency
     cdp.detach()
 
 
 def test_forced_colours_keep_shapes_and_words(gallery: Page) -> None:
     gallery.emulate_media(forced_colors="active")
     shapes = [each.screenshot() for each in gallery.locator("#state .glyph").all()]
-    assert len(set(shapes)) == 5
+    assert len(set(shapes)) == 6
     bars = gallery.locator("#swimlane .lane__bar")
     assert len({bar.screenshot() for bar in bars.all()}) >= 4
 

@@ -72,9 +72,9 @@ def test_nothing_is_proven_without_knowing_what_is_usual():
 
 
 @pytest.mark.parametrize(
-    ("failure", "since_ms"), [(timeout(16), 11_000), (timeout(12, took_s=0), 11_000), (timeout(74), 68_500)]
+    ("failure", "since_ms"), [(timeout(16), 12_000), (timeout(12, took_s=0), 12_000), (timeout(74), 70_000)]
 )
-def test_failure_is_dated_between_the_last_response_and_the_next_request(failure, since_ms):
+def test_failure_is_dated_by_the_first_request_without_a_response(failure, since_ms):
     last = response(10, transactions=0, packets=0)
     stale_full_sample = replace(last, at=11_900, full=True)
     assert find_last_change([last, stale_full_sample, failure]).since == since_ms

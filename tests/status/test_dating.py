@@ -175,6 +175,11 @@ CASES = {
         [*ALL_SILENT, *probe(31, 30, **LEADING)],
         ("Unreachable", "unreachable", 0, 30, "zkdash lost contact with all 3 servers."),
     ),
+    "a relay closes all connections": (
+        loss(0, 32),
+        [*probe(1, 0, UNPROVEN, **dict.fromkeys(LEADING, ServerState.CLOSING)), *probe(31, 30, **LEADING)],
+        ("Unreachable", "unreachable", 0, 30, "zkdash lost contact with all 3 servers."),
+    ),
     "cut, and at once a real outage": (
         loss(6, 90),
         [

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from zkdash.ensemble.samples import Sample
 
 _MAX_BACKDATING_MS = 1_500
-"""A change is dated halfway between two probes. If probes are rare, that would only be a guess."""
+"""A recovery is dated halfway between two probes. If probes are rare, that would only be a guess."""
 
 
 class ServerState(enum.StrEnum):
@@ -152,8 +152,9 @@ def advance_server_status(
 def _estimate_start(previous: ServerStatus, sample: Sample) -> int | None:
     if previous.probed_at is None or sample.full:
         return None
-    at_latest = sample.at if sample.ok else max(sample.at - round(sample.took_ms), previous.probed_at)
-    return min(max((previous.probed_at + at_latest) // 2, at_latest - _MAX_BACKDATING_MS), sample.at)
+    if not sample.ok:  # no failure is claimed for a time before the first request that it affected
+        return min(max(sample.at - round(sample.took_ms), previous.probed_at), sample.at)
+    return min(max((previous.probed_at + sample.at) // 2, sample.at - _MAX_BACKDATING_MS), sample.at)
 
 
 def _was_only_out_of_reach(previous: ServerStatus, sample: Sample) -> bool:

@@ -244,7 +244,9 @@ def _find_cut(evidence: Evidence, snapshots: Sequence[Snapshot]) -> Fault | None
 
 
 def _are_all_silent(snapshot: Snapshot, servers: Sequence[ServerDuringOutage]) -> bool:
-    return all(snapshot.states.get(server.server) is ServerState.SILENT for server in servers if server.was_reached)
+    """If several servers close their connections at once, that may be a relay in front of them, too."""
+    unclear = (ServerState.SILENT, ServerState.CLOSING) if len(servers) > 1 else (ServerState.SILENT,)
+    return all(snapshot.states.get(server.server) in unclear for server in servers if server.was_reached)
 
 
 def _blame_network(evidence: Evidence, servers: Sequence[ServerDuringOutage]) -> Fault:

@@ -101,7 +101,7 @@ class MonthlyUptime(Fields):
     incomplete: Whether outages may be missing, because zkdash is still deriving them or can't save them.
     ratio: The uptime of all listed clusters together, 0 to 1; null if none has one.
     outage_count: The number of outages. What paths of one ensemble had at the same time counts once.
-    down: Seconds of downtime, counted likewise.
+    down: Seconds of downtime. Time in which several paths of one ensemble were down counts once.
     clusters: The clusters, worst first.
     """
 

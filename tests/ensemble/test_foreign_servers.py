@@ -136,7 +136,8 @@ def test_stuck_followers_at_other_addresses_stay_members(servers: Sequence[Serve
 @pytest.mark.parametrize(("prefix", "foreign"), [("a", set()), ("b", {"b1"})])
 def test_members_in_conf_tell_ensembles_with_mapped_ports_apart(prefix: str, foreign: set[str]) -> None:
     def conf(prefix: str, own_id: int) -> ServerConfig:
-        hosts = {number: "0.0.0.0" if number == own_id else f"{prefix}{number}" for number in (1, 2, 3)}  # noqa: S104
+        any_address = "0.0.0.0"  # noqa: S104 - a line of zoo.cfg; nothing listens on it
+        hosts = {number: any_address if number == own_id else f"{prefix}{number}" for number in (1, 2, 3)}
         lines = "".join(f"server.{number}={host}:2888:3888:participant\n" for number, host in hosts.items())
         return add_conf_answer(ServerConfig(), f"serverId={own_id}\nmembership: \n{lines}version=0".encode())
 

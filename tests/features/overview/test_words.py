@@ -114,5 +114,6 @@ async def test_event_has_the_same_words_on_every_page(site: Site) -> None:
     lists = {"/": "recent", "/clusters/a": "alerts", "/clusters/a/charts": "marks", "/timeline?view=events": "events"}
     for path, id in lists.items():
         listed = part(await site.text(path), id, "</section>")
-        assert re.search(r"zk2 writes slowly[.<]", listed), path
+        ending = "<" if path == "/clusters/a" else "."  # rows of a chronology have no full stop
+        assert f"zk2 writes slowly{ending}" in listed, path
         assert "its disk" not in listed, path

@@ -261,7 +261,7 @@ def test_what_a_release_denied_or_masked_stays_so(tmp_path, kind):
     lost = []
     for value, items in read_released_lists(kind).items():
         document = ini.read([record_lists.write_configuration(kind, value, tmp_path)], {}, find_forms)
-        read = read_access(document, ()).grants[0] if effect == "denied" else read_masking(document)
+        read = read_access(document, (), ()).grants[0] if effect == "denied" else read_masking(document)
         covered = getattr(add_legacy_items(read, read.unlikely), key)
 
         assert document.errors == [], value

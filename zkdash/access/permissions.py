@@ -11,8 +11,8 @@ from functools import lru_cache
 
 from zkdash.common.moments import is_moment, is_moment_without_cluster, to_cluster_name
 from zkdash.common.paths import is_within
+from zkdash.common.selectors import get_selector, is_plain_name
 
-WILDCARDS = frozenset("*?[")
 _ADDRESS = re.compile(r"\d\.\d{1,3}\.\d{1,3}\.\d|[\da-f]::|::[\da-f]|(?::[\da-f]{1,4}){7}", re.IGNORECASE)
 """A part of an IPv4 or IPv6 address."""
 
@@ -23,6 +23,9 @@ class Grant:
 
     A grant without a role denies access, whatever other grants allow. `legacy_paths` are those of its `paths` that
     only an older version read from the configuration, such as "/secrets # why".
+
+    If it selects by tags, `clusters` are the names of those that match now, and `tag_selector` is what it says. Such a
+    denial also covers every cluster but the `known_clusters`, because the tags of a removed one are unknown.
     """
 
     name: str
@@ -33,6 +36,8 @@ class Grant:
     paths: tuple[str, ...] = ("/",)
     unmask: bool = False
     legacy_paths: frozenset[str] = frozenset()
+    tag_selector: str = ""
+    known_clusters: frozenset[str] | None = None
 
     @property
     def is_denial(self) -> bool:
@@ -52,21 +57,22 @@ class Grant:
         if self.is_denial and is_moment_without_cluster(cluster):
             return True  # its files may be those of any cluster
         name = to_cluster_name(cluster)
-        return name in self.clusters or _matches_any(name, _keep_with_wildcards(self.clusters))
+        if self.known_clusters is not None and name not in self.known_clusters:
+            return True
+        return get_selector(self.clusters).matches_name(name)
+
+    def covers_all_matches(self, item: str) -> bool:
+        """Return whether the grant covers every cluster that a pattern or tags can match."""
+        return get_selector((self.tag_selector,) if self.tag_selector else self.clusters).includes(item)
+
+    def narrow_to(self, clusters: Iterable[str]) -> Grant:
+        """Return the grant for those of these clusters that it covers."""
+        covered = tuple(filter(self.covers_cluster, clusters))
+        return replace(self, clusters=covered, tag_selector="", known_clusters=None)
 
     def covers(self, cluster: str, path: str) -> bool:
         """Return whether the grant covers this znode."""
         return self.covers_cluster(cluster) and any(is_within(path, root) for root in self.paths)
-
-
-def _has_wildcards(pattern: str) -> bool:
-    return not WILDCARDS.isdisjoint(pattern)
-
-
-@lru_cache(maxsize=1024)
-def _keep_with_wildcards(patterns: tuple[str, ...]) -> tuple[str, ...]:
-    """Return the patterns that aren't plain names. The grants of a filtered share link may name hundreds."""
-    return tuple(filter(_has_wildcards, patterns))
 
 
 def _matches_any(name: str, patterns: Iterable[str]) -> bool:
@@ -103,13 +109,12 @@ def restrict_to_scope(permissions: Permissions, scope: Scope) -> Permissions:
             grants.add(grant)
             continue
 
-        clusters = grant.clusters
         if scope.clusters:
-            clusters = tuple(name for name in scope.clusters if grant.covers_cluster(name))
-            if not clusters:
+            grant = grant.narrow_to(scope.clusters)
+            if not grant.clusters:
                 continue
         if paths := _intersect_subtrees(grant.paths, scope.path):
-            grants.add(replace(grant, clusters=clusters, paths=paths, unmask=False))
+            grants.add(replace(grant, paths=paths, unmask=False))
 
     team_view = permissions.team_view
     if team_view is not None and scope.clusters:
@@ -363,14 +368,14 @@ class Permissions:
         return self.has_role("*", Role.ADMIN)
 
     def has_role(self, cluster_pattern: str, role: Role) -> bool:
-        """Return whether the person has this role on every current and future cluster that a pattern can match."""
-        if not _has_wildcards(cluster_pattern):
+        """Return whether the person has this role on every current and future cluster that an item can match."""
+        if is_plain_name(cluster_pattern):
             return (self.role(cluster_pattern) or 0) >= role
 
         root_grants = [grant for grant in self.grants if "/" in grant.paths]
         if self.ceiling < role or any(grant.is_denial for grant in root_grants):
             return False  # a matching cluster may be denied
-        return any(grant.gives_at_least(role) and _covers_pattern(grant, cluster_pattern) for grant in root_grants)
+        return any(grant.gives_at_least(role) and grant.covers_all_matches(cluster_pattern) for grant in root_grants)
 
     @property
     def level(self) -> Permissions:
@@ -403,11 +408,8 @@ class Permissions:
 
     def within(self, clusters: Collection[str]) -> Permissions:
         """Return these permissions, limited to the clusters with these names."""
-        grants = set()
-        for cluster in clusters:
-            for grant in self.grants:
-                if grant.covers_cluster(cluster):
-                    grants.add(replace(grant, clusters=(cluster,)))
+        narrowed = (grant.narrow_to(clusters) for grant in self.grants)
+        grants = {grant for grant in narrowed if grant.clusters}
         return Permissions(frozenset(grants), self.ceiling, team_view=self.team_view)
 
     def paths(self, cluster: str) -> set[str]:
@@ -460,7 +462,7 @@ def _reduce_to_viewing(permissions: Permissions, masking: str) -> Permissions:
     grants = set()
     for grant in permissions.grants:
         role = None if grant.is_denial else Role.VIEWER
-        grants.add(Grant(name="", role=role, clusters=grant.clusters, paths=grant.paths, unmask=grant.unmask))
+        grants.add(replace(grant, name="", role=role, users=(), groups=(), legacy_paths=frozenset()))
     return Permissions(frozenset(grants), masking=masking, team_view=permissions.team_view)
 
 
@@ -537,7 +539,7 @@ def may_read_text(permissions: Permissions, clusters: Collection[str], text: str
         return False
     has_denials = any(grant.is_denial for grant in permissions.grants)
     if has_denials and ("/" in text or names_denied_znode(permissions, text)):
-        return bool(clusters) and all(not _has_wildcards(name) and permissions.sees_whole(name) for name in clusters)
+        return bool(clusters) and all(is_plain_name(name) and permissions.sees_whole(name) for name in clusters)
     return all(permissions.has_role(pattern, Role.VIEWER) for pattern in clusters or ["*"])
 
 
@@ -551,15 +553,3 @@ def names_denied_znode(permissions: Permissions, text: str) -> bool:
 def has_address(text: str) -> bool:
     """Return whether a text seems to contain an IP address, which may be a client's."""
     return _ADDRESS.search(text) is not None
-
-
-def _covers_pattern(grant: Grant, cluster_pattern: str) -> bool:
-    """Return whether a grant covers every cluster that the pattern can match."""
-    for granted_pattern in grant.clusters:
-        if granted_pattern in ("*", cluster_pattern):
-            return True
-        # If `granted_pattern` has no wildcard but *, it includes every pattern whose text it matches.
-        has_only_stars = "?" not in granted_pattern and "[" not in granted_pattern
-        if has_only_stars and "[" not in cluster_pattern and fnmatchcase(cluster_pattern, granted_pattern):
-            return True
-    return False

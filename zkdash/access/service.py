@@ -37,6 +37,7 @@ from zkdash.common import StartError
 from zkdash.common.bus import Bus
 from zkdash.common.clock import now_ms
 from zkdash.common.log import get_logger
+from zkdash.common.selectors import get_selector, is_plain_name
 from zkdash.common.services import Service
 from zkdash.common.tasks import Work
 from zkdash.config import Config
@@ -261,7 +262,9 @@ class AccessService(Service):
             role=role,
             users=tuple(map(self.config.normalize, with_all_readings.users)),
             groups=tuple(map(self.config.normalize, with_all_readings.groups)),
-            clusters=with_all_readings.clusters,
+            clusters=with_all_readings.name_patterns,
+            tag_selector=str(config.selector) if config.selector.has_tags else "",
+            known_clusters=config.known_names,
             paths=with_all_readings.paths,
             unmask=config.unmask,
             legacy_paths=frozenset(with_all_readings.paths) - frozenset(config.paths),
@@ -449,10 +452,18 @@ class AccessService(Service):
 
         permissions = self.permissions(token.who, groups).capped_at(token.ceiling)
         if token.clusters:
-            permissions = permissions.within(token.clusters)
+            permissions = permissions.within(self._list_clusters_of_token(token))
         if not token.unmask:
             permissions = permissions.masked()
         return Person(permissions, token.who, groups, "token", token.id)
+
+    def _list_clusters_of_token(self, token: Token) -> list[str]:
+        """Return the names that a token has, even of removed clusters, and those of the clusters that it selects."""
+        selector = get_selector(tuple(token.clusters))
+        selected = [
+            cluster.name for cluster in self._config().clusters if selector.matches_for_access(cluster.identity)
+        ]
+        return list(dict.fromkeys((*filter(is_plain_name, token.clusters), *selected)))
 
     # End sessions and revoke tokens
 

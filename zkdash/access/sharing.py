@@ -8,7 +8,6 @@ import re
 from collections import Counter
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field, replace
-from fnmatch import fnmatchcase
 from functools import lru_cache
 from urllib.parse import urlencode
 
@@ -20,6 +19,8 @@ from zkdash.access.saver import RevocationNotSaved, Saver
 from zkdash.access.sessions import hash_secret, new_secret
 from zkdash.common import released_texts
 from zkdash.common.clock import now_ms
+from zkdash.common.selectors import get_selector
+from zkdash.common.tags import ClusterIdentity
 from zkdash.config.masking import MaskingConfig
 from zkdash.store import Store, access, schema
 from zkdash.store.errors import StoreUnavailable
@@ -95,16 +96,17 @@ class SavedViews:
 
 @dataclass(frozen=True, slots=True)
 class TeamScope:
-    """What a team view shows: the chosen `clusters` or those that match `patterns`, and their znodes below `paths`."""
+    """What a team view shows: the chosen `clusters` or those that `patterns` select, and their znodes below `paths`."""
 
     clusters: tuple[str, ...] = ()
     patterns: tuple[str, ...] = ()
     paths: tuple[str, ...] = ()
 
-    def list_clusters(self, watched: Iterable[str]) -> list[str]:
+    def list_clusters(self, watched: Iterable[ClusterIdentity]) -> list[str]:
         """Return its clusters, given all that are watched now."""
-        matching = [name for name in watched if any(fnmatchcase(name, pattern) for pattern in self.patterns)]
-        return [*self.clusters, *matching]
+        selector = get_selector((*self.clusters, *self.patterns))
+        matching = [cluster.name for cluster in watched if selector.matches_for_access(cluster)]
+        return list(dict.fromkeys((*self.clusters, *matching)))
 
     def to_address(self) -> str:
         """Return the scope as a URL, which the audit log shows only to people who see all that it names."""

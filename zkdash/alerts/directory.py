@@ -37,6 +37,8 @@ class ClusterDirectory:
         return ClusterLookup(
             label=self._get_cluster_label,
             clusters_on_same_ensemble=self._list_clusters_on_same_ensemble,
+            tags=lambda cluster: config.tags if (config := self._find_cluster_config(cluster)) else (),
+            former_names=lambda cluster: config.former_names if (config := self._find_cluster_config(cluster)) else (),
             is_starting=self._is_starting,
             is_connected=self._is_connected,
             has_single_server=self._has_single_server,

@@ -9,6 +9,7 @@ from typing import NamedTuple
 from zkdash.common import released_texts
 from zkdash.common.events import Cause, Severity
 from zkdash.common.sentences import Sentence
+from zkdash.common.tags import ClusterIdentity, Tags
 from zkdash.common.words import listed
 from zkdash.ensemble.failures import ProvenOutage, QuorumLoss
 from zkdash.rules.catalog import get_impact, is_about_data
@@ -167,6 +168,8 @@ class ClusterLookup:
     label: Callable[[str], str] = str
     clusters_on_same_ensemble: Callable[[str], Sequence[str]] = lambda cluster: (cluster,)
     """All clusters that are paths of the same ensemble, including this one."""
+    tags: Callable[[str], Tags] = lambda _cluster: ()
+    former_names: Callable[[str], tuple[str, ...]] = lambda _cluster: ()
     is_connected: Callable[[str], bool] = lambda _cluster: False
     """Whether zkdash has a session with it now."""
     is_starting: Callable[[str], bool] = lambda _cluster: False
@@ -184,6 +187,10 @@ class ClusterLookup:
     """The name of its current outage, if probes confirm one."""
     outage_during_loss: Callable[[int], ProvenOutage | None] = lambda _incident_id: None
     """The outage that probes confirmed during a resolved incident of CLUSTER_IS_GONE. Only messages know it."""
+
+    def identify(self, cluster: str) -> ClusterIdentity:
+        """Return what the selectors of routes and silences ask about. It doesn't say whose tags are trusted."""
+        return ClusterIdentity(cluster, self.label(cluster), self.tags(cluster), self.former_names(cluster))
 
     def affected_clusters(self, incident: Incident) -> Sequence[str]:
         """Return the clusters that an incident affects. A problem with servers affects all paths to them."""

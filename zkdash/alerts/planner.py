@@ -777,9 +777,7 @@ def route_matches_incident(route: AlertConfig, incident: Incident, cluster_looku
 
 def route_matches_cluster(route: AlertConfig, cluster_lookup: ClusterLookup, cluster: str) -> bool:
     """Return whether a route's filters match a cluster."""
-    if not _matches_any(cluster, route.clusters):
-        return False
-    return not route.labels or _matches_any(cluster_lookup.label(cluster), route.labels)
+    return route.selector.matches(cluster_lookup.identify(cluster))
 
 
 def _asks_for_losses(route: AlertConfig) -> bool:

@@ -139,6 +139,8 @@ class ReplayEngine:
         self._cluster_lookup = ClusterLookup(
             label=cluster_lookup.label,
             clusters_on_same_ensemble=cluster_lookup.clusters_on_same_ensemble,
+            tags=cluster_lookup.tags,
+            former_names=cluster_lookup.former_names,
             is_connected=lambda cluster: cluster in self._connected_clusters,
         )
         self.tracker = IncidentTracker(alerting, cluster_lookup=self._cluster_lookup)

@@ -10,6 +10,7 @@ from fnmatch import fnmatchcase
 from typing import TypeVar
 
 from zkdash.alerts.incidents import ClusterLookup, Incident
+from zkdash.common.selectors import ALL, ClusterSelector, get_selector
 from zkdash.config.alerts import SilenceConfig
 from zkdash.config.windows import Windows, add_missing_zones, parse_windows
 from zkdash.store import silences as silence_rows
@@ -38,7 +39,7 @@ def _passes_filter(text: str, patterns: Sequence[str]) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class Matchers:
-    """The filters of a silence: case-sensitive shell patterns. Every list that isn't empty must match."""
+    """The filters of a silence: a selector's items, and shell patterns. Every list that isn't empty must match."""
 
     clusters: tuple[str, ...] = ()
     rules: tuple[str, ...] = ()
@@ -58,9 +59,10 @@ class Matchers:
     def matches_every_problem(self) -> bool:
         return all(not patterns or "*" in patterns for patterns in (self.rules, self.severities, self.subjects))
 
-    def matches_cluster(self, cluster: str, label: str) -> bool:
-        """Return whether the filters of clusters and labels match a cluster."""
-        return _passes_filter(cluster, self.clusters) and _passes_filter(label, self.labels)
+    @property
+    def selector(self) -> ClusterSelector:
+        """The filters of clusters and labels."""
+        return get_selector(self.clusters or ALL, self.labels)
 
     @property
     def is_empty(self) -> bool:
@@ -322,8 +324,8 @@ def find_silences_of_clusters(
     """Return the first silence of each cluster, without duplicates; none if a cluster has no silence."""
     found = []
     for cluster in clusters:
-        label = cluster_lookup.label(cluster)
-        silence = next((each for each in silences if each.matchers.matches_cluster(cluster, label)), None)
+        identity = cluster_lookup.identify(cluster)
+        silence = next((each for each in silences if each.matchers.selector.matches(identity)), None)
         if silence is None:
             return []
         if silence not in found:

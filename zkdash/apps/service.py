@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable, Collection, Hashable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
@@ -66,7 +66,7 @@ LONG_AGO = -1e9
 class _ClusterState:
     """The service's internal state for one cluster. All times are from the monotonic clock."""
 
-    config: Hashable
+    config: ClusterConfig
     next_read_at: float
     is_first: bool = True
     """False if the cluster was read before a reload changed its configuration."""
@@ -155,7 +155,7 @@ class ApplicationService(Service):
     def _get_state(self, container: ClusterContainer) -> _ClusterState:
         """Return a cluster's state, which begins anew when its configuration changes."""
         state = self._states_by_cluster.get(container.name)
-        if state is None or state.config != container.config:
+        if state is None or not state.config.is_watched_like(container.config):
             next_read_at = time.monotonic() + FIRST_READ_DELAY_S
             is_first = state is None or (state.is_first and state.applications.at is None)
             state = _ClusterState(container.config, next_read_at=next_read_at, is_first=is_first)

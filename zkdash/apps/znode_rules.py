@@ -215,10 +215,10 @@ class ZnodeRules(ContentRules):
     def _on_clusters_changed(self, _message: str) -> None:
         """Update the watches after the rules or the clusters have changed."""
         rule_by_cluster_and_name = {}
-        for cluster in self._clusters.names():
-            for rule in self._engine.config().znode_rules:
-                if any(fnmatchcase(cluster, pattern) for pattern in rule.clusters):
-                    rule_by_cluster_and_name[cluster, rule.name] = rule
+        clusters = [container.config.identity for container in self._clusters]
+        for rule in self._engine.config().znode_rules:
+            for cluster in rule.selector.select(clusters):
+                rule_by_cluster_and_name[cluster, rule.name] = rule
 
         for key, watched in list(self._watched_rules.items()):
             if rule_by_cluster_and_name.get(key) != watched.rule:

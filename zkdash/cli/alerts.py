@@ -115,10 +115,12 @@ async def _replay(config: Config, routes: Sequence[AlertConfig], span_ms: int) -
     if is_truncated:
         say(f"There are more than {MAX_REPLAYED_EVENTS:,} events in this period. Only the newest are used.")
 
-    label_by_cluster = {cluster.name: cluster.label for cluster in config.clusters if cluster.label}
+    identities = {cluster.name: cluster.identity for cluster in config.clusters}
     names_on_same_ensemble = group_by_ensemble(config.clusters)
     cluster_lookup = ClusterLookup(
-        label=lambda name: label_by_cluster.get(name, name),
+        label=lambda name: identities[name].label if name in identities else name,
+        tags=lambda name: identities[name].tags if name in identities else (),
+        former_names=lambda name: identities[name].former_names if name in identities else (),
         clusters_on_same_ensemble=lambda name: names_on_same_ensemble.get(name, [name]),
     )
     for route in routes:

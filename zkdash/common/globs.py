@@ -1,9 +1,11 @@
-"""Convert shell patterns to regular expressions (RE2)."""
+"""Shell patterns: convert them to regular expressions (RE2), and explain those that match nothing."""
 
 from __future__ import annotations
 
+import difflib
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping, Sequence
+from fnmatch import fnmatchcase
 
 import re2
 
@@ -27,3 +29,18 @@ def _convert_set(characters: str) -> str:
     """Convert a glob's character set, such as a-z or !a-z, to a regular expression."""
     escaped = re.sub(r"([\\\[\]^:])", r"\\\1", characters.removeprefix("!"))
     return f"[^{escaped}]" if characters.startswith("!") else f"[{escaped}]"
+
+
+def unmatched(patterns: Iterable[str], names: Sequence[str], kind: str) -> str:
+    """Return an error for the first pattern that matches no name, with a suggestion; "" if all match. * always does."""
+    for pattern in patterns:
+        if pattern == "*" or any(fnmatchcase(name, pattern) for name in names):
+            continue
+
+        by_lower_case = {name.casefold(): name for name in names}
+        similar = difflib.get_close_matches(pattern.casefold(), by_lower_case, 1)
+        hint = (
+            f"did you mean {by_lower_case[similar[0]]}?" if similar else f"there are {', '.join(names[:20]) or 'none'}"
+        )
+        return f"{pattern} matches no {kind}: {hint}"
+    return ""

@@ -33,7 +33,9 @@ from zkdash.config.named_files import FileContents, LastValid, NamedFiles, read_
 from zkdash.config.options import read_section
 from zkdash.config.rules import RulesConfig, ZnodeRuleConfig, default_rule_settings, read_rules, read_znode_rules
 from zkdash.config.sections import SECTIONS, check_names, check_references, find_forms, is_valid_section
+from zkdash.config.selections import warn_of_surprising_selections
 from zkdash.config.store import ReplicasConfig, StoreConfig, find_state_folder, read_store
+from zkdash.config.tag_trust import mark_untrusted_clusters
 from zkdash.config.web import SharingConfig, WebConfig, read_sharing, read_web
 
 L = get_logger(__name__)
@@ -164,8 +166,9 @@ def _build_config(inputs: _Inputs, named_files: NamedFiles, running: Config | No
         for key, reason in kubernetes.ignored_changes.items():
             document.note_ignored_change("kubernetes", key, reason)
 
-    clusters = read_clusters(document, environ)
-    cluster_names = [cluster.name for cluster in clusters]
+    clusters = mark_untrusted_clusters(document, read_clusters(document, environ))
+    identities = [cluster.identity for cluster in clusters]
+    cluster_names = [name for cluster in clusters for name in (cluster.name, *cluster.former_names)]
     cluster_names.extend(_find_possible_cluster_names(document, inputs.cluster_arguments))
     check_references(document, cluster_names)
 
@@ -174,28 +177,32 @@ def _build_config(inputs: _Inputs, named_files: NamedFiles, running: Config | No
         defaults_for_trials=read_defaults_for_trials(document),
         web=read_web(document),
         store=running.store if running else read_store(document, environ),
-        access=read_access(document, cluster_names, running.access.users if running else None),
+        access=read_access(document, identities, cluster_names, running.access.users if running else None),
         sharing=read_sharing(document),
         masking=read_masking(document),
         alerts=_read_routes_again(document, running.alerts) if running else read_routes(document),
         alerting=read_section(document, "alerts", AlertingConfig),
         silences=read_silences(document),
-        rules=read_rules(document, cluster_names),
+        rules=read_rules(document, identities, cluster_names),
         znode_rules=read_znode_rules(document),
         folders=read_folder_configs(document, cluster_names),
         replicas=read_section(document, "replicas", ReplicasConfig),
         kubernetes=kubernetes,
         files=tuple(document.files),
         includes=document.includes,
-        warnings=tuple(dict.fromkeys(map(str, document.warnings))),
-        warning_places=tuple(dict.fromkeys(warning.where for warning in document.warnings)),
         asab=running.asab if running else read_asab_options(document),
     )
     if document.errors:
         raise ConfigError(_sort_errors(document), document.includes)
 
-    origin = Origin(partial(_build_config, inputs), document)
-    return replace(config, clusters=resolve_srv_records(clusters, inputs.dns), origin=origin)
+    warn_of_surprising_selections(document, config)
+    return replace(
+        config,
+        clusters=resolve_srv_records(clusters, inputs.dns),
+        warnings=tuple(dict.fromkeys(map(str, document.warnings))),
+        warning_places=tuple(dict.fromkeys(warning.where for warning in document.warnings)),
+        origin=Origin(partial(_build_config, inputs), document),
+    )
 
 
 def _read_routes_again(document: Document, running: Iterable[AlertConfig]) -> tuple[AlertConfig, ...]:

@@ -7,9 +7,8 @@ import re
 import stat
 import unicodedata
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import KW_ONLY, dataclass, field, replace
-from fnmatch import fnmatchcase
 from functools import partial
 from ipaddress import IPv4Network, IPv6Network
 from pathlib import Path
@@ -17,6 +16,9 @@ from typing import TypeAlias
 from urllib.parse import urlsplit
 
 from zkdash.common.files import write_file
+from zkdash.common.globs import unmatched
+from zkdash.common.selectors import ClusterSelector, get_selector, parse_selector
+from zkdash.common.tags import ClusterIdentity
 from zkdash.config import released, values
 from zkdash.config.cleaning import Form
 from zkdash.config.grammar import Item
@@ -98,7 +100,8 @@ class GrantConfig:
     """A `[grant:NAME]` section. Patterns are as in AlertConfig; `role` is viewer, operator, admin, or none to deny
     access.
 
-    `paths` are relative to the cluster's own path, without a slash at the end.
+    `paths` are relative to the cluster's own path, without a slash at the end. Permissions only know names, so
+    `further_names` are those that it covers by tags or renames, and a denial by tags has all `known_names`.
     """
 
     name: str
@@ -115,14 +118,35 @@ class GrantConfig:
     role: str = option("role", "viewer", lambda text: _parse_role(text.lower()))
     """viewer: read-only access. operator: may also acknowledge, silence and share. admin: may also read the audit log
     and revoke sessions, tokens and links. none: denies access to everything that this grant covers."""
-    clusters: tuple[str, ...] = option("clusters", "*", values.patterns)
-    """Clusters: names or patterns, separated by commas."""
+    clusters: tuple[str, ...] = option("clusters", "*", parse_selector)
+    """Clusters: names or patterns, separated by commas, or tags such as env=prod, team=payments."""
     paths: tuple[str, ...] = option("paths", "/", _parse_paths, form=Form.NAMES)
     """Only these znodes and their subtrees: paths, separated by commas or on lines of their own. Put a path with a
     comma, a space or a # between backticks."""
     unmask: bool = option("unmask", "no", yes_no)
     """Allow them to see masked values: yes or no."""
     unlikely: LegacyItems = ()
+    further_names: tuple[str, ...] = ()
+    known_names: frozenset[str] | None = None
+
+    @property
+    def selector(self) -> ClusterSelector:
+        return get_selector(self.clusters)
+
+    @property
+    def name_patterns(self) -> tuple[str, ...]:
+        """The names and patterns of all clusters that it covers now."""
+        return (*self.selector.name_patterns, *self.further_names)
+
+    def covers(self, cluster: ClusterIdentity) -> bool:
+        if self.role == "none":
+            return self.selector.matches_for_denial(cluster)
+        # Whoever renames dev-orders to prod-orders doesn't mean to leave it to those who have dev-*.
+        named_exactly = tuple(name for name in cluster.former_names if name in self.clusters)
+        return self.selector.matches_for_access(cluster._replace(former_names=named_exactly))
+
+    def covers_name(self, cluster: str) -> bool:
+        return get_selector(self.name_patterns).matches_name(cluster)
 
 
 @dataclass(frozen=True, slots=True)
@@ -187,6 +211,11 @@ class AccessConfig:
     """Every session ends after this time."""
     token_lifetime_s: float = option("token_lifetime", "365d", partial(values.seconds, low=DAY_S, high=3660 * DAY_S))
     """The maximum lifetime of an API token."""
+    trusts_included_tags: bool = option("trust_included_tags", "no", yes_no)
+    """Let the tags and former names in included files decide access: yes or no. Otherwise they grant nothing, make
+    nothing public, and every denial by tags covers their clusters. Only the main configuration can set this."""
+    trusts_kubernetes_tags: bool = option("trust_kubernetes_tags", "no", yes_no)
+    """The same for the tags that come from labels in Kubernetes."""
 
     @property
     def uses_groups(self) -> bool:
@@ -211,16 +240,19 @@ class AccessConfig:
 
     def limits_paths(self, cluster: str) -> bool:
         """Return whether a grant covers only some paths of a cluster, so that some users may see only part of it."""
-        for grant in self.grants:
-            if grant.paths != ("/",) and any(fnmatchcase(cluster, pattern) for pattern in grant.clusters):
-                return True
-        return False
+        return any(grant.paths != ("/",) and grant.covers_name(cluster) for grant in self.grants)
 
 
-def read_access(document: Document, clusters: Iterable[str], users: tuple[User, ...] | None = None) -> AccessConfig:
-    """Read the access settings. `clusters` are the names of all clusters. `users` stand in for the users file."""
+def read_access(
+    document: Document,
+    clusters: Sequence[ClusterIdentity],
+    possible_names: Iterable[str],
+    users: tuple[User, ...] | None = None,
+) -> AccessConfig:
+    """Read the access settings. A grant may refer to all `possible_names`. `users` stand in for the users file."""
     reader = SectionReader(document, "access", options_of(AccessConfig))
-    grants = tuple(_read_grant(document, section) for section in document.list_sections(GRANT_PREFIX))
+    sections = document.list_sections(GRANT_PREFIX)
+    grants = tuple(_resolve_clusters(_read_grant(document, section), clusters) for section in sections)
     config = AccessConfig(**reader.fields(AccessConfig), grants=grants)
 
     if config.sign_in == "proxy" and not config.proxies and not reader.has("proxy_addresses"):
@@ -235,10 +267,24 @@ def read_access(document: Document, clusters: Iterable[str], users: tuple[User, 
     else:
         config = replace(config, users_file=None)
 
-    cluster_names = list(dict.fromkeys(clusters))
+    cluster_names = list(dict.fromkeys(possible_names))
     for grant in grants:
         _warn_of_grant_without_effect(document, grant, config, cluster_names)
     return config
+
+
+def _resolve_clusters(grant: GrantConfig, clusters: Sequence[ClusterIdentity]) -> GrantConfig:
+    """Return a grant with the names that it covers now. Stored texts have former names, so these are among them."""
+    further_names = [
+        name for name in _list_names(filter(grant.covers, clusters)) if not grant.selector.matches_name(name)
+    ]
+    denies_by_tags = grant.role == "none" and grant.selector.has_tags
+    known_names = frozenset(_list_names(clusters)) if denies_by_tags else None
+    return replace(grant, further_names=tuple(further_names), known_names=known_names)
+
+
+def _list_names(clusters: Iterable[ClusterIdentity]) -> list[str]:
+    return [name for cluster in clusters for name in (cluster.name, *cluster.former_names)]
 
 
 def _warn_of_grant_without_effect(
@@ -254,7 +300,8 @@ def _warn_of_grant_without_effect(
         document.warn_of_section(section, advice)
         return
 
-    if advice := values.unmatched(grant.clusters or ("(empty)",), clusters, "cluster"):
+    name_patterns = grant.selector.name_patterns if grant.clusters else ("(empty)",)
+    if advice := unmatched(name_patterns, clusters, "cluster"):
         document.warning(section, "clusters", advice)
     if grant.groups and config.oidc is not None and not config.oidc.groups_claim:
         document.warning(section, "groups", "nobody is in these groups: set [access] groups_claim, which is empty")
@@ -262,10 +309,10 @@ def _warn_of_grant_without_effect(
         return  # only the users file lists all users and groups
 
     users = [config.normalize(user.name) for user in config.users]
-    if advice := values.unmatched(map(config.normalize, grant.users), users, "user"):
+    if advice := unmatched(map(config.normalize, grant.users), users, "user"):
         document.warning(section, "users", advice)
 
-    if advice := values.unmatched(map(config.normalize, grant.groups), _list_groups(config), "group"):
+    if advice := unmatched(map(config.normalize, grant.groups), _list_groups(config), "group"):
         document.warning(section, "groups", advice)
 
 
@@ -322,9 +369,8 @@ def _read_denial(reader: SectionReader, grant: GrantConfig) -> GrantConfig:
     }
 
     # What older versions read from these lines stays denied.
-    legacy_items = find_legacy_items(
-        reader, GRANT_LIST_TYPES | {"clusters": NameList(_parse_name)}, denied_by_key | {"clusters": grant.clusters}
-    )
+    list_types = GRANT_LIST_TYPES if grant.selector.has_tags else GRANT_LIST_TYPES | {"clusters": NameList(_parse_name)}
+    legacy_items = find_legacy_items(reader, list_types, denied_by_key | {"clusters": grant.clusters})
     return replace(
         grant,
         users=denied_by_key["users"],

@@ -13,6 +13,7 @@ from typing import Protocol
 from zkdash.common import plugins
 from zkdash.common.clock import now_ms
 from zkdash.common.parsing import AmbiguousTime, describe_ambiguity, parse_datetime, to_ms
+from zkdash.common.selectors import ClusterSelector, get_selector, parse_required_selector, parse_selector
 from zkdash.config import values
 from zkdash.config.cleaning import Form
 from zkdash.config.ini import Document
@@ -114,13 +115,6 @@ def _parse_triggers(text: str) -> frozenset[str]:
     return frozenset(triggers)
 
 
-def _parse_cluster_patterns(text: str) -> tuple[str, ...]:
-    patterns = tuple(dict.fromkeys(values.words(text)))
-    if not patterns:
-        raise ValueError("write names of clusters, or * for all")
-    return patterns
-
-
 _parse_labels = values.lines(values.one_line)
 
 
@@ -163,9 +157,9 @@ class AlertConfig:
     """What to notify about: LOST (the cluster is lost, or has never been reachable), CRITICAL (any other critical
     alert, such as no-leader), RECOVERED (it has recovered), warning or info (any alert of this severity), and
     names or patterns of rules such as suspended, server-* or *."""
-    clusters: tuple[str, ...] = option("clusters", "*", _parse_cluster_patterns)
+    clusters: tuple[str, ...] = option("clusters", "*", parse_required_selector)
     """Names of clusters, or patterns with * and ?, separated by commas. Each must match at least one cluster, so that a
-    typo can't suppress alerts; only * may match none."""
+    typo can't suppress alerts; only * may match none. Or tags, such as env=prod, team=payments."""
     labels: tuple[str, ...] = option("label", "", _parse_labels, form=Form.TEXT)
     """Only clusters with these labels: patterns, one per line. Empty: any."""
     severities: frozenset[str] = option("severity", "", _parse_severities)
@@ -196,6 +190,10 @@ class AlertConfig:
     _certificate_hashes: tuple[int, ...] = field(default=(), repr=False)
     """Makes a route differ when its ca, cert or key is replaced. The underscore keeps it out of orjson's output, and
     thus of the comparison of replicas, which may each have their own certificate."""
+
+    @property
+    def selector(self) -> ClusterSelector:
+        return get_selector(self.clusters, self.labels)
 
     @property
     def notifies_firing(self) -> bool:
@@ -353,8 +351,8 @@ class SilenceConfig:
     """
 
     name: str
-    clusters: tuple[str, ...] = option("clusters", "", values.patterns)
-    """Clusters: names or patterns, separated by commas. Empty: any."""
+    clusters: tuple[str, ...] = option("clusters", "", parse_selector)
+    """Clusters: names or patterns, separated by commas, or tags such as env=prod, team=payments. Empty: any."""
     rules: tuple[str, ...] = option("rules", "", values.patterns)
     """Rules: names or patterns. Empty: any."""
     severities: tuple[str, ...] = option("severity", "", lambda text: tuple(sorted(_parse_severities(text))))

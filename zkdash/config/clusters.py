@@ -13,6 +13,7 @@ from pathlib import Path
 
 from zkdash.common import plugins
 from zkdash.common.paths import is_within
+from zkdash.common.tags import ClusterIdentity, Tags, check_tags, parse_tags
 from zkdash.config import grammar, values
 from zkdash.config.cleaning import Form
 from zkdash.config.connection_strings import ConnectionString, parse_connection_string, split_servers_and_path
@@ -173,6 +174,10 @@ def _split_user_and_password(text: str) -> tuple[str, str]:
     return user, password
 
 
+def _parse_names(text: str) -> tuple[str, ...]:
+    return tuple(dict.fromkeys(map(values.name, values.words(text))))
+
+
 _parse_session_timeout = partial(values.seconds, low=1, high=HOUR_S)
 
 
@@ -210,7 +215,7 @@ class ClusterConfig:
     that check is off. `applications` are the configured (type, path) pairs; None turns the search for applications off.
     `record` are the subtrees whose changes are recorded: with watches, or if `observer` isn't None, by connecting as an
     observer to these quorum ports (if empty, those in the ensemble's own configuration). `srv` is the name of the SRV
-    records that list the servers, or "".
+    records that list the servers, or "". For `is_trusted`, see tag_trust.py.
     """
 
     name: str
@@ -238,6 +243,12 @@ class ClusterConfig:
     """zkdash shows only the subtree of this znode. It never creates the znode."""
     label: str = combined(Option("label", "", values.one_line), default="")
     """A label for the cluster, shown beside its name. Clusters don't inherit it."""
+    tags: Tags = combined(Option("tags", "", parse_tags), default=())
+    """Tags to select and group clusters by, such as env=prod, region=eu, team=payments. A cluster also has those in
+    [zookeeper], unless it sets the same key. See docs/reference/selectors.md."""
+    former_names: tuple[str, ...] = combined(Option("former_name", "", _parse_names), default=())
+    """The name that the cluster had before, or several. It keeps its history, alerts, silences and links, and the old
+    URLs redirect. Clusters don't inherit it."""
     runbook: str = option("runbook", "", partial(values.url_template, cluster="cluster"), unset="")
     """A page about what to do in an outage, such as https://wiki.example.com/zookeeper/{cluster}. The cluster's page
     and messages about it link to it. {cluster} stands for its name."""
@@ -302,6 +313,17 @@ class ClusterConfig:
     QuorumLearner of their JAAS file."""
     section: str = ""
     srv: str = ""
+    is_trusted: bool = True
+
+    @property
+    def identity(self) -> ClusterIdentity:
+        return ClusterIdentity(self.name, self.label or self.name, self.tags, self.former_names, self.is_trusted)
+
+    def is_watched_like(self, other: ClusterConfig) -> bool:
+        """Return whether they differ at most in their label, tags and former names, which no connection depends on."""
+        return self is other or other == replace(
+            self, label=other.label, tags=other.tags, former_names=other.former_names, is_trusted=other.is_trusted
+        )
 
     @property
     def runbook_url(self) -> str:
@@ -389,7 +411,24 @@ def read_clusters(document: Document, environ: Mapping[str, str]) -> tuple[Clust
     are_all_valid = len(clusters) == len(clusters_or_none)
     if are_all_valid and not any(cluster.tls or cluster.observer_tls for cluster in clusters):
         _reject_unused_tls_options(defaults)
+    _check_former_names(document, clusters)
     return tuple(_share_admin_urls(document, clusters))
+
+
+def _check_former_names(document: Document, clusters: Collection[ClusterConfig]) -> None:
+    """Note an error for each former name that is in use, or that two clusters claim."""
+    if document.has(DEFAULTS, "former_name") and not any(cluster.section == DEFAULTS for cluster in clusters):
+        document.error(DEFAULTS, "former_name", f"write it in the [{CLUSTER_PREFIX}NAME] of the renamed cluster")
+
+    names = {cluster.name for cluster in clusters}
+    successor_by_name: dict[str, str] = {}
+    for cluster in clusters:
+        for name in cluster.former_names:
+            successor = successor_by_name.setdefault(name, cluster.name)
+            if name in names:
+                document.error(cluster.section, "former_name", f"{name} is in use, so it can't be a former name")
+            elif successor != cluster.name:
+                document.error(cluster.section, "former_name", f"{name} is already a former name of {successor}")
 
 
 def read_defaults_for_trials(document: Document) -> ClusterConfig:
@@ -562,6 +601,8 @@ def _read_cluster(reader: SectionReader, *, needs_servers: bool = True) -> Clust
         srv=next((host for host, _ in servers if values.is_srv(host)), ""),
         section=reader.section,
         label=reader.own().read("label"),
+        tags=_read_tags(reader),
+        former_names=reader.own().read("former_name"),
         tls=tls if reader.read("tls") else None,
         observer_tls=tls if reader.read("observer_tls") else None,
         session_timeout_s=reader.read_either("session_timeout", "timeout"),
@@ -579,6 +620,16 @@ def _read_cluster(reader: SectionReader, *, needs_servers: bool = True) -> Clust
     if config.applications is None:  # app = off
         return replace(config, applications_every_s=0.0)
     return config
+
+
+def _read_tags(reader: SectionReader) -> Tags:
+    """Return the tags in [zookeeper], with a cluster's own in place of those with the same key."""
+    inherited = SectionReader(reader.document, DEFAULTS, OPTIONS).read("tags")
+    try:
+        return check_tags((dict(inherited) | dict(reader.read("tags"))).items())
+    except ValueError as error:
+        reader.error("tags", str(error))
+        return ()
 
 
 def _check_admin_urls(reader: SectionReader, config: ClusterConfig) -> None:

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import enum
 import re
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
 from functools import cache, partial
 
 import re2
 
 from zkdash.common.plugins import load_rule_options
+from zkdash.common.selectors import ClusterSelector, get_selector, parse_required_selector, parse_selector
+from zkdash.common.tags import ClusterIdentity
 from zkdash.config import values
 from zkdash.config.cleaning import QUOTES_STAY, Form
 from zkdash.config.ini import Document
@@ -21,6 +23,10 @@ MAX_FOR_S = 86_400.0
 ZNODE_RULE_PREFIX = "rule:"
 ZNODE_RULE = "znode"
 """The rule name in events of all `[rule:NAME]` sections; their subject starts with NAME."""
+
+
+CLUSTERS_OPTION = Option("clusters", "*", parse_required_selector)
+"""Makes a [rules:NAME] apply to these clusters, and not to the one called NAME."""
 
 
 class Unit(enum.StrEnum):
@@ -90,29 +96,48 @@ class ZnodeCondition:
 
 @dataclass(frozen=True, slots=True)
 class RulesConfig:
-    """The settings of each rule (None: off): the `common` ones, and those of `clusters` with their own section."""
+    """The settings of each rule (None: off): the `common` ones, and those of `clusters` that a section covers.
+
+    `selectors` has the option clusters of each [rules:NAME] that sets it.
+    """
 
     common: Mapping[str, RuleConfig | None]
     clusters: Mapping[str, Mapping[str, RuleConfig | None]]
+    selectors: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
 
     def for_cluster(self, cluster: str) -> Mapping[str, RuleConfig | None]:
         return self.clusters.get(cluster, self.common)
 
 
-def read_rules(document: Document, clusters: Iterable[str]) -> RulesConfig:
-    """Read `[rules]` and all `[rules:CLUSTER]` sections. `clusters` are the names of all configured clusters."""
-    names = list(dict.fromkeys(clusters))
-    options = list_section_options()
+def read_rules(document: Document, clusters: Sequence[ClusterIdentity], possible_names: Iterable[str]) -> RulesConfig:
+    """Read `[rules]` and all `[rules:NAME]` sections. One without clusters is named after one of `possible_names`."""
+    names = list(dict.fromkeys(possible_names))
+
+    @cache
+    def read_settings(*section_names: str) -> dict[str, RuleConfig | None]:
+        section, *parents = [*(f"{RULES_SECTION}:{name}" for name in section_names), RULES_SECTION]
+        return _read_rule_settings(SectionReader(document, section, list_section_options(), *parents))
 
     by_cluster = {}
+    selectors = {}
     for section in document.list_sections(f"{RULES_SECTION}:"):
         name = section.partition(":")[2]
-        if name not in names:
+        settings = read_settings(name)
+        if "clusters" in document.section(section):
+            selectors[name] = SectionReader(document, section, [CLUSTERS_OPTION]).read("clusters")
+        elif name in names:
+            by_cluster[name] = settings
+        else:
             document.error(section, "", f"cluster {name} not found; configured: {', '.join(names[:20]) or 'none'}")
-        by_cluster[name] = _read_rule_settings(SectionReader(document, section, options, RULES_SECTION))
+    if "clusters" in document.section(RULES_SECTION):
+        document.error(RULES_SECTION, "clusters", f"this section is for all clusters: write [{RULES_SECTION}:NAME]")
 
-    common = _read_rule_settings(SectionReader(document, RULES_SECTION, options))
-    return RulesConfig(common, by_cluster)
+    for cluster in clusters:
+        own_sections = [name for name in (cluster.name, *cluster.former_names) if name in by_cluster]
+        last_first = [name for name in reversed(selectors) if get_selector(selectors[name]).matches(cluster)]
+        if own_sections or last_first:
+            by_cluster[cluster.name] = read_settings(*own_sections, *last_first)
+    return RulesConfig(read_settings(), by_cluster, selectors)
 
 
 def _read_rule_settings(reader: SectionReader) -> dict[str, RuleConfig | None]:
@@ -225,12 +250,16 @@ class ZnodeRuleConfig:
     condition: ZnodeCondition = option("when", "missing", parse_znode_condition)
     """missing, exists, changed (in the last 5 minutes), znodes < 2 (fewer than that match the path), children < 2,
     children > 1000, age > 1h (since its data was changed), or data matches EXPRESSION (RE2)."""
-    clusters: tuple[str, ...] = option("clusters", "*", values.patterns, unset=("*",))
-    """Clusters: names or patterns, separated by commas."""
+    clusters: tuple[str, ...] = option("clusters", "*", parse_selector, unset=("*",))
+    """Clusters: names or patterns, separated by commas, or tags such as env=prod, team=payments."""
     severity: str = option("severity", "warning", values.one_of("critical", "warning", "info"))
     """critical, warning or info."""
     for_s: float = option("for", "0", partial(values.seconds, low=0, high=MAX_FOR_S))
     """How long this must last: 30s, 5m, 1h."""
+
+    @property
+    def selector(self) -> ClusterSelector:
+        return get_selector(self.clusters)
 
 
 def read_znode_rules(document: Document) -> tuple[ZnodeRuleConfig, ...]:

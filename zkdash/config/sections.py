@@ -7,6 +7,8 @@ import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
+from zkdash.common.globs import unmatched
+from zkdash.common.selector_syntax import has_tag_syntax
 from zkdash.config import alerts, values
 from zkdash.config.access import AccessConfig, GrantConfig
 from zkdash.config.alerts import (
@@ -25,7 +27,7 @@ from zkdash.config.ini import Document
 from zkdash.config.kubernetes import KubernetesConfig
 from zkdash.config.masking import MaskingConfig
 from zkdash.config.options import Option, list_keys, options_of
-from zkdash.config.rules import ZNODE_RULE, ZnodeRuleConfig, list_section_options, rule_options
+from zkdash.config.rules import CLUSTERS_OPTION, ZNODE_RULE, ZnodeRuleConfig, list_section_options, rule_options
 from zkdash.config.store import ReplicasConfig, StoreConfig
 from zkdash.config.web import SharingConfig, StatusConfig, WebConfig
 
@@ -139,6 +141,8 @@ def _list_options(section: str, settings: Mapping[str, str | None]) -> tuple[Opt
 
     kind = find_section_kind(section)
     options = SECTIONS[kind].options
+    if kind == "rules":
+        return (*options, CLUSTERS_OPTION)
     if kind == "alert:NAME" and has_unavailable_notifier(settings):
         unknown_keys = settings.keys() - list_keys(options)
         return options + tuple(Option(key, "", str, secret=True) for key in unknown_keys)
@@ -154,13 +158,13 @@ def check_references(document: Document, clusters: Iterable[str]) -> None:
     """Add an error for each name of a cluster or rule in [alert:NAME] that matches nothing.
 
     Elsewhere, and for labels, that's a warning, because the cluster may have been removed, or be added later.
-    [grant:NAME] has its own warnings. `clusters` are the names of all configured clusters.
+    [grant:NAME] and tags have their own warnings. `clusters` are the names of all configured clusters.
     """
     cluster_names = list(dict.fromkeys(clusters))
     labels = _list_cluster_labels(document)
     for section, settings in document.values.items():
         kind = find_section_kind(section)
-        if kind not in ("alert:NAME", "silence:NAME", "status:NAME", "rule:NAME"):
+        if kind not in ("alert:NAME", "silence:NAME", "status:NAME", "rule:NAME", "rules"):
             continue
 
         if not document.has("kubernetes", "labels"):
@@ -185,18 +189,19 @@ def _find_unmatched_names(settings: Mapping[str, str | None], clusters: list[str
     """Yield the key and a message for each pattern in a section that matches no cluster or rule."""
     rules = [*rule_options(), *alerts.STATE_RULES, ZNODE_RULE]
 
-    for pattern in values.words(settings.get("clusters") or ""):
-        if message := values.unmatched([pattern], clusters, "cluster"):
+    selector = settings.get("clusters") or ""
+    for pattern in [] if has_tag_syntax(selector) else values.words(selector):
+        if message := unmatched([pattern], clusters, "cluster"):
             yield "clusters", message
 
     for pattern in values.words(settings.get("rules") or ""):
-        if message := values.unmatched([pattern], rules, "rule"):
+        if message := unmatched([pattern], rules, "rule"):
             yield "rules", message
 
     for pattern in values.words(settings.get("on") or ""):
         if not pattern.islower():
             continue  # the option's parser checks LOST and the like
-        if message := values.unmatched([pattern], [*rules, *alerts.NON_RULE_TRIGGERS], "rule"):
+        if message := unmatched([pattern], [*rules, *alerts.NON_RULE_TRIGGERS], "rule"):
             yield "on", message
 
 
@@ -204,14 +209,14 @@ def _split_and_check_labels(document: Document, section: str, labels: list[str])
     """Warn of a label that no cluster has. A line may list several, unless it's itself a label."""
     settings = document.values[section]
     lines = [line for line in (settings.get("label") or "").split("\n") if line]
-    if not values.unmatched(lines, labels, "label"):
+    if not unmatched(lines, labels, "label"):
         return
 
     # A line that is no cluster's label may be a list of labels.
     parts = []
     for line in lines:
         parts += [part for part in re.split(r"[\s\"']*[,;][\s\"']*", line) if part]
-    if message := values.unmatched(parts, labels, "label"):
+    if message := unmatched(parts, labels, "label"):
         document.warning(section, "label", message)
         parts += lines  # a cluster that comes later may have the whole line as its label
     settings["label"] = "\n".join(parts)

@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 import contextlib
-import difflib
 import ipaddress
 import math
 import re
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from fnmatch import fnmatchcase
+from collections.abc import Callable, Iterator
 from typing import TypeVar
 from urllib.parse import urlsplit
 
@@ -384,20 +382,5 @@ def admin_urls(text: str) -> tuple[str, ...]:
 
 
 def patterns(text: str) -> tuple[str, ...]:
-    """Parse a list of shell patterns for names without spaces, such as those of clusters, and remove duplicates."""
+    """Parse a list of shell patterns for names without spaces, such as those of rules, and remove duplicates."""
     return tuple(dict.fromkeys(map(one_line, words(text))))
-
-
-def unmatched(patterns: Iterable[str], names: Sequence[str], kind: str) -> str:
-    """Return an error for the first pattern that matches no name, with a suggestion; "" if all match. * always does."""
-    for pattern in patterns:
-        if pattern == "*" or any(fnmatchcase(name, pattern) for name in names):
-            continue
-
-        by_lower_case = {name.casefold(): name for name in names}
-        similar = difflib.get_close_matches(pattern.casefold(), by_lower_case, 1)
-        hint = (
-            f"did you mean {by_lower_case[similar[0]]}?" if similar else f"there are {', '.join(names[:20]) or 'none'}"
-        )
-        return f"{pattern} matches no {kind}: {hint}"
-    return ""

@@ -8,6 +8,8 @@ from functools import partial
 from pathlib import Path
 from urllib.parse import urlsplit
 
+from zkdash.common.selectors import get_selector, parse_selector
+from zkdash.common.tags import ClusterIdentity
 from zkdash.config import values
 from zkdash.config.ini import Document
 from zkdash.config.options import SectionReader, option, options_of, path, read_section
@@ -180,14 +182,18 @@ class StatusConfig:
     """A `[status:NAME]` section: a status page for these clusters (patterns as in AlertConfig)."""
 
     name: str
-    clusters: tuple[str, ...] = option("clusters", "", values.patterns)
-    """Clusters: names or patterns, separated by commas. Required."""
+    clusters: tuple[str, ...] = option("clusters", "", parse_selector)
+    """Clusters: names or patterns, separated by commas, or tags such as env=prod, team=payments. Required."""
     title: str = option("title", "", values.one_line)
     """The title of the page. Empty: NAME."""
     hostnames: bool = option("hostnames", "no", yes_no)
     """Show the host names of affected servers: yes or no."""
     public: bool = option("public", "no", yes_no)
     """Show it to anyone who can reach zkdash, even without sign-in: yes or no."""
+
+    def shows(self, cluster: ClusterIdentity) -> bool:
+        selector = get_selector(self.clusters)
+        return selector.matches_for_access(cluster) if self.public else selector.matches(cluster)
 
 
 @dataclass(frozen=True, slots=True)

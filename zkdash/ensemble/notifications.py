@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Collection
-from fnmatch import fnmatchcase
 
 from zkdash.config.access import AccessConfig
 
@@ -21,12 +20,8 @@ def may_send_names(access: AccessConfig, clusters: Collection[str]) -> bool:
         return True
 
     for grant in access.grants:
-        granted_clusters = {name for name in cluster_names if _matches_any_pattern(name, grant.clusters)}
+        granted_clusters = set(filter(grant.covers_name, cluster_names))
         grants_only_some = granted_clusters and granted_clusters != cluster_names
         if grants_only_some:
             return False
     return True
-
-
-def _matches_any_pattern(cluster: str, patterns: Collection[str]) -> bool:
-    return any(fnmatchcase(cluster, pattern) for pattern in patterns)

@@ -50,8 +50,8 @@ async def read_maintenance(
     sources: Sources, clusters: Collection[str], since: int, until: int
 ) -> dict[str, list[Maintenance]]:
     """Return the planned maintenance of each cluster that overlaps a window (UTC ms)."""
-    label_by_cluster = {cluster: sources.alerts.names.label(cluster) for cluster in clusters}
-    return list_maintenance(await sources.alerts.find_maintenance_since(since), label_by_cluster, since, until)
+    identities = list(map(sources.alerts.names.identify, clusters))
+    return list_maintenance(await sources.alerts.find_maintenance_since(since), identities, since, until)
 
 
 async def add_other_clusters(sources: Sources, evidence: Evidence) -> Evidence:

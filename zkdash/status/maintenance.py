@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 
 from zkdash.alerts.silences import Silence
 from zkdash.common.spans import DAY_MS
+from zkdash.common.tags import ClusterIdentity
 from zkdash.status.uptime import Period, merge_periods
 
 _LONGEST_WINDOW_MS = 7 * DAY_MS
@@ -24,17 +25,16 @@ class Maintenance:
 
 
 def list_maintenance(
-    silences: Iterable[Silence], label_by_cluster: Mapping[str, str], since: int, until: int
+    silences: Iterable[Silence], clusters: Collection[ClusterIdentity], since: int, until: int
 ) -> dict[str, list[Maintenance]]:
     """Return the occurrences that overlap a window, for each of the clusters."""
-    maintenance_by_cluster: dict[str, list[Maintenance]] = {cluster: [] for cluster in label_by_cluster}
+    maintenance_by_cluster: dict[str, list[Maintenance]] = {cluster.name: [] for cluster in clusters}
     for silence in silences:
         if not silence.is_maintenance:
             continue
         occurrences = _list_occurrences(silence, since, until)
-        for cluster, label in label_by_cluster.items():
-            if silence.matchers.matches_cluster(cluster, label):
-                maintenance_by_cluster[cluster] += occurrences
+        for name in silence.matchers.selector.select(clusters):
+            maintenance_by_cluster[name] += occurrences
     return maintenance_by_cluster
 
 

@@ -164,18 +164,17 @@ class ClusterContainer(ZooKeeperContainer):
         self.connection = self.ZooKeeper.Client.connection
 
     def apply_if_only_label_changed(self, config: ClusterConfig) -> bool:
-        """Apply the new configuration if only the label has changed. Return whether it was applied."""
-        only_label_differs = config != self.config and config == replace(self.config, label=config.label)
-        if not only_label_differs:
+        """Apply the new configuration if only the label, tags or former names differ. Return whether it was."""
+        if config == self.config or not self.config.is_watched_like(config):
             return False
         self.config = config
         self.label = config.label or config.name
         return True
 
     def apply_if_only_credentials_changed(self, config: ClusterConfig) -> None:
-        """Take over new credentials without a change of the state, unless more than they and the label differ."""
+        """Take over new credentials without a change of the state, unless the connection differs otherwise."""
         updated = replace(self.config, auth=config.auth, sasl=config.sasl, observer_sasl=config.observer_sasl)
-        if updated != self.config and config == replace(updated, label=config.label):
+        if updated != self.config and updated.is_watched_like(config):
             self.config = updated
             self.connection.use_credentials(config.auth, config.sasl)
 

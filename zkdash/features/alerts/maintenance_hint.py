@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Set
-from fnmatch import fnmatchcase
+from collections.abc import Sequence
 
 from aiohttp import web
 from markupsafe import Markup
@@ -12,7 +11,7 @@ from markupsafe import Markup
 from zkdash.access.permissions import find_reason_against_silencing
 from zkdash.access.sharing import ShareLink
 from zkdash.alerts.silences import Matchers
-from zkdash.config.web import StatusConfig
+from zkdash.common.tags import ClusterIdentity
 from zkdash.store.errors import StoreUnavailable
 from zkdash.web.core import SHARE_LINKS, ZKDASH
 from zkdash.web.core.permissions import get_permissions, require_person
@@ -26,28 +25,24 @@ _TEAM_VIEWS_TIMEOUT_S = 1.0
 async def render_maintenance_hint(request: web.Request, matchers: Matchers) -> Markup:
     """Return the hint for a maintenance with these filters; nothing unless the user can create it for a cluster."""
     dashboard = request.app[ZKDASH]
-    clusters = {each.name for each in visible_to(request).clusters if matchers.matches_cluster(each.name, each.label)}
+    clusters = list(filter(matchers.selector.matches, visible_to(request).clusters.identities()))
     if matchers.is_empty or not clusters or find_reason_against_silencing(get_permissions(request), matchers.clusters):
         return Markup()
 
+    names = {cluster.name for cluster in clusters}
+    pages = [page for page in dashboard.config.sharing.statuses if any(map(page.shows, clusters))]
     team_views = await _find_team_views(request, clusters)
     return fragment(
         "alerts/_maintenance_hint.html",
-        page_titles=[page.title or page.name for page in dashboard.config.sharing.statuses if _shows(page, clusters)],
+        page_titles=[page.title or page.name for page in pages],
         team_views=team_views,
         team_view_titles=[view.title for view in team_views or () if _may_know_title(request, view)],
         is_of_whole_cluster=matchers.matches_every_problem,
-        leaves_out_neighbours=any(
-            not clusters.issuperset(dashboard.clusters.on_same_ensemble(name)) for name in clusters
-        ),
+        leaves_out_neighbours=any(not names.issuperset(dashboard.clusters.on_same_ensemble(name)) for name in names),
     )
 
 
-def _shows(page: StatusConfig, clusters: Set[str]) -> bool:
-    return any(fnmatchcase(cluster, pattern) for cluster in clusters for pattern in page.clusters)
-
-
-async def _find_team_views(request: web.Request, clusters: Set[str]) -> list[ShareLink] | None:
+async def _find_team_views(request: web.Request, clusters: Sequence[ClusterIdentity]) -> list[ShareLink] | None:
     """Return the team views that include one of the clusters; None if the database can't be read."""
     if SHARE_LINKS not in request.app:
         return []
@@ -56,9 +51,8 @@ async def _find_team_views(request: web.Request, clusters: Set[str]) -> list[Sha
             views = await request.app[SHARE_LINKS].list_team_views()
     except (StoreUnavailable, TimeoutError):
         return None
-    return [
-        view for view in views if view.team_scope and not clusters.isdisjoint(view.team_scope.list_clusters(clusters))
-    ]
+    names = {cluster.name for cluster in clusters}
+    return [view for view in views if view.team_scope and not names.isdisjoint(view.team_scope.list_clusters(clusters))]
 
 
 def _may_know_title(request: web.Request, view: ShareLink) -> bool:

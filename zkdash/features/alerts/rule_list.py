@@ -5,12 +5,11 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
-from fnmatch import fnmatchcase
+from dataclasses import dataclass, replace
 
 from aiohttp import web
 
-from zkdash.alerts.incidents import NO_ANSWER, SUSPENDED, ClusterLookup, Incident
+from zkdash.alerts.incidents import NO_ANSWER, SUSPENDED, Incident
 from zkdash.alerts.planner import route_matches_cluster, route_matches_incident
 from zkdash.common.clock import format_duration
 from zkdash.common.events import NO_ANSWER_S, Cause, Severity
@@ -93,7 +92,7 @@ class RuleList:
         self._config = visible.unfiltered.config
         self._clusters = visible.clusters.names()
         # Without the other paths of an ensemble, which may be hidden and have their own routes.
-        self._lookup = ClusterLookup(label=visible.clusters.label)
+        self._lookup = replace(visible.alerts.names_of_clusters, clusters_on_same_ensemble=lambda name: (name,))
         self._routes = visible.alerts.routes()
         self._clusters_by_route = {
             route.name: {name for name in self._clusters if route_matches_cluster(route, self._lookup, name)}
@@ -139,11 +138,7 @@ class RuleList:
 
     def _build_znode_row(self, rule: ZnodeRuleConfig) -> RuleRow | None:
         """Its name and path may be of any of its clusters. Users who don't see all of those only see it firing."""
-        clusters = {
-            name
-            for name in self._visible.unfiltered.clusters.names()
-            if any(fnmatchcase(name, pattern) for pattern in rule.clusters)
-        }
+        clusters = set(rule.selector.select(cluster.config.identity for cluster in self._visible.unfiltered.clusters))
         firing = [
             alert for alert in self._alerts if alert.rule == ZNODE_RULE and alert.subject.partition(" ")[0] == rule.name
         ]

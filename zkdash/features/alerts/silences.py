@@ -15,6 +15,7 @@ from zkdash.access.permissions import Person, find_reason_against_silencing
 from zkdash.alerts.silences import MAX_PATTERNS, MAX_TEXT_LENGTH, Matchers, Silence, SilenceDraft, SilenceSource
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Severity
+from zkdash.common.selector_syntax import has_tag_syntax
 from zkdash.common.spans import parse_spans_ms
 from zkdash.common.words import capitalise
 from zkdash.config.windows import add_missing_zones
@@ -39,6 +40,7 @@ from zkdash.web.core.forms import InvalidFields, as_conflict, read_form, read_te
 from zkdash.web.core.permissions import get_permissions, require_person, safe_return_url
 from zkdash.web.core.query import Query, check_for_unknown_parameters, find_by_id
 from zkdash.web.core.rendering import fragment, is_partial, render
+from zkdash.web.core.selectors import read_selector_field
 from zkdash.web.core.urls import url_for_silence
 from zkdash.web.core.visibility import visible_to
 
@@ -116,7 +118,10 @@ async def show_form(request: web.Request) -> web.Response:
 def _read_form_from_url(request: web.Request) -> SilenceForm:
     query = Query(request, _FORM_FIELDS)
     typed = {name: query.text(name) for name in _FORM_FIELDS if name not in MATCHER_FIELDS}
-    return SilenceForm(typed | {name: ", ".join(query.texts(name)) for name in MATCHER_FIELDS})
+    lists = {name: ", ".join(query.texts(name)) for name in MATCHER_FIELDS}
+    if has_tag_syntax(lists["clusters"]):
+        lists["clusters"] = ", ".join(query.fields()["clusters"])  # a regular expression may contain a comma
+    return SilenceForm(typed | lists)
 
 
 async def _render_form(request: web.Request, form: SilenceForm, *, error_status: int = 400) -> web.Response:
@@ -171,7 +176,7 @@ async def show_preview(request: web.Request) -> web.Response:
 
 async def _render_preview(request: web.Request, form: SilenceForm) -> Markup:
     matches = escape(form.describe_matches(request))
-    if form.is_maintenance:
+    if form.is_maintenance and not form.has_unreadable_clusters:
         matches += await render_maintenance_hint(request, form.parse_matchers())
     if not any(form.typed[name] for name in SCHEDULE_FIELDS):
         return matches
@@ -260,6 +265,11 @@ class SilenceForm:
     def is_maintenance(self) -> bool:
         return self.typed["maintenance"] == "yes"
 
+    @property
+    def has_unreadable_clusters(self) -> bool:
+        """Whether the matchers lack what was entered for clusters, and would therefore match all."""
+        return has_tag_syntax(self.typed["clusters"]) and not self.parse_matchers().clusters
+
     def to_draft(self, by: str) -> SilenceDraft | None:
         """Return the silence described by the form, or None if there are errors."""
         matchers = self.parse_matchers()
@@ -280,6 +290,8 @@ class SilenceForm:
     def describe_matches(self, request: web.Request) -> str:
         """Describe the current matches of the entered filters in a sentence, or return "" without filters."""
         matchers = self.parse_matchers()
+        if self.has_unreadable_clusters:
+            return self.problems["clusters"]
         if matchers.is_empty:
             return ""
         return preview_silence(matchers, visible_to(request).clusters, request.app[ZKDASH])
@@ -289,7 +301,10 @@ class SilenceForm:
 
     def _parse_patterns(self, name: str) -> tuple[str, ...]:
         text = read_text_field(self.typed, name, _MAX_LIST_LENGTH, self.problems)
-        patterns = tuple(dict.fromkeys(part.strip() for part in text.split(",") if part.strip()))
+        if name == "clusters":
+            patterns = read_selector_field(text, name, self.problems)
+        else:
+            patterns = tuple(dict.fromkeys(part.strip() for part in text.split(",") if part.strip()))
         if len(patterns) > MAX_PATTERNS:
             self.problems[name] = f"Too many patterns ({len(patterns)}); at most {MAX_PATTERNS} are allowed."
         return patterns
@@ -350,6 +365,8 @@ def parse_json_matchers(fields: Any, errors: dict[str, str]) -> Matchers:
                 f"matchers.{name} must be a list of at most {MAX_PATTERNS} strings "
                 f"of 1 to {MAX_PATTERN_LENGTH} characters."
             )
+        elif name == "clusters" and any(map(has_tag_syntax, patterns)):
+            patterns_by_field[name] = read_selector_field(", ".join(patterns), "matchers.clusters", errors)
         else:
             patterns_by_field[name] = tuple(dict.fromkeys(patterns))
 

@@ -10,10 +10,10 @@ import hashlib
 import json
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
-from fnmatch import fnmatchcase
 
 from zkdash.access.permissions import Grant, Permissions, Role
 from zkdash.alerts.incidents import Incident
+from zkdash.common.tags import ClusterIdentity
 from zkdash.config.web import StatusConfig
 from zkdash.features.notes import queries
 from zkdash.features.notes.model import Destination, InternalNote, Note, PublicNote
@@ -84,8 +84,9 @@ def list_choices(dashboard: Dashboard, alert: Incident, clusters: Iterable[str])
 
 def find_status_pages(dashboard: Dashboard, cluster: str) -> list[StatusConfig]:
     """Return the status pages that show a cluster."""
-    pages = dashboard.config.sharing.statuses
-    return [page for page in pages if any(fnmatchcase(cluster, pattern) for pattern in page.clusters)]
+    watched = dashboard.clusters.get(cluster)
+    identity = watched.config.identity if watched else ClusterIdentity(cluster, is_trusted=False)
+    return [page for page in dashboard.config.sharing.statuses if page.shows(identity)]
 
 
 async def read_public_notes(dashboard: Dashboard, alert_ids: Collection[int]) -> dict[int, list[ScopedNote]]:
@@ -146,5 +147,5 @@ def _narrow_to_author(dashboard: Dashboard, note: Note, clusters: Sequence[str],
     permissions = dashboard.access.permissions(note.by, groups or ())
     grants = [grant for grant in permissions.grants if grant.gives_at_least(role)]
     if groups is None:  # only the users file tells somebody's groups
-        grants += [Grant(grant.name, role, clusters=grant.clusters) for grant in config.grants if grant.groups]
+        grants += [Grant(grant.name, role, clusters=grant.name_patterns) for grant in config.grants if grant.groups]
     return list(filter(Permissions(frozenset(grants)).sees_cluster, clusters)) or list(clusters)

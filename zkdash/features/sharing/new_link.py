@@ -14,6 +14,7 @@ from zkdash.access.permissions import Person, Role, covers, restrict_to_scope
 from zkdash.access.sharing import NewShareLink, TeamScope
 from zkdash.common.clock import now_ms
 from zkdash.common.spans import MINUTE_MS
+from zkdash.common.tags import ClusterIdentity
 from zkdash.config.values import is_loopback
 from zkdash.features.sharing.links import forbid_api_token_callers, get_lifetime_ms, list_lifetimes
 from zkdash.features.sharing.pages import (
@@ -100,7 +101,7 @@ async def _suggest_values(request: web.Request, form: ShareForm, page: SharedPag
     if page.route == "/" and not is_wall:
         kind = "team"
 
-    operated = _list_operated_clusters(request)
+    operated = [cluster.name for cluster in _list_operated_clusters(request)]
     shown = (page.scope.clusters or operated) if form.filtered_clusters is None else form.filtered_clusters
     return {
         "kind": kind,
@@ -110,9 +111,9 @@ async def _suggest_values(request: web.Request, form: ShareForm, page: SharedPag
     }
 
 
-def _list_operated_clusters(request: web.Request) -> list[str]:
+def _list_operated_clusters(request: web.Request) -> list[ClusterIdentity]:
     operator_permissions = require_person(request).permissions.at_least(Role.OPERATOR)
-    return list(filter(operator_permissions.sees_cluster, visible_to(request).clusters.names()))
+    return [each for each in visible_to(request).clusters.identities() if operator_permissions.sees_cluster(each.name)]
 
 
 def _parse_scope(request: web.Request, typed: dict[str, str], problems: dict[str, str]) -> TeamScope:
@@ -134,7 +135,7 @@ def _render_form(request: web.Request, form: ShareForm, template: str = "sharing
         lifetimes=lifetimes,
         expires_at=now_ms() + get_lifetime_ms(request, lasts) if lasts in lifetimes else None,
         is_wall=form.page is not None and find_wall_query(form.typed["of"]) is not None,
-        operated_clusters=operated,
+        operated_clusters=[cluster.name for cluster in operated],
         scope=scope,
         scope_clusters=scope.list_clusters(operated),
         scope_applications=find_team_applications(request.app[ZKDASH], require_person(request).permissions, scope),

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from fnmatch import fnmatchcase
 
 from zkdash.access.permissions import Permissions
 from zkdash.common.clock import now_ms
@@ -181,8 +180,7 @@ async def build_status_page(dashboard: Dashboard, config: StatusConfig, permissi
     since = find_first_day(now, DAYS)
     label_by_cluster = {}
     for cluster in dashboard.clusters:
-        is_on_page = any(fnmatchcase(cluster.name, pattern) for pattern in config.clusters)
-        if is_on_page and (permissions is None or permissions.sees_cluster(cluster.name)):
+        if config.shows(cluster.config.identity) and (permissions is None or permissions.sees_cluster(cluster.name)):
             label_by_cluster[cluster.name] = cluster.label
 
     condition_by_cluster = {name: dashboard.status.get(name) for name in label_by_cluster}

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from zkdash.alerts.silences import Silence
 from zkdash.common.priority import in_slices
 from zkdash.common.spans import DAY_MS
+from zkdash.common.tags import ClusterIdentity
 from zkdash.common.words import listed
 from zkdash.status.maintenance import list_maintenance
 from zkdash.status.uptime import Period, merge_periods
@@ -94,21 +95,20 @@ async def read_public_maintenance(
     dashboard: Dashboard, label_by_cluster: Mapping[str, str], since: int, now: int
 ) -> list[PublicMaintenance]:
     """Return the maintenance of these clusters that wasn't over at `since`. Raises StoreUnavailable."""
+    clusters = list(map(dashboard.alerts.names.identify, label_by_cluster))
     entries = []
     async for silence in in_slices(await dashboard.alerts.find_maintenance_since(since)):
-        covered = {
-            name: label for name, label in label_by_cluster.items() if silence.matchers.matches_cluster(name, label)
-        }
-        if covered:
-            entries.append(_build_entry(silence, covered, len(label_by_cluster), since, now))
+        if covered := list(filter(silence.matchers.selector.matches, clusters)):
+            entries.append(_build_entry(silence, covered, len(clusters), since, now))
     return entries
 
 
 def _build_entry(
-    silence: Silence, label_by_cluster: Mapping[str, str], service_count: int, since: int, now: int
+    silence: Silence, clusters: Sequence[ClusterIdentity], service_count: int, since: int, now: int
 ) -> PublicMaintenance:
     until = now + RECURRING_NOTICE_MS if silence.window else _NEVER
-    occurrences = next(iter(list_maintenance([silence], label_by_cluster, since, until).values()))
+    label_by_cluster = {cluster.name: cluster.label for cluster in clusters}
+    occurrences = next(iter(list_maintenance([silence], clusters, since, until).values()))
     periods = [each.period for each in occurrences if each.period.start <= now]
     if not periods or periods[-1].end <= now:
         periods += [each.period for each in occurrences if each.period.start > now][:1]

@@ -28,7 +28,7 @@ def find_team_applications(dashboard: Dashboard, permissions: Permissions, scope
         return TeamApplications([], {})
 
     creator = Visible(dashboard, permissions.at_least(Role.OPERATOR))
-    clusters = scope.list_clusters(creator.clusters.names())
+    clusters = scope.list_clusters(creator.clusters.identities())
     reader = Visible(dashboard, restrict_to_team_view(creator.permissions, NO_LINK_YET, clusters, scope.paths))
 
     included_titles = set()

@@ -7,6 +7,9 @@ from collections.abc import Mapping, Sequence
 
 from zkdash.access.permissions import Permissions
 from zkdash.access.sharing import TeamScope
+from zkdash.common.selectors import get_selector
+from zkdash.common.tags import ClusterIdentity
+from zkdash.web.core.selectors import read_selector_field
 from zkdash.zookeeper import InvalidPath, paths
 
 MAX_PATTERNS = 20
@@ -16,7 +19,7 @@ SEVERAL_PATHS = re.compile(r"[\s,;]/")
 
 
 def parse_team_scope(
-    typed: Mapping[str, str], operated: Sequence[str], permissions: Permissions, problems: dict[str, str]
+    typed: Mapping[str, str], operated: Sequence[ClusterIdentity], permissions: Permissions, problems: dict[str, str]
 ) -> TeamScope:
     """Return the scope in the form, and add its errors to `problems`.
 
@@ -37,9 +40,9 @@ def parse_team_scope(
     return TeamScope(scope.clusters, scope.patterns, znode_paths)
 
 
-def _parse_chosen_clusters(text: str, operated: Sequence[str], problems: dict[str, str]) -> tuple[str, ...]:
+def _parse_chosen_clusters(text: str, operated: Sequence[ClusterIdentity], problems: dict[str, str]) -> tuple[str, ...]:
     names = tuple(dict.fromkeys(filter(None, text.split(","))))
-    refused = [name for name in names if name not in operated]
+    refused = [name for name in names if name not in {cluster.name for cluster in operated}]
     if not names:
         problems["clusters"] = "Choose at least one cluster."
     elif refused:
@@ -47,12 +50,21 @@ def _parse_chosen_clusters(text: str, operated: Sequence[str], problems: dict[st
     return names
 
 
-def _parse_patterns(text: str, operated: Sequence[str], problems: dict[str, str]) -> tuple[str, ...]:
-    patterns = tuple(dict.fromkeys(text.replace(",", " ").split()))
+def _parse_patterns(text: str, operated: Sequence[ClusterIdentity], problems: dict[str, str]) -> tuple[str, ...]:
+    patterns = read_selector_field(text, "pattern", problems)
+    selector = get_selector(patterns)
     if not patterns:
-        problems["pattern"] = "Enter a pattern for cluster names, such as kafka-*."
+        problems.setdefault("pattern", "Enter a pattern for cluster names, such as kafka-*, or tags, such as env=prod.")
     elif len(patterns) > MAX_PATTERNS or len(text) > MAX_PATTERNS * MAX_PATTERN_LENGTH:
         problems["pattern"] = f"Enter at most {MAX_PATTERNS} short patterns."
+    elif selector.has_tags:
+        if mismatch := selector.describe_mismatch(operated):
+            problems["pattern"] = f"Check the tags ({mismatch})."
+        elif not any(map(selector.matches_for_access, operated)):
+            problems["pattern"] = (
+                "The matching clusters have their tags from included files or Kubernetes, which the configuration "
+                "doesn't trust with access. Choose them by name."
+            )
     else:
         for pattern in patterns:
             if not TeamScope(patterns=(pattern,)).list_clusters(operated):

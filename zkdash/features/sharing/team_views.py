@@ -104,7 +104,7 @@ class TeamViews(SitePart):
 
         # The wall's filter narrows this for each rendering.
         scope = share.team_scope or TeamScope(share.clusters, () if share.clusters else ("*",), paths=("/",))
-        clusters = scope.list_clusters(self._dashboard.clusters.names())
+        clusters = scope.list_clusters(cluster.config.identity for cluster in self._dashboard.clusters)
         return restrict_to_team_view(operator_permissions, share.id, clusters, scope.paths)
 
     def open(self, request: web.Request, share: ShareLink) -> TeamView:

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from zkdash.alerts.causes import IncidentGroup
 from zkdash.alerts.current import ExpectedNotification
 from zkdash.alerts.deliveries import Delivery, DeliveryKind, DeliveryState, Notification, NotificationState
-from zkdash.alerts.incidents import ClusterLookup, Incident
+from zkdash.alerts.incidents import Incident
 from zkdash.alerts.queries import DeliveryProgress
 from zkdash.alerts.silences import Matchers, Silence, SilenceDraft, find_silences_of_incident
 from zkdash.common.clock import now_ms
@@ -30,6 +30,7 @@ _SENT_TEXTS = {
     DeliveryKind.RESOLVED: "Resolution sent to {}",
     DeliveryKind.TEST: "Test sent to {}",
 }
+MAX_PREVIEWED_CLUSTERS = 8
 NO_MATCHING_ROUTE = "Not notified: no matching route"
 
 
@@ -359,12 +360,14 @@ def preview_silence(matchers: Matchers, clusters: Iterable[ClusterFacts], dashbo
     Limits to rules, severities or servers are appended: "…, 1 active alert (only rule never-connected).". So is
     the limit if other clusters on the same servers aren't covered.
     """
-    label_by_cluster = {cluster.name: cluster.label for cluster in clusters}
-    covered_clusters = [name for name, label in label_by_cluster.items() if matchers.matches_cluster(name, label)]
+    selector = matchers.selector
+    identities = [cluster.config.identity for cluster in clusters]
+    covered_clusters = selector.select(identities)
+    mismatch = selector.describe_mismatch(identities) if selector.has_tags else ""
     if not covered_clusters:
-        return "No matching clusters."
+        return f"No matching clusters ({mismatch})." if mismatch else "No matching clusters."
 
-    lookup = ClusterLookup(lambda name: label_by_cluster.get(name, name), dashboard.clusters.on_same_ensemble)
+    lookup = dashboard.alerts.names
     silences: set[Silence | SilenceDraft] = {SilenceDraft(matchers, reason="", author="")}
     for name in dashboard.clusters.names():
         silences.update(dashboard.alerts.current.get(name).partial_silences)
@@ -375,9 +378,14 @@ def preview_silence(matchers: Matchers, clusters: Iterable[ClusterFacts], dashbo
             matching_by_id |= {each.id: each for each in group.incidents if matchers.matches_problem(each)}
     incidents = [each for each in matching_by_id.values() if find_silences_of_incident(silences, each, lookup)]
 
-    preview = f"Silences {count(len(covered_clusters), 'cluster')}, {count(len(incidents), 'active alert')}"
+    preview = f"Silences {count(len(covered_clusters), 'cluster')}"
+    if selector.has_tags:
+        preview += f" ({listed(covered_clusters, MAX_PREVIEWED_CLUSTERS)})"
+    preview += f", {count(len(incidents), 'active alert')}"
     if other_filters := _describe_filters_besides_clusters(matchers):
         preview += f" (only {other_filters})"
+    if mismatch:
+        preview += f". Check the tags ({mismatch})"
 
     covered_names = set(covered_clusters)
     if all(covered_names.issuperset(lookup.clusters_on_same_ensemble(name)) for name in covered_clusters):

@@ -8,7 +8,6 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, replace
-from fnmatch import fnmatchcase
 from itertools import product
 
 from zkdash.access.permissions import Permissions, has_address, may_read_text, names_denied_znode
@@ -16,6 +15,7 @@ from zkdash.alerts.incidents import ClusterLookup, Incident
 from zkdash.alerts.planner import route_matches_cluster
 from zkdash.alerts.silences import Silence
 from zkdash.common.events import Cause
+from zkdash.common.selectors import ALL, get_selector
 from zkdash.common.sentences import Sentence, to_full_text
 from zkdash.config.rules import ZNODE_RULE
 from zkdash.rules.catalog import is_about_data
@@ -192,7 +192,8 @@ class Reader:
             return False
         if not has_address(text):
             return True
-        return all(self.sees_clients(name) for name in self._clusters.names() if _matches_any_pattern(name, patterns))
+        selected = get_selector(tuple(patterns) or ALL).select(cluster.config.identity for cluster in self._clusters)
+        return all(map(self.sees_clients, selected))
 
     def may_read_name(self, name: str, clusters: Collection[str] = ()) -> bool:
         """Return whether they may read what somebody called a view, a link or a token for some clusters (none: all)."""
@@ -223,7 +224,3 @@ def _find_fixed_sentence(record: Event | Incident) -> FixedSentence | None:
     if record.cause is Cause.APPLICATION:
         return _SESSIONS_LOST if record.subject == SESSIONS_SUBJECT else _APPLICATION_CHANGED
     return _FIXED_BY_RULE.get(record.rule)
-
-
-def _matches_any_pattern(cluster: str, patterns: Collection[str]) -> bool:
-    return not patterns or any(fnmatchcase(cluster, pattern) for pattern in patterns)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
-from fnmatch import fnmatchcase
 from typing import Any
 
 from aiohttp import web
@@ -16,9 +15,11 @@ from zkdash.alerts.current import ExpectedNotification
 from zkdash.alerts.deliveries import Attempt, Delivery, DeliveryKind, Notification, hide_payload
 from zkdash.alerts.incidents import ClusterLookup, Incident
 from zkdash.alerts.queries import DeliveryProgress, SilencedIncident
-from zkdash.alerts.silences import Matchers, Silence
+from zkdash.alerts.silences import Silence
 from zkdash.common.moments import is_moment, is_moment_without_cluster
 from zkdash.common.priority import in_slices
+from zkdash.common.selectors import get_selector
+from zkdash.common.tags import ClusterIdentity
 from zkdash.config.alerts import AlertConfig
 from zkdash.rules.catalog import is_about_data
 from zkdash.status.maintenance import Maintenance
@@ -69,6 +70,10 @@ class VisibleClusters:
 
     def names(self) -> list[str]:
         return [name for name in self._unfiltered.names() if self.sees(name)]
+
+    def identities(self) -> list[ClusterIdentity]:
+        """Return what selectors ask about. Selecting among these reveals nothing about hidden clusters."""
+        return [cluster.config.identity for cluster in self._unfiltered if self.sees(cluster.name)]
 
     def get(self, name: str) -> ClusterReader | None:
         cluster = self._unfiltered.get(name) if self.sees(name) else None
@@ -273,6 +278,7 @@ class VisibleAlerts:
         self._dashboard = dashboard
         self._alerts = dashboard.alerts
         self._clusters = clusters
+        self._permissions = permissions
         self.reader = Reader(dashboard, permissions)
         self._sees_every_cluster = permissions.sees_every_cluster
         self._sees_everything = permissions.sees_everything
@@ -296,19 +302,17 @@ class VisibleAlerts:
     # Routes
 
     def routes(self) -> tuple[AlertConfig, ...]:
-        """Return the routes for visible clusters, without patterns that match only hidden ones."""
+        """Return the routes for visible clusters, without the patterns and tags of hidden ones."""
         routes = () if self.reader.is_outsider else self._dashboard.config.alerts
         if self._sees_every_cluster:
             return routes
 
-        names = self._clusters.names()
-        labels = [cluster.label for cluster in self._clusters]
+        clusters = self._clusters.identities()
         visible_routes = []
         for route in routes:
-            name_patterns = _keep_matching_patterns(route.clusters, names)
-            label_patterns = _keep_matching_patterns(route.labels, labels)
-            if name_patterns and (label_patterns or not route.labels):
-                visible_routes.append(replace(route, clusters=name_patterns, labels=label_patterns))
+            selector = route.selector.limit_to(clusters)
+            if selector.items:
+                visible_routes.append(replace(route, clusters=selector.items, labels=selector.labels))
         return tuple(visible_routes)
 
     def route(self, name: str) -> AlertConfig | None:
@@ -468,9 +472,14 @@ class VisibleAlerts:
         if self._sees_every_cluster:
             return silences
 
-        names = self._clusters.names()
-        labels = [cluster.label for cluster in self._clusters]
-        return [each async for each in in_slices(silences) if _has_only_matching_patterns(each.matchers, names, labels)]
+        clusters = self._clusters.identities()
+        return [each async for each in in_slices(silences) if self._may_read_selector(each, clusters)]
+
+    def _may_read_selector(self, silence: Silence, visible_clusters: list[ClusterIdentity]) -> bool:
+        selector = get_selector(silence.matchers.clusters, silence.matchers.labels)
+        if selector.has_tags and not selector.labels and self._permissions.has_role(str(selector), Role.VIEWER):
+            return True  # it can only match their own clusters
+        return selector.reveals_only(visible_clusters)
 
     async def silence(self, silence_id: int) -> Silence | None:
         """Return a silence."""
@@ -501,18 +510,6 @@ def _hide_receiver(attempt: Attempt) -> Attempt:
     """Return an attempt without its request, its response, and an error that may name the receiver's address."""
     is_unreached = attempt.error and attempt.status is None
     return replace(attempt, request="", response="", error=NOT_REACHED if is_unreached else attempt.error)
-
-
-def _has_only_matching_patterns(matchers: Matchers, names: Collection[str], labels: Collection[str]) -> bool:
-    return (
-        _keep_matching_patterns(matchers.clusters, names) == matchers.clusters
-        and _keep_matching_patterns(matchers.labels, labels) == matchers.labels
-    )
-
-
-def _keep_matching_patterns(patterns: Collection[str], names: Collection[str]) -> tuple[str, ...]:
-    """Return the patterns that match at least one of the names."""
-    return tuple(pattern for pattern in patterns if any(fnmatchcase(name, pattern) for name in names))
 
 
 def require_cluster(request: web.Request, *, unmask: bool = False) -> ClusterReader:

@@ -75,7 +75,8 @@ SECTION_TEXTS = {
     "rules": (
         "Monitoring rules for what the servers report. Each is off, or LIMIT for DURATION: it fires when the "
         "limit is exceeded for that long. LIMIT / LIMIT sets one for warning and one for critical, either of "
-        "which may be off. [rules:CLUSTER] has the same options for a single cluster."
+        "which may be off. [rules:CLUSTER] has the same options for a single cluster. With clusters = env=prod "
+        "in it, it's for those clusters, and may have any name."
     ),
     "rule:NAME": (
         "An alert about znodes: one that is missing, has too few children, or is too old; use as many "

@@ -255,7 +255,7 @@ async def test_invalid_token_form_is_rejected(shared_site: Site) -> None:
         ({"name": "x" * 81}, "name has 81 characters, but at most 80 are allowed."),
         ({"role": "admin"}, "You don't have this role."),
         ({"role": "god"}, "You don't have this role."),
-        ({"clusters": "nowhere"}, "Enter names of existing clusters, separated by commas."),
+        ({"clusters": "nowhere"}, "Enter names of existing clusters, separated by commas, or tags such as env=prod."),
         ({"lasts": "9999"}, "Choose an expiration."),
     ]:
         form = {"name": "a script", "role": "viewer", "clusters": "", "lasts": "30"} | changes

@@ -249,8 +249,8 @@ def test_dialog_says_what_readers_will_see_and_previews_it(dash, open_page):
     expect(opened.value.get_by_role("link", name="Preview: Kafka team")).to_be_visible()
     assert find_route(opened.value.url) == "/s/{token}/{page}"
 
-    dialog.get_by_label("Matching a pattern").check()
-    dialog.get_by_label("Pattern", exact=True).fill("nothing-*")
+    dialog.get_by_label("By pattern or tags").check()
+    dialog.get_by_label("Pattern or tags", exact=True).fill("nothing-*")
     dialog.get_by_role("button", name="Create link").click()
     expect(dialog.get_by_role("alert")).to_contain_text("matches no cluster")
     expect(dialog.get_by_label("Name", exact=True)).to_have_value("Kafka team")

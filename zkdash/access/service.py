@@ -247,6 +247,7 @@ class AccessService(Service):
         self.config = config
         self._grants = tuple(map(self._build_grant, config.grants))
         self._cached_permissions = lru_cache(MAX_CACHED_PEOPLE)(self._compute_permissions)
+        self._cached_clusters_of_token = lru_cache(MAX_CACHED_PEOPLE)(self._list_clusters_of_token)
         self.missing_groups.config = config
         self.users.apply_config(config)
         self.sessions.set_normalizer(config.normalize)
@@ -452,18 +453,18 @@ class AccessService(Service):
 
         permissions = self.permissions(token.who, groups).capped_at(token.ceiling)
         if token.clusters:
-            permissions = permissions.within(self._list_clusters_of_token(token))
+            permissions = permissions.within(self._cached_clusters_of_token(tuple(token.clusters)))
         if not token.unmask:
             permissions = permissions.masked()
         return Person(permissions, token.who, groups, "token", token.id)
 
-    def _list_clusters_of_token(self, token: Token) -> list[str]:
+    def _list_clusters_of_token(self, items: tuple[str, ...]) -> list[str]:
         """Return the names that a token has, even of removed clusters, and those of the clusters that it selects."""
-        selector = get_selector(tuple(token.clusters))
+        selector = get_selector(items)
         selected = [
             cluster.name for cluster in self._config().clusters if selector.matches_for_access(cluster.identity)
         ]
-        return list(dict.fromkeys((*filter(is_plain_name, token.clusters), *selected)))
+        return list(dict.fromkeys((*filter(is_plain_name, items), *selected)))
 
     # End sessions and revoke tokens
 

@@ -10,6 +10,8 @@ from collections.abc import Iterator
 from zkdash.cli.program import EXIT_FAILED, Parser, load_config, report_failed_plugins, say
 from zkdash.cli.run import parser as build_parser_of_run_command
 from zkdash.common.plugins import list_added_plugins
+from zkdash.common.selectors import ALL, ClusterSelector, get_selector, parse_required_selector
+from zkdash.common.tags import format_tags
 from zkdash.config import Config
 from zkdash.config.access import ALLOW_SILENCING, GrantConfig
 from zkdash.config.alerts import AlertConfig, UnavailableNotifier
@@ -18,6 +20,7 @@ from zkdash.config.grammar import format_list
 from zkdash.config.ini import printable
 from zkdash.config.lists import LegacyItems
 from zkdash.config.masking import MaskingConfig
+from zkdash.config.selections import list_selections
 from zkdash.config.store import redact_url
 from zkdash.features.versions.releases import load_releases
 from zkdash.zookeeper.addresses import server_name
@@ -33,11 +36,27 @@ NO_CLUSTERS = (
 def parser() -> Parser:
     parser = build_parser_of_run_command()
     parser.add_argument("--strict", action="store_true", help="exit with 1 on warnings as well")
+    parser.add_argument(
+        "--clusters",
+        dest="selector",
+        metavar="SELECTOR",
+        type=_parse_selector_argument,
+        help="only print the names of the clusters that match, such as 'env=prod, team=payments'; exit with 1 for none",
+    )
     return parser
+
+
+def _parse_selector_argument(text: str) -> ClusterSelector:
+    try:
+        return get_selector(parse_required_selector(text))
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(printable(str(error))) from None
 
 
 def run(options: argparse.Namespace) -> int:
     config = load_config(options)
+    if options.selector is not None:
+        return _print_selected_clusters(config, options.selector)
     if config.web.releases:
         load_releases(config.web.releases)  # raises what the start would raise
 
@@ -55,6 +74,17 @@ def run(options: argparse.Namespace) -> int:
     return EXIT_FAILED if config.warnings and options.strict else 0
 
 
+def _print_selected_clusters(config: Config, selector: ClusterSelector) -> int:
+    clusters = [cluster.identity for cluster in config.clusters]
+    for problem in filter(None, (config.kubernetes.trouble, selector.describe_mismatch(clusters))):
+        sys.stderr.write(f"zkdash: {printable(problem)}\n")
+
+    names = selector.select(clusters)
+    for name in names:
+        say(name)
+    return 0 if names else EXIT_FAILED
+
+
 def describe(config: Config) -> str:
     """Return a summary of the configuration as several lines of text."""
     return "".join(f"{printable(line)}\n" for line in _describe_config(config))
@@ -69,6 +99,7 @@ def _describe_config(config: Config) -> Iterator[str]:
     yield from _describe_plugins()
     yield from _describe_routes(config)
     yield from _describe_clusters(config)
+    yield from _describe_selections(config)
 
 
 def _describe_access(config: Config) -> Iterator[str]:
@@ -109,6 +140,13 @@ def _describe_clusters(config: Config) -> Iterator[str]:
             yield f"  {line}"
 
 
+def _describe_selections(config: Config) -> Iterator[str]:
+    """Those that select every cluster with * are left out."""
+    for selection in list_selections(config):
+        if selection.selector.items != ALL or selection.selector.labels:
+            yield f"[{selection.section}] selects {', '.join(selection.select(config.clusters)) or 'no cluster'}"
+
+
 def _describe_grant(grant: GrantConfig) -> Iterator[str]:
     if grant.role == "none":
         yield f"Grant {grant.name} denies access"
@@ -116,7 +154,9 @@ def _describe_grant(grant: GrantConfig) -> Iterator[str]:
         yield f"Grant {grant.name} gives the {grant.role} role and can unmask values"
     else:
         yield f"Grant {grant.name} gives the {grant.role} role"
-    yield from _describe_lists(users=grant.users, groups=grant.groups, clusters=grant.clusters)
+    yield from _describe_lists(users=grant.users, groups=grant.groups)
+    if grant.clusters:
+        yield f"  clusters {grant.selector if grant.selector.has_tags else format_list(grant.clusters)}"
     yield f"  paths {format_list(grant.paths, are_patterns=False)}"
     legacy_items = grant.unlikely  # how earlier versions read the same lines
     yield from _describe_legacy_items(legacy_items)
@@ -156,6 +196,10 @@ def _describe_lists(**lists: tuple[str, ...]) -> Iterator[str]:
 def _describe_cluster(cluster: ClusterConfig) -> Iterator[str]:
     yield f"servers {', '.join(server_name(*server) for server in cluster.servers)}"
     yield f"path {cluster.path}, session timeout {cluster.session_timeout_s:g} s"
+    if cluster.tags:
+        yield f"tags {format_tags(cluster.tags)}"
+    if cluster.former_names:
+        yield f"formerly {', '.join(cluster.former_names)}"
     yield f"AdminServers {' '.join(cluster.admin) or 'off'}"
 
     tls = _yes_or_no(cluster.tls)

@@ -73,18 +73,19 @@ def run(options: argparse.Namespace) -> int:
     logging.getLogger().addHandler(logging.NullHandler())
 
     cluster_name, _, path_text = options.subtree.partition(":")
-    cluster = find_by_name(config.clusters, cluster_name, "cluster")
+    present_names = {name: cluster.name for cluster in config.clusters for name in cluster.former_names}
+    cluster = find_by_name(config.clusters, present_names.get(cluster_name, cluster_name), "cluster")
     try:
         path = paths.from_text(path_text or "/")
     except InvalidPath as error:
         raise StartError(f"{error}") from None
 
     if options.at:
-        export_options = ExportOptions(cluster_name, path, options.format, stat=False, acl=False)
+        export_options = ExportOptions(cluster.name, path, options.format, stat=False, acl=False)
         asyncio.run(_export_recorded_tree(config, export_options, _parse_time(options.at), options.output))
         return 0
 
-    export_options = ExportOptions(cluster_name, path, options.format, stat=options.stat, acl=options.acl)
+    export_options = ExportOptions(cluster.name, path, options.format, stat=options.stat, acl=options.acl)
     masking = None if options.unmask else config.masking
     try:
         asyncio.run(

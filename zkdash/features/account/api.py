@@ -58,7 +58,7 @@ class AuditQuery(Fields):
 
     who: Only these users.
     action: Only these actions, such as sign-in.
-    cluster: Only these clusters.
+    cluster: Only these clusters: names or patterns, separated by commas, or tags such as env=prod,team=payments.
     from: Start time (inclusive), such as 2026-11-03T12:00. UTC unless it has a time zone.
     to: Only before this time.
     before: Only entries with a lower id, for the next page.
@@ -92,7 +92,7 @@ async def list_audit(request: web.Request) -> AuditEntries | web.StreamResponse:
     This requires the admin role.
     """
     query = Query(request)
-    audit_filter = parse_audit_filter(query)
+    audit_filter = parse_audit_filter(request)
     file_format = query.choice("format", AuditFormat) or AuditFormat.JSON
     if file_format is not AuditFormat.JSON:
         await write_audit_entry(request, "export", "the audit log", format=str(file_format))

@@ -12,6 +12,7 @@ from zkdash.web.core import ZKDASH
 from zkdash.web.core.audit import redact_entry
 from zkdash.web.core.query import Query, format_datetime_local
 from zkdash.web.core.rendering import render
+from zkdash.web.core.selectors import select_clusters
 from zkdash.web.core.time_range import OPTIONAL_RANGE_WORDS, OptionalRange, parse_optional_range
 from zkdash.web.core.urls import url_for, with_query
 from zkdash.web.core.words import TEXTS
@@ -25,7 +26,7 @@ async def show_audit_log(request: web.Request) -> web.Response:
     """GET /audit?who=&action=&cluster=&range=&from=&to=&before="""
     query = Query(request, FILTER_PARAMETERS)
     period = _parse_period(request)
-    audit_filter = replace(parse_audit_filter(query), since=period.since(now_ms()), until=period.end)
+    audit_filter = replace(parse_audit_filter(request), since=period.since(now_ms()), until=period.end)
     entries = await request.app[ZKDASH].audit.entries(audit_filter, PAGE_SIZE + 1)
 
     typed = {name: query.text(name) for name in ("who", "action", "cluster")}
@@ -65,12 +66,13 @@ def _parse_period(request: web.Request) -> OptionalRange:
     return period
 
 
-def parse_audit_filter(query: Query) -> AuditFilter:
+def parse_audit_filter(request: web.Request) -> AuditFilter:
     """Parse the filters. Raises 400."""
+    query = Query(request)
     return AuditFilter(
         who=tuple(query.texts("who")),
         actions=tuple(query.texts("action")),
-        clusters=tuple(query.texts("cluster")),
+        clusters=select_clusters(request),
         since=query.time("from"),
         until=query.time("to"),
         before=query.integer("before"),

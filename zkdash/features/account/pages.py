@@ -10,6 +10,7 @@ from aiohttp import web
 from zkdash.access.groups import list_group_names
 from zkdash.access.permissions import Person, Role
 from zkdash.access.service import AccessService
+from zkdash.common.selectors import get_selector
 from zkdash.common.spans import DAY_MS
 from zkdash.features.account.roles import group_by_role
 from zkdash.features.account.sign_in import redirect_after_sign_out
@@ -21,6 +22,7 @@ from zkdash.web.core.permissions import require_person
 from zkdash.web.core.query import Query
 from zkdash.web.core.reader import NO_PERMISSION
 from zkdash.web.core.rendering import render
+from zkdash.web.core.selectors import check_tags_for_access, read_selector_field
 from zkdash.web.core.urls import url_for
 from zkdash.web.core.visibility import visible_to
 
@@ -111,9 +113,7 @@ async def create_token(request: web.Request) -> web.Response:
     role = _parse_role_held_by(person, form["role"])
     if role is None:
         problems["role"] = "You don't have this role."
-    clusters = _split_names(form["clusters"])
-    if not all(_is_visible_cluster(request, person, cluster) for cluster in clusters):
-        problems["clusters"] = "Enter names of existing clusters, separated by commas."
+    clusters = _read_clusters_of_token(request, form["clusters"], problems)
     lifetime_days = form["lasts"]
     if lifetime_days not in _list_token_lifetimes(access):
         problems["lasts"] = "Choose an expiration."
@@ -144,13 +144,14 @@ def _parse_role_held_by(person: Person, role_name: str) -> Role | None:
     return next((role for role in Role if role.word == role_name and role <= person.role), None)
 
 
-def _split_names(comma_separated: str) -> tuple[str, ...]:
-    names = [name.strip() for name in comma_separated.split(",")]
-    return tuple(dict.fromkeys(name for name in names if name))
-
-
-def _is_visible_cluster(request: web.Request, person: Person, cluster: str) -> bool:
-    return person.permissions.sees_cluster(cluster) and visible_to(request).clusters.get(cluster) is not None
+def _read_clusters_of_token(request: web.Request, text: str, problems: dict[str, str]) -> tuple[str, ...]:
+    items = read_selector_field(text, "clusters", problems)
+    selector = get_selector(items)
+    if selector.has_tags:
+        check_tags_for_access(selector, visible_to(request).clusters.identities(), "clusters", problems)
+    elif selector.describe_mismatch(visible_to(request).clusters.identities()):
+        problems["clusters"] = "Enter names of existing clusters, separated by commas, or tags such as env=prod."
+    return items
 
 
 async def revoke_token(request: web.Request) -> web.Response:

@@ -42,6 +42,7 @@ from zkdash.web.core.forms import (
 from zkdash.web.core.permissions import require_operator_somewhere, require_person
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import json_response
+from zkdash.web.core.selectors import select_clusters
 from zkdash.web.core.urls import url_for
 from zkdash.web.core.visibility import VisibleAlerts, visible_to
 from zkdash.web.core.words import silence_state
@@ -349,7 +350,7 @@ class IncidentsParameters(Fields):
     """The parameters of the list of incidents.
 
     open: 1: only open incidents.
-    cluster: Only these clusters: repeated, or separated by commas.
+    cluster: Only these clusters: names or patterns, separated by commas, or tags such as env=prod,team=payments.
     rule: Only these rules, such as lost or server-down.
     severity: Only these severities.
     before: Only incidents with a lower id, newest first.
@@ -407,7 +408,7 @@ async def list_incidents(request: web.Request) -> Incidents:
     """List incidents, open ones first."""
     query = Query(request)
     filters = IncidentFilter(
-        clusters=tuple(query.texts("cluster")),
+        clusters=select_clusters(request),
         rules=tuple(query.texts("rule")),
         severities=tuple(query.choices("severity", Severity)),
         is_open=True if query.flag("open") else None,

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping
 from contextlib import suppress
+from functools import partial
 from typing import Any
 from urllib.parse import urlsplit, urlunsplit
 
@@ -70,7 +71,12 @@ async def list_silences(request: web.Request) -> web.Response:
         silences_by_state[words.silence_state(silence, now)].append(silence)
     silences_by_state["over"] = await alerts.find_last_ended_silences(now, _MAX_ENDED_LISTED)
     tabs = await read_tabs(visible_to(request))
-    return render(request, "alerts/silences.html", groups=silences_by_state, tabs=tabs, now=now)
+    may_change = partial(_may_change, request)
+    return render(request, "alerts/silences.html", groups=silences_by_state, tabs=tabs, now=now, may_change=may_change)
+
+
+def _may_change(request: web.Request, silence: Silence) -> bool:
+    return not find_reason_against_silencing(get_permissions(request), silence.matchers.clusters)
 
 
 async def show_silence(request: web.Request) -> web.Response:
@@ -86,7 +92,7 @@ async def show_silence(request: web.Request) -> web.Response:
         muted=await render_rows(visible, muted),
         is_over=silence.is_over(now_ms()),
         extensions=EXTENSION_CHOICES,
-        may_change=not find_reason_against_silencing(get_permissions(request), silence.matchers.clusters),
+        may_change=_may_change(request, silence),
         name=forms.read_remembered_name(request),
     )
 

@@ -38,8 +38,11 @@ async def submit_form(request: web.Request) -> web.Response:
     body = await read_form(request, FIELDS)
     problems: dict[str, str] = {}
     field_values = {name: read_text_field(body, name, MAX_FIELD_LENGTH, problems) for name in FIELDS}
-    if any(cluster.name == field_values["name"] for cluster in request.app[ZKDASH].config.clusters):
-        problems["name"] = "A cluster with this name already exists."
+    for cluster in request.app[ZKDASH].config.clusters:
+        if field_values["name"] == cluster.name:
+            problems["name"] = "A cluster with this name already exists."
+        elif field_values["name"] in cluster.former_names:
+            problems["name"] = f"This is a former name of {cluster.name}. Choose another one."
     if problems:
         return _render_form(request, field_values, problems, connection_test=None)
 

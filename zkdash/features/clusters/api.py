@@ -25,6 +25,7 @@ from zkdash.status.wording import describe_condition
 from zkdash.web.api import SESSION_STATE_DESCRIPTION, Fields, Id, Keywords, Rounded, Time, get
 from zkdash.web.core import ZKDASH, Dashboard, words
 from zkdash.web.core.query import Query
+from zkdash.web.core.selectors import select_clusters
 from zkdash.web.core.visibility import require_cluster, visible_to
 from zkdash.znodes.stat import hex_id
 from zkdash.zookeeper.admin import Transport
@@ -75,6 +76,8 @@ class ClusterJson(Fields, source=ClusterStatus):
 
     name: The cluster's name in zkdash's configuration, which is also used in URLs.
     label: The cluster's display name, which is `name` unless the configuration sets another one.
+    tags: Its tags, by key.
+    former_names: The names that it had before.
     since: When `state` started.
     cause: What led to `state`. starting: zkdash is still opening its first connection.
     reason: Details of the cause; may be empty.
@@ -85,6 +88,8 @@ class ClusterJson(Fields, source=ClusterStatus):
         connection. Unlike `status`, it ignores alerts and applications.
     """
 
+    tags: dict[str, str]
+    former_names: list[str]
     state: Annotated[State, SESSION_STATE_DESCRIPTION]
     health: Annotated[str, Keywords(enum=[*HEALTH_BY_STATE.values(), *CONCLUSIVE_HEALTHS, Health.UNKNOWN])]
     status: ClusterStatusJson
@@ -237,11 +242,21 @@ class SeriesJson(Fields, source=ChartSeries):
     series: list[Line]
 
 
-@get("/api/v1/clusters", tag="clusters")
+class ClustersParameters(Fields):
+    """The parameters of /api/v1/clusters.
+
+    cluster: Only these clusters: names or patterns, separated by commas, or tags such as env=prod,team=payments.
+    """
+
+    cluster: list[str]
+
+
+@get("/api/v1/clusters", tag="clusters", query=ClustersParameters)
 async def list_clusters(request: web.Request) -> Clusters:
     """List all clusters with their current states."""
     dashboard = request.app[ZKDASH]
-    clusters = visible_to(request).clusters
+    selected = frozenset(select_clusters(request))
+    clusters = (cluster for cluster in visible_to(request).clusters if not selected or cluster.name in selected)
     return Clusters(clusters=[_to_cluster_json(dashboard, cluster) async for cluster in in_slices(clusters)])
 
 
@@ -265,6 +280,8 @@ def _to_cluster_json(dashboard: Dashboard, cluster: ClusterFacts) -> ClusterJson
     return ClusterJson(
         name=cluster.name,
         label=cluster.label,
+        tags=dict(cluster.config.tags),
+        former_names=list(cluster.config.former_names),
         state=status.state,
         since=format_iso_time(status.since),
         cause=status.cause,

@@ -56,7 +56,7 @@ class Source:
 
 
 def list_sources(config: Config) -> list[Source]:
-    clusters = {cluster.name: cluster for cluster in config.clusters}
+    clusters = {name: cluster for cluster in config.clusters for name in (cluster.name, *cluster.former_names)}
     return [Source(folder, clusters.get(folder.cluster)) for folder in config.folders]
 
 

@@ -10,7 +10,7 @@ from zkdash.common.checks import CheckResult
 from zkdash.features.forecast.checks import Forecast
 from zkdash.features.forecast.pages import get_visible_checks, read_visible_forecasts
 from zkdash.web.api import Fields, Time, get
-from zkdash.web.core.query import Query
+from zkdash.web.core.selectors import select_clusters
 from zkdash.web.core.visibility import visible_to
 
 
@@ -62,7 +62,7 @@ class Forecasts(Fields):
 class ForecastsParameters(Fields):
     """The parameters of /api/v1/forecasts.
 
-    cluster: Only these clusters: repeated, or separated by commas.
+    cluster: Only these clusters: names or patterns, separated by commas, or tags such as env=prod,team=payments.
     """
 
     cluster: list[str]
@@ -72,7 +72,7 @@ class ForecastsParameters(Fields):
 async def list_forecasts(request: web.Request) -> Forecasts:
     """List the forecast risks of all clusters, with their dates and mitigations."""
     cluster_names = visible_to(request).clusters.names()
-    if requested_names := Query(request).texts("cluster"):
+    if requested_names := select_clusters(request):
         cluster_names = [name for name in cluster_names if name in requested_names]
     forecasts_by_cluster = await read_visible_forecasts(request, cluster_names)
 

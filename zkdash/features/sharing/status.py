@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from aiohttp import web
 
-from zkdash.access.permissions import Permissions
+from zkdash.access.permissions import OPERATOR_OF_ALL, Permissions
 from zkdash.alerts.topics import SILENCE_CHANGED
 from zkdash.common.bus import Subscriber
 from zkdash.common.tasks import TimedCache
@@ -20,6 +20,7 @@ from zkdash.features.sharing.status_days import DAYS, DAYS_ON_PHONES
 from zkdash.status.model import Level
 from zkdash.status.topics import OUTAGES_CHANGED, STATUS_CHANGED
 from zkdash.web.core import ZKDASH, Dashboard, SitePart
+from zkdash.web.core.former_names import find_present_name
 from zkdash.web.core.permissions import SIGN_IN_MESSAGE, current_person, sign_in_required
 from zkdash.web.core.query import Query, check_for_unknown_parameters
 from zkdash.web.core.rendering import fragment
@@ -86,6 +87,7 @@ async def show_badge(request: web.Request) -> web.Response:
     status = (await _require_status_page(request)).content
 
     services_by_cluster = {service.name: service for service in status.services}
+    cluster = find_present_name(request.app[ZKDASH].clusters, OPERATOR_OF_ALL, cluster)  # the page decides who sees it
     if not cluster:
         svg = _render_badge(status.config.title, status.level)
     elif cluster in services_by_cluster:
@@ -147,8 +149,9 @@ async def _require_status_page(request: web.Request) -> CachedStatus:
         raise web.HTTPNotFound(text="Status page not found.")
 
     permissions = None if is_public else user_permissions
+    key = (config, permissions, dashboard.config.origin)  # a reload may change the tags, and so what the page shows
     return await request.app[STATUS_PAGE_CACHE].get(
-        (config, permissions), lambda: _build_and_render(dashboard, config, permissions), STATUS_TTL_S
+        key, lambda: _build_and_render(dashboard, config, permissions), STATUS_TTL_S
     )
 
 

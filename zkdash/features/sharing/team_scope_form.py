@@ -9,7 +9,7 @@ from zkdash.access.permissions import Permissions
 from zkdash.access.sharing import TeamScope
 from zkdash.common.selectors import get_selector
 from zkdash.common.tags import ClusterIdentity
-from zkdash.web.core.selectors import read_selector_field
+from zkdash.web.core.selectors import check_tags_for_access, read_selector_field
 from zkdash.zookeeper import InvalidPath, paths
 
 MAX_PATTERNS = 20
@@ -58,13 +58,7 @@ def _parse_patterns(text: str, operated: Sequence[ClusterIdentity], problems: di
     elif len(patterns) > MAX_PATTERNS or len(text) > MAX_PATTERNS * MAX_PATTERN_LENGTH:
         problems["pattern"] = f"Enter at most {MAX_PATTERNS} short patterns."
     elif selector.has_tags:
-        if mismatch := selector.describe_mismatch(operated):
-            problems["pattern"] = f"Check the tags ({mismatch})."
-        elif not any(map(selector.matches_for_access, operated)):
-            problems["pattern"] = (
-                "The matching clusters have their tags from included files or Kubernetes, which the configuration "
-                "doesn't trust with access. Choose them by name."
-            )
+        check_tags_for_access(selector, operated, "pattern", problems)
     else:
         for pattern in patterns:
             if not TeamScope(patterns=(pattern,)).list_clusters(operated):

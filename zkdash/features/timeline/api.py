@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Collection, Iterable
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from http import HTTPStatus
 from typing import Annotated
@@ -29,6 +29,7 @@ from zkdash.web.api import SESSION_STATE_DESCRIPTION, Fields, Id, Limit, Session
 from zkdash.web.core import Dashboard, SitePart
 from zkdash.web.core.middleware import refuse_foreign_origin
 from zkdash.web.core.query import Query
+from zkdash.web.core.selectors import select_clusters
 from zkdash.web.core.visibility import Visible, visible_to
 from zkdash.web.live.viewers import close_websockets, websocket
 from zkdash.znodes.stat import hex_id
@@ -44,13 +45,12 @@ STREAMS: web.AppKey[EventStreams] = web.AppKey("streams")
 
 @dataclass(slots=True, eq=False)
 class Listener:
-    """A websocket that gets the events of some clusters (None: all) after the id `after`.
+    """A websocket that gets the events after the id `after`.
 
     `wake` is set when there are new ones in the log, and `reading` is held while it's read.
     """
 
     response: web.WebSocketResponse
-    clusters: Collection[str] | None
     visible: Visible
     after: int
     wake: asyncio.Event = field(default_factory=asyncio.Event)
@@ -78,9 +78,7 @@ class EventStreams(SitePart):
             async with listener.reading:
                 pass
 
-    async def serve(
-        self, request: web.Request, after: int | None, clusters: Collection[str] | None, visible: Visible
-    ) -> web.WebSocketResponse:
+    async def serve(self, request: web.Request, after: int | None, visible: Visible) -> web.WebSocketResponse:
         """Serve a websocket until it closes: events after the id `after`, if given, then new ones."""
         if self._stopping:
             raise web.HTTPServiceUnavailable(text="zkdash is shutting down.")
@@ -88,14 +86,14 @@ class EventStreams(SitePart):
         response = websocket()
         if after is None:  # before the client knows that it's connected, and expects every event
             try:
-                newest = await visible.events.find(clusters=clusters, limit=1)
+                newest = await visible.events.find(limit=1)
             except StoreUnavailable:
                 await response.prepare(request)
                 await response.close(code=WSCloseCode.TRY_AGAIN_LATER, message=UNREADABLE_LOG_MESSAGE)
                 return response
             after = newest[0].id if newest else 0
 
-        listener = Listener(response=response, clusters=clusters, visible=visible, after=after)
+        listener = Listener(response=response, visible=visible, after=after)
         self.listeners.add(listener)
         try:
             await response.prepare(request)
@@ -123,9 +121,10 @@ class EventStreams(SitePart):
         try:
             while True:
                 listener.wake.clear()
+                clusters = select_clusters(request) or None  # each time, because tags and names may change
                 async with listener.reading:
                     events = await listener.visible.events.find(
-                        clusters=listener.clusters, after=listener.after, limit=EVENTS_PER_READ
+                        clusters=clusters, after=listener.after, limit=EVENTS_PER_READ
                     )
                 for event in events:
                     async with asyncio.timeout(SEND_TIMEOUT_S):
@@ -302,7 +301,7 @@ def _to_session_json(session: LostSession) -> SessionGone:
 class EventsParameters(Fields):
     """The parameters of /api/v1/events.
 
-    cluster: Only these clusters: repeated, or separated by commas.
+    cluster: Only these clusters: names or patterns, separated by commas, or tags such as env=prod,team=payments.
     state: Only transitions to these states.
     after: Only events with a higher id, oldest first.
     before: Only events with a lower id.
@@ -320,7 +319,7 @@ class StreamParameters(Fields):
     """The parameters of /api/v1/events/stream.
 
     after: Start with the events that have a higher id than this. Without it, only new events are sent.
-    cluster: Only these clusters: repeated, or separated by commas.
+    cluster: Only these clusters: names or patterns, separated by commas, or tags such as env=prod,team=payments.
     """
 
     after: Id
@@ -336,7 +335,7 @@ async def list_events(request: web.Request) -> Events:
     """
     query = Query(request)
     events = await visible_to(request).events.find(
-        clusters=query.texts("cluster") or None,
+        clusters=select_clusters(request) or None,
         states=query.choices("state", State) or None,
         after=query.integer("after"),
         before=query.integer("before"),
@@ -362,11 +361,11 @@ async def stream_events(request: web.Request) -> web.StreamResponse:
     refuse_foreign_origin(request)
     query = Query(request)
     after = query.integer("after")
-    clusters = query.texts("cluster") or None
+    select_clusters(request)  # raises 400 before the upgrade
 
     if not web.WebSocketResponse().can_prepare(request):
         raise web.HTTPUpgradeRequired(text="This is a websocket: connect with ws:// or wss://.")
-    return await request.app[STREAMS].serve(request, after, clusters, visible_to(request))
+    return await request.app[STREAMS].serve(request, after, visible_to(request))
 
 
 @get("/api/v1/events/{id}", tag="events", errors=[HTTPStatus.SERVICE_UNAVAILABLE])

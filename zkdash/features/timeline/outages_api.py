@@ -18,6 +18,7 @@ from zkdash.web.api import Fields, Id, Keywords, Limit, Time, alert_action, get,
 from zkdash.web.core import forms
 from zkdash.web.core.permissions import require_operator, require_person
 from zkdash.web.core.query import Query, find_by_id
+from zkdash.web.core.selectors import select_clusters
 from zkdash.web.core.visibility import visible_to
 
 
@@ -120,7 +121,7 @@ class Outages(Fields):
 class OutagesParameters(Fields):
     """The parameters of /api/v1/outages.
 
-    cluster: Only these clusters: repeated, or separated by commas.
+    cluster: Only these clusters: names or patterns, separated by commas, or tags such as env=prod,team=payments.
     kind: These kinds of records: repeated, or separated by commas. Default: downtime.
     since: Only records that hadn't ended before this time, in milliseconds since 1970 (UTC).
     until: Only records that had started by this time, in milliseconds since 1970 (UTC).
@@ -145,7 +146,7 @@ async def list_outages(request: web.Request) -> Outages:
     query = Query(request)
     wanted_kinds = query.choices("kind", RecordKind) or (RecordKind.DOWNTIME,)
     filters = OutageFilter(
-        clusters=query.texts("cluster") or None,
+        clusters=select_clusters(request) or None,
         since=query.integer("since"),
         until=query.integer("until"),
         before=query.integer("before"),

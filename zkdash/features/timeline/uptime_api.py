@@ -11,6 +11,7 @@ from aiohttp import web
 
 from zkdash.common.clock import now_ms
 from zkdash.common.priority import in_slices
+from zkdash.common.selectors import is_plain_name
 from zkdash.features.timeline.address import TimelineAddress
 from zkdash.features.timeline.months import DEFAULT_ZONE, parse_month
 from zkdash.features.timeline.uptime_report import ClusterMonth, LateStart, UptimeReport, read_report
@@ -20,6 +21,7 @@ from zkdash.store.outages import OutageKind
 from zkdash.web.api import Fields, Keywords, Time, get
 from zkdash.web.api.csv_files import to_csv_line
 from zkdash.web.core.query import Query
+from zkdash.web.core.selectors import select_clusters
 from zkdash.web.core.time_range import TimelineQuery
 from zkdash.web.core.visibility import visible_to
 
@@ -34,7 +36,8 @@ class MonthParameters(Fields):
 
     month: The calendar month, such as 2026-11. Default: the current one, so far.
     zone: The time zone of the month, such as Europe/Prague.
-    cluster: Only these clusters: repeated, or separated by commas. They may no longer be watched.
+    cluster: Only these clusters: names or patterns, separated by commas, or tags such as env=prod,team=payments.
+        Those that are named may no longer be watched.
     q: Only clusters whose name or label contains all these words.
     format: The format. csv is a download with a line for each cluster.
     """
@@ -135,10 +138,9 @@ async def get_monthly_uptime(request: web.Request) -> MonthlyUptime | web.Respon
         raise web.HTTPBadRequest(text=" ".join(problems.values()))
 
     visible = visible_to(request)
-    address = TimelineAddress(
-        TimelineQuery(clusters=tuple(dict.fromkeys(query.texts("cluster")))), search=query.text("q")
-    )
-    report = await read_report(visible, find_matching_clusters(visible, address), month, now)
+    address = TimelineAddress(TimelineQuery(clusters=select_clusters(request)), search=query.text("q"))
+    clusters = list(filter(is_plain_name, find_matching_clusters(visible, address)))  # see select_names
+    report = await read_report(visible, clusters, month, now)
     if file_format is UptimeFormat.CSV:
         return await _to_download(report)
     return MonthlyUptime.from_object(

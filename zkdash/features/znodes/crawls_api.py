@@ -261,7 +261,7 @@ class SearchParameters(Fields):
     larger: Only znodes with more bytes of data than this: 1000, 10k, 1M.
     smaller: Only znodes with fewer bytes of data than this.
     root: Only in the subtree with this root path.
-    cluster: Only in these clusters: repeated, or separated by commas.
+    cluster: Only in these clusters: names or patterns, separated by commas, or tags such as env=prod,team=payments.
     """
 
     name_as: Annotated[MatchMode, Keywords(default=MatchMode.TEXT)]

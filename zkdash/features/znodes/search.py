@@ -14,6 +14,7 @@ from zkdash.features.znodes.view import MAX_FIND_CHARS
 from zkdash.web.core import urls
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import fragment, render
+from zkdash.web.core.selectors import select_names
 from zkdash.web.core.visibility import VisibleClusters, visible_to
 from zkdash.znodes.commands import ShellCommand, build_search_commands
 from zkdash.znodes.patterns import MatchMode
@@ -84,13 +85,13 @@ def parse_fields(
     parsed = parse_search({name: values[-1] for name, values in fields.items() if name in CRITERIA_FIELDS})
     problem_by_field = dict(parsed.problems)
 
-    requested_names = parse_cluster_names(fields)
+    requested_names = select_names(fields.get("cluster", ()), clusters, problem_by_field)
     # A name can also stand for a cluster as it was at a past moment.
     clusters_and_past_moments = clusters.list_with_past_moments(requested_names)
     known_names = [cluster.name for cluster in clusters_and_past_moments]
-    chosen_names = requested_names or known_names
+    chosen_names = list(requested_names) or known_names
     if unknown_names := [name for name in chosen_names if name not in known_names]:
-        problem_by_field["cluster"] = f"Cluster not found: {', '.join(unknown_names)}."
+        problem_by_field.setdefault("cluster", f"Cluster not found: {', '.join(unknown_names)}.")
     if problem_by_field or not parsed.search.has_criteria or not chosen_names:
         return None, parsed, problem_by_field
 
@@ -100,12 +101,6 @@ def parse_fields(
         page=parse_page_number(fields.get("page", ["1"])[-1]),
     )
     return query, parsed, problem_by_field
-
-
-def parse_cluster_names(fields: ValuesByField) -> list[str]:
-    """Return the names of the selected clusters."""
-    names = ",".join(fields.get("cluster", [])).split(",")
-    return list(dict.fromkeys(name for name in names if name))
 
 
 def parse_request(request: web.Request) -> SearchQuery | None:
@@ -128,7 +123,7 @@ async def show_search(request: web.Request) -> web.StreamResponse:
             parsed.search, [_format_connection_string(cluster) for cluster in query.clusters]
         )
 
-    chosen_names = parse_cluster_names(fields)
+    chosen_names = select_names(fields.get("cluster", ()), clusters, problems)
     clusters_and_past_moments = clusters.list_with_past_moments(chosen_names)
     was_submitted = any(name in fields for name in CRITERIA_FIELDS)
     return render(

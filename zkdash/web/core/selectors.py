@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from aiohttp import web
 
-from zkdash.common.selector_syntax import has_tag_syntax
-from zkdash.common.selectors import get_selector, is_plain_name, parse_selector
+from zkdash.common.selectors import ClusterSelector, get_selector, is_plain_name, parse_selector
+from zkdash.common.tags import ClusterIdentity
 from zkdash.web.core.query import Query
-from zkdash.web.core.visibility import visible_to
+from zkdash.web.core.visibility import VisibleClusters, visible_to
 
 
 def read_selector_field(text: str, field: str, problems: dict[str, str]) -> tuple[str, ...]:
@@ -19,24 +21,40 @@ def read_selector_field(text: str, field: str, problems: dict[str, str]) -> tupl
         return ()
 
 
-def select_clusters(request: web.Request) -> tuple[str, ...]:
-    """Return the names that the parameter `cluster` selects; none only if it's missing or empty. Raises 400.
+def check_tags_for_access(
+    selector: ClusterSelector, clusters: Sequence[ClusterIdentity], field: str, problems: dict[str, str]
+) -> None:
+    """Add an error to `problems` if a link or token with these tags may be misspelt, or would have no cluster."""
+    if mismatch := selector.describe_mismatch(clusters):
+        problems[field] = f"Check the tags ({mismatch})."
+    elif not any(map(selector.matches_for_access, clusters)):
+        problems[field] = (
+            "These tags come from included files or Kubernetes, so they don't decide access. Choose the clusters by "
+            "name, or ask an admin to trust their tags."
+        )
 
-    A name stays even if no such cluster is watched, because its records may still be stored. If nothing else matches,
-    the selector itself stands in as a name, which no cluster has: to a filter, no names would mean all clusters.
+
+def select_clusters(request: web.Request) -> tuple[str, ...]:
+    """Like `select_names`, for the parameter `cluster`. Raises 400."""
+    problems: dict[str, str] = {}
+    names = select_names(Query(request).fields().get("cluster", ()), visible_to(request).clusters, problems)
+    if problems:
+        raise web.HTTPBadRequest(text=problems["cluster"])
+    return names
+
+
+def select_names(values: Sequence[str], clusters: VisibleClusters, problems: dict[str, str]) -> tuple[str, ...]:
+    """Return the names that the values of a parameter `cluster` select; none only if it's missing or empty.
+
+    A name stays even if no such cluster is watched, because its records may still be stored. If nothing matches, the
+    selector itself stands in as a name that no cluster has: to a filter, no names would mean all clusters.
     """
-    query = Query(request)
-    items = tuple(dict.fromkeys(query.texts("cluster")))
-    text = ", ".join(query.fields().get("cluster", ()))
-    if has_tag_syntax(text):
-        problems: dict[str, str] = {}
-        items = read_selector_field(text, "cluster", problems)
-        if problems:
-            raise web.HTTPBadRequest(text=problems["cluster"])
-    if not items:
+    text = ",".join(values)
+    if not text.strip(","):
         return ()
 
-    clusters = visible_to(request).clusters.identities()
-    former_names = {name for cluster in clusters for name in cluster.former_names}
+    items = read_selector_field(text, "cluster", problems) or (text,)
+    identities = clusters.identities()
+    former_names = {name for cluster in identities for name in cluster.former_names}
     names = [item for item in items if is_plain_name(item) and item not in former_names]
-    return tuple(dict.fromkeys((*names, *get_selector(items).select(clusters)))) or items
+    return tuple(dict.fromkeys((*names, *get_selector(items).select(identities)))) or items

@@ -33,6 +33,7 @@ from zkdash.store.incidents import IncidentFilter
 from zkdash.store.outages import OutageFilter
 from zkdash.timeline.events import Event, LaneSegment
 from zkdash.web.core import ZKDASH, Dashboard
+from zkdash.web.core.former_names import find_present_name
 from zkdash.web.core.permissions import cluster_not_found, current_person, get_permissions, get_route
 from zkdash.web.core.query import Query
 from zkdash.web.core.reader import DETAILS_HIDDEN, Reader, find_routes_of_clusters
@@ -517,6 +518,9 @@ def require_cluster(request: web.Request, *, unmask: bool = False) -> ClusterRea
     name = request.match_info["name"]
     cluster = visible_to(request, unmask=unmask).clusters.get(name)
     if cluster is None:
+        present_name = find_present_name(request.app[ZKDASH].clusters, get_permissions(request), name)
+        if present_name != name:  # the page was open during the rename
+            raise web.HTTPNotFound(text=f"Cluster “{name}” is now called “{present_name}”. Reload the page.")
         raise cluster_not_found(name)
     if is_moment(name) and get_route(request) not in MOMENT_ROUTES:
         raise web.HTTPNotFound(text="A point in time only has znodes and applications.")

@@ -1,0 +1,215 @@
+"""Tags and former names in the configuration, and whose may decide access."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.support.builders.config import Configured
+from zkdash.cli.check import describe
+
+SIGN_IN = "[access]\nsign_in = proxy\nproxy_addresses = 127.0.0.1\n"
+FLEET = """
+[zookeeper]
+servers = zk1
+tags = region=eu, env=test
+[zookeeper:pay]
+tags = env=prod, team=payments  # since the split
+[zookeeper:pay-test]
+tags =
+  - team=payments
+[zookeeper:search]
+tags = env=prod
+"""
+ACCESS = f"""
+[general]
+include = conf.d/*.conf
+[zookeeper]
+servers = zk1
+[zookeeper:vault]
+tags = env=prod
+[zookeeper:demo]
+tags = env=test
+[grant:testers]
+users = *
+clusters = env=test
+[grant:never-prod]
+users = *
+role = none
+clusters = env=prod
+[status:public]
+clusters = env=test
+public = yes
+{SIGN_IN}"""
+
+
+@pytest.fixture
+def configured(tmp_path):
+    return Configured(tmp_path)
+
+
+def list_selected(config):
+    """Return what zkdash check says that each section selects."""
+    lines = (line.partition(" selects ") for line in describe(config).splitlines())
+    return {section: names for section, selects, names in lines if selects}
+
+
+def test_cluster_inherits_tags_by_key(configured):
+    assert [dict(cluster.tags) for cluster in configured(FLEET).clusters] == [
+        {"region": "eu", "env": "prod", "team": "payments"},
+        {"region": "eu", "env": "test", "team": "payments"},
+        {"region": "eu", "env": "prod"},
+    ]
+    assert "  tags region=eu, env=prod, team=payments\n" in describe(configured(FLEET))
+
+
+@pytest.mark.parametrize(
+    "section",
+    [
+        "[alert:x]\nurl = http://h",
+        "[silence:x]\nreason = r\nauthor = a\nends = 2099-01-01T00:00Z",
+        "[status:x]",
+        "[rule:x]\npath = /a",
+        "[rules:x]\nznodes = off",
+        f"{SIGN_IN}[grant:x]\nusers = *",
+        f"{SIGN_IN}[grant:x]\nusers = *\nrole = none",
+    ],
+)
+def test_every_section_refuses_an_ambiguous_selector_and_warns_of_a_misspelt_one(configured, section):
+    text = f"{FLEET}{section}\nclusters = "
+
+    assert "clusters = env=prod, test: test may be a name or another value" in configured.error(f"{text}env=prod, test")
+    assert "a value of env is missing" in configured.error(f"{text}env=$STAGE", {"STAGE": ""})
+    (warning,) = configured(f"{text}env!=prd").warnings
+    assert warning.endswith("clusters = env!=prd: prd matches no value of env: did you mean prod?")
+
+    nothing = configured(f"{text}team=payments, cluster=search")
+    assert "team=payments, cluster=search matches no cluster" in nothing.warnings[0]
+    assert list(list_selected(nothing).values()) == ["no cluster"]
+
+    both = configured(f'{text}{{env="prod", team="payments"}}  # ours')
+    assert (both.warnings, list(list_selected(both).values())) == ((), ["pay"])
+
+
+def test_denial_by_tags_denies_no_cluster_named_like_one_of_its_words(configured):
+    config = configured(
+        f"{FLEET}[zookeeper:prod]\n{SIGN_IN}[grant:x]\nusers = *\nrole = none\nclusters = env in (x, prod , y)"
+    )
+    assert (config.access.grants[0].name_patterns, config.access.grants[0].unlikely) == (("pay", "search"), ())
+
+
+def test_own_thresholds_come_before_those_of_later_and_earlier_selectors(configured):
+    rules = configured(f"""{FLEET}
+[rules]
+znodes = 1
+watches = 1
+[rules:pay]
+average_latency = 4
+[rules:production]
+clusters = env=prod
+znodes = 2
+average_latency = 2
+outstanding_requests = 2
+[rules:payments]
+clusters = team=payments
+znodes = 3
+average_latency = 3
+""").rules
+
+    def list_limits(cluster):
+        names = ("watches", "outstanding-requests", "znodes", "average-latency")
+        return [rules.for_cluster(cluster)[name].warning for name in names]
+
+    assert list_limits("pay") == [1, 2, 3, 4]
+    assert list_limits("search") == [1, 2, 2, 2]
+    assert "this section is for all clusters" in configured.error(f"{FLEET}[rules]\nclusters = env=prod")
+    assert "write names of clusters" in configured.error(f"{FLEET}[rules:x]\nclusters =")
+
+
+@pytest.mark.parametrize(
+    ("included", "denied", "public"),
+    [
+        ("[zookeeper:new]\ntags = env=test", "vault, new", "demo"),
+        ("[zookeeper:new]", "vault, new", "demo"),
+        ("[zookeeper:vault]\ntags = env=test", "vault", "demo"),
+        ("[zookeeper:vault]\ntags =", "vault", "demo"),
+        ("[zookeeper]\ntags = env=test\n[zookeeper:new]", "vault, demo, new", "no cluster"),
+        ("[access]\ntrust_included_tags = yes\n[zookeeper:vault]\ntags = env=test", "vault", "demo"),
+    ],
+)
+def test_included_file_neither_escapes_a_denial_nor_makes_a_cluster_public(configured, included, denied, public):
+    configured.file(included, "conf.d/team.conf")
+    config = configured(ACCESS)
+
+    assert list_selected(config) == {"[grant:testers]": public, "[grant:never-prod]": denied, "[status:public]": public}
+    assert any("write [access] trust_included_tags = yes in the main" in warning for warning in config.warnings)
+
+
+def test_main_configuration_can_trust_included_tags(configured):
+    configured.file("[zookeeper:new]\ntags = env=test", "conf.d/team.conf")
+    config = configured(f"{ACCESS}trust_included_tags = yes")
+
+    assert list_selected(config) == {
+        "[grant:testers]": "demo, new",
+        "[grant:never-prod]": "vault",
+        "[status:public]": "demo, new",
+    }
+    assert config.warnings == ()
+
+
+def test_included_file_that_only_changes_other_options_leaves_tags_trusted(configured):
+    configured.file("[zookeeper:demo]\nsession_timeout = 5s", "conf.d/team.conf")
+    assert list_selected(configured(ACCESS))["[status:public]"] == "demo"
+
+
+def test_included_former_name_makes_no_cluster_public(configured):
+    configured.file("[zookeeper:vault]\nformer_name = shop-1", "conf.d/team.conf")
+    config = configured(f"{ACCESS}[status:shops]\nclusters = shop-*\npublic = yes")
+    assert list_selected(config)["[status:shops]"] == "no cluster"
+
+
+def test_former_name_keeps_routes_thresholds_and_denials_but_no_grant_by_pattern(configured):
+    config = configured(f"""{SIGN_IN}
+[zookeeper:prod-orders]
+servers = zk1
+former_name = dev-orders
+[alert:pager]
+url = http://h
+clusters = dev-*
+[rules:dev-orders]
+znodes = 7
+[grant:named]
+users = *
+clusters = dev-orders
+[grant:developers]
+users = *
+clusters = dev-*
+[grant:guests]
+users = *
+role = none
+clusters = dev-*
+""")
+
+    assert list_selected(config) == {
+        "[grant:named]": "prod-orders",
+        "[grant:developers]": "no cluster",
+        "[grant:guests]": "prod-orders",
+        "[alert:pager]": "prod-orders",
+    }
+    assert config.rules.for_cluster("prod-orders")["znodes"].warning == 7
+    warnings = "\n".join(config.warnings)
+    assert "[grant:guests] clusters = dev-*: only a former name selects prod-orders" in warnings
+    assert "[grant:developers] clusters = dev-*: this matches only a former name of prod-orders" in warnings
+
+
+@pytest.mark.parametrize(
+    ("text", "error"),
+    [
+        ("[zookeeper:a]\nformer_name = b\n[zookeeper:b]", "b is in use, so it can't be a former name"),
+        ("[zookeeper:a]\nformer_name = a", "a is in use"),
+        ("[zookeeper:a]\nformer_name = c\n[zookeeper:b]\nformer_name = c", "c is already a former name of a"),
+        ("former_name = c\n[zookeeper:a]", "write it in the [zookeeper:NAME] of the renamed cluster"),
+        ("[zookeeper:a]\nformer_name = b*", "a name has 1 to 100 letters"),
+    ],
+)
+def test_invalid_former_name_is_an_error(configured, text, error):
+    assert error in configured.error(f"[zookeeper]\nservers = zk1\n{text}")

@@ -1,0 +1,60 @@
+"""URLs with a cluster's former name lead to its present one, for those who may see that cluster."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from functools import partial
+
+from aiohttp import web
+from yarl import URL
+
+from zkdash.access.permissions import Permissions
+from zkdash.web.core import ZKDASH
+from zkdash.web.core.urls import path_without_base
+from zkdash.zookeeper.facts import Clusters
+
+_NAME = r"[A-Za-z0-9._-]+"
+_NAME_IN_PATH = re.compile(rf"(?<=/clusters/){_NAME}(?=$|[/~])")
+_NAMES_IN_LIST = re.compile(rf"(?:^|(?<=[,\s])){_NAME}(?=$|[,\s~])")
+_NAME_BEFORE_PATH = re.compile(rf"^{_NAME}(?=$|[:~])")
+_NAMES_BY_PARAMETER = {
+    **dict.fromkeys(("cluster", "clusters", "in", "left_in", "right_in"), _NAMES_IN_LIST),
+    **dict.fromkeys(("left", "right"), _NAME_BEFORE_PATH),
+}
+"""Where a parameter names clusters. After a ~ follows the rest of a past moment's name."""
+
+
+def find_present_name(clusters: Clusters, permissions: Permissions, name: str) -> str:
+    """Return what the cluster with this former name is called now; otherwise, or if it's hidden, the name itself."""
+    if clusters.get(name) is None:
+        for cluster in clusters:
+            if name in cluster.config.former_names and permissions.sees_cluster(cluster.name):
+                return cluster.name
+    return name
+
+
+def rename_clusters_in_url(url: URL, rename: Callable[[str], str]) -> URL:
+    """Return a URL with each cluster's name passed through `rename`; an equal one if no name changes."""
+
+    def rename_match(match: re.Match[str]) -> str:
+        return rename(match[0])
+
+    parameters = [
+        (key, _NAMES_BY_PARAMETER[key].sub(rename_match, value) if key in _NAMES_BY_PARAMETER else value)
+        for key, value in url.query.items()
+    ]
+    if parameters != list(url.query.items()):
+        url = url.with_query(parameters)
+    path = _NAME_IN_PATH.sub(rename_match, url.raw_path, count=1)
+    return url if path == url.raw_path else url.with_path(path, encoded=True, keep_query=True, keep_fragment=True)
+
+
+def redirect_from_former_names(request: web.Request, permissions: Permissions) -> None:
+    """Raise 307 if the URL has a former name. It isn't permanent, because the name may be used again."""
+    rename = partial(find_present_name, request.app[ZKDASH].clusters, permissions)
+    url = request.rel_url
+    if path_without_base(request).startswith("/api/"):
+        url = url.without_query_params("cluster")  # that selects by former names, and many programs follow no redirect
+    if rename_clusters_in_url(url, rename) != url:
+        raise web.HTTPTemporaryRedirect(rename_clusters_in_url(request.rel_url, rename))

@@ -461,10 +461,11 @@ class AccessService(Service):
     def _list_clusters_of_token(self, items: tuple[str, ...]) -> list[str]:
         """Return the names that a token has, even of removed clusters, and those of the clusters that it selects."""
         selector = get_selector(items)
-        selected = [
-            cluster.name for cluster in self._config().clusters if selector.matches_for_access(cluster.identity)
-        ]
-        return list(dict.fromkeys((*filter(is_plain_name, items), *selected)))
+        names = list(filter(is_plain_name, items))
+        for cluster in self._config().clusters:
+            if selector.matches_for_access(cluster.identity):
+                names += [cluster.name, *cluster.former_names]
+        return list(dict.fromkeys(names))
 
     # End sessions and revoke tokens
 

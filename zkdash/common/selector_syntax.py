@@ -128,7 +128,7 @@ def _require_values(key: str, values: Sequence[str], *, is_negated: bool) -> Req
     if "" in values:  # as when a variable is empty
         raise ValueError(f"a value of {key} is missing: write one, or {key}!=* for the clusters without this tag")
     if not all(map(_VALUE_PATTERN.fullmatch, values)):
-        raise ValueError(f"invalid value for {key}: write {key}=VALUE, or {key} in (A, B) for several")
+        raise ValueError(f"write the value of {key} with letters, digits and -_./*, or {key} in (A, B) for several")
     return Requirement(key, tuple(dict.fromkeys(values)), is_negated=is_negated)
 
 

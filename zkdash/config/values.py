@@ -12,6 +12,7 @@ from urllib.parse import urlsplit
 
 from asab.utils import convert_to_seconds, string_to_boolean
 
+from zkdash.common.globs import unmatched as unmatched  # plugins may import it from here
 from zkdash.common.parsing import parse_duration_ms, parse_size_bytes
 from zkdash.common.words import format_size
 from zkdash.config.ini import printable

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from aiohttp import web
 
-from zkdash.access.permissions import OPERATOR_OF_ALL, Permissions
+from zkdash.access.permissions import Permissions
 from zkdash.alerts.topics import SILENCE_CHANGED
 from zkdash.common.bus import Subscriber
 from zkdash.common.tasks import TimedCache
@@ -20,7 +20,6 @@ from zkdash.features.sharing.status_days import DAYS, DAYS_ON_PHONES
 from zkdash.status.model import Level
 from zkdash.status.topics import OUTAGES_CHANGED, STATUS_CHANGED
 from zkdash.web.core import ZKDASH, Dashboard, SitePart
-from zkdash.web.core.former_names import find_present_name
 from zkdash.web.core.permissions import SIGN_IN_MESSAGE, current_person, sign_in_required
 from zkdash.web.core.query import Query, check_for_unknown_parameters
 from zkdash.web.core.rendering import fragment
@@ -86,8 +85,8 @@ async def show_badge(request: web.Request) -> web.Response:
     cluster = Query(request, ("cluster",)).text("cluster")
     status = (await _require_status_page(request)).content
 
-    services_by_cluster = {service.name: service for service in status.services}
-    cluster = find_present_name(request.app[ZKDASH].clusters, OPERATOR_OF_ALL, cluster)  # the page decides who sees it
+    former_names = request.app[ZKDASH].alerts.names.former_names
+    services_by_cluster = {name: each for each in status.services for name in (each.name, *former_names(each.name))}
     if not cluster:
         svg = _render_badge(status.config.title, status.level)
     elif cluster in services_by_cluster:

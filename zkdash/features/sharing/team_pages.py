@@ -15,6 +15,7 @@ from zkdash.features.sharing.pages import NotShared
 from zkdash.features.sharing.team_views import TEAM_VIEWS, is_served_as_team_view
 from zkdash.web.core import PAGE_ROUTES
 from zkdash.web.core.elements import is_live_update
+from zkdash.web.core.former_names import redirect_from_former_names
 from zkdash.web.core.middleware import answer_failures
 from zkdash.web.core.permissions import PERSON, authorize_person, get_route
 from zkdash.web.core.rendering import is_partial
@@ -95,6 +96,7 @@ async def _run_handler(request: web.Request, view: TeamView) -> web.StreamRespon
     if request.match_info.http_exception is not None:
         raise web.HTTPNotFound(text=NOT_IN_VIEW)
     view.admit(request, get_route(request))
+    redirect_from_former_names(request)
     authorize_person(request)
     return await request.match_info.handler(request)
 

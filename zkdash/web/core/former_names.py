@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
-from functools import partial
 
 from aiohttp import web
+from aiohttp.typedefs import Handler
 from yarl import URL
 
-from zkdash.access.permissions import Permissions
-from zkdash.web.core import ZKDASH
+from zkdash.access.permissions import RequiredRole
+from zkdash.web.core.permissions import get_required_role
 from zkdash.web.core.urls import path_without_base
-from zkdash.zookeeper.facts import Clusters
+from zkdash.web.core.visibility import visible_to
 
 _NAME = r"[A-Za-z0-9._-]+"
 _NAME_IN_PATH = re.compile(rf"(?<=/clusters/){_NAME}(?=$|[/~])")
@@ -23,15 +23,6 @@ _NAMES_BY_PARAMETER = {
     **dict.fromkeys(("left", "right"), _NAME_BEFORE_PATH),
 }
 """Where a parameter names clusters. After a ~ follows the rest of a past moment's name."""
-
-
-def find_present_name(clusters: Clusters, permissions: Permissions, name: str) -> str:
-    """Return what the cluster with this former name is called now; otherwise, or if it's hidden, the name itself."""
-    if clusters.get(name) is None:
-        for cluster in clusters:
-            if name in cluster.config.former_names and permissions.sees_cluster(cluster.name):
-                return cluster.name
-    return name
 
 
 def rename_clusters_in_url(url: URL, rename: Callable[[str], str]) -> URL:
@@ -50,9 +41,20 @@ def rename_clusters_in_url(url: URL, rename: Callable[[str], str]) -> URL:
     return url if path == url.raw_path else url.with_path(path, encoded=True, keep_query=True, keep_fragment=True)
 
 
-def redirect_from_former_names(request: web.Request, permissions: Permissions) -> None:
+@web.middleware
+async def follow_renames(request: web.Request, handler: Handler) -> web.StreamResponse:
+    """Redirect from former names, except on public routes: there, the visitor's own permissions don't count."""
+    if request.match_info.http_exception is None and get_required_role(request) is not RequiredRole.NOTHING:
+        redirect_from_former_names(request)
+    return await handler(request)
+
+
+def redirect_from_former_names(request: web.Request) -> None:
     """Raise 307 if the URL has a former name. It isn't permanent, because the name may be used again."""
-    rename = partial(find_present_name, request.app[ZKDASH].clusters, permissions)
+
+    def rename(name: str) -> str:
+        return visible_to(request).clusters.find_present_name(name)
+
     url = request.rel_url
     if path_without_base(request).startswith("/api/"):
         url = url.without_query_params("cluster")  # that selects by former names, and many programs follow no redirect

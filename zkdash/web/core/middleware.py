@@ -1,7 +1,7 @@
 """The middlewares for all requests: proxies, hosts and origins, errors, compression and security headers.
 
-Exceptions become error pages, or problem+json in the API. `permissions.authorize`, the last middleware, identifies the
-user and checks their role.
+Exceptions become error pages, or problem+json in the API. `permissions.authorize` identifies the user and checks their
+role.
 """
 
 from __future__ import annotations
@@ -23,6 +23,7 @@ from zkdash.config.web import WebConfig
 from zkdash.web.core import ZKDASH
 from zkdash.web.core.assets import choose_encoding, compress
 from zkdash.web.core.failures import respond_with_failure, to_failure
+from zkdash.web.core.former_names import follow_renames
 from zkdash.web.core.permissions import authorize
 from zkdash.web.core.urls import get_base_path, path_without_base
 
@@ -368,5 +369,6 @@ MIDDLEWARES = (
     explain_missing_base_path,
     refuse_foreign_pages,
     authorize,
+    follow_renames,
 )
 """All middlewares, from the outermost to the innermost."""

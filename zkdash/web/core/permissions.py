@@ -10,7 +10,6 @@ from aiohttp.typedefs import Handler
 from zkdash.access.permissions import NO_PERMISSIONS, Decision, Permissions, Person, RequiredRole, Role, decide
 from zkdash.common.log import NOTICE, get_logger
 from zkdash.web.core import REQUIRED_ROLES, ZKDASH
-from zkdash.web.core.former_names import redirect_from_former_names
 from zkdash.web.core.urls import get_base_path, path_without_base, site_url_for, url_for, with_query
 
 MAX_LOGGED_PATH_LENGTH = 200
@@ -42,12 +41,10 @@ async def authorize(request: web.Request, handler: Handler) -> web.StreamRespons
 
 
 def authorize_person(request: web.Request) -> None:
-    """Raise unless the sender of the request has the role that its route requires, and its URL is current."""
+    """Raise unless the sender of the request has the role that its route requires."""
     person = current_person(request)
     required_role = get_required_role(request)
     cluster = request.match_info.get("name")
-    if person is not None and required_role is not RequiredRole.NOTHING:
-        redirect_from_former_names(request, person.permissions)
     match decide(person, required_role, cluster):
         case Decision.SIGN_IN:
             raise sign_in_required(request)

@@ -31,8 +31,7 @@ from zkdash.web.core import LIVE, MOMENT_NOTES, RAIL_VIEWS, SHARE_MODES, ZKDASH,
 from zkdash.web.core.actions import can_operate, operates_only_some_clusters
 from zkdash.web.core.assets import find_assets_root, get_assets
 from zkdash.web.core.elements import is_live_update, live_part
-from zkdash.web.core.former_names import find_present_name
-from zkdash.web.core.permissions import current_person, get_permissions, get_route
+from zkdash.web.core.permissions import current_person, get_route
 from zkdash.web.core.query import IGNORED_PARAMETERS
 from zkdash.web.core.team_view import current_team_view
 from zkdash.web.core.template_loader import UnindentingLoader, remove_indentation
@@ -265,9 +264,8 @@ def read_pinned_and_recent_clusters(request: web.Request) -> tuple[tuple[str, ..
 
 def _read_names_from_cookie(request: web.Request, cookie: str) -> tuple[str, ...]:
     names = request.cookies.get(cookie, "").split("~")
-    clusters, permissions = request.app[ZKDASH].clusters, get_permissions(request)
     kept_names = [name for name in names if name][: MAX_PINNED_CLUSTERS + MAX_RECENT_CLUSTERS]
-    return tuple(dict.fromkeys(find_present_name(clusters, permissions, name) for name in kept_names))
+    return tuple(dict.fromkeys(map(visible_to(request).clusters.find_present_name, kept_names)))
 
 
 def _choose_layout(request: web.Request) -> str:

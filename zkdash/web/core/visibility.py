@@ -33,7 +33,6 @@ from zkdash.store.incidents import IncidentFilter
 from zkdash.store.outages import OutageFilter
 from zkdash.timeline.events import Event, LaneSegment
 from zkdash.web.core import ZKDASH, Dashboard
-from zkdash.web.core.former_names import find_present_name
 from zkdash.web.core.permissions import cluster_not_found, current_person, get_permissions, get_route
 from zkdash.web.core.query import Query
 from zkdash.web.core.reader import DETAILS_HIDDEN, Reader, find_routes_of_clusters
@@ -79,6 +78,14 @@ class VisibleClusters:
     def get(self, name: str) -> ClusterReader | None:
         cluster = self._unfiltered.get(name) if self.sees(name) else None
         return None if cluster is None else self._to_reader(cluster)
+
+    def find_present_name(self, name: str) -> str:
+        """Return what the visible cluster with this former name is called now; otherwise the name itself."""
+        if self._unfiltered.get(name) is None:
+            for cluster in self._unfiltered:
+                if name in cluster.config.former_names and self.sees(cluster.name):
+                    return cluster.name
+        return name
 
     def list_with_past_moments(self, names: Iterable[str]) -> list[ClusterReader]:
         """Return all visible clusters, followed by the open past moments among `names`."""
@@ -518,7 +525,7 @@ def require_cluster(request: web.Request, *, unmask: bool = False) -> ClusterRea
     name = request.match_info["name"]
     cluster = visible_to(request, unmask=unmask).clusters.get(name)
     if cluster is None:
-        present_name = find_present_name(request.app[ZKDASH].clusters, get_permissions(request), name)
+        present_name = visible_to(request).clusters.find_present_name(name)
         if present_name != name:  # the page was open during the rename
             raise web.HTTPNotFound(text=f"Cluster “{name}” is now called “{present_name}”. Reload the page.")
         raise cluster_not_found(name)

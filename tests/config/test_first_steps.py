@@ -6,6 +6,7 @@ import html
 import io
 import re
 import shlex
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -17,7 +18,8 @@ from zkdash.cli.program import main
 
 ROOT = Path(__file__).parents[2]
 SAMPLE = (ROOT / "etc/sample.conf").read_text()
-CLUSTER, ALERT, COLLEAGUE = (step.strip() for step in re.split(r"(?m)^# \d\. .*\n", SAMPLE)[1:])
+CLUSTER, ALERT, COLLEAGUE = (step.strip() for step in re.split(r"(?m)^# \d\. .*\n(?:# .*\n)*", SAMPLE)[1:])
+CERTIFICATE_COMMAND = re.search(r"openssl .*", SAMPLE)[0]
 
 
 @pytest.fixture
@@ -31,16 +33,18 @@ def read_page(page: Path) -> str:
 
 
 def follow(folder: Path, lines: str, commands: list[str], monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
-    """Save the lines as zkdash.conf, run the commands that add users, and return each user's role."""
+    """Save the lines as zkdash.conf, create the certificate, add users with the commands, and return each user's role."""
     monkeypatch.setattr("zkdash.access.passwords.HASHER", PasswordHasher(time_cost=1, memory_cost=8, parallelism=1))
     monkeypatch.chdir(folder)
     Path("zkdash.conf").write_text(lines)
+    subprocess.run(shlex.split(CERTIFICATE_COMMAND), check=True, capture_output=True)
     for command in commands:
         monkeypatch.setattr("sys.stdin", io.StringIO("correct horse\n"))
         assert main(shlex.split(command)[1:]) == 0
 
     config = load_here([Path("zkdash.conf")], {"HOME": str(folder)})
     assert config.warnings == ()
+    assert config.web.https_addresses == config.web.listen
     roles = {}
     for user in config.access.users:
         roles[user.name] = [grant.role for grant in config.access.grants if grant.users in (("*",), (user.name,))][-1]
@@ -79,6 +83,8 @@ async def test_overview_has_the_same_steps(tmp_path: Path, monkeypatch: pytest.M
         page = html.unescape(await site.text("/"))
     assert f"<code>{ALERT}</code>" in page
     assert f"<code>{COLLEAGUE}</code>" in page
+    for text in (read_page(ROOT / "README.md"), read_page(ROOT / "docs/get-started.md")):
+        assert CERTIFICATE_COMMAND in text
 
     commands = re.findall(r"<code>(zkdash user add .*?)</code>", page)
     folder = tmp_path / "followed"

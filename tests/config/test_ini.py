@@ -313,7 +313,7 @@ def test_every_secret_of_the_table_is_hidden_when_a_config_is_shown(configured: 
     every = [option for kind in (*SECTIONS.values(), *notifier_types().values()) for option in kind.options]
     assert {option.key for option in every if option.secret} == {
         "api_key", "auth", "client_secret", "command", "environment", "headers", "heartbeat_url", "integration_key",
-        "observer_sasl", "proxy", "sasl", "secret", "template", "url",
+        "key_password", "observer_sasl", "proxy", "sasl", "secret", "template", "url",
     }  # fmt: skip
 
 

@@ -15,6 +15,7 @@ import pytest
 from docs.manual import reference
 from docs.pictures.scene import LABELS, make_history
 from tests.support.builders.config import Configured
+from tests.support.servers.certificates import self_signed
 from zkdash.demo.measuring import Measurement
 from zkdash.features.help.manual import load_manual_parts
 
@@ -58,6 +59,9 @@ def test_every_configuration_in_the_documentation_is_accepted(example: str, tmp_
     for name in ("users", "client_secret"):
         (tmp_path / name).write_text("" if name == "users" else "secret")
         (tmp_path / name).chmod(0o600)
+    if "zkdash.crt" in example:
+        for file, name in zip(self_signed(tmp_path), ("zkdash.crt", "zkdash.key"), strict=True):
+            file.rename(tmp_path / name)
     before = "" if "[zookeeper:" in example else "[zookeeper:prod-1]\nservers = zk1\nlabel = Orders\n"
     before += "[zookeeper:kafka]\nservers = zk2\n" if "[rules:kafka]" in example else ""
     before += "[grant:everybody]\nusers = *\n" if "sign_in" in example and "[grant:" not in example else ""

@@ -22,6 +22,7 @@ from zkdash.config.lists import LegacyItems
 from zkdash.config.masking import MaskingConfig
 from zkdash.config.selections import list_selections
 from zkdash.config.store import redact_url
+from zkdash.config.web import WebConfig
 from zkdash.features.versions.releases import load_releases
 from zkdash.zookeeper.addresses import server_name
 
@@ -103,7 +104,7 @@ def _describe_config(config: Config) -> Iterator[str]:
 
 
 def _describe_access(config: Config) -> Iterator[str]:
-    urls = ", ".join(_format_listen_url(host, port) for host, port in config.web.listen)
+    urls = ", ".join(_format_listen_url(config.web, host, port) for host, port in config.web.listen)
     if config.web.public_url:
         urls = f"{config.web.public_url}, listening on {urls}"
     yield f"Pages: {urls}{_describe_sign_in(config)}"
@@ -228,8 +229,9 @@ def _describe_sign_in(config: Config) -> str:
     return " (without sign-in: anyone may look)"
 
 
-def _format_listen_url(host: str, port: int) -> str:
-    url = f"http://{server_name(host, port)}"
+def _format_listen_url(config: WebConfig, host: str, port: int) -> str:
+    scheme = "https" if (host, port) in config.https_addresses else "http"
+    url = f"{scheme}://{server_name(host, port)}"
     return url if port else f"{url} (a free port)"
 
 

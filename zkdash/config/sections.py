@@ -81,6 +81,7 @@ _LINES_FOR_OTHER_NAMES = {
         "user|username|password|digest|identity": "auth = USER:PASSWORD, or sasl = USER:PASSWORD",
         "port|client_?port": "the port after each server: servers = zk1:2181, zk2:2181",
     },
+    "web": {"ssl|tls|https": "ssl after the address: listen = 0.0.0.0:2180 ssl"},
     "alert:NAME": {"to|e?mail(?:_to)?|recipients?|smtp.*": alerts.MAIL_LINE},
 }
 """What other programs call an option, as expressions, and what to write for it, by the kind of section."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import ssl
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
@@ -11,8 +12,9 @@ from urllib.parse import urlsplit
 from zkdash.common.selectors import get_selector, parse_selector
 from zkdash.common.tags import ClusterIdentity
 from zkdash.config import values
+from zkdash.config.https import list_https_addresses, parse_listen, read_certificate
 from zkdash.config.ini import Document
-from zkdash.config.options import SectionReader, option, options_of, path, read_section
+from zkdash.config.options import SectionReader, option, options_of, path, read_section, readable_file
 from zkdash.config.releases import Releases, parse_releases
 from zkdash.config.values import yes_no
 
@@ -81,9 +83,15 @@ class WebConfig:
     `base_path` is "" or "/a/b"; if the option isn't set, it's the path of `public_url`.
     """
 
-    listen: tuple[tuple[str, int], ...] = option("listen", "127.0.0.1:2180", values.listen)
+    listen: tuple[tuple[str, int], ...] = option("listen", "127.0.0.1:2180", parse_listen)
     """Where to listen: HOST:PORT, [IPV6]:PORT, asab's ADDRESS PORT, or only PORT for 127.0.0.1; separate several by
-    commas or lines. Port 0 takes a free one."""
+    commas or lines. Port 0 takes a free one. With ssl after it, an address serves HTTPS: 0.0.0.0:2180 ssl."""
+    cert: Path | None = option("cert", "", readable_file)
+    """For ssl: a PEM file with the certificate and its chain, relative to this file. It's reloaded when it changes."""
+    key: Path | None = option("key", "", readable_file)
+    """A PEM file with the certificate's private key. Empty: it's in cert."""
+    key_password: str = option("key_password", "", str, secret=True)
+    """The key's passphrase, if it has one."""
     hosts: tuple[str, ...] = option("hosts", "", values.host_names)
     """Host names and addresses, without a port, that browsers use to reach zkdash, separated by commas. The host of
     public_url is always included. Other names are refused, so that no website can read zkdash under a name of its own
@@ -119,6 +127,10 @@ class WebConfig:
     """The last valid content of `releases`."""
     is_base_path_optional: bool = False
     """Whether requests may arrive without `base_path`, because a proxy removes it."""
+    https_addresses: tuple[tuple[str, int], ...] = ()
+    """Those of `listen` that serve HTTPS."""
+    ssl_context: ssl.SSLContext | None = field(default=None, compare=False, repr=False)
+    """Has the last valid content of `cert` and `key`."""
 
     @property
     def anonymous_role(self) -> str:
@@ -128,7 +140,7 @@ class WebConfig:
 
 def read_web(document: Document) -> WebConfig:
     reader = SectionReader(document, "web", options_of(WebConfig))
-    config = WebConfig(**reader.fields(WebConfig))
+    config = _add_https(reader, WebConfig(**reader.fields(WebConfig)))
     if config.public_url and config.base_path and urlsplit(config.public_url).path != config.base_path:
         reader.error("public_url", f"it ends in base_path: write https://zkdash.example.com{config.base_path}")
     if not config.base_path and BASE_PATH.fullmatch(public_path := urlsplit(config.public_url).path):
@@ -140,6 +152,21 @@ def read_web(document: Document) -> WebConfig:
     elif config.without_sign_in and not _is_sign_in_added_later(document):
         reader.error("without_sign_in", "remove it: it has no effect with [access] sign_in")
     return replace(config, release_table=_read_release_table(document, config.releases) if config.releases else None)
+
+
+def _add_https(reader: SectionReader, config: WebConfig) -> WebConfig:
+    if "listen" in reader.invalid:
+        return config
+    addresses = list_https_addresses(reader.text("listen"))
+    if not addresses:
+        if reader.has("cert"):  # no error, because --listen may replace the address for a while
+            reader.document.warning("web", "cert", "no address uses it: write ssl after one in listen")
+        return config
+
+    if config.public_url.startswith("http:") and set(addresses) == set(config.listen):
+        reader.document.warning("web", "public_url", "zkdash only serves HTTPS: begin this with https://")
+    context = read_certificate(reader, config.cert, config.key, config.key_password)
+    return replace(config, https_addresses=addresses, ssl_context=context)
 
 
 def _read_release_table(document: Document, file: Path) -> Releases | None:

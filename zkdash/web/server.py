@@ -8,9 +8,10 @@ import functools
 import os
 import resource
 import socket
+import ssl
 import time
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from typing import Any, cast
 
 from aiohttp import web
@@ -31,6 +32,7 @@ from zkdash.web.core import Dashboard
 from zkdash.web.core.assets import get_assets
 from zkdash.web.core.rendering import environment
 from zkdash.web.core.urls import url_for
+from zkdash.web.https import HttpsEntrance
 from zkdash.web.site import Site
 from zkdash.zookeeper.addresses import server_name
 
@@ -72,7 +74,10 @@ class WebServer(Service):
         self._runner: web.AppRunner | None = None
         max_open_files, _hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
         self._limits = ConnectionLimits(site.dashboard, max_open_files)
+        self._ssl_context = config.ssl_context
+        self._https = HttpsEntrance(self._limits, self._get_ssl_context, IDLE_S)
         self._listeners: list[asyncio.Server] = []
+        self._https_ports: set[int] = set()
         self._template_loading: asyncio.Task[None] | None = None
         self.urls: list[str] = []
 
@@ -95,7 +100,7 @@ class WebServer(Service):
         addresses = []
         for listener in self._listeners:
             addresses += [listening_socket.getsockname()[:2] for listening_socket in listener.sockets]
-        self.urls = list_browser_urls(addresses, self._config.public_url)
+        self.urls = list_browser_urls(addresses, self._config.public_url, self._https_ports)
 
         self._template_loading = asyncio.create_task(load_templates(), name="zkdash: load templates")
         for url in self.urls:
@@ -116,6 +121,7 @@ class WebServer(Service):
             self._template_loading.cancel()
         for listener in self._listeners:
             listener.close()
+        await self._https.stop()
         self._site.dashboard.access.passwords.close()
 
         runner, self._runner = self._runner, None
@@ -125,11 +131,20 @@ class WebServer(Service):
         self.urls = []
 
     async def _listen(self, server: web.Server, host: str, port: int) -> asyncio.Server:
+        https = self._https if (host, port) in self._config.https_addresses else None
         try:
-            return await listen(server, self._limits, host, port)
+            listener = await listen(server, self._limits, host, port, https)
         except OSError as error:
             reason = f"can't listen on {server_name(host, port)}: {explain_listen_error(error, port)}"
             raise StartError(f"{reason}; choose another address with --listen or [web] listen") from None
+        if https is not None:
+            self._https_ports.update(each.getsockname()[1] for each in listener.sockets)
+        return listener
+
+    def _get_ssl_context(self) -> ssl.SSLContext:
+        """Return the newest certificate. If a reload has removed ssl, the last one serves until the restart."""
+        self._ssl_context = self._site.dashboard.config.web.ssl_context or self._ssl_context
+        return cast(ssl.SSLContext, self._ssl_context)
 
 
 def restore_base_path(server: web.Server, base_path: str) -> None:
@@ -154,13 +169,16 @@ async def load_templates() -> None:
         await pause_after_work(began_at, TEMPLATE_PAUSE_FACTOR, MIN_TEMPLATE_PAUSE_S)
 
 
-def list_browser_urls(addresses: Iterable[tuple[str, int]], public_url: str) -> list[str]:
+def list_browser_urls(
+    addresses: Iterable[tuple[str, int]], public_url: str, https_ports: Collection[int] = ()
+) -> list[str]:
     """Return the URLs to open for the addresses that zkdash listens on. 0.0.0.0 is none: browsers refuse it."""
     urls = []
     for host, port in addresses:
         if host in LOOPBACK_BY_WILDCARD and public_url:
             continue
-        urls.append(f"http://{server_name(LOOPBACK_BY_WILDCARD.get(host, host), port)}{url_for('/')}")
+        scheme = "https" if port in https_ports else "http"
+        urls.append(f"{scheme}://{server_name(LOOPBACK_BY_WILDCARD.get(host, host), port)}{url_for('/')}")
     if public_url:
         urls.append(f"{public_url}/")
     return list(dict.fromkeys(urls))
@@ -182,13 +200,16 @@ def explain_listen_error(error: OSError, port: int) -> str:
     return os.strerror(error.errno).lower() if error.errno else str(error)
 
 
-async def listen(server: web.Server, limits: ConnectionLimits, host: str, port: int) -> asyncio.Server:
+async def listen(
+    server: web.Server, limits: ConnectionLimits, host: str, port: int, https: HttpsEntrance | None = None
+) -> asyncio.Server:
     """Serve on an address. Raises OSError."""
     loop = asyncio.get_running_loop()
     connection_factory = functools.partial(
         Connection,
         server,
         limits,
+        is_for_https=https is not None,
         loop=loop,
         access_log=None,
         auto_decompress=False,  # prevents decompression bombs
@@ -197,7 +218,8 @@ async def listen(server: web.Server, limits: ConnectionLimits, host: str, port: 
         max_field_size=MAX_LINE_BYTES,
     )
 
-    listener = await loop.create_server(connection_factory, host, port, backlog=BACKLOG, start_serving=False)
+    factory = connection_factory if https is None else functools.partial(https.create_protocol, connection_factory)
+    listener = await loop.create_server(factory, host, port, backlog=BACKLOG, start_serving=False)
     for listening_socket in listener.sockets:
         set_unread_timeout(listening_socket, UNREAD_S)
     await listener.start_serving()
@@ -207,12 +229,14 @@ async def listen(server: web.Server, limits: ConnectionLimits, host: str, port: 
 class Connection(web.RequestHandler):
     """A client's connection, which is closed immediately if there are too many."""
 
-    __slots__ = ("_address", "_limits")
+    __slots__ = ("_address", "_limits", "is_for_https")
 
-    def __init__(self, manager: web.Server, limits: ConnectionLimits, **options: Any) -> None:
+    def __init__(self, manager: web.Server, limits: ConnectionLimits, *, is_for_https: bool, **options: Any) -> None:
         super().__init__(manager, **options)
         self._limits = limits
         self._address: str | None = None
+        self.is_for_https = is_for_https
+        """Whether it came to a port for HTTPS, even if it has no TLS."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         peer = transport.get_extra_info("peername")

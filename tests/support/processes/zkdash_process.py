@@ -30,7 +30,7 @@ from zkdash.demo import python_environment, spawn, stop_process, wait_until
 
 T = TypeVar("T")
 _COLOUR = re.compile(r"\x1b\[[0-9;]*m")
-READY_LINE = re.compile(r"^zkdash: http://127\.0\.0\.1:(\d+)/", re.MULTILINE)
+READY_LINE = re.compile(r"^zkdash: https?://127\.0\.0\.1:(\d+)/", re.MULTILINE)
 
 
 class ZkDashProcess:

@@ -169,6 +169,17 @@ async def refuse_unknown_hosts(request: web.Request, handler: Handler) -> web.St
     )
 
 
+@web.middleware
+async def redirect_to_https(request: web.Request, handler: Handler) -> web.StreamResponse:
+    """Serve only health checks over plain HTTP on a port for HTTPS."""
+    is_for_https = getattr(request.protocol, "is_for_https", False)  # only zkdash's own server sets it
+    if not is_for_https or request.protocol.ssl_context or path_without_base(request) in HEALTH_CHECK_PATHS:
+        return await handler(request)
+    if request.method not in ("GET", "HEAD") or request.secure:  # a proxy in front would come back the same way
+        raise web.HTTPBadRequest(text="This port serves HTTPS. Use a URL that begins with https://.")
+    raise web.HTTPTemporaryRedirect(request.url.with_scheme("https").with_port(request.url.port))
+
+
 def is_known_host(host_header: str, config: WebConfig, *, signs_in: bool = False) -> bool:
     """Return whether zkdash accepts requests with this Host header.
 
@@ -366,6 +377,7 @@ MIDDLEWARES = (
     compress_pages,
     answer_failures,
     refuse_unknown_hosts,
+    redirect_to_https,
     explain_missing_base_path,
     refuse_foreign_pages,
     authorize,

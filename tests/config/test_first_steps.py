@@ -33,7 +33,7 @@ def read_page(page: Path) -> str:
 
 
 def follow(folder: Path, lines: str, commands: list[str], monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
-    """Save the lines as zkdash.conf, create the certificate, add users with the commands, and return each user's role."""
+    """Save the lines as zkdash.conf, create the certificate and the users, and return each user's role."""
     monkeypatch.setattr("zkdash.access.passwords.HASHER", PasswordHasher(time_cost=1, memory_cost=8, parallelism=1))
     monkeypatch.chdir(folder)
     Path("zkdash.conf").write_text(lines)

@@ -24,6 +24,8 @@ discovery:
   labels: []
   # Empty: all namespaces.
   namespaces: []
+  # The labels that become tags: LABEL or TAG=LABEL, such as env or region=topology.kubernetes.io/region.
+  tags: []
 
 # The text of a configuration file. etc/zkdash.conf explains every option. zkdash applies changes of clusters and alerts
 # by itself; for [web] and [store], restart it.

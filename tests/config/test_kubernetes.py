@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import re
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -12,10 +13,11 @@ import pytest
 
 from tests.support.builders.config import Configured, load_here
 from tests.support.deadlines import patience_s
-from tests.support.fakes.kubernetes import PRAVEGA, STACKABLE, KubernetesApi, resource, service
+from tests.support.fakes.kubernetes import LABELS, PRAVEGA, STACKABLE, KubernetesApi, resource, service
 from tests.support.servers.certificates import self_signed
 from zkdash.cli.check import describe
-from zkdash.config import Config
+from zkdash.common.tags import format_tags
+from zkdash.config import Config, ConfigError
 from zkdash.config.kubernetes import MAX_RESPONSE_BYTES, MIN_EMPTY_ANSWERS, Kubernetes, KubernetesConfig
 from zkdash.config.options import options_of
 from zkdash.demo import free_port
@@ -325,3 +327,89 @@ def test_selector_may_be_written_in_any_usual_way(written: str, means: str) -> N
     assert labels.parse(written) == (means,)
     with pytest.raises(ValueError, match="write a label selector such as"):
         labels.parse(f"{written} (ours)")
+
+
+# Labels that become tags
+
+
+def labelled(name: str, labels: dict[str, Any], **more: Any) -> dict[str, Any]:
+    return service(name, {"client": 2181}, labels=LABELS | labels, **more)
+
+
+def tags_by_cluster(config: Config) -> dict[str, dict[str, str]]:
+    return {cluster.name: dict(cluster.tags) for cluster in config.clusters}
+
+
+def test_labels_of_the_resource_win_and_then_those_of_the_client_service(reading: Reading) -> None:
+    zone, pods = "topology.kubernetes.io/region", {"app": "zk"}
+    reading.api.resources[PRAVEGA] = [resource("main", labels=LABELS | {"env": "prod", "team": ""})]
+    reading.api.services = [
+        labelled("main-headless", {"env": "a", "team": "a", zone: "eu", "other": "x"}, selector=pods, headless=True),
+        labelled("main-client", {"env": "b", "team": "b"}, selector=pods),
+        labelled("a", {"team": "late", "tier": "late"}, selector=pods, created="2026-12-22T08:00:00Z"),
+    ]
+    config = reading(f"tags = env, team, tier, region = {zone}", "[zookeeper]\ntags = env=unknown, site=x\n")
+    assert tags_by_cluster(config) == {"prod.main": {"env": "prod", "site": "x", "team": "b", "region": "eu"}}
+
+
+def test_no_label_breaks_the_configuration_or_adds_another_tag(reading: Reading) -> None:
+    odd = ["", " ", "$HOME", "${a:b}", "a,team=b", "a team=b", "a\nteam=b", "a#b", '"a"', "x" * 64, None, 7, ["a"]]
+    reading.api.services = [labelled(f"zk{number}", {"env": value, "tier": "1"}) for number, value in enumerate(odd)]
+    assert list(tags_by_cluster(reading("tags = env, tier")).values()) == [{"tier": "1"}] * len(odd)
+
+    inherited = {f"key-{number}": "x" for number in range(19)}
+    reading.api.services = [labelled("zk", dict.fromkeys(["key_0", "key-1", "env", "team"], "y"))]
+    config = reading("tags = key_0, key-1, env, team", f"[zookeeper]\ntags = {format_tags(tuple(inherited.items()))}\n")
+    assert tags_by_cluster(config) == {"prod.zk": inherited | {"key-1": "y", "env": "y"}}
+    assert re.findall(r"(\w+) is left out", "\n".join(map(str, config.warnings))) == ["key_0", "team"]
+
+
+@pytest.mark.parametrize("tags", ["app.kubernetes.io/part-of", "env=", "cluster", "env=a, env=b", "a-b, a_b", "=a"])
+def test_invalid_keys_of_tags_are_errors(reading: Reading, tags: str) -> None:
+    with pytest.raises(ConfigError, match=r"\[kubernetes\] tags"):
+        reading(f"tags = {tags}")
+
+
+def test_labels_decide_access_only_if_they_are_trusted(reading: Reading) -> None:
+    sections = (
+        "[status:all]\nclusters = env=test\npublic = yes\n"
+        "[grant:all]\nusers = ada\n[grant:no-prod]\nusers = ada\nrole = none\nclusters = env=prod\n"
+        "[access]\nsign_in = proxy\nproxy_addresses = 127.0.0.1\n"
+    )
+    reading.api.services = [labelled("zk", {"env": "test"})]
+
+    def is_public_and_denied(config: Config) -> tuple[bool, bool]:
+        (cluster,) = config.clusters
+        (denial,) = (grant for grant in config.access.grants if grant.name == "no-prod")
+        return config.sharing.statuses[0].shows(cluster.identity), denial.covers(cluster.identity)
+
+    trusting = sections + "trust_kubernetes_tags = yes\n"
+    assert is_public_and_denied(reading("tags = env", sections)) == (False, True)
+    assert is_public_and_denied(reading("tags = env", trusting)) == (True, False)
+
+    (reading.folder / "more.ini").write_text("[kubernetes]\ntags = env\n")
+    config = reading(more=f"{trusting}[general]\ninclude = more.ini\n")
+    assert (config.clusters[0].tags, is_public_and_denied(config)) == ((("env", "test"),), (False, True))
+
+
+def test_changed_label_is_noticed_and_saved(reading: Reading) -> None:
+    reading.api.services = [labelled("zk", {"env": "test"})]
+    (before,) = reading("tags = env").clusters
+    reading.api.services = [labelled("zk", {"env": "test", "other": "x"})]
+    assert not ask(reading.kubernetes)
+    reading.api.services = [labelled("zk", {"env": "prod"})]
+    assert ask(reading.kubernetes)
+    assert reading("tags = env").clusters[0].is_watched_like(before)
+
+    reading.api.refuses = 503
+    reading.kubernetes = Kubernetes()
+    assert tags_by_cluster(reading("tags = stage=env, team")) == {"prod.zk": {"stage": "prod"}}
+
+    # Versions up to 1.3 read and write only these two fields.
+    (file,) = reading.folder.rglob("kubernetes.json")
+    asked = [reading.api.url, ["app.kubernetes.io/name=zookeeper"], []]
+    released = {"asked": asked, "clusters": {"prod.zk": "zk.prod.svc:2181"}}
+    assert released.items() <= json.loads(file.read_text()).items()
+    file.write_text(json.dumps(released))
+    reading.kubernetes = Kubernetes()
+    assert tags_by_cluster(reading("tags = env")) == {"prod.zk": {}}

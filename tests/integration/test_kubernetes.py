@@ -26,7 +26,7 @@ def test_clusters_follow_their_services(network: Network, tmp_path: Path) -> Non
     pod.resolve({"zk.prod.svc": "10.77.0.60", "zk-headless.prod.svc": "10.77.0.60"})
     with pod.entered():
         api = KubernetesApi()
-    config = f"[kubernetes]\nlabels = app.kubernetes.io/name=zookeeper\nurl = {api.url}\n"
+    config = f"[kubernetes]\nlabels = app.kubernetes.io/name=zookeeper\ntags = env\nurl = {api.url}\n"
     dash = NetworkedZkDash(pod, tmp_path / "zkdash", config)
     state = {"XDG_STATE_HOME": str(tmp_path)}
     with api.serving(), NetworkedServer(pod, tmp_path / "zookeeper"):
@@ -39,6 +39,10 @@ def test_clusters_follow_their_services(network: Network, tmp_path: Path) -> Non
             dash.wait_state("prod.zk", "CONNECTED", 20)
             session = dash.cluster("prod.zk")["session_id"]
 
+            api.services[0]["metadata"]["labels"]["env"] = "test"
+            dash.wait_for(lambda: 'tag_env="test"' in dash.get("/metrics").text, 20, "the label to become a tag")
+            assert dash.cluster("prod.zk")["session_id"] == session
+
             api.services.append(service("zk-headless", {"client": 2181}, selector=selector, headless=True))
             dash.wait_for(lambda: dash.cluster("prod.zk")["session_id"] not in (None, session), 20, "another session")
             dash.wait_for(lambda: says(dash, "zk-headless.prod.svc:2181", "/clusters/prod.zk"), 20, "the other server")
@@ -48,6 +52,7 @@ def test_clusters_follow_their_services(network: Network, tmp_path: Path) -> Non
             dash.kill9()
             dash.restart(**state)
             assert says(dash, "still monitoring the clusters it found earlier.")
+            assert 'tag_env="test"' in dash.get("/metrics").text
             dash.wait_state("prod.zk", "CONNECTED", 20)
 
             other = service("other", {"client": 2181}, selector={"app": "other"})

@@ -100,7 +100,8 @@ def test_discovery_may_only_list_and_read_what_it_needs(tmp_path: Path) -> None:
     assert {name for rule in rules for name in rule["resources"]} == {"services", "zookeeperclusters"}
     assert set(rules[1]["apiGroups"]) == {api.partition("/")[0] for api in OPERATORS}
 
-    made = objects(discovery={"labels": labels, "namespaces": ["prod", "test"]})
+    tags = ["env", "region=topology.kubernetes.io/region"]
+    made = objects(discovery={"labels": labels, "namespaces": ["prod", "test"], "tags": tags})
     assert "ClusterRole" not in made
     assert made["RoleBinding"]["roleRef"]["name"] == made["Role"]["metadata"]["name"]
     assert made["Role"]["metadata"]["namespace"] == made["RoleBinding"]["metadata"]["namespace"] == "test"
@@ -108,6 +109,7 @@ def test_discovery_may_only_list_and_read_what_it_needs(tmp_path: Path) -> None:
     file.write_text(made["ConfigMap"]["data"][file.name])
     options = read_kubernetes(read([file], {}))
     assert (options.labels, options.namespaces) == (tuple(labels), ("prod", "test"))
+    assert options.tags == (("env", "env"), ("region", "topology.kubernetes.io/region"))
 
 
 def test_prometheus_can_sign_in() -> None:

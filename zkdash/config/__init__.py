@@ -162,7 +162,7 @@ def _build_config(inputs: _Inputs, named_files: NamedFiles, running: Config | No
     kubernetes_settings = read_kubernetes(document)
     if not document.errors:
         listed_clusters = kubernetes.read(kubernetes_settings, find_state_folder(environ))
-        add_listed_clusters(document, listed_clusters)
+        add_listed_clusters(document, listed_clusters, kubernetes_settings)
         for key, reason in kubernetes.ignored_changes.items():
             document.note_ignored_change("kubernetes", key, reason)
 

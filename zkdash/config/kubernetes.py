@@ -9,18 +9,19 @@ import asyncio
 import hashlib
 import re
 import ssl
-from collections.abc import Callable, Hashable, Iterable, Mapping
-from dataclasses import dataclass
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
 from datetime import datetime
 from itertools import product
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import orjson
 
 from zkdash.common.bodies import BodyTooLarge, read_body
 from zkdash.common.clock import now_ms
 from zkdash.common.log import NOTICE, get_logger
+from zkdash.common.tags import VALUE, check_tags, format_tags
 from zkdash.config import values
 from zkdash.config.clusters import CLUSTER_PREFIX, DEFAULTS, KUBERNETES, OPTIONS
 from zkdash.config.credentials import withhold_credentials
@@ -77,6 +78,19 @@ def _parse_selector(text: str) -> str:
     return selector
 
 
+def _parse_labels_of_tags(text: str) -> tuple[tuple[str, str], ...]:
+    """Parse "env, region=topology.kubernetes.io/region" to pairs of a tag's key and a label's name."""
+    pairs = []
+    for item in dict.fromkeys(re.findall(r"[^,;\s]+", re.sub(r"[ \t]*=[ \t]*", "=", text))):
+        key, has_label, label = item.partition("=")
+        if "/" in key or (has_label and not re.fullmatch(_LABEL, label)):
+            raise ValueError("write labels such as env, or TAG=LABEL such as region=topology.kubernetes.io/region")
+        pairs.append((key, label or key))
+
+    check_tags((key, str(number)) for number, (key, _) in enumerate(pairs))  # the keys, whatever their values will be
+    return tuple(pairs)
+
+
 @dataclass(frozen=True, slots=True)
 class KubernetesConfig:
     """How to find clusters in Kubernetes. `tls` is the value in [zookeeper], which these clusters inherit."""
@@ -86,6 +100,9 @@ class KubernetesConfig:
     as app.kubernetes.io/name=zookeeper, or several on lines of their own, one of which must match. Empty: off."""
     namespaces: tuple[str, ...] = option("namespaces", "", _parse_namespaces)
     """The namespaces to look in, separated by commas. Empty: all."""
+    tags: tuple[tuple[str, str], ...] = option("tags", "", _parse_labels_of_tags)
+    """The labels that become tags of these clusters, separated by commas: LABEL, or TAG=LABEL for another key, such as
+    env, team, region=topology.kubernetes.io/region."""
     url: str = option("url", "https://kubernetes.default.svc", values.http_url)
     """The API server. The default is that of the Kubernetes in which zkdash runs."""
     token_file: Path | None = option("token_file", f"{_SERVICE_ACCOUNT_FOLDER}/token", path)
@@ -101,6 +118,16 @@ def read_kubernetes(document: Document) -> KubernetesConfig:
     return KubernetesConfig(**reader.fields(KubernetesConfig), tls=tls)
 
 
+class Listing(NamedTuple):
+    """The addresses of clusters, and those of their labels that become tags, both keyed by the cluster's name."""
+
+    addresses: Mapping[str, str]
+    labels: Mapping[str, Mapping[str, str]]
+
+
+_NO_CLUSTERS = Listing({}, {})
+
+
 class Kubernetes:
     """The clusters that Kubernetes lists.
 
@@ -109,8 +136,7 @@ class Kubernetes:
     """
 
     def __init__(self) -> None:
-        self.clusters: Mapping[str, str] = {}
-        """The address of each cluster, HOST:PORT, keyed by the cluster's name."""
+        self._listing = _NO_CLUSTERS
         self.trouble = ""
         self.since = 0
         self.is_known = True
@@ -121,42 +147,47 @@ class Kubernetes:
         self._saved_list_file: Path | None = None
         self._consecutive_empty_answers = 0
 
-    def read(self, config: KubernetesConfig, folder: Path | None) -> Mapping[str, str]:
+    @property
+    def clusters(self) -> Mapping[str, str]:
+        """The address of each cluster, HOST:PORT, keyed by the cluster's name."""
+        return self._listing.addresses
+
+    def read(self, config: KubernetesConfig, folder: Path | None) -> Listing:
         """Return the listed clusters. If the options have changed, query Kubernetes first, which blocks.
 
         `folder` is for persistent data: if Kubernetes doesn't answer when zkdash starts, the last saved list is used.
         """
         if config == self._config:
-            return self.clusters
+            return self._listing
         self._config = config
         self.ignored_changes = {}
         self._saved_list_file = folder / "kubernetes.json" if folder else None
 
         if not config.labels:
-            self.clusters = {}
+            self._listing = _NO_CLUSTERS
             self.trouble = ""
             self.is_known = True
-            return self.clusters
+            return self._listing
 
         if not self.clusters:
-            self.clusters = self._load_saved_list()
+            self._listing = self._load_saved_list()
             self.is_known = bool(self.clusters)
         asyncio.run(self.refresh())
-        return self.clusters
+        return self._listing
 
     async def refresh(self) -> bool:
         """Query Kubernetes for clusters. Return whether the list, `trouble` or `ignored_changes` has changed."""
         config = self._config
         if not config.labels:
             return False
-        state_before = (self.clusters, self.trouble, self.ignored_changes)
+        state_before = (self._listing, self.trouble, self.ignored_changes)
 
-        clusters = self.clusters
+        listing = self._listing
         error_message = ""
         credentials = _CredentialReader(self._last_valid)
         try:
             async with asyncio.timeout(TIMEOUT_S):
-                clusters = await _list_clusters(config, credentials)
+                listing = await _list_clusters(config, credentials)
         except (OSError, ValueError) as error:
             error_message = printable(str(error))[:MAX_ERROR_CHARS] or f"no response within {TIMEOUT_S:.0f} s"
         if config is not self._config:
@@ -166,11 +197,12 @@ class Kubernetes:
         if error_message:
             self._set_or_clear_error(error_message)
         else:
-            await self._accept_list(clusters)
-        return (self.clusters, self.trouble, self.ignored_changes) != state_before
+            await self._accept_list(listing)
+        return (self._listing, self.trouble, self.ignored_changes) != state_before
 
-    async def _accept_list(self, clusters: Mapping[str, str]) -> None:
+    async def _accept_list(self, listing: Listing) -> None:
         """Take over a valid list. An empty one only counts once it has been repeated for a while."""
+        clusters = listing.addresses
         self._consecutive_empty_answers = 0 if clusters else self._consecutive_empty_answers + 1
         is_only_briefly_empty = 0 < self._consecutive_empty_answers < MIN_EMPTY_ANSWERS
         if self.clusters and is_only_briefly_empty:
@@ -178,13 +210,13 @@ class Kubernetes:
             return
 
         self._set_or_clear_error("")
-        if clusters != self.clusters:
+        if listing != self._listing:
             added_names = sorted(clusters.keys() - self.clusters.keys())
             removed_names = sorted(self.clusters.keys() - clusters.keys())
             L.log(
                 NOTICE, "The clusters in Kubernetes changed.", struct_data={"new": added_names, "gone": removed_names}
             )
-            self.clusters = clusters
+            self._listing = listing
             await asyncio.to_thread(self._save_list)
 
     def _set_or_clear_error(self, message: str) -> None:
@@ -201,36 +233,40 @@ class Kubernetes:
         if self._saved_list_file is None:
             return
         draft = self._saved_list_file.with_suffix(".part")
+        saved = {"asked": self._build_query_key(), "clusters": self.clusters, "labels": self._listing.labels}
         try:
             self._saved_list_file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-            draft.write_bytes(orjson.dumps({"asked": self._build_query_key(), "clusters": self.clusters}))
+            draft.write_bytes(orjson.dumps(saved))
             draft.replace(self._saved_list_file)
         except OSError as error:
             L.warning("The clusters that Kubernetes lists can't be saved.", struct_data={"why": str(error)})
 
-    def _load_saved_list(self) -> Mapping[str, str]:
+    def _load_saved_list(self) -> Listing:
         """Load the saved list of clusters; an empty one if none was saved with the current options."""
         try:
             saved = orjson.loads(file_text(self._saved_list_file)) if self._saved_list_file else {}
             if saved["asked"] != self._build_query_key():
-                return {}
+                return _NO_CLUSTERS
             for name, server in saved["clusters"].items():
                 values.name(name)
                 values.servers(server)
-            return dict(saved["clusters"])
+            labels = saved.get("labels", {})  # versions up to 1.3 saved none
+            usable_labels = {name: _select_labels(labels[name], self._config) for name in labels}
+            return Listing(dict(saved["clusters"]), usable_labels)
         except (KeyError, TypeError, AttributeError, ValueError):
-            return {}
+            return _NO_CLUSTERS
 
     def _build_query_key(self) -> list[object]:
         return [self._config.url, list(self._config.labels), list(self._config.namespaces)]
 
 
-def add_listed_clusters(document: Document, clusters: Mapping[str, str]) -> None:
+def add_listed_clusters(document: Document, listing: Listing, config: KubernetesConfig) -> None:
     """Add the clusters as if they were sections of the file, without credentials that may not be sent to them.
 
     Configured clusters of the same name take precedence.
     """
-    for name, server in clusters.items():
+    label_by_key = _choose_tags_that_fit(document, config)
+    for name, server in listing.addresses.items():
         section = CLUSTER_PREFIX + name
         if section in document.values:
             advice = "Kubernetes lists a cluster of this name, too; zkdash watches the one that is configured here"
@@ -238,7 +274,30 @@ def add_listed_clusters(document: Document, clusters: Mapping[str, str]) -> None
             continue
         document.values[section] = {"servers": server}
         document.locations[section, ""] = KUBERNETES
+
+        labels = listing.labels.get(name, {})
+        if tags := tuple((key, labels[label]) for key, label in label_by_key.items() if label in labels):
+            document.values[section]["tags"] = format_tags(tags)
     withhold_credentials(document)
+
+
+def _choose_tags_that_fit(document: Document, config: KubernetesConfig) -> dict[str, str]:
+    """Return the label of each tag that a cluster can have besides those in [zookeeper], and warn of the others.
+
+    That doesn't depend on a cluster's labels, so that no label can make the configuration invalid or displace another.
+    """
+    if not config.tags:
+        return {}
+    tags = dict(SectionReader(document, DEFAULTS, OPTIONS).read("tags"))
+    label_by_key = {}
+    for key, label in config.tags:
+        try:
+            tags = dict(check_tags((tags | {key: "any"}).items()))
+        except ValueError as error:
+            document.warning(SECTION, "tags", f"{key} is left out, because of the tags in [{DEFAULTS}]: {error}")
+        else:
+            label_by_key[key] = label
+    return label_by_key
 
 
 @dataclass(frozen=True, slots=True)
@@ -247,6 +306,7 @@ class _Service:
 
     `pod_selector` is equal for Services that select the same pods. Clients connect to `port` of the Service, or to
     `pod_port` of a pod; both are 0 if it has no client port. `resource` is the name of its ZookeeperCluster, or "".
+    `labels` and `resource_labels` have only those that become tags.
     """
 
     namespace: str
@@ -257,10 +317,12 @@ class _Service:
     pod_port: int
     resource: str
     created_at_s: float
+    labels: Mapping[str, str]
+    resource_labels: Mapping[str, str]
 
 
-async def _list_clusters(config: KubernetesConfig, credentials: _CredentialReader) -> Mapping[str, str]:
-    """Query Kubernetes for clusters, keyed by name. Raises OSError or ValueError with a readable message."""
+async def _list_clusters(config: KubernetesConfig, credentials: _CredentialReader) -> Listing:
+    """Query Kubernetes for clusters. Raises OSError or ValueError with a readable message."""
     import aiohttp  # slow to import
 
     token, context = await asyncio.to_thread(credentials.read, config)
@@ -355,7 +417,10 @@ async def _fetch_service_of_resource(
 
     url = f"{config.url.rstrip('/')}/{CORE_API}/namespaces/{namespace}/services/{service_name}"
     item = await _get_json(session, url, missing_ok=True)
-    return _parse_service(item, config, resource_name) if item else None
+    service = _parse_service(item, config, resource_name) if item else None
+    if service is None:
+        return None
+    return replace(service, resource_labels=_select_labels(resource["metadata"].get("labels") or {}, config))
 
 
 async def _get_json(session: aiohttp.ClientSession, url: str, selector: str = "", *, missing_ok: bool) -> Any:
@@ -402,10 +467,20 @@ def _parse_service(item: Any, config: KubernetesConfig, resource: str = "") -> _
         pod_port=_find_pod_port(client_port) if client_port else 0,
         resource=resource,
         created_at_s=datetime.fromisoformat(metadata.get("creationTimestamp") or EPOCH).timestamp(),
+        labels=_select_labels(metadata.get("labels") or {}, config),
+        resource_labels={},
     )
 
     may_lead_anywhere = spec.get("type") == "ExternalName" or not (selector or config.namespaces)
     return None if may_lead_anywhere else service
+
+
+def _select_labels(labels: Any, config: KubernetesConfig) -> dict[str, str]:
+    """Return the labels that become tags. One whose value no tag can have, such as an empty one, counts as missing."""
+    value_by_label = {label: labels.get(label) for _, label in config.tags}
+    return {
+        label: value for label, value in value_by_label.items() if type(value) is str and re.fullmatch(VALUE, value)
+    }
 
 
 def _choose_client_port(ports: Iterable[Any], *, wants_tls: bool) -> Any:
@@ -442,12 +517,13 @@ def _check_port(number: Any) -> int:
     return number
 
 
-def _group_into_clusters(services: Iterable[_Service]) -> Mapping[str, str]:
-    """Return the address of each cluster by name.
+def _group_into_clusters(services: Iterable[_Service]) -> Listing:
+    """Return the address and the labels of each cluster.
 
     A cluster is named after its resource, or else after the Service that clients use.
     """
     addresses: dict[str, str] = {}
+    labels: dict[str, Mapping[str, str]] = {}
     for group in _group_by_pods(services):
         client_service = min(group, key=_rank_as_client_service)
         if not client_service.port:
@@ -458,7 +534,19 @@ def _group_into_clusters(services: Iterable[_Service]) -> Mapping[str, str]:
         if name in addresses:
             name = _shorten_name(f"{client_service.namespace}.{client_service.name}")
         addresses.setdefault(name, _choose_address(group, client_service))
-    return dict(sorted(addresses.items()))
+        labels.setdefault(name, _merge_labels(group))
+    return Listing(dict(sorted(addresses.items())), labels)
+
+
+def _merge_labels(group: Sequence[_Service]) -> dict[str, str]:
+    """Return a cluster's labels. Those of its resource win, then those of the Service that clients use."""
+    weakest_first = sorted(group, key=_rank_as_client_service, reverse=True)
+    labels: dict[str, str] = {}
+    for service in weakest_first:
+        labels.update(service.labels)
+    for service in weakest_first:
+        labels.update(service.resource_labels)
+    return labels
 
 
 def _group_by_pods(services: Iterable[_Service]) -> list[list[_Service]]:

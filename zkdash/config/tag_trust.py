@@ -44,11 +44,15 @@ def _list_sources(document: Document, cluster: ClusterConfig) -> set[str]:
     for section, key in ((cluster.section, "former_name"), (DEFAULTS, "tags")):
         if key in document.section(section):
             files.add(document.location(section, key).file)
+    if document.location(cluster.section) == KUBERNETES and "tags" in document.section("kubernetes"):
+        files.add(document.location("kubernetes", "tags").file)  # it says which labels count
     return files
 
 
 def advise_on_trust(document: Document, cluster: ClusterConfig) -> str:
     """Return how to let the tags of an untrusted cluster decide access."""
-    if document.location(cluster.section) == KUBERNETES:
+    trusts_kubernetes = SectionReader(document, "access", options_of(AccessConfig)).read("trust_kubernetes_tags")
+    is_included = document.location("access", "trust_kubernetes_tags").file in map(str, document.included_texts)
+    if document.location(cluster.section) == KUBERNETES and (is_included or not trusts_kubernetes):
         return "To trust the labels in Kubernetes, write [access] trust_kubernetes_tags = yes in the main configuration"
     return "To trust included files, write [access] trust_included_tags = yes in the main configuration"

@@ -19,6 +19,9 @@ data:
       {{ . }}
       {{- end }}
     namespaces = {{ join ", " $.Values.discovery.namespaces }}
+    {{- with $.Values.discovery.tags }}
+    tags = {{ join ", " . }}
+    {{- end }}
     {{- end }}
   20-config.conf: |
     # config

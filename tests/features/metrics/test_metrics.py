@@ -12,7 +12,9 @@ from prometheus_client.parser import text_string_to_metric_families
 
 import zkdash
 from tests.support.deadlines import patience_s
+from tests.support.website.people import Door, person
 from tests.support.website.site import READS, Site, config_of, running_site
+from zkdash.access.permissions import Role
 
 
 @pytest.fixture(scope="module")
@@ -70,6 +72,21 @@ async def test_transitions_are_counted_by_state_and_cause(own_site: Site) -> Non
     assert values["zkdash_transitions_total", "connection-lost", "a", "SUSPENDED"] == 3
     assert values["zkdash_transitions_total", "reconnected", "a", "CONNECTED"] == 3
     assert values["zkdash_transitions_total", "starting", "b", "LOST"] == 1
+
+
+async def test_tags_of_visible_clusters_are_labels_of_an_info_metric(own_site: Site) -> None:
+    own_site.add(
+        config_of("c", tags=(("env", "prod"), ("cost-center", "7"))), config_of("hidden", tags=(("team", "x"),))
+    )
+    own_site.platform.access = door = Door(own_site.platform.access)
+    door.person = person(Role.VIEWER, ("a", "c"))
+
+    assert [
+        line for line in (await own_site.text("/metrics")).splitlines() if line.startswith("zkdash_cluster_tags")
+    ] == [
+        'zkdash_cluster_tags_info{cluster="a"} 1.0',
+        'zkdash_cluster_tags_info{cluster="c",tag_cost_center="7",tag_env="prod"} 1.0',
+    ]
 
 
 async def test_cluster_removed_by_a_reload_has_no_metrics(own_site: Site) -> None:

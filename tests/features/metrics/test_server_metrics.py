@@ -162,14 +162,19 @@ async def test_status_and_impact_follow_the_cluster(site: Site, cluster: str) ->
 @READS
 async def test_promtool_finds_nothing_wrong_with_the_answer(site: Site, cluster: str, promtool: str) -> None:
     tell(site, cluster)
+    site.add(config_of("one", tags=(("env", "prod"),)), config_of("other", tags=(("cost.center", "Zürich/7"),)))
 
     text = await site.text("/metrics")
+    site.remove("one")
+    site.remove("other")
+    assert 'tag_cost_center="Zürich/7"' in text
     done = await asyncio.to_thread(
         subprocess.run, [promtool, "check", "metrics"], input=text, capture_output=True, text=True, check=False
     )
 
     said = [line for line in done.stderr.split("\n") if line.startswith("zkdash_")]
     assert said == []
+    assert "error" not in done.stderr
 
 
 def test_promtool_accepts_the_alert_rules(promtool: str) -> None:

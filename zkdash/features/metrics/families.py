@@ -10,6 +10,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metri
 
 from zkdash.common.events import State
 from zkdash.common.files import read_toml
+from zkdash.common.tags import to_label_name
 from zkdash.ensemble.samples import Sample, ServerRole
 from zkdash.ensemble.verdict import EnsembleStatus, Health
 from zkdash.rules.rule import Impact
@@ -76,6 +77,15 @@ def build_state_families(clusters: Sequence[ClusterFacts]) -> Iterator[Metric]:
 
     since_s = {(cluster.name,): cluster.status.since / 1000 for cluster in clusters}
     yield build_family("zkdash_cluster_since_seconds", since_s)
+
+
+def build_tag_family(clusters: Iterable[ClusterFacts]) -> Metric:
+    """Return the tags of each cluster. One without tags has a series, too, so that a join doesn't drop it."""
+    family = build_family("zkdash_cluster_tags_info", {})
+    for cluster in clusters:
+        tag_labels = {f"tag_{to_label_name(key)}": value for key, value in cluster.config.tags}
+        family.add_sample(family.name, {"cluster": cluster.name, **tag_labels}, 1)
+    return family
 
 
 def build_write_families(clusters: Iterable[ClusterFacts]) -> Iterator[Metric]:

@@ -29,6 +29,7 @@ from zkdash.features.metrics.families import (
     build_server_families,
     build_state_families,
     build_status_families,
+    build_tag_family,
     build_verdict_families,
     build_write_families,
 )
@@ -101,6 +102,7 @@ class Metrics(SitePart, Collector):
         clusters = [cluster for cluster in self._dashboard.clusters if cluster.name in included]
         yield from build_status_families({name: self._dashboard.status.get(name) for name in names})
         yield from build_state_families(clusters)
+        yield build_tag_family(clusters)
         yield build_family("zkdash_transitions", _select_counts(self._transition_counts, included))
         yield build_family("zkdash_sessions_lost", _select_counts(self._lost_session_counts, included))
 

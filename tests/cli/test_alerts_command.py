@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.builders.config import Configured
 from tests.support.builders.observations import lost
 from tests.support.fakes.clock import Clock
 from tests.support.network.pieces import HandlerInPieces
@@ -116,3 +117,19 @@ async def test_replay_has_one_message_for_clusters_on_the_same_servers(
     message, summary = capsys.readouterr().out.splitlines()
     assert message.endswith("good  firing: prod lost, jobs lost")
     assert summary == "good: 1 notification from 2 events"
+
+
+async def test_replay_selects_by_tags(conf: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    tags = Configured(tmp_path).file(
+        "[zookeeper:jobs]\nservers = zk2:2181\ntags = team=a\n[alert:good]\nclusters = team=a", "tags.conf"
+    )
+    store = Store(f"sqlite:///{tmp_path}/log.sqlite")
+    await store.open()
+    async with alerting(store, Clock(now_ms() - 3_600_000)) as services:
+        await services.record(lost("prod", services.clock.at), lost("jobs", services.clock.at))
+    await store.close()
+
+    await asyncio.to_thread(program.main, ["alerts", "replay", "--route", "good", "-c", str(conf), "-c", str(tags)])
+
+    message, _summary = capsys.readouterr().out.splitlines()
+    assert message.endswith("good  firing: jobs lost")

@@ -22,6 +22,7 @@ from zkdash.alerts.deliveries import (
 from zkdash.alerts.incidents import ClusterLookup, Incident
 from zkdash.alerts.processing import build_test_delivery
 from zkdash.alerts.silences import clean_line
+from zkdash.config.alerts import AlertConfig
 from zkdash.store import deliveries as delivery_rows
 from zkdash.store import incidents as incident_rows
 from zkdash.store import schema
@@ -102,7 +103,9 @@ async def _find_incidents_to_acknowledge_with(
     ]
 
 
-async def queue_test_message(connection: Connection, route: str, *, by: str, now: int, public_url: str) -> Delivery:
+async def queue_test_message(
+    connection: Connection, route: AlertConfig, *, by: str, now: int, public_url: str
+) -> Delivery:
     """Create a test delivery for a route. Raises ValueError."""
     delivery_number = await delivery_rows.find_next_number(connection)
     author = clean_line(by, description="your name")

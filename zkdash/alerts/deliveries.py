@@ -163,6 +163,14 @@ def list_clusters(incident: Mapping[str, Any]) -> list[str]:
     return list(incident.get("clusters", [incident["cluster"]]))
 
 
+def list_tagged_clusters(payload: str) -> set[str]:
+    """Return the clusters whose tags are in the JSON of a message."""
+    if '"tags_by_cluster"' not in payload:
+        return set()
+    incidents = parse_incidents(payload)
+    return {cluster for incident in incidents for cluster, tags in incident["tags_by_cluster"].items() if tags}
+
+
 def name_problems(incident: Mapping[str, Any]) -> set[str]:
     """Return a name for each affected cluster, which is the same for consecutive incidents of one kind."""
     rule = list_equivalent_rules(incident["rule"])[0]

@@ -11,6 +11,7 @@ from functools import partial
 from zkdash.alerts import processing
 from zkdash.alerts.cluster_status import ClusterStatuses
 from zkdash.alerts.deliveries import Delivery, Notification, new_delivery_id
+from zkdash.alerts.identity import index_last_reported
 from zkdash.alerts.incidents import CLUSTER_IS_GONE, NO_LEADER, ClusterLookup, Incident
 from zkdash.alerts.message import MessageContext, build_message, find_single_outage, get_reported_event_id
 from zkdash.alerts.muting import MAX_HOLD_MS
@@ -360,6 +361,8 @@ class Dispatcher:
             histories_before=[(incident.cluster, incident.opened_event_id) for incident in incidents_with_history],
             events_per_history=_EVENTS_PER_HISTORY,
             clusters={path for cluster in clusters for path in lookup.clusters_on_same_ensemble(cluster)},
+            routes={routed.route.name for routed in messages},
+            incident_ids={incident.id for routed in messages for incident in routed.message.incidents},
         )
 
         settings = self.settings
@@ -379,6 +382,7 @@ class Dispatcher:
             cluster_lookup=replace(lookup, outage_during_loss=outage_by_loss_id.get),
             public_url=settings.public_url,
             own_problem=own_problem,
+            last_reported=index_last_reported(rows.last_deliveries),
             describe_cluster_status=ClusterStatuses(
                 settings.describe_status, open_incidents, lookup
             ).describe_cluster_of,

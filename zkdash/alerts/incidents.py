@@ -170,6 +170,8 @@ class ClusterLookup:
     """All clusters that are paths of the same ensemble, including this one."""
     tags: Callable[[str], Tags] = lambda _cluster: ()
     former_names: Callable[[str], tuple[str, ...]] = lambda _cluster: ()
+    earlier_names: Callable[[str], Sequence[str]] = lambda _cluster: ()
+    """What receivers may know it by, also after `former_name` was removed. Other clusters may have these names now."""
     is_connected: Callable[[str], bool] = lambda _cluster: False
     """Whether zkdash has a session with it now."""
     is_starting: Callable[[str], bool] = lambda _cluster: False

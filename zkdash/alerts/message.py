@@ -13,6 +13,7 @@ from typing import Any
 from zkdash.alerts.causes import IncidentGroup, get_group_key, group_by_cause
 from zkdash.alerts.cluster_status import StatusFields
 from zkdash.alerts.deliveries import DeliveryKind
+from zkdash.alerts.identity import ReportedIncident, build_identity, find_common_tags, find_reported_names
 from zkdash.alerts.incidents import (
     SESSION_LOSS_RULES,
     SUSPENDED,
@@ -23,6 +24,7 @@ from zkdash.alerts.paragraphs import MessageWriter, Problem
 from zkdash.alerts.wording import describe_impact, find_advice, format_events, format_headline
 from zkdash.common.clock import format_iso_time
 from zkdash.common.events import State
+from zkdash.common.tags import Tags
 from zkdash.common.words import listed
 from zkdash.timeline.events import Event
 
@@ -58,6 +60,8 @@ class MessageContext:
     route_matches_cluster: Callable[[str], bool] = lambda _cluster: True
     threads: Mapping[int, str] = field(default_factory=dict)
     """What a pager knows each incident by, keyed by the incident's id."""
+    last_reported: Mapping[tuple[str, int], ReportedIncident] = field(default_factory=dict)
+    """The incidents as they were in the previous message about them, by route and id."""
     recurred_ids: Set[int] = frozenset()
     """The resolved incidents whose problem has already come back."""
     describe_cluster_status: Callable[[Incident], StatusFields | None] = lambda _incident: None
@@ -70,7 +74,8 @@ def build_message(
     """Return the message as JSON, as sent with every attempt. `now` is the time (UTC ms) when it was created."""
     # Incidents are grouped in the same way for every route, but a message only names the route's own clusters.
     unfiltered_lookup = context.cluster_lookup
-    context = replace(context, cluster_lookup=_limit_lookup_to_route(context))
+    previous_by_id = {incident.id: context.last_reported.get((route, incident.id)) for incident in incidents}
+    context = replace(context, cluster_lookup=_limit_lookup_to_route(context, incidents, previous_by_id))
     incidents = [_to_reported_incident(incident, kind, context.cluster_lookup) for incident in incidents]
     groups = group_by_cause(incidents, unfiltered_lookup)
     groups.sort(key=lambda group: (group.rank.severity, group.rank.is_not_a_loss, group.rank.impact))
@@ -84,14 +89,14 @@ def build_message(
     if context.own_problem:
         text = f"zkdash itself may have a problem: {context.own_problem}\n\n{text}"
 
-    clusters: set[str] = set()
     incidents_json = []
     for problem in problems:
         for incident in problem.group.incidents:
-            clusters.update(context.cluster_lookup.affected_clusters(incident))
             group_key = get_group_key(incident, unfiltered_lookup)
-            fields = _incident_to_json(incident, kind, context)
-            fields["group"] = group_key
+            previous = previous_by_id[incident.id]
+            identity = build_identity(incident, previous, context.cluster_lookup, context.route_matches_cluster)
+            fields = {"id": incident.id, **identity, **_incident_to_json(incident, kind, context)}
+            fields["group"] = (previous or {}).get("group", group_key)
             fields["thread"] = context.threads.get(incident.id, group_key)
             fields["text"] = writer.write_standalone_paragraph(problem) if incident is problem.incident else ""
             incidents_json.append(fields)
@@ -102,7 +107,8 @@ def build_message(
         "title": writer.write_title(problems),
         "text": text,
         "doubt": context.own_problem or None,
-        "clusters": sorted(clusters),
+        "clusters": sorted({cluster for fields in incidents_json for cluster in fields["clusters"]}),
+        "tags": find_common_tags([fields["tags"] for fields in incidents_json]),
         "incidents": incidents_json,
     }
 
@@ -110,13 +116,15 @@ def build_message(
     if outage is not None and kind in _OUTAGE_TYPE_BY_KIND and not outage.is_unwatched:
         event = context.events.get(get_reported_event_id(kind, outage))
         if event is not None and _is_reported_by(kind, event):
-            outage_fields = _outage_to_json(outage, event, context, has_recovered=kind is DeliveryKind.RESOLVED)
+            reported = next(fields for fields in incidents_json if fields["id"] == outage.id)
+            outage_fields = {"cluster": reported["cluster"], "label": reported["label"]}
+            outage_fields |= _outage_to_json(outage, event, context, has_recovered=kind is DeliveryKind.RESOLVED)
             return _wrap_in_envelope(_OUTAGE_TYPE_BY_KIND[kind], event.at, outage_fields | data)
     return _wrap_in_envelope(_TYPE_BY_KIND[kind], now, data)
 
 
-def build_test_message(route: str, by: str, now: int, public_url: str) -> str:
-    """Return a test message as JSON."""
+def build_test_message(route: str, by: str, now: int, public_url: str, tags: Tags = ()) -> str:
+    """Return a test message as JSON. With the `tags` of the route's clusters, its receiver routes it like an alert."""
     data: dict[str, Any] = {
         "kind": DeliveryKind.TEST.value,
         "route": route,
@@ -124,6 +132,7 @@ def build_test_message(route: str, by: str, now: int, public_url: str) -> str:
         "text": f"This is a test, sent by {by}. No action is needed.",
         "doubt": None,
         "url": _build_url(public_url, "/alerts"),
+        "tags": dict(tags),
         "incidents": [],
     }
     return _wrap_in_envelope("test", now, data)
@@ -138,6 +147,7 @@ def build_announcement(route: str, now: int, *, title: str, text: str, public_ur
         "doubt": None,
         "text": text,
         "url": _build_url(public_url, path),
+        "tags": {},
         "incidents": [],
     }
     return _wrap_in_envelope("test", now, data)
@@ -185,19 +195,30 @@ def _is_reported_by(kind: DeliveryKind, event: Event) -> bool:
     return kind is not DeliveryKind.RESOLVED or event.to_state is State.CONNECTED
 
 
-def _limit_lookup_to_route(context: MessageContext) -> ClusterLookup:
-    """Return the lookup, with only those clusters of each ensemble that the route matches, if it matches any."""
+def _limit_lookup_to_route(
+    context: MessageContext, incidents: Sequence[Incident], previous_by_id: Mapping[int, ReportedIncident | None]
+) -> ClusterLookup:
+    """Return the lookup, with only those clusters of each ensemble that the route matches, if it matches any.
+
+    Those that it has matched earlier during these incidents count, too.
+    """
+    lookup = context.cluster_lookup
+    reported: set[str] = set()
+    for incident in incidents:
+        reported.update(find_reported_names(previous_by_id[incident.id], lookup.affected_clusters(incident), lookup))
 
     matching_by_cluster: dict[str, Sequence[str]] = {}
 
     def find_matching_siblings(cluster: str) -> Sequence[str]:
         if cluster not in matching_by_cluster:
-            siblings = context.cluster_lookup.clusters_on_same_ensemble(cluster)
-            matching = [sibling for sibling in siblings if context.route_matches_cluster(sibling)] or siblings
+            siblings = lookup.clusters_on_same_ensemble(cluster)
+            matching = [
+                name for name in siblings if name in reported or context.route_matches_cluster(name)
+            ] or siblings
             matching_by_cluster.update(dict.fromkeys([cluster, *siblings], matching))
         return matching_by_cluster[cluster]
 
-    return replace(context.cluster_lookup, clusters_on_same_ensemble=find_matching_siblings)
+    return replace(lookup, clusters_on_same_ensemble=find_matching_siblings)
 
 
 def _to_reported_incident(incident: Incident, kind: DeliveryKind, cluster_lookup: ClusterLookup) -> Incident:
@@ -223,10 +244,6 @@ def _incident_to_json(incident: Incident, kind: DeliveryKind, context: MessageCo
     resolved_at = incident.resolved_at
     earlier_events = [event for event in context.histories.get(incident.id, []) if event.at <= incident.began_at]
     return {
-        "id": incident.id,
-        "cluster": incident.cluster,
-        "label": context.cluster_lookup.label(incident.cluster),
-        "clusters": list(context.cluster_lookup.affected_clusters(incident)),
         "rule": incident.rule,
         "subject": incident.subject,
         "severity": incident.severity.value,
@@ -269,8 +286,6 @@ def _outage_to_json(
     reported_state = State.CONNECTED if has_recovered else State.LOST
     lasted_ms = max(event.at - incident.opened_at, 0) if has_recovered else event.lasted_ms
     return {
-        "cluster": incident.cluster,
-        "label": context.cluster_lookup.label(incident.cluster),
         "state": reported_state.value,
         "cause": event.cause.value,
         "reason": event.reason,

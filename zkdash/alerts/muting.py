@@ -52,6 +52,7 @@ class PlanningContext:
     """Whether an incident is about a loss that no stall of zkdash explains."""
     overloaded_until: int = 0
     """When the last hold because of stalls ended. The planner may not have run at all during it."""
+    is_watched: Callable[[str], bool] = lambda _cluster: True
 
     @property
     def watching_since(self) -> int | None:

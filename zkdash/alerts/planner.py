@@ -32,7 +32,7 @@ from zkdash.alerts.incidents import (
     IncidentKey,
     list_equivalent_rules,
 )
-from zkdash.alerts.muting import HELD, INHIBITED, MAINTENANCE, OFF_HOURS, Mute, PlanningContext, find_mute
+from zkdash.alerts.muting import HELD, INHIBITED, MAINTENANCE, OFF_HOURS, SILENCED, Mute, PlanningContext, find_mute
 from zkdash.alerts.notifiers import can_acknowledge, is_pager
 from zkdash.alerts.silences import MAINTENANCE_GRACE_MS
 from zkdash.common.events import Severity
@@ -309,6 +309,8 @@ def _decide_next_step(
         return _Candidate(notification, incident, previous.keys)
     if incident.is_unwatched and notification.state is NotificationState.WAITING:
         return previous.skip("it's no longer monitored")
+    if notification.muted in (SILENCED, MAINTENANCE) and incident.is_open and not context.is_watched(incident.cluster):
+        return previous.postpone_until(NEVER, notification.why)  # a silence by tags doesn't match a removed cluster
     if notification.muted == HELD and context.is_confirmed_loss(incident):
         notification = replace(notification, muted="", why="")
 

@@ -117,6 +117,7 @@ def build_planning_context(settings: AlertSettings, rows: MutingRows, now: int) 
         hold=settings.hold,
         overloaded_until=settings.overloaded_until,
         is_confirmed_loss=settings.is_confirmed_loss,
+        is_watched=settings.is_watched,
         cluster_lookup=settings.cluster_lookup,
         recovered_at=settings.recovered_at,
         started_at=settings.started_at,
@@ -380,7 +381,7 @@ async def _load_notifications(
     return {(row["route"], row["incident_id"]): from_row(Notification, row) for row in rows}
 
 
-def build_test_delivery(route: str, by: str, now: int, public_url: str, number: int = 0) -> Delivery:
+def build_test_delivery(route: AlertConfig, by: str, now: int, public_url: str, number: int = 0) -> Delivery:
     """Return a test delivery for a route, due now."""
-    payload = build_test_message(route, by, now, public_url)
-    return new_delivery(number=number, kind=DeliveryKind.TEST, route=route, payload=payload, now=now)
+    payload = build_test_message(route.name, by, now, public_url, route.selector.required_tags)
+    return new_delivery(number=number, kind=DeliveryKind.TEST, route=route.name, payload=payload, now=now)

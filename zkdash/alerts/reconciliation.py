@@ -17,9 +17,9 @@ from zkdash.alerts.deliveries import (
     Notification,
     NotificationState,
     extract_last_sent_incidents,
-    list_clusters,
     new_delivery_id,
 )
+from zkdash.alerts.identity import find_reported_names
 from zkdash.alerts.incidents import CLUSTER_UNWATCHED_REASON, Incident
 from zkdash.alerts.muting import find_mute
 from zkdash.alerts.notifiers import is_pager
@@ -212,7 +212,7 @@ class Reconciliation:
         rows = await delivery_rows.find_last_sent(self.connection, [route.name])
         for sent in extract_last_sent_incidents(rows, route.name):
             pair = unmatched_by_id.get(sent["id"])
-            if pair is not None and set(list_clusters(sent)).isdisjoint(lookup.affected_clusters(pair.incident)):
+            if pair is not None and not find_reported_names(sent, lookup.affected_clusters(pair.incident), lookup):
                 incident = replace(pair.incident, cluster=sent["cluster"], all_paths=False)
                 departed.append(replace(pair, incident=incident))
         return departed

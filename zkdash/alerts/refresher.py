@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Hashable, Mapping, Sequence
 from typing import Any
 
 from zkdash.alerts.deliveries import extract_last_sent_incidents, list_clusters, name_problems
-from zkdash.alerts.notifiers import RefreshedReceiver
+from zkdash.alerts.identity import ReportedIncident, find_reported_names
+from zkdash.alerts.incidents import ClusterLookup
+from zkdash.alerts.notifiers import RefreshedReceiver, tags_of
 from zkdash.common.clock import format_iso_time
 from zkdash.common.log import get_logger
 from zkdash.common.tasks import Later
@@ -34,13 +36,13 @@ class Refresher:
         self,
         store: FallbackStore,
         *,
-        clusters_on_same_ensemble: Callable[[str], Sequence[str]],
+        cluster_lookup: ClusterLookup,
         may_send: Callable[[], bool],
         now: Callable[[], int],
         later: Later,
     ) -> None:
         self._store = store
-        self._clusters_on_same_ensemble = clusters_on_same_ensemble
+        self._cluster_lookup = cluster_lookup
         self._may_send = may_send
         self._now = now
         self._receivers_by_route: dict[str, RefreshedReceiver] = {}
@@ -94,15 +96,22 @@ class Refresher:
         firing: list[Mapping[str, Any]] = []
         ended: list[Mapping[str, Any]] = []
         for incident in extract_last_sent_incidents(rows, route):
-            siblings = self._clusters_on_same_ensemble(owner_by_incident_id[incident["id"]])
+            siblings = self._cluster_lookup.clusters_on_same_ensemble(owner_by_incident_id[incident["id"]])
+            still_affected = set(find_reported_names(incident, siblings, self._cluster_lookup).values())
             for cluster in list_clusters(incident):
                 alert = {**incident, "clusters": [cluster]}
                 if incident["resolved_at"]:
                     ended.append(alert)
-                elif cluster in siblings:
+                elif cluster in still_affected:
                     firing.append(alert)
                 else:
                     ended.append(alert | {"resolved_at": format_iso_time(self._now()), "unwatched": True})
 
-        firing_problems = {problem for alert in firing for problem in name_problems(alert)}
-        return [alert for alert in ended if name_problems(alert).isdisjoint(firing_problems)] + firing
+        firing_alerts = {_identify_alert(alert) for alert in firing}
+        return [alert for alert in ended if _identify_alert(alert) not in firing_alerts] + firing
+
+
+def _identify_alert(alert: ReportedIncident) -> Hashable:
+    """Return what consecutive alerts about one cluster share if the receiver takes them for the same one."""
+    (cluster,) = alert["clusters"]
+    return frozenset(name_problems(alert)), frozenset(tags_of(alert, cluster).items())

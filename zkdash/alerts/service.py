@@ -118,7 +118,7 @@ class AlertService(AlertQueries, Service):
         )
         self._refresher = Refresher(
             self._live_store,
-            clusters_on_same_ensemble=self._directory.build_lookup().clusters_on_same_ensemble,
+            cluster_lookup=self._directory.build_lookup(),
             may_send=may_send,
             now=now,
             later=later,

@@ -127,11 +127,12 @@ class AlertActions:
 
     async def send_test(self, route: str, by: str) -> Delivery:
         """Queue a test message for a route. Raises LookupError."""
-        if route not in self._dispatcher.settings.route_names:
+        config = next((each for each in self._dispatcher.settings.routes if each.name == route), None)
+        if config is None:
             raise LookupError(f"route {route} not found")
 
         delivery = await self._live_store.write(
-            queue_test_message, route, by=by, now=self._now(), public_url=self._dispatcher.settings.public_url
+            queue_test_message, config, by=by, now=self._now(), public_url=self._dispatcher.settings.public_url
         )
         self._on_delivery_created(delivery)
         return delivery

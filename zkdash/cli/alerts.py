@@ -87,7 +87,7 @@ def run(options: argparse.Namespace) -> int:
 async def _send_test(route: AlertConfig, public_url: str) -> int:
     """Send a test message, print the result, and return the exit code."""
     now = now_ms()
-    delivery = build_test_delivery(route.name, getpass.getuser(), now, public_url)
+    delivery = build_test_delivery(route, getpass.getuser(), now, public_url)
     result = await send(delivery, route, now)
 
     if result.error:

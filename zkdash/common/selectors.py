@@ -21,7 +21,7 @@ from zkdash.common.selector_syntax import (
     has_tag_syntax,
     parse_alternatives,
 )
-from zkdash.common.tags import NAME_KEY, ClusterIdentity
+from zkdash.common.tags import NAME_KEY, ClusterIdentity, Tags
 
 ALL = ("*",)
 _WILDCARD = re.compile(r"[*?\[]")
@@ -75,6 +75,18 @@ class ClusterSelector:
     @property
     def has_tags(self) -> bool:
         return bool(self._alternatives)
+
+    @property
+    def required_tags(self) -> Tags:
+        """The tags that every cluster has that it can ever match."""
+        return tuple(
+            (each.key, each.values[0])
+            for each in dict.fromkeys(self._list_requirements())
+            if all(each in requirements for requirements in self._alternatives)
+            and not (each.key == NAME_KEY or each.is_negated or each.is_regex)
+            and len(each.values) == 1
+            and is_plain_name(each.values[0])
+        )
 
     def matches(self, cluster: ClusterIdentity) -> bool:
         return self._matches(cluster, tags_are_met=None)

@@ -28,6 +28,7 @@ from zkdash.store.queries import (
     delete_first,
     execute_batch,
     fetch,
+    is_among,
     note_written_rows,
     save,
     select_distinct,
@@ -109,6 +110,7 @@ class MessageBackground:
     events: list[Row]
     histories: list[list[Row]]
     open_incidents: list[Row]
+    last_deliveries: list[Row]
 
 
 async def read_message_background(
@@ -118,10 +120,13 @@ async def read_message_background(
     histories_before: Iterable[tuple[str, int]],
     events_per_history: int,
     clusters: Collection[str],
+    routes: Collection[str],
+    incident_ids: Collection[int],
 ) -> MessageBackground:
     """Read the events with these ids, and for each (cluster, event id) in `histories_before`, those before it.
 
-    The same request reads the open incidents of the `clusters`.
+    The same request reads the open incidents of the `clusters`, and the last delivery to each of the `routes` about
+    each of the `incident_ids`, oldest first.
     """
     history_queries = [
         select(events)
@@ -131,12 +136,33 @@ async def read_message_background(
         for cluster, event_id in histories_before
     ]
     open_query = select(incidents).where(incidents.c.resolved_at.is_(None), incidents.c.cluster.in_(clusters))
-    (last_delivery,), event_rows, open_rows, *histories = await execute_batch(
-        connection, _SELECT_LAST_NUMBER, select(events).where(events.c.id.in_(event_ids)), open_query, *history_queries
+    (last_delivery,), event_rows, open_rows, delivery_rows, *histories = await execute_batch(
+        connection,
+        _SELECT_LAST_NUMBER,
+        select(events).where(events.c.id.in_(event_ids)),
+        open_query,
+        _select_last_payloads(routes, incident_ids),
+        *history_queries,
     )
     return MessageBackground(
-        next_number=last_delivery["number"] + 1, events=event_rows, histories=histories, open_incidents=open_rows
+        next_number=last_delivery["number"] + 1,
+        events=event_rows,
+        histories=histories,
+        open_incidents=open_rows,
+        last_deliveries=delivery_rows,
     )
+
+
+def _select_last_payloads(routes: Collection[str], incident_ids: Collection[int]) -> Select[Any]:
+    last_numbers = (
+        select(func.max(deliveries.c.number))
+        .join(delivery_incidents, delivery_incidents.c.delivery_id == deliveries.c.id)
+        .where(is_among(delivery_incidents.c.incident_id, incident_ids), deliveries.c.route.in_(routes))
+        .group_by(deliveries.c.route, delivery_incidents.c.incident_id)
+        .correlate(None)
+    )
+    query = select(deliveries.c.route, deliveries.c.payload).where(deliveries.c.number.in_(last_numbers))
+    return query.order_by(deliveries.c.number)
 
 
 # Sending

@@ -19,7 +19,7 @@ from zkdash.alerts.notifiers.command import CommandSettings
 async def run(script: str, timeout_s: float = 0.0, payload: str = "{}", **environment: str) -> SendResult:
     words = ("/bin/sh", "-c", script)
     settings = CommandSettings(words, tuple(environment.items()), timeout_s or patience_s())
-    return await settings.send(delivery(payload), {}, NOW)
+    return await settings.send(delivery(payload), message(), NOW)
 
 
 async def test_program_gets_the_message_and_accepts_it_with_exit_code_0(tmp_path: Path) -> None:
@@ -86,6 +86,6 @@ async def test_secrets_are_removed_from_the_output() -> None:
 
 async def test_missing_program_is_reported() -> None:
     settings = CommandSettings(("/nowhere/page", "sesame"))
-    answer = await settings.send(delivery("{}"), {}, NOW)
+    answer = await settings.send(delivery("{}"), message(), NOW)
     assert (answer.error, answer.permanent) == ("/nowhere/page can't be run: no such file or directory", True)
     assert "sesame" not in repr(settings)

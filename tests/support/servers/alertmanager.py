@@ -39,6 +39,10 @@ class RealAlertmanager:
         labels = [one["labels"] for one in self._get("/api/v2/alerts")]
         return [one["severity"] for one in labels if one["alertname"] == name]
 
+    def list_labels(self) -> list[dict[str, str]]:
+        """Return the labels of the firing alerts, sorted by their cluster."""
+        return sorted((one["labels"] for one in self._get("/api/v2/alerts")), key=lambda labels: labels["cluster"])
+
     def is_ready(self) -> bool:
         try:
             with urllib.request.urlopen(f"{self.url}/-/ready", timeout=2) as answer:  # noqa: S310 - http

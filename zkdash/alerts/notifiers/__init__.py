@@ -162,6 +162,14 @@ def thread_of(incident: Mapping[str, Any]) -> str:
     return str(incident.get("thread") or incident.get("group") or incident["id"]).replace("/", ":")
 
 
+def tags_of(incident: Mapping[str, Any], cluster: str = "") -> dict[str, str]:
+    """Return the tags that all clusters of an incident have, or those of one. It also takes a message's `data`.
+
+    Messages that versions up to 1.3 have stored have none.
+    """
+    return dict(incident.get("tags_by_cluster", {}).get(cluster, {}) if cluster else incident.get("tags", {}))
+
+
 @dataclass(frozen=True, slots=True)
 class SendResult:
     """The result of an attempt. `error` is empty if the receiver accepted the message, else it says why not.

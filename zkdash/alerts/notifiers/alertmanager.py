@@ -11,10 +11,11 @@ from functools import partial
 from typing import Any
 
 from zkdash.alerts.deliveries import Delivery, DeliveryKind
-from zkdash.alerts.notifiers import Message, Secrets, SendResult, headline, list_details, shown_url
+from zkdash.alerts.notifiers import Message, Secrets, SendResult, headline, list_details, shown_url, tags_of
 from zkdash.alerts.notifiers.http import HttpOptions, read_connection
 from zkdash.common.clock import format_iso_time
 from zkdash.common.events import Severity
+from zkdash.common.tags import to_label_name
 from zkdash.config import grammar, values
 from zkdash.config.alerts import STATE_RULES, NotifierType
 from zkdash.config.cleaning import Form
@@ -66,6 +67,7 @@ def _split_run_together_labels(item: grammar.Item) -> list[str]:
 
 
 _RESERVED_LABELS = ("alertname", "cluster", "rule", "server", "severity", "service")
+_RECURRENCE_LABEL = "zkdash_recurrence"
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,7 +110,7 @@ class AlertmanagerSettings:
         if delivery.is_about_database:
             return await self._post_to_all([_build_database_alert(message, now, self)], now)
         if delivery.kind is DeliveryKind.TEST:
-            return await self._post_to_all([_build_test_alert(delivery.id, now, self)], now)
+            return await self._post_to_all([_build_test_alert(delivery.id, message, now, self)], now)
 
         # The next incident about the same problem has the same labels, and must not end with the earlier one.
         incidents = [incident for incident in message["data"]["incidents"] if not incident.get("recurred")]
@@ -202,10 +204,11 @@ def build_alert(incident: Mapping[str, Any], now_ms: int, settings: Alertmanager
     """Return an incident as Alertmanager's postableAlert. Its labels never change."""
     rule = str(incident.get("rule", ""))
     subject = str(incident.get("subject") or "")
+    cluster = str(incident.get("cluster", ""))
     labels = {
-        **dict(settings.labels),
+        **_build_tag_and_route_labels(tags_of(incident, cluster), settings),
         "alertname": "ZooKeeper" + "".join(word.capitalize() for word in re.split("[^A-Za-z0-9]+", rule)),
-        "cluster": str(incident.get("cluster", "")),
+        "cluster": cluster,
         "rule": rule,
         "severity": str(incident.get("severity", "")),
         "service": "zookeeper",
@@ -213,7 +216,7 @@ def build_alert(incident: Mapping[str, Any], now_ms: int, settings: Alertmanager
     if subject:
         labels["server"] = subject
     if incident.get("follows_flapping"):  # with the labels of the flapping alert, Alertmanager would see nothing new
-        labels["zkdash_recurrence"] = str(incident["id"])
+        labels[_RECURRENCE_LABEL] = str(incident["id"])
 
     description = incident.get("text") or "\n".join(list_details(incident))
     summary = f"No longer monitored: {headline(incident)}" if incident.get("unwatched") else headline(incident)
@@ -228,11 +231,23 @@ def build_alert(incident: Mapping[str, Any], now_ms: int, settings: Alertmanager
     return alert
 
 
-def _build_test_alert(delivery_id: str, now_ms: int, settings: AlertmanagerSettings) -> dict[str, Any]:
+def _build_tag_and_route_labels(tags: Mapping[str, str], settings: AlertmanagerSettings) -> dict[str, str]:
+    """Return the route's labels, and one for each tag. If zkdash or the route has a tag's name, it's tag_NAME."""
+    route_labels = dict(settings.labels)
+    taken_names = {*_RESERVED_LABELS, _RECURRENCE_LABEL, *route_labels}
+    value_by_name = {to_label_name(key): value for key, value in tags.items()}
+    prefixed = {f"tag_{name}": value for name, value in value_by_name.items() if name in taken_names}
+    plain = {name: value for name, value in value_by_name.items() if name not in taken_names}
+    return prefixed | plain | route_labels
+
+
+def _build_test_alert(
+    delivery_id: str, message: Message, now_ms: int, settings: AlertmanagerSettings
+) -> dict[str, Any]:
     """Return a test alert that expires by itself."""
     own_labels = {"alertname": "ZkdashTest", "severity": "info", "service": "zookeeper", "delivery": delivery_id}
     return {
-        "labels": {**dict(settings.labels), **own_labels},
+        "labels": _build_tag_and_route_labels(tags_of(message["data"]), settings) | own_labels,
         "annotations": {"summary": "Test notification from zkdash"},
         "startsAt": format_iso_time(now_ms),
         "endsAt": format_iso_time(now_ms + round(_TEST_ALERT_LIFETIME_S * 1000)),

@@ -11,7 +11,8 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 
 from zkdash.alerts.deliveries import Delivery
-from zkdash.alerts.notifiers import MAX_BYTES_SEARCHED_FOR_SECRETS, Message, Secrets, SendResult, bounded
+from zkdash.alerts.notifiers import MAX_BYTES_SEARCHED_FOR_SECRETS, Message, Secrets, SendResult, bounded, tags_of
+from zkdash.common.tags import to_label_name
 from zkdash.common.tasks import end
 from zkdash.config import values
 from zkdash.config.alerts import NotifierType
@@ -71,7 +72,7 @@ class CommandSettings:
                 stdin=asyncio.subprocess.PIPE,
                 stdout=asyncio.subprocess.PIPE,
                 stderr=asyncio.subprocess.STDOUT,
-                env={"PATH": PATH, "LANG": "C.UTF-8", **_build_environment(delivery), **dict(self.environment)},
+                env={**_build_environment(delivery, message), **dict(self.environment)},
                 cwd="/",
                 start_new_session=True,
             )
@@ -118,8 +119,17 @@ KIND = NotifierType(
 )
 
 
-def _build_environment(delivery: Delivery) -> dict[str, str]:
-    return {"ZKDASH_DELIVERY": delivery.id, "ZKDASH_ROUTE": delivery.route, "ZKDASH_KIND": delivery.kind.value}
+def _build_environment(delivery: Delivery, message: Message) -> dict[str, str | bytes]:
+    environment: dict[str, str | bytes] = {
+        "PATH": PATH,
+        "LANG": "C.UTF-8",
+        "ZKDASH_DELIVERY": delivery.id,
+        "ZKDASH_ROUTE": delivery.route,
+        "ZKDASH_KIND": delivery.kind.value,
+    }
+    for key, value in tags_of(message["data"]).items():
+        environment[f"ZKDASH_TAG_{to_label_name(key).upper()}"] = value.encode()  # whatever zkdash's own locale is
+    return environment
 
 
 async def _run_until_exit(process: asyncio.subprocess.Process, payload: bytes, output: bytearray) -> int:

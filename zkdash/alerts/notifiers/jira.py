@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Any, ClassVar
 from urllib.parse import parse_qsl, quote, urlsplit
@@ -18,6 +19,8 @@ _PRIORITY_BY_SEVERITY = {"critical": 1, "warning": 3, "info": 5}
 _LOWEST_PRIORITY = 5
 _MAX_MESSAGE_LENGTH = 130
 _MAX_TEXT_LENGTH = 15_000
+_MAX_TAGS = 20
+_MAX_TAG_LENGTH = 50
 _JIRA_ALERTS_URL = "https://api.atlassian.com/jsm/ops/integration/v2/alerts"
 
 
@@ -69,7 +72,7 @@ class JiraSettings(AppriseSettings):
             is_numeric = re.match("p?[1-5]", url_options["priority"], re.I)
             # Apprise counts words such as "high" the other way round: its 5 is P1.
             priority = service.priority if is_numeric else _LOWEST_PRIORITY + 1 - service.priority
-        tags = values.words(url_options.get("tags", ""))
+        tags = _add_cluster_tags(values.words(url_options.get("tags", "")), incident)
         optional_fields = {"tags": tags, "entity": service.entity or incident.cluster, "responders": service.targets}
         return {
             "message": cut(incident.title, _MAX_MESSAGE_LENGTH),
@@ -77,9 +80,16 @@ class JiraSettings(AppriseSettings):
             "description": incident.text,
             "source": "zkdash",
             "priority": f"P{priority}",
-            "details": {**service.details, "severity": incident.severity, "url": incident.url},
+            "details": {**incident.tag_details, **service.details, "severity": incident.severity, "url": incident.url},
             **{name: value for name, value in optional_fields.items() if value},
         }
+
+
+def _add_cluster_tags(route_tags: Sequence[str], incident: PagerIncident) -> list[str]:
+    """Return the route's tags, and as many of the clusters' as the service accepts, such as team:payments."""
+    tags = [f"{key}:{value}" for key, tag_values in incident.values_by_tag.items() for value in tag_values]
+    fitting = [tag for tag in tags if len(tag) <= _MAX_TAG_LENGTH and tag not in route_tags]
+    return [*route_tags, *fitting[: max(_MAX_TAGS - len(route_tags), 0)]]
 
 
 KIND = define_apprise_notifier(

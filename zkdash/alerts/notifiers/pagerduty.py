@@ -64,7 +64,7 @@ def build_event(service: Any, incident: PagerIncident, action: str) -> dict[str,
             "severity": service.severity or incident.severity,
             "source": incident.cluster,
             **{name: text for name, text in fields_from_url.items() if text not in apprise_defaults},
-            "custom_details": {**service.details, "text": incident.text},
+            "custom_details": {**incident.tag_details, **service.details, "text": incident.text},
         },
     }
 

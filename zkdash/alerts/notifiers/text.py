@@ -6,17 +6,20 @@ import re
 from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
-from zkdash.alerts.deliveries import Delivery, DeliveryKind
-from zkdash.alerts.notifiers import Message, thread_of
+from zkdash.alerts.deliveries import Delivery, DeliveryKind, list_clusters
+from zkdash.alerts.notifiers import Message, tags_of, thread_of
+from zkdash.common.tags import MAX_TAGS
 
 _MAX_FULL_PARAGRAPHS = 20
 _MIN_LINE_WIDTH = 200
 _KEPT_FIRST_LINES = 3
 _KEPT_LAST_LINES = 3
 _MAX_NAMED_CLUSTERS = 3
+_MAX_TAG_DETAIL_LENGTH = 250
+"""The details of a Jira alert have 8,000 characters at most."""
 _KINDS_WITH_FILTERED_INCIDENTS = (DeliveryKind.RESOLVED.value, DeliveryKind.ACKNOWLEDGED.value)
 """Pagers get these messages without some of the incidents that their text describes."""
 _URL_OR_MARKDOWN_SIGN = re.compile(r"(?P<url>https?://\S+)|[\\`*~|<\[]|(?<!\w)_|_(?!\w)|^[-+#>]", re.M)
@@ -32,6 +35,14 @@ class PagerIncident:
     severity: str
     cluster: str = "zkdash"
     url: str = ""
+    values_by_tag: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    """A tag has several values if its clusters differ."""
+
+    @property
+    def tag_details(self) -> dict[str, str]:
+        """The tags as details, such as {"team": "payments, search"}."""
+        tags = list(self.values_by_tag.items())[:MAX_TAGS]
+        return {key: cut(", ".join(values), _MAX_TAG_DETAIL_LENGTH) for key, values in tags}
 
 
 def build_pager_incidents(
@@ -41,7 +52,8 @@ def build_pager_incidents(
     data = message["data"]
     if delivery.kind is DeliveryKind.TEST:
         url = data.get("url") or ""
-        return [PagerIncident(thread=delivery.id, title=data["title"], text=data["text"], severity="info", url=url)]
+        values_by_tag = {key: [value] for key, value in tags_of(data).items()}
+        return [PagerIncident(delivery.id, data["title"], data["text"], "info", url=url, values_by_tag=values_by_tag)]
 
     incidents_by_thread: dict[str, list[Mapping[str, Any]]] = defaultdict(list)
     for incident in data["incidents"]:
@@ -55,6 +67,7 @@ def build_pager_incidents(
             severity=incidents[0]["severity"],
             cluster=_describe_clusters(incidents),
             url=incidents[0].get("url") or "",
+            values_by_tag=_collect_tags(incidents),
         )
         for thread, incidents in incidents_by_thread.items()
     ]
@@ -74,6 +87,15 @@ def _describe_clusters(incidents: Sequence[Mapping[str, Any]]) -> str:
     if len(clusters) > _MAX_NAMED_CLUSTERS:
         return f"{len(clusters)} clusters"
     return ", ".join(sorted(clusters))
+
+
+def _collect_tags(incidents: Sequence[Mapping[str, Any]]) -> dict[str, list[str]]:
+    values_by_tag: dict[str, set[str]] = defaultdict(set)
+    for incident in incidents:
+        for cluster in list_clusters(incident):
+            for key, value in tags_of(incident, cluster).items():
+                values_by_tag[key].add(value)
+    return {key: sorted(values) for key, values in values_by_tag.items()}
 
 
 def extract_paragraphs(data: Mapping[str, Any], incidents: Sequence[Mapping[str, Any]] | None = None) -> list[str]:

@@ -12,7 +12,7 @@ from zkdash.access.permissions import Grant, Permissions, Role, ZnodePermissions
 from zkdash.access.sharing import hash_masking_rules
 from zkdash.alerts.causes import IncidentGroup, get_group_key
 from zkdash.alerts.current import ExpectedNotification
-from zkdash.alerts.deliveries import Attempt, Delivery, DeliveryKind, Notification, hide_payload
+from zkdash.alerts.deliveries import Attempt, Delivery, DeliveryKind, Notification, hide_payload, list_tagged_clusters
 from zkdash.alerts.incidents import ClusterLookup, Incident
 from zkdash.alerts.queries import DeliveryProgress, SilencedIncident
 from zkdash.alerts.silences import Silence
@@ -443,6 +443,8 @@ class VisibleAlerts:
         """Return whether the user sees all that a message may name: it also quotes the events before its incidents."""
         if delivery.kind is DeliveryKind.TEST:
             return not delivery.is_weekly
+        if not all(map(self.reader.sees_clients, list_tagged_clusters(delivery.payload))):
+            return False  # one of them may have left the ensemble since
         if delivery.cluster:
             return self.reader.sees_clients(delivery.cluster)
         return not self._sees_every_cluster and all(map(self.reader.sees_clients, self._clusters.names()))

@@ -39,7 +39,7 @@ class Reloading:
             bus=self.bus, config=CONFIG, reload_trouble="", clusters=self.clusters,
             access=mock.Mock(), server_rules=mock.Mock(), alerts=mock.Mock(),
             replicas=mock.Mock(is_active=True, is_another_active=False, peers=peers),
-            store=mock.Mock(is_file=True),
+            store=mock.Mock(is_file=True), renames=mock.Mock(prepare=mock.AsyncMock()),
         )  # fmt: skip
         for name in ("apply", "_close_incidents_of_unwatched_clusters"):
             setattr(self.platform, name, partial(getattr(Platform, name), self.platform))

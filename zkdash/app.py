@@ -195,6 +195,7 @@ class ZkDashApplication(asab.Application):  # type: ignore[misc]  # asab has no 
             self._report_reload_trouble()
 
     async def _apply(self, config: Config) -> None:
+        await self.platform.renames.prepare(config)
         access = self.platform.access
         if config.access.users_file == access.config.users_file:
             # The access service follows this file itself, and knows whether it's half-written.

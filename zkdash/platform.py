@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import socket
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from importlib import import_module
 
 from aiohttp import web
@@ -29,6 +29,7 @@ from zkdash.ensemble.service import EnsembleService
 from zkdash.features import FEATURES
 from zkdash.history import HistoryService
 from zkdash.history.state_log import RECENT_RESTARTS_MS, ServerStateLog
+from zkdash.renames.service import RenameService
 from zkdash.replicas.peers import RESTART_GRACE_S
 from zkdash.replicas.relay import Relay
 from zkdash.replicas.rule_service import ZoneRules
@@ -80,6 +81,7 @@ class Platform:
         self.status = StatusService(bus, self)
         self._build_storage()
         self._build_outages()
+        self.renames = RenameService(bus, self)
         self._build_rules()
         self.heartbeat = Heartbeat(
             bus,
@@ -168,7 +170,7 @@ class Platform:
         )
         self.rules = RuleEngine(self.bus, self._get_config, self.clusters, log)
         self.server_rules = ServerRules(self.bus, self.clusters, self.ensemble, self.rules)
-        self.app_memory = ApplicationMemory(self.bus, self.store)
+        self.app_memory = ApplicationMemory(self.bus, self.store, self.renames.get_current_name)
         self.retention.add(applications.prune, days=lambda _config: KEEP_UNSEEN_DAYS)
         self.apps = ApplicationService(self.bus, self._get_config, self.clusters, self.app_memory, self.rules)
         self.app_rules = ApplicationRules(self.bus, self.clusters, self.apps, self.rules)
@@ -225,6 +227,7 @@ class Platform:
         running.on_stop(self._running_while_active.stop)
         running.on_stop(self.history.stop)
 
+        await running.start(self.renames)
         self.ensemble.earlier_restarts = await self._read_restarts()
         await running.start(self.rules, self.server_rules, self.ensemble)
         await running.start(self.app_memory, self.apps, self.app_rules, self.znode_rules, self.zone_rules, self.status)
@@ -236,9 +239,10 @@ class Platform:
 
     async def _read_restarts(self) -> dict[str, dict[str, int]]:
         try:
-            return await self.server_states.restarts_since(now_ms() - RECENT_RESTARTS_MS)
+            restarts = await self.server_states.restarts_since(now_ms() - RECENT_RESTARTS_MS)
         except StoreUnavailable as error:
             raise StartError(f"can't read which servers have restarted: {error}") from error
+        return {self.renames.get_current_name(name): times for name, times in restarts.items()}
 
     async def _join_replicas(self) -> None:
         """Become the active replica, or stand by if another one is."""
@@ -264,6 +268,7 @@ class Platform:
         self.access.reload(config.access)
         self.alerts.reload(config.alerts)
         self.server_rules.forget_quiet_clusters()
+        self.renames.apply(config)
         self.clusters.apply(config.clusters)
 
         self._replicas_changed_at = time.monotonic()
@@ -285,6 +290,7 @@ class Platform:
         """Start recording events and sending alerts."""
         self._replicas_changed_at = time.monotonic()
         await self.events.live_store.save_or_abandon()
+        await self.renames.become_active()
         await self.app_memory.become_active(was_standby=was_standby)
         await self._load_rules()  # before recording starts, or a rule that resolves meanwhile would be loaded as firing
         unlogged_observations = await self.events.start_recording(was_standby=was_standby)
@@ -307,6 +313,7 @@ class Platform:
         if flush_pending:
             await self.events.stop()
         await self.events.become_standby()
+        self.renames.become_standby()
         await self.alerts.stop_sending()
 
     async def _load_rules(self) -> None:
@@ -331,6 +338,10 @@ class Platform:
     def _on_minute(self, _message: str) -> None:
         if self.replicas.is_active:
             self._close_incidents_of_unwatched_clusters()
+
+    @property
+    def suggested_former_names(self) -> Mapping[str, tuple[str, ...]]:
+        return self.renames.suggestions
 
     @property
     def offline_reason(self) -> str:

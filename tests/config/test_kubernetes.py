@@ -182,6 +182,13 @@ def test_configured_clusters_stay_as_they_are(reading: Reading) -> None:
     assert reading.addresses(more="[zookeeper]\nservers = zk1\n").keys() == {"zookeeper", "prod.zookeeper"}
 
 
+def test_service_with_a_former_name_is_left_out(reading: Reading) -> None:
+    reading.api.services = [ZOOKEEPER]
+    config = reading(more="[zookeeper:orders]\nservers = zk1\nformer_name = first, prod.zookeeper\n")
+    assert [one.name for one in config.clusters] == ["orders"]
+    assert "Kubernetes lists a cluster named prod.zookeeper" in config.warnings[0]
+
+
 def test_other_sections_can_name_clusters_that_are_not_listed_yet(reading: Reading) -> None:
     config = reading(
         more="[rules:prod.zk]\nserver_down = off\n[alert:ops]\ntype = webhook\nurl = http://x\nclusters = prod.*\n"

@@ -14,11 +14,12 @@ from zkdash.access.saver import Saver
 from zkdash.access.throttle import RateLimit
 from zkdash.common.clock import now_ms
 from zkdash.common.log import RepeatedWarning, get_logger
-from zkdash.store import Store, access, schema
+from zkdash.store import Store, access, renames, schema
 from zkdash.store.access import AuditFilter
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.queries import insert_one
 from zkdash.store.rows import Row, from_row, to_row_without_id
+from zkdash.timeline.renames import RenameLog
 
 L = get_logger(__name__)
 READ_BATCH_SIZE = 500
@@ -119,6 +120,10 @@ class AuditLog:
 
     async def entries(self, audit_filter: AuditFilter, limit: int) -> list[AuditEntry]:
         """Return audit entries, newest first. Raises StoreUnavailable."""
+        if audit_filter.clusters:
+            log = RenameLog(await self._store.read(renames.find_all))
+            found = (rename for cluster in audit_filter.clusters for rename in log.list_renames_of(cluster))
+            audit_filter = replace(audit_filter, former_names=tuple((each.former_name, each.at) for each in found))
         rows = await self._store.read(access.find_audit_entries, audit_filter, limit)
         return [from_row(AuditEntry, row, details=orjson.loads(row["details"])) for row in rows]
 

@@ -188,6 +188,8 @@ class _Entries(Generic[Entry]):
 
     def _update_from_store(self, cached: Entry, stored: Entry) -> None:
         cached.groups = stored.groups
+        if isinstance(cached, Token) and isinstance(stored, Token):
+            cached.clusters = stored.clusters  # one of them may have been renamed
         if stored.last_used_at > cached.last_used_at:
             for column in self.LAST_USE_COLUMNS:
                 setattr(cached, column, getattr(stored, column))

@@ -11,6 +11,7 @@ from zkdash.config import Config
 from zkdash.config.clusters import ClusterConfig, group_by_ensemble
 from zkdash.ensemble.failures import describe_quorum_loss, name_proven_outage
 from zkdash.ensemble.service import EnsembleService
+from zkdash.timeline.renames import RenameLog
 from zkdash.zookeeper.facts import Clusters
 
 
@@ -26,12 +27,18 @@ class ClusterDirectory:
     """The source of the `ClusterLookup`. It also knows the clusters that aren't watched yet."""
 
     def __init__(
-        self, config: Callable[[], Config], clusters: Clusters, ensemble: EnsembleService, zones: Zones
+        self,
+        config: Callable[[], Config],
+        clusters: Clusters,
+        ensemble: EnsembleService,
+        zones: Zones,
+        renames: RenameLog,
     ) -> None:
         self._config = config
         self._clusters = clusters
         self._ensemble = ensemble
         self._zones = zones
+        self._renames = renames
 
     def build_lookup(self) -> ClusterLookup:
         return ClusterLookup(
@@ -39,6 +46,7 @@ class ClusterDirectory:
             clusters_on_same_ensemble=self._list_clusters_on_same_ensemble,
             tags=lambda cluster: config.tags if (config := self._find_cluster_config(cluster)) else (),
             former_names=lambda cluster: config.former_names if (config := self._find_cluster_config(cluster)) else (),
+            earlier_names=lambda cluster: [each.former_name for each in self._renames.list_renames_of(cluster)],
             is_starting=self._is_starting,
             is_connected=self._is_connected,
             has_single_server=self._has_single_server,

@@ -82,7 +82,7 @@ class AlertService(AlertQueries, Service):
         self._bus = bus
         self._config = config
         self._clusters = clusters
-        self._directory = ClusterDirectory(config, clusters, ensemble, zones)
+        self._directory = ClusterDirectory(config, clusters, ensemble, zones, events.renames)
         self._replicas_differ = replicas_differ
         self._is_watched = is_watched
         self._describe_status = describe_status
@@ -119,7 +119,7 @@ class AlertService(AlertQueries, Service):
         self._refresher = Refresher(
             self._live_store,
             cluster_lookup=self._directory.build_lookup(),
-            may_send=may_send,
+            may_send=lambda: may_send() and not events.renames.pending,  # an alert's cluster would seem to be gone
             now=now,
             later=later,
         )
@@ -183,7 +183,7 @@ class AlertService(AlertQueries, Service):
         return await self._read_incidents(incident_rows.find_by_ids, incident_ids)
 
     def on_changed_by_other_replica(self, incidents: list[Incident]) -> None:
-        """Publish the changes that another replica made to these incidents, and recheck everything that may be sent."""
+        """Publish the changes that another replica or a rename made to these incidents, and recheck everything."""
         self._live_store.request_refresh()
         self._dispatcher.request_full_check()
         self._on_incidents_changed(incidents)

@@ -44,10 +44,11 @@ class ApplicationMemory(Service):
     `on_dismissals_changed` is called with a cluster's name.
     """
 
-    def __init__(self, bus: Bus, store: Store) -> None:
+    def __init__(self, bus: Bus, store: Store, get_current_name: Callable[[str], str] = str) -> None:
         self.on_dismissals_changed: Callable[[str], None] = lambda _cluster: None
         self._bus = bus
         self._store = store
+        self._get_current_name = get_current_name
         self._is_active = False
         self._histories: dict[str, dict[ApplicationKey, History]] = {}
         """By cluster."""
@@ -81,6 +82,20 @@ class ApplicationMemory(Service):
 
     def become_standby(self) -> None:
         self._is_active = False
+
+    def follow_renames(self) -> None:
+        """Move what is known under former names of clusters to their new ones, unless those have their own."""
+        for cluster in [name for name in self._histories if self._get_current_name(name) != name]:
+            for key, history in self._histories.pop(cluster).items():
+                new_key = self._to_current_key(key)
+                self._histories.setdefault(new_key.cluster, {}).setdefault(new_key, history)
+        for key in [key for key in self._dismissals if self._to_current_key(key) != key]:
+            self._dismissals.setdefault(self._to_current_key(key), self._dismissals.pop(key))
+        self._unsaved_keys = set(map(self._to_current_key, self._unsaved_keys))
+        self._ended_dismissals = {(self._to_current_key(key), each) for key, each in self._ended_dismissals}
+
+    def _to_current_key(self, key: ApplicationKey) -> ApplicationKey:
+        return key._replace(cluster=self._get_current_name(key.cluster))
 
     # The life cycle
 
@@ -186,8 +201,9 @@ class ApplicationMemory(Service):
         self._ended_dismissals -= ended
 
     async def _adopt_stored_histories(self) -> None:
-        for row in await self._store.read(queries.find_histories):
-            key = _read_key(row)
+        # Until a rename is finished, both names may have a row. The newer one counts.
+        for row in sorted(await self._store.read(queries.find_histories), key=lambda row: row["saved_at"]):
+            key = self._to_current_key(_read_key(row))
             histories = self._histories.setdefault(key.cluster, {})
             stored = _parse_history(row["history"])
             has_seen_more = key in histories and histories[key].was_alive and not stored.was_alive
@@ -196,7 +212,7 @@ class ApplicationMemory(Service):
 
     async def _read_dismissals(self) -> None:
         rows = await self._store.read(queries.find_dismissals)
-        stored = {(_read_key(row), from_row(Dismissal, row)) for row in rows}
+        stored = {(self._to_current_key(_read_key(row)), from_row(Dismissal, row)) for row in rows}
         self._ended_dismissals &= stored
 
         previous = self._dismissals

@@ -212,9 +212,9 @@ class ApplicationService(Service):
             await asyncio.sleep(POLL_INTERVAL_S)
             for container in self._clusters:
                 self._start_read_if_due(container, slots)
-            self._states_by_cluster = {
-                name: state for name, state in self._states_by_cluster.items() if self._clusters.get(name) is not None
-            }
+            for name in [name for name in self._states_by_cluster if self._clusters.get(name) is None]:
+                for subscription in self._states_by_cluster.pop(name).member_watches.values():
+                    subscription.close()  # the session goes on if the cluster was only renamed
 
     def _start_read_if_due(self, container: ClusterContainer, slots: asyncio.Semaphore) -> None:
         state = self._get_state(container)

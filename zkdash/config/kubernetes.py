@@ -266,11 +266,16 @@ def add_listed_clusters(document: Document, listing: Listing, config: Kubernetes
     Configured clusters of the same name take precedence.
     """
     label_by_key = _choose_tags_that_fit(document, config)
+    section_by_former_name = _find_former_names(document)
     for name, server in listing.addresses.items():
         section = CLUSTER_PREFIX + name
         if section in document.values:
             advice = "Kubernetes lists a cluster of this name, too; zkdash watches the one that is configured here"
             document.warn_of_section(section, advice)
+            continue
+        if name in section_by_former_name:
+            advice = f"Kubernetes lists a cluster named {name}; zkdash doesn't watch it while that is a former name"
+            document.warning(section_by_former_name[name], "former_name", advice)
             continue
         document.values[section] = {"servers": server}
         document.locations[section, ""] = KUBERNETES
@@ -298,6 +303,16 @@ def _choose_tags_that_fit(document: Document, config: KubernetesConfig) -> dict[
         else:
             label_by_key[key] = label
     return label_by_key
+
+
+def _find_former_names(document: Document) -> dict[str, str]:
+    """Return the section that has each former name."""
+    return {
+        name: section
+        for section in document.values
+        if section == DEFAULTS or section.startswith(CLUSTER_PREFIX)
+        for name in values.words(document.section(section).get("former_name") or "")
+    }
 
 
 @dataclass(frozen=True, slots=True)

@@ -122,6 +122,14 @@ class HistoryService(Service):
         if entries:
             self._writer.add(entries)
 
+    def rename(self, former_name: str, name: str) -> None:
+        """Give a cluster its new name in the queued samples."""
+        self._writer.change_waiting(lambda entry: (name, entry[1]) if entry[0] == former_name else entry)
+
+    async def move(self, former_name: str, name: str) -> None:
+        """Give a cluster its new name in the stored samples."""
+        await self._upkeep.move_servers(former_name, name)
+
     async def series(
         self,
         cluster: str,

@@ -242,6 +242,14 @@ def add_samples_to_block(
     return pack(merged) if has_data else None
 
 
+def merge_blocks(older: bytes, newer: bytes) -> bytes:
+    """Return a block with the buckets of two that cover the same time. Where both have one, the newer counts."""
+    merged = _unpack_or_ignore(older)
+    for metric, buckets in _unpack_or_ignore(newer).items():
+        merged[metric] = [new or old for new, old in zip(buckets, merged.get(metric, buckets), strict=True)]
+    return pack(merged)
+
+
 def _unpack_or_ignore(block: bytes) -> dict[str, Buckets]:
     try:
         return unpack(block)

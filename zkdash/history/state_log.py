@@ -97,6 +97,10 @@ class ServerStateLog(Service):
         """Write the queued changes, with a timeout of 1 s."""
         await self._writer.stop(_STOP_DEADLINE_S)
 
+    def rename(self, former_name: str, name: str) -> None:
+        """Give a cluster its new name in the queued changes."""
+        self._writer.change_waiting(lambda each: replace(each, cluster=name) if each.cluster == former_name else each)
+
     async def between(
         self, cluster: str, since: int, until: int, limit: int = _MAX_CHANGES_PER_READ
     ) -> list[ServerStateChange]:

@@ -18,8 +18,9 @@ from zkdash.history.rollups import (
     Resolution,
     add_samples_to_block,
     get_column_name,
+    merge_blocks,
 )
-from zkdash.store import BATCH, Store, server_history
+from zkdash.store import BATCH, Store, renames, server_history
 
 WRITE_DELAY_MS = 20_000
 """How long after the end of a quarter of an hour its last samples may still be written."""
@@ -73,6 +74,13 @@ class Upkeep:
             await self._roll_up_new_samples()
             await self._delete_expired_data()
             await self._enforce_size_limit()
+
+    async def move_servers(self, former_name: str, name: str) -> None:
+        """Add the servers of a cluster's former name, with all their data, to those of its new one."""
+        async with self._lock:
+            for server in await self._store.read(server_history.find_servers, former_name):
+                await give_way()
+                await self._store.write(renames.move_server, server, name, merge_blocks)
 
     async def _roll_up_new_samples(self) -> None:
         complete_until = _round_down(self._now() - WRITE_DELAY_MS, QUARTER_MS)

@@ -91,6 +91,12 @@ class RuleEngine(Service):
                     if key not in states or states[key].firing_severity is None:  # its delay may still be running here
                         states[key] = state
 
+    def rename(self, former_name: str, name: str) -> None:
+        """Let the rules of a renamed cluster go on firing, or waiting for their delay."""
+        for tracker in self._trackers:
+            if former_name in tracker.states_by_cluster:
+                tracker.states_by_cluster[name] = tracker.states_by_cluster.pop(former_name)
+
     def list_firing(self, cluster: str) -> list[RuleKey]:
         """Return the rules that fire in a cluster, with their subjects."""
         firing = []

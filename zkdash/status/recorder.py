@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 
 from zkdash.alerts.incidents import CLUSTER_UNWATCHED_REASON, IncidentKey
@@ -137,7 +137,12 @@ class OutageRecorder(Service):
     def _may_write(self) -> bool:
         # Only once the clusters are watched is it known which of them are paths of one ensemble.
         is_watching = bool(self._sources.clusters.names()) or not self._sources.config.clusters
-        return is_watching and self._is_active() and not self._sources.events.trouble
+        return is_watching and self._is_active() and not self._sources.events.trouble and not self._is_paused
+
+    @property
+    def _is_paused(self) -> bool:
+        """While a cluster's rows are being renamed, its events and records don't match."""
+        return bool(self._sources.events.renames.moving_names)
 
     # Following the event log
 
@@ -149,7 +154,7 @@ class OutageRecorder(Service):
                 await self._sources.blind_periods.save()
                 self.is_far_behind = await self._apply_next_events()
                 return 0 if self.is_far_behind or self._has_more_to_link else _IDLE_INTERVAL_S
-            if self._sources.events.trouble:
+            if self._sources.events.trouble or (self._is_paused and self._is_active()):
                 return _IDLE_INTERVAL_S
             return await self._follow_active_replica()
         finally:
@@ -169,6 +174,8 @@ class OutageRecorder(Service):
                 rows = await event_rows.find(connection, after=progress.last_event_id, limit=EVENTS_PER_STEP)
                 tracker = await self._track(connection, rows)
             await self._apply_maintenance(tracker, rows[-1]["at"] if len(rows) == EVENTS_PER_STEP else self._now())
+            if self._is_paused:
+                return False
 
             if rows or tracker.changed_outages:
                 last_event_id = rows[-1]["id"] if rows else progress.last_event_id
@@ -262,6 +269,10 @@ class OutageRecorder(Service):
 
         That is a revision like any other: a review of an earlier one isn't saved, and every replica announces it.
         """
+        await self.revise(lambda connection, revision: save_marking(connection, seen, marking, revision))
+
+    async def revise(self, change: Callable[[Connection, int], Awaitable[None]]) -> None:
+        """Change records in a transaction that gets the next revision. Raises StoreUnavailable."""
         async with self._write_lock:
             is_saved = False
             while not is_saved:  # another replica may take the revision first
@@ -270,7 +281,7 @@ class OutageRecorder(Service):
                     progress = replace(progress, revision=progress.revision + 1)
                     is_saved = await outage_rows.save_next_progress(connection, to_row(progress))
                     if is_saved:
-                        await save_marking(connection, seen, marking, progress.revision)
+                        await change(connection, progress.revision)
             with contextlib.suppress(StoreUnavailable):  # it's saved, and the next step will announce it
                 await self._announce(progress)
 
@@ -285,12 +296,15 @@ class OutageRecorder(Service):
     async def _review_due(self) -> bool:
         """Review the causes of some records. Returns whether more may be due."""
         now = self._now()
+        renames = self._sources.events.renames.stored
         rows = await self._store.read(outage_rows.find_due_for_review, now, _REVIEWS_PER_STEP)
         if not rows:
             return False
         reviewed = [await self._review(row, now) for row in rows]
 
         async with self._write_lock:
+            if self._sources.events.renames.stored is not renames or self._is_paused:
+                return False  # the records may have got another name meanwhile
             async with self._store.begin() as connection:
                 progress = await self._read_progress(connection)
                 progress = replace(progress, revision=progress.revision + 1)

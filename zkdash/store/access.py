@@ -25,6 +25,8 @@ class AuditFilter:
     since: int | None = None
     until: int | None = None
     before: int | None = None
+    former_names: tuple[tuple[str, int], ...] = ()
+    """Further names for `clusters`, each with the time until which it counts."""
 
 
 async def find_spellings(
@@ -44,7 +46,8 @@ async def find_audit_entries(connection: Connection, filters: AuditFilter, limit
     if filters.actions:
         query = query.where(audit.c.action.in_(filters.actions))
     if filters.clusters:
-        query = query.where(audit.c.cluster.in_(filters.clusters))
+        had_name = [(audit.c.cluster == name) & (audit.c.at <= until) for name, until in filters.former_names]
+        query = query.where(or_(audit.c.cluster.in_(filters.clusters), *had_name))
     if filters.since is not None:
         query = query.where(audit.c.at >= filters.since)
     if filters.until is not None:

@@ -27,6 +27,7 @@ TABLES = (
     deliveries,
     delivery_incidents,
     schema.attempts,
+    schema.renames,
 )
 """The tables of events and alerts. Each refers only to those before it."""
 
@@ -82,6 +83,7 @@ async def read_live_rows(connection: Connection, clusters: Collection[str], now:
         select(deliveries).where(deliveries.c.id.in_(live_deliveries)),
         select(delivery_incidents).where(delivery_incidents.c.delivery_id.in_(live_deliveries)),
         select(schema.attempts).where(schema.attempts.c.delivery_id.in_(pending_escalations)),
+        select(schema.renames),
     )
     return RowSet(Upsert(table, rows) for table, rows in zip(TABLES, results, strict=True))
 

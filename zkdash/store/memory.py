@@ -142,7 +142,11 @@ class MemoryStore(Store):
                 return False
 
         newest = await fetch_one(database, select(events).order_by(events.c.id.desc()).limit(1))
-        return newest is None or await self.read(find_row, events, id=newest["id"]) == newest
+        if newest is None:
+            return True
+        own = await self.read(find_row, events, id=newest["id"])
+        # Its cluster may have been renamed in memory.
+        return own is not None and all(own[name] == newest[name] for name in own.keys() - {"cluster"})
 
     async def copy_changes_to(self, database: Connection) -> None:
         """Write the new and changed rows with their ids, which receivers already know. Repeating it is harmless."""

@@ -153,6 +153,24 @@ leases = Table(
     Column("holder", Text, nullable=False),
     *_columns(BigInteger, "term", "renewed_at", "until"),
 )
+# See zkdash.renames.names.KnownName.
+cluster_names = Table(
+    "cluster_names",
+    metadata,
+    Column("name", Text, primary_key=True),
+    Column("address", Text, nullable=False),
+    Column("added_at", BigInteger, nullable=False),
+    Column("removed_at", BigInteger),
+)
+# See zkdash.timeline.renames.Rename.
+renames = Table(
+    "renames",
+    metadata,
+    Column("number", BigInteger, primary_key=True, autoincrement=False),
+    *_columns(Text, "former_name", "name"),
+    *_columns(BigInteger, "at", "last_event_id"),
+    *_columns(Boolean, "is_late", "is_finished"),
+)
 # One row per recording process. No process was recording outside these times.
 runs = _table_with_ids(
     "runs",

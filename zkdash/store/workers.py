@@ -105,6 +105,11 @@ class BatchWriter(Generic[Item]):
             self._dropped_count += 1
         self._items_added.wake()
 
+    def change_waiting(self, change: Callable[[Item], Item]) -> None:
+        """Replace the items that aren't saved yet. A transaction that has begun still writes them as they were."""
+        self._current_batch[:] = map(change, self._current_batch)
+        self._queue = deque(map(change, self._queue))
+
     def start(self) -> None:
         self.stopping = False
         self._task = asyncio.create_task(self._write_until_stopped(), name=f"zkdash: {self.what}")

@@ -16,6 +16,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
+from functools import partial
 from typing import Any, Unpack
 
 from zkdash.common import StartError, crashpoints, priority
@@ -44,6 +45,7 @@ from zkdash.timeline.events import (
     event_from_row,
     to_event_row,
 )
+from zkdash.timeline.renames import RenameLog, rename_in_observation
 from zkdash.timeline.takeover import (
     MAX_OBSERVATION_DELAY_MS,
     LastEvent,
@@ -100,6 +102,9 @@ class EventService(Service):
         """Hooks that write more data in an event's transaction: `async def (connection, events)`."""
         self.after_commit: list[Callable[[Sequence[Event]], None]] = []
         """Called with the events of each transaction, even if they are only in memory."""
+        self.before_writing: list[Callable[[], Awaitable[None]]] = []
+        """Awaited before each transaction, so that what they write comes before its events."""
+        self.renames = RenameLog()
         self.live_store = FallbackStore(store, lease_error=lease_error, now=now, later=later)
         self.live_store.on_switched.append(self._on_store_switched)
         self.live_store.on_abandoned.append(self._forget_unpublished_events)
@@ -155,8 +160,8 @@ class EventService(Service):
 
     @property
     def is_catching_up(self) -> bool:
-        """Whether the log is still behind after a takeover, so that its last states are outdated."""
-        return self._backlog_size > 0
+        """Whether the log is still behind after a takeover or a rename, so that its last states are outdated."""
+        return self._backlog_size > 0 or bool(self.renames.pending)
 
     # From an observation to an event
 
@@ -180,6 +185,17 @@ class EventService(Service):
                 if self._claims_of_commit is not None:  # the loss has to wait for it
                     self._claims_of_commit.enter_context(priority.ALERTS.claim())
 
+    def rename(self, former_name: str, name: str) -> None:
+        """Give a cluster its new name in the observations that are still in memory."""
+        change = partial(rename_in_observation, former_name=former_name, name=name)
+        self._writer.change_waiting(change)
+        self._recent_observations = list(map(change, self._recent_observations))
+        self.live_store.clusters.add(name)
+
+    def wake(self) -> None:
+        """Begin a transaction soon, even without events."""
+        self._writer.add([])
+
     def _remember(self, observation: Observation) -> None:
         self._recent_observations.append(observation)
         if len(self._recent_observations) % _MAX_KEPT_IN_MEMORY == 0:
@@ -191,6 +207,9 @@ class EventService(Service):
 
         An event that fails twice is saved without them, so that it isn't lost.
         """
+        for prepare in self.before_writing:
+            await prepare()
+
         # Twice with the consequences, then without them.
         hooks_of_attempts: Sequence[Sequence[TransactionHook]] = (self.consequences, self.consequences, [])
         for hooks in hooks_of_attempts:

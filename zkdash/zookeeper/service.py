@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Hashable, Iterator, Sequence
+from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any
 
@@ -85,6 +86,14 @@ class ClusterService(ZooKeeperService):
 
         if added or has_new_label or list(previous_by_name) != list(container_by_name):
             self._bus.publish(CLUSTERS_CHANGED)
+
+    def rename(self, former_name: str, config: ClusterConfig) -> None:
+        """Give a watched cluster the name in this configuration, and keep its session. `apply` must follow at once."""
+        container = self._container_by_name.pop(former_name)
+        container.config = replace(container.config, name=config.name, section=config.section)
+        container.name = config.name
+        container.label = container.config.label or config.name
+        self._container_by_name[config.name] = container
 
     def count_sessions_on_ensemble(self, name: str) -> int:
         """Count the lasting sessions of this process on a cluster's servers: one for each path and each sync check."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import replace
+from typing import Any
 
 from zkdash.alerts.incidents import Incident
 from zkdash.alerts.service import AlertService
@@ -134,9 +135,24 @@ class DataLossService(Service):
                 self._loss_statuses[cluster] = replace(self._loss_statuses[cluster], is_acknowledged=False)
 
     def _on_clusters_changed(self, _message: str) -> None:
+        for cluster in self._clusters:
+            for former_name in cluster.config.former_names:
+                self._follow_rename(former_name, cluster.name)
         watched = set(self._clusters.names())
         self._furthest_positions = {
             cluster: positions for cluster, positions in self._furthest_positions.items() if cluster in watched
         }
         self._suspected_losses = {name: loss for name, loss in self._suspected_losses.items() if name in watched}
         self._loss_statuses = {cluster: status for cluster, status in self._loss_statuses.items() if cluster in watched}
+
+    def _follow_rename(self, former_name: str, name: str) -> None:
+        """The cluster may come back without its data from the outage in which it was renamed."""
+        by_cluster: dict[str, Any]
+        for by_cluster in (
+            self._positions_before_start,
+            self._furthest_positions,
+            self._suspected_losses,
+            self._loss_statuses,
+        ):
+            if former_name in by_cluster:
+                by_cluster.setdefault(name, by_cluster.pop(former_name))

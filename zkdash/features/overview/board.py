@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Collection, Iterable, Mapping
+from contextlib import suppress
 
 from aiohttp import web
 
@@ -33,7 +34,7 @@ from zkdash.status.topics import OUTAGES_CHANGED, STATUS_CHANGED
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.topics import HISTORY_TROUBLE
 from zkdash.timeline.events import Event
-from zkdash.timeline.topics import EVENT_RECORDED
+from zkdash.timeline.topics import EVENT_RECORDED, HISTORY_MOVED
 from zkdash.web.components.numbers import REQUESTS, combine_history
 from zkdash.web.core import Dashboard, SitePart
 from zkdash.zookeeper.facts import ClusterFacts
@@ -95,6 +96,7 @@ class Board(SitePart):
         yield SILENCE_CHANGED.subscriber(self._bus, self.history.schedule_maintenance_read)
         yield EVENT_RECORDED.subscriber(self._bus, self._on_event_recorded)
         yield CLUSTERS_CHANGED.subscriber(self._bus, self._on_clusters_changed)
+        yield HISTORY_MOVED.subscriber(self._bus, self._on_history_moved)
         yield REPLICAS_CHANGED.subscriber(self._bus, self._on_replicas_changed)
         yield ALERTS_CHANGED.subscriber(self._bus, self._on_alerts_changed)
         yield DELIVERY_CHANGED.subscriber(self._bus, self._on_delivery_changed)
@@ -132,6 +134,11 @@ class Board(SitePart):
         self._recent_events.add(event)
         self._announce_change()
         self.history.schedule_lane_read(event.cluster)
+
+    async def _on_history_moved(self, _message: str) -> None:
+        with suppress(StoreUnavailable):
+            await self._recent_events.load()
+        self._announce_change()
 
     def _on_outages_changed(self, _message: str, name: str) -> None:
         self.history.schedule_lane_read(name)

@@ -152,6 +152,11 @@ def _collect_own_problems(dashboard: Dashboard, viewer: Permissions) -> dict[str
     for_everybody: dict[str, object] = {
         "alerts_are_in_memory": dashboard.events.live_store.is_in_memory,
         "others_delivered": len(failing_routes) < len(dashboard.config.alerts),
+        "renamed": {
+            name: former_names
+            for name, former_names in dashboard.suggested_former_names.items()
+            if viewer.team_view is None and all(map(viewer.sees_cluster, (name, *former_names)))
+        },
     }
     if not viewer.sees_everything:
         return for_everybody | {

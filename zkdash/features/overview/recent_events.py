@@ -31,7 +31,9 @@ class RecentEvents:
         self._render_row = cache_markup(MAX_CACHED_EVENTS, _render_row)
 
     async def load(self) -> None:
-        self._recent_events.extend(await self._dashboard.events.find(limit=MAX_CACHED_EVENTS))
+        stored = await self._dashboard.events.find(limit=MAX_CACHED_EVENTS)
+        newer = [event for event in self._recent_events if not stored or event.id > stored[0].id]
+        self._recent_events = deque([*newer, *stored][:MAX_CACHED_EVENTS], maxlen=MAX_CACHED_EVENTS)
 
     def add(self, event: Event) -> None:
         self._recent_events.appendleft(event)

@@ -257,9 +257,11 @@ class RecorderService(Service, RecordedChanges):
             was_removed_or_replaced = container_by_name.get(name) is not recording.container
             if was_removed_or_replaced:
                 self._stop_recorders(name)
+        moving_names = self._events.renames.moving_names
         for name, container in container_by_name.items():
             needs_recorder = container.config.record or container.config.observer is not None
-            if needs_recorder and name not in self._recording_by_cluster:
+            # A recorder continues from the stored changes, which a rename may still be moving.
+            if needs_recorder and name not in self._recording_by_cluster and name not in moving_names:
                 self._recording_by_cluster[name] = self._start_recorders(container)
 
     def _start_recorders(self, container: ClusterContainer) -> ClusterRecording:

@@ -12,6 +12,7 @@ from zkdash.access.sharing import SavedView, SavedViews
 from zkdash.common.bus import MINUTE, Subscriber
 from zkdash.common.tasks import Work
 from zkdash.store.errors import StoreUnavailable
+from zkdash.timeline.topics import HISTORY_MOVED
 from zkdash.web.core import RAIL_VIEWS, Dashboard, SitePart
 from zkdash.web.core.page_address import NON_PAGE_PREFIXES, is_page_visible, resolve_page
 from zkdash.web.core.permissions import current_person, require_person
@@ -34,12 +35,13 @@ class SavedViewCache(SitePart):
         self._views: list[SavedView] = []
 
     def subscribers(self) -> Iterable[Subscriber]:
-        yield MINUTE.subscriber(self._bus, self._on_minute)
+        yield MINUTE.subscriber(self._bus, self._on_outdated)
+        yield HISTORY_MOVED.subscriber(self._bus, self._on_outdated)
 
     def background(self) -> Iterable[Work]:
         yield self.refresh
 
-    async def _on_minute(self, _message: str) -> None:
+    async def _on_outdated(self, _message: str) -> None:
         await self.refresh()
 
     async def refresh(self) -> None:

@@ -66,6 +66,10 @@ class Dashboard(Protocol):
     @property
     def clusters(self) -> Clusters: ...
 
+    @property
+    def suggested_former_names(self) -> Mapping[str, tuple[str, ...]]:
+        """The value that `former_name` should probably have, by the name of the cluster."""
+
 
 class SitePart(Service):
     """A part of the website that subscribes to messages and runs background tasks."""

@@ -1,0 +1,193 @@
+"""A cluster is renamed while a real zkdash watches it: the pager gets no second page, and one recovery."""
+
+from __future__ import annotations
+
+import json
+import re
+
+import pytest
+
+from tests.support.builders.config import QUIET
+from tests.support.deadlines import SESSION_TIMEOUT_S
+from tests.support.fakes.webhook import HookSink
+from tests.support.network.faults import Proxy
+from tests.support.network.http import request
+from tests.support.processes.share_links import share
+
+MOVED = "has the history of its former name"
+
+
+@pytest.fixture
+def pager():
+    with HookSink().serving() as sink:
+        yield sink
+
+
+@pytest.fixture
+def proxy(zookeeper):
+    with Proxy(zookeeper.address) as running:
+        yield running
+
+
+@pytest.fixture
+def configure(store_url, proxy, pager):
+    def build(name, former_name="", *, more=""):
+        return (
+            f"[store]\nurl = {store_url}\n{QUIET}\nno_leader = off\nserver_down = off\n"
+            f"[zookeeper]\nsession_timeout = {SESSION_TIMEOUT_S}s\n"
+            f"[zookeeper:{name}]\nservers = {proxy.address}\nformer_name = {former_name}\n"
+            f"[asab:alert:pagerduty]\nurl = {pager.url}\napi_key = k\nintegration_key = {'a' * 32}\n"
+            f"[alert:pager]\ntype = asab\n[status:house]\nclusters = *\n{more}"
+        )
+
+    return build
+
+
+def reload(dash, config, *, moves=True):
+    awaited = MOVED if moves else "Configuration reloaded"
+    count = dash.log.count(awaited)
+    dash.configure(config)
+    dash.sighup()
+    dash.wait_for(lambda: dash.log.count(awaited) > count, 0, awaited)
+
+
+def list_actions(pager):
+    return [(hit.json()["event_action"], hit.json()["dedup_key"]) for hit in pager.hits]
+
+
+def list_losses(dash):
+    incidents = dash.api("/incidents")["incidents"]
+    return [each for each in incidents if each["severity"] == "critical"]
+
+
+def cause_outage(dash, proxy, pager):
+    proxy.refuse()
+    dash.wait_for(lambda: pager.hits, 30, "a page")
+    dash.wait_for(
+        lambda: [each["state"] for each in dash.api("/deliveries")["deliveries"]] == ["sent"], 0, "its record"
+    )
+    return list_actions(pager)[0][1]
+
+
+def recover(dash, proxy, pager, name):
+    proxy.heal()
+    dash.wait_state(name, "CONNECTED", 30)
+    dash.wait_for(lambda: list_actions(pager)[-1][0] == "resolve", 30, "the recovery")
+
+
+def list_feed_ids(dash):
+    return re.findall(r"<id>(.*?)</id>", dash.get("/status/house/feed.atom").text)
+
+
+def test_cluster_is_renamed_again_and_again_during_one_outage(zkdash, configure, proxy, pager):
+    dash = zkdash(config=configure("a")).start()
+    dash.wait_state("a", "CONNECTED")
+    link = share(dash.port, "/clusters/a")
+    snapshot = share(dash.port, "/clusters/a", kind="fixed")
+    key = cause_outage(dash, proxy, pager)
+    (loss,) = list_losses(dash)
+    body = json.dumps({"by": "ada"}).encode()
+    path = f"/api/v1/incidents/{loss['id']}/acknowledge"
+    assert request(dash.port, "POST", path, headers={"Content-Type": "application/json"}, body=body).status == 200
+    dash.wait_for(lambda: len(pager.hits) == 2 and len(list_feed_ids(dash)) == 2, 0, "the acknowledgement and the feed")
+    feed_ids = list_feed_ids(dash)
+    causes = dash.causes("a")
+
+    reload(dash, configure("b", "a"))
+    assert dash.causes("b") == causes
+    reload(dash, configure("a"))  # a rollback
+    assert dash.causes("a") == causes
+
+    dash.sigterm()
+    dash.configure(configure("c", "a"))
+    dash.launch(ZKDASH_CRASH_AT="rename-begun").wait_ended()
+    dash.start()
+    dash.wait_for(lambda: MOVED in dash.log, 30, "the rest of the rename")
+    dash.wait_cause("c", "never-connected", 30)
+    reload(dash, configure("d", "c, a"))
+    reload(dash, configure("d"), moves=False)
+    recover(dash, proxy, pager, "d")
+
+    assert list_actions(pager) == [("trigger", key), ("acknowledge", key), ("resolve", key)]
+    assert [(each["id"], each["cluster"], each["acknowledged_by"]) for each in list_losses(dash)] == [
+        (loss["id"], "d", "ada")
+    ]
+    (outage,) = dash.api("/outages")["outages"]
+    assert outage["cluster"] == "d"
+    assert outage["ended_at"] is not None
+    assert list_feed_ids(dash) == feed_ids
+
+    reload(dash, configure("d", more=f"[zookeeper:a]\nservers = {proxy.address}/other\n"), moves=False)
+    dash.wait_cause("a", "connected")
+    assert dash.causes("a") == ["starting", "connected"]
+    assert [dash.get(each).status for each in (link, snapshot)] == [200, 200]
+    assert "/other" not in dash.get(link).text
+    assert "banner-renamed" not in dash.get("/").text
+
+
+def test_forgotten_line_is_suggested_and_can_be_added_during_the_outage(zkdash, configure, proxy, pager):
+    dash = zkdash(config=configure("old")).start()
+    dash.wait_state("old", "CONNECTED")
+    cause_outage(dash, proxy, pager)
+
+    reload(dash, configure("new"), moves=False)
+    dash.wait_for(lambda: "<code>former_name = old</code>" in dash.get("/").text, 0, "the suggestion")
+    assert dash.log.count("former_name = old") == 1
+    dash.wait_for(lambda: [action for action, _ in list_actions(pager)].count("trigger") == 2, 30, "the new page")
+
+    reload(dash, configure("new", "old"))
+    dash.wait_for(lambda: "banner-renamed" not in dash.get("/").text, 0, "the end of the suggestion")
+    assert dash.causes("new")[:2] == ["starting", "connected"]
+    assert [each["cluster"] for each in list_losses(dash) if not each["resolved_at"]] == ["new"]
+
+    proxy.heal()
+    dash.wait_for(lambda: len(pager.hits) >= 4, 30, "the recovery")
+    assert sorted(action for action, _ in list_actions(pager)) == ["resolve", "resolve", "trigger", "trigger"]
+    assert set({key: action for action, key in list_actions(pager)}.values()) == {"resolve"}
+    dash.wait_for(lambda: all(each["ended_at"] for each in dash.api("/outages")["outages"]), 0, "the outages to end")
+    assert [each["cluster"] for each in dash.api("/outages")["outages"]] == ["new", "new"]
+
+
+@pytest.mark.parametrize("store_url", ["postgresql"], indirect=True)
+def test_replicas_with_the_old_and_the_new_name_take_over_from_each_other(zkdash, configure, proxy, pager):
+    old = zkdash(config=configure("old")).start()
+    old.wait_state("old", "CONNECTED")
+    new = zkdash(config=configure("new", "old")).start()
+    new.wait_state("new", "CONNECTED")
+    key = cause_outage(old, proxy, pager)
+
+    old.sigterm()
+    new.wait_for(lambda: MOVED in new.log, 30, "the rename")
+    old.start()
+    old.wait_for(lambda: old.cluster("old")["cause"] == "never-connected", 30, "the outage")
+    new.sigterm()
+    old.wait_for(lambda: MOVED in old.log, 30, "the way back")
+    recover(old, proxy, pager, "old")
+
+    assert list_actions(pager) == [("trigger", key), ("resolve", key)]
+    assert [each["cluster"] for each in list_losses(old)] == ["old"]
+    assert [each["cluster"] for each in old.api("/outages")["outages"]] == ["old"]
+
+
+@pytest.mark.parametrize("store_url", ["sqlite"], indirect=True)
+def test_healthy_cluster_keeps_its_session_its_firing_rule_and_its_recording(zkdash, configure, tree, pager):
+    tree.make("/etc/x", b"1")
+
+    def with_rule(name, former_name=""):
+        own = f"[zookeeper:{name}]\nservers = {tree.address}\nrecord = /etc\nsession_timeout = 30s\n"
+        rule = "[rule:lease]\npath = /etc/lease\nwhen = missing\nfor = 0s\nseverity = critical\n"
+        return configure("neighbour", more=f"{own}former_name = {former_name}\n{rule}clusters = {name}\n")
+
+    dash = zkdash(config=with_rule("old")).start()
+    dash.wait_for(lambda: pager.hits, 30, "a page")
+    session_id = dash.cluster("old")["session_id"]
+
+    reload(dash, with_rule("new", "old"))
+    tree.make("/etc/lease", b"")
+    dash.wait_for(lambda: len(pager.hits) == 2, 30, "the recovery")
+    dash.wait_for(lambda: "/etc/lease" in dash.get("/clusters/new/changes").text, 0, "the recorded change")
+
+    assert [action for action, _ in list_actions(pager)] == ["trigger", "resolve"]
+    assert dash.cluster("new")["session_id"] == session_id
+    assert dash.causes("new") == ["starting", "connected", "firing", "resolved"]
+    assert dash.api("/outages")["outages"] == []

@@ -1,0 +1,115 @@
+"""Which names are taken for renames, and what becomes of stored selectors, URLs and snapshots."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from tests.support.website.site import config_of
+from zkdash.access.permissions import Grant, Permissions, Role, sees_no_less
+from zkdash.access.sharing import _parse_permissions, _serialize_permissions
+from zkdash.renames.names import SUGGEST_FOR_MS, find_new_names, suggest_former_names, update_known_names
+from zkdash.renames.references import rename_in_selector, rename_in_share, rename_in_url
+from zkdash.store.rows import to_row
+from zkdash.timeline.renames import Rename, RenameLog
+
+RENAME = Rename(1, "old", "new", at=5, last_event_id=10, is_late=False, is_finished=True)
+OLD, NEW, OTHER = config_of("old"), config_of("new"), config_of("other")
+
+
+def watch(*configurations):
+    known = {}
+    for now, clusters in enumerate(configurations):
+        known = update_known_names(known, clusters, now, forget_before=0)
+    return known
+
+
+@pytest.mark.parametrize(
+    ("configurations", "suggested"),
+    [
+        ([[OLD], [NEW]], {"new": ("old",)}),
+        ([[OLD], [], [NEW]], {"new": ("old",)}),
+        ([[OLD], [config_of("new", former_names=("first",))]], {"new": ("first", "old")}),
+        ([[OLD], [NEW, OTHER]], {"new": ("old",)}),
+        ([[OLD], [config_of("new", path="/kafka")]], {}),
+        ([[OLD], [config_of("new", servers=(("zk1.example", 2181), ("zk2.example", 2181)))]], {}),
+        ([[OLD], [OLD, NEW], [NEW]], {}),
+        ([[OLD], [NEW], [OLD, NEW]], {}),
+        ([[OLD], [NEW], [config_of("new", former_names=("old",))]], {}),
+    ],
+)
+def test_line_is_suggested_for_a_name_that_replaces_one_with_the_same_address(configurations, suggested):
+    known = watch(*configurations)
+    assert suggest_former_names(configurations[-1], known, now=10) == suggested
+    assert suggest_former_names(configurations[-1], known, now=10 + SUGGEST_FOR_MS) == {}
+
+
+@pytest.mark.parametrize(
+    ("clusters", "new_names"),
+    [
+        ([OLD], {"new": "old"}),
+        ([OLD, NEW], {}),
+        ([config_of("old", path="/another")], {}),
+        ([OLD, config_of("newer", former_names=("new",))], {"new": "newer"}),
+        ([config_of("mine", former_names=("new",), is_trusted=False)], {"new": "mine"}),
+        ([config_of("mine", former_names=("new",), is_trusted=False, path="/mine")], {}),
+    ],
+)
+def test_only_the_same_cluster_gets_a_history_without_the_main_configuration(clusters, new_names):
+    assert find_new_names(clusters, watch([NEW]), RenameLog([to_row(RENAME)])) == new_names
+
+
+def test_cluster_that_takes_a_former_name_has_no_past():
+    log = RenameLog(map(to_row, [RENAME, Rename(2, "new", "newer", 7, 20, False), Rename(3, "new", "z", 9, 30, False)]))
+    assert [log.get_name_at("newer", event_id) for event_id in (10, 11, 21)] == ["old", "new", "newer"]
+    assert [rename.number for rename in log.list_renames_of("newer")] == [2, 1]
+    assert [rename.number for rename in log.list_renames_of("z")] == [3]
+    assert log.list_renames_of("new") == []
+
+
+@pytest.mark.parametrize(
+    ("items", "renamed"),
+    [
+        (["a", "old"], ["a", "new"]),
+        (["old", "new"], ["new"]),
+        (["ol?"], ["ol?", "new"]),
+        (["*"], ["*"]),
+        (["older"], ["older"]),
+        ([], []),
+        (["cluster=old, env=old"], ["cluster=new, env=old"]),
+        (["cluster!=o*"], ["cluster notin (o*, new)"]),
+        (['cluster=~"o.*"'], ['cluster=~"o.*|new"']),
+    ],
+)
+def test_selector_says_about_the_new_name_what_it_said_about_the_old_one(items, renamed):
+    assert rename_in_selector(RENAME, items) == renamed
+
+
+@pytest.mark.parametrize(
+    ("url", "renamed"),
+    [
+        ("/clusters/old/znodes/old?q=old#old", "/clusters/new/znodes/old?q=old#old"),
+        ("/clusters/older?x=%20", "/clusters/older?x=%20"),
+        ("/clusters/old~backup~0x1/znodes", "/clusters/new~backup~0x1/znodes"),
+        ("/timeline?cluster=a,old&cluster=older&q=old", "/timeline?cluster=a,new&cluster=older&q=new"),
+        ("/search?q=old&clusters=old", "/search?q=old&clusters=new"),
+        ("/compare?left=old:/old&right=/old&right_in=old", "/compare?left=new:/old&right=/old&right_in=new"),
+    ],
+)
+def test_url_gets_the_new_name_only_where_it_names_the_cluster(url, renamed):
+    assert rename_in_url(RENAME, url) == renamed
+
+
+def test_snapshot_needs_as_much_of_its_creator_as_before():
+    def allow(*denied):
+        denials = (Grant("", None, clusters=(pattern,), paths=(path,)) for pattern, path in denied)
+        return Permissions(frozenset({Grant("", Role.OPERATOR), *denials}))
+
+    seen = _serialize_permissions(allow(("old", "/secret"), ("n*", "/shown")))
+    row = rename_in_share(RENAME, {"address": "/clusters/old", "clusters": '["old"]', "seen": seen, "team_scope": None})
+    earlier, clusters = _parse_permissions(row["seen"]), json.loads(row["clusters"])
+
+    assert clusters == ["new"]
+    assert sees_no_less(allow(("new", "/secret")), earlier, clusters)
+    assert not sees_no_less(allow(("n*", "/shown")), earlier, clusters)

@@ -1,0 +1,102 @@
+"""Compare the configured clusters with the names that zkdash has watched. Pure. Times are UTC ms."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from zkdash.common.spans import DAY_MS
+from zkdash.config.clusters import ClusterConfig
+from zkdash.timeline.renames import RenameLog
+from zkdash.zookeeper.addresses import server_name
+
+SUGGEST_FOR_MS = 7 * DAY_MS
+
+
+@dataclass(frozen=True, slots=True)
+class KnownName:
+    """A name that is or was configured, and hasn't been renamed since. `address` is the last one that it had."""
+
+    name: str
+    address: str
+    added_at: int
+    removed_at: int | None = None
+
+
+def format_address(cluster: ClusterConfig) -> str:
+    """Return a text that is the same for clusters with the same servers and path."""
+    servers = cluster.srv or ",".join(sorted(server_name(host.lower(), port) for host, port in cluster.servers))
+    return f"{servers}{cluster.path}"
+
+
+def update_known_names(
+    known: Mapping[str, KnownName], clusters: Sequence[ClusterConfig], now: int, forget_before: int
+) -> dict[str, KnownName]:
+    """Return the known names once exactly these clusters are configured."""
+    updated = {}
+    for name, entry in known.items():
+        if entry.removed_at is None:
+            updated[name] = replace(entry, removed_at=now)
+        elif entry.removed_at >= forget_before:
+            updated[name] = entry
+
+    for cluster in clusters:
+        previous = known.get(cluster.name)
+        added_at = previous.added_at if previous is not None and previous.removed_at is None else now
+        updated[cluster.name] = KnownName(cluster.name, format_address(cluster), added_at)
+    return updated
+
+
+def find_new_names(clusters: Sequence[ClusterConfig], known: Mapping[str, KnownName], log: RenameLog) -> dict[str, str]:
+    """Return the new name of each former one whose rows a cluster may have."""
+    new_names = {}
+    for cluster in clusters:
+        new_names |= {name: cluster.name for name in cluster.former_names if may_take_over(cluster, name, known)}
+
+    taken_names = {name for cluster in clusters for name in (cluster.name, *cluster.former_names)}
+    for cluster in clusters:
+        if cluster.name not in known:
+            new_names |= dict.fromkeys(set(_find_undone_renames(cluster, known, log)) - taken_names, cluster.name)
+    return new_names
+
+
+def may_take_over(cluster: ClusterConfig, former_name: str, known: Mapping[str, KnownName]) -> bool:
+    """Whoever writes an included file must not get the history and the links of another cluster."""
+    former = known.get(former_name)
+    return cluster.is_trusted or (former is not None and former.address == format_address(cluster))
+
+
+def _find_undone_renames(cluster: ClusterConfig, known: Mapping[str, KnownName], log: RenameLog) -> Iterator[str]:
+    """Yield the name that a cluster had until now, if it's back under an earlier one with the same servers and path.
+
+    That happens when the configuration is rolled back, and when a replica takes over that hasn't got the new one yet.
+    """
+    for name in {rename.name for rename in log.stored}:
+        entry = known.get(name)
+        is_same_cluster = entry is not None and entry.removed_at is None and entry.address == format_address(cluster)
+        if is_same_cluster and any(rename.former_name == cluster.name for rename in log.list_renames_of(name)):
+            yield name
+
+
+def suggest_former_names(
+    clusters: Sequence[ClusterConfig], known: Mapping[str, KnownName], now: int
+) -> dict[str, tuple[str, ...]]:
+    """Return the whole value of `former_name` for each cluster that has recently replaced one with the same address."""
+    taken_names = {name for cluster in clusters for name in (cluster.name, *cluster.former_names)}
+    removed_by_address: dict[str, list[KnownName]] = {}
+    for entry in known.values():
+        if entry.removed_at is not None and entry.name not in taken_names:
+            removed_by_address.setdefault(entry.address, []).append(entry)
+
+    suggestions = {}
+    for cluster in clusters:
+        own = known.get(cluster.name)
+        if own is None or now - own.added_at > SUGGEST_FOR_MS:
+            continue
+        removed = removed_by_address.get(own.address, ())
+        replaced = sorted(entry.name for entry in removed if (entry.removed_at or 0) <= own.added_at)
+        if replaced:
+            suggestions[cluster.name] = (*cluster.former_names, *replaced)
+            taken = set(replaced)  # two clusters can't have the same former name
+            removed_by_address[own.address] = [entry for entry in removed if entry.name not in taken]
+    return suggestions

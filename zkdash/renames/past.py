@@ -1,0 +1,111 @@
+"""Move all rows of a renamed cluster that alerts don't need, in transactions so short that alerts hardly wait."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass
+from functools import partial
+from typing import Any
+
+from zkdash.common.priority import give_way
+from zkdash.common.tasks import pause_after_work
+from zkdash.history import HistoryService
+from zkdash.renames import references
+from zkdash.renames.live import move_open_incidents
+from zkdash.status.recorder import OutageRecorder
+from zkdash.store import Store, schema
+from zkdash.store import outages as outage_rows
+from zkdash.store import renames as queries
+from zkdash.store.rows import Row
+from zkdash.store.schema import Connection
+from zkdash.timeline.renames import Rename, rename_in_sentence
+
+ROWS_PER_STEP = 250
+_ROWS_PER_READ = 10_000
+_REFERENCES = (
+    (schema.tokens, ("clusters",), references.rename_in_token),
+    (schema.shares, ("address", "clusters", "seen", "team_scope"), references.rename_in_share),
+    (schema.saved_views, ("address",), references.rename_in_saved_view),
+    (schema.silences, ("matchers",), references.rename_in_silence),
+    (schema.public_notes, ("destination",), references.rename_in_public_note),
+)
+"""The tables that name clusters in other ways than in a column `cluster`."""
+
+
+@dataclass(frozen=True, slots=True)
+class PastMover:
+    """Every method raises StoreUnavailable, and can then be called again."""
+
+    store: Store
+    history: HistoryService
+    outage_recorder: OutageRecorder
+    rename: Rename
+
+    async def move_references(self) -> None:
+        """Let tokens, links, saved views, past silences and notes refer to the new name."""
+        for table, column_names, change in _REFERENCES:
+            ids = await self.store.read(queries.find_all_ids, table)
+            await self._rewrite([table.c[name] for name in column_names], ids, partial(change, self.rename))
+
+    async def move_history(self) -> None:
+        names = (self.rename.former_name, self.rename.name)
+        await self.outage_recorder.revise(self._move_ongoing_records)
+        await self._write(move_open_incidents, self.rename)  # an event that was under way may have opened one
+        await self.history.move(*names)
+        await self._write(queries.move_small_tables, *names)
+        if self.rename.is_late:  # the cluster went on being watched, under its new name
+            await self._write(queries.delete_stops, self.rename.former_name, self.rename.last_event_id)
+
+        for key in queries.KEYS_OF_LARGE_TABLES:
+            while keys := await self.store.read(queries.find_keys, key, self.rename.former_name, _ROWS_PER_READ):
+                for step in _split_into_steps(keys):
+                    await self._write(queries.move_rows, key, step, *names)
+        await self._write(queries.move_recorder_gaps, *names)
+
+        for column in queries.SENTENCE_COLUMNS:
+            await self._rewrite_sentences(column)
+        await self.outage_recorder.revise(
+            lambda connection, revision: queries.note_change_of_records(connection, self.rename.name, revision)
+        )
+
+    async def _move_ongoing_records(self, connection: Connection, revision: int) -> None:
+        """Only the name that was watched last keeps an open watch period, and ongoing records."""
+        rename = self.rename
+        if await queries.has_watch_periods(connection, rename.former_name):  # else this step is being repeated
+            outdated_name = rename.former_name if rename.is_late else rename.name
+            await queries.stop_watching(connection, outdated_name, rename.at, revision)
+            await queries.move_watch_periods(connection, rename.former_name, rename.name)
+
+        ids = [row["id"] for row in await outage_rows.find_ongoing(connection)]
+        change = partial(references.rename_in_outage, rename)
+        await queries.rewrite(connection, [schema.outages.c.conditions], ids, change)
+        await queries.move_rows(connection, schema.outages.c.id, ids, rename.former_name, rename.name)
+
+    async def _rewrite_sentences(self, column: Any) -> None:
+        """Those of other clusters may name it too, so the whole table is searched."""
+        former_name, name = self.rename.former_name, self.rename.name
+
+        def change(row: Row) -> Row:
+            return {column.name: rename_in_sentence(row[column.name], former_name, name)}
+
+        highest_id = await self.store.read(queries.find_highest, column.table.c.id)
+        for first_id in range(1, highest_id + 1, _ROWS_PER_READ):
+            searched_ids = range(first_id, first_id + _ROWS_PER_READ)
+            ids = await self.store.read(queries.find_ids_naming, column, former_name, searched_ids)
+            await self._rewrite([column], ids, change)
+
+    async def _rewrite(self, columns: Sequence[Any], ids: Sequence[Any], change: Callable[[Row], Row]) -> None:
+        for step in _split_into_steps(ids):
+            await self._write(queries.rewrite, columns, step, change)
+
+    async def _write(self, change: Callable[..., Awaitable[object]], *arguments: object) -> None:
+        await give_way()
+        began = time.monotonic()
+        async with self.store.begin_recording() as connection:
+            await change(connection, *arguments)
+        await pause_after_work(began, times=1)
+
+
+def _split_into_steps(keys: Sequence[Any]) -> list[Sequence[Any]]:
+    return [keys[start : start + ROWS_PER_STEP] for start in range(0, len(keys), ROWS_PER_STEP)]

@@ -1,0 +1,144 @@
+"""Put a cluster's new name into the rows that refer to it: selectors, URLs and JSON. Pure.
+
+Each function for a table gets a row, and returns new values for its columns.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from urllib.parse import parse_qsl, urlencode
+
+from zkdash.common.moments import SEPARATOR
+from zkdash.common.selector_syntax import Requirement, format_alternatives, has_tag_syntax, parse_alternatives
+from zkdash.common.selectors import get_selector
+from zkdash.common.tags import NAME_KEY
+from zkdash.store.rows import Row
+from zkdash.timeline.renames import Rename
+from zkdash.web.core.page_address import CLUSTER_PARAMETERS, COMPARISON_SIDES
+
+_PAGES_WITH_CLUSTER_FILTER = re.compile(r"/|/(timeline|alerts)(/.*)?")
+"""Elsewhere, `q` searches znodes or clients."""
+
+
+def rename_in_silence(rename: Rename, row: Row) -> Row:
+    matchers = json.loads(row["matchers"])
+    renamed = dict(matchers)
+    for name in matchers.keys() & {"clusters", "labels"}:  # without a label, a cluster's name counts as one
+        renamed[name] = rename_in_selector(rename, matchers[name])
+    return {} if renamed == matchers else {"matchers": json.dumps(renamed)}
+
+
+def rename_in_token(rename: Rename, row: Row) -> Row:
+    items = json.loads(row["clusters"])
+    renamed = rename_in_selector(rename, items)
+    return {} if renamed == items else {"clusters": json.dumps(renamed)}
+
+
+def rename_in_saved_view(rename: Rename, row: Row) -> Row:
+    return {"address": rename_in_url(rename, row["address"])}
+
+
+def rename_in_public_note(rename: Rename, row: Row) -> Row:
+    cluster, space, pages = row["destination"].partition(" ")
+    return {"destination": f"{rename.name}{space}{pages}"} if cluster == rename.former_name else {}
+
+
+def rename_in_outage(rename: Rename, row: Row) -> Row:
+    """An ongoing record also has the conditions of other paths of its ensemble."""
+    conditions = [[*_replace_name(rename, [cluster]), *rest] for cluster, *rest in json.loads(row["conditions"])]
+    return {"conditions": json.dumps(conditions)}
+
+
+def rename_in_share(rename: Rename, row: Row) -> Row:
+    changes = {"address": rename_in_url(rename, row["address"])}
+    if row["team_scope"]:
+        scope = json.loads(row["team_scope"])
+        renamed = {key: rename_in_selector(rename, scope[key]) for key in scope.keys() & {"clusters", "patterns"}}
+        if scope | renamed != scope:
+            changes["team_scope"] = json.dumps(scope | renamed)
+
+    shown_clusters = json.loads(row["clusters"])
+    if rename.former_name in shown_clusters:
+        changes["clusters"] = json.dumps(_replace_name(rename, shown_clusters))
+        if row["seen"]:
+            changes["seen"] = _rename_in_grants(rename, row["seen"], shown_clusters)
+    return changes
+
+
+def _rename_in_grants(rename: Rename, stored: str, shown_clusters: Sequence[str]) -> str:
+    """Return the grants of a snapshot with names for their patterns, which may treat the new name differently."""
+    grants = []
+    for is_denial, patterns, paths in json.loads(stored):
+        covered = filter(get_selector(tuple(patterns)).matches_name, shown_clusters)
+        grants.append((is_denial, _replace_name(rename, covered), paths))
+    return json.dumps(grants)
+
+
+def _replace_name(rename: Rename, names: Iterable[str]) -> list[str]:
+    return list(dict.fromkeys(rename.name if name == rename.former_name else name for name in names))
+
+
+def rename_in_selector(rename: Rename, items: Sequence[str]) -> list[str]:
+    """Return a selector's items so that they say about the new name what they said about the former one."""
+    if len(items) == 1 and has_tag_syntax(items[0]):
+        with suppress(ValueError):  # an earlier version has stored it as a pattern, which matches nothing
+            alternatives = parse_alternatives(items[0])
+            renamed = tuple(tuple(_rename_in_requirement(rename, each) for each in part) for part in alternatives)
+            return list(items) if renamed == alternatives else [format_alternatives(renamed)]
+    return _rename_in_patterns(rename, items)
+
+
+def _rename_in_patterns(rename: Rename, patterns: Sequence[str]) -> list[str]:
+    if not get_selector(tuple(patterns)).matches_name(rename.former_name):
+        return list(patterns)
+    renamed = _replace_name(rename, patterns)
+    return renamed if get_selector(tuple(renamed)).matches_name(rename.name) else [*renamed, rename.name]
+
+
+def _rename_in_requirement(rename: Rename, requirement: Requirement) -> Requirement:
+    if requirement.key != NAME_KEY:
+        return requirement
+    if not requirement.is_regex:
+        return replace(requirement, values=tuple(_rename_in_patterns(rename, requirement.values)))
+    if requirement.matches_value(rename.former_name) and not requirement.matches_value(rename.name):
+        return replace(requirement, values=(f"{requirement.values[0]}|{rename.name.replace('.', '[.]')}",))
+    return requirement
+
+
+def rename_in_url(rename: Rename, url: str) -> str:
+    """Return the URL of a page with the new name wherever it names the cluster. Other URLs stay exactly as they are."""
+    if rename.former_name not in url:
+        return url
+    url, hash_sign, fragment = url.partition("#")
+    path, question_mark, query = url.partition("?")
+    if path.startswith("/clusters/"):
+        name, slash, rest = path.removeprefix("/clusters/").partition("/")
+        path = f"/clusters/{_rename_cluster_or_moment(rename, name)}{slash}{rest}"
+
+    parameters = parse_qsl(query, keep_blank_values=True)
+    renamed = [(key, _rename_in_parameter(rename, path, key, value)) for key, value in parameters]
+    if renamed != parameters:
+        query = urlencode(renamed, safe="/:,*")
+    return f"{path}{question_mark}{query}{hash_sign}{fragment}"
+
+
+def _rename_in_parameter(rename: Rename, path: str, key: str, value: str) -> str:
+    if key in COMPARISON_SIDES:
+        cluster, colon, znode = value.partition(":")
+        return f"{_rename_cluster_or_moment(rename, cluster)}{colon}{znode}"
+
+    is_filter = key == "q" and _PAGES_WITH_CLUSTER_FILTER.fullmatch(path) is not None
+    if not is_filter and key not in CLUSTER_PARAMETERS and key.removesuffix("_in") not in COMPARISON_SIDES:
+        return value
+    if has_tag_syntax(value):
+        return rename_in_selector(rename, [value])[0]
+    return re.sub(r"[^,\s]+", lambda name: _rename_cluster_or_moment(rename, name[0]), value)
+
+
+def _rename_cluster_or_moment(rename: Rename, name: str) -> str:
+    cluster, separator, moment = name.partition(SEPARATOR)
+    return f"{rename.name}{separator}{moment}" if cluster == rename.former_name else name

@@ -27,7 +27,7 @@ TABLES_WITH_CLUSTER = [table for table in schema.metadata.sorted_tables if "clus
 
 
 async def configure(site, *clusters):
-    """Reload, with new containers."""
+    """Reload with these clusters."""
     platform = site.platform
     config = replace(platform.config, clusters=clusters)
     await platform.renames.prepare(config)
@@ -41,6 +41,12 @@ async def configure(site, *clusters):
 async def wait_until_moved(site):
     await until(lambda: not site.platform.events.renames.moving_names, what="the rename")
     await site.settled()
+
+
+async def fill(store, url, age):
+    await store.close()
+    fill_stores([url], age)
+    await store.open()
 
 
 async def insert(store, table, **row):
@@ -71,7 +77,7 @@ def test_every_table_with_clusters_is_renamed():
 
 async def test_aged_history_moves_completely(store, store_url, tmp_path):
     old, other = FLAPPING_CLUSTER, name_cluster(0)
-    fill_stores([store_url], Age(clusters=2, days=40, flapping_days=1, failing_receiver_days=1))
+    await fill(store, store_url, Age(clusters=2, days=40, flapping_days=1, failing_receiver_days=1))
     sentence = Sentence((Phrase("/secret", "a znode", "/secret", is_shared=True),), other, together=(other, old))
     async with store.begin() as connection:
         await connection.execute(schema.events.update().filter_by(id=1).values(reason_phrases=sentence.to_json()))
@@ -152,7 +158,6 @@ async def test_rename_without_the_database_pages_nobody_again(store_url, tmp_pat
         with away(platform.store):
             platform.clusters.paths = ["new", "neighbour"]
             await configure(site, config_of("new", former_names=("old",)), config_of("neighbour"))
-            site["new"].time_out()
             await until(lambda: platform.alerts.current.get("new").groups, what="the alert under the new name")
             assert platform.events.live_store.is_in_memory
         await wait_until_moved(site)
@@ -173,7 +178,7 @@ async def test_rename_without_the_database_pages_nobody_again(store_url, tmp_pat
 
 @ONE_ENGINE
 async def test_tokens_silences_views_and_notes_follow(store, store_url, tmp_path):
-    fill_stores([store_url], Age(clusters=1, days=8, flapping_days=0, has_metrics=False))
+    await fill(store, store_url, Age(clusters=1, days=8, flapping_days=0, has_metrics=False))
     await insert(store, schema.tokens, id="t", groups="[]", role="viewer", clusters='["old"]', ends_at=2 * now_ms())
     await insert(store, schema.saved_views, address="/clusters/old/znodes")
     await insert(store, schema.public_notes, incident_id=1, destination="old house:public")

@@ -105,6 +105,10 @@ class Clusters:
     def get(self, name: str) -> Cluster | None:
         return self.all.get(name) or self.moments.get(name)
 
+    def rename(self, former_name: str, config: ClusterConfig) -> None:
+        cluster = self.all[config.name] = self.all.pop(former_name)
+        cluster.config, cluster.name, cluster.label = config, config.name, config.label or config.name
+
     def on_same_ensemble(self, name: str) -> list[str]:
         return self.paths if name in self.paths else [name]
 

@@ -49,7 +49,7 @@ def update_known_names(
 
 def find_new_names(clusters: Sequence[ClusterConfig], known: Mapping[str, KnownName], log: RenameLog) -> dict[str, str]:
     """Return the new name of each former one whose rows a cluster may have."""
-    new_names = {}
+    new_names: dict[str, str] = {}
     for cluster in clusters:
         new_names |= {name: cluster.name for name in cluster.former_names if may_take_over(cluster, name, known)}
 

@@ -147,12 +147,12 @@ class DataLossService(Service):
 
     def _follow_rename(self, former_name: str, name: str) -> None:
         """The cluster may come back without its data from the outage in which it was renamed."""
-        by_cluster: dict[str, Any]
-        for by_cluster in (
+        memories: tuple[dict[str, Any], ...] = (
             self._positions_before_start,
             self._furthest_positions,
             self._suspected_losses,
             self._loss_statuses,
-        ):
+        )
+        for by_cluster in memories:
             if former_name in by_cluster:
                 by_cluster.setdefault(name, by_cluster.pop(former_name))

@@ -116,6 +116,14 @@ ROWS: dict[str, list[dict[str, object]]] = {
         | {"problem": "", "rule": "", "severity": "warning", "count": 0, "parts": ""}
         | {"by": "Bereitschaft Zürich", "at": NOW}
     ],
+    "cluster_names": [
+        {"name": "retired", "address": "zk1:2181,zk2:2181/zürich", "added_at": NOW - 900_000, "removed_at": NOW},
+        {"name": "ens", "address": "[::1]:2181/", "added_at": NOW, "removed_at": None},
+    ],
+    "renames": [
+        {"number": 1, "former_name": "first", "name": "retired", "at": NOW - 900_000, "last_event_id": 0}
+        | {"is_late": False, "is_finished": True}
+    ],
     "blind_periods": [{"started_at": NOW - 700_000, "ended_at": NOW - 686_000}],
     "outage_progress": [{"id": 1, "last_event_id": 0, "revision": 19, "started_at": NOW - 900_000}],
     "leases": [{"name": "recorder", "holder": ACTIVE, "term": 7, "renewed_at": NOW, "until": NOW + 10_000}],

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 
 import pytest
+from yarl import URL
 
 from tests.support.website.site import config_of
 from zkdash.access.permissions import Grant, Permissions, Role, sees_no_less
@@ -93,12 +94,14 @@ def test_selector_says_about_the_new_name_what_it_said_about_the_old_one(items, 
         ("/clusters/older?x=%20", "/clusters/older?x=%20"),
         ("/clusters/old~backup~0x1/znodes", "/clusters/new~backup~0x1/znodes"),
         ("/timeline?cluster=a,old&cluster=older&q=old", "/timeline?cluster=a,new&cluster=older&q=new"),
+        ("/?q=cluster%3Dold", "/?q=cluster%3Dnew"),
+        ("", ""),
         ("/search?q=old&clusters=old", "/search?q=old&clusters=new"),
         ("/compare?left=old:/old&right=/old&right_in=old", "/compare?left=new:/old&right=/old&right_in=new"),
     ],
 )
 def test_url_gets_the_new_name_only_where_it_names_the_cluster(url, renamed):
-    assert rename_in_url(RENAME, url) == renamed
+    assert URL(rename_in_url(RENAME, url)).human_repr() == URL(renamed).human_repr()
 
 
 def test_snapshot_needs_as_much_of_its_creator_as_before():

@@ -10,15 +10,15 @@ import re
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from urllib.parse import parse_qsl, urlencode
 
-from zkdash.common.moments import SEPARATOR
+from yarl import URL
+
 from zkdash.common.selector_syntax import Requirement, format_alternatives, has_tag_syntax, parse_alternatives
 from zkdash.common.selectors import get_selector
 from zkdash.common.tags import NAME_KEY
 from zkdash.store.rows import Row
 from zkdash.timeline.renames import Rename
-from zkdash.web.core.page_address import CLUSTER_PARAMETERS, COMPARISON_SIDES
+from zkdash.web.core.former_names import rename_clusters_in_url
 
 _PAGES_WITH_CLUSTER_FILTER = re.compile(r"/|/(timeline|alerts)(/.*)?")
 """Elsewhere, `q` searches znodes or clients."""
@@ -109,36 +109,16 @@ def _rename_in_requirement(rename: Rename, requirement: Requirement) -> Requirem
     return requirement
 
 
-def rename_in_url(rename: Rename, url: str) -> str:
+def rename_in_url(rename: Rename, stored: str) -> str:
     """Return the URL of a page with the new name wherever it names the cluster. Other URLs stay exactly as they are."""
-    if rename.former_name not in url:
-        return url
-    url, hash_sign, fragment = url.partition("#")
-    path, question_mark, query = url.partition("?")
-    if path.startswith("/clusters/"):
-        name, slash, rest = path.removeprefix("/clusters/").partition("/")
-        path = f"/clusters/{_rename_cluster_or_moment(rename, name)}{slash}{rest}"
+    url = URL(stored, encoded=True)
+    renamed = rename_clusters_in_url(url, lambda name: _replace_name(rename, [name])[0])
 
-    parameters = parse_qsl(query, keep_blank_values=True)
-    renamed = [(key, _rename_in_parameter(rename, path, key, value)) for key, value in parameters]
-    if renamed != parameters:
-        query = urlencode(renamed, safe="/:,*")
-    return f"{path}{question_mark}{query}{hash_sign}{fragment}"
-
-
-def _rename_in_parameter(rename: Rename, path: str, key: str, value: str) -> str:
-    if key in COMPARISON_SIDES:
-        cluster, colon, znode = value.partition(":")
-        return f"{_rename_cluster_or_moment(rename, cluster)}{colon}{znode}"
-
-    is_filter = key == "q" and _PAGES_WITH_CLUSTER_FILTER.fullmatch(path) is not None
-    if not is_filter and key not in CLUSTER_PARAMETERS and key.removesuffix("_in") not in COMPARISON_SIDES:
-        return value
-    if has_tag_syntax(value):
-        return rename_in_selector(rename, [value])[0]
-    return re.sub(r"[^,\s]+", lambda name: _rename_cluster_or_moment(rename, name[0]), value)
-
-
-def _rename_cluster_or_moment(rename: Rename, name: str) -> str:
-    cluster, separator, moment = name.partition(SEPARATOR)
-    return f"{rename.name}{separator}{moment}" if cluster == rename.former_name else name
+    parameters = []
+    for (key, value), renamed_value in zip(url.query.items(), renamed.query.values(), strict=True):
+        is_filter = key == "q" and _PAGES_WITH_CLUSTER_FILTER.fullmatch(url.path) is not None
+        is_selector = (is_filter or key == "cluster") and (has_tag_syntax(value) or value == rename.former_name)
+        parameters.append((key, rename_in_selector(rename, [value])[0] if is_selector else renamed_value))
+    if parameters != list(renamed.query.items()):
+        renamed = renamed.with_query(parameters)
+    return stored if renamed == url else str(renamed)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import time
 
 import pytest
 
@@ -24,19 +25,26 @@ def pager():
 
 
 @pytest.fixture
+def alertmanager():
+    with HookSink().serving() as sink:
+        yield sink
+
+
+@pytest.fixture
 def proxy(zookeeper):
     with Proxy(zookeeper.address) as running:
         yield running
 
 
 @pytest.fixture
-def configure(store_url, proxy, pager):
+def configure(store_url, proxy, pager, alertmanager):
     def build(name, former_name="", *, more=""):
         return (
             f"[store]\nurl = {store_url}\n{QUIET}\nno_leader = off\nserver_down = off\n"
             f"[zookeeper]\nsession_timeout = {SESSION_TIMEOUT_S}s\n"
             f"[zookeeper:{name}]\nservers = {proxy.address}\nformer_name = {former_name}\n"
             f"[asab:alert:pagerduty]\nurl = {pager.url}\napi_key = k\nintegration_key = {'a' * 32}\n"
+            f"[alert:labels]\ntype = alertmanager\nurl = {alertmanager.url}\non = LOST, RECOVERED\n"
             f"[alert:pager]\ntype = asab\n[status:house]\nclusters = *\n{more}"
         )
 
@@ -64,7 +72,7 @@ def cause_outage(dash, proxy, pager):
     proxy.refuse()
     dash.wait_for(lambda: pager.hits, 30, "a page")
     dash.wait_for(
-        lambda: [each["state"] for each in dash.api("/deliveries")["deliveries"]] == ["sent"], 0, "its record"
+        lambda: {each["state"] for each in dash.api("/deliveries")["deliveries"]} == {"sent"}, 0, "its record"
     )
     return list_actions(pager)[0][1]
 
@@ -79,7 +87,7 @@ def list_feed_ids(dash):
     return re.findall(r"<id>(.*?)</id>", dash.get("/status/house/feed.atom").text)
 
 
-def test_cluster_is_renamed_again_and_again_during_one_outage(zkdash, configure, proxy, pager):
+def test_cluster_is_renamed_again_and_again_during_one_outage(zkdash, configure, proxy, pager, alertmanager):
     dash = zkdash(config=configure("a")).start()
     dash.wait_state("a", "CONNECTED")
     link = share(dash.port, "/clusters/a")
@@ -106,6 +114,7 @@ def test_cluster_is_renamed_again_and_again_during_one_outage(zkdash, configure,
     dash.wait_cause("c", "never-connected", 30)
     reload(dash, configure("d", "c, a"))
     reload(dash, configure("d"), moves=False)
+    healed_at = time.monotonic()
     recover(dash, proxy, pager, "d")
 
     assert list_actions(pager) == [("trigger", key), ("acknowledge", key), ("resolve", key)]
@@ -116,6 +125,14 @@ def test_cluster_is_renamed_again_and_again_during_one_outage(zkdash, configure,
     assert outage["cluster"] == "d"
     assert outage["ended_at"] is not None
     assert list_feed_ids(dash) == feed_ids
+
+    def list_alerts():
+        return [(hit.at < healed_at, alert) for hit in alertmanager.hits for alert in hit.json()]
+
+    ends_at = list_losses(dash)[0]["resolved_at"]
+    dash.wait_for(lambda: list_alerts()[-1][1]["endsAt"] == ends_at, 30, "the end in Alertmanager")
+    assert len({json.dumps(alert["labels"]) for _, alert in list_alerts()}) == 1
+    assert all(alert["endsAt"] > ends_at for is_during_outage, alert in list_alerts() if is_during_outage)
 
     reload(dash, configure("d", more=f"[zookeeper:a]\nservers = {proxy.address}/other\n"), moves=False)
     dash.wait_cause("a", "connected")

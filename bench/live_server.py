@@ -17,6 +17,8 @@ from pathlib import Path
 from aiohttp import web
 
 from bench import different_pages
+from bench.trees import tags_of
+from tests.support.website.fleet import set_tags
 from tests.support.website.site import running_site
 from zkdash.app import THREAD_SWITCH_INTERVAL_S
 from zkdash.common.garbage import GarbageTuner
@@ -34,6 +36,7 @@ async def zkdash() -> AsyncIterator[tuple[int, Change]]:
     """Yield its port, and a function that makes a change: a cluster is suspended or recovers."""
     with tempfile.TemporaryDirectory(prefix="zkdash-bench-") as folder:
         async with running_site(Path(folder), *(f"c{number}" for number in range(10))) as site:
+            set_tags(site, {f"c{number}": tags_of(number) for number in range(10)})
             cluster, number = site["c0"], 1
 
             async def change() -> int:

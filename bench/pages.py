@@ -1,4 +1,4 @@
-"""The overview and the API with 100 clusters.
+"""The overview and the API with 100 clusters, each with three tags.
 
 The average of 300 requests over one connection, beside the health check, whose handler is empty.
 """
@@ -34,7 +34,7 @@ def ask(dash: ZkDash, path: str) -> Figures:
 def measure(runs: int) -> Measured:
     with ZooKeeperServer(config={"maxClientCnxns": "0"}) as server:
         make_roots(server.address, CLUSTERS)
-        with zkdash(clusters_on(server.address, CLUSTERS, "probe = no\n"), free_port()) as dash:
+        with zkdash(clusters_on(server.address, CLUSTERS, "probe = no\n", with_tags=True), free_port()) as dash:
             wait_for(dash.answers, 120, "the first page")
             wait_for(lambda: dash.count("CONNECTED") == CLUSTERS, 120, "all connected")
             return alternate({name: partial(ask, dash, path) for name, path in PATHS.items()}, runs)

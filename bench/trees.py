@@ -57,7 +57,15 @@ def make_roots(hosts: str, count: int) -> None:
     client.close()
 
 
-def clusters_on(address: str, count: int, options: str = "") -> str:
-    """Return the configuration of `count` clusters in these chroots."""
-    head = f"servers = {address}\n{options}"
-    return "".join(f"[zookeeper:c{number}]\npath = /all/c{number}\n{head}" for number in range(count))
+def clusters_on(address: str, count: int, options: str = "", *, with_tags: bool = False) -> str:
+    """Return the configuration of `count` clusters in these chroots. Earlier versions can't read it `with_tags`."""
+    sections = []
+    for number in range(count):
+        tags = f"tags = {tags_of(number)}\n" if with_tags else ""
+        sections.append(f"[zookeeper:c{number}]\npath = /all/c{number}\nservers = {address}\n{tags}{options}")
+    return "".join(sections)
+
+
+def tags_of(number: int) -> str:
+    """Return the tags of a cluster in a fleet with three environments, two regions and ten teams."""
+    return f"env={('prod', 'staging', 'dev')[number % 3]}, region={('eu', 'us')[number % 2]}, team=t{number % 10}"

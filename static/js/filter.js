@@ -1,9 +1,19 @@
 // form[data-filters]: hides rows that don't match, as the server does without JavaScript. In its field, Enter opens the
 // first row, and the down arrow moves to it. The arrows then move between the rows.
-import { hasModifier, setText } from "./lib/dom.js";
+// form[data-takes-selectors]: only the server reads selectors. It leaves out the rows that they don't match, and says
+// in [data-words] which words remain to be filtered by here. A click on a tag in the list adds it to the filter.
+import { hasModifier, opensElsewhere, setText } from "./lib/dom.js";
+import { changeLiveQuery } from "./live.js";
 
 const FORM = "form[data-filters]";
 const VISIBLE_ROW = "[data-find]:not([hidden])";
+// Every selector with tags has one of these.
+const MAY_BE_SELECTOR = /[=~(]/;
+const TYPING_DEBOUNCE_MS = 200;
+const findSelectorNote = () => document.querySelector("[data-words]");
+// Once it has been asked, the server must also hear that the selector is gone.
+let asksServer = Boolean(findSelectorNote());
+let typingTimer = 0;
 
 function applyFilter() {
   const form = document.querySelector(FORM);
@@ -18,7 +28,8 @@ function applyFilter() {
 
 /** A row's text has its state as the word ":state". */
 function readWords(form) {
-  const words = form.elements.q.value.toLowerCase().split(/\s+/).filter(Boolean);
+  const text = findSelectorNote()?.dataset.words ?? form.elements.q.value;
+  const words = text.toLowerCase().split(/\s+/).filter(Boolean);
   const state = form.elements.state?.value;
   if (state) words.push(`:${state}`);
   return words;
@@ -40,7 +51,7 @@ function showCounts(form, list, isFiltered) {
 
   const total = list.querySelectorAll(VISIBLE_ROW).length;
   const result = total ? `${total} found` : "No matches";
-  setText(form.querySelector("[data-found]"), isFiltered ? result : "");
+  setText(form.querySelector("[data-found]"), isFiltered || findSelectorNote() ? result : "");
 }
 
 function findRowLinks(form) {
@@ -70,17 +81,37 @@ function addFilterToUrl(href, form) {
   return url;
 }
 
+function askServerIfNeeded(form) {
+  asksServer ||= "takesSelectors" in form.dataset && MAY_BE_SELECTOR.test(form.elements.q.value);
+  if (!asksServer) return;
+  clearTimeout(typingTimer);
+  typingTimer = setTimeout(changeLiveQuery, TYPING_DEBOUNCE_MS, (page) => addFilterToUrl(page, form).search);
+}
+
+function addTagToFilter(event) {
+  const link = event.target.closest?.("#board a[data-tag]");
+  if (!link || opensElsewhere(event)) return;
+  event.preventDefault();
+  const url = new URL(location.href);
+  url.searchParams.set("tag", link.textContent);
+  location.assign(url);
+}
+
 document.addEventListener("input", ({ target }) => {
   if (!target.form?.matches(FORM)) return;
   applyFilter();
   history.replaceState(history.state, "", addFilterToUrl(location.href, target.form));
+  askServerIfNeeded(target.form);
 });
 document.addEventListener("submit", (event) => {
   const form = event.target;
   if (!form.matches(FORM)) return;
   event.preventDefault();
-  if (form.elements.q.value.trim()) findRowLinks(form)[0]?.click();
+  // The rows may not be those of a selector yet.
+  const text = form.elements.q.value.trim();
+  if (text && !(asksServer && MAY_BE_SELECTOR.test(text))) findRowLinks(form)[0]?.click();
 });
+document.addEventListener("click", addTagToFilter);
 document.addEventListener("keydown", moveFocus);
 document.addEventListener("change", ({ target }) => {
   if (target.matches("select") && target.form?.matches(FORM)) target.form.submit();

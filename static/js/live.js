@@ -25,6 +25,17 @@ function getFeed(socket) {
   return feeds.get(socket);
 }
 
+/** Let the page's content follow another query. A new websocket gets all of it first, so nothing else is fetched. */
+export function changeLiveQuery(getSearch) {
+  const socket = document.getElementById("socket");
+  const url = new URL(socket.getAttribute("hx-ws:connect"), location.href);
+  const [frame, page] = url.searchParams.getAll("page");
+  const pageUrl = new URL(page, location.href);
+  url.search = new URLSearchParams([["page", frame], ["page", pageUrl.pathname + getSearch(pageUrl)]]);
+  socket.setAttribute("hx-ws:connect", url.pathname + url.search);
+  getFeed(socket).connect();
+}
+
 function assessFeed(feed) {
   if (feed.needsReload) return { state: "late", text: "not live: reload this page" };
   if (feed.needsSignIn) return { state: "gone", text: "not live: sign in again" };

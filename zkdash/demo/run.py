@@ -65,6 +65,15 @@ LABELS = {
     "shipping": "Shipping prod",
     "checkout-staging": "Checkout staging",
 }
+TAGS = {
+    "orders": "env=prod, region=eu, team=shop",
+    "search": "env=prod, region=us, team=browse",
+    "catalogue": "env=prod, region=us, team=browse",
+    "payments": "env=prod, region=eu, team=shop",
+    "inventory": "env=prod, region=eu, team=shop",
+    "shipping": "env=prod, region=eu, team=shop",
+    "checkout-staging": "env=staging, region=eu, team=shop",
+}
 PAST_OUTAGES = dict.fromkeys(LABELS, 0) | {"orders": 3, "checkout-staging": 8}
 """How many outages each cluster had in the made-up history."""
 HISTORY_MS = 3 * 24 * 3_600_000
@@ -102,7 +111,7 @@ class Cluster:
         """Return its section of the configuration file."""
         admin = ", ".join(server.admin_url for server in self.ensemble.servers)
         options = f"servers = {self.ensemble.hosts}\nadmin = {admin}\npath = {self.path or '/'}\nlabel = {label}\n"
-        return f"[zookeeper:{name}]\n{options}{self.extra_options}"
+        return f"[zookeeper:{name}]\n{options}tags = {TAGS[name]}\n{self.extra_options}"
 
 
 class HookReceiver(BaseHTTPRequestHandler):

@@ -2,6 +2,7 @@
 import { areKeysOff, isAwaitingSecondKey } from "../keys.js";
 import { now } from "../lib/clock.js";
 import { hasModifier, opensElsewhere } from "../lib/dom.js";
+import { changeLiveQuery } from "../live.js";
 import { formatTime } from "../time.js";
 import "./zoom.js";
 
@@ -11,18 +12,12 @@ const LINKS_BY_KEY = { ArrowLeft: "earlier", ArrowRight: "later", "+": "closer",
 const STEPS_BY_KEY = { ArrowUp: -1, k: -1, ArrowDown: 1, j: 1 };
 let typingTimer = 0;
 
-/** Show another URL of the timeline. A new websocket gets all content first, so nothing else needs to be fetched. */
+/** Show another URL of the timeline. */
 function showInPlace(url) {
   if (["polling", "gone"].includes(document.documentElement.dataset.live)) return location.assign(url);
 
-  const socket = document.getElementById("socket");
-  const socketUrl = new URL(socket.getAttribute("hx-ws:connect"), location.href);
-  const [frame] = socketUrl.searchParams.getAll("page");
-  socketUrl.search = new URLSearchParams([["page", frame], ["page", `/timeline${url.search}`]]);
-
   history.replaceState(history.state, "", url.pathname + url.search);
-  socket.setAttribute("hx-ws:connect", socketUrl.pathname + socketUrl.search);
-  htmx.process(socket, true);
+  changeLiveQuery(() => url.search);
 }
 
 function selectOutage(link) {

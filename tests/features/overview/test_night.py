@@ -7,12 +7,10 @@ from datetime import datetime
 
 from zkdash.common.events import Severity
 from zkdash.common.spans import MINUTE_MS
-from zkdash.features.overview.groups import Grouping, group_clusters
 from zkdash.features.overview.night import compute_night_start, summarize_night
 from zkdash.rules.catalog import get_impact
 from zkdash.status.outages import Outage
 from zkdash.store.outages import OutageMark
-from zkdash.web.components.labels import find_common_parts
 
 
 def test_night_counts_outages_since_yesterday_evening() -> None:
@@ -56,9 +54,3 @@ def test_night_counts_outages_since_yesterday_evening() -> None:
     night = summarize_night([outage("a", since + 900, 1)], lambda _name: ("a",), now)
     starts_of_monitoring = (None, since - 1, since + 500, now)
     assert [night.get_known_since(start) - since for start in starts_of_monitoring] == [0, 0, 500, 900]
-
-
-def test_upper_case_does_not_divide_a_region() -> None:
-    assert find_common_parts(["Kafka, AP", "hdfs ap", "Solr-Ap"]) == "AP"
-    labels = (("a", "Kafka AP"), ("b", "hdfs ap"), ("c", "Solr EU"))
-    assert [(title, len(found)) for title, found in group_clusters(labels, Grouping((1,)))] == [("AP", 2), ("EU", 1)]

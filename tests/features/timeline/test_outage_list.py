@@ -25,6 +25,7 @@ from tests.support.website.trouble import (
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Cause, EventKind, Observation, Severity
 from zkdash.common.spans import HOUR_MS, MINUTE_MS
+from zkdash.common.tags import ClusterIdentity
 from zkdash.ensemble.server_states import ServerState, ServerStateChange
 from zkdash.ensemble.verdict import Health, Verdict
 from zkdash.features.recorder.changes import Operation
@@ -78,8 +79,8 @@ def outage(cluster: str, minute: float, minutes: float = 1, cause: str = "No quo
 
 
 def to_rows(*outages: Outage) -> list[OutageRow]:
-    labels = {outage.cluster: outage.cluster for outage in outages}
-    return group_into_rows(outages, labels, cluster_count=len(NAMES), repeats_within_ms=HOUR_MS)
+    clusters = {outage.cluster: ClusterIdentity(outage.cluster, outage.cluster) for outage in outages}
+    return group_into_rows(outages, clusters, cluster_count=len(NAMES), repeats_within_ms=HOUR_MS)
 
 
 def test_outages_at_once_and_repeated_ones_are_one_row_each() -> None:

@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
+from dataclasses import replace
 
 from tests.support.until import until
 from tests.support.website.site import Site, config_of
 from zkdash.alerts.incidents import LOST, Incident
+from zkdash.common.tags import parse_tags
+from zkdash.zookeeper.topics import CLUSTERS_CHANGED
 
 MARKER = re.compile(r"zqout|10\.66\.66\.66")
 
@@ -15,6 +19,14 @@ def add_connected(site: Site, *names: str) -> None:
     site.add(*map(config_of, names))
     for name in names:
         site[name].connect()
+
+
+def set_tags(site: Site, tags_by_name: Mapping[str, str], *, is_trusted: bool = True) -> None:
+    """Change the tags of clusters, as a reload does."""
+    for name, tags in tags_by_name.items():
+        config = replace(site[name].config, tags=parse_tags(tags), is_trusted=is_trusted)
+        site[name].apply_if_only_label_changed(config)
+    site.bus.publish(CLUSTERS_CHANGED)
 
 
 async def lose(site: Site, *names: str) -> None:

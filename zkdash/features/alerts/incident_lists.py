@@ -24,7 +24,7 @@ from zkdash.features.alerts.receivers import Receiver, read_receivers
 from zkdash.features.alerts.tabs import Tabs, read_tabs
 from zkdash.store.incidents import IncidentFilter
 from zkdash.timeline.wording import is_momentary
-from zkdash.web.components.labels import find_common_parts, keep_named_clusters
+from zkdash.web.components.labels import describe_what_is_common, keep_named_clusters
 from zkdash.web.components.lost_at_once import MIN_GROUP_SIZE
 from zkdash.web.components.notified import (
     NotificationLine,
@@ -39,6 +39,7 @@ from zkdash.web.components.open_alerts import (
     list_open_alerts,
     needs_acknowledgement,
 )
+from zkdash.web.components.page_filter import PageFilter, parse_page_filter
 from zkdash.web.core.failures import read_or_none
 from zkdash.web.core.permissions import is_for_share_link
 from zkdash.web.core.query import Query
@@ -129,14 +130,16 @@ async def show_overview(request: web.Request) -> web.Response:
     """GET /alerts?q="""
     wanted = Query(request).text("q")
     visible = visible_to(request)
-    shows_only_matches = bool(wanted.strip()) and is_for_share_link(request)
-    required_words = wanted.lower().split() if shows_only_matches else []
-    overview = await _read_or_recall_overview(visible, required_words)
-    if shows_only_matches:
+    is_for_link = is_for_share_link(request)
+    page_filter = parse_page_filter(wanted, visible, is_for_link=is_for_link)
+    # Except on links, rows without the words are only hidden, because the browser filters while the user types.
+    required = page_filter if is_for_link else replace(page_filter, words=())
+    overview = await _read_or_recall_overview(visible, required)
+    if is_for_link and not required.is_empty:
         # Clusters on the same servers share rows. Only fewer permissions keep a neighbour's routes and notes out.
-        matching = await _find_matching_clusters(visible, overview, required_words)
+        matching = await _find_matching_clusters(visible, overview, required)
         visible = Visible(visible.unfiltered, restrict_to_clusters(visible.permissions, matching))
-        narrowed = await _read_or_recall_overview(visible, required_words)
+        narrowed = await _read_or_recall_overview(visible, required)
         overview = replace(narrowed, tabs=replace(narrowed.tabs, has_more_problems=overview.tabs.has_more_problems))
 
     clusters = set(visible.clusters.names())
@@ -144,43 +147,44 @@ async def show_overview(request: web.Request) -> web.Response:
         request,
         "alerts/page.html",
         overview=overview,
-        active_rows=await render_rows(visible, overview.active, wanted),
-        resolved_rows=await render_rows(visible, overview.resolved, wanted),
+        active_rows=await render_rows(visible, overview.active, " ".join(page_filter.words)),
+        resolved_rows=await render_rows(visible, overview.resolved, " ".join(page_filter.words)),
         wanted=wanted,
-        shows_only_matches=shows_only_matches,
+        page_filter=page_filter,
+        shows_only_matches=not required.is_empty,
         has_clusters=bool(clusters),
         quiet_cluster_count=len(clusters.difference(*(row.clusters for row in overview.active))),
     )
 
 
-async def _find_matching_clusters(visible: Visible, overview: _Overview, words: Sequence[str]) -> list[str]:
-    """Return the clusters whose own alerts have all words, unless the words name another one on the same servers."""
+async def _find_matching_clusters(visible: Visible, overview: _Overview, required: PageFilter) -> list[str]:
+    """Return the selected clusters whose own alerts have all words, unless these name another on the same servers."""
     matching = set()
     for row in [*overview.active, *overview.resolved]:
         alerts_by_cluster: dict[str, list[Incident]] = {}
         for alert in row.group.incidents:
-            for cluster in visible.alerts.list_affected_clusters(alert):
+            for cluster in filter(required.selects, visible.alerts.list_affected_clusters(alert)):
                 alerts_by_cluster.setdefault(cluster, []).append(alert)
 
         async for cluster in in_slices(list(alerts_by_cluster)):
             on_same_servers = {cluster, *visible.alerts.names_of_clusters.clusters_on_same_ensemble(cluster)}
             labels = {name: visible.clusters.label(name) for name in on_same_servers if visible.clusters.sees(name)}
-            named = keep_named_clusters(labels, words)
-            if cluster in named and _has_all_words(visible, IncidentGroup(tuple(alerts_by_cluster[cluster])), words):
+            named = keep_named_clusters(labels, required.words)
+            if cluster in named and _matches(visible, IncidentGroup(tuple(alerts_by_cluster[cluster])), required):
                 matching.add(cluster)
     return sorted(matching)
 
 
-async def _read_or_recall_overview(visible: Visible, required_words: Sequence[str]) -> _Overview:
-    overview = await read_or_none(visible.unfiltered, _read_overview(visible, required_words))
-    return overview or _recall_overview(visible, required_words)
+async def _read_or_recall_overview(visible: Visible, required: PageFilter) -> _Overview:
+    overview = await read_or_none(visible.unfiltered, _read_overview(visible, required))
+    return overview or _recall_overview(visible, required)
 
 
-async def _read_overview(visible: Visible, required_words: Sequence[str]) -> _Overview:
+async def _read_overview(visible: Visible, required: PageFilter) -> _Overview:
     """Raises the store's exceptions."""
     problems = await read_problems(visible)
-    active = _keep_matching_active(visible, problems.active, required_words)
-    resolved = [group for group in problems.resolved if _has_all_words(visible, group, required_words)]
+    active = _keep_matching_active(visible, problems.active, required)
+    resolved = [group for group in problems.resolved if _matches(visible, group, required)]
     rows = await _read_rows(visible, [*active, *resolved])
     return _Overview(
         tabs=await read_tabs(visible, problems),
@@ -190,12 +194,12 @@ async def _read_overview(visible: Visible, required_words: Sequence[str]) -> _Ov
     )
 
 
-def _recall_overview(visible: Visible, required_words: Sequence[str]) -> _Overview:
+def _recall_overview(visible: Visible, required: PageFilter) -> _Overview:
     """Return the open incidents when the database can't be read."""
     incidents = filter(None, map(visible.alerts.to_visible_incident, list_open_alerts(visible)))
     groups = group_open_alerts(incidents, visible)
     tabs = Tabs(bool(visible.alerts.list_failing_routes()), problem_count=len(groups))
-    active = _keep_matching_active(visible, groups, required_words)
+    active = _keep_matching_active(visible, groups, required)
     return _Overview(tabs, [_build_row(visible, group, None) for group in active])
 
 
@@ -259,21 +263,23 @@ def _list_search_texts(visible: Visible, row: IncidentRow) -> list[str]:
 
 
 def _keep_matching_active(
-    visible: Visible, groups: Sequence[IncidentGroup], words: Sequence[str]
+    visible: Visible, groups: Sequence[IncidentGroup], required: PageFilter
 ) -> Sequence[IncidentGroup]:
-    """Return the problems that have all words. A cluster doesn't match just because it was lost with one that does."""
-    if not words:
+    """Return the problems that match. A cluster doesn't match just because it was lost with one that does."""
+    if required.is_empty:
         return groups
     causes = group_by_cause([alert for group in groups for alert in group.incidents], visible.alerts.names_of_clusters)
-    matching = [cause for cause in causes if _has_all_words(visible, cause, words)]
+    matching = [cause for cause in causes if _matches(visible, cause, required)]
     return group_open_alerts([alert for cause in matching for alert in cause.incidents], visible)
 
 
-def _has_all_words(visible: Visible, group: IncidentGroup, words: Sequence[str]) -> bool:
-    if not words:
+def _matches(visible: Visible, group: IncidentGroup, required: PageFilter) -> bool:
+    """Return whether a problem affects a selected cluster, and has all words."""
+    if required.is_empty:
         return True
-    text = " ".join(_list_search_texts(visible, _build_row(visible, group, None))).lower()
-    return all(word in text for word in words)
+    row = _build_row(visible, group, None)
+    text = " ".join(_list_search_texts(visible, row)).lower()
+    return required.selects_any(row.clusters) and all(word in text for word in required.words)
 
 
 async def read_rows_by_cause(visible: Visible, incidents: list[Incident]) -> list[IncidentRow]:
@@ -407,7 +413,6 @@ def _describe_simultaneous_losses(alerts: VisibleAlerts, group: IncidentGroup) -
         return ""
 
     lost_clusters = dict.fromkeys(name for loss in losses for name in alerts.list_affected_clusters(loss))
-    common_label = find_common_parts([alerts.names_of_clusters.label(cluster) for cluster in lost_clusters])
-    if common_label:
-        return f"{len(lost_clusters)} clusters at once, all in {common_label}"
+    if in_common := describe_what_is_common([alerts.names_of_clusters.identify(name) for name in lost_clusters]):
+        return f"{len(lost_clusters)} clusters at once, all {in_common}"
     return f"{len(lost_clusters)} clusters at once"

@@ -18,6 +18,7 @@ from zkdash.apps.application import ApplicationStatus
 from zkdash.common.events import Severity, State
 from zkdash.common.invisible import escape_invisible
 from zkdash.common.moments import is_moment
+from zkdash.common.tags import format_tags
 from zkdash.features.help.manual import ManualPage, load_manual_pages
 from zkdash.features.help.pages import GLOSSARY, GlossaryEntry
 from zkdash.features.help.switching import url_for_same_page
@@ -144,7 +145,7 @@ def _to_cluster_hit(viewer: Visible, cluster: ClusterReader) -> Hit:
         text=cluster.label,
         href=urls.url_for_cluster(cluster.name),
         note=word if cluster.label == cluster.name else f"{cluster.name}, {word}",
-        keywords=f"{cluster.name} {word} {name_level(condition)}",
+        keywords=f"{cluster.name} {word} {name_level(condition)} {format_tags(cluster.config.tags)}",
         display_state=LEVEL_SYMBOLS[condition.level],
         rank=condition.level.rank,
     )

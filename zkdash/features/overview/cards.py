@@ -15,7 +15,16 @@ from markupsafe import Markup
 from zkdash.access.permissions import OPERATOR_OF_ALL, Permissions
 from zkdash.apps.application import ApplicationStatus
 from zkdash.common.events import Severity
-from zkdash.features.overview.groups import MAX_CACHE_ENTRIES, Grouping, rank_environment
+from zkdash.common.tags import ClusterIdentity
+from zkdash.features.overview.groups import (
+    MAX_CACHE_ENTRIES,
+    Clusters,
+    Group,
+    Grouping,
+    choose_grouping,
+    group_clusters,
+    rank_environment,
+)
 from zkdash.features.overview.table import SortOrder
 from zkdash.rules.catalog import is_about_data
 from zkdash.status.model import ClusterCondition, Level
@@ -96,6 +105,10 @@ class Card:
     def label(self) -> str:
         return str(self.cluster.label)
 
+    @cached_property
+    def identity(self) -> ClusterIdentity:
+        return self.cluster.config.identity
+
     @property
     def symbol(self) -> str:
         return LEVEL_SYMBOLS[self.condition.level]
@@ -124,7 +137,7 @@ class Card:
         """A text that sorts by section, colour, environment (production first), state and label, also in browsers."""
         colour_rank = self.condition.level.rank
         state_rank = 0 if self.condition.is_lost else 1
-        environment_rank = rank_environment(self.label)
+        environment_rank = rank_environment(self.identity)
         ranks = f"{self.section:d}{colour_rank}{environment_rank}{state_rank}"
         return f"{ranks} {self.label.casefold()} {self.cluster.name}"
 
@@ -162,7 +175,7 @@ class Cards(dict[str, Card]):
         return self._get_full_access_by_cluster(viewer).keys()
 
     def has_many_clusters(self, viewer: Permissions) -> bool:
-        """Return whether the user sees so many clusters that they are grouped and can be filtered."""
+        """Return whether the user sees so many clusters that they are grouped and can be filtered even without tags."""
         return len(self.get_visible_names(viewer)) > MAX_UNGROUPED_CLUSTERS
 
     def sees_all_paths(self, viewer: Permissions, name: str) -> bool:
@@ -181,6 +194,15 @@ class Cards(dict[str, Card]):
     def list_visible(self, viewer: Permissions) -> list[Card]:
         """Return the clusters that the user can see."""
         return [self[name] for name in self.get_visible_names(viewer)]
+
+    def list_identities(self, viewer: Permissions) -> Clusters:
+        return tuple(card.identity for card in self.list_visible(viewer))
+
+    def group_visible(self, viewer: Permissions, wanted: Grouping | None) -> tuple[Grouping, list[Group]]:
+        """Return the visible clusters in groups, and by what: as wanted if that applies to them, else by default."""
+        clusters = self.list_identities(viewer)
+        grouping = choose_grouping(clusters, wanted, are_many=self.has_many_clusters(viewer))
+        return grouping, group_clusters(clusters, grouping)
 
     def list_matching_names(self, viewer: Permissions, filter_terms: Collection[str]) -> list[str]:
         """Return the visible clusters that match all terms by themselves, even if they share a row with others."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 
 from markupsafe import Markup
 
@@ -10,7 +10,7 @@ from zkdash.access.permissions import Permissions
 from zkdash.common.clock import now_ms
 from zkdash.common.priority import in_slices
 from zkdash.features.overview.cards import Card, Cards, Element, Section, TableRow
-from zkdash.features.overview.groups import Group, Grouping, group_clusters, guess_grouping, list_groupings
+from zkdash.features.overview.groups import Grouping, offer_groupings
 from zkdash.features.overview.history import RecentHistory
 from zkdash.features.overview.problem_rows import ProblemRows
 from zkdash.features.overview.recent_events import RecentEvents
@@ -71,14 +71,6 @@ class Content:
             return (order, permissions) in card.table_row_cache
         return permissions in card.row_cache
 
-    def list_offered_groupings(self, viewer: Permissions) -> dict[Grouping, str]:
-        """Return the groupings that the user can choose, each described by its first groups."""
-        return list_groupings(tuple(card.label for card in self._cards.list_visible(viewer)))
-
-    def guess_default_grouping(self, viewer: Permissions) -> Grouping:
-        """Return the grouping that fits the names of the visible clusters."""
-        return guess_grouping(tuple(card.label for card in self._cards.list_visible(viewer)))
-
     def render_content(
         self,
         viewer: Permissions,
@@ -87,23 +79,24 @@ class Content:
         query: Mapping[str, object] | None = None,
         *,
         lists_events: bool = True,
+        is_selected: Callable[[str], bool] = lambda _name: True,
     ) -> Markup:
-        """Return the overview of all visible clusters. The links that sort it keep the parameters in `query`."""
+        """Return the overview of the visible clusters. The links that sort it keep the parameters in `query`."""
         if not self._cards.get_visible_names(viewer):
             return fragment("overview/_nothing.html", sees_every_cluster=viewer.sees_every_cluster)
 
         has_many_clusters = self._cards.has_many_clusters(viewer)
-        if has_many_clusters and order == DEFAULT_ORDER:
-            grouping = grouping or self.guess_default_grouping(viewer)
-            offered_groupings = self.list_offered_groupings(viewer)
+        if order == DEFAULT_ORDER:
+            offered_groupings = offer_groupings(self._cards.list_identities(viewer), are_many=has_many_clusters)
         else:
             grouping = Grouping()
             offered_groupings = {}
+        grouping, groups = self._cards.group_visible(viewer, grouping)
 
         table_groups = []
         healthy_rows: list[TableRow] = []
-        for group in self._group_visible_clusters(viewer, grouping):
-            rows = self._list_sorted_table_rows(group.cluster_names, order, viewer)
+        for group in groups:
+            rows = self._list_sorted_table_rows(filter(is_selected, group.cluster_names), order, viewer)
             table_groups.append((group.title, rows))
             healthy_rows += rows
 
@@ -111,11 +104,13 @@ class Content:
             (column, title, _url_for_order(query or {}, order.get_order_after_click(column)))
             for column, title in COLUMN_TITLES.items()
         ]
-        clusters = [card.cluster for card in self._cards.list_visible(viewer)]
+        cards = [card for card in self._cards.list_visible(viewer) if is_selected(card.cluster.name)]
+        names = {card.cluster.name for card in cards}
+        shows_events = lists_events and names and not has_many_clusters
         return fragment(
             "overview/_board.html",
-            problem_rows=self._problem_rows.render_rows(viewer, has_many_clusters=has_many_clusters),
-            upcoming_maintenance=list_upcoming_maintenance(self._dashboard, clusters, now_ms()),
+            problem_rows=self._problem_rows.render_rows(cards, viewer, has_many_clusters=has_many_clusters),
+            upcoming_maintenance=list_upcoming_maintenance(self._dashboard, [card.cluster for card in cards], now_ms()),
             table_groups=table_groups,
             connected_count=len(healthy_rows),
             unknown_health_count=sum(not row.is_healthy for row in healthy_rows),
@@ -124,37 +119,35 @@ class Content:
             columns=columns,
             offered_groupings=offered_groupings,
             chosen_grouping=grouping,
-            recent_events=self._recent_events.render(viewer) if lists_events and not has_many_clusters else None,
+            recent_events=self._recent_events.render(viewer, names) if shows_events else None,
             watched_since=self._history.get_recent_watch_start(now_ms()),
         )
-
-    def _group_visible_clusters(self, viewer: Permissions, grouping: Grouping) -> list[Group]:
-        names_and_labels = tuple((card.cluster.name, card.label) for card in self._cards.list_visible(viewer))
-        return group_clusters(names_and_labels, grouping)
 
     def _list_sorted_table_rows(self, names: Iterable[str], order: SortOrder, viewer: Permissions) -> list[TableRow]:
         healthy_names = [name for name in names if self._cards[name].section is Section.HEALTHY]
         rows = [self._table_rows.get_table_row(name, order, viewer) for name in healthy_names]
         return sorted(rows, key=lambda row: row.sort_key, reverse=order.is_descending)
 
-    def render_wall(self, viewer: Permissions) -> Markup:
+    def render_wall(self, viewer: Permissions, grouping: Grouping | None) -> Markup:
         """Return the wall screen's tiles, and a cell for each cluster if there are many."""
         cluster_count = len(self._cards.get_visible_names(viewer))
         if not cluster_count:
             return fragment("overview/_nothing.html", sees_every_cluster=viewer.sees_every_cluster)
 
         has_many_clusters = self._cards.has_many_clusters(viewer)
-        groups = []
+        grouping, groups = self._cards.group_visible(viewer, grouping)
+        cell_groups = []
         if has_many_clusters:
-            grouping = self.guess_default_grouping(viewer)
-            for title, names in self._group_visible_clusters(viewer, grouping):
+            for title, names in groups:
                 cells = [Element(f"cell-{name}", self._get_cell(name, grouping)) for name in names]
-                groups.append((title, cells))
+                cell_groups.append((title or ("Other" if grouping.tag_key else ""), cells))
 
         return fragment(
             "overview/_tiles.html",
-            tiles=self._problem_rows.render_tiles(viewer, has_many_clusters=has_many_clusters),
-            groups=groups,
+            tiles=self._problem_rows.render_tiles(
+                viewer, groups if grouping.tag_key else (), has_many_clusters=has_many_clusters
+            ),
+            groups=cell_groups,
             density="marks" if cluster_count > MAX_NAMED_ON_WALL else "names",
         )
 

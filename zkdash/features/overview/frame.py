@@ -6,12 +6,13 @@ from collections import deque
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+from aiohttp import web
 from cachetools import LRUCache
 from markupsafe import Markup
 
 from zkdash.access.permissions import Permissions
 from zkdash.features.overview.cards import Card, Cards
-from zkdash.features.overview.groups import MAX_CACHE_ENTRIES
+from zkdash.features.overview.groups import MAX_CACHE_ENTRIES, Grouping, parse_grouping
 from zkdash.web.components.open_alerts import count_alerts_to_acknowledge
 from zkdash.web.core import Dashboard
 from zkdash.web.core.elements import live_part
@@ -25,6 +26,9 @@ GENERIC_HOLD_REASON = "zkdash is offline or overloaded."
 GENERIC_OFFLINE_REASON = "Cluster states are unknown."
 MAX_CLUSTERS_IN_RAIL = 8
 """How many of the clusters that need attention the rail lists."""
+MAX_GROUPS_IN_RAIL = 12
+"""More groups than this wouldn't be a summary of many clusters, and the rail lists none."""
+GROUP_COOKIE = "zkdash-group"
 MAIN_RAIL_LIST = "side"
 PERSONAL_RAIL_LIST = "own"
 MAX_ANNOUNCEMENTS = 200
@@ -64,15 +68,40 @@ class FrameRenderer:
         """Return whether the sidebar lists only some of the clusters."""
         return self._cards.has_many_clusters(viewer)
 
-    def side(self, viewer: Permissions, current_cluster: str = "") -> Markup:
+    def read_saved_grouping(self, request: web.Request) -> Grouping | None:
+        """Return the grouping that was last chosen on the overview in this browser, if any."""
+        return parse_grouping(request.cookies.get(GROUP_COOKIE, ""))
+
+    def side(self, viewer: Permissions, grouping: Grouping | None, current_cluster: str = "") -> Markup:
         """Return the list of clusters in the rail, in which the cluster of the current page is marked.
 
         If there are many clusters, it has only those that need attention.
         """
-        names = self._cards.get_visible_names(viewer)
         if self._cards.has_many_clusters(viewer):
             names = self._list_needing_attention(viewer)[:MAX_CLUSTERS_IN_RAIL]
-        return self._render_rail_entries(names, current_cluster, list_id=MAIN_RAIL_LIST)
+            return self._render_rail_entries(names, current_cluster, list_id=MAIN_RAIL_LIST)
+
+        grouping, groups = self._cards.group_visible(viewer, grouping)
+        entries: list[Markup] = []
+        for title, names in groups:
+            if grouping.tag_key:
+                title_id = f"{MAIN_RAIL_LIST}-~{len(entries)}"  # no cluster's name has a ~
+                html = self._render_entry("components/_side_title.html", id=title_id, key=grouping.tag_key, value=title)
+                entries.append(live_part(title_id, html))
+            entries.append(self._render_rail_entries(names, current_cluster, list_id=MAIN_RAIL_LIST))
+        return Markup("\n").join(entries)
+
+    def summarize_groups(self, viewer: Permissions, grouping: Grouping | None) -> Markup:
+        """Return a link for each value of the tag that groups many clusters, with its worst state; empty without."""
+        grouping, groups = self._cards.group_visible(viewer, grouping)
+        if not grouping.tag_key or len(groups) > MAX_GROUPS_IN_RAIL:
+            return Markup()
+
+        summaries = []
+        for title, names in groups:
+            worst = min((self._cards[name] for name in names), key=lambda card: card.condition.level.rank)
+            summaries.append((title, len(names), worst.symbol, worst.level_label))
+        return self._render_entry("components/_side_groups.html", key=grouping.tag_key, groups=tuple(summaries))
 
     def more_needing_attention(self, viewer: Permissions) -> int:
         """Count the clusters that need attention, but don't fit into the rail."""

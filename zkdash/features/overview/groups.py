@@ -1,4 +1,4 @@
-"""Group many clusters by a part of their labels, such as the team, the environment or the region."""
+"""Group clusters by a tag, or many of them by a part of their labels, such as the team or the region."""
 
 from __future__ import annotations
 
@@ -8,8 +8,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import lru_cache
 from itertools import combinations
-from typing import NamedTuple
+from typing import NamedTuple, TypeAlias
 
+from zkdash.common.tags import KEY, ClusterIdentity
 from zkdash.web.components.labels import MAX_LABEL_PARTS, split_label
 
 MAX_CACHE_ENTRIES = 100
@@ -21,36 +22,56 @@ MIN_GROUPED_RATIO = 0.6
 MAX_RATIO_OF_ONE_GROUP = 0.9
 PRODUCTION_WORDS = frozenset({"prod", "production", "prd", "live"})
 NON_PRODUCTION_WORDS = frozenset(
-    {"dev", "devel", "development", "test", "testing", "qa", "uat", "int", "stage", "staging", "preprod", "demo",
-     "sandbox", "lab", "ci"}
+    {"dev", "devel", "development", "test", "testing", "qa", "uat", "int", "stage", "staging", "demo", "sandbox",
+     "lab", "ci"}
 )  # fmt: skip
+NEGATED_PRODUCTION = re.compile(rf"(?<![a-z0-9])(?:no[nt]?|pre)[^a-z0-9]*(?:{'|'.join(PRODUCTION_WORDS)})(?![a-z0-9])")
+ENVIRONMENT_KEYS = ("env", "environment")
+TAG_PREFIX = "tag:"
+Clusters: TypeAlias = tuple[ClusterIdentity, ...]
 
 
-def rank_environment(label: str) -> int:
-    """Return 0 for a production cluster, 2 for one for development and tests, and 1 if the label doesn't say."""
-    words = {word.casefold() for word in re.split(r"[^A-Za-z0-9]+", label)}
+def rank_environment(cluster: ClusterIdentity) -> int:
+    """Return 0 for production, 2 for development and tests, and else 1. Without a tag for it, the label says which."""
+    environments = (value for key, value in cluster.tags if key.lower() in ENVIRONMENT_KEYS)
+    return _rank_environment_text(next(environments, cluster.label))
+
+
+def _rank_environment_text(text: str) -> int:
+    text = text.lower()
+    if NEGATED_PRODUCTION.search(text):
+        return 2
+
+    words = set(re.split(r"[^a-z0-9]+", text))
     if words & PRODUCTION_WORDS:
         return 0
-    if words & NON_PRODUCTION_WORDS:
-        return 2
-    return 1
+    return 2 if words & NON_PRODUCTION_WORDS else 1
 
 
 @dataclass(frozen=True, slots=True)
 class Grouping:
-    """The parts of the labels that name the groups, counted from 0; empty for a single group."""
+    """What names the groups: a tag's value, or parts of the labels, counted from 0. Neither for a single group."""
 
     label_part_indexes: tuple[int, ...] = ()
+    tag_key: str = ""
 
     @property
     def query_value(self) -> str:
-        """The grouping as in URLs: "1", "1-2", or "none"."""
+        """The grouping as in URLs: "tag:env", "1", "1-2", or "none"."""
+        if self.tag_key:
+            return TAG_PREFIX + self.tag_key
         return "-".join(str(index + 1) for index in self.label_part_indexes) or "none"
 
+    def find_group(self, cluster: ClusterIdentity) -> str:
+        """Return the title of a cluster's group; "" for none."""
+        if self.tag_key:
+            return dict(cluster.tags).get(self.tag_key, "")
+        return self.split_off_group(cluster.label)[0]
+
     def split_off_group(self, label: str) -> tuple[str, str]:
-        """Return a cluster's group ("" for none) and the rest of its label."""
+        """Return the group that a label names ("" for none) and the rest of it."""
         label_parts = split_label(label)
-        if len(label_parts) <= max(self.label_part_indexes, default=-1):
+        if self.tag_key or len(label_parts) <= max(self.label_part_indexes, default=-1):
             return "", label
 
         group = " ".join(label_parts[index] for index in self.label_part_indexes)
@@ -59,7 +80,7 @@ class Grouping:
 
 
 class Group(NamedTuple):
-    """Clusters whose labels have a part in common. The title is empty for those that belong to no group."""
+    """Clusters with a tag or a part of their labels in common. The title is empty for those in no group."""
 
     title: str
     cluster_names: list[str]
@@ -71,9 +92,41 @@ def parse_grouping(text: str) -> Grouping | None:
         return Grouping()
     if text == "label":
         return Grouping((0,))  # as in views that were saved by earlier versions
+    if re.fullmatch(TAG_PREFIX + KEY, text):
+        return Grouping(tag_key=text.removeprefix(TAG_PREFIX))
     if not re.fullmatch(rf"[1-{MAX_LABEL_PARTS}](-[1-{MAX_LABEL_PARTS}])?", text):
         return None
     return Grouping(label_part_indexes=tuple(int(number) - 1 for number in text.split("-")))
+
+
+@lru_cache(MAX_CACHE_ENTRIES)
+def offer_groupings(clusters: Clusters, *, are_many: bool) -> dict[Grouping, str]:
+    """Return the groupings to choose from, with their descriptions. Only many clusters are grouped by their labels."""
+    by_tags = {Grouping(tag_key=key): key for key in _list_dividing_keys(clusters)}
+    return by_tags | list_groupings(tuple(cluster.label for cluster in clusters)) if are_many else by_tags
+
+
+@lru_cache(MAX_CACHE_ENTRIES)
+def choose_grouping(clusters: Clusters, wanted: Grouping | None, *, are_many: bool) -> Grouping:
+    """Return the wanted grouping if it applies to these clusters, else the first helpful tag, else a guess."""
+    keys = _list_dividing_keys(clusters)
+    if wanted is not None:
+        lacks_tag = wanted.tag_key and wanted.tag_key not in keys
+        lacks_clusters = wanted.label_part_indexes and not are_many
+        if not lacks_tag and not lacks_clusters:
+            return wanted
+
+    for grouping in (Grouping(tag_key=key) for key in keys):
+        if _are_groups_helpful(Counter(filter(None, map(grouping.find_group, clusters))), len(clusters)):
+            return grouping
+    return guess_grouping(tuple(cluster.label for cluster in clusters)) if are_many else Grouping()
+
+
+def _list_dividing_keys(clusters: Clusters) -> list[str]:
+    """Return the keys of the tags that not all clusters have alike: the environment first, then as they're written."""
+    count_by_tag = Counter(tag for cluster in clusters for tag in cluster.tags)
+    keys = dict.fromkeys(key for (key, _), count in count_by_tag.items() if count < len(clusters))
+    return sorted(keys, key=lambda key: key.lower() not in ENVIRONMENT_KEYS)
 
 
 @lru_cache(MAX_CACHE_ENTRIES)
@@ -144,12 +197,16 @@ def _compute_average_group_size(labels: Sequence[str], grouping: Grouping) -> fl
 
 
 @lru_cache(MAX_CACHE_ENTRIES)
-def group_clusters(names_and_labels: tuple[tuple[str, str], ...], grouping: Grouping) -> list[Group]:
-    """Return the groups in alphabetical order. The clusters that belong to none come last."""
+def group_clusters(clusters: Clusters, grouping: Grouping) -> list[Group]:
+    """Return the groups in alphabetical order, but production first. The clusters that belong to none come last."""
     groups: dict[str, Group] = {}
-    for cluster_name, label in names_and_labels:
-        title, _ = grouping.split_off_group(label)
-        group = groups.setdefault(title.casefold(), Group(title, cluster_names=[]))
-        group.cluster_names.append(cluster_name)
+    for cluster in clusters:
+        title = grouping.find_group(cluster)
+        key = title if grouping.tag_key else title.casefold()  # to selectors, eu and EU are different values
+        groups.setdefault(key, Group(title, cluster_names=[])).cluster_names.append(cluster.name)
 
-    return sorted(groups.values(), key=lambda group: (group.title == "", group.title.casefold()))
+    def to_sort_key(group: Group) -> tuple[bool, int, str]:
+        is_environment = grouping.tag_key.lower() in ENVIRONMENT_KEYS
+        return group.title == "", _rank_environment_text(group.title) if is_environment else 0, group.title.casefold()
+
+    return sorted(groups.values(), key=to_sort_key)

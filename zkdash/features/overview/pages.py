@@ -16,12 +16,15 @@ from zkdash.access.permissions import OPERATOR_OF_ALL, Permissions, Person, rest
 from zkdash.alerts.actions import AlertNotShown
 from zkdash.alerts.incidents import Incident
 from zkdash.common.clock import now_ms
+from zkdash.common.tags import check_tags
 from zkdash.features.overview.board import BOARD, Board
 from zkdash.features.overview.cards import ANY_STATE
+from zkdash.features.overview.frame import GROUP_COOKIE
 from zkdash.features.overview.groups import Grouping, parse_grouping
 from zkdash.features.overview.table import COLUMN_TITLES, DEFAULT_ORDER, SortOrder, parse_order
 from zkdash.web.components.notified import AlertSummary
 from zkdash.web.components.open_alerts import build_acknowledgement_filter
+from zkdash.web.components.page_filter import PageFilter, narrow_by_tag, parse_page_filter
 from zkdash.web.core import RAIL_VIEWS, ZKDASH, forms
 from zkdash.web.core.assets import choose_encoding, compress, get_assets
 from zkdash.web.core.audit import write_audit_entry
@@ -37,6 +40,7 @@ from zkdash.web.core.rendering import (
     render,
     render_page,
 )
+from zkdash.web.core.team_view import current_team_view
 from zkdash.web.core.urls import url_for, url_for_cluster, with_query
 from zkdash.web.core.visibility import get_permissions_key, visible_to
 
@@ -44,7 +48,6 @@ PAGE_TTL_S = 1.0
 """How long a page is cached if nothing changes."""
 PAGE_CACHE: web.AppKey[TTLCache[tuple[PageKey, int], bytes]] = web.AppKey("kept pages")
 """Whole pages, already compressed, by their key and the number of the board's latest change."""
-GROUP_COOKIE = "zkdash-group"
 GETTING_STARTED_COOKIE = "zkdash-start"
 COOKIE_MAX_AGE_S = 365 * 86_400
 STATE_LABELS = {
@@ -81,7 +84,7 @@ class PageKey(NamedTuple):
 
 
 async def show_overview(request: web.Request) -> web.Response:
-    """GET /?q=&state=&group=&sort=&view="""
+    """GET /?q=&state=&group=&sort=&view=&tag="""
     viewer = get_permissions_key(request)
     board = request.app[BOARD]
     order = _read_order(request)
@@ -107,33 +110,46 @@ async def show_overview(request: web.Request) -> web.Response:
 
 def _render_wall(request: web.Request, viewer: Permissions) -> web.Response:
     """Return the wall screen. Its tiles and its count know only the clusters that its filter matches."""
-    matching_names = filter_clusters(request)
+    team_view = current_team_view()
+    page_filter = _read_filter(request, is_for_link=team_view is not None and team_view.wall_query is not None)
+    matching_names = _list_matching_names(request, page_filter)
     if matching_names is not None:
         viewer = restrict_to_clusters(viewer, matching_names)
 
     board = request.app[BOARD]
     has_no_matches = matching_names == []
+    grouping = parse_grouping(request.query.get("group", ""))  # not the cookie's, which live updates don't have
     return render(
         request,
         "overview/wall.html",
         frame=board.frames.frame(viewer),
-        content="" if has_no_matches else board.content.render_wall(viewer),
+        content="" if has_no_matches else board.content.render_wall(viewer, grouping),
         has_no_matches=has_no_matches,
+        page_filter=page_filter,
         filter_query={name: request.query.get(name) for name in ("q", "state")},
     )
 
 
 def filter_clusters(request: web.Request) -> list[str] | None:
-    """Return the clusters that the overview's filter matches now; None without a filter. Raises 400."""
+    """Return the clusters that a link with the overview's filter shows now; None without a filter. Raises 400."""
+    return _list_matching_names(request, _read_filter(request, is_for_link=True))
+
+
+def _read_filter(request: web.Request, *, is_for_link: bool) -> PageFilter:
+    return parse_page_filter(request.query.get("q", ""), visible_to(request), is_for_link=is_for_link)
+
+
+def _list_matching_names(request: web.Request, page_filter: PageFilter) -> list[str] | None:
     _grouping, state = _read_grouping_and_state(request)
-    filter_terms = _to_filter_terms(request.query.get("q", ""), state)
-    if not filter_terms:
+    if page_filter.is_empty and not state:
         return None
-    return request.app[BOARD].cards.list_matching_names(get_permissions_key(request), filter_terms)
+    filter_terms = _to_filter_terms(page_filter, state)
+    names = request.app[BOARD].cards.list_matching_names(get_permissions_key(request), filter_terms)
+    return list(filter(page_filter.selects, names))
 
 
-def _to_filter_terms(filter_text: str, state_filter: str) -> list[str]:
-    filter_terms = filter_text.lower().split()
+def _to_filter_terms(page_filter: PageFilter, state_filter: str) -> list[str]:
+    filter_terms = list(page_filter.words)
     if state_filter:
         filter_terms.append(f":{state_filter}")
     return filter_terms
@@ -151,13 +167,15 @@ def _read_order(request: web.Request) -> SortOrder:
 def _read_grouping_and_state(request: web.Request) -> tuple[Grouping | None, str]:
     """Return the chosen grouping, if any, and the state to filter by. Raises 400, but not for a bad cookie."""
     group = request.query.get("group", "")
-    grouping = parse_grouping(group or request.cookies.get(GROUP_COOKIE, ""))
+    grouping = parse_grouping(group) if group else request.app[BOARD].frames.read_saved_grouping(request)
     state = request.query.get("state", "")
     state = RENAMED_STATES.get(state, state)
 
     if (group and grouping is None) or state not in STATE_LABELS:
         states = ", ".join(filter(None, STATE_LABELS))
-        raise web.HTTPBadRequest(text=f"Invalid group or state. Use a group such as 1 or 1-2. States: {states}.")
+        raise web.HTTPBadRequest(
+            text=f"Invalid group or state. Use a group such as tag:env, 1 or 1-2. States: {states}."
+        )
     return grouping, state
 
 
@@ -187,7 +205,7 @@ async def _respond_from_cache(request: web.Request, viewer: Permissions, groupin
 
 
 async def show_frame_updates(request: web.Request) -> web.Response:
-    """GET /frame?pinned=&recent=&awaited=: what changes in the frame of a page.
+    """GET /frame?pinned=&recent=&group=&awaited=: what changes in the frame of a page.
 
     `pinned` and `recent` are the clusters in its sidebar, and `awaited` is the one that an error page waits for.
     """
@@ -197,7 +215,14 @@ async def show_frame_updates(request: web.Request) -> web.Response:
     pinned_and_recent = (pinned, recent)
 
     cluster_awaited_by_error_page = visible_to(request).clusters.get(request.query.get("awaited", ""))
-    return render(request, "overview/frame.html", own=pinned_and_recent, awaited=cluster_awaited_by_error_page)
+    grouping = parse_grouping(request.query.get("group", ""))
+    return render(
+        request,
+        "overview/frame.html",
+        own=pinned_and_recent,
+        rail_grouping=grouping,
+        awaited=cluster_awaited_by_error_page,
+    )
 
 
 async def follow_board(request: web.Request) -> AsyncGenerator[None, None]:
@@ -210,7 +235,9 @@ async def follow_board(request: web.Request) -> AsyncGenerator[None, None]:
 
 
 def _redirect_if_needed(request: web.Request, viewer: Permissions) -> None:
-    """Raise 302 after the user hides the getting-started section, or to open the only cluster that they can see."""
+    """Raise 302 after a click on a tag or on Hide of the getting-started section, or to open the only cluster."""
+    if "tag" in request.query:
+        raise web.HTTPFound(_url_with_tag_in_filter(request))
     if request.query.get("start") == "hide":
         response = web.HTTPFound(url_for("/"))
         response.set_cookie(
@@ -222,6 +249,17 @@ def _redirect_if_needed(request: web.Request, viewer: Permissions) -> None:
     cluster_names = list(request.app[BOARD].cards.get_visible_names(viewer))
     if len(cluster_names) == 1 and is_plain_visit and not _shows_getting_started(request, viewer):
         raise web.HTTPFound(url_for_cluster(cluster_names[0]))
+
+
+def _url_with_tag_in_filter(request: web.Request) -> str:
+    """Return the page's URL with its parameter `tag` added to the filter. Raises 400."""
+    query = dict(request.query)
+    key, _, value = query.pop("tag").partition("=")
+    try:
+        check_tags([(key, value)])
+    except ValueError as error:
+        raise web.HTTPBadRequest(text=f"Invalid tag: {error}.") from None
+    return with_query(url_for("/"), query | {"q": narrow_by_tag(query.get("q", ""), key, value)})
 
 
 def _shows_getting_started(request: web.Request, viewer: Permissions) -> bool:
@@ -248,12 +286,13 @@ def _build_template_variables(
     config = request.app[ZKDASH].config
     shows_getting_started = bool(board.cards.get_visible_names(viewer)) and _shows_getting_started(request, viewer)
 
-    filter_terms = _to_filter_terms(filter_text, state_filter)
-    if filter_terms and is_for_share_link(request):
+    page_filter = _read_filter(request, is_for_link=is_for_share_link(request))
+    filter_terms = _to_filter_terms(page_filter, state_filter)
+    if (filter_terms or page_filter.has_selector) and is_for_share_link(request):
         content = _render_for_filtered_link(board, viewer, grouping, order)
     else:
         all_rows = board.content.render_content(
-            viewer, grouping, order, query={"q": filter_text, "state": state_filter}
+            viewer, grouping, order, query={"q": filter_text, "state": state_filter}, is_selected=page_filter.selects
         )
         content = _hide_unmatched(all_rows, filter_terms)
 
@@ -272,6 +311,9 @@ def _build_template_variables(
         "sort": order.query_value,
         "live_page": with_query("/", live_query),
         "has_many_clusters": board.cards.has_many_clusters(viewer),
+        "has_tags": any(cluster.tags for cluster in board.cards.list_identities(viewer)),
+        "rail_grouping": grouping,
+        "page_filter": page_filter,
         "cluster_counts": board.cards.count_by_state(viewer),
         "state_labels": STATE_LABELS,
         "rare_states": RARE_STATES,

@@ -9,7 +9,7 @@ from zkdash.access.permissions import Permissions
 from zkdash.alerts.wording import describe_observation
 from zkdash.features.overview.cards import Card, Cards
 from zkdash.status.model import Level, Problem
-from zkdash.web.components.labels import find_common_parts
+from zkdash.web.components.labels import find_common_traits
 from zkdash.web.components.lost_at_once import MIN_GROUP_SIZE, group_simultaneous_losses
 from zkdash.web.core import Dashboard
 
@@ -42,8 +42,7 @@ class ProblemGroups:
             condition = group[0].condition
             if condition.is_lost_unplanned or condition.problem is Problem.NOT_MONITORED:
                 lost_at = min(card.condition.since for card in group)
-                label = find_common_parts([card.label for card in group]) if len(group) > 1 else group[0].label
-                lost_groups.append((lost_at, label, group))
+                lost_groups.append((lost_at, find_common_traits([card.identity for card in group]), group))
             else:
                 same_problem_groups.append(group)
 

@@ -16,6 +16,7 @@ from zkdash.common.words import count
 from zkdash.ensemble.samples import Sample
 from zkdash.ensemble.verdict import EnsembleStatus, Health, shorten_server_names
 from zkdash.features.overview.cards import Card, Cards, Element, Section, list_distinct_titles
+from zkdash.features.overview.groups import Group
 from zkdash.features.overview.history import RecentHistory
 from zkdash.features.overview.problem_groups import ProblemGroups
 from zkdash.rules.catalog import is_about_data
@@ -23,7 +24,7 @@ from zkdash.rules.rule import CauseGroup
 from zkdash.status.model import ClusterCondition, Level
 from zkdash.status.wording import describe_condition, explain_zookeeper
 from zkdash.web.components.cluster_status import list_server_marks, render_connection_advice
-from zkdash.web.components.labels import find_common_parts
+from zkdash.web.components.labels import describe_what_is_common
 from zkdash.web.components.lost_at_once import NEARLY_ALL_RATIO
 from zkdash.web.core import Dashboard
 from zkdash.web.core.formatting import format_value
@@ -40,9 +41,9 @@ class ProblemRows:
         self._history = history
         self._groups = ProblemGroups(dashboard, cards)
 
-    def render_rows(self, viewer: Permissions, *, has_many_clusters: bool) -> list[Element]:
-        """Return rows by id for the visible clusters that aren't healthy, each section after its title."""
-        cards = [card for card in self._cards.list_visible(viewer) if card.section is not Section.HEALTHY]
+    def render_rows(self, cards: Sequence[Card], viewer: Permissions, *, has_many_clusters: bool) -> list[Element]:
+        """Return rows by id for those of these clusters that aren't healthy, each section after its title."""
+        cards = [card for card in cards if card.section is not Section.HEALTHY]
         section_sizes = Counter(card.section for card in cards)
 
         rows: list[Element] = []
@@ -56,14 +57,16 @@ class ProblemRows:
             rows.append(self._render_group(group, viewer))
         return rows
 
-    def render_tiles(self, viewer: Permissions, *, has_many_clusters: bool) -> list[Element]:
-        """Return the wall's tiles by id, the worst problem first. Of many clusters, only problems have a tile."""
+    def render_tiles(
+        self, viewer: Permissions, tag_groups: Sequence[Group], *, has_many_clusters: bool
+    ) -> list[Element]:
+        """Return the wall's tiles by id, the worst problem first, then by group. Of many, only problems have one."""
         cards = [
             card for card in self._cards.list_visible(viewer) if card.condition.needs_attention or not has_many_clusters
         ]
-        groups = sorted(
-            self._groups.group_into_rows(cards, viewer, has_many_clusters=has_many_clusters), key=_rank_tile
-        )
+        position_by_name = {name: index for index, group in enumerate(tag_groups) for name in group.cluster_names}
+        groups = self._groups.group_into_rows(cards, viewer, has_many_clusters=has_many_clusters)
+        groups.sort(key=lambda group: (_rank_tile(group), position_by_name.get(group[0].cluster.name, 0)))
         return [self._render_group(group, viewer) for group in groups]
 
     def _render_group(self, group: Sequence[Card], viewer: Permissions) -> Element:
@@ -146,7 +149,7 @@ class ProblemRows:
             "overview/_together.html",
             clusters=[card.cluster for card in group],
             are_nearly_all_lost=self._groups.count_ensembles(group) >= NEARLY_ALL_RATIO * watched_ensemble_count,
-            common_label_parts=find_common_parts([card.label for card in group]),
+            in_common=describe_what_is_common([card.identity for card in group]),
             display_state=group[0].symbol,
             state_label=state_labels.pop() if len(state_labels) == 1 else group[0].level_label,
             lost_at=min(card.condition.since for card in group),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Container
 
 from markupsafe import Markup
 
@@ -38,13 +39,12 @@ class RecentEvents:
     def add(self, event: Event) -> None:
         self._recent_events.appendleft(event)
 
-    def render(self, viewer: Permissions) -> Markup:
-        """Render the latest events of visible clusters."""
-        visible_names = self._cards.get_visible_names(viewer)
+    def render(self, viewer: Permissions, names: Container[str]) -> Markup:
+        """Render the latest events of these visible clusters."""
         events = [
             event
             for event in self._recent_events
-            if event.cluster in visible_names and event.cause is not Cause.STOPPED and is_worth_listing(event)
+            if event.cluster in names and event.cause is not Cause.STOPPED and is_worth_listing(event)
         ]
         events.sort(key=lambda event: event.at, reverse=True)
 

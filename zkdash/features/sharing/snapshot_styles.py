@@ -25,6 +25,7 @@ SHARED_STYLESHEETS = (
     *(
         f"css/pages/{page}.css"
         for page in (
+            "apps",
             "bare",
             "cluster",
             "changes",
@@ -33,6 +34,7 @@ SHARED_STYLESHEETS = (
             "hits",
             "losses",
             "outage",
+            "run",
             "timeline",
             "tree",
             "uptime",

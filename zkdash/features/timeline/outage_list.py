@@ -90,7 +90,7 @@ async def read_outages_of_period(
     rows = await asyncio.to_thread(
         group_into_rows,
         records,
-        {name: visible.clusters.label(name) for name in records_by_cluster},
+        {name: visible.clusters.identify(name) for name in records_by_cluster},
         cluster_count=len(visible.clusters.names()),
         repeats_within_ms=min((until - since) // REPEAT_WINDOWS_PER_PERIOD, HOUR_MS) if len(clusters) > 1 else 0,
         cut_ids=cut_ids,

@@ -6,11 +6,12 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from zkdash.common.clock import format_duration
+from zkdash.common.tags import ClusterIdentity
 from zkdash.common.words import count, first_sentence, listed
 from zkdash.status.outages import Outage
 from zkdash.status.story import FaultLocation
 from zkdash.store.outages import OutageKind
-from zkdash.web.components.labels import find_common_parts
+from zkdash.web.components.labels import describe_what_is_common, list_traits
 from zkdash.web.components.lost_at_once import MIN_GROUP_SIZE, SIMULTANEOUS_WINDOW_MS, group_simultaneous_losses
 from zkdash.web.components.outage_kinds import NOUN_BY_KIND, REMARK_BY_KIND, SYMBOL_BY_KIND, count_kind
 
@@ -23,7 +24,7 @@ class OutageRow:
     """Records of one kind that are listed as one, oldest first. Either all of them are ongoing, or none is."""
 
     outages: tuple[Outage, ...]
-    label_by_cluster: Mapping[str, str]
+    cluster_by_name: Mapping[str, ClusterIdentity]
     may_lack_older: bool = False
     """Whether its cluster has older records that weren't read."""
 
@@ -66,13 +67,13 @@ class OutageRow:
 
     @property
     def labels(self) -> list[str]:
-        return [self.label_by_cluster[outage.cluster] for outage in self.outages]
+        return [self.cluster_by_name[outage.cluster].label for outage in self.outages]
 
     @property
     def location_suffix(self) -> str:
-        """What the labels of clusters that failed at once have in common, such as " in US"; may be empty."""
-        common_parts = find_common_parts(self.labels)
-        return f" in {common_parts}" if common_parts else ""
+        """What clusters that failed at once have in common, such as " in US" or " with region=us"; may be empty."""
+        common = describe_what_is_common([self.cluster_by_name[outage.cluster] for outage in self.outages])
+        return f" {common}" if common else ""
 
     @property
     def name(self) -> str:
@@ -138,12 +139,12 @@ class OutageRow:
 
     def split(self, limit: int) -> list[OutageRow]:
         """Return a row for each of its first records."""
-        return [OutageRow((outage,), self.label_by_cluster) for outage in self.outages[:limit]]
+        return [OutageRow((outage,), self.cluster_by_name) for outage in self.outages[:limit]]
 
 
 def group_into_rows(
     outages: Iterable[Outage],
-    label_by_cluster: Mapping[str, str],
+    cluster_by_name: Mapping[str, ClusterIdentity],
     *,
     cluster_count: int,
     repeats_within_ms: int,
@@ -161,7 +162,7 @@ def group_into_rows(
     groups: list[list[Outage]] = []
     for similar in similar_outages.values():
         singles_by_cluster: dict[str, list[Outage]] = {}
-        for group in _group_simultaneous(similar, label_by_cluster, cluster_count):
+        for group in _group_simultaneous(similar, cluster_by_name, cluster_count):
             if len(group) > 1:
                 groups.append(group)
             else:
@@ -169,19 +170,19 @@ def group_into_rows(
         for singles in singles_by_cluster.values():
             groups += _fold_repeats(singles, repeats_within_ms)
 
-    rows = [OutageRow(tuple(group), label_by_cluster, may_lack_older=group[0].id in cut_ids) for group in groups]
+    rows = [OutageRow(tuple(group), cluster_by_name, may_lack_older=group[0].id in cut_ids) for group in groups]
     return sorted(rows, key=lambda row: (row.first.event_id, row.id), reverse=True)
 
 
 def _group_simultaneous(
-    outages: Sequence[Outage], label_by_cluster: Mapping[str, str], cluster_count: int
+    outages: Sequence[Outage], cluster_by_name: Mapping[str, ClusterIdentity], cluster_count: int
 ) -> Iterator[list[Outage]]:
     """Group outages that began at once and overlap. Each other outage is a group of its own."""
     for burst in _split_into_bursts(outages):
         if len(burst) < MIN_GROUP_SIZE:  # the usual case, which needs no look at the labels
             yield from ([outage] for outage in burst)
         else:
-            losses = [(outage.started_at, label_by_cluster[outage.cluster], outage) for outage in burst]
+            losses = [(outage.started_at, list_traits(cluster_by_name[outage.cluster]), outage) for outage in burst]
             yield from group_simultaneous_losses(losses, cluster_count, lambda outage: outage.ended_at)
 
 

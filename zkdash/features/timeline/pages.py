@@ -9,6 +9,7 @@ from zkdash.common.events import State
 from zkdash.common.priority import give_way, in_slices
 from zkdash.features.timeline.address import VIEW_WORDS, TimelineAddress, parse_address
 from zkdash.features.timeline.views import TIMELINE, RenderedLanes, TimelineView, find_matching_clusters
+from zkdash.web.components.page_filter import parse_page_filter
 from zkdash.web.core.permissions import is_for_share_link
 from zkdash.web.core.rendering import fragment, render
 from zkdash.web.core.time_range import RANGE_WORDS, keep_range_in_tabs
@@ -45,6 +46,7 @@ async def show_timeline(request: web.Request) -> web.Response:
         "timeline/page.html",
         status=400 if problems else 200,
         address=address,
+        page_filter=parse_page_filter(address.search, visible, is_for_link=is_for_share_link(request)),
         problems=problems,
         has_content=has_content,
         typed_times={key: request.query.get(key, "") for key in ("from", "to")},
@@ -82,6 +84,6 @@ async def _render_lane_rows(
 
 
 def filter_clusters(request: web.Request) -> list[str] | None:
-    """Return the clusters that the timeline's search matches; None without a search."""
+    """Return the clusters that a link with the timeline's search shows; None without a search."""
     address, _problems = parse_address(request.query)
-    return find_matching_clusters(visible_to(request), address) if address.search else None
+    return find_matching_clusters(visible_to(request), address, is_for_link=True) if address.search else None

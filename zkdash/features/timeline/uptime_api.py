@@ -20,6 +20,7 @@ from zkdash.status.uptime import Uptime
 from zkdash.store.outages import OutageKind
 from zkdash.web.api import Fields, Keywords, Time, get
 from zkdash.web.api.csv_files import to_csv_line
+from zkdash.web.components.page_filter import parse_page_filter
 from zkdash.web.core.query import Query
 from zkdash.web.core.selectors import select_clusters
 from zkdash.web.core.time_range import TimelineQuery
@@ -38,7 +39,7 @@ class MonthParameters(Fields):
     zone: The time zone of the month, such as Europe/Prague.
     cluster: Only these clusters: names or patterns, separated by commas, or tags such as env=prod,team=payments.
         Those that are named may no longer be watched.
-    q: Only clusters whose name or label contains all these words.
+    q: Only clusters whose name or label contains all these words. It may end in tags, as in kafka env=prod.
     format: The format. csv is a download with a line for each cluster.
     """
 
@@ -139,6 +140,9 @@ async def get_monthly_uptime(request: web.Request) -> MonthlyUptime | web.Respon
 
     visible = visible_to(request)
     address = TimelineAddress(TimelineQuery(clusters=select_clusters(request)), search=query.text("q"))
+    if error := parse_page_filter(address.search, visible).error:
+        raise web.HTTPBadRequest(text=error)
+
     clusters = list(filter(is_plain_name, find_matching_clusters(visible, address)))  # see select_names
     report = await read_report(visible, clusters, month, now)
     if file_format is UptimeFormat.CSV:

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from functools import cache
+
 from aiohttp import web
 from markupsafe import Markup
 
@@ -14,12 +17,15 @@ from zkdash.features.timeline.uptime_report import ClusterMonth, LateStart, Upti
 from zkdash.features.timeline.views import find_matching_clusters
 from zkdash.store.outages import OutageKind
 from zkdash.web.components.outage_kinds import count_kind, describe_counts
+from zkdash.web.components.page_filter import narrow_by_tag, parse_page_filter
 from zkdash.web.components.uptime_bars import MIN_MONITORED_FRACTION, REPORTED_KINDS, list_bars, url_for_outages
 from zkdash.web.core.formatting import format_percent
+from zkdash.web.core.permissions import is_for_share_link
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import fragment, render
 from zkdash.web.core.time_range import TimelineQuery
-from zkdash.web.core.visibility import visible_to
+from zkdash.web.core.urls import url_for, with_query
+from zkdash.web.core.visibility import Visible, visible_to
 
 LATE_START_WORDS = {
     LateStart.RETENTION: "kept since",
@@ -40,21 +46,23 @@ async def show_uptime(request: web.Request) -> web.Response:
         TimelineQuery(DEFAULT_TIMELINE_RANGE, clusters=parsed.filters.clusters), search=parsed.search
     )
 
+    parameters = {"month": month.name, "zone": month.zone.key, "q": address.search, "cluster": address.filters.clusters}
+
+    @cache
+    def url_with_tag(key: str, value: str) -> str:
+        return with_query(url_for("/timeline/uptime"), parameters | {"q": narrow_by_tag(address.search, key, value)})
+
     visible = visible_to(request)
     report = None if problems else await read_report(visible, find_matching_clusters(visible, address), month, now)
-    rows = [] if report is None or report.is_past_retention else await _render_rows(report)
+    rows = [] if report is None or report.is_past_retention else await _render_rows(visible, report, url_with_tag)
     await give_way()
     return render(
         request,
         "timeline/uptime.html",
         status=400 if problems else 200,
         address=address,
-        parameters={
-            "month": month.name,
-            "zone": month.zone.key,
-            "q": address.search,
-            "cluster": address.filters.clusters,
-        },
+        page_filter=parse_page_filter(address.search, visible, is_for_link=is_for_share_link(request)),
+        parameters=parameters,
         names=list(dict.fromkeys([*visible.clusters.names(), *address.filters.clusters])),
         view_words=VIEW_WORDS,
         month=month,
@@ -65,7 +73,7 @@ async def show_uptime(request: web.Request) -> web.Response:
     )
 
 
-async def _render_rows(report: UptimeReport) -> list[Markup]:
+async def _render_rows(visible: Visible, report: UptimeReport, url_with_tag: Callable[[str, str], str]) -> list[Markup]:
     period = report.period
     midnights = report.month.list_midnights()
     edges = [period.start, *(at for at in midnights if period.start < at < period.end), period.end]
@@ -77,6 +85,8 @@ async def _render_rows(report: UptimeReport) -> list[Markup]:
         markup = fragment(
             "timeline/_uptime_row.html",
             row=row,
+            tags=visible.clusters.identify(row.name).tags,
+            url_with_tag=url_with_tag,
             period=period,
             days=list_bars(row.history, row.records, edges),
             name_day=name_by_start.get,

@@ -41,6 +41,7 @@ from zkdash.web.components.lanes import (
     group_by_cluster,
     render_swimlane,
 )
+from zkdash.web.components.page_filter import parse_page_filter
 from zkdash.web.core import Dashboard, SitePart
 from zkdash.web.core.elements import is_live_update, render_again
 from zkdash.web.core.failures import read_or_none
@@ -333,11 +334,12 @@ class TimelineViews(SitePart):
         return markup
 
 
-def find_matching_clusters(visible: Visible, address: TimelineAddress) -> list[str]:
-    """Return the clusters that have lanes: those whose names or labels contain all words of the search."""
-    search_terms = address.search.casefold().split()
+def find_matching_clusters(visible: Visible, address: TimelineAddress, *, is_for_link: bool = False) -> list[str]:
+    """Return the clusters that have lanes: those that the search selects, with all its words in name or label."""
+    page_filter = parse_page_filter(address.search, visible, is_for_link=is_for_link)
+    search_terms = [word.casefold() for word in page_filter.words]
     names = []
-    for name in address.filters.clusters or visible.clusters.names():
+    for name in filter(page_filter.selects, address.filters.clusters or visible.clusters.names()):
         text = f"{name} {visible.clusters.label(name)}".casefold()
         if all(term in text for term in search_terms):
             names.append(name)

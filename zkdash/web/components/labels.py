@@ -1,10 +1,13 @@
-"""The parts of clusters' labels, such as the region, and what several labels have in common."""
+"""The parts of clusters' labels, such as the region, and what several clusters have in common."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
 from functools import lru_cache
+from typing import TypeAlias
+
+from zkdash.common.tags import ClusterIdentity, format_tags
 
 REGION = re.compile(
     r"\b(?:us|eu|ap|sa|ca|af|me|cn|il|uk|mx|asia|europe|africa|australia|northamerica|southamerica)"
@@ -14,6 +17,8 @@ REGION = re.compile(
 """A cloud region. Its hyphens don't separate parts: eu-1, us-east-1, europe-west4."""
 SEPARATOR = re.compile(r"[\s,_.:-]+")
 MAX_LABEL_PARTS = 5
+Traits: TypeAlias = frozenset[tuple[str, str] | str]
+"""What a cluster may have in common with others: its tags, and the parts of its label in lower case."""
 
 
 @lru_cache(5000)
@@ -29,19 +34,24 @@ def split_label(label: str) -> tuple[str, ...]:
     return tuple(part.replace("\0", "-") for part in SEPARATOR.split(with_protected_hyphens) if part)[:MAX_LABEL_PARTS]
 
 
-def find_common_parts(labels: Sequence[str]) -> str:
-    """Return the parts that all labels share: "eu-1"."""
-    parts_of_other_labels = [casefold_parts(label) for label in labels[1:]]
-    return " ".join(
-        part
-        for part in split_label(labels[0])
-        if all(part.casefold() in other_parts for other_parts in parts_of_other_labels)
-    )
+def describe_what_is_common(clusters: Sequence[ClusterIdentity]) -> str:
+    """Return the tags that all clusters share: "with region=eu". Unless all have tags, guess from labels: "in eu-1"."""
+    first = clusters[0]
+    traits = find_common_traits(clusters)
+    if all(cluster.tags for cluster in clusters):
+        tags = tuple(tag for tag in first.tags if tag in traits)
+        return f"with {format_tags(tags)}" if tags else ""
+
+    parts = [part for part in split_label(first.label) if part.casefold() in traits]
+    return f"in {' '.join(parts)}" if parts else ""
 
 
-def casefold_parts(label: str) -> frozenset[str]:
-    """Return a label's parts for comparisons that ignore case."""
-    return frozenset(part.casefold() for part in split_label(label))
+def find_common_traits(clusters: Sequence[ClusterIdentity]) -> Traits:
+    return frozenset.intersection(*map(list_traits, clusters))
+
+
+def list_traits(cluster: ClusterIdentity) -> Traits:
+    return frozenset((*cluster.tags, *(part.casefold() for part in split_label(cluster.label))))
 
 
 def keep_named_clusters(label_by_name: Mapping[str, str], words: Sequence[str]) -> list[str]:

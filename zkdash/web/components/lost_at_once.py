@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from itertools import chain
 from typing import Generic, TypeVar
 
-from zkdash.web.components.labels import casefold_parts
+from zkdash.web.components.labels import Traits
 
 SIMULTANEOUS_WINDOW_MS = 120_000
 """Clusters that are lost within this time of each other probably have the same problem."""
@@ -24,21 +24,21 @@ T = TypeVar("T")
 class _Loss(Generic[T]):
     at: int
     end: float
-    label_parts: frozenset[str]
+    traits: Traits
     item: T
 
 
 def group_simultaneous_losses(
-    lost: Iterable[tuple[int, str, T]], cluster_count: int, get_end: Callable[[T], int | None] = lambda _item: None
+    lost: Iterable[tuple[int, Traits, T]], cluster_count: int, get_end: Callable[[T], int | None] = lambda _item: None
 ) -> list[list[T]]:
-    """Group clusters that were lost at about the same time and share a part of their labels, such as the region.
+    """Group clusters that were lost at about the same time and share a tag or a part of their labels.
 
-    `lost` has each one's time (UTC ms), its label and what to return for it. If nearly all clusters were
+    `lost` has each one's time (UTC ms), its traits and what to return for it. If nearly all clusters were
     lost at once, they're one group, whatever they're called. Each of the other clusters is a group of its own.
 
     All losses of a group overlap. `get_end` returns when one ended, or None if it's ongoing, as all are by default.
     """
-    ungrouped = [_Loss(at, get_end(item) or math.inf, casefold_parts(label), item) for at, label, item in lost]
+    ungrouped = [_Loss(at, get_end(item) or math.inf, traits, item) for at, traits, item in lost]
     ungrouped.sort(key=lambda loss: loss.at)
 
     groups = []
@@ -57,10 +57,10 @@ def _find_next_group(losses: list[_Loss[T]], cluster_count: int) -> list[_Loss[T
     if len(simultaneous) >= max(MIN_GROUP_SIZE, NEARLY_ALL_RATIO * cluster_count):
         return simultaneous
 
-    count_by_label_part = Counter(chain.from_iterable(loss.label_parts for loss in nearby))
+    count_by_trait = Counter(chain.from_iterable(loss.traits for loss in nearby))
     candidates = [
-        _keep_overlapping([loss for loss in nearby if part in loss.label_parts])
-        for part, occurrences in count_by_label_part.items()
+        _keep_overlapping([loss for loss in nearby if trait in loss.traits])
+        for trait, occurrences in count_by_trait.items()
         if occurrences >= MIN_GROUP_SIZE
     ]
     largest = max(candidates, key=len, default=[])

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Sequence, Set
 from zkdash.alerts.causes import IncidentGroup, group_by_cause, is_consequence_of
 from zkdash.alerts.incidents import CLUSTER_IS_GONE, LOST, NEVER_CONNECTED, NO_ANSWER, Incident
 from zkdash.common.events import Severity
+from zkdash.web.components.labels import list_traits
 from zkdash.web.components.lost_at_once import group_simultaneous_losses
 from zkdash.web.core import Dashboard
 from zkdash.web.core.visibility import Visible
@@ -31,7 +32,10 @@ def group_open_alerts(alerts: Iterable[Incident], visible: Visible) -> list[Inci
     # Those that zkdash never reached are combined separately: perhaps only their addresses are wrong.
     for rules in ((NEVER_CONNECTED,), (LOST, NO_ANSWER)):
         lost_groups = [group for group in groups if group.first.rule in rules and group.first.firing]
-        losses = [(group.first.opened_at, visible.clusters.label(group.first.cluster), group) for group in lost_groups]
+        losses = [
+            (group.first.opened_at, list_traits(visible.clusters.identify(group.first.cluster)), group)
+            for group in lost_groups
+        ]
         entries += map(_merge_groups, group_simultaneous_losses(losses, len(visible.clusters.names())))
     return sorted(entries, key=_worst_first_sort_key)
 

@@ -302,6 +302,7 @@ def _build_common_context(request: web.Request) -> dict[str, Any]:
         "board": request.app[FRAME_RENDERER],
         "viewer": get_permissions_key(request),
         "own": read_pinned_and_recent_clusters(request),
+        "rail_grouping": request.app[FRAME_RENDERER].read_saved_grouping(request),
         "rail_views": request.get(RAIL_VIEWS, ()),
         "moment_notes": request.get(MOMENT_NOTES, ""),
         "missing_groups": request.app[ZKDASH].access.missing_groups if person and person.is_admin else None,

@@ -72,6 +72,11 @@ def url_for_cluster(name: str) -> str:
     return url_for(f"/clusters/{quote(name, safe='')}")
 
 
+def url_for_tag(key: str, value: str) -> str:
+    """Return the URL of the overview of the clusters with a tag."""
+    return url_for(f"/?q={quote(f'{key}={value}', safe='')}")
+
+
 def url_for_znode(name: str, path: str = "/") -> str:
     """Return the URL of the znode `path` in the cluster `name`. Slashes aren't encoded."""
     return f"{url_for_cluster(name)}/znodes{quote(path if path.startswith('/') else '/' + path, safe='/')}"

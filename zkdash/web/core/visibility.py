@@ -75,6 +75,11 @@ class VisibleClusters:
         """Return what selectors ask about. Selecting among these reveals nothing about hidden clusters."""
         return [cluster.config.identity for cluster in self._unfiltered if self.sees(cluster.name)]
 
+    def identify(self, name: str) -> ClusterIdentity:
+        """Return a cluster's label and tags, or only its name if it is no longer watched."""
+        cluster = self._unfiltered.get(name) if self.sees(name) else None
+        return ClusterIdentity(name, name) if cluster is None else cluster.config.identity
+
     def get(self, name: str) -> ClusterReader | None:
         cluster = self._unfiltered.get(name) if self.sees(name) else None
         return None if cluster is None else self._to_reader(cluster)

@@ -1,0 +1,104 @@
+"""The filter of a page that lists clusters: words, a selector with tags, or words before such a selector."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from zkdash.common.selector_syntax import Requirement, format_alternatives, has_tag_syntax, parse_alternatives
+from zkdash.common.selectors import get_selector, parse_selector
+from zkdash.web.core.visibility import Visible
+
+LEADING_WORDS = re.compile(
+    r"""
+    \A [ ]*
+    (?: (?! (?i:and|or|not)[ ] )                     # these belong to the selector, which refuses what is ambiguous
+        [^\s,;=!~(){}*?\[]+ [ ]+
+        (?! [ ] | = | ![=~] | (?:not\s*)?in\s*\( )   # before an operator, it's a key
+        (?! (?i:or)[ ] )
+    )*
+    """,
+    re.VERBOSE,
+)
+
+
+@dataclass(frozen=True, slots=True)
+class PageFilter:
+    """A filter as it applies to one reader's clusters. Each page decides where it looks for the `words`."""
+
+    words: tuple[str, ...] = ()
+    """In lower case."""
+    selected_names: frozenset[str] | None = None
+    """The clusters that the selector matches: none if it's invalid. None without a selector."""
+    error: str = ""
+    """Why the selector is invalid."""
+    mismatch: str = ""
+    """What the selector asks for that none of the reader's clusters has."""
+
+    @property
+    def has_selector(self) -> bool:
+        return self.selected_names is not None
+
+    @property
+    def is_empty(self) -> bool:
+        return not self.words and not self.has_selector
+
+    @property
+    def note(self) -> str:
+        """What to say beside the filter; may be empty."""
+        return self.error or (self.mismatch and f"Check the selector: {self.mismatch}")
+
+    def selects(self, name: str) -> bool:
+        """Return whether a cluster matches the selector, if there is one."""
+        return self.selected_names is None or name in self.selected_names
+
+    def selects_any(self, names: Iterable[str]) -> bool:
+        return self.selected_names is None or not self.selected_names.isdisjoint(names)
+
+
+def parse_page_filter(text: str, visible: Visible, *, is_for_link: bool = False) -> PageFilter:
+    """Return the filter for a text.
+
+    If it `is_for_link`, it decides what outsiders see: untrusted tags don't count, and it names no other tags.
+    """
+    word_text, selector_text = _split_off_selector(text)
+    words = tuple(word_text.lower().split())
+    if not selector_text:
+        return PageFilter(words)
+
+    try:
+        selector = get_selector(parse_selector(selector_text))
+    except ValueError as error:
+        return PageFilter(words, frozenset(), error=f"Invalid selector: {error}.")
+
+    clusters = visible.clusters.identities()
+    if is_for_link:
+        return PageFilter(words, frozenset(each.name for each in clusters if selector.matches_for_access(each)))
+    return PageFilter(words, frozenset(selector.select(clusters)), mismatch=selector.describe_mismatch(clusters))
+
+
+def narrow_by_tag(text: str, key: str, value: str) -> str:
+    """Return the text of a filter that also requires a tag. The tag replaces a selector that it can't narrow."""
+    word_text, selector_text = _split_off_selector(text)
+    try:
+        alternatives = parse_alternatives(selector_text)
+    except ValueError:  # also if there is none
+        alternatives = ()
+
+    tag = Requirement(key, (value,))
+    narrowed = [
+        (*(each for each in requirements if each.key != key), tag)
+        for requirements in alternatives
+        if all(each.is_met_by([value]) for each in requirements if each.key == key)
+    ]
+    return " ".join((*word_text.split(), format_alternatives(tuple(dict.fromkeys(narrowed))) or str(tag)))
+
+
+def _split_off_selector(text: str) -> tuple[str, str]:
+    """Return the words and the selector: "kafka env=prod" -> ("kafka ", "env=prod")."""
+    if not has_tag_syntax(text):
+        return text, ""
+
+    selector_text = LEADING_WORDS.sub("", text)
+    return text.removesuffix(selector_text), selector_text

@@ -7,8 +7,8 @@ import { changeLiveQuery } from "./live.js";
 
 const FORM = "form[data-filters]";
 const VISIBLE_ROW = "[data-find]:not([hidden])";
-// Every selector with tags has one of these.
-const MAY_BE_SELECTOR = /[=~(]/;
+// Every selector has one of these.
+const MAY_BE_SELECTOR = /[=~(*]/;
 const TYPING_DEBOUNCE_MS = 200;
 const findSelectorNote = () => document.querySelector("[data-words]");
 // Once it has been asked, the server must also hear that the selector is gone.

@@ -148,7 +148,9 @@ def test_lists_of_patterns_select_what_they_did_before_tags(patterns):
     assert get_selector(patterns).select(FLEET) == expected
 
 
-@pytest.mark.parametrize("items", [("env=prod", "x"), ("env!=prod", "team!=a"), ("env=",), ("env in (",)])
+@pytest.mark.parametrize(
+    "items", [("env=prod", "x"), ("env!=prod", "team!=a"), ("env=",), ("env in (",), ('"env!=prod"',)]
+)
 def test_patterns_that_earlier_versions_stored_still_match_nothing(items):
     assert get_selector(items).select(FLEET) == []
 

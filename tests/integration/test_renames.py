@@ -186,6 +186,22 @@ def test_replicas_with_the_old_and_the_new_name_take_over_from_each_other(zkdash
     assert [each["cluster"] for each in old.api("/outages")["outages"]] == ["old"]
 
 
+@pytest.mark.parametrize("store_url", ["postgresql"], indirect=True)
+def test_replica_with_the_old_name_keeps_denying_the_moved_history(zkdash, configure):
+    access = (
+        "[access]\nsign_in = proxy\nproxy_addresses = 127.0.0.1\n[grant:all]\nusers = *\n"
+        "[grant:guests]\nusers = gus\nrole = none\nclusters = old\n"
+    )
+    active = zkdash(config=configure("old", more=access)).start()
+    standby = zkdash(config=configure("old", more=access)).start()
+
+    def list_events(user):
+        return standby.get("/api/v1/events?cluster=new", X_Forwarded_User=user).json()["events"]
+
+    reload(active, configure("new", "old", more=access))
+    standby.wait_for(lambda: list_events("ada") and not list_events("gus"), 0, "the denial of the new name")
+
+
 @pytest.mark.parametrize("store_url", ["sqlite"], indirect=True)
 def test_healthy_cluster_keeps_its_session_its_firing_rule_and_its_recording(zkdash, configure, tree, pager):
     tree.make("/etc/x", b"1")

@@ -144,6 +144,13 @@ def list_on_status_page(dash, page):
     return {name for name in ALL if dash.get(f"/status/{page}/badge.svg?cluster={name}").status == 200}
 
 
+def list_on_page(visitor, path, selector, **query):
+    """Return the clusters that a filtered page lists."""
+    content = visitor.get(path, q=selector, **query).text.partition("<main")[2].partition("</main>")[0]
+    listed = re.sub(r"<form.*?</form>|<p class=\"selector-note.*?</p>", "", content, flags=re.DOTALL)
+    return {name for name in ALL if re.search(f">{name}<", listed.partition("Recent activity")[0])}
+
+
 def select_in_team_view(root, selector):
     answer = root.create_team_view(selector)
     if answer.status == 400 and "matches no cluster" in answer.text:
@@ -196,6 +203,11 @@ def test_every_place_selects_the_same_clusters(root, hooks, tmp_path, number, se
         "status page": list_on_status_page(dash, name),
         "team view": select_in_team_view(root, selector),
         "token": select_with_token(root, selector),
+        "overview": list_on_page(root, "/", selector),
+        "wall screen": list_on_page(root, "/", selector, view="wall"),
+        "timeline": list_on_page(root, "/timeline", selector),
+        "uptime": list_on_page(root, "/timeline/uptime", selector),
+        "alerts": list_on_page(root, "/alerts", selector),
         "API: clusters": root.list_clusters(cluster=selector),
         "API: events": {event["cluster"] for event in root.api("events", cluster=selector)["events"]},
         "API: incidents": {cluster for _, cluster in list_firing(root, cluster=selector)},
@@ -220,6 +232,8 @@ def test_every_place_refuses_an_ambiguous_selector(root):
 
     assert [(answer.status, ADVICE in answer.text) for answer in answers] == [(400, True)] * len(answers)
     assert root.api("silences") == silences
+    for page in ("/", "/timeline", "/timeline/uptime", "/alerts"):
+        assert (list_on_page(root, page, AMBIGUOUS), ADVICE in root.get(page, q=AMBIGUOUS).text) == (set(), True)
     preview = root.get("/alerts/silences/preview", clusters=AMBIGUOUS, rules="fsync", maintenance="yes").text
     assert ADVICE in preview
     assert "Silences" not in preview
@@ -235,6 +249,7 @@ def test_forms_show_what_tags_match(root):
     assert preview("env=prd") == "No matching clusters (prd matches no value of env: did you mean prod?)."
     assert "Check the tags (no cluster has the tag evn: did you mean env?)" in preview("evn!=prod")
     summary = " ".join(root.submit("/shares/summary", **team_form(pattern="env=*")).text.split())
+    assert 'value="env=prod"' in root.get("/shares/new", of="/?q=env%3Dprod").text
     assert "(currently 3 clusters: pay-eu, pay-test, search-us, and any added later)" in summary
 
 

@@ -93,7 +93,8 @@ def test_selector_says_about_the_new_name_what_it_said_about_the_old_one(items, 
         ("/clusters/old/znodes/old?q=old#old", "/clusters/new/znodes/old?q=old#old"),
         ("/clusters/older?x=%20", "/clusters/older?x=%20"),
         ("/clusters/old~backup~0x1/znodes", "/clusters/new~backup~0x1/znodes"),
-        ("/timeline?cluster=a,old&cluster=older&q=old", "/timeline?cluster=a,new&cluster=older&q=new"),
+        ("/timeline?cluster=a,old&cluster=older", "/timeline?cluster=a,new&cluster=older"),
+        ("/?q=old", "/?q=cluster+in+(*old*,+new)"),
         ("/?q=cluster%3Dold", "/?q=cluster%3Dnew"),
         ("", ""),
         ("/search?q=old&clusters=old", "/search?q=old&clusters=new"),
@@ -110,9 +111,10 @@ def test_snapshot_needs_as_much_of_its_creator_as_before():
         return Permissions(frozenset({Grant("", Role.OPERATOR), *denials}))
 
     seen = _serialize_permissions(allow(("old", "/secret"), ("n*", "/shown")))
-    row = rename_in_share(RENAME, {"address": "/clusters/old", "clusters": '["old"]', "seen": seen, "team_scope": None})
+    stored = {"address": "/?q=old", "fixed": True, "clusters": '["old"]', "seen": seen, "team_scope": None}
+    row = rename_in_share(RENAME, stored)
     earlier, clusters = _parse_permissions(row["seen"]), json.loads(row["clusters"])
 
-    assert clusters == ["new"]
+    assert (clusters, row["address"]) == (["new"], "/?q=old")
     assert sees_no_less(allow(("new", "/secret")), earlier, clusters)
     assert not sees_no_less(allow(("n*", "/shown")), earlier, clusters)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import lzma
 import sqlite3
 from contextlib import closing
@@ -13,8 +14,11 @@ from sqlalchemy import MetaData, Table, create_engine, event, select, text
 
 from tests.release.record import RELEASES
 from zkdash.access.sharing import SavedViews, ShareLinks
+from zkdash.alerts.silences import Silence
+from zkdash.common.tags import ClusterIdentity
 from zkdash.store import Store
-from zkdash.store.schema import HEAD, metadata
+from zkdash.store.queries import fetch
+from zkdash.store.schema import HEAD, metadata, silences
 
 OF_ACCESS = (
     "INSERT INTO saved_views VALUES (1, 'mine', '/', 'Ada', 0, 'Ada', 0)",
@@ -118,3 +122,18 @@ async def test_upgrade_marks_the_events_whose_feed_entries_keep_their_ids(tmp_pa
     with closing(sqlite3.connect(path)) as connection:
         marked = connection.execute("SELECT last_legacy_event_id FROM feed_identity").fetchall()
         assert marked == connection.execute("SELECT MAX(id) FROM events").fetchall()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("pattern", "selected"), [("env!=prod", []), ("env notin (prod)", []), ("pro*", ["prod"])])
+async def test_upgrade_leaves_a_silence_with_the_clusters_that_it_had(tmp_path: Path, pattern, selected) -> None:
+    path = tmp_path / "zkdash.sqlite"
+    path.write_bytes(lzma.decompress((RELEASES / "1.3.0/store.sqlite.xz").read_bytes()))
+    with closing(sqlite3.connect(path)) as connection, connection:
+        connection.execute("UPDATE silences SET matchers = ?", [json.dumps({"clusters": [pattern]})])
+    store = Store(f"sqlite:///{path}")
+    await store.open()
+    (row, *_) = await store.read(fetch, select(silences))
+    await store.close()
+
+    assert Silence.from_row(row).matchers.selector.select([ClusterIdentity("prod")]) == selected

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import ipaddress
 import time
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import suppress
 from functools import lru_cache
 
@@ -214,6 +214,7 @@ class AccessService(Service):
         self._handled_file_change_at: int | None = None
         """The change time (UTC ms) of the last users file for which `_revoke_access_of_removed_users` has run."""
         self.provider: Provider | None = None
+        self._later_names: Mapping[str, str] = {}
         self._apply_config(config().access)
 
     def background(self) -> Iterable[Work]:
@@ -243,6 +244,12 @@ class AccessService(Service):
         self._apply_config(config)
         self._bus.publish(ACCESS_CHANGED)
 
+    def deny_later_names(self, name_by_later_name: Mapping[str, str]) -> None:
+        """Let denials also cover the names that another replica's newer configuration has given to these clusters."""
+        if name_by_later_name != self._later_names:
+            self._later_names = name_by_later_name
+            self.reload(self.config)
+
     def _apply_config(self, config: AccessConfig) -> None:
         self.config = config
         self._grants = tuple(map(self._build_grant, config.grants))
@@ -258,12 +265,15 @@ class AccessService(Service):
     def _build_grant(self, config: GrantConfig) -> Grant:
         role = Role[config.role.upper()] if config.role != "none" else None
         with_all_readings = add_legacy_items(config, config.unlikely)
+        clusters = with_all_readings.name_patterns
+        if role is None:
+            clusters += tuple(later for later, name in self._later_names.items() if with_all_readings.covers_name(name))
         return Grant(
             name=config.name,
             role=role,
             users=tuple(map(self.config.normalize, with_all_readings.users)),
             groups=tuple(map(self.config.normalize, with_all_readings.groups)),
-            clusters=with_all_readings.name_patterns,
+            clusters=clusters,
             tag_selector=str(config.selector) if config.selector.has_tags else "",
             known_clusters=config.known_names,
             paths=with_all_readings.paths,

@@ -54,7 +54,7 @@ def rename_in_outage(rename: Rename, row: Row) -> Row:
 
 
 def rename_in_share(rename: Rename, row: Row) -> Row:
-    changes = {"address": rename_in_url(rename, row["address"])}
+    changes = {"address": rename_in_url(rename, row["address"], is_of_snapshot=row["fixed"])}
     if row["team_scope"]:
         scope = json.loads(row["team_scope"])
         renamed = {key: rename_in_selector(rename, scope[key]) for key in scope.keys() & {"clusters", "patterns"}}
@@ -109,16 +109,22 @@ def _rename_in_requirement(rename: Rename, requirement: Requirement) -> Requirem
     return requirement
 
 
-def rename_in_url(rename: Rename, stored: str) -> str:
-    """Return the URL of a page with the new name wherever it names the cluster. Other URLs stay exactly as they are."""
+def rename_in_url(rename: Rename, stored: str, *, is_of_snapshot: bool = False) -> str:
+    """Return the URL of a page with the new name wherever it names the cluster. Other URLs stay exactly as they are.
+
+    The filter of a snapshot stays, because its content has the former name.
+    """
     url = URL(stored, encoded=True)
     renamed = rename_clusters_in_url(url, lambda name: _replace_name(rename, [name])[0])
 
     parameters = []
     for (key, value), renamed_value in zip(url.query.items(), renamed.query.values(), strict=True):
-        is_filter = key == "q" and _PAGES_WITH_CLUSTER_FILTER.fullmatch(url.path) is not None
-        is_selector = (is_filter or key == "cluster") and (has_tag_syntax(value) or value == rename.former_name)
-        parameters.append((key, rename_in_selector(rename, [value])[0] if is_selector else renamed_value))
+        is_filter = key == "q" and not is_of_snapshot and _PAGES_WITH_CLUSTER_FILTER.fullmatch(url.path) is not None
+        if is_filter and value == rename.former_name:  # as a word, the new name could also be a part of other names
+            renamed_value = str(Requirement(NAME_KEY, (f"*{value}*", rename.name)))
+        elif (is_filter or key == "cluster") and has_tag_syntax(value):
+            renamed_value = rename_in_selector(rename, [value])[0]
+        parameters.append((key, renamed_value))
     if parameters != list(renamed.query.items()):
         renamed = renamed.with_query(parameters)
     return stored if renamed == url else str(renamed)

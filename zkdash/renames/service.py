@@ -95,6 +95,7 @@ class RenameService(Service):
         except StoreUnavailable as error:
             raise StartError(f"can't read the names of the clusters: {error}") from error
         self._rename_in_memory(self._platform.config)
+        self._extend_denials()
         await super().start()
         self._worker.start()
 
@@ -218,6 +219,7 @@ class RenameService(Service):
         self._names_with_rule_states -= set(new_names.values())
         platform.rules.load(from_row(FiringRule, row) for row in forgotten)
         platform.alerts.on_changed_by_other_replica(changes.incidents)
+        self._bus.publish(ACCESS_CHANGED)  # other replicas extend their denials before most rows have moved
 
     # In the background
 
@@ -231,6 +233,7 @@ class RenameService(Service):
                     return STORE_RETRY_DELAY_S
                 await self._finish_renames()
                 await self._save_known_names()
+        self._extend_denials()
         self._update_suggestions()
         return MAX_WAIT_S
 
@@ -286,6 +289,17 @@ class RenameService(Service):
             rows = [to_row(entry) for name, entry in known.items() if entry != self._known.get(name)]
             await self._store.write(queries.save_names, rows, self._known.keys() - known.keys())
             self._known = known
+
+    def _extend_denials(self) -> None:
+        """A replica that lacks the new configuration shows the moved rows, too."""
+        configured = {cluster.name for cluster in self._platform.config.clusters}
+        name_by_later_name = {
+            later_name: rename.former_name
+            for later_name in {rename.name for rename in self._log.stored} - configured
+            for rename in self._log.list_renames_of(later_name)
+            if rename.former_name in configured
+        }
+        self._platform.access.deny_later_names(dict(sorted(name_by_later_name.items())))
 
     def _update_suggestions(self) -> None:
         suggestions = suggest_former_names(self._platform.config.clusters, self._known, now_ms())

@@ -9,10 +9,12 @@ from urllib.parse import urlsplit
 
 from aiohttp import web
 from kazoo.exceptions import NoAuthError, NoNodeError
+from yarl import URL
 
 from zkdash.access.permissions import Person, Role, covers, restrict_to_scope
 from zkdash.access.sharing import NewShareLink, TeamScope
 from zkdash.common.clock import now_ms
+from zkdash.common.selector_syntax import has_tag_syntax
 from zkdash.common.spans import MINUTE_MS
 from zkdash.common.tags import ClusterIdentity
 from zkdash.config.values import is_loopback
@@ -41,6 +43,7 @@ from zkdash.web.core.forms import MAX_FIELDS, read_form, read_text_field
 from zkdash.web.core.permissions import require_person
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import render
+from zkdash.web.core.selectors import read_selector_field
 from zkdash.web.core.urls import absolute_url, url_for
 from zkdash.web.core.visibility import visible_to
 from zkdash.zookeeper import ClusterUnavailable
@@ -103,8 +106,13 @@ async def _suggest_values(request: web.Request, form: ShareForm, page: SharedPag
 
     operated = [cluster.name for cluster in _list_operated_clusters(request)]
     shown = (page.scope.clusters or operated) if form.filtered_clusters is None else form.filtered_clusters
+    query = URL(form.typed["of"]).query
+    selector = query.get("q", "") if page.route == "/" and not query.get("state") else ""
+    follows_tags = has_tag_syntax(selector) and bool(read_selector_field(selector, "pattern", problems={}))
     return {
         "kind": kind,
+        "choose": "pattern" if follows_tags else "",
+        "pattern": selector if follows_tags else "",
         "title": "Wall screen" if is_wall else await build_outage_title(page) or build_menu_title(page),
         "clusters": ",".join(name for name in operated if name in shown),
         "paths": "" if page.scope.path == "/" else page.scope.path,

@@ -1,4 +1,4 @@
-"""The filter of a page that lists clusters: words, a selector with tags, or words before such a selector."""
+"""The filter of a page that lists clusters: words, a selector with tags or a *, or words before such a selector."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 from zkdash.common.selector_syntax import Requirement, format_alternatives, has_tag_syntax, parse_alternatives
 from zkdash.common.selectors import get_selector, parse_selector
+from zkdash.common.tags import NAME_KEY
 from zkdash.web.core.visibility import Visible
 
 LEADING_WORDS = re.compile(
@@ -21,6 +22,8 @@ LEADING_WORDS = re.compile(
     """,
     re.VERBOSE,
 )
+_SPACE_BETWEEN_NAMES = re.compile(r"[^\s,;]\s+[^\s,;]")
+"""In a filter it means and, but in a list of names, or."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,11 +65,14 @@ def parse_page_filter(text: str, visible: Visible, *, is_for_link: bool = False)
 
     If it `is_for_link`, it decides what outsiders see: untrusted tags don't count, and it names no other tags.
     """
-    word_text, selector_text = _split_off_selector(text)
+    word_text, selector_text = split_off_selector(text)
     words = tuple(word_text.lower().split())
     if not selector_text:
         return PageFilter(words)
 
+    if not has_tag_syntax(selector_text) and _SPACE_BETWEEN_NAMES.search(selector_text):
+        advice = "write words before a pattern, as in prod kafka-*, and commas between several names"
+        return PageFilter(words, frozenset(), error=f"Invalid selector: {advice}.")
     try:
         selector = get_selector(parse_selector(selector_text))
     except ValueError as error:
@@ -80,8 +86,10 @@ def parse_page_filter(text: str, visible: Visible, *, is_for_link: bool = False)
 
 def narrow_by_tag(text: str, key: str, value: str) -> str:
     """Return the text of a filter that also requires a tag. The tag replaces a selector that it can't narrow."""
-    word_text, selector_text = _split_off_selector(text)
+    word_text, selector_text = split_off_selector(text)
     try:
+        if selector_text and not has_tag_syntax(selector_text):
+            selector_text = str(Requirement(NAME_KEY, parse_selector(selector_text)))
         alternatives = parse_alternatives(selector_text)
     except ValueError:  # also if there is none
         alternatives = ()
@@ -95,9 +103,9 @@ def narrow_by_tag(text: str, key: str, value: str) -> str:
     return " ".join((*word_text.split(), format_alternatives(tuple(dict.fromkeys(narrowed))) or str(tag)))
 
 
-def _split_off_selector(text: str) -> tuple[str, str]:
+def split_off_selector(text: str) -> tuple[str, str]:
     """Return the words and the selector: "kafka env=prod" -> ("kafka ", "env=prod")."""
-    if not has_tag_syntax(text):
+    if "*" not in text and not has_tag_syntax(text):
         return text, ""
 
     selector_text = LEADING_WORDS.sub("", text)

@@ -144,6 +144,22 @@ def test_included_file_neither_escapes_a_denial_nor_makes_a_cluster_public(confi
     assert any("write [access] trust_included_tags = yes in the main" in warning for warning in config.warnings)
 
 
+@pytest.mark.parametrize(
+    "included",
+    ["[grant:never-prod]\nusers = nobody", "[grant:never-prod]\npaths = /a", "[status:public]\nclusters = *"],
+)
+def test_included_file_cannot_change_a_denial_or_page_by_tags(configured, included):
+    configured.file(included, "conf.d/team.conf")
+    assert "conf.d/team.conf:2" in configured.error(ACCESS)
+    assert configured.errors(f"{ACCESS}trust_included_tags = yes") == []
+
+    by_names = ACCESS.replace("clusters = env=prod", "clusters = vault").replace(
+        "clusters = env=test", "clusters = demo"
+    )
+    (warning,) = configured(by_names).warnings
+    assert "an included file changes a" in warning
+
+
 def test_main_configuration_can_trust_included_tags(configured):
     configured.file("[zookeeper:new]\ntags = env=test", "conf.d/team.conf")
     config = configured(f"{ACCESS}trust_included_tags = yes")
@@ -198,7 +214,30 @@ clusters = dev-*
     assert config.rules.for_cluster("prod-orders")["znodes"].warning == 7
     warnings = "\n".join(config.warnings)
     assert "[grant:guests] clusters = dev-*: only a former name selects prod-orders" in warnings
-    assert "[grant:developers] clusters = dev-*: this matches only a former name of prod-orders" in warnings
+    assert "[grant:developers] clusters = dev-*: since its rename, this doesn't select prod-orders" in warnings
+
+
+@pytest.mark.parametrize(
+    ("selector", "selected_by"),
+    [
+        ("cluster!=dev-*", {"alert:x", "grant:deny"}),
+        ('cluster!~"dev-.*"', {"alert:x", "grant:deny"}),
+        ("cluster!=dev-orders", set()),
+        ("cluster=dev-orders, env=prod", {"alert:x", "grant:deny", "grant:allow", "status:x"}),
+    ],
+)
+def test_rename_never_lifts_a_denial_or_an_exclusion_from_access(configured, selector, selected_by):
+    sections = (
+        "[alert:x]\nurl = http://h",
+        "[grant:deny]\nusers = *\nrole = none",
+        "[grant:allow]\nusers = *",
+        "[status:x]\npublic = yes",
+    )
+    cluster = "[zookeeper:prod-orders]\nservers = zk1\ntags = env=prod\nformer_name = dev-orders\n"
+    config = configured(cluster + SIGN_IN + "".join(f"{section}\nclusters = {selector}\n" for section in sections))
+
+    assert {section.strip("[]") for section, names in list_selected(config).items() if "prod" in names} == selected_by
+    assert len([warning for warning in config.warnings if "prod-orders" in warning]) == len(sections)
 
 
 @pytest.mark.parametrize(

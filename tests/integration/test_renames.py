@@ -146,6 +146,7 @@ def test_forgotten_line_is_suggested_and_can_be_added_during_the_outage(zkdash, 
     dash = zkdash(config=configure("old")).start()
     dash.wait_state("old", "CONNECTED")
     cause_outage(dash, proxy, pager)
+    (first_record,) = dash.wait_for(lambda: dash.api("/outages")["outages"], 0, "its record")
 
     reload(dash, configure("new"), moves=False)
     dash.wait_for(lambda: "<code>former_name = old</code>" in dash.get("/").text, 0, "the suggestion")
@@ -162,7 +163,8 @@ def test_forgotten_line_is_suggested_and_can_be_added_during_the_outage(zkdash, 
     assert sorted(action for action, _ in list_actions(pager)) == ["resolve", "resolve", "trigger", "trigger"]
     assert set({key: action for action, key in list_actions(pager)}.values()) == {"resolve"}
     dash.wait_for(lambda: all(each["ended_at"] for each in dash.api("/outages")["outages"]), 0, "the outages to end")
-    assert [each["cluster"] for each in dash.api("/outages")["outages"]] == ["new", "new"]
+    (outage,) = dash.api("/outages")["outages"]
+    assert (outage["cluster"], outage["started_at"] <= first_record["started_at"]) == ("new", True)
 
 
 @pytest.mark.parametrize("store_url", ["postgresql"], indirect=True)

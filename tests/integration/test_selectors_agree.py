@@ -241,6 +241,16 @@ def test_every_place_refuses_an_ambiguous_selector(root):
     assert (check.returncode, check.stdout, ADVICE in check.stderr) == (2, "", True)
 
 
+def test_exclusion_that_would_exclude_nothing_is_refused(root):
+    answers = [
+        root.submit("/alerts/silences", clusters="pay-*, !pay-eu", rules="fsync", lasts="1h", reason="r"),
+        root.silence(["pay-*", "!pay-eu"]),
+        root.create_token("pay-*, !pay-eu"),
+        root.get("/api/v1/clusters", cluster="pay-*,!pay-eu"),
+    ]
+    assert [(answer.status, "write cluster!=pay-eu" in answer.text) for answer in answers] == [(400, True)] * 4
+
+
 def test_forms_show_what_tags_match(root):
     def preview(selector):
         return unescape(root.get("/alerts/silences/preview", clusters=selector).text)

@@ -160,6 +160,7 @@ class ApplicationService(Service):
             is_first = state is None or (state.is_first and state.applications.at is None)
             state = _ClusterState(container.config, next_read_at=next_read_at, is_first=is_first)
             self._states_by_cluster[container.name] = state
+        state.config = container.config  # only its tags may differ, but comparing them each time is slow
         return state
 
     def _on_connection_change(self, _message: str, cluster: ClusterFacts) -> None:

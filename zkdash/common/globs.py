@@ -37,6 +37,13 @@ def unmatched(patterns: Iterable[str], names: Sequence[str], kind: str) -> str:
         if pattern == "*" or any(fnmatchcase(name, pattern) for name in names):
             continue
 
+        if kind == "cluster" and pattern.startswith("!"):
+            return (
+                f"{pattern} excludes nothing: write cluster!={pattern[1:]}, or cluster=PATTERN, cluster!={pattern[1:]}"
+            )
+        if kind == "cluster" and re.fullmatch(r"\w+:[\w-]+", pattern):
+            return f"{pattern} matches no cluster: for a tag, write {pattern.replace(':', '=')}"
+
         by_lower_case = {name.casefold(): name for name in names}
         similar = difflib.get_close_matches(pattern.casefold(), by_lower_case, 1)
         hint = (

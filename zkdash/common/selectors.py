@@ -52,8 +52,7 @@ def is_plain_name(item: str) -> bool:
 class ClusterSelector:
     """Selects the clusters that match one of `items` and, if there are `labels`, one of those patterns, too.
 
-    Without items it selects nothing: where that means all, pass ALL. A former name counts as a name.
-    Get one from `get_selector`.
+    Without items it selects nothing: where that means all, pass ALL. Get one from `get_selector`.
     """
 
     def __init__(self, items: tuple[str, ...], labels: tuple[str, ...]) -> None:
@@ -64,9 +63,12 @@ class ClusterSelector:
             with suppress(ValueError):  # an earlier version has stored it as a pattern, which matches nothing
                 self._alternatives = parse_alternatives(items[0])
 
-        self._names = frozenset(() if self._alternatives else items)
         self.name_patterns = () if self._alternatives else items
         """Its names and patterns; none if it has tags."""
+        self._names = frozenset(self.name_patterns)
+        self._spelt_out_names = self._names.union(
+            *(requirement.values for requirement in self._list_requirements() if requirement.key == NAME_KEY)
+        )
         self._wildcard_patterns = tuple(filter(_WILDCARD.search, self.name_patterns))
 
     def __str__(self) -> str:
@@ -89,17 +91,26 @@ class ClusterSelector:
         )
 
     def matches(self, cluster: ClusterIdentity) -> bool:
-        return self._matches(cluster, tags_are_met=None)
+        """A former name selects a cluster as its name does. To exclude it, it must be spelt out, not only match."""
+        return self._matches(cluster, selecting=cluster.former_names, excluding=self._keep_spelt_out(cluster))
 
     def matches_for_access(self, cluster: ClusterIdentity) -> bool:
-        """Like `matches`, for whatever shows a cluster to more people: untrusted tags and former names don't count."""
+        """Like `matches`, for whatever shows a cluster to more people: what isn't trusted only counts against it."""
+        former_names = cluster.former_names
         if cluster.is_trusted:
-            return self.matches(cluster)
-        return self._matches(cluster._replace(former_names=()), tags_are_met=False)
+            return self._matches(cluster, selecting=former_names, excluding=former_names)
+        return self._matches(cluster, selecting=(), excluding=former_names, tags_are_met=False)
+
+    def matches_for_grant(self, cluster: ClusterIdentity) -> bool:
+        """Whoever renames dev-orders to prod-orders doesn't mean to leave it to those who have dev-*."""
+        by_spelt_out_names = cluster._replace(former_names=self._keep_spelt_out(cluster))
+        return self.matches_for_access(cluster) and self.matches_for_access(by_spelt_out_names)
 
     def matches_for_denial(self, cluster: ClusterIdentity) -> bool:
-        """Like `matches`, but a cluster whose tags aren't trusted may have any."""
-        return self._matches(cluster, tags_are_met=None if cluster.is_trusted else True)
+        """Like `matches`, but a cluster that isn't trusted may have any tags, and no former name excludes it."""
+        if cluster.is_trusted:
+            return self.matches(cluster)
+        return self._matches(cluster, selecting=cluster.former_names, excluding=(), tags_are_met=True)
 
     def matches_name(self, name: str) -> bool:
         """Return whether one of its names and patterns matches. Tags and labels play no part."""
@@ -109,15 +120,31 @@ class ClusterSelector:
         """Return the names of the clusters that match."""
         return [cluster.name for cluster in clusters if self.matches(cluster)]
 
-    def _matches(self, cluster: ClusterIdentity, tags_are_met: bool | None) -> bool:
-        """Unless `tags_are_met` is None, it's the result of each requirement on a tag."""
+    def _keep_spelt_out(self, cluster: ClusterIdentity) -> tuple[str, ...]:
+        """Return those of a cluster's former names that stand in the selector as they are."""
+        return tuple(filter(self._spelt_out_names.__contains__, cluster.former_names))
+
+    def _matches(
+        self,
+        cluster: ClusterIdentity,
+        *,
+        selecting: Sequence[str],
+        excluding: Sequence[str],
+        tags_are_met: bool | None = None,
+    ) -> bool:
+        """`selecting` and `excluding` are the former names that count in plain and in negated conditions.
+
+        Unless `tags_are_met` is None, it's the result of each condition on a tag.
+        """
         if self.labels and not any(fnmatchcase(cluster.label or cluster.name, label) for label in self.labels):
             return False
         if not self._alternatives:
-            return self.matches_name(cluster.name) or any(map(self.matches_name, cluster.former_names))
+            return self.matches_name(cluster.name) or any(map(self.matches_name, selecting))
 
         def is_met(requirement: Requirement) -> bool:
-            if tags_are_met is not None and requirement.key != NAME_KEY:
+            if requirement.key == NAME_KEY:
+                return requirement.is_met_by([cluster.name, *(excluding if requirement.is_negated else selecting)])
+            if tags_are_met is not None:
                 return tags_are_met
             return requirement.is_met_by(_list_values(cluster, requirement.key))
 

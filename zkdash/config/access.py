@@ -141,9 +141,7 @@ class GrantConfig:
     def covers(self, cluster: ClusterIdentity) -> bool:
         if self.role == "none":
             return self.selector.matches_for_denial(cluster)
-        # Whoever renames dev-orders to prod-orders doesn't mean to leave it to those who have dev-*.
-        named_exactly = tuple(name for name in cluster.former_names if name in self.clusters)
-        return self.selector.matches_for_access(cluster._replace(former_names=named_exactly))
+        return self.selector.matches_for_grant(cluster)
 
     def covers_name(self, cluster: str) -> bool:
         return get_selector(self.name_patterns).matches_name(cluster)

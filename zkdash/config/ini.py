@@ -60,6 +60,8 @@ class Document:
     """Why files that options name can't be used as they are now."""
     included_texts: dict[Path, str] = field(default_factory=dict, repr=False)
     previous_included_texts: Mapping[Path, str] = field(default_factory=dict, repr=False)
+    main_values: dict[str, dict[str, str]] = field(default_factory=dict, repr=False)
+    """The values as they are written in the files that weren't included."""
 
     def section(self, name: str) -> Mapping[str, str | None]:
         """Return the options that are set in a section, with their values."""
@@ -291,8 +293,16 @@ def _read_file(document: Document, variables: _Variables, path: Path, included_a
         return
 
     _FileParser(document, str(path)).parse(text)
+    if not included_at:
+        _note_main_values(document, str(path))
     if "include" in document.section("general"):
         _read_includes(document, variables, path.absolute().parent)
+
+
+def _note_main_values(document: Document, file: str) -> None:
+    for section, key in _list_options(document):
+        if document.location(section, key).file == file:
+            document.main_values.setdefault(section, {})[key] = document.values[section][key] or ""
 
 
 def _keep_emptied_file(document: Document, path: Path) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
@@ -84,11 +85,18 @@ def _describe_untrusted_tags(document: Document, selection: Selection, untrusted
 
 def _describe_renames(selection: Selection, renamed: Sequence[ClusterIdentity]) -> str:
     for cluster in renamed:
-        if not selection.selector.matches(cluster) or selection.selector.matches(cluster._replace(former_names=())):
-            continue
-        if selection.covers(cluster):
-            return f"only a former name selects {cluster.name}: add its new name before you remove former_name"
-        return (
-            f"this matches only a former name of {cluster.name}, which gives no access: add its new name if it should"
-        )
+        is_covered = selection.covers(cluster)
+        if is_covered != selection.covers(cluster._replace(former_names=())):
+            effect = "selects" if is_covered else "excludes"
+            return f"only a former name {effect} {cluster.name}: add its new name before you remove former_name"
+        if is_covered != _covers_former_name(selection, cluster):
+            effect = "selects" if is_covered else "doesn't select"
+            return f"since its rename, this {effect} {cluster.name}: check that you want that"
     return ""
+
+
+def _covers_former_name(selection: Selection, cluster: ClusterIdentity) -> bool:
+    """Return whether the section covered the cluster before its last rename, or else already names it."""
+    if re.search(rf"(?<![\w.-]){re.escape(cluster.name)}(?![\w.*-])", str(selection.selector)):
+        return selection.covers(cluster)
+    return selection.covers(cluster._replace(name=cluster.former_names[-1], former_names=()))

@@ -9,17 +9,22 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import replace
 
-from zkdash.config.access import AccessConfig
+from zkdash.common.selector_syntax import has_tag_syntax
+from zkdash.config.access import GRANT_PREFIX, AccessConfig
+from zkdash.config.cleaning import Form, clean_value
 from zkdash.config.clusters import DEFAULTS, KUBERNETES, ClusterConfig
+from zkdash.config.grammar import remove_doubtful_comments
 from zkdash.config.ini import Document
 from zkdash.config.options import SectionReader, options_of
+from zkdash.config.web import STATUS_PREFIX
+
+_KEYS_THAT_DECIDE_ACCESS = frozenset({"users", "groups", "role", "clusters", "paths", "public"})
+_HOW_TO_TRUST_INCLUDES = "To trust included files, write [access] trust_included_tags = yes in the main configuration"
 
 
 def mark_untrusted_clusters(document: Document, clusters: Iterable[ClusterConfig]) -> tuple[ClusterConfig, ...]:
     """Return the clusters, with `is_trusted` False where a source that isn't trusted may have chosen their tags."""
-    untrusted_files = {str(file) for file in document.included_texts}
-    if _is_allowed(document, "trust_included_tags", untrusted_files):
-        untrusted_files = set()
+    untrusted_files = _list_untrusted_files(document)
     if not _is_allowed(document, "trust_kubernetes_tags", untrusted_files):
         untrusted_files.add(KUBERNETES.file)
 
@@ -27,6 +32,40 @@ def mark_untrusted_clusters(document: Document, clusters: Iterable[ClusterConfig
         replace(cluster, is_trusted=untrusted_files.isdisjoint(_list_sources(document, cluster)))
         for cluster in clusters
     )
+
+
+def check_overridden_access(document: Document) -> None:
+    """Refuse an included file's change to a denial or a public page that the main configuration has by tags.
+
+    With names, released versions allowed that, so it's only a warning.
+    """
+    untrusted_files = _list_untrusted_files(document)
+    for section, settings in document.main_values.items():
+        is_denial = section.startswith(GRANT_PREFIX) and _read_word(settings.get("role", "")) == "none"
+        is_page = section.startswith(STATUS_PREFIX)
+        if not is_denial and not is_page:
+            continue
+
+        what = "a denial" if is_denial else "a status page"
+        advice = f"an included file changes {what} of the main configuration. {_HOW_TO_TRUST_INCLUDES}"
+        report = (
+            document.error
+            if has_tag_syntax(remove_doubtful_comments(settings.get("clusters", "")))
+            else document.warning
+        )
+        for key in document.section(section).keys() & _KEYS_THAT_DECIDE_ACCESS:
+            if document.location(section, key).file in untrusted_files:
+                report(section, key, advice)
+
+
+def _read_word(text: str) -> str:
+    word, _advice = clean_value(text, Form.WORD)
+    return word.lower()
+
+
+def _list_untrusted_files(document: Document) -> set[str]:
+    included_files = {str(file) for file in document.included_texts}
+    return set() if _is_allowed(document, "trust_included_tags", included_files) else included_files
 
 
 def _is_allowed(document: Document, key: str, untrusted_files: set[str]) -> bool:
@@ -55,4 +94,4 @@ def advise_on_trust(document: Document, cluster: ClusterConfig) -> str:
     is_included = document.location("access", "trust_kubernetes_tags").file in map(str, document.included_texts)
     if document.location(cluster.section) == KUBERNETES and (is_included or not trusts_kubernetes):
         return "To trust the labels in Kubernetes, write [access] trust_kubernetes_tags = yes in the main configuration"
-    return "To trust included files, write [access] trust_included_tags = yes in the main configuration"
+    return _HOW_TO_TRUST_INCLUDES

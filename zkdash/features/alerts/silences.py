@@ -274,7 +274,7 @@ class SilenceForm:
     @property
     def has_unreadable_clusters(self) -> bool:
         """Whether the matchers lack what was entered for clusters, and would therefore match all."""
-        return has_tag_syntax(self.typed["clusters"]) and not self.parse_matchers().clusters
+        return not self.parse_matchers().clusters and bool(self.typed["clusters"].strip(",; "))
 
     def to_draft(self, by: str) -> SilenceDraft | None:
         """Return the silence described by the form, or None if there are errors."""
@@ -297,7 +297,7 @@ class SilenceForm:
         """Describe the current matches of the entered filters in a sentence, or return "" without filters."""
         matchers = self.parse_matchers()
         if self.has_unreadable_clusters:
-            return self.problems["clusters"]
+            return self.problems.get("clusters", "")
         if matchers.is_empty:
             return ""
         return preview_silence(matchers, visible_to(request).clusters, request.app[ZKDASH])
@@ -371,7 +371,7 @@ def parse_json_matchers(fields: Any, errors: dict[str, str]) -> Matchers:
                 f"matchers.{name} must be a list of at most {MAX_PATTERNS} strings "
                 f"of 1 to {MAX_PATTERN_LENGTH} characters."
             )
-        elif name == "clusters" and any(map(has_tag_syntax, patterns)):
+        elif name == "clusters" and any(has_tag_syntax(item) or item.startswith("!") for item in patterns):
             patterns_by_field[name] = read_selector_field(", ".join(patterns), "matchers.clusters", errors)
         else:
             patterns_by_field[name] = tuple(dict.fromkeys(patterns))

@@ -54,12 +54,14 @@ class FrameRenderer:
         self._dashboard = dashboard
         self._cards = cards
         self._frame_cache: LRUCache[Permissions, Frame] = LRUCache(MAX_CACHE_ENTRIES)
+        self._group_summaries: LRUCache[tuple[Permissions, Grouping | None], Markup] = LRUCache(MAX_CACHE_ENTRIES)
         self._render_entry = cache_markup(MAX_CACHE_ENTRIES, fragment)
         self._announcements: deque[tuple[str, str]] = deque(maxlen=MAX_ANNOUNCEMENTS)
         """The latest changes of states, as clusters with sentences for screen readers, newest first."""
 
     def forget_frames(self) -> None:
         self._frame_cache.clear()
+        self._group_summaries.clear()
 
     def announce_state(self, card: Card) -> None:
         self._announcements.appendleft((card.cluster.name, f"{card.label}: {card.word}."))
@@ -93,6 +95,11 @@ class FrameRenderer:
 
     def summarize_groups(self, viewer: Permissions, grouping: Grouping | None) -> Markup:
         """Return a link for each value of the tag that groups many clusters, with its worst state; empty without."""
+        if (viewer, grouping) not in self._group_summaries:
+            self._group_summaries[viewer, grouping] = self._render_group_summary(viewer, grouping)
+        return self._group_summaries[viewer, grouping]
+
+    def _render_group_summary(self, viewer: Permissions, grouping: Grouping | None) -> Markup:
         grouping, groups = self._cards.group_visible(viewer, grouping)
         if not grouping.tag_key or len(groups) > MAX_GROUPS_IN_RAIL:
             return Markup()

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from zkdash.common.selector_syntax import Requirement, format_alternatives, has_tag_syntax, parse_alternatives
 from zkdash.common.selectors import get_selector, parse_selector
 from zkdash.common.tags import NAME_KEY
+from zkdash.web.core.selectors import read_selector_field
 from zkdash.web.core.visibility import Visible
 
 LEADING_WORDS = re.compile(
@@ -73,10 +74,10 @@ def parse_page_filter(text: str, visible: Visible, *, is_for_link: bool = False)
     if not has_tag_syntax(selector_text) and _SPACE_BETWEEN_NAMES.search(selector_text):
         advice = "write words before a pattern, as in prod kafka-*, and commas between several names"
         return PageFilter(words, frozenset(), error=f"Invalid selector: {advice}.")
-    try:
-        selector = get_selector(parse_selector(selector_text))
-    except ValueError as error:
-        return PageFilter(words, frozenset(), error=f"Invalid selector: {error}.")
+    problems: dict[str, str] = {}
+    selector = get_selector(read_selector_field(selector_text, "q", problems))
+    if problems:
+        return PageFilter(words, frozenset(), error=problems["q"])
 
     clusters = visible.clusters.identities()
     if is_for_link:

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 from aiohttp import web
 
+from zkdash.common.globs import unmatched
 from zkdash.common.selectors import ClusterSelector, get_selector, is_plain_name, parse_selector
 from zkdash.common.tags import ClusterIdentity
 from zkdash.web.core.query import Query
@@ -15,10 +16,16 @@ from zkdash.web.core.visibility import VisibleClusters, visible_to
 def read_selector_field(text: str, field: str, problems: dict[str, str]) -> tuple[str, ...]:
     """Return the items of a selector. If it's invalid, add the error to `problems`, and return none."""
     try:
-        return parse_selector(text)
+        items = parse_selector(text)
     except ValueError as error:
         problems[field] = f"Invalid selector: {error}."
         return ()
+
+    # Released configurations may have such items, but whoever enters one now would select more than they mean to.
+    if exclusions := [item for item in items if item.startswith("!")]:
+        problems[field] = f"Invalid selector: {unmatched(exclusions, (), 'cluster')}."
+        return ()
+    return items
 
 
 def check_tags_for_access(

@@ -89,3 +89,8 @@ def test_children_are_not_counted_where_one_may_be_denied(path, hides_a_child):
 @pytest.mark.parametrize(("text", "is_found"), [("from 10.0.0.7", True), ("fe80::1", True), ("3.9.2 at 10:30", False)])
 def test_addresses_of_clients_are_found_in_text(text, is_found):
     assert has_address(text) is is_found
+
+
+def test_operator_with_a_denied_cluster_is_not_told_to_use_the_pattern_of_their_grant():
+    permissions = permissions_of(PROD, Grant("vault", None, clusters=("vault",)))
+    assert find_reason_against_silencing(permissions, ["prod-*"]).endswith("Name each of your own clusters.")

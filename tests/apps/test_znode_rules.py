@@ -6,7 +6,7 @@ from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
-from unittest.mock import Mock
+from unittest.mock import MagicMock, Mock
 
 import pytest
 from kazoo.protocol.states import ZnodeStat
@@ -17,6 +17,7 @@ from tests.support.services.rule_desk import list_outcomes
 from zkdash.apps.model import Snapshot, Znode
 from zkdash.apps.znode_rules import ZnodeRules, _WatchedRule, evaluate_znode_rule, to_subtree
 from zkdash.common.events import Cause, Observation
+from zkdash.config.clusters import ClusterConfig
 from zkdash.config.rules import ZnodeRuleConfig, parse_znode_condition
 from zkdash.rules.engine import RuleLog
 from zkdash.rules.firing import PendingRule
@@ -102,7 +103,9 @@ async def test_changed_rule_is_no_recovery(
 ) -> None:
     monkeypatch.setattr("zkdash.apps.znode_rules.ApplicationWatcher", Mock())
     bus, log = Bus(), list[Observation]()
-    rules = ZnodeRules(bus, Mock(names=lambda: ["prod"]), Mock(), bus.rule_engine(RuleLog(log.append)))
+    clusters = MagicMock()
+    clusters.__iter__.return_value = [SimpleNamespace(config=ClusterConfig("prod"))]
+    rules = ZnodeRules(bus, clusters, Mock(), bus.rule_engine(RuleLog(log.append)))
 
     def reload(rule: ZnodeRuleConfig, *, is_connected: bool) -> None:
         bus.config = replace(bus.config, znode_rules=(rule,))

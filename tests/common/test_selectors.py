@@ -158,6 +158,8 @@ def test_patterns_that_earlier_versions_stored_still_match_nothing(items):
 def test_labels_must_match_as_well():
     assert get_selector(ALL, ("Payments*", "search")).select(FLEET) == ["pay", "search"]
     assert get_selector(("env=test",), ("Payments*",)).select(FLEET) == []
+    renamed = [each._replace(former_names=("old",)) for each in (PAY, SEARCH)]
+    assert get_selector(ALL, ("old",)).select(renamed) == ["search"]  # which has no label of its own
 
 
 @pytest.mark.parametrize(

@@ -218,15 +218,16 @@ clusters = dev-*
 
 
 @pytest.mark.parametrize(
-    ("selector", "selected_by"),
+    ("selector", "selected_by", "warning_count"),
     [
-        ("cluster!=dev-*", {"alert:x", "grant:deny"}),
-        ('cluster!~"dev-.*"', {"alert:x", "grant:deny"}),
-        ("cluster!=dev-orders", set()),
-        ("cluster=dev-orders, env=prod", {"alert:x", "grant:deny", "grant:allow", "status:x"}),
+        ("cluster!=dev-*", {"alert:x", "grant:deny"}, 2),
+        ('cluster!~"dev-.*"', {"alert:x", "grant:deny"}, 2),
+        ("cluster!=dev-orders", set(), 4),
+        ("cluster=dev-orders, env=prod", {"alert:x", "grant:deny", "grant:allow", "status:x"}, 4),
+        ("prod-*", {"alert:x", "grant:deny", "grant:allow", "status:x"}, 0),
     ],
 )
-def test_rename_never_lifts_a_denial_or_an_exclusion_from_access(configured, selector, selected_by):
+def test_rename_never_lifts_a_denial_or_an_exclusion_from_access(configured, selector, selected_by, warning_count):
     sections = (
         "[alert:x]\nurl = http://h",
         "[grant:deny]\nusers = *\nrole = none",
@@ -237,7 +238,7 @@ def test_rename_never_lifts_a_denial_or_an_exclusion_from_access(configured, sel
     config = configured(cluster + SIGN_IN + "".join(f"{section}\nclusters = {selector}\n" for section in sections))
 
     assert {section.strip("[]") for section, names in list_selected(config).items() if "prod" in names} == selected_by
-    assert len([warning for warning in config.warnings if "prod-orders" in warning]) == len(sections)
+    assert len([warning for warning in config.warnings if "only a former name" in warning]) == warning_count
 
 
 @pytest.mark.parametrize(

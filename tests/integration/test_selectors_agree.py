@@ -251,6 +251,12 @@ def test_exclusion_that_would_exclude_nothing_is_refused(root):
     assert [(answer.status, "write cluster!=pay-eu" in answer.text) for answer in answers] == [(400, True)] * 4
 
 
+def test_selector_without_items_never_means_all(root):
+    assert root.submit("/alerts/silences", clusters=";", rules="fsync", lasts="1h", reason="r").status == 400
+    assert root.create_token(";").status == 400
+    assert root.list_clusters(cluster=" ") == set()
+
+
 def test_forms_show_what_tags_match(root):
     def preview(selector):
         return unescape(root.get("/alerts/silences/preview", clusters=selector).text)

@@ -16,6 +16,7 @@ from tests.support.services.rule_desk import NAMES, SERVERS, WELL, Desk, view
 from zkdash.common import clock
 from zkdash.common.events import Cause, EventKind, Observation, Severity
 from zkdash.common.spans import DAY_MS
+from zkdash.common.tags import ClusterIdentity
 from zkdash.config.ini import read
 from zkdash.config.rules import RuleConfig, RulesConfig, default_rule_settings, parse, read_rules, rule_options
 from zkdash.ensemble.failures import ProvenOutage
@@ -36,7 +37,7 @@ def rules_of(path: Path, text: str, *clusters: str) -> tuple[RulesConfig, list[s
     path = path / "zkdash.conf"
     path.write_text(text)
     document = read([path], {})
-    return read_rules(document, clusters), [str(one) for one in document.errors]
+    return read_rules(document, list(map(ClusterIdentity, clusters)), clusters), [str(one) for one in document.errors]
 
 
 @pytest.mark.slow

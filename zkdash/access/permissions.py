@@ -524,15 +524,12 @@ def find_reason_against_silencing(permissions: Permissions, clusters: Collection
     refused = [pattern for pattern in patterns if not permissions.has_role(pattern, Role.OPERATOR)]
     if not refused:
         return ""
-    without_denials = Permissions(
-        frozenset(each for each in permissions.grants if not each.is_denial), permissions.ceiling
-    )
+
+    advice = "Name your own clusters, or use the same patterns as your grants."
+    without_denials = replace(permissions, grants=frozenset(each for each in permissions.grants if not each.is_denial))
     if not is_plain_name(refused[0]) and without_denials.has_role(refused[0], Role.OPERATOR):
-        return f"“{refused[0]}” may match clusters that you don't operate. Name each of your own clusters."
-    return (
-        f"“{refused[0]}” may match clusters that you don't operate. Name your own clusters, or use the same patterns "
-        "as your grants."
-    )
+        advice = "Name each of your own clusters."  # with a denial, even the pattern of a grant is refused
+    return f"“{refused[0]}” may match clusters that you don't operate. {advice}"
 
 
 def may_read_text(permissions: Permissions, clusters: Collection[str], text: str) -> bool:

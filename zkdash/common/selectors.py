@@ -120,9 +120,12 @@ class ClusterSelector:
         """Return the names of the clusters that match."""
         return [cluster.name for cluster in clusters if self.matches(cluster)]
 
+    def spells_out(self, name: str) -> bool:
+        """Return whether a cluster's name stands in the selector as it is."""
+        return name in self._spelt_out_names
+
     def _keep_spelt_out(self, cluster: ClusterIdentity) -> tuple[str, ...]:
-        """Return those of a cluster's former names that stand in the selector as they are."""
-        return tuple(filter(self._spelt_out_names.__contains__, cluster.former_names))
+        return tuple(filter(self.spells_out, cluster.former_names))
 
     def _matches(
         self,
@@ -136,7 +139,7 @@ class ClusterSelector:
 
         Unless `tags_are_met` is None, it's the result of each condition on a tag.
         """
-        if self.labels and not any(fnmatchcase(cluster.label or cluster.name, label) for label in self.labels):
+        if self.labels and not self._matches_label(cluster):
             return False
         if not self._alternatives:
             return self.matches_name(cluster.name) or any(map(self.matches_name, selecting))
@@ -149,6 +152,11 @@ class ClusterSelector:
             return requirement.is_met_by(_list_values(cluster, requirement.key))
 
         return any(all(map(is_met, requirements)) for requirements in self._alternatives)
+
+    def _matches_label(self, cluster: ClusterIdentity) -> bool:
+        """Without a label of its own, a cluster's names count as labels."""
+        labels = _list_values(cluster, NAME_KEY) if cluster.label in ("", cluster.name) else [cluster.label]
+        return any(fnmatchcase(label, pattern) for label in labels for pattern in self.labels)
 
     def includes(self, item: str) -> bool:
         """Return whether its items certainly match every current and future cluster that another item can match."""

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
@@ -89,14 +88,7 @@ def _describe_renames(selection: Selection, renamed: Sequence[ClusterIdentity]) 
         if is_covered != selection.covers(cluster._replace(former_names=())):
             effect = "selects" if is_covered else "excludes"
             return f"only a former name {effect} {cluster.name}: add its new name before you remove former_name"
-        if is_covered != _covers_former_name(selection, cluster):
-            effect = "selects" if is_covered else "doesn't select"
-            return f"since its rename, this {effect} {cluster.name}: check that you want that"
+        had_it = selection.covers(cluster._replace(name=cluster.former_names[-1], former_names=()))
+        if had_it and not is_covered and not selection.selector.spells_out(cluster.name):
+            return f"since its rename, this doesn't select {cluster.name}: add its new name if it should"
     return ""
-
-
-def _covers_former_name(selection: Selection, cluster: ClusterIdentity) -> bool:
-    """Return whether the section covered the cluster before its last rename, or else already names it."""
-    if re.search(rf"(?<![\w.-]){re.escape(cluster.name)}(?![\w.*-])", str(selection.selector)):
-        return selection.covers(cluster)
-    return selection.covers(cluster._replace(name=cluster.former_names[-1], former_names=()))

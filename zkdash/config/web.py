@@ -86,12 +86,6 @@ class WebConfig:
     listen: tuple[tuple[str, int], ...] = option("listen", "127.0.0.1:2180", parse_listen)
     """Where to listen: HOST:PORT, [IPV6]:PORT, asab's ADDRESS PORT, or only PORT for 127.0.0.1; separate several by
     commas or lines. Port 0 takes a free one. With ssl after it, an address serves HTTPS: 0.0.0.0:2180 ssl."""
-    cert: Path | None = option("cert", "", readable_file)
-    """For ssl: a PEM file with the certificate and its chain, relative to this file. It's reloaded when it changes."""
-    key: Path | None = option("key", "", readable_file)
-    """A PEM file with the certificate's private key. Empty: it's in cert."""
-    key_password: str = option("key_password", "", str, secret=True)
-    """The key's passphrase, if it has one."""
     hosts: tuple[str, ...] = option("hosts", "", values.host_names)
     """Host names and addresses, without a port, that browsers use to reach zkdash, separated by commas. The host of
     public_url is always included. Other names are refused, so that no website can read zkdash under a name of its own
@@ -123,6 +117,12 @@ class WebConfig:
     znode links to it. {cluster} stands for the cluster's name, {path} for the whole path of the znode."""
     components: bool = option("components", "no", yes_no)
     """Show /components, which lists all components of the pages in all states: yes or no."""
+    cert: Path | None = option("cert", "", readable_file)
+    """For ssl: a PEM file with the certificate and its chain, relative to this file. It's reloaded when it changes."""
+    key: Path | None = option("key", "", readable_file)
+    """A PEM file with the certificate's private key. Empty: it's in cert."""
+    key_password: str = option("key_password", "", str, secret=True)
+    """The key's passphrase, if it has one."""
     release_table: Releases | None = field(default=None, compare=False, repr=False)
     """The last valid content of `releases`."""
     is_base_path_optional: bool = False

@@ -118,7 +118,7 @@ async def test_invalid_parameter_is_named_with_allowed_values(site: Site) -> Non
         ("/events?state=UP", "The parameter state can't be “UP”. Allowed: CONNECTED, SUSPENDED, LOST."),
         ("/events?limit=1&limit=2", "limit is given 2 times, but is allowed only once."),
         ("/events?sort=id", "Unknown parameter “sort”. Allowed: cluster, state, after, before, limit."),
-        ("/clusters?x=1", "Unknown parameter “x”. This endpoint takes no parameters."),
+        ("/alert-routes?x=1", "Unknown parameter “x”. This endpoint takes no parameters."),
         ("/incidents?open=yes", "The parameter open can't be “yes”. Allowed: 0 and 1."),
         ("/deliveries?incident=x", "The parameter incident can't be “x”"),
         ("/events?cluster=%FF", "A parameter isn't valid UTF-8."),

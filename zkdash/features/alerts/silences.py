@@ -274,7 +274,7 @@ class SilenceForm:
     @property
     def has_unreadable_clusters(self) -> bool:
         """Whether the matchers lack what was entered for clusters, and would therefore match all."""
-        return not self.parse_matchers().clusters and bool(self.typed["clusters"].strip(",; "))
+        return not self.parse_matchers().clusters and bool(self.typed["clusters"].strip(", "))
 
     def to_draft(self, by: str) -> SilenceDraft | None:
         """Return the silence described by the form, or None if there are errors."""

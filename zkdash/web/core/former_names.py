@@ -10,6 +10,7 @@ from aiohttp.typedefs import Handler
 from yarl import URL
 
 from zkdash.access.permissions import RequiredRole
+from zkdash.common.selector_syntax import has_tag_syntax
 from zkdash.web.core.permissions import get_required_role
 from zkdash.web.core.urls import path_without_base
 from zkdash.web.core.visibility import visible_to
@@ -31,10 +32,12 @@ def rename_clusters_in_url(url: URL, rename: Callable[[str], str]) -> URL:
     def rename_match(match: re.Match[str]) -> str:
         return rename(match[0])
 
-    parameters = [
-        (key, _NAMES_BY_PARAMETER[key].sub(rename_match, value) if key in _NAMES_BY_PARAMETER else value)
-        for key, value in url.query.items()
-    ]
+    def rename_in_value(key: str, value: str) -> str:
+        if key not in _NAMES_BY_PARAMETER or has_tag_syntax(value.partition(":")[0]):
+            return value  # in a selector with tags, the same word may be a tag's value
+        return _NAMES_BY_PARAMETER[key].sub(rename_match, value)
+
+    parameters = [(key, rename_in_value(key, value)) for key, value in url.query.items()]
     if parameters != list(url.query.items()):
         url = url.with_query(parameters)
     path = _NAME_IN_PATH.sub(rename_match, url.raw_path, count=1)

@@ -21,6 +21,8 @@ def read_selector_field(text: str, field: str, problems: dict[str, str]) -> tupl
         problems[field] = f"Invalid selector: {error}."
         return ()
 
+    if not items and text.replace(",", " ").strip():  # to many fields, none means all
+        problems[field] = "Invalid selector: write names, patterns or tags."
     # Released configurations may have such items, but whoever enters one now would select more than they mean to.
     if exclusions := [item for item in items if item.startswith("!")]:
         problems[field] = f"Invalid selector: {unmatched(exclusions, (), 'cluster')}."

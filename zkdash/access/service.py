@@ -386,6 +386,16 @@ class AccessService(Service):
             await self.update_groups(name, "proxy", groups)
         return Person(self.permissions(name, groups), name, groups, "proxy")
 
+    async def confirm_with_provider(self, person: Person) -> Person | None:
+        """Return a person with their current permissions; None if their session has ended.
+
+        Call it before creating anything that outlasts a session.
+        """
+        if person.via != "oidc":
+            return person
+        session = self.sessions.get(person.session)
+        return None if session is None else self.get_session_owner(session)
+
     async def update_groups(self, user: str, via: str, groups: tuple[str, ...]) -> None:
         """Update the groups in somebody's sessions, tokens and share links."""
         sessions_and_tokens: list[Session | Token] = [

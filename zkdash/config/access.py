@@ -64,6 +64,16 @@ def _parse_issuer(text: str) -> str:
     return url
 
 
+def _parse_sign_out_url(text: str) -> str:
+    is_path = re.fullmatch(r"/(?![/\\])[!-~]*", text) is not None
+    if not text or is_path:
+        return text
+    try:
+        return values.http_url(text)
+    except ValueError:
+        raise ValueError("write a path such as /oauth2/sign_out, or an https:// URL, without spaces") from None
+
+
 def _parse_scopes(text: str) -> str:
     return " ".join(dict.fromkeys(["openid", *values.words(text)]))
 
@@ -214,6 +224,9 @@ class AccessConfig:
     nothing public, and every denial by tags covers their clusters. Only the main configuration can set this."""
     trusts_kubernetes_tags: bool = option("trust_kubernetes_tags", "no", yes_no)
     """The same for the tags that come from labels in Kubernetes."""
+    sign_out_url: str = option("sign_out_url", "", _parse_sign_out_url, form=Form.WORD)
+    """With sign_in = proxy: the path or URL at which the proxy signs users out, such as /oauth2/sign_out. Without it,
+    they can't sign out in zkdash."""
 
     @property
     def uses_groups(self) -> bool:

@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from fnmatch import fnmatchcase
 from functools import lru_cache
 
+from zkdash.access.policies import MEMBER, ReaderPolicy
 from zkdash.common.moments import is_moment, is_moment_without_cluster, to_cluster_name
 from zkdash.common.paths import is_within
 from zkdash.common.selectors import get_selector, is_plain_name
@@ -119,7 +120,7 @@ def restrict_to_scope(permissions: Permissions, scope: Scope) -> Permissions:
     team_view = permissions.team_view
     if team_view is not None and scope.clusters:
         team_view = replace(team_view, clusters=team_view.clusters.intersection(scope.clusters))
-    return Permissions(frozenset(grants), permissions.ceiling, team_view=team_view).capped_at(Role.VIEWER)
+    return Permissions(frozenset(grants), Role.VIEWER, team_view=team_view, policy=permissions.policy)
 
 
 def restrict_to_clusters(permissions: Permissions, clusters: Collection[str]) -> Permissions:
@@ -127,7 +128,7 @@ def restrict_to_clusters(permissions: Permissions, clusters: Collection[str]) ->
     if clusters:
         return restrict_to_scope(permissions, Scope(tuple(clusters)))
     team_view = permissions.team_view and replace(permissions.team_view, clusters=frozenset())
-    return Permissions(team_view=team_view)
+    return Permissions(team_view=team_view, policy=permissions.policy)
 
 
 @dataclass(frozen=True, slots=True)
@@ -260,6 +261,7 @@ class Permissions:
     ceiling: Role = Role.ADMIN
     masking: str = ""
     team_view: TeamViewAccess | None = None
+    policy: ReaderPolicy = MEMBER
 
     def role(self, cluster: str, path: str = "/") -> Role | None:
         """Return the person's role on this znode, or None if they have no access.
@@ -391,11 +393,11 @@ class Permissions:
         if self.ceiling < role:
             return NO_PERMISSIONS
         grants = frozenset(grant for grant in self.grants if grant.is_denial or grant.gives_at_least(role))
-        return Permissions(grants, team_view=self.team_view)
+        return Permissions(grants, team_view=self.team_view, policy=self.policy)
 
     def capped_at(self, ceiling: Role) -> Permissions:
         """Return these permissions, capped at the given role."""
-        return Permissions(self.grants, min(ceiling, self.ceiling), team_view=self.team_view)
+        return Permissions(self.grants, min(ceiling, self.ceiling), team_view=self.team_view, policy=self.policy)
 
     @property
     def unmasks_some(self) -> bool:
@@ -410,7 +412,7 @@ class Permissions:
         """Return these permissions, limited to the clusters with these names."""
         narrowed = (grant.narrow_to(clusters) for grant in self.grants)
         grants = {grant for grant in narrowed if grant.clusters}
-        return Permissions(frozenset(grants), self.ceiling, team_view=self.team_view)
+        return Permissions(frozenset(grants), self.ceiling, team_view=self.team_view, policy=self.policy)
 
     def paths(self, cluster: str) -> set[str]:
         """Return the paths in the grants for this cluster."""
@@ -463,7 +465,7 @@ def _reduce_to_viewing(permissions: Permissions, masking: str) -> Permissions:
     for grant in permissions.grants:
         role = None if grant.is_denial else Role.VIEWER
         grants.add(replace(grant, name="", role=role, users=(), groups=(), legacy_paths=frozenset()))
-    return Permissions(frozenset(grants), masking=masking, team_view=permissions.team_view)
+    return Permissions(frozenset(grants), masking=masking, team_view=permissions.team_view, policy=permissions.policy)
 
 
 NO_PERMISSIONS = Permissions()

@@ -15,6 +15,7 @@ import orjson
 
 from zkdash.access.passwords import hash_password
 from zkdash.access.permissions import NO_PERMISSIONS, Grant, Permissions, Person, Role, sees_no_less
+from zkdash.access.policies import CURRENT_EDITION
 from zkdash.access.saver import RevocationNotSaved, Saver
 from zkdash.access.sessions import hash_secret, new_secret
 from zkdash.common import released_texts
@@ -31,8 +32,6 @@ MAX_VIEWS_LISTED = 500
 MAX_VIEWS_PER_OWNER = 200
 """The maximum number of saved views per person, and for the team."""
 MAX_LINKS_LISTED = 500
-CURRENT_EDITION = 2
-"""Increase it when a shared page starts to show more, because existing links must not. Versions up to 1.2 made 1."""
 REVOKED_BY_UPGRADE = "zkdash"
 """The value of `revoked_by` in the links that the upgrade to 1.0.0 revoked."""
 URL_WITH_ZNODE_DATA = re.compile(r"/clusters/[^/]+/(znodes|changes|restore)|/(search|compare)")

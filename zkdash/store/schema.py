@@ -484,7 +484,7 @@ shares = _table_with_ids(
     Column("title_follows_outage", Boolean),  # null in rows of versions up to 1.1
     Column("team_scope", Text),  # JSON: the clusters and paths of a team view; null for other links
     Column("is_preview", Boolean, nullable=False, server_default=sa.false()),
-    Column("edition", Integer, nullable=False, server_default="1"),  # see CURRENT_EDITION in access/sharing.py
+    Column("edition", Integer, nullable=False, server_default="1"),  # see access/policies.py
 )
 sessions = Table(
     "sessions",

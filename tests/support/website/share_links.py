@@ -7,8 +7,8 @@ import re
 from sqlalchemy import update
 
 from tests.support.website.site import Site
+from zkdash.access.policies import FIRST_EDITION
 from zkdash.store.schema import shares
-from zkdash.web.core.editions import FIRST_EDITION
 
 LINK = re.compile(r'value="http://[^"]*(/s/[A-Za-z0-9_-]{43})"')
 

@@ -29,11 +29,11 @@ from zkdash.web.components.chronology import list_alert_entries
 from zkdash.web.components.open_alerts import build_acknowledgement_filter
 from zkdash.web.core import ZKDASH, forms
 from zkdash.web.core.audit import write_audit_entry
-from zkdash.web.core.editions import is_for_first_edition_link
 from zkdash.web.core.failures import read_or_none
 from zkdash.web.core.forms import MAX_NOTE_LENGTH, find_form_page_url, read_form, read_text_field, submit_action
 from zkdash.web.core.permissions import (
     get_permissions,
+    get_policy,
     is_for_share_link,
     require_operator,
     require_person,
@@ -71,7 +71,7 @@ async def _render_page(
     are out of date then.
     """
     visible = visible_to(request)
-    if not is_for_first_edition_link(request) and not visible.events.lacks_recent:
+    if get_policy(request).details and not visible.events.lacks_recent:
         outage = await read_or_none(request.app[ZKDASH], visible.outages.find_of_incident(incident))
         if outage is not None and is_for_share_link(request):  # the incident may be about other clusters, too
             return await render_outage_page(request, outage, event_id=incident.opened_event_id)

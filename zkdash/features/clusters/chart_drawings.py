@@ -11,9 +11,8 @@ from zkdash.features.clusters.chart_data import ChartKind, ChartSeries, Point, r
 from zkdash.features.clusters.chart_marks import ClusterLanes
 from zkdash.web.components.sparkline import to_svg_path
 from zkdash.web.core import ZKDASH
-from zkdash.web.core.editions import is_for_first_edition_link
 from zkdash.web.core.formatting import format_value
-from zkdash.web.core.permissions import is_for_share_link
+from zkdash.web.core.permissions import get_policy, is_for_share_link
 from zkdash.znodes.reader import ClusterReader
 
 MAX_POINTS = 120
@@ -49,7 +48,7 @@ async def draw_for_share_link(
     lanes: ClusterLanes,
 ) -> dict[str, Drawing] | None:
     """Return the charts with data by metric; None unless a share link may show them. Raises StoreUnavailable."""
-    if not is_for_share_link(request) or is_for_first_edition_link(request):
+    if not is_for_share_link(request) or not get_policy(request).details:
         return None
 
     # Shorter intervals than between two samples would look like gaps.

@@ -11,7 +11,7 @@ from aiohttp import web
 from kazoo.exceptions import NoAuthError, NoNodeError
 from yarl import URL
 
-from zkdash.access.permissions import Person, Role, covers, restrict_to_scope
+from zkdash.access.permissions import Person, Role, covers
 from zkdash.access.sharing import NewShareLink, TeamScope
 from zkdash.common.clock import now_ms
 from zkdash.common.selector_syntax import has_tag_syntax
@@ -286,7 +286,7 @@ def _restrict_to_page(creator: Person, page: SharedPage) -> Person:
     operator_permissions = creator.permissions.at_least(Role.OPERATOR)
     if not covers(operator_permissions, page.scope):
         raise NotShared("This requires the operator role on every cluster on this page.")
-    return Person(restrict_to_scope(operator_permissions, page.scope), creator.name, creator.groups, via="share")
+    return Person(page.restrict(operator_permissions), creator.name, creator.groups, via="share")
 
 
 async def _require_content(page: SharedPage, viewer: Person, *, max_retries: int) -> str:

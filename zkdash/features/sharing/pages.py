@@ -10,15 +10,23 @@ from datetime import UTC, datetime
 from aiohttp import web
 from markupsafe import Markup
 
-from zkdash.access.permissions import NO_PERMISSIONS, Decision, Person, RequiredRole, Scope, decide, restrict_to_scope
-from zkdash.access.sharing import CURRENT_EDITION
+from zkdash.access.permissions import (
+    Decision,
+    Permissions,
+    Person,
+    RequiredRole,
+    Scope,
+    decide,
+    restrict_to_clusters,
+    restrict_to_scope,
+)
+from zkdash.access.policies import CURRENT_EDITION, ReaderPolicy, choose_link_policy
 from zkdash.common.moments import is_moment
 from zkdash.features.sharing.sanitizing import sanitize
 from zkdash.features.timeline.outage_page.lookup import EVENT_ROUTE, OUTAGE_ROUTE, require_outage
 from zkdash.store.errors import StoreUnavailable
 from zkdash.web.components.outage import format_heading
 from zkdash.web.core import CLUSTER_FILTERS, SHARE_MODES, ZKDASH, ShareMode, menus
-from zkdash.web.core.editions import LINK_EDITION
 from zkdash.web.core.elements import pause_collecting
 from zkdash.web.core.page_address import MAX_PAGE_URL_LENGTH, PageAddress
 from zkdash.web.core.permissions import PERSON, get_route
@@ -44,6 +52,11 @@ class SharedPage:
     route: str
     scope: Scope
     can_be_live: bool
+    policy: ReaderPolicy
+
+    def restrict(self, permissions: Permissions) -> Permissions:
+        """Return the permissions of a link's readers, given those of its creator."""
+        return replace(restrict_to_scope(permissions, self.scope), policy=self.policy)
 
 
 async def find_shared_page(request: web.Request, page_url: str, edition: int = CURRENT_EDITION) -> SharedPage:
@@ -59,7 +72,6 @@ async def find_shared_page(request: web.Request, page_url: str, edition: int = C
     sharing_mode = request.app[SHARE_MODES].get(route)
     if page_request.match_info.http_exception is not None or sharing_mode is None:
         raise NotShared("This page can't be shared.")
-    page_request[LINK_EDITION] = edition
 
     try:
         scope = find_scope(page_request, sharing_mode)
@@ -67,7 +79,8 @@ async def find_shared_page(request: web.Request, page_url: str, edition: int = C
         raise NotShared(str(error)) from None
     if any(is_moment(name) for name in scope.clusters):
         raise NotShared("A point in time can't be shared outside the team. Send its URL to users who can sign in.")
-    return SharedPage(request=page_request, route=route, scope=scope, can_be_live=sharing_mode is ShareMode.LIVE_PAGE)
+    policy = choose_link_policy(edition)
+    return SharedPage(page_request, route, scope, can_be_live=sharing_mode is ShareMode.LIVE_PAGE, policy=policy)
 
 
 def find_scope(request: web.Request, sharing_mode: ShareMode) -> Scope:
@@ -153,9 +166,7 @@ def restrict_to_filter(page: SharedPage, person: Person) -> Person:
     clusters = find_filtered_clusters(page, person)
     if clusters is None:
         return person
-    if not clusters:  # an empty scope would mean all clusters
-        return replace(person, permissions=NO_PERMISSIONS)
-    return replace(person, permissions=restrict_to_scope(person.permissions, Scope(tuple(clusters))))
+    return replace(person, permissions=restrict_to_clusters(person.permissions, clusters))
 
 
 async def render_content(page: SharedPage, person: Person, *, max_retries: int = 0) -> Markup:

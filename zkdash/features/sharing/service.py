@@ -14,7 +14,7 @@ from aiohttp import web
 from kazoo.exceptions import NoAuthError, NoNodeError
 from markupsafe import Markup
 
-from zkdash.access.permissions import Person, Role, covers, restrict_to_scope
+from zkdash.access.permissions import Person, Role, covers
 from zkdash.access.sharing import ShareLink, ShareLinks
 from zkdash.access.throttle import GuessThrottle
 from zkdash.access.topics import ACCESS_CHANGED
@@ -107,7 +107,7 @@ class Sharing(SitePart):
         if not covers(operator_permissions, page.scope, share.clusters):
             raise NotShared
 
-        page_permissions = restrict_to_scope(operator_permissions, page.scope)
+        page_permissions = page.restrict(operator_permissions)
         creator = Person(page_permissions, share.made_by, share.groups, via="share", session=f"share {share.id}")
         return LinkAccess(page, creator)
 

@@ -16,9 +16,8 @@ from zkdash.store.deliveries import DeliveryFilter
 from zkdash.store.errors import StoreUnavailable
 from zkdash.timeline.events import SESSIONS_SUBJECT, Event
 from zkdash.timeline.wording import format_event_title
-from zkdash.web.core.editions import is_for_first_edition_link
 from zkdash.web.core.elements import is_live_update
-from zkdash.web.core.permissions import is_for_share_link
+from zkdash.web.core.permissions import get_policy, is_for_share_link
 from zkdash.web.core.query import check_for_unknown_parameters, parse_id
 from zkdash.web.core.rendering import render
 from zkdash.web.core.urls import url_for_incident
@@ -33,7 +32,7 @@ MAX_DELIVERIES_SHOWN = 200
 
 async def show_event(request: web.Request) -> web.Response:
     """GET /timeline/events/{id}. A share link of the first edition shows only the event."""
-    if is_for_first_edition_link(request):
+    if not get_policy(request).details:
         return await _render_event_page(request, await require_event(request))
 
     event = await _require_event_or_redirect(request)
@@ -46,7 +45,7 @@ async def show_event(request: web.Request) -> web.Response:
 async def show_story(request: web.Request) -> web.Response:
     """GET /timeline/events/{id}/story"""
     check_for_unknown_parameters(request, allowed=("ask", "show"))  # links of earlier versions have `ask`
-    if visible_to(request).outages.is_incomplete and not is_for_first_edition_link(request):
+    if visible_to(request).outages.is_incomplete and get_policy(request).details:
         return await show_event(request)
     return await render_outage_page(request, await require_outage(request))
 

@@ -32,10 +32,9 @@ from zkdash.features.znodes.watched import WATCHED_ZNODES, ZnodeNotice, ZnodeSna
 from zkdash.web.components.applications import render_znode_purpose
 from zkdash.web.core import CHILDREN, SERVER_QUERIES, ZKDASH, urls
 from zkdash.web.core.audit import authorize_unmasking
-from zkdash.web.core.editions import is_for_first_edition_link
 from zkdash.web.core.elements import is_live_update, mark_outdated, render_again
 from zkdash.web.core.failures import Failure, to_failure
-from zkdash.web.core.permissions import is_for_share_link
+from zkdash.web.core.permissions import get_policy, is_for_share_link
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import is_partial, render
 from zkdash.web.core.team_view import current_team_view
@@ -176,7 +175,7 @@ def build_heading_context(
         "commands": commands(cluster.connection_string, server_path, znode_stat.version),
         "version": znode_stat.version,
         "is_shared": is_for_share_link(request),
-        "shows_whole_values": is_for_share_link(request) and not is_for_first_edition_link(request),
+        "shows_whole_values": is_for_share_link(request) and get_policy(request).details,
         "editor": build_editor_url(dashboard.config.web.editor, cluster.name, server_path),
     }
 

@@ -8,6 +8,7 @@ from aiohttp import web
 from aiohttp.typedefs import Handler
 
 from zkdash.access.permissions import NO_PERMISSIONS, Decision, Permissions, Person, RequiredRole, Role, decide
+from zkdash.access.policies import ReaderPolicy
 from zkdash.common.log import NOTICE, get_logger
 from zkdash.web.core import REQUIRED_ROLES, ZKDASH
 from zkdash.web.core.urls import get_base_path, path_without_base, site_url_for, url_for, with_query
@@ -112,6 +113,11 @@ def get_permissions(request: web.Request) -> Permissions:
     """Return the permissions of the user who sent the request; NO_PERMISSIONS if unknown."""
     person = current_person(request)
     return NO_PERMISSIONS if person is None else person.permissions
+
+
+def get_policy(request: web.Request) -> ReaderPolicy:
+    """Return what the sender of the request sees besides clusters and znodes."""
+    return get_permissions(request).policy
 
 
 def is_for_share_link(request: web.Request) -> bool:

@@ -39,8 +39,7 @@ from zkdash.web.components.applications import find_application, summarize_probl
 from zkdash.web.components.outage import choose_outage_symbol, format_heading, is_named_with_duration, name_excuse
 from zkdash.web.core import ZKDASH, Live, forms
 from zkdash.web.core.audit import write_audit_entry
-from zkdash.web.core.editions import is_for_first_edition_link
-from zkdash.web.core.permissions import get_route, is_for_share_link, require_operator, require_person
+from zkdash.web.core.permissions import get_policy, get_route, is_for_share_link, require_operator, require_person
 from zkdash.web.core.query import check_for_unknown_parameters
 from zkdash.web.core.rendering import fragment, render
 from zkdash.web.core.time_range import TimelineQuery
@@ -128,7 +127,7 @@ async def render_outage_page(
 def _determine_audience(request: web.Request) -> Audience:
     if not is_for_share_link(request):
         return Audience.TEAM
-    if is_for_first_edition_link(request) and get_route(request) != OUTAGE_ROUTE:
+    if not get_policy(request).details and get_route(request) != OUTAGE_ROUTE:
         return Audience.STORY_LINK
     return Audience.LINK
 

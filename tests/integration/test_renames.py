@@ -83,6 +83,12 @@ def recover(dash, proxy, pager, name):
     dash.wait_for(lambda: list_actions(pager)[-1][0] == "resolve", 30, "the recovery")
 
 
+def wait_for_single_outage(dash):
+    """A record that began after the rename is joined with the earlier one when its evidence is reviewed."""
+    dash.wait_for(lambda: len(dash.api("/outages")["outages"]) == 1, 30, "a single record")
+    return dash.api("/outages")["outages"][0]
+
+
 def list_feed_ids(dash):
     return re.findall(r"<id>(.*?)</id>", dash.get("/status/house/feed.atom").text)
 
@@ -163,8 +169,25 @@ def test_forgotten_line_is_suggested_and_can_be_added_during_the_outage(zkdash, 
     assert sorted(action for action, _ in list_actions(pager)) == ["resolve", "resolve", "trigger", "trigger"]
     assert set({key: action for action, key in list_actions(pager)}.values()) == {"resolve"}
     dash.wait_for(lambda: all(each["ended_at"] for each in dash.api("/outages")["outages"]), 0, "the outages to end")
-    (outage,) = dash.api("/outages")["outages"]
+    outage = wait_for_single_outage(dash)
     assert (outage["cluster"], outage["started_at"] <= first_record["started_at"]) == ("new", True)
+
+
+@pytest.mark.parametrize("store_url", ["sqlite"], indirect=True)
+def test_line_that_is_added_before_the_new_name_has_a_record_leaves_one_outage(zkdash, configure, proxy, pager):
+    dash = zkdash(config=configure("old")).start()
+    dash.wait_state("old", "CONNECTED")
+    cause_outage(dash, proxy, pager)
+    (first_record,) = dash.wait_for(lambda: dash.api("/outages")["outages"], 0, "its record")
+
+    reload(dash, configure("new"), moves=False)
+    dash.wait_for(lambda: "former_name = old" in dash.log, 0, "the suggestion")
+    reload(dash, configure("new", "old"))
+    dash.wait_for(lambda: any(not each["ended_at"] for each in dash.api("/outages")["outages"]), 30, "the new record")
+
+    outage = wait_for_single_outage(dash)
+    assert (outage["cluster"], outage["ended_at"]) == ("new", None)
+    assert outage["started_at"] <= first_record["started_at"]
 
 
 @pytest.mark.parametrize("store_url", ["postgresql"], indirect=True)

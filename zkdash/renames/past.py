@@ -76,7 +76,9 @@ class PastMover:
             outdated_name = rename.former_name if rename.is_late else rename.name
             await queries.stop_watching(connection, outdated_name, rename.at, revision)
             if rename.is_late:
-                await queries.join_interrupted_records(connection, rename.former_name, rename.name, revision)
+                await outage_rows.join_interrupted_records(
+                    connection, rename.former_name, revision, cluster=rename.name
+                )
             await queries.move_watch_periods(connection, rename.former_name, rename.name)
 
         ids = [row["id"] for row in await outage_rows.find_ongoing(connection)]

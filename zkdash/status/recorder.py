@@ -318,6 +318,9 @@ class OutageRecorder(Service):
                     if outage.started_at < row["started_at"] and not outage.is_own_fault:
                         backdated = ClusterPeriod(outage.cluster, outage.started_at, row["started_at"])
                         await outage_rows.delete_disconnects_inside(connection, backdated)
+                        await outage_rows.join_interrupted_records(
+                            connection, outage.cluster, progress.revision, id=outage.id
+                        )
             await self._announce(progress)
         return len(rows) == _REVIEWS_PER_STEP
 

@@ -7,7 +7,22 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
-from sqlalchemy import ColumnElement, Select, and_, case, delete, false, func, literal_column, or_, select, union_all
+from sqlalchemy import (
+    ColumnElement,
+    Select,
+    Text,
+    and_,
+    case,
+    cast,
+    delete,
+    false,
+    func,
+    literal_column,
+    or_,
+    select,
+    union_all,
+    update,
+)
 
 from zkdash.store.periods import ClusterPeriod, find_overlapping
 from zkdash.store.queries import (
@@ -29,6 +44,7 @@ from zkdash.store.schema import (
     outage_progress,
     outages,
     runs,
+    shares,
     watch_periods,
 )
 
@@ -59,6 +75,8 @@ MEASURED_KINDS = (*OUTAGE_KINDS, OutageKind.PLANNED, OutageKind.NOT_AN_OUTAGE)
 """The kinds in which zkdash has measured an impact on clients, whatever they count as."""
 
 _MAX_SEPARATE_CLUSTERS = 50
+_MAX_INTERRUPTION_MS = 5_000
+"""A reload stops watching one name, and starts watching another, within this time."""
 _HAS_IMPACT = outages.c.impact != "none"
 _IS_ABOUT_ZOOKEEPER = outages.c.impact.in_(("unavailable", "no-writes"))
 _IS_MEASURED = _HAS_IMPACT & ~outages.c.is_own_fault
@@ -307,6 +325,33 @@ async def delete_disconnects_inside(connection: Connection, period: ClusterPerio
     await connection.execute(
         delete(outages).where(outages.c.cluster == period.cluster, is_inside, ~_HAS_IMPACT, ~has_note)
     )
+
+
+async def join_interrupted_records(connection: Connection, name: str, revision: int, **later_values: object) -> None:
+    """Where watching a name ended in an outage, and a later record covers the rest, keep only that one, extended.
+
+    `later_values` select the later records. A record stays if it has a note, a mark or a link.
+    """
+    former, later = outages.alias("former"), outages.alias("later")
+    is_referred_to = or_(
+        select(outage_notes).where(outage_notes.c.outage_id == former.c.id).exists(),
+        select(shares).where(shares.c.address.contains("/outages/" + cast(former.c.id, Text))).exists(),
+    )
+    pairs = select(former.c.id, former.c.started_at, later.c.id, later.c.started_at).where(
+        former.c.cluster == name,
+        former.c.is_unwatched,
+        former.c.marked_at.is_(None),
+        ~is_referred_to,
+        *(later.c[column] == value for column, value in later_values.items()),
+        later.c.id > former.c.id,
+        later.c.started_at <= former.c.ended_at + _MAX_INTERRUPTION_MS,
+        or_(later.c.ended_at.is_(None), later.c.ended_at >= former.c.ended_at),
+        *(former.c[column] == later.c[column] for column in ("impact", "is_own_fault", "is_planned", "subject")),
+    )
+    for former_id, former_start, later_id, later_start in (await connection.execute(pairs)).all():
+        extension = {"started_at": min(former_start, later_start), "revision": revision}
+        await connection.execute(update(outages).filter_by(id=later_id).values(**extension))
+        await connection.execute(delete(outages).filter_by(id=former_id))
 
 
 async def find_changed_clusters(connection: Connection, after_revision: int) -> set[str]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Sequence
 from typing import Any, NamedTuple
 
-from sqlalchemy import Column, ColumnElement, Table, Text, bindparam, cast, delete, func, or_, select, union, update
+from sqlalchemy import Column, ColumnElement, Table, bindparam, delete, func, or_, select, union, update
 
 from zkdash.store import schema
 from zkdash.store.events import select_last_event_ids
@@ -43,8 +43,6 @@ SMALL_TABLES = (schema.application_histories, schema.application_dismissals, sch
 """Their primary key begins with the cluster. Where both names have a row, that of the new one is the more recent."""
 SENTENCE_COLUMNS = (events.c.reason_phrases, incidents.c.reason_phrases, incidents.c.resolved_why_phrases)
 _NEWEST_EVENT_COUNT = 200
-_MAX_RENAME_GAP_MS = 5_000
-"""A reload stops watching one name, and finds that the other one is unreachable, within this time."""
 
 
 class StoredNames(NamedTuple):
@@ -232,33 +230,6 @@ async def stop_watching(connection: Connection, cluster: str, at_latest: int, re
         end = {"ended_at": max(row["unseen_since"] or ended_at, row["started_at"]), "is_unwatched": True}
         statement = update(outages).filter_by(id=row["id"])
         await connection.execute(statement.values(**end, conditions="[]", revision=revision))
-
-
-async def join_interrupted_records(connection: Connection, former_name: str, name: str, revision: int) -> None:
-    """Where an outage went on under the new name at once, keep only that record, from the start of the former one.
-
-    A record stays if it has a note, a mark or a link.
-    """
-    former, later = outages.alias("former"), outages.alias("later")
-    is_referred_to = or_(
-        select(schema.outage_notes).where(schema.outage_notes.c.outage_id == former.c.id).exists(),
-        select(schema.shares).where(schema.shares.c.address.contains("/outages/" + cast(former.c.id, Text))).exists(),
-    )
-    pairs = select(former.c.id, former.c.started_at, later.c.id, later.c.started_at).where(
-        former.c.cluster == former_name,
-        former.c.is_unwatched,
-        former.c.marked_at.is_(None),
-        ~is_referred_to,
-        later.c.cluster == name,
-        later.c.id > former.c.id,
-        later.c.started_at <= former.c.ended_at + _MAX_RENAME_GAP_MS,
-        or_(later.c.ended_at.is_(None), later.c.ended_at >= former.c.ended_at),
-        *(former.c[column] == later.c[column] for column in ("impact", "is_own_fault", "is_planned", "subject")),
-    )
-    for former_id, former_start, later_id, later_start in (await connection.execute(pairs)).all():
-        extension = {"started_at": min(former_start, later_start), "revision": revision}
-        await connection.execute(update(outages).filter_by(id=later_id).values(**extension))
-        await connection.execute(delete(outages).filter_by(id=former_id))
 
 
 async def move_watch_periods(connection: Connection, former_name: str, name: str) -> None:

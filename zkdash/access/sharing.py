@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
+import json
 import re
 from collections import Counter
 from collections.abc import Callable, Iterable
@@ -13,6 +14,7 @@ from urllib.parse import urlencode
 
 import orjson
 
+from zkdash.access.link_limits import Limit, allows_everything, parse_limit, record_grants
 from zkdash.access.passwords import hash_password
 from zkdash.access.permissions import NO_PERMISSIONS, Grant, Permissions, Person, Role, sees_no_less
 from zkdash.access.policies import CURRENT_EDITION
@@ -21,6 +23,7 @@ from zkdash.access.sessions import hash_secret, new_secret
 from zkdash.common import released_texts
 from zkdash.common.clock import now_ms
 from zkdash.common.selectors import get_selector
+from zkdash.common.spans import DAY_MS
 from zkdash.common.tags import ClusterIdentity
 from zkdash.config.masking import MaskingConfig
 from zkdash.store import Store, access, schema
@@ -32,6 +35,7 @@ MAX_VIEWS_LISTED = 500
 MAX_VIEWS_PER_OWNER = 200
 """The maximum number of saved views per person, and for the team."""
 MAX_LINKS_LISTED = 500
+EXPIRY_WARNING_MS = 14 * DAY_MS
 REVOKED_BY_UPGRADE = "zkdash"
 """The value of `revoked_by` in the links that the upgrade to 1.0.0 revoked."""
 URL_WITH_ZNODE_DATA = re.compile(r"/clusters/[^/]+/(znodes|changes|restore)|/(search|compare)")
@@ -119,8 +123,11 @@ class ShareLink:
 
     A team view has a `team_scope` instead of an address.
 
-    `made_by`, `groups` and `via` identify the creator. The link never shows more than the creator may see at the time
-    when it's opened. `seen` and `masking` are the permissions and masking rules with which a fixed link was created.
+    `made_by`, `groups` and `via` identify the owner. The link never shows more than the owner may see at the time
+    when it's opened, nor more than its `limits`: the grants of its former owners. `owner_grants` are those with which
+    it last worked. `seen` and `masking` are the permissions and masking rules with which a fixed link was created.
+
+    A team view that the configuration declares has its `section`, and no owner.
     """
 
     id: int
@@ -145,6 +152,19 @@ class ShareLink:
     edition: int = CURRENT_EDITION
     team_scope: TeamScope | None = None
     is_preview: bool = False
+    contact: str = ""
+    token_hash: str = field(default="", repr=False)
+    owner_grants: Limit | None = None
+    limits: tuple[Limit, ...] = ()
+    section: str = ""
+
+    @property
+    def is_declared(self) -> bool:
+        return bool(self.section)
+
+    @property
+    def audit_name(self) -> str:
+        return f"[{self.section}]: {self.title}" if self.is_declared else f"share {self.id}: {self.title}"
 
     @property
     def shown_address(self) -> str:
@@ -158,9 +178,18 @@ class ShareLink:
             return released_texts.is_title_of_ongoing_outage(self.title)
         return self.title_follows_outage
 
+    def is_owned_by(self, person: Person) -> bool:
+        """With another sign-in method, the same name may be somebody else's."""
+        return self.made_by == person.name and self.via in (person.via, "token")
+
     def is_over(self, now: int) -> bool:
         """Return whether the link has expired or been revoked."""
         return self.revoked_at is not None or self.expires_at <= now
+
+    def expires_soon(self, now: int) -> bool:
+        """Return whether it's in the last third of its life, and in its last two weeks."""
+        warning_ms = min(EXPIRY_WARNING_MS, (self.expires_at - self.made_at) // 3)
+        return not self.is_over(now) and self.expires_at - now <= warning_ms
 
     @property
     def is_held(self) -> bool:
@@ -215,6 +244,12 @@ class NewShareLink:
     masking: MaskingConfig = field(default_factory=MaskingConfig)
     team_scope: TeamScope | None = None
     is_preview: bool = False
+    contact: str = ""
+    limits: tuple[Limit, ...] = ()
+
+
+class LinkChanged(Exception):
+    """Raised if a link was revoked, taken over or given a new URL since it was read."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -224,11 +259,20 @@ class _Revocation:
 
 
 class ShareLinks:
-    """All links. Most methods raise StoreUnavailable. `normalize` returns the same name for each spelling."""
+    """All links. Most methods raise StoreUnavailable. `normalize` returns the same name for each spelling.
 
-    def __init__(self, store: Store, normalize: Callable[[str], str] = str) -> None:
+    `find_last_grants` returns what a link's owner could share when the link last worked.
+    """
+
+    def __init__(
+        self,
+        store: Store,
+        normalize: Callable[[str], str] = str,
+        find_last_grants: Callable[[ShareLink], Limit] = lambda link: link.owner_grants or (),
+    ) -> None:
         self._store = store
         self._normalize = normalize
+        self._find_last_grants = find_last_grants
         self._unsaved_revocations: dict[int, _Revocation] = {}
         self._unsaved_visits = Counter[int]()
         self._last_visit_at: dict[int, int] = {}
@@ -244,9 +288,7 @@ class ShareLinks:
             "title_follows_outage": draft.title_follows_outage,
             "address": draft.address,
             "made_at": now,
-            "made_by": creator.name,
-            "via": creator.via,
-            "groups": orjson.dumps(creator.groups).decode(),
+            **_to_owner_columns(creator),
             "expires_at": now + draft.lasts_ms,
             "password_hash": await asyncio.to_thread(hash_password, draft.password) if draft.password else "",
             "fixed": draft.content is not None,
@@ -259,6 +301,8 @@ class ShareLinks:
             "edition": CURRENT_EDITION,
             "team_scope": orjson.dumps(draft.team_scope).decode() if draft.team_scope else None,
             "is_preview": draft.is_preview,
+            "contact": draft.contact,
+            "limits": json.dumps(draft.limits),
         }
         return await self._store.write(insert_one, schema.shares, row), token
 
@@ -314,6 +358,56 @@ class ShareLinks:
     async def extend(self, share_id: int, expires_at: int) -> None:
         await self._store.write(update_row, schema.shares, share_id, expires_at=expires_at)
 
+    async def take_over(self, link: ShareLink, new_owner: Person) -> None:
+        """Give a link to somebody else. It goes on showing no more than it did. Raises LinkChanged."""
+        await self._change(link, self._hand_to(link, new_owner))
+
+    async def replace_token(self, link: ShareLink, owner: Person) -> str:
+        """Return a new token for a link, which `owner` takes over. The old one no longer works. Raises LinkChanged."""
+        token = new_secret()
+        await self._change(link, {**self._hand_to(link, owner), "token_hash": hash_secret(token)})
+        return token
+
+    async def edit(self, link: ShareLink, edited: ShareLink, owner: Person) -> None:
+        """Save what the form for a team view can change, and let `owner` take it over. Raises LinkChanged."""
+        changes = {
+            "title": edited.title,
+            "contact": edited.contact,
+            "team_scope": orjson.dumps(edited.team_scope).decode(),
+            "expires_at": edited.expires_at,
+            "limits": json.dumps(edited.limits),
+        }
+        await self._change(link, {**_to_owner_columns(owner), **changes})
+
+    def list_limits(self, link: ShareLink, owner: Person) -> tuple[Limit, ...]:
+        """Return the limits that a link has once it's this person's."""
+        if link.is_owned_by(owner):
+            return link.limits
+        limits = dict.fromkeys((*link.limits, self._find_last_grants(link)))
+        return tuple(limit for limit in limits if not allows_everything(limit))
+
+    def _hand_to(self, link: ShareLink, owner: Person) -> Row:
+        return {**_to_owner_columns(owner), "limits": json.dumps(self.list_limits(link, owner))}
+
+    async def _change(self, link: ShareLink, changes: Row) -> None:
+        async with self._store.begin() as connection:
+            row = await find_row(connection, schema.shares, id=link.id)
+            if row is None or _to_what_decides_access(self._from_row(row)) != _to_what_decides_access(link):
+                raise LinkChanged
+            expected = {name: row[name] for name in ("token_hash", "made_by", "via", "limits")}
+            if not await access.change_share(connection, link.id, expected, changes):
+                raise LinkChanged
+
+    async def record_owner_grants(self, find_grants: Callable[[ShareLink], Limit | None]) -> None:
+        """Save the grants of each link's owner, unless `find_grants` returns None for the link."""
+        for row in await self._store.read(access.find_lasting_shares):
+            link = self._from_row(row)
+            grants = find_grants(link)
+            if grants is not None and grants != link.owner_grants:
+                owner = {"made_by": row["made_by"], "via": row["via"]}
+                await self._store.write(access.change_share, link.id, owner, {"owner_grants": json.dumps(grants)})
+            await asyncio.sleep(0)
+
     async def stop(self) -> None:
         """Try to write the waiting revocations and visits."""
         await self._saver.stop()
@@ -327,7 +421,16 @@ class ShareLinks:
     def _from_row(self, row: Row) -> ShareLink:
         lists = {name: tuple(orjson.loads(row[name])) for name in ("groups", "clusters")}
         team_scope = _parse_team_scope(row["team_scope"]) if row["team_scope"] else None
-        link = from_row(ShareLink, row, made_by=self._normalize(row["made_by"]), team_scope=team_scope, **lists)
+        link = from_row(
+            ShareLink,
+            row,
+            made_by=self._normalize(row["made_by"]),
+            team_scope=team_scope,
+            owner_grants=parse_limit(orjson.loads(row["owner_grants"])) if row["owner_grants"] else None,
+            limits=tuple(map(parse_limit, orjson.loads(row["limits"]))),
+            section="",
+            **lists,
+        )
         return self.apply_unsaved_revocation(link)
 
     def apply_unsaved_revocation(self, link: ShareLink) -> ShareLink:
@@ -335,6 +438,19 @@ class ShareLinks:
         if revocation := self._unsaved_revocations.get(link.id):
             return replace(link, revoked_at=revocation.at, revoked_by=revocation.by, content="")
         return link
+
+
+def _to_owner_columns(owner: Person) -> Row:
+    return {
+        "made_by": owner.name,
+        "via": owner.via,
+        "groups": orjson.dumps(owner.groups).decode(),
+        "owner_grants": json.dumps(record_grants(owner.permissions)),
+    }
+
+
+def _to_what_decides_access(link: ShareLink) -> tuple[object, ...]:
+    return link.token_hash, link.made_by, link.via, link.limits, link.revoked_at
 
 
 def _parse_team_scope(text: str) -> TeamScope:

@@ -26,6 +26,7 @@ _ROWS_PER_READ = 10_000
 _REFERENCES = (
     (schema.tokens, ("clusters",), references.rename_in_token),
     (schema.shares, ("address", "fixed", "clusters", "seen", "team_scope"), references.rename_in_share),
+    (schema.shares, ("owner_grants", "limits"), references.rename_in_link_limits),
     (schema.saved_views, ("address",), references.rename_in_saved_view),
     (schema.silences, ("matchers",), references.rename_in_silence),
     (schema.public_notes, ("destination",), references.rename_in_public_note),

@@ -13,9 +13,10 @@ from dataclasses import replace
 
 from yarl import URL
 
+from zkdash.access.link_limits import Limit, parse_limit
 from zkdash.common.selector_syntax import Requirement, format_alternatives, has_tag_syntax, parse_alternatives
 from zkdash.common.selectors import get_selector
-from zkdash.common.tags import NAME_KEY
+from zkdash.common.tags import NAME_KEY, ClusterIdentity
 from zkdash.store.rows import Row
 from zkdash.timeline.renames import Rename
 from zkdash.web.core.former_names import rename_clusters_in_url
@@ -76,6 +77,30 @@ def _rename_in_grants(rename: Rename, stored: str, shown_clusters: Sequence[str]
         covered = filter(get_selector(tuple(patterns)).matches_name, shown_clusters)
         grants.append((is_denial, _replace_name(rename, covered), paths))
     return json.dumps(grants)
+
+
+def rename_in_link_limits(rename: Rename, row: Row) -> Row:
+    changes = {"limits": json.dumps([_rename_in_limit(rename, parse_limit(one)) for one in json.loads(row["limits"])])}
+    if row["owner_grants"]:
+        changes["owner_grants"] = json.dumps(_rename_in_limit(rename, parse_limit(json.loads(row["owner_grants"]))))
+    return changes
+
+
+def _rename_in_limit(rename: Rename, limit: Limit) -> Limit:
+    """As in the configuration, a denial follows its cluster, and a grant only if it spells out the former name."""
+    grants = []
+    with_any_tags = ClusterIdentity(rename.name, is_trusted=False)
+    for grant in limit:
+        selector = get_selector(grant.clusters)
+        is_spelt_out = selector.spells_out(rename.former_name)
+        if grant.is_denial or is_spelt_out:
+            grants.append(grant._replace(clusters=tuple(rename_in_selector(rename, grant.clusters))))
+
+        # A denial stays as well, since another replica may still use the former name. Not so if it exempts that.
+        is_replaced = is_spelt_out and (not grant.is_denial or selector.matches_for_denial(with_any_tags))
+        if not is_replaced or (grant.is_denial and not selector.has_tags):
+            grants.append(grant)
+    return tuple(dict.fromkeys(grants))
 
 
 def _replace_name(rename: Rename, names: Iterable[str]) -> list[str]:

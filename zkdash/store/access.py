@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 from dataclasses import dataclass
 
-from sqlalchemy import Column, ColumnElement, Table, delete, func, insert, or_, select, update
+from sqlalchemy import Column, ColumnElement, Table, delete, func, insert, literal, or_, select, update
 
 from zkdash.store.queries import delete_first, fetch, update_row
 from zkdash.store.rows import Row
@@ -104,6 +104,19 @@ async def find_team_views(connection: Connection, now: int) -> list[Row]:
     is_working = shares.c.revoked_at.is_(None) & (shares.c.expires_at > now) & ~shares.c.is_preview
     query = select(shares).where(shares.c.team_scope.is_not(None), is_working).order_by(shares.c.id)
     return await fetch(connection, query)
+
+
+async def find_lasting_shares(connection: Connection) -> list[Row]:
+    """Return the share links that are neither revoked nor previews, without the content of snapshots."""
+    columns = [column for column in shares.c if column is not shares.c.content]
+    query = select(*columns, literal("").label("content")).where(shares.c.revoked_at.is_(None), ~shares.c.is_preview)
+    return await fetch(connection, query)
+
+
+async def change_share(connection: Connection, share_id: int, expected: Row, changes: Row) -> bool:
+    """Change a share link. Returns False if it's revoked, or its columns no longer have the expected values."""
+    statement = update(shares).where(shares.c.revoked_at.is_(None)).filter_by(id=share_id, **expected)
+    return (await connection.execute(statement.values(**changes))).rowcount > 0
 
 
 async def count_share_visits(connection: Connection, share_id: int, count: int, last_at: int) -> None:

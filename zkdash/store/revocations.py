@@ -85,14 +85,18 @@ class _RevocationCopier:
 
     def revoke_shares(self) -> None:
         """Revoke the share links that the replaced database has revoked, and delete their snapshots as it did."""
-        columns = "id, token_hash, title, made_by, groups, expires_at, revoked_at, revoked_by, content = '' AS is_empty"
+        columns = "id, token_hash, title, made_at, made_by, via, groups, expires_at, revoked_at, revoked_by"
+        columns += ", content = '' AS is_empty"
         replaced_rows = self._read_replaced(f"SELECT {columns} FROM shares")
         replaced_by_hash = {row["token_hash"]: row for row in replaced_rows or ()}
+        replaced_by_creation = {(row["id"], row["made_at"]): row for row in replaced_rows or ()}
 
         for row in self._restored.execute(f"SELECT {columns} FROM shares ORDER BY id").fetchall():
             replaced_row = replaced_by_hash.get(row["token_hash"])
+            if replaced_row is None and row["made_at"] <= self._common_history_until:
+                replaced_row = replaced_by_creation.get((row["id"], row["made_at"]))  # it has another URL
             if replaced_row is not None:
-                self._update_share(row["id"], replaced_row)
+                self._update_share(row, replaced_row)
             if row["revoked_at"] is not None or row["expires_at"] <= self._now:
                 continue
 
@@ -102,8 +106,11 @@ class _RevocationCopier:
             elif replaced_row["revoked_at"] is not None:
                 self.access.revoked.append(credential)
 
-    def _update_share(self, share_id: int, replaced_row: sqlite3.Row) -> None:
-        self._restored.execute("UPDATE shares SET groups = ? WHERE id = ?", (replaced_row["groups"], share_id))
+    def _update_share(self, row: sqlite3.Row, replaced_row: sqlite3.Row) -> None:
+        share_id = row["id"]
+        self._restored.execute("UPDATE shares SET token_hash = ? WHERE id = ?", (replaced_row["token_hash"], share_id))
+        if (row["made_by"], row["via"]) == (replaced_row["made_by"], replaced_row["via"]):  # it wasn't taken over
+            self._restored.execute("UPDATE shares SET groups = ? WHERE id = ?", (replaced_row["groups"], share_id))
         if replaced_row["revoked_at"] is None:
             return
 

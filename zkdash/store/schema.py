@@ -485,6 +485,9 @@ shares = _table_with_ids(
     Column("team_scope", Text),  # JSON: the clusters and paths of a team view; null for other links
     Column("is_preview", Boolean, nullable=False, server_default=sa.false()),
     Column("edition", Integer, nullable=False, server_default="1"),  # see access/policies.py
+    Column("contact", Text, nullable=False, server_default=""),
+    Column("owner_grants", Text),  # JSON: what its owner could share when it last worked; null if unknown
+    Column("limits", Text, nullable=False, server_default="[]"),  # JSON: the same for each former owner
 )
 sessions = Table(
     "sessions",

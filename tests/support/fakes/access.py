@@ -6,11 +6,13 @@ from aiohttp import web
 
 from zkdash.access.passwords import Passwords, Users
 from zkdash.access.permissions import Grant, Permissions, Person, Role
+from zkdash.config.access import AccessConfig
 
 
 class FakeAccess:
     """A fake AccessService that identifies everybody as the person set by the test."""
 
+    config = AccessConfig()
     crowded = ""
     missing_groups = None
     person: Person | None = None
@@ -20,6 +22,12 @@ class FakeAccess:
 
     async def identify(self, _request: web.Request) -> Person | None:
         return self.person
+
+    async def confirm_with_provider(self, person: Person) -> Person:
+        return person
+
+    def current_groups(self, _user: str, groups: tuple[str, ...], _via: str) -> tuple[str, ...]:
+        return groups
 
     def is_still_valid(self, _person: Person) -> bool:
         return True

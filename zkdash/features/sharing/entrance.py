@@ -145,7 +145,7 @@ async def record_visit(request: web.Request, share: ShareLink) -> None:
 async def audit_link(request: web.Request, action: str, share: ShareLink, **details: str) -> None:
     """Record an action on a share link in the audit log."""
     await write_audit_entry(
-        request, action, f"share {share.id}: {share.title}", **details, of=share.shown_address[:MAX_AUDIT_TEXT_LENGTH]
+        request, action, share.audit_name, **details, of=share.shown_address[:MAX_AUDIT_TEXT_LENGTH]
     )
 
 

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import replace
 
 from aiohttp import web
 
 from zkdash.access.permissions import Person, Role
-from zkdash.access.sharing import ShareLink
+from zkdash.access.sharing import LinkChanged, ShareLink
 from zkdash.access.topics import ACCESS_CHANGED
 from zkdash.common.clock import now_ms
 from zkdash.common.spans import format_spans, parse_spans_ms
@@ -18,7 +20,7 @@ from zkdash.web.core import ZKDASH, forms
 from zkdash.web.core.formatting import format_utc
 from zkdash.web.core.forms import InvalidFields, read_form
 from zkdash.web.core.page_address import is_page_visible
-from zkdash.web.core.permissions import require_person
+from zkdash.web.core.permissions import PERSON, authorize_person, require_person, sign_in_required
 from zkdash.web.core.query import check_for_unknown_parameters, parse_id
 from zkdash.web.core.reader import NO_PERMISSION
 from zkdash.web.core.rendering import render
@@ -66,6 +68,27 @@ def forbid_api_token_callers(request: web.Request) -> None:
         raise web.HTTPForbidden(text="Tokens can't create share links. Sign in to create one.")
 
 
+async def confirm_person(request: web.Request) -> Person:
+    """Return the user as their provider knows them now. Raises unless they may still use the route."""
+    forbid_api_token_callers(request)
+    person = await request.app[ZKDASH].access.confirm_with_provider(require_person(request))
+    if person is None:
+        raise sign_in_required(request)
+    request[PERSON] = person
+    authorize_person(request)
+    return person
+
+
+@contextmanager
+def changing_link(request: web.Request) -> Iterator[None]:
+    """Let open pages follow a change of a link. Raises 409 if somebody else has changed it first."""
+    try:
+        yield
+    except LinkChanged:
+        raise web.HTTPConflict(text="This link has just been changed or revoked. Reload the list of links.") from None
+    request.app[ZKDASH].bus.publish(ACCESS_CHANGED)
+
+
 def list_lifetimes(request: web.Request) -> dict[str, str]:
     """Return the labels of the lifetimes that the configuration allows, by their values in forms."""
     max_lifetime_ms = request.app[ZKDASH].config.sharing.longest_s * 1000
@@ -90,8 +113,7 @@ def _list_extensions(request: web.Request, share: ShareLink) -> list[str]:
 
 async def extend_link(request: web.Request) -> web.Response:
     """POST /shares/{id}/extend (lasts): the link then expires this long from now. Its URL stays."""
-    forbid_api_token_callers(request)
-    person = require_person(request)
+    person = await confirm_person(request)
     lifetime = (await read_form(request, ("lasts",)))["lasts"]
     share = await _require_own_link(request, person)
 
@@ -110,6 +132,21 @@ async def extend_link(request: web.Request) -> web.Response:
     await request.app[SHARING].links.extend(share.id, expires_at)
     await audit_link(request, "share-extend", share, until=format_utc(expires_at))
     return forms.redirect(url_for("/shares"), "extended")
+
+
+async def take_over_link(request: web.Request) -> web.Response:
+    """POST /shares/{id}/take-over: the admin becomes its owner. It keeps its URL, and shows no more than it did."""
+    person = await confirm_person(request)
+    await read_form(request, ())
+    share = await _require_own_link(request, person)
+    if share.revoked_at is not None or share.is_preview:
+        raise web.HTTPConflict(text="Revoked links and previews can't be taken over. Create a new link.")
+
+    if not share.is_owned_by(person):
+        with changing_link(request):
+            await request.app[SHARING].links.take_over(share, person)
+        await audit_link(request, "share-take-over", share, owner=share.made_by)
+    return forms.redirect(url_for("/shares"), "taken-over")
 
 
 async def revoke_link(request: web.Request) -> web.Response:

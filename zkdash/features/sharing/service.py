@@ -8,24 +8,28 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 
 from aiohttp import web
 from kazoo.exceptions import NoAuthError, NoNodeError
 from markupsafe import Markup
 
-from zkdash.access.permissions import Person, Role, covers
+from zkdash.access.permissions import Person
 from zkdash.access.sharing import ShareLink, ShareLinks
 from zkdash.access.throttle import GuessThrottle
 from zkdash.access.topics import ACCESS_CHANGED
 from zkdash.alerts.topics import INCIDENT_CHANGED
 from zkdash.common.bus import Subscriber, Topic
 from zkdash.common.clock import now_ms
-from zkdash.common.tasks import TimedCache
+from zkdash.common.tasks import TimedCache, Wakeup, Work
 from zkdash.ensemble.topics import VERDICT_CHANGED
 from zkdash.features.sharing.old_snapshots import redact_snapshot
+from zkdash.features.sharing.owners import find_current_grants, find_last_grants, require_link_permissions
 from zkdash.features.sharing.pages import NotShared, SharedPage, build_outage_title, find_shared_page, render_content
 from zkdash.status.topics import OUTAGES_CHANGED
+from zkdash.store.errors import StoreUnavailable
 from zkdash.timeline.topics import EVENT_RECORDED
 from zkdash.web.core import ZKDASH, Dashboard, SitePart
 from zkdash.web.core.elements import is_live_update
@@ -35,6 +39,8 @@ from zkdash.web.core.visibility import VisibleClusters
 from zkdash.zookeeper import ClusterUnavailable
 from zkdash.zookeeper.topics import CLUSTERS_CHANGED, STATE_CHANGES
 
+RECORD_INTERVAL_S = 60.0
+"""How often the grants of links' owners are recorded, besides after each change of access."""
 CONTENT_TTL_S = 1.0
 CONTENT_TTL_PER_RENDER_TIME = 4.0
 """A view is cached for this many times as long as rendering took, so that one link can't use a whole processor core."""
@@ -70,13 +76,29 @@ class Sharing(SitePart):
 
     def __init__(self, dashboard: Dashboard) -> None:
         super().__init__(dashboard)
-        self.links = ShareLinks(dashboard.store, dashboard.access.normalize)
+        self.links = ShareLinks(dashboard.store, dashboard.access.normalize, partial(find_last_grants, dashboard))
         self.throttle = GuessThrottle()
         self._content_cache = TimedCache[SharedPageContent]()
+        self._access_changes = Wakeup()
 
     def subscribers(self) -> Iterable[Subscriber]:
         for topic in SHARED_PAGE_TOPICS:
             yield topic.subscriber(self._bus, self._clear_content_cache)
+        for topic in (ACCESS_CHANGED, CLUSTERS_CHANGED):
+            yield topic.subscriber(self._bus, self._on_access_change)
+
+    def background(self) -> Iterable[Work]:
+        yield self._record_owner_grants_regularly
+
+    def _on_access_change(self, _message: str) -> None:
+        self._access_changes.wake()
+
+    async def _record_owner_grants_regularly(self) -> None:
+        """A link is taken over when its owner has lost their grants, so these must be known from before."""
+        while True:
+            with suppress(StoreUnavailable):
+                await self.links.record_owner_grants(partial(find_current_grants, self._dashboard))
+            await self._access_changes.sleep(RECORD_INTERVAL_S)
 
     async def stop(self) -> None:
         await super().stop()
@@ -96,17 +118,13 @@ class Sharing(SitePart):
             raise NotShared
         access = await self.require_creator_access(request, share)
         if share.fixed and not share.may_show(access.creator.permissions, self._dashboard.config.masking):
-            raise NotShared
+            raise NotShared("It may show something that is now denied or masked")
         return access
 
     async def require_creator_access(self, request: web.Request, share: ShareLink) -> LinkAccess:
         """Return the page behind a link, and its creator. Raises NotShared if the creator may no longer share it."""
         page = await find_shared_page(request, share.address, share.edition)
-        permissions = self._dashboard.access.get_creator_permissions(share.made_by, share.groups, share.via)
-        operator_permissions = permissions.at_least(Role.OPERATOR)
-        if not covers(operator_permissions, page.scope, share.clusters):
-            raise NotShared
-
+        operator_permissions = require_link_permissions(self._dashboard, share, page.scope)
         page_permissions = page.restrict(operator_permissions)
         creator = Person(page_permissions, share.made_by, share.groups, via="share", session=f"share {share.id}")
         return LinkAccess(page, creator)
@@ -155,7 +173,7 @@ async def _render_live_content(share: ShareLink, access: LinkAccess) -> SharedPa
         failure = to_failure(error, access.page.request)
         content = Markup('<p class="empty"><strong>{0.title}.</strong> {0.detail}</p>').format(failure)
     except web.HTTPException:
-        raise NotShared from None
+        raise NotShared("Its page no longer exists") from None
 
     title = share.title
     if share.has_live_title:  # an outage that was ongoing when it was shared may have ended

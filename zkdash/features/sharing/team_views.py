@@ -14,13 +14,14 @@ from weakref import WeakKeyDictionary
 from aiohttp import web
 from yarl import URL
 
-from zkdash.access.permissions import Permissions, Role, Scope, covers, restrict_to_team_view
+from zkdash.access.permissions import Permissions, Scope, restrict_to_team_view
 from zkdash.access.sharing import ShareLink, ShareLinks, TeamScope
 from zkdash.access.throttle import RateLimit
 from zkdash.access.topics import ACCESS_CHANGED
 from zkdash.common.bus import Subscriber
 from zkdash.common.clock import now_ms
 from zkdash.common.tasks import Wakeup, Work, later
+from zkdash.features.sharing.owners import require_link_permissions
 from zkdash.features.sharing.pages import NotShared
 from zkdash.web.core import Dashboard, SitePart
 from zkdash.web.core.failures import read_or_none
@@ -97,10 +98,9 @@ class TeamViews(SitePart):
 
     def require_permissions(self, share: ShareLink) -> Permissions:
         """Return the permissions that a link's readers have now. Raises NotShared if it no longer works."""
-        creator_permissions = self._dashboard.access.get_creator_permissions(share.made_by, share.groups, share.via)
-        operator_permissions = creator_permissions.at_least(Role.OPERATOR)
-        if share.is_over(now_ms()) or not covers(operator_permissions, Scope(share.clusters)):
+        if share.is_over(now_ms()):
             raise NotShared
+        operator_permissions = require_link_permissions(self._dashboard, share, Scope(share.clusters))
 
         # The wall's filter narrows this for each rendering.
         scope = share.team_scope or TeamScope(share.clusters, () if share.clusters else ("*",), paths=("/",))

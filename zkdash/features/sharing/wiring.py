@@ -36,6 +36,7 @@ def setup(app: App) -> None:
     site.add_action("/shares/preview", new_link.preview_link)
     site.add_action("/shares/{id}/extend", links.extend_link)
     site.add_action("/shares/{id}/revoke", links.revoke_link)
+    site.add_action("/shares/{id}/take-over", links.take_over_link, RequiredRole.ADMIN)
     site.add_action("/shares/{id}/release", links.release_held_link, RequiredRole.ADMIN)
 
     shared_page_updates = Live(SHARED_PAGE_TOPICS, guard=viewer.end_updates_if_expired)

@@ -1,0 +1,92 @@
+"""What a link may show because of who owns it, and who has owned it before."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from zkdash.access.link_limits import Limit, apply_limit, record_grants
+from zkdash.access.permissions import OPERATOR_OF_ALL, Permissions, Role, Scope, covers
+from zkdash.access.sharing import ShareLink
+from zkdash.common.tags import ClusterIdentity
+from zkdash.features.sharing.pages import NotShared
+from zkdash.web.core import Dashboard
+
+VIA_OF_FORMER_NAME = "former"
+"""The `via` of links whose owner's name has passed to another person."""
+
+
+def get_link_permissions(dashboard: Dashboard, share: ShareLink) -> Permissions:
+    """Return the most that a link may show now: what its owner may share, and each of its former owners could."""
+    if share.is_declared:
+        everybody = dashboard.access.permissions("*", ("*",))
+        return Permissions(OPERATOR_OF_ALL.grants | {grant for grant in everybody.grants if grant.is_denial})
+
+    permissions = _get_owner_permissions(dashboard, share).at_least(Role.OPERATOR)
+    for limit in share.limits:
+        permissions = apply_limit(permissions, limit, _list_watched_clusters(dashboard))
+    return permissions
+
+
+def _list_watched_clusters(dashboard: Dashboard) -> tuple[ClusterIdentity, ...]:
+    return tuple(cluster.config.identity for cluster in dashboard.clusters)
+
+
+def _get_owner_permissions(dashboard: Dashboard, share: ShareLink) -> Permissions:
+    return dashboard.access.get_creator_permissions(share.made_by, share.groups, share.via)
+
+
+def require_link_permissions(dashboard: Dashboard, share: ShareLink, scope: Scope) -> Permissions:
+    """Like `get_link_permissions`. Raises NotShared with the reason unless they cover the scope and its clusters."""
+    permissions = get_link_permissions(dashboard, share)
+    if covers(permissions, scope, share.clusters):
+        return permissions
+
+    sign_in = dashboard.access.config.sign_in
+    if share.via == VIA_OF_FORMER_NAME:
+        raise NotShared("Its owner's name now belongs to somebody else")
+    if share.via not in (sign_in, "token"):
+        raise NotShared(f"Created with sign_in = {share.via}, which is now {sign_in}")
+    if dashboard.access.current_groups(share.made_by, share.groups, sign_in) is None:
+        raise NotShared("Its owner can no longer sign in")
+
+    own_permissions = _get_owner_permissions(dashboard, share).at_least(Role.OPERATOR)
+    if own_permissions.role_anywhere is None:
+        raise NotShared("Its owner is no longer an operator")
+    if covers(own_permissions, scope, share.clusters):
+        raise NotShared("Its former owner couldn't share this")
+    raise NotShared("Its owner may no longer share this page")
+
+
+def list_shown_clusters(dashboard: Dashboard, share: ShareLink) -> list[str]:
+    """Return the watched clusters that a team view shows now."""
+    if share.team_scope is None:
+        return []
+    watched = {cluster.name: cluster for cluster in _list_watched_clusters(dashboard)}
+    permissions = get_link_permissions(dashboard, share)
+    selected = share.team_scope.list_clusters(watched.values())
+    return [name for name in selected if name in watched and permissions.sees_cluster(name)]
+
+
+def find_current_grants(dashboard: Dashboard, share: ShareLink) -> Limit | None:
+    """Return what a link's owner may share; None if that's no longer enough for the link to show anything."""
+    permissions = _get_owner_permissions(dashboard, share).at_least(Role.OPERATOR)
+    if not covers(permissions, Scope(share.clusters)):
+        return None
+    if share.team_scope is not None and not list_shown_clusters(dashboard, replace(share, limits=())):
+        return None
+    return record_grants(permissions)
+
+
+def find_last_grants(dashboard: Dashboard, share: ShareLink) -> Limit:
+    """Return what a link's owner could share when the link last worked, less what is denied to them now."""
+    current = find_current_grants(dashboard, share)
+    if current is not None:
+        return current
+
+    is_anonymous = share.via == "none"
+    by_name = record_grants(
+        OPERATOR_OF_ALL if is_anonymous else dashboard.access.permissions(share.made_by, share.groups)
+    )
+    if share.owner_grants is None:  # it has never worked since they are recorded
+        return by_name
+    return tuple(sorted({*share.owner_grants, *(grant for grant in by_name if grant.is_denial)}))

@@ -124,6 +124,7 @@ ROWS: dict[str, list[dict[str, object]]] = {
         {"number": 1, "former_name": "first", "name": "retired", "at": NOW - 900_000, "last_event_id": 0}
         | {"is_late": False, "is_finished": True}
     ],
+    "people": [{"issuer": "https://sso.example/realms/zürich", "subject": "f:1:Ada", "name": "Ada (former 2)"}],
     "blind_periods": [{"started_at": NOW - 700_000, "ended_at": NOW - 686_000}],
     "outage_progress": [{"id": 1, "last_event_id": 0, "revision": 19, "started_at": NOW - 900_000}],
     "leases": [{"name": "recorder", "holder": ACTIVE, "term": 7, "renewed_at": NOW, "until": NOW + 10_000}],

@@ -7,11 +7,12 @@ import binascii
 import contextlib
 import hashlib
 import hmac
+import re
 import secrets
 import time
-from collections.abc import Mapping
-from dataclasses import asdict, dataclass, field
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable, Mapping
+from dataclasses import asdict, dataclass, field, replace
+from typing import TYPE_CHECKING, Any, TypeAlias
 from urllib.parse import quote, urlencode, urlsplit
 
 import aiohttp
@@ -28,9 +29,12 @@ from zkdash.config.values import is_loopback
 if TYPE_CHECKING:
     from joserfc.jwk import KeySet
 
+_ReadError: TypeAlias = Callable[[Mapping[str, Any]], Exception]
 MAX_NAME_CHARS = 200
 MAX_GROUPS = 500
 TIMEOUT_S = 10.0
+REFRESH_TIMEOUT_S = 60.0
+"""Long, because a slow provider may have replaced the refresh token by the time that zkdash gives up."""
 MAX_RESPONSE_BYTES = 1 << 20
 METADATA_TTL_S = 600.0
 """How long the provider's metadata is cached."""
@@ -48,8 +52,15 @@ MAX_TOKEN_HEADER_BYTES = 32_768
 """Enough for a certificate chain (x5c)."""
 MAX_ERROR_CHARS = 300
 GROUPS_SCOPE = "groups"
-ISSUER_ALIASES = {"https://accounts.google.com": "accounts.google.com"}
+OFFLINE_SCOPE = "offline_access"
+SESSION_ENDING_ERRORS = ("invalid_grant", "interaction_required", "login_required", "consent_required", "access_denied")
+"""Other errors are about the client, such as an expired secret, and say nothing about the user."""
+MAX_ID_TOKEN_HINT_CHARS = 6000
+"""Many servers refuse URLs of more than 8 KiB."""
+GOOGLE_ISSUER = "https://accounts.google.com"
+ISSUER_ALIASES = {GOOGLE_ISSUER: "accounts.google.com"}
 """Google documents both spellings for its ID tokens."""
+_DEX_REFUSAL = re.compile("refresh token.* (is invalid|expired)", re.IGNORECASE)
 L = get_logger(__name__)
 _warn_of_failed_userinfo = RepeatedWarning(L, "The OpenID provider's userinfo can't be read. Using the ID token only.")
 
@@ -70,12 +81,41 @@ class UnknownKey(SignInRejected):
     """The ID token is signed with a key that isn't among the provider's last fetched keys."""
 
 
+class SessionEnded(Exception):
+    """The provider refuses a refresh token. Most don't say whether it has expired or its user was disabled."""
+
+
+@dataclass(frozen=True, slots=True)
+class ProviderTokens:
+    """What the provider has issued for the user `subject`. `refresh_token` is empty if it offers no refresh."""
+
+    subject: str
+    id_token: str = field(repr=False)
+    refresh_token: str = field(repr=False)
+
+
 @dataclass(frozen=True, slots=True)
 class Identity:
     """The name and groups of a user, from the provider. `groups` is None if it sent no such claim."""
 
     name: str
     groups: tuple[str, ...] | None
+
+
+@dataclass(frozen=True, slots=True)
+class SignIn(Identity):
+    """A user who has just signed in."""
+
+    tokens: ProviderTokens = field(compare=False)
+
+
+@dataclass(frozen=True, slots=True)
+class Refresh:
+    """The response to a refresh. `tokens` replace the previous ones. `id_token` is unverified, and may be empty."""
+
+    tokens: ProviderTokens
+    id_token: str = field(repr=False)
+    access_token: str = field(repr=False)
 
 
 def read_identity(claims: Mapping[str, Any], config: OidcConfig) -> Identity:
@@ -185,6 +225,28 @@ def _read_error(response: Mapping[str, Any], introduction: str) -> SignInRejecte
     return SignInRejected(message)
 
 
+def _read_refresh_error(response: Mapping[str, Any]) -> Exception:
+    code = _read_text(response, "error")
+    is_refused_by_dex = code == "invalid_request" and _DEX_REFUSAL.search(_read_text(response, "error_description"))
+    if code in SESSION_ENDING_ERRORS or is_refused_by_dex:
+        return SessionEnded(code)
+    return ProviderDown(f"{_read_error({'error': code}, 'it refuses to refresh sessions:')}")
+
+
+def _read_code_error(response: Mapping[str, Any]) -> Exception:
+    # Its description isn't logged, because it may repeat the code or the client secret.
+    return _read_error({"error": response.get("error", "")}, "the provider rejected the code:")
+
+
+def _read_text(response: Mapping[str, Any], name: str) -> str:
+    value = response.get(name)
+    return value if isinstance(value, str) else ""
+
+
+def _add_query(endpoint: str, query: Mapping[str, str]) -> str:
+    return f"{endpoint}{'&' if '?' in endpoint else '?'}{urlencode(query)}"
+
+
 class Provider:
     """An OpenID provider. All methods raise ProviderDown."""
 
@@ -216,12 +278,29 @@ class Provider:
             "code_challenge_method": "S256",
         }
 
-        endpoint = metadata["authorization_endpoint"]
-        return f"{endpoint}{'&' if '?' in endpoint else '?'}{urlencode(query)}"
+        scopes = query["scope"].split()
+        if metadata["issuer"] == GOOGLE_ISSUER and OFFLINE_SCOPE in scopes:
+            # Google refuses this scope, and only issues a refresh token when it has asked the user.
+            scopes.remove(OFFLINE_SCOPE)
+            query |= {"scope": " ".join(scopes), "access_type": "offline", "prompt": "consent"}
+        return _add_query(metadata["authorization_endpoint"], query)
+
+    async def build_sign_out_url(self, tokens: ProviderTokens) -> str:
+        """Return the URL where the browser signs out (RP-Initiated Logout 1.0); empty if the provider has none.
+
+        It doesn't lead back to zkdash, because providers refuse to sign out if such a URL isn't registered.
+        """
+        endpoint = (await self._get_metadata()).get("end_session_endpoint")
+        if not _is_secure_url(endpoint):
+            return ""
+        query = {"client_id": self.config.client_id}
+        if len(tokens.id_token) <= MAX_ID_TOKEN_HINT_CHARS:
+            query["id_token_hint"] = tokens.id_token
+        return _add_query(f"{endpoint}", query)
 
     async def complete_sign_in(
         self, query: Mapping[str, str], flow: Flow, redirect_uri: str, *, needs_groups: bool = True
-    ) -> Identity:
+    ) -> SignIn:
         """Return the user who signed in. Call `check_response` first. Raises SignInRejected."""
         metadata = await self._get_metadata()
         if query.get("iss", metadata["issuer"]) != metadata["issuer"]:
@@ -229,9 +308,46 @@ class Provider:
 
         tokens = await self._exchange_code_for_tokens(query["code"], flow, redirect_uri)
         claims = await self._verify_with_current_keys(tokens.get("id_token"), flow.nonce)
+        subject = f"{claims['sub']}"
+        if not subject or not subject.isprintable():
+            raise SignInRejected("the ID token has an invalid subject")
 
+        claims = await self._complete_claims(claims, tokens.get("access_token", ""), needs_groups=needs_groups)
+        identity = read_identity(claims, self.config)
+        issued = ProviderTokens(subject, tokens["id_token"], _read_text(tokens, "refresh_token"))
+        return SignIn(identity.name, identity.groups, issued)
+
+    async def refresh(self, tokens: ProviderTokens) -> Refresh:
+        """Use a refresh token, which may only work once. Raises SessionEnded."""
+        form = {"grant_type": "refresh_token", "refresh_token": tokens.refresh_token}
+        response = await self._request_tokens(form, _read_refresh_error, REFRESH_TIMEOUT_S)
+
+        id_token = _read_text(response, "id_token")
+        refresh_token = _read_text(response, "refresh_token") or tokens.refresh_token
+        new_tokens = replace(tokens, id_token=id_token or tokens.id_token, refresh_token=refresh_token)
+        return Refresh(new_tokens, id_token, _read_text(response, "access_token"))
+
+    async def read_refreshed_identity(self, refresh: Refresh, *, needs_groups: bool) -> Identity | None:
+        """Return the user's current name and groups; None if the provider doesn't say. Raises SignInRejected."""
+        claims = {"sub": refresh.tokens.subject}
+        if refresh.id_token:
+            claims = await self._verify_with_current_keys(refresh.id_token, nonce=None)
+        if f"{claims['sub']}" != refresh.tokens.subject:
+            raise SignInRejected("the ID token belongs to another user")
+
+        claims = await self._complete_claims(claims, refresh.access_token, needs_groups=needs_groups)
+        if _find_claim(claims, self.config.user_claim) is None:
+            return None
+        identity = read_identity(claims, self.config)
+        # Keycloak leaves out an empty list of groups. But without an ID token, they may just not be in the userinfo.
+        return None if identity.groups is None and not refresh.id_token else identity
+
+    async def _complete_claims(
+        self, claims: dict[str, Any], access_token: str, *, needs_groups: bool
+    ) -> dict[str, Any]:
+        """Like `_complete_from_userinfo`, but that endpoint may fail if no needed claim is missing."""
         try:
-            claims = await self._complete_from_userinfo(claims, tokens.get("access_token", ""))
+            claims = await self._complete_from_userinfo(claims, access_token)
         except ProviderDown as error:
             needed_claims = [self.config.user_claim]
             if needs_groups and self.config.groups_claim:
@@ -240,7 +356,7 @@ class Provider:
                 if _find_claim(claims, name) is None:
                     raise ProviderDown(f"the ID token has no {name} claim, and userinfo failed: {error}") from None
             _warn_of_failed_userinfo(error=f"{error}")
-        return read_identity(claims, self.config)
+        return claims
 
     async def _complete_from_userinfo(self, claims: dict[str, Any], access_token: str) -> dict[str, Any]:
         """Return an ID token's claims. Those that are missing or empty there come from the userinfo endpoint."""
@@ -265,15 +381,17 @@ class Provider:
         return completed
 
     async def _exchange_code_for_tokens(self, code: str, flow: Flow, redirect_uri: str) -> dict[str, Any]:
-        metadata = await self._get_metadata()
-        config = self.config
         form = {
             "grant_type": "authorization_code",
             "code": code,
             "redirect_uri": redirect_uri,
             "code_verifier": flow.verifier,
         }
+        return await self._request_tokens(form, _read_code_error, TIMEOUT_S)
 
+    async def _request_tokens(self, form: dict[str, str], read_error: _ReadError, timeout_s: float) -> dict[str, Any]:
+        metadata = await self._get_metadata()
+        config = self.config
         authorization = ""
         methods = metadata.get("token_endpoint_auth_methods_supported", ["client_secret_basic"])
         if config.client_secret and "client_secret_basic" in methods:
@@ -285,9 +403,15 @@ class Provider:
             form["client_id"] = config.client_id
             if config.client_secret:
                 form["client_secret"] = config.client_secret
-        return await self._request_json(metadata["token_endpoint"], form=form, authorization=authorization)
+        return await self._request_json(
+            metadata["token_endpoint"],
+            form=form,
+            authorization=authorization,
+            read_error=read_error,
+            timeout_s=timeout_s,
+        )
 
-    async def _verify_with_current_keys(self, id_token: object, nonce: str) -> dict[str, Any]:
+    async def _verify_with_current_keys(self, id_token: object, nonce: str | None) -> dict[str, Any]:
         """Return the claims of an ID token after checking its issuer, audience, nonce and times."""
         if not isinstance(id_token, str):
             raise SignInRejected("the response has no ID token")
@@ -336,13 +460,19 @@ class Provider:
         return metadata
 
     async def _request_json(
-        self, url: str, *, form: dict[str, str] | None = None, authorization: str = ""
+        self,
+        url: str,
+        *,
+        form: dict[str, str] | None = None,
+        authorization: str = "",
+        read_error: _ReadError | None = None,
+        timeout_s: float | None = None,
     ) -> dict[str, Any]:
         headers = {"Accept": "application/json"}
         if authorization:
             headers["Authorization"] = authorization
 
-        timeout = aiohttp.ClientTimeout(total=TIMEOUT_S)
+        timeout = aiohttp.ClientTimeout(total=timeout_s or TIMEOUT_S)
         try:
             async with (
                 aiohttp.ClientSession(timeout=timeout) as session,
@@ -367,9 +497,8 @@ class Provider:
             content = orjson.loads(body)
         if not isinstance(content, dict):
             raise ProviderDown(f"{urlsplit(url).netloc} returned HTTP {status} without a JSON object")
-        if form is not None and 400 <= status < 500:
-            # Its description isn't logged, because it may repeat the code or the client secret.
-            raise _read_error({"error": content.get("error", "")}, "the provider rejected the code:")
+        if read_error is not None and 400 <= status < 500:
+            raise read_error(content)
         if status != 200:
             raise ProviderDown(f"{urlsplit(url).netloc} returned HTTP {status}")
         return content
@@ -383,8 +512,8 @@ def _is_secure_url(url: object) -> bool:
     return parts.scheme == "https" or (parts.scheme == "http" and is_loopback(parts.hostname or ""))
 
 
-def verify_id_token(id_token: str, keys: KeySet, issuer: str, client_id: str, nonce: str) -> dict[str, Any]:
-    """Return the claims of a valid ID token. Raises SignInRejected."""
+def verify_id_token(id_token: str, keys: KeySet, issuer: str, client_id: str, nonce: str | None) -> dict[str, Any]:
+    """Return the claims of a valid ID token. One from a refresh needs no `nonce`. Raises SignInRejected."""
     from joserfc import jwt
     from joserfc.errors import JoseError
 
@@ -392,7 +521,7 @@ def verify_id_token(id_token: str, keys: KeySet, issuer: str, client_id: str, no
         leeway=CLOCK_SKEW_LEEWAY_S,
         iss={"essential": True, "values": [issuer, ISSUER_ALIASES.get(issuer, issuer)]},
         aud={"essential": True, "value": client_id},
-        nonce={"essential": True, "value": nonce},
+        nonce={"essential": False} if nonce is None else {"essential": True, "value": nonce},
         exp={"essential": True},
         iat={"essential": True},
         sub={"essential": True},

@@ -16,8 +16,9 @@ from zkdash.access.audit import AuditLog
 from zkdash.access.group_readings import GroupReadings
 from zkdash.access.groups import has_any_group, list_group_names, list_possible_names, read_groups_header
 from zkdash.access.missing_groups import MissingGroups
-from zkdash.access.oidc import CODES_PER_ADDRESS, CODES_PER_MINUTE, Provider
+from zkdash.access.oidc import CODES_PER_ADDRESS, CODES_PER_MINUTE, Provider, SignIn
 from zkdash.access.passwords import PasswordQueue, Passwords, TooManySignIns, Users, fingerprint_password
+from zkdash.access.people import People
 from zkdash.access.permissions import (
     ANONYMOUS,
     ANONYMOUS_VIEWER,
@@ -28,7 +29,9 @@ from zkdash.access.permissions import (
     Role,
     permissions_for,
 )
+from zkdash.access.provider_checks import ProviderChecks
 from zkdash.access.saver import RevocationNotSaved
+from zkdash.access.sealed_tokens import derive_key, seal_tokens
 from zkdash.access.sessions import TOKEN_PREFIX, Session, Sessions, Token, Tokens
 from zkdash.access.stored_groups import StoredGroups
 from zkdash.access.throttle import RateLimit, Throttle
@@ -36,7 +39,7 @@ from zkdash.access.topics import ACCESS_CHANGED, USERS_TROUBLE
 from zkdash.common import StartError
 from zkdash.common.bus import Bus
 from zkdash.common.clock import now_ms
-from zkdash.common.log import get_logger
+from zkdash.common.log import RepeatedWarning, get_logger
 from zkdash.common.selectors import get_selector, is_plain_name
 from zkdash.common.services import Service
 from zkdash.common.tasks import Work
@@ -66,6 +69,9 @@ REMOVED_REASON = "removed from the users file"
 BEARER_PREFIX = "bearer "
 LIVE_PATH_SUFFIX = "/live"
 """The suffix of paths that open pages request automatically. These requests don't count as user activity."""
+_warn_of_missing_refresh_token = RepeatedWarning(
+    L, "The OpenID provider sent no refresh token, so users who leave stay signed in. Add offline_access to scopes."
+)
 
 
 class RetryLater(Exception):
@@ -102,8 +108,32 @@ async def sign_in_with_password(
     return await start_session(access, user.name, user.groups, "basic", request, stamp=fingerprint_password(user))
 
 
+async def sign_in_with_provider(
+    access: AccessService, provider: Provider, user: SignIn, request: web.Request
+) -> tuple[Session, str]:
+    """Return a new session and its cookie's secret. Raises StoreUnavailable if the name has changed hands."""
+    await access.people.bind(provider.config.issuer, user.tokens.subject, user.name)
+    access.missing_groups.record(access.normalize(user.name), were_sent=user.groups is not None)
+    if not user.tokens.refresh_token:
+        _warn_of_missing_refresh_token(issuer=provider.config.issuer)
+
+    def seal(cookie: str) -> str:
+        return seal_tokens(user.tokens, provider.config, derive_key(cookie))
+
+    session, cookie = await start_session(access, user.name, user.groups or (), "oidc", request, seal=seal)
+    access.provider_checks.add_new(session, cookie)
+    return session, cookie
+
+
 async def start_session(
-    access: AccessService, name: str, groups: tuple[str, ...], via: str, request: web.Request, *, stamp: str = ""
+    access: AccessService,
+    name: str,
+    groups: tuple[str, ...],
+    via: str,
+    request: web.Request,
+    *,
+    stamp: str = "",
+    seal: Callable[[str], str] | None = None,
 ) -> tuple[Session, str]:
     """Start a session for an authenticated user, and end this browser's previous one."""
     previous_session = access.find_valid_session(request)
@@ -116,6 +146,7 @@ async def start_session(
         address=address,
         agent=request.headers.get("User-Agent", ""),
         lifetime_s=access.config.lifetime_s,
+        seal=seal,
     )
 
     sessions_to_end = access.sessions.list_entries(session.who)[MAX_SESSIONS_PER_PERSON:]
@@ -199,6 +230,8 @@ class AccessService(Service):
 
         self.sessions = Sessions(store)
         self.tokens = Tokens(store)
+        self.people = People(store, self.normalize, self._follow_moved_names)
+        self.provider_checks = ProviderChecks(self, store)
         self.missing_groups = MissingGroups(bus, store, config().access)
         self.throttle = Throttle(time.monotonic)
         self.oidc_code_limit = RateLimit(
@@ -219,13 +252,14 @@ class AccessService(Service):
 
     def background(self) -> Iterable[Work]:
         # Separately, so that a locked database doesn't delay the removal of a user.
-        return (self._reload_users_regularly, self._synchronize_regularly)
+        return (self._reload_users_regularly, self._synchronize_regularly, self.provider_checks.run)
 
     async def start(self) -> None:
         """Load the sessions. Raises StartError."""
         try:
             await self.sessions.refresh()
             await self.tokens.refresh()
+            await self.people.refresh()
             for session in self.sessions.list_entries():
                 self.throttle.trust(session.who, session.address)
         except StoreUnavailable as error:
@@ -236,8 +270,9 @@ class AccessService(Service):
     async def stop(self) -> None:
         """Save what is only in memory, such as the last-used times of sessions and tokens."""
         await super().stop()
+        await self.provider_checks.stop()
         await self._synchronize_with_store()
-        await asyncio.gather(self.sessions.stop(), self._stored_groups.stop(), self.audit.stop())
+        await asyncio.gather(self.sessions.stop(), self.people.stop(), self._stored_groups.stop(), self.audit.stop())
 
     def reload(self, config: AccessConfig) -> None:
         """Apply changed grants, users and sign-in settings."""
@@ -365,6 +400,9 @@ class AccessService(Service):
         if cookie := request.cookies.get(self.cookie_name(request)):
             await self.sessions.cache_from_store(cookie)  # another replica may have created the session
         session = self.find_valid_session(request)
+        if session is not None and cookie and session.provider_tokens:
+            await self.provider_checks.resume(session, cookie)
+            session = self.find_valid_session(request)
         if session is None:
             return None
 
@@ -393,6 +431,9 @@ class AccessService(Service):
         """
         if person.via != "oidc":
             return person
+        await self.provider_checks.check_now(person.session)
+        with suppress(StoreUnavailable):
+            await self._load_changes_of_replicas()  # one of them may have asked the provider
         session = self.sessions.get(person.session)
         return None if session is None else self.get_session_owner(session)
 
@@ -406,6 +447,14 @@ class AccessService(Service):
             if entry.via == via:
                 entry.groups = groups
         await self._stored_groups.change(user, via, groups)
+
+    async def _follow_moved_names(self, former_holder: str | None) -> None:
+        """Load the new owners of sessions and tokens. Raises StoreUnavailable."""
+        if former_holder is not None:
+            await self.sessions.end(self.sessions.list_entries(former_holder))  # also those that aren't stored yet
+        await self.sessions.refresh()
+        await self.tokens.refresh()
+        self._bus.publish(ACCESS_CHANGED)
 
     def find_valid_session(self, request: web.Request) -> Session | None:
         """Return the session of a request if it's valid, otherwise None."""
@@ -495,6 +544,10 @@ class AccessService(Service):
             await self.sessions.end(sessions)
         finally:
             self._bus.publish(ACCESS_CHANGED)
+
+    def announce_change(self) -> None:
+        """Let open pages and other replicas know that somebody's permissions may have changed."""
+        self._bus.publish(ACCESS_CHANGED)
 
     async def revoke(self, token: Token) -> None:
         """Revoke a token. Raises RevocationNotSaved."""
@@ -588,6 +641,8 @@ class AccessService(Service):
         have_tokens_ended = await self.tokens.refresh()
         if have_sessions_ended or have_tokens_ended:
             self._bus.publish(ACCESS_CHANGED)
+        if self.config.sign_in == "oidc":
+            await self.people.refresh()
 
     async def _end_invalid_sessions(self) -> None:
         invalid = [session for session in self.sessions.list_entries() if not self._is_session_valid(session)]

@@ -10,7 +10,7 @@ import asyncio
 import hashlib
 import secrets
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Any, ClassVar, Generic, TypeVar, cast
 
 import orjson
@@ -44,7 +44,10 @@ def hash_secret(secret: str) -> str:
 
 @dataclass(slots=True)
 class Session:
-    """A sign-in in one browser. `stamp` changes with the password. Times are UTC ms."""
+    """A sign-in in one browser. `stamp` changes with the password. Times are UTC ms.
+
+    `provider_tokens` are encrypted with the cookie's secret. `checked_at` is when the provider last confirmed them.
+    """
 
     id: str
     key: str
@@ -57,6 +60,8 @@ class Session:
     created_at: int
     seen_at: int
     ends_at: int
+    provider_tokens: str = field(default="", repr=False)
+    checked_at: int | None = None
 
     @property
     def secret_hash(self) -> str:
@@ -187,7 +192,12 @@ class _Entries(Generic[Entry]):
         return bool(ended_hashes)
 
     def _update_from_store(self, cached: Entry, stored: Entry) -> None:
+        self._stored_name_by_id[stored.id] = stored.who
+        cached.who = self._normalize_name(stored.who)
+        cached.via = stored.via
         cached.groups = stored.groups
+        if isinstance(cached, Session) and isinstance(stored, Session):
+            cached.checked_at = max(cached.checked_at or 0, stored.checked_at or 0) or None
         if isinstance(cached, Token) and isinstance(stored, Token):
             cached.clusters = stored.clusters  # one of them may have been renamed
         if stored.last_used_at > cached.last_used_at:
@@ -277,10 +287,12 @@ class Sessions(_Entries[Session]):
         address: str = "",
         agent: str = "",
         lifetime_s: float,
+        seal: Callable[[str], str] | None = None,
     ) -> tuple[Session, str]:
         """Create a session. Returns it with the secret for its cookie, which isn't stored.
 
         While the store can't be written, the session is kept in memory, so that people can sign in during an outage.
+        `seal` returns the provider's tokens, encrypted with that secret.
         """
         secret = new_secret()
         now = self._clock()
@@ -296,6 +308,7 @@ class Sessions(_Entries[Session]):
             created_at=now,
             seen_at=now,
             ends_at=now + round(lifetime_s * 1000),
+            provider_tokens=seal(secret) if seal else "",
         )
         self._normalize_and_cache(session)
         self._unsaved_hashes.add(session.secret_hash)

@@ -168,7 +168,8 @@ class OidcConfig:
     client_secret: str = option("client_secret", "", str, secret=True, from_file=True)
     """The client secret, if there is one."""
     scopes: str = option("scopes", "openid profile email", _parse_scopes)
-    """The requested scopes, separated by spaces. zkdash adds groups if grants use groups and the provider offers it."""
+    """The requested scopes, separated by spaces. zkdash adds groups if grants use groups and the provider offers it.
+    Most providers need offline_access before zkdash can check that a user is still there."""
     user_claim: str = option("user_claim", "preferred_username", str, form=Form.WORD)
     """The claim with the user's name, such as email or sub."""
     groups_claim: str = option("groups_claim", "groups", str, form=Form.WORD)
@@ -225,8 +226,8 @@ class AccessConfig:
     trusts_kubernetes_tags: bool = option("trust_kubernetes_tags", "no", yes_no)
     """The same for the tags that come from labels in Kubernetes."""
     sign_out_url: str = option("sign_out_url", "", _parse_sign_out_url, form=Form.WORD)
-    """With sign_in = proxy: the path or URL at which the proxy signs users out, such as /oauth2/sign_out. Without it,
-    they can't sign out in zkdash."""
+    """Where Sign out leads: the path or URL at which your proxy ends its session, such as /oauth2/sign_out. An OpenID
+    provider usually announces its own."""
 
     @property
     def uses_groups(self) -> bool:

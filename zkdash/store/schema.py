@@ -500,6 +500,17 @@ sessions = Table(
     Column("stamp", Text, nullable=False),  # changes with the password
     *_columns(Text, "address", "agent"),
     *_columns(BigInteger, "created_at", "seen_at", "ends_at"),
+    Column("provider_tokens", Text, nullable=False, server_default=""),  # encrypted; see access/provider_checks.py
+    Column("checked_at", BigInteger),  # when the OpenID provider last confirmed the session
+    Column("claimed_until", BigInteger),  # set while a replica uses the refresh token
+)
+# Who has which name, for users of an OpenID provider. Other tables refer to them by name.
+people = Table(
+    "people",
+    metadata,
+    Column("issuer", Text, primary_key=True),
+    Column("subject", Text, primary_key=True),
+    Column("name", Text, nullable=False),
 )
 tokens = Table(
     "tokens",
@@ -515,6 +526,7 @@ tokens = Table(
     Column("used_at", BigInteger),
     Column("used_from", Text, nullable=False),
     Column("unmask", Boolean, nullable=False, server_default=sa.true()),  # those of earlier versions may see secrets
+    Column("limits", Text, nullable=False, server_default=""),  # JSON: what it could do before it was reassigned
 )
 
 

@@ -13,12 +13,12 @@ from zkdash.access.service import AccessService
 from zkdash.common.selectors import get_selector
 from zkdash.common.spans import DAY_MS
 from zkdash.features.account.roles import group_by_role
-from zkdash.features.account.sign_in import redirect_after_sign_out
+from zkdash.features.account.sign_in import finish_sign_out
 from zkdash.web.core import ZKDASH, forms
 from zkdash.web.core.audit import write_audit_entry
 from zkdash.web.core.forms import read_form, read_text_field
 from zkdash.web.core.page_address import is_page
-from zkdash.web.core.permissions import require_person
+from zkdash.web.core.permissions import PERSON, authorize_person, require_person
 from zkdash.web.core.query import Query
 from zkdash.web.core.reader import NO_PERMISSION
 from zkdash.web.core.rendering import render
@@ -34,7 +34,7 @@ BROWSER_SIGN_IN_METHODS = ("basic", "proxy", "oidc")
 
 async def show_account(request: web.Request) -> web.Response:
     """GET /account"""
-    return _render_account(request, _require_account(request))
+    return _render_account(request, require_account(request))
 
 
 async def show_locale_settings(request: web.Request) -> web.Response:
@@ -46,7 +46,7 @@ async def show_locale_settings(request: web.Request) -> web.Response:
 
 async def show_all_sessions_and_tokens(request: web.Request) -> web.Response:
     """GET /account/everybody"""
-    person = _require_account(request)
+    person = require_account(request)
     access = request.app[ZKDASH].access
     reader = visible_to(request).reader
     tokens = [
@@ -71,6 +71,7 @@ def _render_account(request: web.Request, person: Person, **overrides: Any) -> w
         tokens=access.tokens.list_entries(person.name),
         roles=[role.word for role in Role if role <= person.role],
         role_groups=group_by_role(person.permissions, cluster_names),
+        has_sign_out_url=bool(access.config.sign_out_url),
         lifetimes=_list_token_lifetimes(access),
         **context,
     )
@@ -78,7 +79,7 @@ def _render_account(request: web.Request, person: Person, **overrides: Any) -> w
 
 async def end_session(request: web.Request) -> web.Response:
     """POST /account/sessions/{id}/end"""
-    person = _require_account(request)
+    person = require_account(request)
     access = request.app[ZKDASH].access
     session = access.sessions.get(request.match_info["id"])
     if session is None or (session.who != person.name and not person.is_admin):
@@ -87,24 +88,26 @@ async def end_session(request: web.Request) -> web.Response:
     await write_audit_entry(request, "session-end", session.who)
     await access.end([session])
     if session.id == person.session:
-        return redirect_after_sign_out(request)
+        return await finish_sign_out(request, session)
     return forms.redirect(_url_for_account_page(person, owner_name=session.who), "session-ended")
 
 
 async def end_all_own_sessions(request: web.Request) -> web.Response:
     """POST /account/sessions/end"""
-    person = _require_account(request)
+    person = require_account(request)
     access = request.app[ZKDASH].access
     await write_audit_entry(request, "sign-out-everywhere")
+    session = access.find_valid_session(request)
     await access.end(access.sessions.list_entries(person.name))
-    return redirect_after_sign_out(request)
+    return await finish_sign_out(request, session)
 
 
 async def create_token(request: web.Request) -> web.Response:
     """POST /account/tokens (name, role, clusters, lasts, unmask)"""
-    person = _require_account(request)
     access = request.app[ZKDASH].access
+    require_account(request)
     form = await read_form(request, ("name", "role", "clusters", "lasts", "unmask"))
+    person = await confirm_account(request)
 
     problems: dict[str, str] = {}
     name = read_text_field(form, "name", MAX_TOKEN_NAME_CHARS, problems)
@@ -156,7 +159,7 @@ def _read_clusters_of_token(request: web.Request, text: str, problems: dict[str,
 
 async def revoke_token(request: web.Request) -> web.Response:
     """POST /account/tokens/{id}/revoke"""
-    person = _require_account(request)
+    person = require_account(request)
     access = request.app[ZKDASH].access
     token = access.tokens.get(request.match_info["id"])
     if token is None or (token.who != person.name and not person.is_admin):
@@ -179,7 +182,14 @@ def _list_token_lifetimes(access: AccessService) -> dict[str, str]:
     return allowed or {f"{max_days}": f"{max_days} days"}
 
 
-def _require_account(request: web.Request) -> Person:
+async def confirm_account(request: web.Request) -> Person:
+    """Like `require_account`, but ask the provider first, and check the route's role again."""
+    request[PERSON] = await request.app[ZKDASH].access.confirm_with_provider(require_account(request))
+    authorize_person(request)
+    return require_person(request)
+
+
+def require_account(request: web.Request) -> Person:
     """Return the signed-in user. Raises 403 for a token and 404 if sign-in is switched off."""
     person = require_person(request)
     if person.via == "none":

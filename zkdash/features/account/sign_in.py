@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import math
 from contextlib import suppress
 from typing import Any
@@ -21,8 +22,11 @@ from zkdash.access.oidc import (
 )
 from zkdash.access.passwords import MAX_PASSWORD_CHARS, TooManySignIns
 from zkdash.access.saver import RevocationNotSaved
-from zkdash.access.service import RetryLater, sign_in_with_password, start_session
+from zkdash.access.sealed_tokens import derive_key, open_tokens
+from zkdash.access.service import RetryLater, sign_in_with_password, sign_in_with_provider
+from zkdash.access.sessions import Session
 from zkdash.common.log import RepeatedWarning, get_logger
+from zkdash.store.errors import StoreUnavailable
 from zkdash.web.core import ZKDASH, forms
 from zkdash.web.core.forms import read_form
 from zkdash.web.core.permissions import current_person, safe_return_url, url_for_sign_in
@@ -38,6 +42,11 @@ PROVIDER_IS_DOWN = "The sign-in provider isn't responding. Existing sessions sti
 PROVIDER_REFUSED = "Single sign-on failed. Try again."
 INSECURE_CONNECTION_WARNING = "Sign-in requires HTTPS. If this page's URL begins with http://, open {} instead."
 TOO_MANY_FAILURES = "Too many failed sign-ins from your network. Try again in a minute."
+NAME_NOT_SAVED = (
+    "Your username has changed or was somebody else's, and zkdash can't save that while its database is unavailable. "
+    "Try again later."
+)
+SIGN_OUT_PATIENCE_S = 2.0
 
 
 _warn_provider_down = RepeatedWarning(L, "The OpenID provider is down.")
@@ -118,18 +127,43 @@ async def sign_out(request: web.Request) -> web.Response:
     """POST /sign-out"""
     dashboard = request.app[ZKDASH]
     session = dashboard.access.find_valid_session(request)
+    person = current_person(request)
+    if session is not None or (person is not None and person.via == "proxy"):
+        await dashboard.audit.record("sign-out", person, address=request.remote or "")
     if session is not None:
-        await dashboard.audit.record("sign-out", current_person(request), address=request.remote or "")
         with suppress(RevocationNotSaved):  # without its cookie, the browser is signed out at every replica
             await dashboard.access.end([session])
-    return redirect_after_sign_out(request)
+    return await finish_sign_out(request, session)
 
 
-def redirect_after_sign_out(request: web.Request) -> web.Response:
-    """Delete the session cookie, and redirect to the sign-in page."""
-    response = forms.redirect(url_for_sign_in(), "signed-out")
-    response.del_cookie(request.app[ZKDASH].access.cookie_name(request), **_build_cookie_options(request))
+async def finish_sign_out(request: web.Request, session: Session | None) -> web.Response:
+    """Delete the cookie of an ended session, and go on to the provider or proxy, or else to the sign-in page."""
+    access = request.app[ZKDASH].access
+    if next_url := access.config.sign_out_url or await _find_sign_out_url_of_provider(request, session):
+        # Browsers wouldn't follow a redirect to another origin, because of the policy form-action 'self'.
+        response = render(request, "account/sign_out.html", next_url=next_url)
+    else:
+        response = forms.redirect(url_for_sign_in(), "signed-out")
+    response.del_cookie(access.cookie_name(request), **_build_cookie_options(request))
     return response
+
+
+async def _find_sign_out_url_of_provider(request: web.Request, session: Session | None) -> str:
+    access = request.app[ZKDASH].access
+    provider = access.provider
+    if provider is None or session is None:
+        return ""
+    key = derive_key(request.cookies.get(access.cookie_name(request), ""))
+    tokens = open_tokens(session.provider_tokens, provider.config, key)
+    if tokens is None:
+        return ""
+
+    try:
+        async with asyncio.timeout(SIGN_OUT_PATIENCE_S):
+            return await provider.build_sign_out_url(tokens)
+    except (ProviderDown, TimeoutError) as error:
+        _warn_provider_down(issuer=provider.config.issuer, error=f"{error}" or "timed out")
+        return ""
 
 
 async def start_oidc_sign_in(request: web.Request) -> web.StreamResponse:
@@ -192,11 +226,13 @@ async def finish_oidc_sign_in(request: web.Request) -> web.StreamResponse:
         response = _render_sign_in(request, next_url, status=503, problem=PROVIDER_IS_DOWN)
     else:
         access.oidc_code_limit.forgive(address)
-        user = access.config.normalize(identity.name)
-        access.throttle.trust(user, address)
-        access.missing_groups.record(user, were_sent=identity.groups is not None)
-        _, secret = await start_session(access, identity.name, identity.groups or (), via="oidc", request=request)
-        response = _redirect_with_session_cookie(request, secret, next_url)
+        access.throttle.trust(access.config.normalize(identity.name), address)
+        try:
+            _, secret = await sign_in_with_provider(access, provider, identity, request)
+            response = _redirect_with_session_cookie(request, secret, next_url)
+        except StoreUnavailable as error:
+            _log_refusal(request, error)
+            response = _render_sign_in(request, next_url, status=503, problem=NAME_NOT_SAVED)
 
     response.del_cookie(_get_flow_cookie_name(request), **_build_cookie_options(request))
     return response

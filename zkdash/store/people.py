@@ -1,0 +1,138 @@
+"""Queries on people: their names, the checks of their sessions, and all that they own."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Collection
+from itertools import count
+from typing import NamedTuple
+
+from sqlalchemy import Column, ColumnElement, delete, func, or_, select, text, update
+
+from zkdash.store.access import find_spellings, revoke_share
+from zkdash.store.queries import Upsert, fetch, save
+from zkdash.store.rows import Row
+from zkdash.store.schema import Connection, people, saved_views, sessions, shares, tokens
+
+FORMER = "former"
+"""Replaces "oidc" in the tokens and links of a person whose name somebody else has now, so that they don't work."""
+_VIA_PROVIDER = ("oidc", "token")
+"""Tokens could create share links before 1.0."""
+_CREDENTIAL_OWNERS = (sessions.c.who, tokens.c.who, shares.c.made_by)
+
+
+class Subject(NamedTuple):
+    """A person at an OpenID provider."""
+
+    issuer: str
+    subject: str
+
+
+async def find_names(connection: Connection) -> dict[Subject, str]:
+    return {Subject(row["issuer"], row["subject"]): row["name"] for row in await fetch(connection, select(people))}
+
+
+async def bind_name(connection: Connection, person: Subject, name: str, normalize: Callable[[str], str]) -> None:
+    """Give a name to a person, and move what they own to it. What others own under this name is set aside."""
+    if connection.dialect.name == "postgresql":
+        await connection.execute(text("LOCK TABLE people IN EXCLUSIVE MODE"))
+    names = await find_names(connection)
+    previous_name = names.pop(person, None)
+    holders = [holder for holder, held in names.items() if normalize(held) == normalize(name)]
+    is_renamed = previous_name is not None and normalize(previous_name) != normalize(name)
+
+    new_names = {person: name}
+    if holders or is_renamed:  # a known person doesn't get what earlier versions stored under their new name
+        former_name = await _choose_former_name(connection, name, normalize)
+        await _set_aside(connection, name, former_name, normalize)
+        new_names |= dict.fromkeys(holders[:1], former_name)
+        for holder in holders[1:]:  # their names only differed while ignore_case was off
+            await connection.execute(delete(people).filter_by(**holder._asdict()))
+    if previous_name is not None and is_renamed:
+        await _move(connection, previous_name, name, normalize)
+    await save(connection, Upsert(people, [each._asdict() | {"name": held} for each, held in new_names.items()]))
+
+
+async def _choose_former_name(connection: Connection, name: str, normalize: Callable[[str], str]) -> str:
+    taken: set[str] = set()
+    for column in (people.c.name, saved_views.c.owner, *_CREDENTIAL_OWNERS):
+        taken.update(map(normalize, await connection.scalars(select(column).distinct())))
+    candidates = (f"{name} (former)" if number == 1 else f"{name} (former {number})" for number in count(1))
+    return next(candidate for candidate in candidates if normalize(candidate) not in taken)
+
+
+async def _set_aside(connection: Connection, name: str, former_name: str, normalize: Callable[[str], str]) -> None:
+    await connection.execute(delete(sessions).where(await _is_named(connection, sessions.c.who, name, normalize)))
+    for owner in (tokens.c.who, shares.c.made_by):
+        is_owned = await _is_named(connection, owner, name, normalize)
+        table = tokens if owner is tokens.c.who else shares
+        await connection.execute(update(table).where(is_owned, table.c.via.in_(_VIA_PROVIDER)).values(via=FORMER))
+        await connection.execute(update(table).where(is_owned).values({owner: former_name}))
+    await _move_saved_views(connection, name, former_name, normalize)
+
+
+async def _move(connection: Connection, name: str, new_name: str, normalize: Callable[[str], str]) -> None:
+    for table, owner in zip((sessions, tokens, shares), _CREDENTIAL_OWNERS, strict=True):
+        conditions = (await _is_named(connection, owner, name, normalize), table.c.via.in_((*_VIA_PROVIDER, FORMER)))
+        await connection.execute(update(table).where(*conditions).values({owner: new_name, table.c.via: "oidc"}))
+    await _move_saved_views(connection, name, new_name, normalize)
+
+
+async def _move_saved_views(connection: Connection, name: str, new_name: str, normalize: Callable[[str], str]) -> None:
+    is_owned = await _is_named(connection, saved_views.c.owner, name, normalize)
+    await connection.execute(update(saved_views).where(is_owned).values(owner=new_name))
+
+
+async def _is_named(
+    connection: Connection, column: Column[str], name: str, normalize: Callable[[str], str]
+) -> ColumnElement[bool]:
+    return column.in_(await find_spellings(connection, column, [name], normalize))
+
+
+async def claim_session(
+    connection: Connection, session_id: str, now: int, until: int, checked_before: int | None
+) -> str | None:
+    """Reserve a session's refresh token, and return its sealed tokens.
+
+    Returns None if it's reserved, has ended, or has been checked since `checked_before`.
+    """
+    conditions = [sessions.c.id == session_id, or_(sessions.c.claimed_until.is_(None), sessions.c.claimed_until <= now)]
+    if checked_before is not None:
+        conditions.append(func.coalesce(sessions.c.checked_at, sessions.c.created_at) <= checked_before)
+    statement = update(sessions).where(*conditions).values(claimed_until=until).returning(sessions.c.provider_tokens)
+    sealed: str | None = await connection.scalar(statement)
+    return sealed
+
+
+async def count_links_by_owner(connection: Connection, now: int, normalize: Callable[[str], str]) -> Counter[str]:
+    """Return how many links each person has that have neither expired nor been revoked."""
+    query = select(shares.c.made_by).where(*_select_lasting_links(now))
+    return Counter(map(normalize, await connection.scalars(query)))
+
+
+async def count_saved_views_by_owner(connection: Connection, normalize: Callable[[str], str]) -> Counter[str]:
+    return Counter(map(normalize, await connection.scalars(select(saved_views.c.owner))))
+
+
+async def count_made_with_other_methods(connection: Connection, sign_in: str, now: int) -> tuple[int, int]:
+    """Return the numbers of tokens and of links that only don't work because they are from another sign-in method."""
+    unaffected: Collection[str] = (sign_in, "token", FORMER)
+    token_query = select(func.count()).where(tokens.c.via.not_in(unaffected), tokens.c.ends_at > now)
+    link_query = select(func.count()).where(shares.c.via.not_in(unaffected), *_select_lasting_links(now))
+    return await connection.scalar(token_query) or 0, await connection.scalar(link_query) or 0
+
+
+def _select_lasting_links(now: int) -> tuple[ColumnElement[bool], ...]:
+    return shares.c.revoked_at.is_(None), shares.c.expires_at > now, ~shares.c.is_preview
+
+
+async def remove_person(
+    connection: Connection, name: str, normalize: Callable[[str], str], at: int, by: str
+) -> list[Row]:
+    """Delete a person's sessions, tokens and saved views. Revoke their links, and return the id and title of each."""
+    for table, owner in ((sessions, sessions.c.who), (tokens, tokens.c.who), (saved_views, saved_views.c.owner)):
+        await connection.execute(delete(table).where(await _is_named(connection, owner, name, normalize)))
+
+    is_owned = await _is_named(connection, shares.c.made_by, name, normalize)
+    links = await fetch(connection, select(shares.c.id, shares.c.title).where(is_owned, shares.c.revoked_at.is_(None)))
+    return [link for link in links if await revoke_share(connection, link["id"], at, by)]

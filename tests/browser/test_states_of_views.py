@@ -513,6 +513,12 @@ VIEWS = {
         empty=("/account/everybody", "No tokens yet"),
         partly=("/account/everybody", "This requires the admin role on all clusters; yours is viewer."),
     ),
+    "/account/remove": plain(
+        "/account/remove?user=vera",
+        partly=("/account/remove?user=ada", "This requires the admin role on all clusters; yours is viewer."),
+        error=("/account/remove?user=zzz", "has no sessions, tokens, share links or saved views."),
+        live=False,
+    ),
 }
 WHO = {"first": "empty", "partly": "vera"}
 """The user who views a state, if not ada."""

@@ -104,6 +104,16 @@ def test_revocations_and_lost_groups_are_kept(
     assert backup.read_bytes() == before
 
 
+def test_token_that_was_reassigned_keeps_the_groups_of_its_owner_in_the_backup(database: Path) -> None:
+    add_credentials(database, "deploy")
+    backup = back_up(database)
+    execute(database, "UPDATE tokens SET who = 'root', via = 'proxy', groups = '[]'")
+
+    restore(backup, database)
+
+    assert execute(database, "SELECT who, groups FROM tokens") == [("ada", '["admins"]')]
+
+
 @pytest.mark.parametrize("replaced", ["missing", "empty", "damaged", "new", "new and started"])
 def test_what_works_again_is_listed_if_the_replaced_database_cannot_tell(
     database: Path, replaced: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]

@@ -179,7 +179,8 @@ async def test_rename_without_the_database_pages_nobody_again(store_url, tmp_pat
 @ONE_ENGINE
 async def test_tokens_silences_views_and_notes_follow(store, store_url, tmp_path):
     await fill(store, store_url, Age(clusters=1, days=8, flapping_days=0, has_metrics=False))
-    await insert(store, schema.tokens, id="t", groups="[]", role="viewer", clusters='["old"]', ends_at=2 * now_ms())
+    token = {"groups": "[]", "role": "viewer", "clusters": '["old"]', "ends_at": 2 * now_ms()}
+    await insert(store, schema.tokens, id="t", limits='[["viewer", false, [[false, ["old"], ["/"]]]]]', **token)
     await insert(store, schema.saved_views, address="/clusters/old/znodes")
     await insert(store, schema.public_notes, incident_id=1, destination="old house:public")
     silences = [
@@ -191,6 +192,7 @@ async def test_tokens_silences_views_and_notes_follow(store, store_url, tmp_path
         await configure(site, config_of("new", former_names=("old",)))
         await wait_until_moved(site)
         assert site.platform.access.tokens.get("t").clusters == ("new",)
+        assert site.platform.access.tokens.get("t").limits == '[["viewer", false, [[false, ["new"], ["/"]]]]]'
 
     async with store.connect() as connection:
         assert await connection.scalar(sa.select(schema.saved_views.c.address)) == "/clusters/new/znodes"

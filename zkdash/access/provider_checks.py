@@ -8,14 +8,13 @@ from __future__ import annotations
 
 import asyncio
 import time
-from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from zkdash.access.oidc import Provider, ProviderDown, Refresh, SessionEnded, SignInRejected, UnusableClaims
-from zkdash.access.saver import RevocationNotSaved, Saver
+from zkdash.access.saver import Saver
 from zkdash.access.sealed_tokens import derive_key, open_tokens, seal_tokens
-from zkdash.access.sessions import Session
+from zkdash.access.sessions import Session, Sessions
 from zkdash.common.clock import now_ms
 from zkdash.common.log import RepeatedWarning, get_logger
 from zkdash.common.tasks import GRACE_S, cancel
@@ -23,9 +22,6 @@ from zkdash.store import Store, schema
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.people import claim_session
 from zkdash.store.queries import update_row
-
-if TYPE_CHECKING:
-    from zkdash.access.service import AccessService
 
 CHECK_INTERVAL_S = 120.0
 RETRY_DELAY_S = 30.0
@@ -42,6 +38,17 @@ CLAIM_MS = 150_000
 CLAIM_POLL_INTERVAL_S = 0.1
 L = get_logger(__name__)
 _warn_of_failed_check = RepeatedWarning(L, "A session can't be checked with the OpenID provider, so it continues.")
+
+
+class SessionKeeper(Protocol):
+    """Has the sessions, and acts on what the provider says about them."""
+
+    sessions: Sessions
+    provider: Provider | None
+
+    async def update_user(self, provider: Provider, session: Session, refresh: Refresh) -> None: ...
+
+    async def end_refused(self, session: Session, reason: str) -> None: ...
 
 
 @dataclass(slots=True)
@@ -63,9 +70,9 @@ class _Watch:
 
 
 class ProviderChecks:
-    """Ends the sessions that the provider refuses, and updates the names and groups of the others."""
+    """Refreshes sessions with the provider, in the background."""
 
-    def __init__(self, access: AccessService, store: Store) -> None:
+    def __init__(self, access: SessionKeeper, store: Store) -> None:
         self._access = access
         self._store = store
         self._watch_by_id: dict[str, _Watch] = {}
@@ -137,9 +144,9 @@ class ProviderChecks:
         watch.not_before = time.monotonic() + RETRY_DELAY_S
         try:
             if provider is not None and (refresh := await self._refresh(provider, watch, insist_until)):
-                await self._update_user(provider, watch.session, refresh)
+                await self._access.update_user(provider, watch.session, refresh)
         except (SessionEnded, UnusableClaims) as error:
-            await self._end(watch.session, reason=f"{error}")
+            await self._access.end_refused(watch.session, reason=f"{error}")
         except (ProviderDown, SignInRejected, StoreUnavailable) as error:
             _warn_of_failed_check(user=watch.session.who, error=f"{error}")
 
@@ -184,24 +191,3 @@ class ProviderChecks:
             await self._store.write(update_row, schema.sessions, session_id, claimed_until=None, **values)
             if self._unsaved[session_id] is values:
                 del self._unsaved[session_id]
-
-    async def _update_user(self, provider: Provider, session: Session, refresh: Refresh) -> None:
-        access = self._access
-        identity = await provider.read_refreshed_identity(refresh, needs_groups=access.config.uses_groups)
-        if identity is None or access.sessions.get(session.id) is None:  # its name may be somebody else's by now
-            return
-
-        groups = identity.groups or ()
-        if groups != access.current_groups(session.who, session.groups, session.via):
-            access.missing_groups.record(session.who, were_sent=identity.groups is not None)
-            await access.update_groups(session.who, session.via, groups)
-            access.announce_change()
-        if access.normalize(identity.name) != session.who:
-            await access.people.bind(provider.config.issuer, refresh.tokens.subject, identity.name)
-
-    async def _end(self, session: Session, reason: str) -> None:
-        if self._access.sessions.get(session.id) is None:
-            return
-        with suppress(RevocationNotSaved):
-            await self._access.end([session])
-        await self._access.audit.record("session-end", None, session.who, reason=f"refused by the provider: {reason}")

@@ -7,6 +7,7 @@ import ipaddress
 import time
 from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import suppress
+from dataclasses import replace
 from functools import lru_cache
 
 from aiohttp import web
@@ -16,7 +17,7 @@ from zkdash.access.audit import AuditLog
 from zkdash.access.group_readings import GroupReadings
 from zkdash.access.groups import has_any_group, list_group_names, list_possible_names, read_groups_header
 from zkdash.access.missing_groups import MissingGroups
-from zkdash.access.oidc import CODES_PER_ADDRESS, CODES_PER_MINUTE, Provider, SignIn
+from zkdash.access.oidc import CODES_PER_ADDRESS, CODES_PER_MINUTE, Provider, Refresh, SignIn
 from zkdash.access.passwords import PasswordQueue, Passwords, TooManySignIns, Users, fingerprint_password
 from zkdash.access.people import People
 from zkdash.access.permissions import (
@@ -35,6 +36,7 @@ from zkdash.access.sealed_tokens import derive_key, seal_tokens
 from zkdash.access.sessions import TOKEN_PREFIX, Session, Sessions, Token, Tokens
 from zkdash.access.stored_groups import StoredGroups
 from zkdash.access.throttle import RateLimit, Throttle
+from zkdash.access.token_limits import apply_limits, record_limits
 from zkdash.access.topics import ACCESS_CHANGED, USERS_TROUBLE
 from zkdash.common import StartError
 from zkdash.common.bus import Bus
@@ -50,6 +52,7 @@ from zkdash.config.values import is_loopback
 from zkdash.store import Store
 from zkdash.store.access import find_unrevoked_shares, revoke_share
 from zkdash.store.errors import StoreUnavailable
+from zkdash.store.people import FORMER, to_original_name
 from zkdash.store.rows import Row
 
 MAX_SESSIONS_PER_PERSON = 50
@@ -290,6 +293,7 @@ class AccessService(Service):
         self._grants = tuple(map(self._build_grant, config.grants))
         self._cached_permissions = lru_cache(MAX_CACHED_PEOPLE)(self._compute_permissions)
         self._cached_clusters_of_token = lru_cache(MAX_CACHED_PEOPLE)(self._list_clusters_of_token)
+        self._cached_limited_permissions = lru_cache(MAX_CACHED_PEOPLE)(self._apply_token_limits)
         self.missing_groups.config = config
         self.users.apply_config(config)
         self.sessions.set_normalizer(config.normalize)
@@ -342,7 +346,7 @@ class AccessService(Service):
     def current_groups(self, user: str, groups: tuple[str, ...], via: str) -> tuple[str, ...] | None:
         """Return somebody's current groups; None if they can no longer sign in.
 
-        `groups` are their groups at the last sign-in, and `via` is how they signed in. Current groups can only be read
+        `groups` are their last known groups, and `via` is how they signed in. Current groups can only be read
         from the users file. For a proxy or an OpenID provider, the last known groups apply.
         """
         if via != self.config.sign_in:
@@ -437,6 +441,20 @@ class AccessService(Service):
         session = self.sessions.get(person.session)
         return None if session is None else self.get_session_owner(session)
 
+    async def update_user(self, provider: Provider, session: Session, refresh: Refresh) -> None:
+        """Apply the name and groups from a refresh. Raises the provider's errors, and StoreUnavailable."""
+        identity = await provider.read_refreshed_identity(refresh, needs_groups=self.config.uses_groups)
+        if identity is None or self.sessions.get(session.id) is None:  # its name may be somebody else's by now
+            return
+
+        groups = identity.groups or ()
+        if groups != self.current_groups(session.who, session.groups, session.via):
+            self.missing_groups.record(session.who, were_sent=identity.groups is not None)
+            await self.update_groups(session.who, session.via, groups)
+            self._bus.publish(ACCESS_CHANGED)
+        if self.normalize(identity.name) != session.who:
+            await self.people.bind(provider.config.issuer, refresh.tokens.subject, identity.name)
+
     async def update_groups(self, user: str, via: str, groups: tuple[str, ...]) -> None:
         """Update the groups in somebody's sessions, tokens and share links."""
         sessions_and_tokens: list[Session | Token] = [
@@ -520,12 +538,20 @@ class AccessService(Service):
         if groups is None or token.ends_at <= now_ms():
             return None
 
-        permissions = self.permissions(token.who, groups).capped_at(token.ceiling)
+        permissions = self._limit_to_token(self.permissions(token.who, groups), token)
         if token.clusters:
             permissions = permissions.within(self._cached_clusters_of_token(tuple(token.clusters)))
-        if not token.unmask:
-            permissions = permissions.masked()
         return Person(permissions, token.who, groups, "token", token.id)
+
+    def _limit_to_token(self, permissions: Permissions, token: Token) -> Permissions:
+        """Return an owner's permissions with all restrictions of a token but its clusters."""
+        if token.limits:
+            permissions = self._cached_limited_permissions(permissions, token.limits)
+        permissions = permissions.capped_at(token.ceiling)
+        return permissions if token.unmask else permissions.masked()
+
+    def _apply_token_limits(self, permissions: Permissions, limits: str) -> Permissions:
+        return apply_limits(permissions, limits, tuple(cluster.identity for cluster in self._config().clusters))
 
     def _list_clusters_of_token(self, items: tuple[str, ...]) -> list[str]:
         """Return the names that a token has, even of removed clusters, and those of the clusters that it selects."""
@@ -536,6 +562,41 @@ class AccessService(Service):
                 names += [cluster.name, *cluster.former_names]
         return list(dict.fromkeys(names))
 
+    # Reassign tokens
+
+    def list_known_users(self) -> dict[str, tuple[str, ...]]:
+        """Return the users of the current sign-in method whose groups are known, with these groups."""
+        if self.config.sign_in == "basic":
+            return {self.normalize(user.name): user.groups for user in self.users.all}
+        entries: list[Session | Token] = [*self.tokens.list_entries(), *self.sessions.list_entries()]
+        known = {entry.who: entry.groups for entry in entries if entry.via == self.config.sign_in}
+        return known | dict(self._proxy_groups_by_user) if self.config.sign_in == "proxy" else known
+
+    async def reassign(self, token: Token, user: str) -> None:
+        """Let a token of another sign-in method, or of a name's former holder, work for a user.
+
+        It never gets more than its former owner's name and groups allow now. Raises LookupError and StoreUnavailable.
+        """
+        groups = self.list_known_users().get(user)
+        if token.via == self.config.sign_in or token.ends_at <= now_ms():
+            raise LookupError("this token already works, or has expired")
+        if groups is None:
+            raise LookupError("zkdash doesn't know this user's groups. Ask them to sign in, and try again")
+
+        former_name = to_original_name(token.who) if token.via == FORMER else token.who
+        former = self._limit_to_token(self.permissions(former_name, token.groups), token)
+        limits = record_limits(former)
+        role = self._apply_token_limits(self.permissions(user, groups), limits).role_anywhere
+        if former.role_anywhere is None or role is None:
+            raise LookupError(f"no grants give {token.who} and {user} any access in common. Create a new token")
+
+        # Versions up to 1.3 ignore the limits, so its role and `unmask` are lowered as well.
+        changed = replace(token, who=user, groups=groups, via=self.config.sign_in, limits=limits)
+        changed.role, changed.unmask = former.role_anywhere.word, former.unmasks_some
+        if not await self.tokens.reassign(token, changed):
+            raise LookupError("this token has just been reassigned or revoked")
+        self._bus.publish(ACCESS_CHANGED)
+
     # End sessions and revoke tokens
 
     async def end(self, sessions: Collection[Session]) -> None:
@@ -545,9 +606,13 @@ class AccessService(Service):
         finally:
             self._bus.publish(ACCESS_CHANGED)
 
-    def announce_change(self) -> None:
-        """Let open pages and other replicas know that somebody's permissions may have changed."""
-        self._bus.publish(ACCESS_CHANGED)
+    async def end_refused(self, session: Session, reason: str) -> None:
+        """End a session that the provider no longer confirms. Tokens and links stay: it may only have expired."""
+        if self.sessions.get(session.id) is None:
+            return
+        with suppress(RevocationNotSaved):
+            await self.end([session])
+        await self.audit.record("session-end", None, session.who, reason=f"refused by the provider: {reason}")
 
     async def revoke(self, token: Token) -> None:
         """Revoke a token. Raises RevocationNotSaved."""

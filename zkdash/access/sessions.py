@@ -18,7 +18,7 @@ import orjson
 from zkdash.access.permissions import Role
 from zkdash.access.saver import RevocationNotSaved, Saver
 from zkdash.common.clock import now_ms
-from zkdash.store import Store, access, schema
+from zkdash.store import Store, access, people, schema
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.queries import find_row, update_row
 from zkdash.store.rows import Row, from_row, to_row
@@ -77,7 +77,7 @@ class Token:
     """An API token. It has its owner's permissions, limited to `role` and `clusters` (() for all). Without `unmask`, it
     never shows secrets.
 
-    `groups` are the owner's groups at the last sign-in. Times are UTC ms.
+    `groups` are the owner's last known groups. A reassigned token has `limits`. Times are UTC ms.
     """
 
     id: str
@@ -93,6 +93,7 @@ class Token:
     used_at: int | None = None
     used_from: str = ""
     unmask: bool = False
+    limits: str = ""
 
     @property
     def secret_hash(self) -> str:
@@ -200,6 +201,7 @@ class _Entries(Generic[Entry]):
             cached.checked_at = max(cached.checked_at or 0, stored.checked_at or 0) or None
         if isinstance(cached, Token) and isinstance(stored, Token):
             cached.clusters = stored.clusters  # one of them may have been renamed
+            cached.role, cached.unmask, cached.limits = stored.role, stored.unmask, stored.limits
         if stored.last_used_at > cached.last_used_at:
             for column in self.LAST_USE_COLUMNS:
                 setattr(cached, column, getattr(stored, column))
@@ -382,6 +384,15 @@ class Tokens(_Entries[Token]):
         await self._store.write(access.add_row, self.TABLE, _to_stored_row(token))
         self._normalize_and_cache(token)
         return token, secret
+
+    async def reassign(self, token: Token, changed: Token) -> bool:
+        """Give a token another owner. Returns False if it has been reassigned or revoked meanwhile."""
+        row = _to_stored_row(changed)
+        values = {name: row[name] for name in ("who", "groups", "via", "role", "unmask", "limits")}
+        is_changed = await self._store.write(people.reassign_token, token.id, token.via, values)
+        if is_changed and token.secret_hash in self._by_secret_hash:
+            self._update_from_store(token, changed)
+        return is_changed
 
     def touch(self, token: Token, address: str) -> None:
         """Record that the token was used now."""

@@ -6,6 +6,7 @@ import argparse
 import asyncio
 import sys
 from collections.abc import Iterator
+from pathlib import Path
 
 from zkdash.cli.program import EXIT_FAILED, Parser, load_config, report_failed_plugins, say
 from zkdash.cli.run import parser as build_parser_of_run_command
@@ -67,6 +68,11 @@ def run(options: argparse.Namespace) -> int:
         from zkdash.replicas.comparison import describe_unwatched_clusters  # imports SQLAlchemy, which is slow
 
         say(printable(asyncio.run(describe_unwatched_clusters(config))))
+    if may_have_replicas or Path(config.store.url.partition(":///")[2]).expanduser().is_file():
+        from zkdash.access.stranded import describe_stranded_access  # imports SQLAlchemy, too
+
+        if stranded := asyncio.run(describe_stranded_access(config)):
+            say(stranded)
 
     for warning in config.warnings:
         sys.stderr.write(f"{warning}\n")

@@ -25,6 +25,7 @@ ROWS_PER_STEP = 250
 _ROWS_PER_READ = 10_000
 _REFERENCES = (
     (schema.tokens, ("clusters",), references.rename_in_token),
+    (schema.tokens, ("limits",), references.rename_in_token_limits),
     (schema.shares, ("address", "fixed", "clusters", "seen", "team_scope"), references.rename_in_share),
     (schema.shares, ("owner_grants", "limits"), references.rename_in_link_limits),
     (schema.saved_views, ("address",), references.rename_in_saved_view),

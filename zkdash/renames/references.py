@@ -14,6 +14,7 @@ from dataclasses import replace
 from yarl import URL
 
 from zkdash.access.link_limits import Limit, parse_limit
+from zkdash.access.token_limits import format_limits, parse_limits
 from zkdash.common.selector_syntax import Requirement, format_alternatives, has_tag_syntax, parse_alternatives
 from zkdash.common.selectors import get_selector
 from zkdash.common.tags import NAME_KEY, ClusterIdentity
@@ -84,6 +85,13 @@ def rename_in_link_limits(rename: Rename, row: Row) -> Row:
     if row["owner_grants"]:
         changes["owner_grants"] = json.dumps(_rename_in_limit(rename, parse_limit(json.loads(row["owner_grants"]))))
     return changes
+
+
+def rename_in_token_limits(rename: Rename, row: Row) -> Row:
+    if not row["limits"]:
+        return {}
+    limits = (limit._replace(where=_rename_in_limit(rename, limit.where)) for limit in parse_limits(row["limits"]))
+    return {"limits": format_limits(limits)}
 
 
 def _rename_in_limit(rename: Rename, limit: Limit) -> Limit:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Callable, Collection
 from itertools import count
@@ -61,6 +62,11 @@ async def _choose_former_name(connection: Connection, name: str, normalize: Call
     return next(candidate for candidate in candidates if normalize(candidate) not in taken)
 
 
+def to_original_name(name: str) -> str:
+    """Return the name that somebody had before it passed to another person."""
+    return re.sub(r"( \(former( \d+)?\))+$", "", name)
+
+
 async def _set_aside(connection: Connection, name: str, former_name: str, normalize: Callable[[str], str]) -> None:
     await connection.execute(delete(sessions).where(await _is_named(connection, sessions.c.who, name, normalize)))
     for owner in (tokens.c.who, shares.c.made_by):
@@ -102,6 +108,12 @@ async def claim_session(
     statement = update(sessions).where(*conditions).values(claimed_until=until).returning(sessions.c.provider_tokens)
     sealed: str | None = await connection.scalar(statement)
     return sealed
+
+
+async def reassign_token(connection: Connection, token_id: str, former_via: str, values: Row) -> bool:
+    """Change a token, unless it has been reassigned or revoked. Returns whether it was changed."""
+    statement = update(tokens).where(tokens.c.id == token_id, tokens.c.via == former_via).values(dict(values))
+    return (await connection.execute(statement)).rowcount > 0
 
 
 async def count_links_by_owner(connection: Connection, now: int, normalize: Callable[[str], str]) -> Counter[str]:

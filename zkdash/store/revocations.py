@@ -67,13 +67,15 @@ class _RevocationCopier:
 
     def remove_ended(self, table: str, kind: str) -> None:
         """Delete the tokens or sessions that the replaced database once had, and no longer has."""
-        replaced_rows = self._read_replaced(f"SELECT key, groups FROM {table}")
-        groups_by_key = {row["key"]: row["groups"] for row in replaced_rows or ()}
+        replaced_rows = self._read_replaced(f"SELECT key, via, groups FROM {table}")
+        replaced_by_key = {row["key"]: row for row in replaced_rows or ()}
 
         for row in map(dict, self._restored.execute(f"SELECT * FROM {table} ORDER BY who, created_at").fetchall()):
-            if row["key"] in groups_by_key:
-                groups = groups_by_key[row["key"]]
-                self._restored.execute(f"UPDATE {table} SET groups = ? WHERE id = ?", (groups, row["id"]))
+            if replaced := replaced_by_key.get(row["key"]):
+                if replaced["via"] == row["via"]:  # otherwise it was reassigned, and has somebody else's groups
+                    self._restored.execute(
+                        f"UPDATE {table} SET groups = ? WHERE id = ?", (replaced["groups"], row["id"])
+                    )
                 continue
 
             has_ended = replaced_rows is not None and row["created_at"] <= self._common_history_until

@@ -46,9 +46,8 @@ class Visitor:
 
     async def create_link(self, title: str = "a link", **form: str) -> str:
         """Return the path of a new link; empty if zkdash creates none."""
-        _, text = await self.post(
-            "/shares", title=title, lasts="7d", **form or {"of": "/clusters/prod", "kind": "live"}
-        )
+        form = form or {"of": "/clusters/prod", "kind": "live", "title": title, "lasts": "7d"}
+        _, text = await self.post("/shares", **form)
         link = re.search(r"/s/[\w-]{43}", text)
         return link[0] if link else ""
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from typing import Any
 
 from aiohttp import web
@@ -20,7 +19,6 @@ from zkdash.web.core.forms import read_form, read_text_field
 from zkdash.web.core.page_address import is_page
 from zkdash.web.core.permissions import PERSON, authorize_person, require_person
 from zkdash.web.core.query import Query
-from zkdash.web.core.reader import NO_PERMISSION
 from zkdash.web.core.rendering import render
 from zkdash.web.core.selectors import check_tags_for_access, read_selector_field
 from zkdash.web.core.urls import url_for
@@ -44,20 +42,6 @@ async def show_locale_settings(request: web.Request) -> web.Response:
     return render(request, "account/locale.html", of=return_url)
 
 
-async def show_all_sessions_and_tokens(request: web.Request) -> web.Response:
-    """GET /account/everybody"""
-    person = require_account(request)
-    access = request.app[ZKDASH].access
-    reader = visible_to(request).reader
-    tokens = [
-        token if reader.may_read_name(token.name) else replace(token, name=NO_PERMISSION)
-        for token in access.tokens.list_entries()
-    ]
-    return render(
-        request, "account/everybody.html", person=person, sessions=access.sessions.list_entries(), tokens=tokens
-    )
-
-
 def _render_account(request: web.Request, person: Person, **overrides: Any) -> web.Response:
     access = request.app[ZKDASH].access
     cluster_names = visible_to(request).clusters.names()
@@ -71,6 +55,7 @@ def _render_account(request: web.Request, person: Person, **overrides: Any) -> w
         tokens=access.tokens.list_entries(person.name),
         roles=[role.word for role in Role if role <= person.role],
         role_groups=group_by_role(person.permissions, cluster_names),
+        sign_in=access.config.sign_in,
         has_sign_out_url=bool(access.config.sign_out_url),
         lifetimes=_list_token_lifetimes(access),
         **context,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from zkdash.access.permissions import RequiredRole
 from zkdash.context import App
-from zkdash.features.account import api, audit, pages, sign_in
+from zkdash.features.account import api, audit, pages, sign_in, users
 from zkdash.web.core import menus
 from zkdash.web.core.menus import Menu, MenuItem
 from zkdash.web.core.team_view import TeamViewPart
@@ -18,7 +18,10 @@ def setup(app: App) -> None:
     site.add_resource("/sign-in/callback", sign_in.finish_oidc_sign_in, RequiredRole.NOTHING)
     site.add_action("/sign-out", sign_in.sign_out, RequiredRole.NOTHING)
     site.add_page("/account", pages.show_account)
-    site.add_page("/account/everybody", pages.show_all_sessions_and_tokens, RequiredRole.ADMIN)
+    site.add_page("/account/everybody", users.show_all_sessions_and_tokens, RequiredRole.ADMIN)
+    site.add_page("/account/remove", users.show_removal, RequiredRole.ADMIN)
+    site.add_action("/account/remove", users.remove_person, RequiredRole.ADMIN)
+    site.add_action("/account/tokens/{id}/reassign", users.reassign_token, RequiredRole.ADMIN)
     site.add_action("/account/sessions/end", pages.end_all_own_sessions, RequiredRole.VIEWER)
     site.add_action("/account/sessions/{id}/end", pages.end_session, RequiredRole.VIEWER)
     site.add_action("/account/tokens", pages.create_token, RequiredRole.VIEWER)
@@ -53,6 +56,9 @@ def setup(app: App) -> None:
     menus.add(
         Menu.ADMINS,
         MenuItem(
-            key="everybody", text="Users", href="/account/everybody", search_terms="all sessions and tokens people"
+            key="everybody",
+            text="Users",
+            href="/account/everybody",
+            search_terms="all sessions and tokens people remove leaver",
         ),
     )

@@ -76,6 +76,7 @@ $(LONG_READY): $(READY)
 	@.ci/ensure zookeeper chromium postgresql pgbouncer alertmanager prometheus nginx kerberos faketime
 	@.ci/install $(VENV) kerberos || echo "zkdash: its test is skipped, because kerberos can't be built here" >&2
 	@.ci/ensure helm || echo "zkdash: the tests of the Helm chart are skipped" >&2
+	@.ci/ensure caddy || echo "zkdash: the tests of the Caddyfile are skipped" >&2
 
 test-limits: WORKERS = 2
 test-limits: setup ## real servers that are driven to their limits and slowed down, compared with forecasts and causes
@@ -101,8 +102,9 @@ test-all: test test-long test-limits ## also what takes long, before a release: 
 	@$(MAKE) --no-print-directory fuzz
 	@$(MAKE) --no-print-directory lighthouse ARGS=
 
-test-apps: setup ## Kafka, Curator, Solr, Patroni, HBase, Hadoop, Flink, ClickHouse and Kubernetes themselves, watched by zkdash
-	@.ci/ensure venv zookeeper postgresql
+test-apps: setup ## Kafka, Curator, Solr, Patroni, HBase, Hadoop, Flink, ClickHouse and Kubernetes themselves, watched by zkdash; sign-in with Keycloak
+	@.ci/ensure venv zookeeper postgresql chromium nginx
+	@.ci/ensure caddy oauth2-proxy || echo "zkdash: the tests of sign-in at a proxy are skipped" >&2
 	@.ci/ensure clickhouse-server || echo "zkdash: its test is skipped" >&2
 	@.ci/ensure helm etcd kube-apiserver || echo "zkdash: the test of Kubernetes is skipped" >&2
 	@$(BIN)/pytest $(or $(ARGS),tests/apps_real)

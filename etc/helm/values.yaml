@@ -28,7 +28,7 @@ discovery:
   tags: []
 
 # The text of a configuration file. etc/zkdash.conf explains every option. zkdash applies changes of clusters and alerts
-# by itself; for [web] and [store], restart it.
+# by itself; for [web] and [store], restart it. Leave HTTPS to the ingress: it and the ServiceMonitor connect with plain HTTP.
 config: ""
 
 # The name of a Secret whose files *.conf are read, too, for passwords and webhooks. It may also contain the file

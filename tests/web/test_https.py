@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import json
+import re
 import shutil
 import socket
 import ssl
 import subprocess
+import sys
 
 import aiohttp
 import pytest
@@ -15,11 +18,14 @@ import pytest
 from tests.support.builders.config import Configured
 from tests.support.deadlines import patience_s
 from tests.support.network.http import request
+from tests.support.network.https_client import HttpsClient
+from tests.support.processes.forked import REPO
 from tests.support.servers.certificates import self_signed
 from tests.support.until import block_until
 from tests.support.website.signed import PASSWORD, ada_is_admin
 from tests.support.website.site import message
 from zkdash.cli.check import describe
+from zkdash.demo import python_environment
 
 
 @pytest.fixture
@@ -74,6 +80,42 @@ def test_plain_http_gets_only_health_checks(zkdash, tmp_path):
     assert (answer.status, "set-cookie" in answer.headers) == (400, False)
     assert "This port serves HTTPS." in answer.text
     assert dash.get("/", Host="elsewhere.example").status == 421
+
+
+@pytest.mark.long
+async def test_assistant_uses_https_and_is_told_what_is_missing(zkdash, tmp_path):
+    from mcp import StdioServerParameters  # takes a second, so not while tests are collected
+    from mcp.client import Client
+
+    dash, certificate = start(zkdash, tmp_path)
+    origin = f"https://127.0.0.1:{dash.port}"
+    ada = HttpsClient(origin, certificate)
+    ada.post("/sign-in", {"user": "ada", "password": PASSWORD, "next": ""})
+    created = ada.post("/account/tokens", {"name": "Assistant", "role": "viewer", "lasts": "30"})
+    untrusting = python_environment(PYTHONPATH=str(REPO), ZKDASH_TOKEN=re.search(r"zkd_[\w-]{20,}", created.text)[0])
+    trusting = untrusting | {"SSL_CERT_FILE": str(certificate)}
+
+    program = StdioServerParameters(command=sys.executable, args=["-m", "zkdash", "mcp", origin], env=trusting)
+    async with Client(program, read_timeout_seconds=patience_s()) as client:
+        assert not (await client.call_tool("listClusters")).is_error
+
+    def read_error(url, environment):
+        command = [sys.executable, "-m", "zkdash", "mcp", url]
+        return subprocess.run(command, env=environment, input="", capture_output=True, text=True, check=False).stderr
+
+    assert "set SSL_CERT_FILE" in read_error(origin, untrusting)
+    assert f"redirects to {origin}: " in read_error(dash.url(""), trusting)
+
+
+def test_health_checks_of_the_image_and_the_chart_pass(zkdash, tmp_path):
+    dash, _ = start(zkdash, tmp_path, "public_url = https://zkdash.example.com")
+
+    command = json.loads(re.search(r"HEALTHCHECK .*\n *CMD (.*)", (REPO / "Dockerfile").read_text())[1])
+    subprocess.run([sys.executable, "-c", command[2].replace(":2180/", f":{dash.port}/")], check=True)
+
+    workload = (REPO / "etc/helm/templates/workload.yaml").read_text()
+    probes = re.findall(r"httpGet: \{path: (\S+), port: http\}", workload)
+    assert [dash.get(path, Host="10.0.0.7:2180").status for path in probes] == [200, 200, 200]
 
 
 def test_renewed_certificate_is_used_and_a_broken_one_is_not(zkdash, tmp_path):

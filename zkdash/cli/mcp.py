@@ -114,6 +114,9 @@ async def _fetch_endpoints(session: aiohttp.ClientSession, url: str) -> dict[str
     """Return the endpoints of the zkdash at `url` by the names of their tools. Raises StartError."""
     try:
         async with session.get(f"{url}/api/openapi.json") as response:
+            if response.status == HTTPStatus.UNAUTHORIZED and response.url.origin() != URL(url).origin():
+                # aiohttp doesn't take the token along to another scheme, host or port.
+                raise StartError(f"{url} redirects to {response.url.origin()}: if that is zkdash, use its URL")
             if response.status == HTTPStatus.UNAUTHORIZED:
                 raise StartError(
                     f"{url} needs a valid API token: create one under Account and put it into {TOKEN_VARIABLE}"
@@ -121,6 +124,11 @@ async def _fetch_endpoints(session: aiohttp.ClientSession, url: str) -> dict[str
             response.raise_for_status()
             openapi = json.loads(await read_body(response, MAX_BODY_BYTES))
         return _find_json_endpoints(openapi)
+    except aiohttp.ClientConnectorCertificateError as error:
+        raise StartError(
+            f"can't verify the certificate of {url}: {error.certificate_error}. "
+            "If you have your own certificate authority, set SSL_CERT_FILE to its certificate"
+        ) from None
     except (aiohttp.ClientError, TimeoutError, ValueError, KeyError) as error:
         raise StartError(f"{url} doesn't respond like zkdash: {error or type(error).__name__}") from None
 

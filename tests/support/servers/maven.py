@@ -22,6 +22,7 @@ POM = """<project xmlns="http://maven.apache.org/POM/4.0.0">
 </project>
 """
 DEPENDENCY = "<dependency><groupId>{}</groupId><artifactId>{}</artifactId><version>{}</version>{}</dependency>"
+NO_DEPENDENCIES = "<exclusions><exclusion><groupId>*</groupId><artifactId>*</artifactId></exclusion></exclusions>"
 
 
 def copy_dependencies(pom: str, to: Path) -> None:
@@ -38,8 +39,9 @@ def copy_dependencies(pom: str, to: Path) -> None:
 def libraries(name: str, coordinates: Sequence[str], *, parent: str = "") -> Path:
     """Return the folder with the jars of "group:artifact:version" and their dependencies, downloaded if necessary.
 
-    A fourth part is a classifier, such as "standalone". `parent` is the pom.xml with the versions that fit together,
-    for projects that need one. If they can't be downloaded, the test is skipped; in CI it fails.
+    A fourth part is a classifier, such as "standalone", and a fifth the type of an archive that is complete in itself.
+    `parent` is the pom.xml with the versions that fit together, for projects that need one. If they can't be
+    downloaded, the test is skipped; in CI it fails.
     """
     to = FOLDER / name
     if not to.exists():
@@ -54,11 +56,26 @@ def libraries(name: str, coordinates: Sequence[str], *, parent: str = "") -> Pat
     return to
 
 
+def distribution(name: str, coordinate: str) -> Path:
+    """Return the folder with the unpacked tar.gz of "group:artifact:version", whose top folder is called `name`."""
+    to = FOLDER / name
+    if not to.exists():
+        archives = libraries(f"{name}-archive", [f"{coordinate}::tar.gz"])
+        (archive,) = archives.glob("*.tar.gz")
+        subprocess.run(["tar", "-xf", archive, "-C", archives], check=True)
+        (archives / name).rename(to)
+        shutil.rmtree(archives)
+    return to
+
+
 def _give_up(reason: str) -> NoReturn:
     if os.environ.get("CI"):
         pytest.fail(reason)
     pytest.skip(reason)
 
 
-def _dependency(group: str, artifact: str, version: str, classifier: str = "") -> str:
-    return DEPENDENCY.format(group, artifact, version, classifier and f"<classifier>{classifier}</classifier>")
+def _dependency(group: str, artifact: str, version: str, classifier: str = "", archive_type: str = "") -> str:
+    details = classifier and f"<classifier>{classifier}</classifier>"
+    if archive_type:
+        details += f"<type>{archive_type}</type>{NO_DEPENDENCIES}"
+    return DEPENDENCY.format(group, artifact, version, details)

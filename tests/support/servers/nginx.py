@@ -29,7 +29,7 @@ http {{
     fastcgi_temp_path {folder};
     uwsgi_temp_path {folder};
     scgi_temp_path {folder};
-{documented}
+{servers}
 }}
 """
 
@@ -49,20 +49,28 @@ def nginx(folder: Path, port: int, zkdash_port: int, changes: Mapping[str, str] 
     ):
         assert written in documented
         documented = documented.replace(written, meant)
+    with running_nginx(folder, port, documented):
+        yield
+
+
+@contextmanager
+def running_nginx(folder: Path, port: int, servers: str) -> Iterator[None]:
+    """Run nginx with this text in its http block, which makes it listen on `port`."""
+    folder.mkdir(parents=True, exist_ok=True)
     config = folder / "nginx.conf"
     user = "user root;" if os.getuid() == 0 else ""
-    config.write_text(CONFIG.format(user=user, folder=folder, documented=documented))
+    config.write_text(CONFIG.format(user=user, folder=folder, servers=servers))
     program = shutil.which("nginx") or "/usr/sbin/nginx"
     with (folder / "nginx.log").open("wb") as log:
         process = subprocess.Popen([program, "-p", f"{folder}", "-c", f"{config}", "-e", "stderr"], stderr=log)
     try:
-        block_until(lambda: _listens(port), "nginx listens")
+        block_until(lambda: listens(port), "nginx listens")
         yield
     finally:
         process.terminate()
         process.wait(patience_s())
 
 
-def _listens(port: int) -> bool:
+def listens(port: int) -> bool:
     with socket.socket() as probe:
         return probe.connect_ex(("127.0.0.1", port)) == 0

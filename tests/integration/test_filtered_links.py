@@ -19,10 +19,12 @@ from tests.support.until import until
 from tests.support.website.fleet import MARKER, acknowledge, add_connected, lose
 from tests.support.website.html import Page
 from tests.support.website.routes import SHAREABLE_PAGES
+from tests.support.website.share_links import creating_links_of_edition
 from tests.support.website.signed import by_password, user
 from tests.support.website.site import Site, running_site
 from tests.support.website.visitors import browser, listening, share, sockets_of
 from tests.support.website.watching import watched
+from zkdash.access.policies import CURRENT_EDITION, SECOND_EDITION
 from zkdash.apps.model import Unclear
 from zkdash.common.clock import format_iso_time, now_ms
 from zkdash.ensemble.clients import ConnectedClients
@@ -130,7 +132,8 @@ async def read(session: ClientSession, url: str) -> str:
 
 
 @pytest.mark.main_way
-async def test_no_shareable_page_has_anything_from_outside_its_filter(site: Site) -> None:
+@pytest.mark.parametrize("edition", [SECOND_EDITION, CURRENT_EDITION])
+async def test_no_shareable_page_has_anything_from_outside_its_filter(site: Site, edition: int) -> None:
     assert FILTERED_URLS.keys() == SHAREABLE_PAGES.keys()
     await lose(site, "zqout-neighbour", "acme-eu", "zqout0-eu", "zqout1-eu")
     await acknowledge(site, "zqout0-eu", "zqout hasn't paid")
@@ -143,7 +146,8 @@ async def test_no_shareable_page_has_anything_from_outside_its_filter(site: Site
         assert MARKER.search(await read(creator, "/?q=acme"))
         url_by_link: dict[str, str] = {}
         for route, urls in FILTERED_URLS.items():
-            links_by_url = await share(creator, [url.format(**values) for url in urls])
+            with creating_links_of_edition(edition):
+                links_by_url = await share(creator, [url.format(**values) for url in urls])
             for url, links in links_by_url.items():
                 assert len(links) == (2 if SHAREABLE_PAGES[route] is ShareMode.LIVE_PAGE else 1), url
                 url_by_link |= dict.fromkeys(links, url)

@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from fnmatch import fnmatchcase
 from functools import lru_cache
 
-from zkdash.access.policies import MEMBER, ReaderPolicy
+from zkdash.access.policies import CURRENT_EDITION, MEMBER, ReaderPolicy, choose_team_view_policy
 from zkdash.common.moments import is_moment, is_moment_without_cluster, to_cluster_name
 from zkdash.common.paths import is_within
 from zkdash.common.selectors import get_selector, is_plain_name
@@ -135,7 +135,7 @@ def restrict_to_clusters(permissions: Permissions, clusters: Collection[str]) ->
 class TeamViewAccess:
     """What the readers of a team view have besides grants: the status of these clusters, even without any znode.
 
-    They never see clients, alert routes, or what people wrote. `link_id` keeps cached pages of different links apart.
+    `link_id` keeps cached pages of different links apart.
     """
 
     link_id: int
@@ -143,7 +143,11 @@ class TeamViewAccess:
 
 
 def restrict_to_team_view(
-    permissions: Permissions, link_id: int, clusters: Iterable[str], paths: Iterable[str]
+    permissions: Permissions,
+    link_id: int,
+    clusters: Iterable[str],
+    paths: Iterable[str],
+    edition: int = CURRENT_EDITION,
 ) -> Permissions:
     """Limit permissions to the status of these clusters, and to viewing their znodes at and below `paths`."""
     visible_clusters = tuple(filter(permissions.sees_cluster, clusters))
@@ -151,7 +155,8 @@ def restrict_to_team_view(
     if visible_clusters:  # an empty scope would mean all clusters
         for path in paths:
             grants |= restrict_to_scope(permissions, Scope(visible_clusters, path)).grants
-    return Permissions(frozenset(grants), Role.VIEWER, team_view=TeamViewAccess(link_id, frozenset(visible_clusters)))
+    team_view = TeamViewAccess(link_id, frozenset(visible_clusters))
+    return Permissions(frozenset(grants), Role.VIEWER, team_view=team_view, policy=choose_team_view_policy(edition))
 
 
 def covers(permissions: Permissions, scope: Scope, clusters: Collection[str] = ()) -> bool:
@@ -321,7 +326,7 @@ class Permissions:
 
     def sees_clients(self, clusters_on_same_servers: Iterable[str]) -> bool:
         """Return whether the person may see the clients of these clusters, which may use any znode of any of them."""
-        return self.team_view is None and self.sees_in_all(clusters_on_same_servers)
+        return self.policy.clients and self.sees_in_all(clusters_on_same_servers)
 
     def find_denied_paths(self, cluster: str) -> set[str]:
         """Return the paths in a cluster to which access is denied."""
@@ -361,8 +366,8 @@ class Permissions:
 
     @property
     def sees_everything(self) -> bool:
-        """Whether the person may see all znodes of all current and future clusters."""
-        return self.sees_every_cluster and self.has_role("*", Role.VIEWER)
+        """Whether the person may see all znodes of all current and future clusters, and all receivers."""
+        return self.policy.receivers and self.sees_every_cluster and self.has_role("*", Role.VIEWER)
 
     @property
     def is_admin(self) -> bool:
@@ -539,7 +544,7 @@ def may_read_text(permissions: Permissions, clusters: Collection[str], text: str
 
     If it may name a znode, people with denied paths may only read it if they see all of these clusters.
     """
-    if permissions.team_view is not None:
+    if not permissions.policy.remarks:
         return False
     has_denials = any(grant.is_denial for grant in permissions.grants)
     if has_denials and ("/" in text or names_denied_znode(permissions, text)):

@@ -2,27 +2,61 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from typing import NamedTuple
 
 FIRST_EDITION = 1
 """The edition of the links that versions up to 1.2 made."""
-CURRENT_EDITION = 2
-"""Increase it and add a row when links start to show something else, because existing links must not change."""
+SECOND_EDITION = 2
+"""That of version 1.3."""
+CURRENT_EDITION = 3
+"""Increase it and add rows when links start to show something else, because existing links must not change."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True, eq=False)
-class ReaderPolicy:
-    """A part of `Permissions`. It can only take away from what grants allow."""
+class ReaderPolicy(NamedTuple):
+    """A part of `Permissions`, which can only take away from what grants allow. A tuple, as caches hash it often."""
 
+    notes: bool = False
+    """Internal notes, and who planned a maintenance, marked an outage or retired an application, and why."""
+    remarks: bool = False
+    """The notes of acknowledgements, and the reasons and authors of ordinary silences."""
+    public_notes: bool = False
+    """The text of notes that are on a public status page."""
+    receivers: bool = False
+    """Routes, and the notifications that they got."""
+    owners: bool = False
+    """The owner and the runbook of a cluster."""
+    clients: bool = False
+    """The addresses and sessions of clients."""
+    advice: bool = False
+    """What operators should check, run or configure."""
+    controls: bool = False
+    """Forms, exports and the API."""
     details: bool = True
     """The data of charts, the outage of an event or alert, and whole values in lists of znodes."""
 
 
-MEMBER = ReaderPolicy()
-LINK = ReaderPolicy()
-FIRST_EDITION_LINK = ReaderPolicy(details=False)
+MEMBER = ReaderPolicy(*[True] * len(ReaderPolicy._fields))
+"""Everybody who doesn't come through a link."""
+LINK = ReaderPolicy(public_notes=True)
+"""A team view, a wall screen, a live page or a snapshot."""
+LINK_ABOUT_CLIENTS = ReaderPolicy(public_notes=True, clients=True)
+OLD_TEAM_VIEW = ReaderPolicy()
+SECOND_EDITION_PAGE = ReaderPolicy(remarks=True, receivers=True, clients=True, advice=True)
+FIRST_EDITION_PAGE = ReaderPolicy(remarks=True, receivers=True, clients=True, advice=True, details=False)
 
 
-def choose_link_policy(edition: int) -> ReaderPolicy:
+def choose_team_view_policy(edition: int) -> ReaderPolicy:
+    return LINK if edition > SECOND_EDITION else OLD_TEAM_VIEW
+
+
+def choose_page_policy(edition: int, *, is_about_clients: bool, is_about_alert: bool) -> ReaderPolicy:
     """Return the policy of a link to one page, live or as a snapshot."""
-    return FIRST_EDITION_LINK if edition == FIRST_EDITION else LINK
+    if edition > SECOND_EDITION:
+        return LINK_ABOUT_CLIENTS if is_about_clients else LINK
+    policy = FIRST_EDITION_PAGE if edition == FIRST_EDITION else SECOND_EDITION_PAGE
+    return policy._replace(owners=is_about_alert)
+
+
+def narrow_to_outage_page(policy: ReaderPolicy) -> ReaderPolicy:
+    """Return a link's policy on the page of an outage, where old links show less than elsewhere."""
+    return policy._replace(remarks=False, receivers=False, owners=False)

@@ -140,6 +140,26 @@ async def test_links_and_team_views_show_no_notes(site: Site) -> None:
             assert not re.search(f"{TEXT}|ote by|/notes", await site.text(link))
 
 
+async def test_links_show_a_note_without_its_author_while_a_public_status_page_does(site: Site) -> None:
+    await report_rule(site, "shop", "fsync")
+    set_pages(site, SHOP)
+    await publish_note(site, 2, TEXT)
+    team_view = await share(site, "/", "team", title="", name="Both", choose="clusters", clusters="shop,payroll")
+    pages = (f"{team_view}/clusters/shop", f"{team_view}/alerts/incidents/2")
+
+    for url in pages:
+        html = await site.text(url)
+        assert TEXT in html
+        assert not re.search("ote by|root:|/notes", html)
+    assert TEXT not in await site.text(f"{team_view}/clusters/payroll")
+
+    set_pages(site, replace(SHOP, public=False))
+    assert [url for url in pages if TEXT in await site.text(url)] == []
+    set_pages(site, SHOP)
+    await post(site, f"{NOTE}/retract")
+    assert [url for url in pages if re.search(f"{TEXT}|Public note|Update", await site.text(url))] == []
+
+
 async def test_page_that_is_added_or_made_public_shows_a_note_only_when_chosen(site: Site) -> None:
     await write(site, "pat")
     set_pages(site, replace(PAYROLL, public=True), HOUSE, StatusConfig("new", ("*",)))

@@ -9,7 +9,7 @@ from tests.support.fakes.webhook import receiver
 from tests.support.services.alerting import route
 from tests.support.website.fleet import acknowledge, add_connected, lose
 from tests.support.website.html import Page
-from tests.support.website.share_links import share
+from tests.support.website.share_links import share, share_as_of_1_3
 from tests.support.website.site import running_site
 from zkdash.store.schema import shares
 
@@ -40,7 +40,7 @@ async def change_links(site, **columns):
 async def test_filter_over_two_ensembles_leaves_out_only_the_neighbour(site, kind):
     both = "cluster=shop-eu&cluster=shop-us"
     for url in ("/alerts?q=shop", "/alerts?q=Critical+SHOP", f"/alerts?{both}", f"/alerts/history?{both}"):
-        html = await site.text(await share(site, url, kind))
+        html = await site.text(await share_as_of_1_3(site, url, kind))
 
         assert [text for text in OF_NEIGHBOUR if text in html] == [], url
         assert [text for text in ("shop-eu-pager", "shop-us-pager", "restarting it") if text not in html] == [], url
@@ -49,7 +49,7 @@ async def test_filter_over_two_ensembles_leaves_out_only_the_neighbour(site, kin
 @pytest.mark.parametrize("kind", ["live", "fixed"])
 async def test_filter_that_matches_both_chroots_shows_both(site, kind):
     for url in ("/alerts?q=critical", "/alerts?q=shop-eu+payroll"):
-        html = await site.text(await share(site, url, kind))
+        html = await site.text(await share_as_of_1_3(site, url, kind))
 
         assert [text for text in (*OF_NEIGHBOUR, "shop-eu-pager") if text not in html] == [], url
 
@@ -67,7 +67,7 @@ async def test_resolved_problem_leaves_out_the_neighbour(site):
 
 
 async def test_stored_snapshot_loses_the_neighbour(site):
-    link = await share(site, "/alerts?q=critical", "fixed")
+    link = await share_as_of_1_3(site, "/alerts?q=critical", "fixed")
     await change_links(site, address="/alerts?q=shop")  # 1.3.0 stored the same rows for both
 
     html = await site.text(link)

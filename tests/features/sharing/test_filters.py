@@ -13,7 +13,7 @@ from tests.support.services.alerting import route
 from tests.support.until import until
 from tests.support.website.fleet import acknowledge, add_connected, lose
 from tests.support.website.html import Page
-from tests.support.website.share_links import date_back_links, share
+from tests.support.website.share_links import date_back_links, share, share_as_of_1_3
 from tests.support.website.site import READS, Site, message, message_with, running_site
 
 
@@ -46,7 +46,7 @@ async def test_live_link_shows_a_cluster_only_while_it_matches(site: Site) -> No
 @READS
 @pytest.mark.parametrize("kind", ["live", "fixed"])
 async def test_counts_events_and_notes_follow_the_filter(shared_site: Site, kind: str) -> None:
-    html = await shared_site.text(await share(shared_site, "/?q=acme", kind))
+    html = await shared_site.text(await share_as_of_1_3(shared_site, "/?q=acme", kind))
 
     assert "Acknowledged 1" in Page(html).text
     assert "<strong>acme</strong>" in html
@@ -115,18 +115,18 @@ async def test_shared_incident_names_only_the_routes_of_matching_clusters(tmp_pa
                 "/alerts/incidents/1?cluster=",
                 "/clusters/",
             ):
-                link = await share(site, f"{url}acme")
-                if url.startswith("/alerts/incidents/"):  # a new link shows its outage, without any route
-                    assert "zqout" not in await site.text(await share(site, f"{url}acme", "fixed"))
+                link = await share_as_of_1_3(site, f"{url}acme")
+                if url.startswith("/alerts/incidents/"):  # since 1.3, it shows its outage, without any route
+                    assert "zqout" not in await site.text(await share_as_of_1_3(site, f"{url}acme", "fixed"))
                     await date_back_links(site)
                 html = await site.text(link)
                 assert "Notified ops" in Page(html).text, url
                 assert "zqout" not in html, url
                 assert "and 1 more" not in html, url
-            assert "zqout" not in await site.text(await share(site, "/timeline?q=acme&view=outages"))
+            assert "zqout" not in await site.text(await share_as_of_1_3(site, "/timeline?q=acme&view=outages"))
 
             for url in ("/?q=unrouted", "/alerts?cluster=unrouted", "/alerts/incidents/1?cluster=unrouted"):
-                link = await share(site, url)
+                link = await share_as_of_1_3(site, url)
                 if url.startswith("/alerts/incidents/"):
                     await date_back_links(site)
                 assert "No matching route that you can see" in await site.text(link), url
@@ -134,8 +134,8 @@ async def test_shared_incident_names_only_the_routes_of_matching_clusters(tmp_pa
 
 async def test_filtered_alerts_do_not_claim_that_nothing_was_sent_or_silenced(tmp_path: Path) -> None:
     async with receiver() as there, running_site(tmp_path, "acme", "rival", routes=(route(there),)) as site:
-        whole = await site.text(await share(site, "/alerts"))
-        filtered = await site.text(await share(site, "/alerts?cluster=acme"))
+        whole = await site.text(await share_as_of_1_3(site, "/alerts"))
+        filtered = await site.text(await share_as_of_1_3(site, "/alerts?cluster=acme"))
     for claim in ("Untested", "Nothing sent yet"):
         assert claim in whole
         assert claim not in filtered

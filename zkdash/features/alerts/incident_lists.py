@@ -249,7 +249,9 @@ async def show_history(request: web.Request) -> web.Response:
 
 async def render_rows(visible: Visible, rows: Sequence[IncidentRow], wanted: str = "") -> Markup:
     """Render rows, a few at a time. Those that don't match the filter `wanted` are hidden."""
-    render_row = partial(fragment, "alerts/_problem_row.html", label=visible.clusters.label, wanted=wanted)
+    render_row = partial(
+        fragment, "alerts/_problem_row.html", label=visible.clusters.label, wanted=wanted, policy=visible.policy
+    )
     return Markup().join(
         [render_row(row=row, search_texts=_list_search_texts(visible, row)) async for row in in_slices(rows)]
     )

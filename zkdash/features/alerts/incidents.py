@@ -113,7 +113,7 @@ async def _render_own_page(
         incident_name=name_incident(incident, alerts.names_of_clusters),
         explanation=explain_incident(incident),
         impact=build_wording_from_rule(incident).affected,
-        advice=find_advice(incident, alerts.names_of_clusters),
+        advice=find_advice(incident, alerts.names_of_clusters) if visible.policy.advice else "",
         application=application,
         application_url=build_application_url,
         trouble_of=summarize_problems,
@@ -124,7 +124,7 @@ async def _render_own_page(
         no_earlier_words=no_earlier_words,
         note_choices=list_choices(dashboard, incident, operated),
         public_draft=public_draft,
-        notes=() if is_for_share_link(request) else await read_or_none(dashboard, _read_notes(visible, incident)),
+        notes=await read_or_none(dashboard, _read_notes(visible, incident)),
         history_entries=await read_or_none(dashboard, _read_history(visible, incident, group)),
     )
 
@@ -133,7 +133,7 @@ async def _read_notes(visible: Visible, incident: Incident) -> list[tuple[Scoped
     """Return the public notes, each with the text that the user may read."""
     notes = (await read_public_notes(visible.unfiltered, [incident.id]))[incident.id]
     listed = [scoped for scoped in notes if scoped.is_listed_for(visible) and not scoped.note.is_retracted]
-    return [(scoped, scoped.text_for(visible)) for scoped in listed]
+    return [(scoped.redact_for(visible), scoped.text_for(visible)) for scoped in listed]
 
 
 async def _find_recurrence(alerts: VisibleAlerts, incident: Incident) -> Incident | None:

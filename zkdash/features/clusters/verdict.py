@@ -46,6 +46,7 @@ def render_verdict(visible: Visible, cluster: ClusterFacts, context: OutageConte
     is_about_applications = condition.problem is Problem.APPLICATION
     recovered = None if has_impact or condition.is_lost else context.recovered
     outage_id = recovered.id if recovered else condition.outage_id
+    first_step = choose_first_step(ensemble, _suggest_what_to_check(dashboard, alerts), cluster.config.servers[0])
 
     return fragment(
         "clusters/_verdict.html",
@@ -62,7 +63,7 @@ def render_verdict(visible: Visible, cluster: ClusterFacts, context: OutageConte
         are_details_redundant=has_nothing_to_add
         or condition.problem is Problem.NO_QUORUM
         or (are_servers_fine and is_about_applications),
-        advice=render_connection_advice(cluster),
+        advice=render_connection_advice(cluster) if visible.policy.advice else "",
         warnings=list(words.list_warnings(ensemble)),
         notes=list(words.list_unreachable_servers(ensemble)),
         alerts=alerts,
@@ -70,7 +71,7 @@ def render_verdict(visible: Visible, cluster: ClusterFacts, context: OutageConte
         may_name_applications=may_name_applications,
         outage=context,
         recovered=recovered,
-        first_step=choose_first_step(ensemble, _suggest_what_to_check(dashboard, alerts), cluster.config.servers[0]),
+        first_step=first_step if visible.policy.advice else None,
         outage_path=f"/timeline/outages/{outage_id}" if outage_id else "",
     )
 

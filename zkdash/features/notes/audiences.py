@@ -9,7 +9,7 @@ from __future__ import annotations
 import hashlib
 import json
 from collections.abc import Collection, Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from zkdash.access.permissions import Grant, Permissions, Role
 from zkdash.alerts.incidents import Incident
@@ -41,16 +41,28 @@ class ScopedNote:
     def needs_review(self) -> bool:
         return isinstance(self.note, PublicNote) and self.note.destination is None
 
+    @property
+    def is_for_anyone(self) -> bool:
+        """Whether a status page shows it without sign-in."""
+        return not self.note.is_retracted and any(page.public for page in self.pages)
+
     def is_listed_for(self, visible: Visible) -> bool:
         """Return whether somebody may know that it exists."""
-        return not visible.reader.is_outsider and all(map(visible.permissions.sees_cluster, self.clusters))
+        is_allowed = visible.policy.notes or (visible.policy.public_notes and self.is_for_anyone)
+        return is_allowed and all(map(visible.permissions.sees_cluster, self.clusters))
 
     def is_readable_by(self, visible: Visible) -> bool:
         """Return whether somebody may read its text. It gives nothing away to those who see what its author saw."""
         if not self.is_listed_for(visible):
             return False
+        if not visible.policy.notes:
+            return True  # only a note that anyone can read is listed
         has_same_access = self.note.author_access == fingerprint_access(visible.permissions)
         return has_same_access or visible.reader.may_read_text(self.note.text, self.clusters)
+
+    def redact_for(self, visible: Visible) -> ScopedNote:
+        """Return it without its authors, unless the reader belongs to the team."""
+        return self if visible.policy.notes else replace(self, note=replace(self.note, by="", changed_by=""))
 
     def text_for(self, visible: Visible) -> str:
         return self.note.text if self.note.is_retracted or self.is_readable_by(visible) else NO_PERMISSION
@@ -105,7 +117,9 @@ async def read_outage_notes(visible: Visible, outage: Outage, alerts: Sequence[I
     notes = [scope_internal_note(dashboard, note, outage, alerts) for note in internal_notes]
     for notes_on_alert in (await read_public_notes(dashboard, [alert.id for alert in alerts])).values():
         notes += notes_on_alert
-    return [note for note in notes if outage.cluster in note.clusters and note.is_listed_for(visible)]
+    return [
+        note.redact_for(visible) for note in notes if outage.cluster in note.clusters and note.is_listed_for(visible)
+    ]
 
 
 def scope_public_note(dashboard: Dashboard, note: PublicNote, alert: Incident) -> ScopedNote:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import enum
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cached_property, lru_cache
 from typing import NamedTuple
 
@@ -13,6 +13,7 @@ from cachetools import LRUCache
 from markupsafe import Markup
 
 from zkdash.access.permissions import OPERATOR_OF_ALL, Permissions
+from zkdash.access.policies import ReaderPolicy
 from zkdash.apps.application import ApplicationStatus
 from zkdash.common.events import Severity
 from zkdash.common.tags import ClusterIdentity
@@ -242,7 +243,7 @@ class Cards(dict[str, Card]):
         alerts = self.alerts.get(name)
         if len(fully_visible_names) < len(names_on_ensemble) and (alerts.groups or alerts.is_silenced):
             return viewer  # incidents and silences may name paths, so the exact permissions matter
-        return _build_permissions_for(fully_visible_names)
+        return _build_permissions_for(fully_visible_names, viewer.policy)
 
     def list_names_on_ensemble(self, name: str) -> tuple[str, ...]:
         return tuple(self._dashboard.clusters.on_same_ensemble(name)) or (name,)
@@ -271,9 +272,9 @@ def _keep_fully_visible(viewer: Permissions, clusters: tuple[str, ...]) -> froze
 
 
 @lru_cache(maxsize=4096)
-def _build_permissions_for(clusters: frozenset[str]) -> Permissions:
+def _build_permissions_for(clusters: frozenset[str], policy: ReaderPolicy) -> Permissions:
     """Return the permissions to see these clusters completely, and nothing else."""
-    return OPERATOR_OF_ALL.within(clusters)
+    return replace(OPERATOR_OF_ALL.within(clusters), policy=policy)
 
 
 def list_distinct_titles(applications: Iterable[ApplicationStatus]) -> list[str]:

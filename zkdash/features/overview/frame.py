@@ -191,7 +191,7 @@ def _collect_own_problems(dashboard: Dashboard, viewer: Permissions) -> dict[str
         "renamed": {
             name: former_names
             for name, former_names in dashboard.suggested_former_names.items()
-            if viewer.team_view is None and all(map(viewer.sees_cluster, (name, *former_names)))
+            if viewer.policy.advice and all(map(viewer.sees_cluster, (name, *former_names)))
         },
     }
     if not viewer.sees_everything:

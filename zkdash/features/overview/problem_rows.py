@@ -120,7 +120,7 @@ class ProblemRows:
             reason=None if are_servers_irrelevant else explain_zookeeper(condition),
             latency_and_connections=_format_latency_and_connections(condition.ensemble) if condition.is_serving else "",
             zone_disagreement=self._dashboard.replicas.zones.disagreements.get(name, ""),
-            advice=render_connection_advice(cluster),
+            advice=render_connection_advice(cluster) if viewer.policy.advice else "",
             marks=list_server_marks(condition.ensemble),
             lane=self._history.render_lane(cluster, now_ms()),
             # Who is affected
@@ -140,6 +140,7 @@ class ProblemRows:
         names_to_acknowledge = self._list_names_to_acknowledge(group)
         waiting = self._list_waiting_groups(group, viewer)
         watched_ensemble_count = self._groups.count_ensembles(self._cards.list_visible(OPERATOR_OF_ALL))
+        are_nearly_all_lost = self._groups.count_ensembles(group) >= NEARLY_ALL_RATIO * watched_ensemble_count
         state_labels = {card.word for card in group}
         filter_texts = [
             self._cards.build_filter_text(card, self._cards.sees_all_paths(viewer, card.cluster.name)) for card in group
@@ -148,7 +149,7 @@ class ProblemRows:
         return fragment(
             "overview/_together.html",
             clusters=[card.cluster for card in group],
-            are_nearly_all_lost=self._groups.count_ensembles(group) >= NEARLY_ALL_RATIO * watched_ensemble_count,
+            are_nearly_all_lost=are_nearly_all_lost and viewer.policy.advice,
             in_common=describe_what_is_common([card.identity for card in group]),
             display_state=group[0].symbol,
             state_label=state_labels.pop() if len(state_labels) == 1 else group[0].level_label,

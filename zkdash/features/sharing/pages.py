@@ -20,7 +20,7 @@ from zkdash.access.permissions import (
     restrict_to_clusters,
     restrict_to_scope,
 )
-from zkdash.access.policies import CURRENT_EDITION, ReaderPolicy, choose_link_policy
+from zkdash.access.policies import CURRENT_EDITION, ReaderPolicy, choose_page_policy
 from zkdash.common.moments import is_moment
 from zkdash.features.sharing.sanitizing import sanitize
 from zkdash.features.timeline.outage_page.lookup import EVENT_ROUTE, OUTAGE_ROUTE, require_outage
@@ -34,6 +34,8 @@ from zkdash.web.core.visibility import visible_to
 from zkdash.web.live.endpoint import build_content_request
 from zkdash.zookeeper import InvalidPath
 
+ALERT_ROUTE = "/alerts/incidents/{id}"
+CHANGES_ROUTE = "/clusters/{name}/changes"
 MAX_TITLE_LENGTH = 120
 RESULTS_POLL_INTERVAL_S = 0.5
 INCOMPLETE_RESULTS_ATTRIBUTE = 'data-results="incomplete"'
@@ -79,8 +81,16 @@ async def find_shared_page(request: web.Request, page_url: str, edition: int = C
         raise NotShared(str(error)) from None
     if any(is_moment(name) for name in scope.clusters):
         raise NotShared("A point in time can't be shared outside the team. Send its URL to users who can sign in.")
-    policy = choose_link_policy(edition)
+    policy = choose_page_policy(
+        edition,
+        is_about_clients=sharing_mode is ShareMode.SNAPSHOT_WITH_CLIENTS or _is_filtered_by_client(page_request),
+        is_about_alert=route == ALERT_ROUTE,
+    )
     return SharedPage(page_request, route, scope, can_be_live=sharing_mode is ShareMode.LIVE_PAGE, policy=policy)
+
+
+def _is_filtered_by_client(request: web.Request) -> bool:
+    return get_route(request) == CHANGES_ROUTE and bool(request.query.get("client", "").strip())
 
 
 def find_scope(request: web.Request, sharing_mode: ShareMode) -> Scope:

@@ -36,7 +36,7 @@ ALLOWED_ATTRIBUTES = frozenset((
 ))  # fmt: skip
 ARIA_ATTRIBUTE = re.compile("aria-[a-z]+")
 NOT_SHARED = "data-not-shared"
-"""Marks content for signed-in users only."""
+"""Marks controls, and what lies outside a link's filter. All else that readers don't get is up to their policy."""
 VOID_ELEMENTS = frozenset(
     ("area", "base", "br", "col", "embed", "hr", "img", "input", "link", "meta", "source", "track", "wbr")
 )

@@ -105,7 +105,7 @@ class TeamViews(SitePart):
         # The wall's filter narrows this for each rendering.
         scope = share.team_scope or TeamScope(share.clusters, () if share.clusters else ("*",), paths=("/",))
         clusters = scope.list_clusters(cluster.config.identity for cluster in self._dashboard.clusters)
-        return restrict_to_team_view(operator_permissions, share.id, clusters, scope.paths)
+        return restrict_to_team_view(operator_permissions, share.id, clusters, scope.paths, share.edition)
 
     def open(self, request: web.Request, share: ShareLink) -> TeamView:
         """Return the view of a working link, whose token is in the request's URL."""

@@ -41,7 +41,7 @@ async def render_section(request: web.Request, cluster: ClusterReader) -> Markup
     rows = [
         CauseRow(
             text=describe_cause(cause, cluster, reader),
-            advice=cause.advice,
+            advice=cause.advice if reader.policy.advice else "",
             links_to_clients=cause.kind in SINGLE_CLIENT_KINDS and cluster.may_see_clients(),
             makes_clients_wait=cause.makes_clients_wait,
         )

@@ -36,7 +36,7 @@ def setup(app: App) -> None:
     app.server_rules.explain(["fsync"], service.explain_disks)
 
     app.site.provide(pages.SLOWNESS, service)
-    section = Section(id="slowness", title="Why it's slow", render=pages.render_section, is_in_team_views=True)
+    section = Section(id="slowness", title="Why it's slow", render=pages.render_section, is_for_all_readers=True)
     app.site.add_section(CLUSTER_WARNINGS, section)
     app.site.add_checks(pages.read_checks)
     app.site.add_api(api)

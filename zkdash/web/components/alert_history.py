@@ -72,7 +72,7 @@ async def read_notification_history(
     alerts: VisibleAlerts, incidents: Sequence[Incident], group: IncidentGroup
 ) -> NotificationHistory:
     """Return who was notified of incidents, who will be for their `group`, and who wasn't. Raises StoreUnavailable."""
-    if alerts.reader.is_outsider:
+    if not alerts.reader.policy.receivers:
         return NotificationHistory()
 
     incident_ids = [incident.id for incident in incidents]

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 
+from zkdash.access.policies import MEMBER, ReaderPolicy
 from zkdash.alerts.causes import IncidentGroup
 from zkdash.alerts.current import ExpectedNotification
 from zkdash.alerts.deliveries import Delivery, DeliveryKind, DeliveryState, Notification, NotificationState
@@ -153,7 +154,7 @@ def hide_routes_of_other_clusters(
 ) -> tuple[NotificationLine, ...]:
     """Return those lines about incidents of these clusters whose routes the reader may see."""
     visible_lines = tuple(line for line in lines if reader.sees_route(line.route, clusters))
-    if lines and not visible_lines:  # without a line, pages would say that nobody is notified
+    if lines and not visible_lines and reader.policy.receivers:  # without a line, pages say that nobody is notified
         return (ONLY_HIDDEN_ROUTES,)
     return visible_lines
 
@@ -182,6 +183,8 @@ class AlertSummary:
     silenced_until: int | None = None
     partial_silence: Silence | None = None
     silenced_ids: frozenset[int] = frozenset()
+    policy: ReaderPolicy = MEMBER
+    """That of the reader for whom it was redacted."""
 
     @property
     def summary(self) -> tuple[NotificationLine, str]:
@@ -275,7 +278,7 @@ def summarize_alerts(dashboard: Dashboard, cluster: str, now: int) -> AlertSumma
 
 def redact_alert_summary(alerts: AlertSummary, reader: Reader) -> AlertSummary:
     """Return a cluster's alerts without what the reader may not see."""
-    groups = tuple(IncidentGroup(tuple(map(reader.redact_incident, group.incidents))) for group in alerts.groups)
+    groups = tuple(IncidentGroup(tuple(_redact(each, reader) for each in group.incidents)) for group in alerts.groups)
     silence = _without_hidden_reason(alerts.silence, reader)
     partial_silence = _without_hidden_reason(alerts.partial_silence, reader)
 
@@ -288,13 +291,25 @@ def redact_alert_summary(alerts: AlertSummary, reader: Reader) -> AlertSummary:
         next=alerts.next if sees_next else None,
         silence=silence,
         partial_silence=partial_silence,
+        policy=reader.policy,
     )
 
 
+def _redact(incident: Incident, reader: Reader) -> Incident:
+    incident = reader.redact_incident(incident)
+    return replace(incident, acknowledged_note="") if _hides_path(incident.acknowledged_note, reader) else incident
+
+
 def _without_hidden_reason(silence: Silence | None, reader: Reader) -> Silence | None:
-    if silence is None or reader.may_read_text(silence.reason, silence.matchers.clusters):
-        return silence
-    return replace(silence, reason="")
+    if silence is None:
+        return None
+    may_read = reader.may_know_who_silenced(silence) and reader.may_read_text(silence.reason, silence.matchers.clusters)
+    return silence if may_read and not _hides_path(silence.reason, reader) else replace(silence, reason="", author="")
+
+
+def _hides_path(remark: str, reader: Reader) -> bool:
+    """The links that show remarks have never shown those in a summary that may name a znode."""
+    return not reader.policy.notes and "/" in remark
 
 
 def find_next_escalation(

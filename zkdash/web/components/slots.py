@@ -15,8 +15,8 @@ from zkdash.common.log import RepeatedWarning, get_logger
 from zkdash.store.errors import StoreUnavailable
 from zkdash.web.core import ZKDASH
 from zkdash.web.core.failures import STORE_TIMEOUT_S, UNAVAILABLE_STORE_TIMEOUT_S
+from zkdash.web.core.permissions import get_policy
 from zkdash.web.core.rendering import fragment
-from zkdash.web.core.team_view import current_team_view
 from zkdash.znodes.reader import ClusterReader
 
 L = get_logger(__name__)
@@ -40,14 +40,14 @@ class Section:
 
     `render` returns the whole content with its heading, or empty markup if there is nothing to show. It may raise
     StoreUnavailable, and is given up after PATIENCE_S. An open page is rendered again after the topics in `updated_by`.
-    Team views leave it out, unless it `is_in_team_views`.
+    Readers who get no advice for operators only see it if it `is_for_all_readers`.
     """
 
     id: str
     title: str
     render: Callable[[web.Request, ClusterReader], Awaitable[Markup]]
     updated_by: Sequence[Topic[...]] = ()
-    is_in_team_views: bool = False
+    is_for_all_readers: bool = False
 
 
 SECTIONS: web.AppKey[Mapping[Slot, Sequence[Section]]] = web.AppKey("sections")
@@ -56,8 +56,8 @@ SECTIONS: web.AppKey[Mapping[Slot, Sequence[Section]]] = web.AppKey("sections")
 async def render_slot(request: web.Request, slot: Slot, cluster: ClusterReader) -> dict[str, Markup]:
     """Return the element of each section in a slot, by its id."""
     sections = request.app[SECTIONS].get(slot, ())
-    if current_team_view() is not None:
-        sections = [section for section in sections if section.is_in_team_views]
+    if not get_policy(request).advice:
+        sections = [section for section in sections if section.is_for_all_readers]
     contents = await asyncio.gather(*(_render_section(request, section, cluster) for section in sections))
     return {
         section.id: Markup('<div id="{}">{}</div>').format(section.id, content)

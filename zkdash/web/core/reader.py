@@ -20,6 +20,7 @@ from zkdash.common.sentences import Sentence, to_full_text
 from zkdash.config.rules import ZNODE_RULE
 from zkdash.rules.catalog import is_about_data
 from zkdash.timeline.events import SESSIONS_SUBJECT, Event
+from zkdash.timeline.wording import drop_advice
 from zkdash.web.core import Dashboard
 
 DETAILS_HIDDEN = "Details require access to the whole cluster."
@@ -68,8 +69,7 @@ class Reader:
         self._clusters = dashboard.clusters
         self._dashboard = dashboard
         self._permissions = permissions
-        self.is_outsider = permissions.team_view is not None
-        """Whether they read a team view, which shows no clients and nothing about notifications."""
+        self.policy = permissions.policy
 
     def sees_clients(self, cluster: str) -> bool:
         """Return whether they can see the clients and sessions of a cluster."""
@@ -80,7 +80,7 @@ class Reader:
 
         Clusters on the same servers share incidents, so the route may be that of a hidden one.
         """
-        if self.is_outsider:
+        if not self.policy.receivers:
             return False
 
         affected: set[str] = set()
@@ -93,7 +93,7 @@ class Reader:
 
     def redact_event(self, event: Event) -> Event:
         """Return an event of a visible cluster without what they may not see."""
-        if not event.reason_phrases and _find_fixed_sentence(event) is None:
+        if self.policy.advice and not event.reason_phrases and _find_fixed_sentence(event) is None:
             return event
         return replace(
             event,
@@ -132,7 +132,9 @@ class Reader:
         # A cluster that has been added since then may have been on these servers all along.
         on_same_ensemble = (*sentence.together, *self._clusters.on_same_ensemble(sentence.cluster))
         sentence = replace(sentence, together=on_same_ensemble)
-        return sentence.for_reader(self._permissions.sees_in_all, hides_clients=self.is_outsider)
+        if not self.policy.advice:
+            sentence = replace(sentence, phrases=tuple(each for each in sentence.phrases if not each.is_advice))
+        return sentence.for_reader(self._permissions.sees_in_all, hides_clients=not self.policy.clients)
 
     def _redact_phrases(self, phrases_json: str) -> str:
         """Return stored phrases without what they may not see."""
@@ -154,7 +156,7 @@ class Reader:
             return self._redact_phrases_to_text(record.reason_phrases)
         replacement = self._find_replacement_if_hidden(record)
         if replacement is None:
-            return record.reason
+            return record.reason if self.policy.advice else drop_advice(record.reason, phrases_json="")
         if record.cause is Cause.RESOLVED:
             return f"Resolved. {DETAILS_HIDDEN}"
         return f"{replacement.text} {DETAILS_HIDDEN}"
@@ -173,10 +175,14 @@ class Reader:
     def redact_silence(self, silence: Silence) -> Silence:
         """Return a silence without its reason and subjects if they may mention something that is hidden."""
         matchers = silence.matchers
-        if self.may_read_text(" ".join((silence.reason, *matchers.subjects)), matchers.clusters):
-            return silence
-        subjects = (NO_PERMISSION,) if matchers.subjects else ()
-        return replace(silence, reason=NO_PERMISSION, matchers=replace(matchers, subjects=subjects))
+        if not self.may_read_text(" ".join((silence.reason, *matchers.subjects)), matchers.clusters):
+            subjects = (NO_PERMISSION,) if matchers.subjects else ()
+            silence = replace(silence, reason=NO_PERMISSION, matchers=replace(matchers, subjects=subjects))
+        return silence if self.may_know_who_silenced(silence) else replace(silence, reason="", author="")
+
+    def may_know_who_silenced(self, silence: Silence) -> bool:
+        """Return whether their policy includes the author and the reason of this kind of silence."""
+        return self.policy.notes if silence.is_maintenance else self.policy.remarks
 
     def may_read_note(self, incident: Incident, note: str) -> bool:
         """Return whether they may read what somebody wrote about an incident."""
@@ -186,7 +192,7 @@ class Reader:
 
     def may_read_text(self, text: str, patterns: Collection[str] = ()) -> bool:
         """Return whether they may read what somebody wrote about the clusters with these patterns (none: all)."""
-        if self._permissions.sees_everything:
+        if self.policy.remarks and self._permissions.sees_everything:
             return True
         if not may_read_text(self._permissions, patterns, text):
             return False

@@ -31,7 +31,7 @@ from zkdash.web.core import LIVE, MOMENT_NOTES, RAIL_VIEWS, SHARE_MODES, ZKDASH,
 from zkdash.web.core.actions import can_operate, operates_only_some_clusters
 from zkdash.web.core.assets import find_assets_root, get_assets
 from zkdash.web.core.elements import is_live_update, live_part
-from zkdash.web.core.permissions import current_person, get_route
+from zkdash.web.core.permissions import current_person, get_policy, get_route
 from zkdash.web.core.query import IGNORED_PARAMETERS
 from zkdash.web.core.team_view import current_team_view
 from zkdash.web.core.template_loader import UnindentingLoader, remove_indentation
@@ -301,6 +301,7 @@ def _build_common_context(request: web.Request) -> dict[str, Any]:
         "label": visible_to(request).clusters.label,
         "board": request.app[FRAME_RENDERER],
         "viewer": get_permissions_key(request),
+        "policy": get_policy(request),
         "own": read_pinned_and_recent_clusters(request),
         "rail_grouping": request.app[FRAME_RENDERER].read_saved_grouping(request),
         "rail_views": request.get(RAIL_VIEWS, ()),

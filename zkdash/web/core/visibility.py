@@ -115,7 +115,10 @@ class VisibleClusters:
     def _to_reader(self, cluster: ClusterFacts) -> ClusterReader:
         neighbours = tuple(self._unfiltered.on_same_ensemble(cluster.name))
         permissions = ZnodePermissions(self._permissions, cluster.name, self._unmask, neighbours)
-        return ClusterReader(cluster, permissions, self._masking)
+        reader = ClusterReader(cluster, permissions, self._masking)
+        if not self._permissions.policy.owners and (cluster.config.owner or cluster.config.runbook):
+            reader.config = replace(cluster.config, owner="", runbook="")
+        return reader
 
 
 class VisibleStatus:
@@ -252,6 +255,7 @@ class Visible:
     def __init__(self, dashboard: Dashboard, permissions: Permissions, *, unmask: bool = False) -> None:
         self.unfiltered = dashboard
         self.permissions = permissions
+        self.policy = permissions.policy
         self.reader = Reader(dashboard, permissions)
         self.clusters = VisibleClusters(dashboard, permissions, unmask=unmask)
         self.status = VisibleStatus(dashboard, self.clusters)
@@ -316,7 +320,7 @@ class VisibleAlerts:
 
     def routes(self) -> tuple[AlertConfig, ...]:
         """Return the routes for visible clusters, without the patterns and tags of hidden ones."""
-        routes = () if self.reader.is_outsider else self._dashboard.config.alerts
+        routes = self._dashboard.config.alerts if self.reader.policy.receivers else ()
         if self._sees_every_cluster:
             return routes
 
@@ -425,7 +429,7 @@ class VisibleAlerts:
 
     async def deliveries(self, filters: DeliveryFilter, limit: int) -> list[Delivery]:
         """Return deliveries, newest first."""
-        if self.reader.is_outsider:
+        if not self.reader.policy.receivers:
             return []
         filters = replace(filters, within=self._get_delivery_scope())
         return [self._redact_delivery(delivery) for delivery in await self._alerts.deliveries(filters, limit)]

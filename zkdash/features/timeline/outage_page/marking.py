@@ -15,7 +15,7 @@ from zkdash.status.outages import Outage
 from zkdash.store.outages import MEASURED_KINDS, OutageFilter, OutageMark
 from zkdash.web.core import ZKDASH, forms
 from zkdash.web.core.audit import write_audit_entry
-from zkdash.web.core.permissions import is_for_share_link, require_operator, require_person
+from zkdash.web.core.permissions import require_operator, require_person
 from zkdash.web.core.reader import NO_PERMISSION
 from zkdash.web.core.visibility import Visible, visible_to
 
@@ -43,7 +43,7 @@ class CountsAs(enum.StrEnum):
 async def read_marking(request: web.Request, outage: Outage) -> Marking | None:
     """Return who last marked a record and why; None for people outside the team. Raises StoreUnavailable."""
     reader = visible_to(request).reader
-    if is_for_share_link(request) or reader.is_outsider or find_reason_against_marking(outage):
+    if not reader.policy.notes or find_reason_against_marking(outage):
         return None
     marking = await request.app[ZKDASH].outages.read_marking(outage.id)
     if marking is None or reader.may_read_text(marking.reason, [outage.cluster]):

@@ -10,6 +10,7 @@ from typing import Any
 from aiohttp import web
 
 from zkdash.access.permissions import Scope, restrict_to_scope
+from zkdash.access.policies import narrow_to_outage_page
 from zkdash.alerts.causes import group_by_cause
 from zkdash.alerts.incidents import Incident
 from zkdash.alerts.topics import ALERTS_CHANGED, DELIVERY_CHANGED, INCIDENT_CHANGED, SILENCE_CHANGED
@@ -24,7 +25,7 @@ from zkdash.features.sessions.views import advise_on_loss
 from zkdash.features.timeline.address import TimelineAddress, View
 from zkdash.features.timeline.outage_page import marking, wording
 from zkdash.features.timeline.outage_page.lookup import OUTAGE_ROUTE, require_outage
-from zkdash.features.timeline.outage_page.report import Audience, OutageReport, read_outage_report
+from zkdash.features.timeline.outage_page.report import OutageReport, read_outage_report
 from zkdash.status.marks import MarkConflict, find_reason_against_marking
 from zkdash.status.outages import Outage
 from zkdash.status.topics import OUTAGES_CHANGED, STATUS_CHANGED
@@ -39,7 +40,7 @@ from zkdash.web.components.applications import find_application, summarize_probl
 from zkdash.web.components.outage import choose_outage_symbol, format_heading, is_named_with_duration, name_excuse
 from zkdash.web.core import ZKDASH, Live, forms
 from zkdash.web.core.audit import write_audit_entry
-from zkdash.web.core.permissions import get_policy, get_route, is_for_share_link, require_operator, require_person
+from zkdash.web.core.permissions import get_route, is_for_share_link, require_operator, require_person
 from zkdash.web.core.query import check_for_unknown_parameters
 from zkdash.web.core.rendering import fragment, render
 from zkdash.web.core.time_range import TimelineQuery
@@ -48,7 +49,7 @@ from zkdash.web.core.visibility import Visible, visible_to
 
 MAX_ALERTS_SHOWN = 12
 INTERNAL_KINDS = (EntryKind.NOTIFICATIONS, EntryKind.NOTES)
-"""Team views have no filters for these, because they show no notifications, and acknowledgements without notes."""
+"""Only the team has filters for these, because others get few such entries or none."""
 _ALERT_TOPICS = (INCIDENT_CHANGED, DELIVERY_CHANGED, SILENCE_CHANGED, ALERTS_CHANGED)
 OUTAGE_UPDATES = Live(
     (*_ALERT_TOPICS, OUTAGES_CHANGED, STATUS_CHANGED, VERDICT_CHANGED, EVENT_RECORDED, HISTORY_TROUBLE, NOTES_CHANGED)
@@ -77,31 +78,33 @@ async def render_outage_page(
 
     `errors` and the drafts are those of a rejected form.
     """
-    audience = _determine_audience(request)
     visible = visible_to(request)
-    if audience is not Audience.TEAM:
-        visible = Visible(visible.unfiltered, restrict_to_scope(visible.permissions, Scope((outage.cluster,))))
+    is_shared = is_for_share_link(request)
+    if is_shared:
+        permissions = restrict_to_scope(visible.permissions, Scope((outage.cluster,)))
+        visible = Visible(visible.unfiltered, replace(permissions, policy=narrow_to_outage_page(visible.policy)))
+    policy = visible.policy
 
     now = now_ms()
-    report = await read_outage_report(request, visible, outage, audience=audience, now=now)
+    report = await read_outage_report(request, visible, outage, now=now)
     shown_kind = next((kind for kind in EntryKind if kind == request.query.get("show")), None)
     listed_entries = chronology.unfold(report.entries) if shown_kind is EntryKind.ALERTS else report.entries
     matching_entries = [entry for entry in listed_entries if shown_kind in (None, entry.kind)]
     entries = chronology.drop_middle(matching_entries)
 
     open_alert = _choose_alert_to_act_on(visible, report.alerts, alert)
-    can_be_published = audience is Audience.TEAM and outage.kind in MEASURED_KINDS and bool(report.alerts)
-    can_be_marked = audience is Audience.TEAM and not find_reason_against_marking(outage)
+    can_be_published = policy.controls and outage.kind in MEASURED_KINDS and bool(report.alerts)
+    can_be_marked = policy.controls and not find_reason_against_marking(outage)
     timeline = TimelineAddress(TimelineQuery(clusters=(outage.cluster,)), View.EVENTS)
     return render(
         request,
         "timeline/outage/page.html",
         status=status,
-        **_build_common_context(visible, report, audience),
+        **_build_common_context(visible, report, is_shared=is_shared),
         here=OUTAGE_ROUTE.format(id=outage.id),  # what Share shares
         problems=errors or {},
         name=forms.read_remembered_name(request),
-        kinds=[kind for kind in EntryKind if kind not in INTERNAL_KINDS or not visible.reader.is_outsider],
+        kinds=[kind for kind in EntryKind if kind not in INTERNAL_KINDS or policy.notes],
         shown_kind=shown_kind,
         entries=entries,
         is_shortened=report.has_gap or len(entries) < len(matching_entries),
@@ -109,7 +112,7 @@ async def render_outage_page(
         max_alerts=MAX_ALERTS_SHOWN,
         incident=open_alert,
         clusters=visible.alerts.list_affected_clusters(open_alert) if open_alert else (),
-        next_step=format_advice_as_instruction(open_alert, visible.alerts.names_of_clusters) if open_alert else "",
+        next_step=_advise(visible, open_alert) if open_alert and policy.advice else "",
         application_problems=_describe_application(visible, open_alert) if open_alert else "",
         note_choices=list_choices(visible.unfiltered, report.alerts[0], [outage.cluster]) if can_be_published else (),
         internal_draft=internal_draft,
@@ -124,12 +127,8 @@ async def render_outage_page(
     )
 
 
-def _determine_audience(request: web.Request) -> Audience:
-    if not is_for_share_link(request):
-        return Audience.TEAM
-    if not get_policy(request).details and get_route(request) != OUTAGE_ROUTE:
-        return Audience.STORY_LINK
-    return Audience.LINK
+def _advise(visible: Visible, alert: Incident) -> str:
+    return format_advice_as_instruction(alert, visible.alerts.names_of_clusters)
 
 
 def _choose_alert_to_act_on(visible: Visible, alerts: Sequence[Incident], selected: Incident | None) -> Incident | None:
@@ -152,18 +151,17 @@ def _describe_application(visible: Visible, alert: Incident) -> str:
     return summarize_problems(application) if application and application.problems else ""
 
 
-def _build_common_context(visible: Visible, report: OutageReport, audience: Audience) -> dict[str, Any]:
+def _build_common_context(visible: Visible, report: OutageReport, *, is_shared: bool) -> dict[str, Any]:
     """Return the variables of both the page and the postmortem."""
     outage = report.outage
     cluster = visible.clusters.get(outage.cluster)
     condition = visible.unfiltered.status.get(outage.cluster)
-    is_for_team = audience is Audience.TEAM
     return {
         "report": report,
         "outage": outage,
         "cluster": cluster,
         "label": visible.clusters.label,
-        "is_for_team": is_for_team,
+        "is_shared": is_shared,
         "heading": format_heading(outage),
         "shows_duration": is_named_with_duration(outage),
         "badge": wording.choose_badge(outage),
@@ -178,7 +176,7 @@ def _build_common_context(visible: Visible, report: OutageReport, audience: Audi
         "why_it_ends": wording.explain_end(outage),
         "cause": wording.describe_cause(outage, report.alerts),
         "impact": wording.describe_impact(outage),
-        "status_now": describe_condition(condition).sentence.rstrip(".") if cluster and is_for_team else "",
+        "status_now": describe_condition(condition).sentence.rstrip(".") if cluster and not is_shared else "",
         "has_other_clusters": any(name != outage.cluster for name in visible.clusters.names()),
         "sees_every_cluster": visible.permissions.sees_every_cluster,
         "is_incomplete": visible.outages.is_incomplete,
@@ -193,12 +191,12 @@ async def download_postmortem(request: web.Request) -> web.Response:
     outage = await require_outage(request)
     visible = visible_to(request)
     now = now_ms()
-    report = await read_outage_report(request, visible, outage, audience=Audience.TEAM, now=now)
+    report = await read_outage_report(request, visible, outage, now=now)
 
     has_public_url = bool(request.app[ZKDASH].config.web.public_url)
     document = fragment(
         "timeline/outage/postmortem.md",
-        **_build_common_context(visible, report, Audience.TEAM),
+        **_build_common_context(visible, report, is_shared=False),
         now=now,
         url=absolute_url(url_for_outage(outage.id), request) if has_public_url else "",
         md=escape_markdown,

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import enum
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from aiohttp import web
 
@@ -17,6 +16,7 @@ from zkdash.features.notes.audiences import ScopedNote, read_outage_notes
 from zkdash.features.notes.model import PublicNote
 from zkdash.features.sessions.losses import Loss
 from zkdash.features.timeline.outage_page.figure import CHART_TITLES, Chart, Figure, build_charts, build_figure
+from zkdash.features.timeline.outage_page.lookup import OUTAGE_ROUTE
 from zkdash.features.timeline.outage_page.marking import read_marking
 from zkdash.features.timeline.outage_page.recording import Recording, read_narrow_window, read_recordings, read_window
 from zkdash.features.timeline.outage_page.related import RelatedOutages, read_related
@@ -39,19 +39,12 @@ from zkdash.web.components.alert_history import (
 from zkdash.web.components.applications import build_application_url
 from zkdash.web.components.chronology import list_entries
 from zkdash.web.components.outage import AffectedClients, read_impact
+from zkdash.web.core.permissions import get_route, is_for_share_link
 from zkdash.web.core.visibility import Visible
 
 CHART_POINTS = 120
 MAX_CHART_SPAN_MS = 90 * DAY_MS
 """Reading metrics takes time for each day, and a wrong clock can date an outage back by decades."""
-
-
-class Audience(enum.Enum):
-    TEAM = enum.auto()
-    LINK = enum.auto()
-    """Readers of a share link. They don't see what the team wrote, or whom it notifies."""
-    STORY_LINK = enum.auto()
-    """Readers of a first-edition link to `…/story`: no alerts, no charts, and little of the time around it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -78,27 +71,23 @@ class OutageReport:
     marking: Marking | None = None
 
 
-async def read_outage_report(
-    request: web.Request, visible: Visible, outage: Outage, *, audience: Audience, now: int
-) -> OutageReport:
+async def read_outage_report(request: web.Request, visible: Visible, outage: Outage, *, now: int) -> OutageReport:
     """Raises StoreUnavailable."""
-    is_story = audience is Audience.STORY_LINK
+    # A first-edition link to `…/story` has no alerts, no charts, and little of the time around the outage.
+    is_story = not visible.policy.details and get_route(request) != OUTAGE_ROUTE
     window = await (read_narrow_window if is_story else read_window)(visible, outage, now)
     recordings = await read_recordings(visible, outage.cluster, window)
     alerts = await _read_alerts(visible, outage)
-    if audience is not Audience.TEAM:
-        alerts = [replace(alert, acknowledged_note="") for alert in alerts]
 
     listed_alerts = [] if is_story else alerts
     entries = _list_recorded_entries(recordings, listed_alerts) + list_acknowledgements(listed_alerts)
     if is_story:
         entries = [entry for entry in entries if entry.at and entry.at > window.start]
 
+    entries += [_build_note_entry(visible, note) for note in await read_outage_notes(visible, outage, alerts)]
     notifications = NotificationHistory()
-    if audience is Audience.TEAM:
-        entries += [_build_note_entry(visible, note) for note in await read_outage_notes(visible, outage, alerts)]
-        if alerts:
-            notifications = await read_notification_history(visible.alerts, alerts, IncidentGroup(tuple(alerts)))
+    if alerts:
+        notifications = await read_notification_history(visible.alerts, alerts, IncidentGroup(tuple(alerts)))
 
     related = None if is_story else await read_related(visible, outage, now)
     charts = [] if is_story else await _read_charts(visible, outage, window)
@@ -115,7 +104,7 @@ async def read_outage_report(
         alerts=listed_alerts,
         related=related,
         versions=() if is_story else _list_versions(recordings[0]),
-        disconnect=_find_disconnect(recordings[0], outage) if audience is Audience.TEAM else None,
+        disconnect=None if is_for_share_link(request) else _find_disconnect(recordings[0], outage),
         first_notified_at=notifications.first_sent_at,
         marking=await read_marking(request, outage),
     )
@@ -140,8 +129,10 @@ async def _read_alerts(visible: Visible, outage: Outage) -> list[Incident]:
 def _build_note_entry(visible: Visible, scoped: ScopedNote) -> Entry:
     note = scoped.note
     is_public = isinstance(note, PublicNote)
-    text = f"Public note by {note.by}" if is_public else f"Note by {note.by}"
-    if note.changed_at is not None:
+    text = "Public note" if is_public else "Note"
+    if note.by:
+        text += f" by {note.by}"
+    if note.changed_by:
         text += f", {'retracted' if note.is_retracted else 'edited'} by {note.changed_by}"
     if is_public and not scoped.pages and not note.is_retracted:
         text += " (not on any status page)"
@@ -152,7 +143,7 @@ def _build_note_entry(visible: Visible, scoped: ScopedNote) -> Entry:
         icon="external-link" if is_public else "file-text",
         text=text,
         detail=scoped.text_for(visible),
-        edit_url="" if note.is_retracted else scoped.url,
+        edit_url=scoped.url if visible.policy.controls and not note.is_retracted else "",
         edit_clusters=scoped.clusters,
     )
 

@@ -138,7 +138,10 @@ def test_sign_in_a_team_view_a_token_and_sign_out(
     assert script.get("/api/v1/clusters").json()["clusters"][0]["name"] == "prod"
 
     assert keycloak.count_sessions(user_id) == 1
-    page.locator("#who").click()
+    if setup in PROXIES:
+        page.goto(f"{origin}/account")
+    else:
+        page.locator("#who").click()
     page.get_by_role("button", name="Sign out", exact=True).click()
     expect(page).to_have_url(re.compile(re.escape(keycloak.issuer)))
     assert keycloak.count_sessions(user_id) == 0
@@ -149,7 +152,7 @@ def test_sign_in_a_team_view_a_token_and_sign_out(
 
 @pytest.mark.timeout(3 * RECHECK_S)
 def test_disabled_user_is_signed_out_and_others_are_not(origins: dict[str, str], keycloak: Keycloak) -> None:
-    """All setups are in one test, because each takes a minute to ask Keycloak again."""
+    """All setups are in one test, because each takes a minute or two to ask Keycloak again."""
 
     def signed_in(name: str, setup: str) -> HttpsClient:
         visitor = HttpsClient(origins[setup], keycloak.certificate)

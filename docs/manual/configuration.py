@@ -41,6 +41,10 @@ SECTION_TEXTS = {
         "docs/guides/access.md."
     ),
     "sharing": "Links to a single view for people who don't sign in. See docs/guides/sharing.md.",
+    "view:NAME": (
+        "A team view at /s/SECRET, without an owner or an expiry; use as many sections as you like. See "
+        "docs/guides/sharing.md."
+    ),
     "status:NAME": (
         "A status page at /status/NAME for people outside the team; use as many sections as you like. It "
         "shows the state of clusters without paths, addresses and reasons."

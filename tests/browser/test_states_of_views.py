@@ -471,6 +471,11 @@ VIEWS = {
         partly=("/shares/new?of=/timeline", "This requires the operator role; yours is viewer."),
         error=("/shares/new?of=/nowhere", "This page can't be shared."),
     ),
+    "/shares/{id}/edit": plain(
+        "/shares/TEAMVIEW/edit",
+        partly=("/shares/TEAMVIEW/edit", "This requires the operator role; yours is viewer."),
+        error=("/shares/999999/edit", "Link not found."),
+    ),
     "/s/{token}": plain(
         "/s/PRODSHARE",
         first=(f"/s/{'x' * 43}", "This link has expired or was revoked"),

@@ -269,9 +269,34 @@ def test_revoked_view_ends_while_it_is_open(dash, open_page):
     expect(page.locator("#live")).to_have_attribute("data-state", "live")
 
     owner.goto(dash.url("/shares"))
-    owner.get_by_role("button", name="Revoke Former team").click()
+    owner.get_by_role("button", name="Actions for Former team").click()
+    owner.get_by_role("button", name="Revoke").click()
 
     expect(page.get_by_text("This link has expired or was revoked")).to_be_visible()
+
+
+def test_open_view_follows_an_edit_and_ends_with_a_new_url(dash, open_page):
+    url = create_team_view(dash, name="Lasting team")
+    owner = open_page(own=True)
+    sign_in(owner, dash)
+    page = open_page()
+    page.goto(url)
+    expect(page.locator("#live")).to_have_attribute("data-state", "live")
+
+    owner.goto(dash.url("/shares"))
+    owner.get_by_role("button", name="Actions for Lasting team").click()
+    owner.get_by_role("link", name="Edit").click()
+    owner.get_by_role("dialog").get_by_label("Contact").fill("#oncall")
+    owner.get_by_role("button", name="Save changes").click()
+    expect(owner.locator("#done")).to_contain_text("Team view saved")
+    expect(page.locator("#shared-by")).to_contain_text("Contact: #oncall")
+
+    owner.get_by_role("button", name="Actions for Lasting team").click()
+    owner.get_by_role("button", name="New URL").click()
+    new_url = owner.get_by_role("dialog").locator("#link").input_value()
+    expect(page.get_by_text("This link has expired or was revoked")).to_be_visible()
+    page.goto(new_url)
+    expect(page.locator("#shared-by")).to_contain_text("Contact: #oncall")
 
 
 def test_wall_offers_a_link_that_outlasts_the_session(dash, open_page):

@@ -138,6 +138,16 @@ def test_what_works_again_is_listed_if_the_replaced_database_cannot_tell(
     assert '\n  token "deploy" of ada\n  session of ada\n  share link "deploy" of ada\n' in listed
 
 
+def test_replaced_url_stays_dead_and_former_owner_gets_no_groups_of_the_new_one(database: Path) -> None:
+    add_credentials(database, "leaked")
+    backup = back_up(database)
+    execute(database, "UPDATE shares SET token_hash = 'new', made_by = 'root', groups = '[\"owners\"]'")
+
+    restore(backup, database)
+
+    assert execute(database, "SELECT token_hash, made_by, groups FROM shares") == [("new", "ada", '["admins"]')]
+
+
 def test_damaged_table_costs_only_its_own_revocations(database: Path, capsys: pytest.CaptureFixture[str]) -> None:
     add_credentials(database, "leaked")
     backup = back_up(database)

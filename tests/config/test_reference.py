@@ -69,7 +69,7 @@ def test_reference_is_equivalent_to_no_configuration() -> None:
 
 
 def test_uncommented_options_of_the_reference_are_the_defaults(tmp_path: Path) -> None:
-    left_out = re.compile(r"# With type = (?!webhook)|\[(silence|grant|status|rule|files):")
+    left_out = re.compile(r"# With type = (?!webhook)|\[(silence|grant|view|status|rule|files):")
     blocks = [block for block in FILE.read_text().split("\n\n\n") if not left_out.search(block)]
     text = "\n\n\n".join(blocks).replace("#[alert:NAME]\n#type = webhook\n\n# The URL", "# The URL")
     text = re.sub(r"#\[zookeeper:NAME\].*?(?=#\[alert)", "", text, flags=re.DOTALL).replace("alert:NAME", "alert:ops")

@@ -193,7 +193,8 @@ async def fill_in(root: ClientSession, path: str) -> list[str]:
     """Return the URLs of a route."""
     url = re.sub(r"\{(\w+)\}", lambda match: VALUES.get(match[1], match[0]), path)
     if "{id}" in url:
-        ids = ["1"] if path.startswith("/notes/") else await list_ids(root, path)  # the API lists no notes
+        is_in_api = not path.startswith(("/notes/", "/shares/"))
+        ids = await list_ids(root, path) if is_in_api else ["1"]
         return [url.replace("{id}", record_id) for record_id in ids]
     if "{" in url:
         return []

@@ -59,6 +59,7 @@ def test_every_configuration_in_the_documentation_is_accepted(example: str, tmp_
     for name in ("users", "client_secret"):
         (tmp_path / name).write_text("" if name == "users" else "secret")
         (tmp_path / name).chmod(0o600)
+    (tmp_path / "support.secret").write_text("5f0c8e7b19d24a63b7e1c90a4d86f3527ac1e04b9d3862f7")
     if "zkdash.crt" in example:
         for file, name in zip(self_signed(tmp_path), ("zkdash.crt", "zkdash.key"), strict=True):
             file.rename(tmp_path / name)

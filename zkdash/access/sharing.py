@@ -276,6 +276,7 @@ class ShareLinks:
         self._unsaved_revocations: dict[int, _Revocation] = {}
         self._unsaved_visits = Counter[int]()
         self._last_visit_at: dict[int, int] = {}
+        self._last_visit_by_section: dict[str, int] = {}
         self._saver = Saver("Visits and revocations of share links", self._write_unsaved)
 
     async def make(self, draft: NewShareLink, creator: Person) -> tuple[int, str]:
@@ -325,10 +326,17 @@ class ShareLinks:
         return list(map(self._from_row, await self._store.read(access.find_team_views, now_ms())))
 
     async def opened(self, share: ShareLink) -> None:
-        """Count a visit. While the store can't be written, it's counted in memory."""
+        """Count a visit. While the store can't be written, it's counted in memory, as is that of a declared view."""
+        if share.is_declared:
+            self._last_visit_by_section[share.section] = now_ms()
+            return
         self._unsaved_visits[share.id] += 1
         self._last_visit_at[share.id] = now_ms()
         await self._saver.save()
+
+    def add_last_visit(self, declared: ShareLink) -> ShareLink:
+        """Return a declared view with the last visit that this process has seen."""
+        return replace(declared, opened_at=self._last_visit_by_section.get(declared.section))
 
     async def revoke(self, share_id: int, by: str) -> None:
         """Revoke a link and delete its snapshot. Raises RevocationNotSaved."""
@@ -376,6 +384,7 @@ class ShareLinks:
             "team_scope": orjson.dumps(edited.team_scope).decode(),
             "expires_at": edited.expires_at,
             "limits": json.dumps(edited.limits),
+            "edition": CURRENT_EDITION,  # it shows what the form's summary and preview have said
         }
         await self._change(link, {**_to_owner_columns(owner), **changes})
 

@@ -23,6 +23,7 @@ from zkdash.config.lists import LegacyItems
 from zkdash.config.masking import MaskingConfig
 from zkdash.config.selections import list_selections
 from zkdash.config.store import redact_url
+from zkdash.config.views import VIEW_PREFIX
 from zkdash.config.web import WebConfig
 from zkdash.features.versions.releases import load_releases
 from zkdash.zookeeper.addresses import server_name
@@ -148,9 +149,9 @@ def _describe_clusters(config: Config) -> Iterator[str]:
 
 
 def _describe_selections(config: Config) -> Iterator[str]:
-    """Those that select every cluster with * are left out."""
+    """Those that select every cluster with * are left out, unless they publish them as a team view."""
     for selection in list_selections(config):
-        if selection.selector.items != ALL or selection.selector.labels:
+        if selection.selector.items != ALL or selection.selector.labels or selection.section.startswith(VIEW_PREFIX):
             yield f"[{selection.section}] selects {', '.join(selection.select(config.clusters)) or 'no cluster'}"
 
 

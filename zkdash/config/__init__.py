@@ -35,7 +35,7 @@ from zkdash.config.rules import RulesConfig, ZnodeRuleConfig, default_rule_setti
 from zkdash.config.sections import SECTIONS, check_names, check_references, find_forms, is_valid_section
 from zkdash.config.selections import warn_of_surprising_selections
 from zkdash.config.store import ReplicasConfig, StoreConfig, find_state_folder, read_store
-from zkdash.config.tag_trust import check_overridden_access, mark_untrusted_clusters
+from zkdash.config.tag_trust import check_included_views, check_overridden_access, mark_untrusted_clusters
 from zkdash.config.web import SharingConfig, WebConfig, read_sharing, read_web
 
 L = get_logger(__name__)
@@ -172,6 +172,7 @@ def _build_config(inputs: _Inputs, named_files: NamedFiles, running: Config | No
     cluster_names.extend(_find_possible_cluster_names(document, inputs.cluster_arguments))
     check_references(document, cluster_names)
     check_overridden_access(document)
+    check_included_views(document)
 
     config = Config(
         clusters=clusters,

@@ -29,6 +29,7 @@ from zkdash.config.masking import MaskingConfig
 from zkdash.config.options import Option, list_keys, options_of
 from zkdash.config.rules import CLUSTERS_OPTION, ZNODE_RULE, ZnodeRuleConfig, list_section_options, rule_options
 from zkdash.config.store import ReplicasConfig, StoreConfig
+from zkdash.config.views import ViewConfig
 from zkdash.config.web import SharingConfig, StatusConfig, WebConfig
 
 
@@ -51,6 +52,7 @@ SECTIONS: Mapping[str, Section] = {
     "access": Section(options_of(AccessConfig)),
     "grant:NAME": Section(options_of(GrantConfig)),
     "sharing": Section(options_of(SharingConfig)),
+    "view:NAME": Section(options_of(ViewConfig)),
     "status:NAME": Section(options_of(StatusConfig)),
     "masking": Section(options_of(MaskingConfig)),
     "store": Section(options_of(StoreConfig), restart=True),
@@ -165,7 +167,7 @@ def check_references(document: Document, clusters: Iterable[str]) -> None:
     labels = _list_cluster_labels(document)
     for section, settings in document.values.items():
         kind = find_section_kind(section)
-        if kind not in ("alert:NAME", "silence:NAME", "status:NAME", "rule:NAME", "rules"):
+        if kind not in ("alert:NAME", "silence:NAME", "status:NAME", "view:NAME", "rule:NAME", "rules"):
             continue
 
         if not document.has("kubernetes", "labels"):

@@ -40,6 +40,8 @@ def list_selections(config: Config) -> Iterator[Selection]:
         yield Selection(GRANT_PREFIX + grant.name, grant.selector, grant.covers)
     for page in config.sharing.statuses:
         yield Selection(STATUS_PREFIX + page.name, get_selector(page.clusters), page.shows)
+    for view in config.sharing.views:
+        yield Selection(view.section, get_selector(view.clusters), view.shows)
 
     selector_by_section = {ALERT_PREFIX + route.name: route.selector for route in config.alerts}
     for silence in config.silences:

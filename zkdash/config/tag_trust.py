@@ -16,6 +16,7 @@ from zkdash.config.clusters import DEFAULTS, KUBERNETES, ClusterConfig
 from zkdash.config.grammar import remove_doubtful_comments
 from zkdash.config.ini import Document
 from zkdash.config.options import SectionReader, options_of
+from zkdash.config.views import VIEW_PREFIX
 from zkdash.config.web import STATUS_PREFIX
 
 _KEYS_THAT_DECIDE_ACCESS = frozenset({"users", "groups", "role", "clusters", "paths", "public"})
@@ -53,6 +54,17 @@ def check_overridden_access(document: Document) -> None:
         for key in document.section(section).keys() & _KEYS_THAT_DECIDE_ACCESS:
             if document.location(section, key).file in untrusted_files:
                 report(section, key, advice)
+
+
+def check_included_views(document: Document) -> None:
+    """Refuse an included file that declares or changes a team view, which would publish whatever it likes."""
+    untrusted_files = _list_untrusted_files(document)
+    for section in document.list_sections(VIEW_PREFIX):
+        for key in document.section(section):
+            if document.location(section, key).file in untrusted_files:
+                advice = f"an included file can't declare or change a team view. {_HOW_TO_TRUST_INCLUDES}"
+                document.error(section, key, advice, show=False)
+                break
 
 
 def _read_word(text: str) -> str:

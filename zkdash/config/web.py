@@ -17,6 +17,7 @@ from zkdash.config.ini import Document
 from zkdash.config.options import SectionReader, option, options_of, path, read_section, readable_file
 from zkdash.config.releases import Releases, parse_releases
 from zkdash.config.values import yes_no
+from zkdash.config.views import ViewConfig, read_views
 
 ANONYMOUS_ROLES = {"": "operator", "anyone may look": "viewer", "anyone may look and silence alerts": "operator"}
 """The role of visitors if sign-in is off, by the value of without_sign_in. "" requires that all are local."""
@@ -225,16 +226,17 @@ class StatusConfig:
 
 @dataclass(frozen=True, slots=True)
 class SharingConfig:
-    """The maximum lifetime of share links, and the status pages."""
+    """The maximum lifetime of share links, the status pages, and the declared team views."""
 
     longest_s: float = option("longest", "90d", _parse_lifetime)
     """The maximum lifetime of a share link, 1m to 400d."""
     statuses: tuple[StatusConfig, ...] = ()
+    views: tuple[ViewConfig, ...] = ()
 
 
 def read_sharing(document: Document) -> SharingConfig:
     pages = tuple(_read_status_page(document, section) for section in document.list_sections(STATUS_PREFIX))
-    return replace(read_section(document, "sharing", SharingConfig), statuses=pages)
+    return replace(read_section(document, "sharing", SharingConfig), statuses=pages, views=read_views(document))
 
 
 def _read_status_page(document: Document, section: str) -> StatusConfig:

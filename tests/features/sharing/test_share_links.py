@@ -246,7 +246,7 @@ async def test_a_revoked_link_shows_nothing(own_site: Site) -> None:
     link = await share(own_site, "/clusters/prod", "fixed")
     own_site.platform.access.person = someone(Role.OPERATOR, "prod")
     links_page = " ".join((await own_site.text("/shares")).split())
-    assert '<span class="visually-hidden"> the view</span></button>' in links_page
+    assert 'aria-label="Actions for the view"' in links_page
     gone = await own_site.client.post("/shares/1/revoke", headers={"Sec-Fetch-Site": "same-origin"})
     assert "Link revoked" in await gone.text()
     await over(own_site, link)
@@ -499,7 +499,7 @@ async def test_snapshot_from_before_1_0_works_unless_it_may_show_secrets_that_ar
     await change("address = '/clusters/prod/znodes/app'")
     await own_site.text(link, 410)
     own_site.platform.access.person = maker
-    assert "an admin can release it" in await own_site.text("/shares")
+    assert "An admin can release it" in await own_site.text("/shares")
     own_site.platform.access.person = someone(Role.ADMIN, "*")
     for held in ("title = title", "revoked_at = 1, revoked_by = 'zkdash', seen = ''"):  # by an upgrade to 1.0.0
         await change(held)

@@ -33,7 +33,7 @@ async def list_default_urls(get_json: Callable[[str], Awaitable[Any]], server: s
 
     urls = {}
     for route in ROUTES:
-        if route.method != "GET":
+        if route.method != "GET" or route.path == "/shares/{id}/edit":  # the store has no team view
             continue
         url = route.path.replace("/status/{page}", f"/status/{STATUS_PAGE}")
         url = re.sub(r"(\w+)/\{id\}", lambda match: f"{match[1]}/{newest_ids[match[1]]}", url)

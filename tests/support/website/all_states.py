@@ -138,11 +138,13 @@ def _made(site: ZkDashProcess, cookie: str) -> dict[str, str]:
     headers = OUR_FORM | {"Cookie": cookie}
     silence = request(site.port, "POST", "/alerts/silences", headers=headers, body=form).headers["location"]
     shares = {each: share(site.port, f"/clusters/{each.lower()}", cookie=cookie) for each in ("PROD", "AWAY", "GONE")}
+    share(site.port, "/", cookie=cookie, kind="team", name="Orders team", clusters="prod")
     incident = first("/incidents", cluster="gone", rule="never-connected")
     request(site.port, "POST", f"/alerts/incidents/{incident}/note", headers=headers, body=b"text=We+are+on+it")
     return {
         "SILENCE": silence.rpartition("/")[2],
         "INCIDENT": incident,
+        "TEAMVIEW": str(len(shares) + 1),
         "DELIVERY": delivery,
         "STARTED": first("/events?cluster=away"),
         "NEVER": first("/events?cluster=gone", cause="never-connected"),

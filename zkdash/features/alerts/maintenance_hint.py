@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from aiohttp import web
 from markupsafe import Markup
 
+from zkdash.access.declared_views import list_declared_views
 from zkdash.access.permissions import find_reason_against_silencing
 from zkdash.access.sharing import ShareLink
 from zkdash.alerts.silences import Matchers
@@ -51,6 +52,7 @@ async def _find_team_views(request: web.Request, clusters: Sequence[ClusterIdent
             views = await request.app[SHARE_LINKS].list_team_views()
     except (StoreUnavailable, TimeoutError):
         return None
+    views += list_declared_views(request.app[ZKDASH].config.sharing.views)
     names = {cluster.name for cluster in clusters}
     return [view for view in views if view.team_scope and not names.isdisjoint(view.team_scope.list_clusters(clusters))]
 
@@ -58,4 +60,5 @@ async def _find_team_views(request: web.Request, clusters: Sequence[ClusterIdent
 def _may_know_title(request: web.Request, view: ShareLink) -> bool:
     """As in the list of share links, people know their own, and admins everybody's."""
     person = require_person(request)
-    return view.made_by == person.name or (person.is_admin and visible_to(request).reader.may_read_name(view.title))
+    is_own = view.made_by == person.name and not view.is_declared
+    return is_own or (person.is_admin and visible_to(request).reader.may_read_name(view.title))

@@ -9,6 +9,7 @@ from typing import Any
 
 from aiohttp import web
 
+from zkdash.access.declared_views import find_declared_view
 from zkdash.access.passwords import PasswordQueue, TooManySignIns
 from zkdash.access.sharing import ShareLink
 from zkdash.access.throttle import TooManyGuesses
@@ -34,7 +35,9 @@ PRIVACY_HEADERS = {"X-Robots-Tag": "noindex, nofollow", "Referrer-Policy": "no-r
 
 async def find_link(request: web.Request) -> ShareLink | None:
     """Return the share link for the token in the URL, or None if the token is invalid."""
-    return await request.app[SHARING].links.by_token(request.match_info["token"])
+    token = request.match_info["token"]
+    declared = find_declared_view(request.app[ZKDASH].config.sharing.views, token)
+    return declared or await request.app[SHARING].links.by_token(token)
 
 
 def get_link_url(request: web.Request) -> str:

@@ -4,16 +4,21 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import replace
+from dataclasses import dataclass, replace
+from urllib.parse import urlsplit
 
 from aiohttp import web
 
+from zkdash.access.declared_views import list_declared_views
 from zkdash.access.permissions import Person, Role
 from zkdash.access.sharing import LinkChanged, ShareLink
 from zkdash.access.topics import ACCESS_CHANGED
 from zkdash.common.clock import now_ms
 from zkdash.common.spans import format_spans, parse_spans_ms
+from zkdash.config.values import is_loopback
 from zkdash.features.sharing.entrance import audit_link
+from zkdash.features.sharing.link_states import LinkState, LinkStatus, find_link_states
+from zkdash.features.sharing.owners import list_shown_clusters
 from zkdash.features.sharing.pages import NotShared
 from zkdash.features.sharing.service import SHARING
 from zkdash.web.core import ZKDASH, forms
@@ -24,33 +29,62 @@ from zkdash.web.core.permissions import PERSON, authorize_person, require_person
 from zkdash.web.core.query import check_for_unknown_parameters, parse_id
 from zkdash.web.core.reader import NO_PERMISSION
 from zkdash.web.core.rendering import render
-from zkdash.web.core.urls import url_for
+from zkdash.web.core.urls import absolute_url, url_for
 from zkdash.web.core.visibility import visible_to
 
+ONLY_FOR_OWNER = "Only its owner can change this link, because it has their permissions. An admin can take it over."
 LIFETIMES_MS = parse_spans_ms("1h", "1d", "7d", "30d", "90d")
+STATUS_ORDER = {LinkStatus.BROKEN: -2, LinkStatus.EXPIRING: -1, LinkStatus.EXPIRED: 1, LinkStatus.REVOKED: 1}
+"""Links that need attention come first, and those that have ended last."""
+
+
+@dataclass(frozen=True, slots=True)
+class ListedLink:
+    """A row of the list. `share` has no title and scope if the user may not see them."""
+
+    share: ShareLink
+    kind: str
+    state: LinkState
+    cluster_count: int
+    is_own: bool
+    can_change: bool
+    extensions: list[str]
 
 
 async def list_links(request: web.Request) -> web.Response:
     """GET /shares"""
     check_for_unknown_parameters(request)
     person = require_person(request)
-    creator = None if person.is_admin else person.name
+    links = request.app[SHARING].links
 
-    shares = []
-    for share in await request.app[SHARING].links.all(creator):
-        if await _may_see_title_and_url(request, share):
-            shares.append(share)
-        else:  # users can still revoke it
-            shares.append(replace(share, title=NO_PERMISSION, address="", team_scope=None))
+    shares = await links.all(None if person.is_admin else person.name)
+    if person.is_admin or person.via == "none":
+        shares += map(links.add_last_visit, list_declared_views(request.app[ZKDASH].config.sharing.views))
+    states = await find_link_states(request, shares)
+    rows = [await _to_row(request, share, state) for share, state in zip(shares, states, strict=True)]
 
     return render(
         request,
         "sharing/links.html",
-        shares=shares,
+        rows=sorted(rows, key=lambda row: STATUS_ORDER.get(row.state.status, 0)),
         is_admin=person.is_admin,
         can_share=person.role >= Role.OPERATOR,
         lifetimes=list_lifetimes(request),
-        extensions={share.id: _list_extensions(request, share) for share in shares},
+    )
+
+
+async def _to_row(request: web.Request, share: ShareLink, state: LinkState) -> ListedLink:
+    person = require_person(request)
+    is_own = share.is_owned_by(person)
+    is_visible = await _may_see_title_and_url(request, share)
+    return ListedLink(
+        share=share if is_visible else replace(share, title=NO_PERMISSION, address="", team_scope=None),
+        kind="Team view" if share.team_scope else "Snapshot" if share.fixed else "Live page",
+        state=state,
+        cluster_count=len(list_shown_clusters(request.app[ZKDASH], share)),
+        is_own=is_own,
+        can_change=(is_own or person.is_admin) and share.revoked_at is None and not share.is_preview,
+        extensions=_list_extensions(request, share),
     )
 
 
@@ -105,7 +139,7 @@ def get_lifetime_ms(request: web.Request, lifetime: str) -> int:
 
 def _list_extensions(request: web.Request, share: ShareLink) -> list[str]:
     """Return the lifetimes to which the user can extend a link."""
-    if share.made_by != require_person(request).name or share.revoked_at is not None or share.is_preview:
+    if not share.is_owned_by(require_person(request)) or share.revoked_at is not None or share.is_preview:
         return []
     remaining_ms = share.expires_at - now_ms()
     return [lifetime for lifetime in list_lifetimes(request) if get_lifetime_ms(request, lifetime) > remaining_ms]
@@ -120,8 +154,8 @@ async def extend_link(request: web.Request) -> web.Response:
     lifetimes = list_lifetimes(request)
     if lifetime not in lifetimes:
         raise InvalidFields({"lasts": f"The lifetime must be one of {', '.join(lifetimes)}."})
-    if share.made_by != person.name:
-        raise web.HTTPForbidden(text=f"Only {share.made_by} can extend this link, because it has their permissions.")
+    if not share.is_owned_by(person):
+        raise web.HTTPForbidden(text=ONLY_FOR_OWNER)
     if share.revoked_at is not None or share.is_preview:
         raise web.HTTPConflict(text="Revoked links and previews can't be extended. Create a new link.")
 
@@ -129,7 +163,8 @@ async def extend_link(request: web.Request) -> web.Response:
     if expires_at <= share.expires_at:
         raise web.HTTPConflict(text=f"This link is already valid until {format_utc(share.expires_at)}.")
 
-    await request.app[SHARING].links.extend(share.id, expires_at)
+    with changing_link(request):
+        await request.app[SHARING].links.extend(share.id, expires_at)
     await audit_link(request, "share-extend", share, until=format_utc(expires_at))
     return forms.redirect(url_for("/shares"), "extended")
 
@@ -138,15 +173,44 @@ async def take_over_link(request: web.Request) -> web.Response:
     """POST /shares/{id}/take-over: the admin becomes its owner. It keeps its URL, and shows no more than it did."""
     person = await confirm_person(request)
     await read_form(request, ())
-    share = await _require_own_link(request, person)
-    if share.revoked_at is not None or share.is_preview:
-        raise web.HTTPConflict(text="Revoked links and previews can't be taken over. Create a new link.")
+    share = await _require_changeable_link(request, request.match_info["id"])
 
     if not share.is_owned_by(person):
         with changing_link(request):
             await request.app[SHARING].links.take_over(share, person)
         await audit_link(request, "share-take-over", share, owner=share.made_by)
     return forms.redirect(url_for("/shares"), "taken-over")
+
+
+async def replace_url(request: web.Request) -> web.Response:
+    """POST /shares/{id}/replace: returns the page that shows the new URL once. An admin also takes the link over."""
+    person = await confirm_person(request)
+    share = await _require_changeable_link(request, request.match_info["id"])
+    title = share.title if await _may_see_title_and_url(request, share) else NO_PERMISSION
+    await read_form(request, ())
+
+    with changing_link(request):
+        token = await request.app[SHARING].links.replace_token(share, person)
+    if not share.is_owned_by(person):
+        await audit_link(request, "share-take-over", share, owner=share.made_by)
+    await audit_link(request, "share-replace", share)
+    return render_new_url(request, url_for(f"/s/{token}"), title, share.expires_at, is_replaced=True)
+
+
+def render_new_url(
+    request: web.Request, path: str, title: str, expires_at: int, *, is_replaced: bool = False
+) -> web.Response:
+    """Return the page that shows a link's URL, which isn't stored."""
+    link = absolute_url(path, request)
+    return render(
+        request,
+        "sharing/link_created.html",
+        link=link,
+        is_local_only=is_loopback(urlsplit(link).hostname or ""),
+        share_title=title,
+        expires_at=expires_at,
+        is_replaced=is_replaced,
+    )
 
 
 async def revoke_link(request: web.Request) -> web.Response:
@@ -182,9 +246,30 @@ async def release_held_link(request: web.Request) -> web.Response:
     return forms.redirect(url_for("/shares"), "released")
 
 
-async def _require_own_link(request: web.Request, person: Person) -> ShareLink:
-    """Return the link in the URL. Raises 404 unless it's the user's own or the user is an admin."""
-    share_id = parse_id(request.match_info["id"])
+async def require_editable_view(request: web.Request, id_text: str) -> ShareLink:
+    """Return a team view that the user may edit, given a request whose body is unread. Raises 403, 404 and 409."""
+    share = await _require_changeable_link(request, id_text)
+    if share.team_scope is None:
+        raise web.HTTPConflict(text="Only team views can be edited. Share the page again instead.")
+    if not await _may_see_title_and_url(request, share):
+        raise web.HTTPForbidden(text="This view names something that you may not see. Create a new view instead.")
+    return share
+
+
+async def _require_changeable_link(request: web.Request, id_text: str) -> ShareLink:
+    """Return a link that the user owns or may take over. Raises 403, 404 and 409."""
+    person = require_person(request)
+    share = await _require_own_link(request, person, id_text)
+    if not share.is_owned_by(person) and not person.is_admin:
+        raise web.HTTPForbidden(text=ONLY_FOR_OWNER)
+    if share.revoked_at is not None or share.is_preview:
+        raise web.HTTPConflict(text="Revoked links and previews can't be changed. Create a new link.")
+    return share
+
+
+async def _require_own_link(request: web.Request, person: Person, id_text: str = "") -> ShareLink:
+    """Return the link with this id, or else the one in the URL. Raises 404 unless it's theirs or they're an admin."""
+    share_id = parse_id(id_text or request.match_info["id"])
     share = None if share_id is None else await request.app[SHARING].links.get(share_id)
     if share is None or (share.made_by != person.name and not person.is_admin):
         raise web.HTTPNotFound(text="Link not found.")

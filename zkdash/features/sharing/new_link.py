@@ -5,20 +5,27 @@ from __future__ import annotations
 import asyncio
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from urllib.parse import urlsplit
 
 from aiohttp import web
 from kazoo.exceptions import NoAuthError, NoNodeError
 from yarl import URL
 
-from zkdash.access.permissions import Person, Role, covers
-from zkdash.access.sharing import NewShareLink, TeamScope
+from zkdash.access.link_limits import Limit
+from zkdash.access.permissions import Permissions, Person, Role, covers
+from zkdash.access.sharing import NewShareLink, ShareLink, TeamScope
 from zkdash.common.clock import now_ms
 from zkdash.common.selector_syntax import has_tag_syntax
 from zkdash.common.spans import MINUTE_MS
 from zkdash.common.tags import ClusterIdentity
-from zkdash.config.values import is_loopback
-from zkdash.features.sharing.links import forbid_api_token_callers, get_lifetime_ms, list_lifetimes
+from zkdash.features.sharing.links import (
+    confirm_person,
+    forbid_api_token_callers,
+    get_lifetime_ms,
+    list_lifetimes,
+    render_new_url,
+    require_editable_view,
+)
+from zkdash.features.sharing.owners import apply_limits
 from zkdash.features.sharing.pages import (
     MAX_TITLE_LENGTH,
     NotShared,
@@ -44,14 +51,15 @@ from zkdash.web.core.permissions import require_person
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import render
 from zkdash.web.core.selectors import read_selector_field
-from zkdash.web.core.urls import absolute_url, url_for
+from zkdash.web.core.urls import url_for
 from zkdash.web.core.visibility import visible_to
 from zkdash.zookeeper import ClusterUnavailable
 
 DEFAULT_LIFETIME = "7d"
-TEAM_FIELDS = ("name", "choose", "clusters", "pattern", "znodes", "paths")
+TEAM_FIELDS = ("name", "choose", "clusters", "pattern", "znodes", "paths", "contact", "id", "lift")
 FORM_FIELDS = ("of", "unapplied", "title", "lasts", "kind", "password", *TEAM_FIELDS)
 KINDS = ("team", "live", "fixed")
+MAX_CONTACT_LENGTH = 200
 MAX_PASSWORD_LENGTH = 200
 MAX_SNAPSHOT_RETRIES = 20
 """How often a page is requested again for a snapshot while its results are incomplete."""
@@ -68,6 +76,9 @@ class ShareForm:
     page: SharedPage | None = None
     filtered_clusters: list[str] | None = None
     scope: TeamScope | None = None
+    contact: str = ""
+    edited: ShareLink | None = None
+    """The team view that it changes, as that is stored."""
 
 
 async def show_form(request: web.Request) -> web.Response:
@@ -88,7 +99,7 @@ async def show_form(request: web.Request) -> web.Response:
 
     if form.page is not None:
         form.typed |= await _suggest_values(request, form, form.page)
-    return _render_form(request, form)
+    return render_form(request, form)
 
 
 async def _add_page(request: web.Request, form: ShareForm) -> None:
@@ -129,62 +140,91 @@ def _parse_scope(request: web.Request, typed: dict[str, str], problems: dict[str
     return parse_team_scope(typed, _list_operated_clusters(request), operator_permissions, problems)
 
 
-def _render_form(request: web.Request, form: ShareForm, template: str = "sharing/link_new.html") -> web.Response:
+def list_form_limits(request: web.Request, form: ShareForm) -> tuple[Limit, ...]:
+    """Return the limits that an edited view keeps from its former owners."""
+    if form.edited is None or form.typed["lift"]:
+        return ()
+    return request.app[SHARING].links.list_limits(form.edited, require_person(request))
+
+
+def _get_form_permissions(request: web.Request, form: ShareForm) -> Permissions:
+    """Return the most that the link in a form can show."""
+    return apply_limits(request.app[ZKDASH], require_person(request).permissions, list_form_limits(request, form))
+
+
+def _check_limits(request: web.Request, form: ShareForm, scope: TeamScope) -> None:
+    """Add an error for a cluster or path that was added to an edited view, but that its limits would hide."""
+    before = form.edited and form.edited.team_scope
+    if not before or not list_form_limits(request, form):
+        return
+
+    permissions = _get_form_permissions(request, form)
+    clusters = scope.list_clusters(_list_operated_clusters(request))
+    hidden = [name for name in scope.clusters if name not in before.clusters and not permissions.sees_cluster(name)]
+    for path in scope.paths:
+        if path not in before.paths and not any(permissions.sees_name(name, path) for name in clusters):
+            hidden.append(path)
+    if hidden:
+        form.problems["lift"] = f"The view's former owner couldn't share {hidden[0]}. To add it, lift their limit."
+
+
+def render_form(request: web.Request, form: ShareForm, template: str = "") -> web.Response:
+    person = require_person(request)
     operated = _list_operated_clusters(request)
+    permissions = _get_form_permissions(request, form)
     scope_problems: dict[str, str] = {}
     scope = _parse_scope(request, form.typed, scope_problems)
+
     lifetimes = list_lifetimes(request)
     lasts = form.typed["lasts"]
+    unchanged_expiry = form.edited.expires_at if form.edited else None
     return render(
         request,
-        template,
+        template or ("sharing/view_edit.html" if form.edited else "sharing/link_new.html"),
         status=400 if form.problems else 200,
         form=form,
         lifetimes=lifetimes,
-        expires_at=now_ms() + get_lifetime_ms(request, lasts) if lasts in lifetimes else None,
+        expires_at=now_ms() + get_lifetime_ms(request, lasts) if lasts in lifetimes else unchanged_expiry,
         is_wall=form.page is not None and find_wall_query(form.typed["of"]) is not None,
+        is_own=form.edited is None or form.edited.is_owned_by(person),
+        is_limited=form.edited is not None and bool(request.app[SHARING].links.list_limits(form.edited, person)),
         operated_clusters=[cluster.name for cluster in operated],
         scope=scope,
-        scope_clusters=scope.list_clusters(operated),
-        scope_applications=find_team_applications(request.app[ZKDASH], require_person(request).permissions, scope),
+        scope_clusters=list(filter(permissions.sees_cluster, scope.list_clusters(operated))),
+        scope_applications=find_team_applications(request.app[ZKDASH], permissions, scope),
         scope_problems=scope_problems,
     )
 
 
 async def show_summary(request: web.Request) -> web.Response:
     """POST /shares/summary (the form's fields): the sentence that says what readers will see. It changes nothing."""
-    form = await _read_form(request.clone(), request)
+    form = await read_share_form(request.clone(), request)
     form.problems = {}  # the form isn't finished yet
-    return _render_form(request, form, "sharing/_summary.html")
+    return render_form(request, form, "sharing/_summary.html")
 
 
 async def create_link(request: web.Request) -> web.Response:
     """POST /shares (the form's fields): returns the page that shows the link once"""
-    form = await _read_form(request.clone(), request)
+    await confirm_person(request)
+    form = await read_share_form(request.clone(), request)
     draft = await _draft_link(request, form)
     if draft is None:
-        return _render_form(request, form)
+        return render_form(request, form)
 
-    link = absolute_url(await _store_link(request, draft, form.typed["kind"]), request)
-    return render(
-        request,
-        "sharing/link_created.html",
-        link=link,
-        is_local_only=is_loopback(urlsplit(link).hostname or ""),
-        share_title=draft.title,
-        expires_at=now_ms() + draft.lasts_ms,
-    )
+    path = await _store_link(request, draft, form.typed["kind"])
+    return render_new_url(request, path, draft.title, now_ms() + draft.lasts_ms)
 
 
 async def preview_link(request: web.Request) -> web.Response:
     """POST /shares/preview (the form's fields): redirects to a real link that expires after a few minutes"""
-    form = await _read_form(request.clone(), request)
+    await confirm_person(request)
+    form = await read_share_form(request.clone(), request)
     if form.typed["kind"] == "team" and not form.typed["name"]:
         form.problems.pop("name")
         form.title = "Team view"
     draft = await _draft_link(request, form)
     if draft is None:
-        return _render_form(request, form)
+        return render_form(request, form)
 
     preview = replace(
         draft,
@@ -196,11 +236,14 @@ async def preview_link(request: web.Request) -> web.Response:
     raise web.HTTPSeeOther(await _store_link(request, preview, "preview"))
 
 
-async def _read_form(unread_request: web.Request, request: web.Request) -> ShareForm:
+async def read_share_form(unread_request: web.Request, request: web.Request) -> ShareForm:
     """Read and check the form. Pages are requested with a copy: a request can't be cloned once its body was read."""
     forbid_api_token_callers(request)
     max_fields = MAX_FIELDS + len(visible_to(request).clusters.names())
     form = ShareForm(await read_form(request, FORM_FIELDS, max_fields))
+    if id_text := request.match_info.get("id", form.typed["id"]):
+        form.edited = await require_editable_view(unread_request, id_text)
+        form.typed |= {"of": "/", "kind": "team"}
     _check_options(request, form)
     is_team_view = form.typed["kind"] == "team"
     form.title = read_text_field(form.typed, "name" if is_team_view else "title", MAX_TITLE_LENGTH, form.problems)
@@ -213,6 +256,8 @@ async def _read_form(unread_request: web.Request, request: web.Request) -> Share
 
     if is_team_view:
         form.scope = _parse_scope(request, form.typed, form.problems)
+        form.contact = read_text_field(form.typed, "contact", MAX_CONTACT_LENGTH, form.problems)
+        _check_limits(request, form, form.scope)
         if not form.title:
             form.problems.setdefault("name", "Enter a name, such as Kafka team.")
     elif form.typed["kind"] == "live" and form.page is not None and not form.page.can_be_live:
@@ -223,7 +268,8 @@ async def _read_form(unread_request: web.Request, request: web.Request) -> Share
 def _check_options(request: web.Request, form: ShareForm) -> None:
     """Add the errors of the lifetime, the kind and the password to the form."""
     lifetimes = list_lifetimes(request)
-    if form.typed["lasts"] not in lifetimes:
+    keeps_expiry = form.edited is not None and not form.typed["lasts"]
+    if form.typed["lasts"] not in lifetimes and not keeps_expiry:
         form.problems["lasts"] = f"The lifetime must be one of {', '.join(lifetimes)}."
     if form.typed["kind"] not in KINDS:
         form.problems["kind"] = "Choose a team view, this page or a snapshot."
@@ -236,10 +282,10 @@ async def _draft_link(request: web.Request, form: ShareForm) -> NewShareLink | N
     if form.problems:
         return None
 
-    lasts_ms = get_lifetime_ms(request, form.typed["lasts"])
+    lasts_ms = get_lifetime_ms(request, form.typed["lasts"] or next(iter(list_lifetimes(request))))
     draft = NewShareLink(title=form.title, address="", lasts_ms=lasts_ms, password=form.typed["password"])
     if form.scope is not None or form.page is None:
-        return replace(draft, team_scope=form.scope)
+        return replace(draft, team_scope=form.scope, contact=form.contact, limits=list_form_limits(request, form))
     try:
         return await _add_page_to_draft(draft, form.page, require_person(request), form)
     except NotShared as error:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import replace
 
 from zkdash.access.link_limits import Limit, apply_limit, record_grants
@@ -21,8 +22,13 @@ def get_link_permissions(dashboard: Dashboard, share: ShareLink) -> Permissions:
         everybody = dashboard.access.permissions("*", ("*",))
         return Permissions(OPERATOR_OF_ALL.grants | {grant for grant in everybody.grants if grant.is_denial})
 
-    permissions = _get_owner_permissions(dashboard, share).at_least(Role.OPERATOR)
-    for limit in share.limits:
+    return apply_limits(dashboard, _get_owner_permissions(dashboard, share), share.limits)
+
+
+def apply_limits(dashboard: Dashboard, permissions: Permissions, limits: Iterable[Limit]) -> Permissions:
+    """Return what somebody with these permissions may share in a link that has these limits."""
+    permissions = permissions.at_least(Role.OPERATOR)
+    for limit in limits:
         permissions = apply_limit(permissions, limit, _list_watched_clusters(dashboard))
     return permissions
 

@@ -6,6 +6,7 @@ link to the wall screen is served in the same way, with only that page.
 
 from __future__ import annotations
 
+import hashlib
 import time
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
@@ -14,6 +15,7 @@ from weakref import WeakKeyDictionary
 from aiohttp import web
 from yarl import URL
 
+from zkdash.access.declared_views import find_declared_view
 from zkdash.access.permissions import Permissions, Scope, restrict_to_team_view
 from zkdash.access.sharing import ShareLink, ShareLinks, TeamScope
 from zkdash.access.throttle import RateLimit
@@ -57,7 +59,8 @@ def is_served_as_team_view(share: ShareLink) -> bool:
 class _LinkInUse:
     """A link as it was read last, and the permissions with which each of its websockets was opened."""
 
-    share: ShareLink
+    share: ShareLink | None
+    """None once its URL has been replaced."""
     requested_at: float = 0.0
     """Monotonic."""
     cluster_reads: RateLimit = field(
@@ -88,13 +91,21 @@ class TeamViews(SitePart):
 
     async def find_link(self, token: str) -> ShareLink | None:
         """Return the link with this token, whatever its kind. Raises StoreUnavailable unless it's in use."""
+        if declared := find_declared_view(self._dashboard.config.sharing.views, token):
+            return declared
         in_use = self._in_use_by_token.get(token)
         if in_use is None:
             return await self._links.by_token(token)
 
-        stored = await read_or_none(self._dashboard, self._links.by_token(token))
-        in_use.share = stored or in_use.share
-        return self._links.apply_unsaved_revocation(in_use.share)
+        if in_use.share is not None and in_use.share.is_declared:
+            in_use.share = None  # its secret has changed, or its section is gone
+        if (reading := await read_or_none(self._dashboard, self._read_link(token))) is not None:
+            (in_use.share,) = reading
+        return in_use.share and self._links.apply_unsaved_revocation(in_use.share)
+
+    async def _read_link(self, token: str) -> tuple[ShareLink | None]:
+        """In a tuple, so that a token that was replaced differs from a database that can't be read."""
+        return (await self._links.by_token(token),)
 
     def require_permissions(self, share: ShareLink) -> Permissions:
         """Return the permissions that a link's readers have now. Raises NotShared if it no longer works."""
@@ -105,7 +116,8 @@ class TeamViews(SitePart):
         # The wall's filter narrows this for each rendering.
         scope = share.team_scope or TeamScope(share.clusters, () if share.clusters else ("*",), paths=("/",))
         clusters = scope.list_clusters(cluster.config.identity for cluster in self._dashboard.clusters)
-        return restrict_to_team_view(operator_permissions, share.id, clusters, scope.paths, share.edition)
+        revision = _identify_revision(share)
+        return restrict_to_team_view(operator_permissions, revision, clusters, scope.paths, share.edition)
 
     def open(self, request: web.Request, share: ShareLink) -> TeamView:
         """Return the view of a working link, whose token is in the request's URL."""
@@ -116,10 +128,12 @@ class TeamViews(SitePart):
             token=token,
             title=share.title,
             shared_by=share.made_by,
-            expires_at=share.expires_at,
+            expires_at=None if share.is_declared else share.expires_at,
             routes=WALL_ROUTES if share.team_scope is None else _list_routes(request, share.team_scope),
             cluster_reads=in_use.cluster_reads,
             wall_query=find_wall_query(share.address),
+            contact=share.contact,
+            expires_soon=share.expires_soon(now_ms()),
         )
 
     def is_new_visit(self, view: TeamView, address: str) -> bool:
@@ -141,8 +155,9 @@ class TeamViews(SitePart):
 
     async def _check_link(self, token: str, in_use: _LinkInUse) -> None:
         """Read a link again, and close its websockets (1001, "come back") if it has ended or has other permissions."""
+        share = await self.find_link(token)
         try:
-            permissions = self.require_permissions(await self.find_link(token) or in_use.share)
+            permissions = share and self.require_permissions(share)
         except NotShared:
             permissions = None
 
@@ -150,6 +165,15 @@ class TeamViews(SitePart):
         for socket in outdated:
             del in_use.websockets[socket]
         await close_websockets(outdated)
+
+
+def _identify_revision(share: ShareLink) -> int:
+    """Return a number for all that a link adds to its pages. Readers share markup only if theirs is the same.
+
+    So no page with a new URL reaches the readers of the old one, and open pages reconnect after an edit.
+    """
+    frame = share.token_hash, share.title, share.contact, share.made_by, share.expires_at, share.expires_soon(now_ms())
+    return int.from_bytes(hashlib.sha256(repr(frame).encode()).digest()[:16])
 
 
 def _list_routes(request: web.Request, scope: TeamScope) -> frozenset[str]:

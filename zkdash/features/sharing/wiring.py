@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from zkdash.access.permissions import RequiredRole
 from zkdash.context import App
-from zkdash.features.sharing import entrance, links, new_link, status, team_pages, viewer, views
+from zkdash.features.sharing import edit_view, entrance, links, new_link, status, team_pages, viewer, views
 from zkdash.features.sharing.rail import SAVED_VIEW_CACHE, SavedViewCache, add_saved_views_to_rail
 from zkdash.features.sharing.service import SHARED_PAGE_TOPICS, SHARING, Sharing
 from zkdash.features.sharing.status import STATUS_PAGE_CACHE, StatusPageCache
@@ -34,6 +34,9 @@ def setup(app: App) -> None:
     site.add_page("/shares/new", new_link.show_form, RequiredRole.OPERATOR)
     site.add_action("/shares/summary", new_link.show_summary)
     site.add_action("/shares/preview", new_link.preview_link)
+    site.add_page("/shares/{id}/edit", edit_view.show_form, RequiredRole.OPERATOR)
+    site.add_action("/shares/{id}/edit", edit_view.save_view)
+    site.add_action("/shares/{id}/replace", links.replace_url)
     site.add_action("/shares/{id}/extend", links.extend_link)
     site.add_action("/shares/{id}/revoke", links.revoke_link)
     site.add_action("/shares/{id}/take-over", links.take_over_link, RequiredRole.ADMIN)

@@ -44,11 +44,13 @@ class TeamView:
     token: str
     title: str
     shared_by: str
-    expires_at: int
+    expires_at: int | None
     routes: frozenset[str]
     cluster_reads: RateLimit
     wall_query: Mapping[str, str] | None = None
     """If it has only a wall screen: the parameters of that page, which its readers can't change."""
+    contact: str = ""
+    expires_soon: bool = False
 
     @property
     def path(self) -> str:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from types import SimpleNamespace
 
+from zkdash.access.policies import MEMBER
 from zkdash.apps.application import ApplicationStatus
 from zkdash.web.components.applications import build_application_url
 from zkdash.web.core.rendering import fragment
@@ -44,5 +45,6 @@ def rendered(status: ApplicationStatus, path: str = "") -> str:
             path=path,
             url=build_application_url,
             clients={},
+            policy=MEMBER,
         )
     )

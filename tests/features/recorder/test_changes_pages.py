@@ -16,6 +16,7 @@ from tests.support.builders.changes import NOW, change, record
 from tests.support.builders.models import statuses_of
 from tests.support.fakes.access import FakeAccess
 from tests.support.servers.replay import tree
+from tests.support.website.share_links import share
 from tests.support.website.site import Site, config_of, message_with, running_site
 from zkdash.access.permissions import OPERATOR_OF_ALL, Grant, Permissions, Person, Role
 from zkdash.apps.application import ClusterApplications
@@ -48,6 +49,16 @@ async def test_a_change_is_shown_with_its_client_and_difference(site: Site) -> N
     assert "Initial state" in await site.text("/clusters/prod/changes?path=/a&only=1")
     assert "No changes match" in await site.text("/clusters/prod/changes?client=10.9")
     assert "is not a time like" in await site.text("/clusters/prod/changes?from=yesterday", 400)
+
+
+async def test_shared_changes_name_a_client_only_if_they_are_filtered_by_it(site: Site) -> None:
+    await record(site, change("/changed", Operation.CREATE, b""))
+    html_by_client = {}
+    for client in ("", "10.0.0.7", "10.9"):
+        html_by_client[client] = await site.text(await share(site, f"/clusters/prod/changes?client={client}"))
+
+    assert [client for client, html in html_by_client.items() if "/changed" in html] == ["", "10.0.0.7"]
+    assert [client for client, html in html_by_client.items() if "10.0.0.7" in html] == ["10.0.0.7"]
 
 
 async def test_preset_range_limits_the_changes_and_is_kept_by_links(site: Site) -> None:

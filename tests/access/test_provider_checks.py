@@ -104,6 +104,12 @@ async def test_refused_user_creates_no_token(site: Site, provider: StrictProvide
         assert (name, await leo.create_token(), await leo.status()) == (name, None, 401)
 
 
+async def test_refused_user_creates_no_link(site: Site, provider: StrictProvider) -> None:
+    leo = await come_from_provider(site, provider, "leo", "ops")
+    provider.end_sessions()
+    assert (await leo.create_link(), await leo.status()) == ("", 401)
+
+
 async def test_failing_provider_signs_nobody_out(site: Site, provider: StrictProvider) -> None:
     leo = await come_from_provider(site, provider, "leo", "ops")
     for name, provider.refresh_error in FAILURES.items():

@@ -77,6 +77,7 @@ $(LONG_READY): $(READY)
 	@.ci/install $(VENV) kerberos || echo "zkdash: its test is skipped, because kerberos can't be built here" >&2
 	@.ci/ensure helm || echo "zkdash: the tests of the Helm chart are skipped" >&2
 	@.ci/ensure caddy || echo "zkdash: the tests of the Caddyfile are skipped" >&2
+	@.ci/ensure firefox-esr || echo "zkdash: the tests in Firefox are skipped" >&2
 
 test-limits: WORKERS = 2
 test-limits: setup ## real servers that are driven to their limits and slowed down, compared with forecasts and causes
@@ -95,7 +96,9 @@ $(WARM): $(READY) tests/support/servers/class_archive.py
 	@touch $@
 
 test-all: export PYTEST_ADDOPTS = --hypothesis-profile=release
-test-all: test test-long test-limits ## also what takes long, before a release: 20 minutes of chaos, all ZooKeeper versions, fuzzing, Lighthouse
+test-all: test test-long test-limits ## also what takes long, before a release: WebKit, 20 minutes of chaos, all ZooKeeper versions, fuzzing, Lighthouse
+	@.ci/ensure webkit
+	@$(BIN)/pytest tests/browser/test_webkit.py
 	@$(MAKE) --no-print-directory chaos ARGS="--minutes 20"
 	@OUTAGES=14 SEED=$$(date +%s) $(BIN)/pytest tests/scenarios/test_replicas.py -k fails_during_an_outage
 	@$(MAKE) --no-print-directory test-matrix ARGS=

@@ -73,8 +73,8 @@ settings.register_profile(
 settings.register_profile("release", deadline=None, max_examples=500, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("zkdash")
 
-collect_ignore = ["apps_real", "limits"]
-"""Only `make test-apps` and `make test-limits` run these."""
+collect_ignore = ["apps_real", "limits", "browser/test_webkit.py"]
+"""Only `make test-apps`, `make test-limits` and `make test-all` run these."""
 SUPERUSER = {"zookeeper.DigestAuthenticationProvider.superDigest": make_digest_acl_credential("super", "user")}
 HAS_SCHEDSTAT = Path("/proc/self/schedstat").exists()
 SESSION_ID = re.compile(r"\b0x[0-9a-f]{9,}")

@@ -10,8 +10,9 @@ document.addEventListener("click", async (event) => {
   const button = event.target.closest("[data-copy], [data-copy-url], [data-copy-from]");
   if (!button) return;
 
-  const text = await getTextToCopy(button.dataset).catch(() => null);
-  const isCopied = text !== null && await copyText(text);
+  const loading = getTextToCopy(button.dataset);
+  const isCopied = await copyText(loading);
+  const text = await loading.catch(() => null);
 
   button.dataset.local = isCopied ? "copied" : "failed";
   if (text === null) announce("The text couldn't be loaded");
@@ -28,14 +29,16 @@ async function getTextToCopy({ copy, copyUrl, copyFrom }) {
   return response.text();
 }
 
-/** Returns whether the browser allowed it. */
+/** Copy a text or a promise of one, and return whether that worked. Safari allows it only during the click itself. */
 export async function copyText(text) {
+  const blob = Promise.resolve(text).then((loaded) => new Blob([loaded], { type: "text/plain" }));
+  blob.catch(() => {});
   try {
-    await navigator.clipboard.writeText(text);
+    await navigator.clipboard.write([new ClipboardItem({ "text/plain": blob })]);
     return true;
   } catch {
     // The clipboard API needs HTTPS or localhost.
-    return copyFromHiddenField(text);
+    return Promise.resolve(text).then(copyFromHiddenField, () => false);
   }
 }
 
@@ -44,7 +47,8 @@ function copyFromHiddenField(text) {
   const field = document.createElement("textarea");
   Object.assign(field, { value: text, readOnly: true, className: "visually-hidden" });
 
-  document.body.append(field);
+  // Outside an open dialog, nothing can be selected.
+  (document.querySelector("dialog:modal") ?? document.body).append(field);
   field.select();
   const isCopied = document.execCommand("copy");
   field.remove();

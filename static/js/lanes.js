@@ -16,18 +16,6 @@ function moveLane(lane) {
     track.setAttribute("x", `${shiftPercent.toFixed(3)}%`);
     track.setAttribute("width", `${(scale * 100).toFixed(3)}%`);
   }
-  for (const label of lane.querySelectorAll("text")) {
-    keepLabelInside(label, parseFloat(label.getAttribute("x")) * scale + shiftPercent);
-  }
-}
-
-function keepLabelInside(label, percent) {
-  const tick = label.previousElementSibling;
-  tick.classList.toggle("axis__later", percent > 100);
-  label.classList.toggle("axis__later", percent > 100);
-  label.classList.toggle("axis__end", percent > 94 && percent <= 100);
-  label.classList.toggle("axis__start", percent >= 0 && percent < 6);
-  label.classList.toggle("axis__near", (percent >= 3 && percent < 6) || (percent > 94 && percent <= 97));
 }
 
 function moveLanes() {

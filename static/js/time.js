@@ -105,15 +105,8 @@ function updateTime(element) {
   if (style === "ago" && !element.hasAttribute("tabindex") && !element.closest("a, button")) element.tabIndex = 0;
 }
 
-function updateAxisLabel(label) {
-  const at = Number(label.dataset.at);
-  const time = formatTime(at, "short");
-  setText(label, label.dataset.form === "day" ? `${formatTime(at, "day")}, ${time}` : time);
-}
-
 function updateAllTimes() {
   document.querySelectorAll("time").forEach(updateTime);
-  document.querySelectorAll("text[data-at]").forEach(updateAxisLabel);
 }
 
 function updateDurations() {

@@ -46,6 +46,9 @@ function updateFields() {
   for (const field of document.querySelectorAll("input[data-zone]")) setZoneName(field, zoneName);
 }
 
+document.addEventListener("toggle", async ({ target }) => {
+  if (target.open && target.dataset.range) (await import("./timeline/custom-range.js")).fillCustomRange(target);
+}, { capture: true });
 document.addEventListener("formdata", ({ target, formData }) => {
   for (const field of target.querySelectorAll(FIELDS)) {
     if (formData.get(field.name)) formData.set(field.name, readInUtc(field));

@@ -1,4 +1,4 @@
-"""The main way through zkdash in Firefox, where that is installed. Unlike headless Chromium, it really hides tabs."""
+"""The main way through zkdash in Firefox. Unlike headless Chromium, it really hides tabs."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ import asyncio
 import pytest
 
 from tests.support.browser.firefox import running_firefox
+from tests.support.browser.main_flows import walk_main_flows
 from tests.support.network.faults import Proxy
 from tests.support.processes.zkdash_process import ZkDashProcess
 from tests.support.servers.trees import Tree
@@ -45,3 +46,8 @@ async def test_pages_are_live_in_firefox_even_in_a_hidden_tab(
         await firefox.wait_for(overview, "document.getElementById('favicon').href.endsWith('=lost')")
         await firefox.wait_for(overview, f"document.querySelector('#cluster-prod[data-state=LOST]') && {IS_LIVE}")
         assert firefox.errors == []
+
+
+async def test_main_flows_work_in_firefox(unprobed_site, link, tree, tmp_path_factory):
+    async with running_firefox(tmp_path_factory.mktemp("firefox")) as firefox:
+        await walk_main_flows(firefox, unprobed_site, link, tree)

@@ -6,6 +6,8 @@ import os
 import re
 from datetime import UTC, datetime, timedelta, timezone
 from pathlib import Path
+from urllib.parse import parse_qs, urlsplit
+from zoneinfo import ZoneInfo
 
 import pytest
 from playwright.sync_api import Browser, Page, expect
@@ -149,3 +151,42 @@ def test_evening_is_shown_without_seconds(site: ZkDashProcess, open_page: OpenPa
     )
     assert shown[:2] == [f"{now:%H:%M}", f"yesterday, {now:%H:%M}"]
     assert shown[2].startswith(f"{times[2]:%b} {times[2].day}, ")
+
+
+@pytest.mark.parametrize("language", ["C", "en-US@posix", "de_DE.UTF-8", "th-TH-u-nu-thai", ""])
+def test_unusual_language_breaks_neither_charts_nor_times(site, open_page, language):
+    page = open_in(open_page, "en-US")
+    page.add_init_script(f"Object.defineProperty(Navigator.prototype, 'language', {{ get: () => {language!r} }})")
+
+    page.goto(site.url("/clusters/prod/charts"))
+    expect(page.locator(".uplot canvas").first).to_be_visible()
+    page.evaluate(BEGIN_DURATION)
+    expect(page.locator("#begun")).to_have_text(DURATION)
+
+
+@pytest.mark.parametrize("zone", ["America/New_York", "Asia/Kolkata", "Pacific/Auckland"])
+def test_days_on_an_axis_begin_at_the_readers_midnight(site, open_page, zone):
+    since = datetime(2024, 1, 10, tzinfo=UTC)
+    page = open_in(open_page, "en-US", zone)
+
+    page.goto(site.url("/timeline?range=own&from=2024-01-10T00:00&to=2024-01-15T00:00"))
+
+    label = page.locator("#axis text", has_text=re.compile("^Jan 12$"))
+    midnight = datetime(2024, 1, 12, tzinfo=ZoneInfo(zone))
+    percent = 100 * (midnight - since) / timedelta(days=5)
+    assert float(label.get_attribute("x").rstrip("%")) == pytest.approx(percent)
+
+
+def test_custom_range_opens_with_the_range_that_is_shown(site, open_page):
+    page = open_in(open_page, "en-US", "America/New_York")
+    page.goto(site.url("/timeline?range=6h"))
+
+    page.locator(".range__custom summary").click()
+    expect(page.locator("#own [name=to]")).not_to_have_value("")
+    page.locator("#own").get_by_role("button", name="Apply").click()
+
+    expect(page).to_have_url(re.compile("range=own"))
+    query = parse_qs(urlsplit(page.url).query)
+    since, until = (datetime.fromisoformat(query[name][0]).replace(tzinfo=UTC) for name in ("from", "to"))
+    assert until - since == timedelta(hours=6)
+    assert since < datetime.now(UTC) < until + timedelta(minutes=30) < datetime.now(UTC) + timedelta(hours=1)

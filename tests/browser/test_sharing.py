@@ -101,6 +101,22 @@ def test_an_outage_is_shared_with_one_click(site: ZkDashProcess, open_page: Open
     expect(page.locator("#shared-title")).to_contain_text("gone: ")
 
 
+def test_link_is_copied_from_the_dialog_without_https(site, open_page):
+    page = open_page(permissions=["clipboard-read", "clipboard-write"], viewport={"width": 1280, "height": 900})
+    page.goto(site.url("/clusters/gone"))
+    page.evaluate("window.realClipboard = navigator.clipboard; delete Navigator.prototype.clipboard")
+    page.get_by_role("button", name="Share outage").click()
+    popup = page.locator("#share")
+    link = popup.locator("#link").input_value()
+    assert popup.locator("#link").bounding_box()["x"] - popup.bounding_box()["x"] >= 8
+
+    page.evaluate("getSelection().empty(); realClipboard.writeText('something else')")
+    popup.locator(".copy").click()
+
+    expect(page.locator("#announcer")).to_have_text("Copied")
+    assert page.evaluate("realClipboard.readText()") == link
+
+
 def test_shared_znode_shows_no_other_znodes(site: ZkDashProcess, page: Page) -> None:
     page.goto(site.url(share(site, "/clusters/prod/znodes/apps/shop/config")))
     expect(page.locator("#live")).to_have_attribute("data-state", "live")

@@ -391,6 +391,18 @@ async def test_election_seen_by_several_servers_fires_once_for_the_cluster() -> 
     assert "zk1:2181, zk2:2181, zk3:2181" in desk.recorded[0].reason
 
 
+@pytest.mark.parametrize(("leading_ms", "is_election"), [(3_600_000, False), (4_000, True)])
+def test_rejoining_follower_is_no_election(leading_ms, is_election):
+    counters = Counters(("looking_count",))
+    for at, count in ((0, 1), (15_000, 2)):
+        seen = {name: sample(at, name, looking_count=count if name == NAMES[2] else 1) for name in NAMES}
+        seen[NAMES[0]] = sample(at, NAMES[0], role=ServerRole.LEADER, uptime_ms=leading_ms, looking_count=1)
+        for each in seen.values():
+            counters.add(each)
+
+    assert bool(readings(view(seen), counters, 15_000)["election", ""].is_true) is is_election
+
+
 async def test_missing_leader_is_critical_but_unknown_leader_is_not() -> None:
     desk = await Desk().start()
     lost = Verdict(Health.NO_QUORUM, "no quorum", quorum=False, looking=NAMES, voters=3, quorum_size=2)

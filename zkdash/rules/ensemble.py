@@ -161,7 +161,13 @@ def _check_followers_behind(probes: Probes) -> Evaluation:
 
 
 def _check_election(probes: Probes) -> Evaluation:
-    electing_servers = dict.fromkeys(counter.server for counter in probes.elections if counter.growth > 0)
+    # A server that rejoins counts an election too. Only one that the leader took part in resets the leader's uptime.
+    leader_sample = probes.fresh_samples.get(probes.status.verdict.leader or "")
+    is_leading = leader_sample is not None and leader_sample.role is ServerRole.LEADER
+    leading_ms = (leader_sample.uptime_ms or 0) if leader_sample and is_leading else 0
+    electing_servers = dict.fromkeys(
+        counter.server for counter in probes.elections if counter.growth > 0 and counter.observed_ms > leading_ms
+    )
     if electing_servers:
         summary = f"{', '.join(electing_servers)} took part in an election in the last 5 minutes"
         return Evaluation(True, Severity.INFO, summary=summary, advice="which server lost leadership, and why")
@@ -464,7 +470,7 @@ RULES: tuple[Rule[Probes], ...] = (
     Rule(
         name="election",
         title="leader election",
-        description="A leader was elected in the last 5 minutes, or a server was looking for one.",
+        description="A leader was elected in the last 5 minutes. A server that rejoins its leader doesn't count.",
         severity="info",
         default="on",
         condition=for_whole_cluster(_check_election),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import enum
+import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
@@ -23,6 +24,7 @@ from zkdash.zookeeper.crawl import Batch
 from zkdash.zookeeper.protocol import UNSIGNED_64
 
 FIELDS = ("name", "name_as", "data", "data_as", "case", "owner", "newer", "older", "age", "larger", "smaller", "root")
+_MULTIBYTE_CHARACTER = re.compile(rb"[\xc2-\xdf][\x80-\xbf]|[\xe0-\xef][\x80-\xbf]{2}|[\xf0-\xf4][\x80-\xbf]{3}")
 EXCERPT_CONTEXT_BYTES = 60
 """How many bytes are shown before and after a match."""
 MAX_EXCERPT_MATCH_BYTES = 240
@@ -220,9 +222,10 @@ class Matcher:
 
 def build_excerpt(value: bytes, start: int, end: int) -> dict[str, str]:
     r"""Return a match with some context. Bytes that aren't UTF-8 are shown as \xNN."""
-    end = min(end, start + MAX_EXCERPT_MATCH_BYTES)
-    context_start = max(0, start - EXCERPT_CONTEXT_BYTES)
-    context_end = end + EXCERPT_CONTEXT_BYTES
+    start, _ = _find_character_around(value, start)
+    _, end = _find_character_around(value, min(end, start + MAX_EXCERPT_MATCH_BYTES))
+    context_start, _ = _find_character_around(value, max(0, start - EXCERPT_CONTEXT_BYTES))
+    _, context_end = _find_character_around(value, end + EXCERPT_CONTEXT_BYTES)
 
     text_before = _decode_with_escapes(value[context_start:start])
     if context_start > 0:
@@ -231,6 +234,14 @@ def build_excerpt(value: bytes, start: int, end: int) -> dict[str, str]:
     if context_end < len(value):
         text_behind = f"{text_behind}…"
     return {"before": text_before, "match": _decode_with_escapes(value[start:end]), "behind": text_behind}
+
+
+def _find_character_around(value: bytes, at: int) -> tuple[int, int]:
+    """Return the start and end of the UTF-8 character that a cut at this place would split; else that place twice."""
+    for character in _MULTIBYTE_CHARACTER.finditer(value, max(0, at - 3), at + 3):
+        if character.start() < at < character.end():
+            return character.span()
+    return at, at
 
 
 def _decode_with_escapes(data: bytes) -> str:

@@ -1,5 +1,5 @@
 // /locale: selects the locale for numbers and dates, which is saved in this browser.
-import { savedLocale, saveLocale } from "../lib/locale.js";
+import { browserLocale, savedLocale, saveLocale } from "../lib/locale.js";
 
 const form = document.getElementById("locale-form");
 
@@ -9,7 +9,7 @@ function addLocaleOptions(select) {
   const options = tags.map((tag) => new Option(names.of(tag), tag, false, tag === savedLocale));
   options.sort((a, b) => a.text.localeCompare(b.text, "en"));
 
-  select.options[0].text = `Automatic: ${names.of(navigator.language)}`;
+  select.options[0].text = `Automatic: ${names.of(browserLocale)}`;
   select.append(...options);
 }
 

@@ -120,7 +120,7 @@ export class Plot {
         y: { range: (chart, min, max) => this.#chooseValueRange(min, includeFirstValues(chart, max)) },
       },
       hooks: {
-        draw: [drawMarks],
+        drawAxes: [drawMarks],
         setCursor: [(chart) => this.#updateLegend(chart.cursor.idx ?? null)],
         setSelect: [(chart) => this.#zoomToSelection(chart)],
       },

@@ -3,7 +3,8 @@ const STORAGE_KEY = "zkdash.locale";
 
 /** The locale that was chosen in this browser, "" for the browser's own. */
 export const savedLocale = readSavedLocale();
-const languageTag = savedLocale || navigator.language || "en";
+export const browserLocale = readBaseName(navigator.language) || "en";
+const languageTag = savedLocale || browserLocale;
 
 /** The locale for Intl. */
 export const locale = `${languageTag}-u-ca-gregory-nu-latn`;
@@ -13,9 +14,18 @@ export const hourOptions = languageTag === "en" ? { hour: "2-digit", hourCycle: 
 
 const formattersByDecimals = [];
 
+/** Browsers may report what Intl refuses, such as "C" or "en-US@posix", or a tag with extensions of its own. */
+function readBaseName(tag) {
+  try {
+    return new Intl.Locale(tag.split(/[@.]/)[0].replaceAll("_", "-")).baseName;
+  } catch {
+    return "";
+  }
+}
+
 function readSavedLocale() {
   try {
-    return Intl.getCanonicalLocales(localStorage.getItem(STORAGE_KEY) ?? [])[0] ?? "";
+    return readBaseName(localStorage.getItem(STORAGE_KEY));
   } catch {
     return "";
   }

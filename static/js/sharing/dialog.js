@@ -28,18 +28,6 @@ async function createLink(form) {
   return content.querySelector("#link").value;
 }
 
-/** Safari allows copying only during the click itself, but accepts a promise. */
-async function copyPromisedText(promise) {
-  const blob = promise.then((text) => new Blob([text], { type: "text/plain" }));
-  blob.catch(() => {}); // the caller handles that there is no link
-  try {
-    await navigator.clipboard.write([new ClipboardItem({ "text/plain": blob })]);
-    return true;
-  } catch {
-    return false;
-  }
-}
-
 async function submitForm(event) {
   const form = event.target.closest("form[data-shares]");
   const isOwnPage = form?.id === "share-form" && !dialog.contains(form);
@@ -50,13 +38,12 @@ async function submitForm(event) {
   const button = event.submitter ?? {};
   button.disabled = true;
   const creating = createLink(form);
-  const copying = copyPromisedText(creating);
+  const copying = copyText(creating);
   // Without a link, the dialog shows the form's errors.
-  const link = await creating.catch(() => null);
+  await creating.catch(() => {});
   button.disabled = false;
 
-  const isCopied = link !== null && (await copying || await copyText(link));
-  if (isCopied) content.querySelector("[data-copied]").hidden = false;
+  if (await copying) content.querySelector("[data-copied]").hidden = false;
 }
 
 function clearSelection({ target }) {

@@ -167,6 +167,7 @@ async def test_skipped_checks_take_one_line_with_the_fix_to_copy(refused_site: S
     [
         (ServerRole.STANDALONE, (10, 500, 900), "fine"),
         (ServerRole.STANDALONE, (500, 3, 900), "finding"),
+        (ServerRole.STANDALONE, (500, 504, 502), "fine"),  # after a freeze, it answers waiting probes in any order
         (ServerRole.FOLLOWER, (500, 3, 900), "not checked"),  # an election resets its count too
     ],
 )

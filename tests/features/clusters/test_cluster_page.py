@@ -531,6 +531,19 @@ async def test_a_warning_of_an_application_does_not_take_the_headline_from_a_dea
     assert "A replica lags" in rest.partition("</p>")[0]
 
 
+async def test_warning_is_the_headline_although_all_servers_are_serving(own_site):
+    own_site.add(config_of("b"))
+    own_site["b"].connect()
+    warning = {"rule": "watches", "subject": "zk1:2181", "severity": Severity.WARNING}
+    own_site.platform.events.record(Observation("b", now_ms(), EventKind.RULE, Cause.FIRING, **warning))
+
+    text = await becomes(own_site, lambda text: "verdict--suspended" in text, "/clusters/b")
+
+    headline, second_line, *_ = text.partition("verdict__sentence")[2].split("</p>")
+    assert "The cluster has too many watches on a server." in headline
+    assert "/alerts/" in second_line
+
+
 async def test_the_impact_stays_with_the_outage_and_after_the_recovery(site: Site) -> None:
     """The servers' later answers have no numbers, so they must come from the history."""
     skip_ahead(GATHER_S)

@@ -7,16 +7,15 @@ from datetime import datetime
 
 from zkdash.common.events import Severity
 from zkdash.common.spans import MINUTE_MS
-from zkdash.features.overview.night import compute_night_start, summarize_night
+from zkdash.features.overview.night import summarize_night
 from zkdash.rules.catalog import get_impact
 from zkdash.status.outages import Outage
 from zkdash.store.outages import OutageMark
 
 
-def test_night_counts_outages_since_yesterday_evening() -> None:
+def test_night_counts_outages_of_the_last_24_hours() -> None:
     now = round(datetime(2026, 12, 22, 9, 30).astimezone().timestamp() * 1000)
-    since = round(datetime(2026, 12, 21, 18).astimezone().timestamp() * 1000)
-    assert compute_night_start(now) == since
+    since = round(datetime(2026, 12, 21, 9, 30).astimezone().timestamp() * 1000)
 
     def outage(cluster: str, start: int, minutes: int, rule: str = "lost") -> Outage:
         end = start + minutes * MINUTE_MS

@@ -22,6 +22,7 @@ from tests.support.website.signed import GRANTS, LOOPBACK
 from tests.support.website.site import READS, Site, config_of, message, message_with, running_site
 from tests.support.website.watching import watched
 from zkdash.access.permissions import OPERATOR_OF_ALL, Grant, Permissions, Role
+from zkdash.alerts.silences import Matchers, SilenceDraft
 from zkdash.apps.application import ClusterApplications
 from zkdash.common.clock import format_iso_time, now_ms
 from zkdash.common.events import Cause, Diagnosis, EventKind, Observation, Severity, State
@@ -124,6 +125,21 @@ async def test_parts_are_ordered_by_who_has_to_act(tmp_path: Path) -> None:
         assert titles == ["Unacknowledged", "Acknowledged", "Low priority"]
 
 
+async def test_silenced_cluster_that_is_down_is_not_of_low_priority(site):
+    site["a"].drop()
+    site["a"].time_out()
+    await site.settled()
+    assert re.search(r'>Unacknowledged <span class="part__size">1 cluster<', await site.text("/"))
+
+    draft = SilenceDraft(Matchers(clusters=("a",)), reason="work", author="ada", ends_at=now_ms() + 3_600_000)
+    await site.platform.alerts.actions.add_silence(draft)
+
+    async def is_only_section():
+        return re.findall(r'class="part"[^>]*>([^<]+) <', await site.text("/")) == ["Silenced"]
+
+    await until(is_only_section, what="the section of silenced clusters")
+
+
 async def test_cluster_that_was_never_connected_cannot_wait_and_is_lost_if_it_served_before(site: Site) -> None:
     site.add(config_of("new"))
     site["new"].time_out()
@@ -214,7 +230,7 @@ async def test_clusters_on_the_same_servers_count_once(site: Site) -> None:
     await until(shown, what="a single incident to acknowledge")
 
 
-async def test_a_calm_overview_counts_the_outages_since_yesterday_evening(site: Site) -> None:
+async def test_a_calm_overview_counts_the_outages_of_the_last_24_hours(site: Site) -> None:
     now = now_ms()
     for seconds in (7200, 3600):
         for observation in (lost("a", now - seconds * 1000), connected("a", now - seconds * 1000 + 600_000)):

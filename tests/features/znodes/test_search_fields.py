@@ -92,6 +92,16 @@ def test_excerpt_shows_the_context_of_a_match() -> None:
     assert shown == {"before": "…" + "x" * 60, "match": "\\xff!", "behind": "y" * 60 + "…"}
 
 
+@pytest.mark.parametrize("character", ["é", "–", "🙂"])
+@pytest.mark.parametrize("padding", range(4))
+def test_excerpt_splits_no_character(character, padding):
+    before = (character * 80 + "x" * padding).encode()
+    value = before + f"{'y' * padding}{character * 400}".encode()
+
+    for start, end in ((len(before), len(before) + 1), (len(before) - 1, len(value))):
+        assert "\\x" not in "".join(build_excerpt(value, start, end).values())
+
+
 @pytest.mark.parametrize(
     "pack", [gzip.compress, zlib.compress, lz4.frame.compress, lambda data: bytes(cramjam.snappy.compress_raw(data))]
 )

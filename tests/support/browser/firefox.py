@@ -53,6 +53,10 @@ class Firefox:
     async def wait_for(self, tab: str, expression: str) -> None:
         await until(lambda: self.evaluate(tab, f"Boolean({expression})"), what=expression)
 
+    async def perform(self, tab, source):
+        """Perform WebDriver's actions of a mouse or a keyboard."""
+        await self.call("input.performActions", context=tab, actions=[source])
+
 
 @asynccontextmanager
 async def running_firefox(folder: Path) -> AsyncIterator[Firefox]:

@@ -50,7 +50,9 @@ class ServerChecks(Service):
         for sample in filter(shows_restarts_by_packet_count, samples):
             value = sample.metrics[PACKETS_METRIC]
             previous = counts.get(sample.server, _PacketCount(value))
-            counts[sample.server] = _PacketCount(value, sample.at if value < previous.value else previous.reset_at)
+            # Probes that have waited for a frozen server are answered in any order, so a small drop means nothing.
+            was_reset = value < previous.value / 2
+            counts[sample.server] = _PacketCount(value, sample.at if was_reset else previous.reset_at)
 
     def _find_reset_servers(self, cluster: str) -> list[str]:
         since = now_ms() - RESET_SHOWN_FOR_MS

@@ -79,9 +79,7 @@ def render_verdict(visible: Visible, cluster: ClusterFacts, context: OutageConte
 def _choose_headline(condition: ClusterCondition) -> Description:
     if condition.problem is Problem.MAINTENANCE:
         return Description("Planned maintenance", " ".join(describe_zookeeper(condition)))
-    if condition.impact is not Impact.NONE or condition.problem is Problem.FLAPPING:
-        return describe_condition(condition)
-    return describe_zookeeper(condition)  # an alert without an impact has a line of its own, below this
+    return describe_condition(condition)
 
 
 def _describe_beside_applications(condition: ClusterCondition) -> str:

@@ -49,9 +49,10 @@ class Section(enum.IntEnum):
     NOBODY_ON_IT = 0
     SOMEBODY_ON_IT = 1
     CAN_WAIT = 2
-    CONNECTING = 3
-    MAINTENANCE = 4
-    HEALTHY = 5
+    SILENCED = 3
+    CONNECTING = 4
+    MAINTENANCE = 5
+    HEALTHY = 6
 
     @property
     def title(self) -> str:
@@ -62,6 +63,7 @@ SECTION_TITLES = {
     Section.NOBODY_ON_IT: "Unacknowledged",
     Section.SOMEBODY_ON_IT: "Acknowledged",
     Section.CAN_WAIT: "Low priority",
+    Section.SILENCED: "Silenced",
     Section.CONNECTING: "Connecting",
     Section.MAINTENANCE: "In maintenance",
     Section.HEALTHY: "Healthy",
@@ -290,7 +292,8 @@ def _choose_section(condition: ClusterCondition, alerts: AlertSummary) -> Sectio
     if not condition.needs_attention:
         return Section.HEALTHY
     if not condition.is_urgent:
-        return Section.CAN_WAIT
+        is_silenced = alerts.silence is not None or condition.level is Level.CRITICAL  # or it would be urgent
+        return Section.SILENCED if is_silenced else Section.CAN_WAIT
     if alerts.acknowledged is None or _has_unacknowledged_critical_incident(alerts, is_lost=condition.is_lost):
         return Section.NOBODY_ON_IT
     return Section.SOMEBODY_ON_IT

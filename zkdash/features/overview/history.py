@@ -16,7 +16,7 @@ from zkdash.common.log import get_logger
 from zkdash.common.priority import in_slices
 from zkdash.common.spans import DAY_MS
 from zkdash.features.overview.cards import Cards
-from zkdash.features.overview.night import compute_night_start, summarize_night
+from zkdash.features.overview.night import summarize_night
 from zkdash.status.maintenance import list_excused_periods
 from zkdash.status.outages import Outage
 from zkdash.status.uptime import Period
@@ -25,7 +25,6 @@ from zkdash.timeline.events import LaneSegment
 from zkdash.web.components.lanes import MIN_LANE_SPAN_MS, build_lane, overlay_outages, render_swimlane
 from zkdash.web.components.outage import AffectedClients, read_impact
 from zkdash.web.core import Dashboard
-from zkdash.web.core.query import format_datetime_local
 from zkdash.web.core.rendering import fragment
 from zkdash.zookeeper.facts import ClusterFacts
 
@@ -93,7 +92,7 @@ class RecentHistory:
             self._clusters_with_outdated_lane = set()
 
             now = now_ms()
-            since = min(compute_night_start(now), now - LANE_SPAN_MS)
+            since = now - LANE_SPAN_MS
             try:
                 lanes = await self._dashboard.events.lanes(names, since, now)
                 filters = OutageFilter(names, since=since, kinds=tuple(OutageKind))
@@ -170,10 +169,8 @@ class RecentHistory:
         return html
 
     def render_night_outages(self, viewer: Permissions) -> Markup:
-        """Render the number of outages since yesterday evening, with a link to them."""
+        """Render the number of outages in the last 24 hours, with a link to them."""
         records = [record for name in self._cards.get_visible_names(viewer) for record in self._records.get(name, ())]
         night = summarize_night(records, self._dashboard.clusters.on_same_ensemble, now_ms())
         known_since = night.get_known_since(self.get_recent_watch_start(now_ms()))
-        return fragment(
-            "overview/_night.html", night=night, known_since=known_since, since=format_datetime_local(night.since)
-        )
+        return fragment("overview/_night.html", night=night, known_since=known_since)

@@ -1,11 +1,11 @@
-"""The outages of the last night."""
+"""The outages of the last 24 hours, which include the last night in every reader's time zone."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from datetime import datetime, timedelta
 
+from zkdash.common.spans import DAY_MS
 from zkdash.status.outage_counts import OnSameEnsemble, count_records
 from zkdash.status.outages import Outage
 from zkdash.status.uptime import Period
@@ -14,13 +14,11 @@ from zkdash.web.components.outage_kinds import count_kind
 
 HEADLINE_KINDS = (*OUTAGE_KINDS, OutageKind.PLANNED)
 """The worst comes first. Disconnects are only mentioned after one of these."""
-EVENING_HOUR = 18
-"""The hour when the night begins, in the time zone of zkdash's machine."""
 
 
 @dataclass(frozen=True, slots=True)
 class Night:
-    """How many records of each kind there are since the evening (UTC ms). `outages` are those of the worst kind."""
+    """How many records of each kind there are `since` a time (UTC ms). `outages` are those of the worst kind."""
 
     since: int
     outages: Sequence[Outage]
@@ -46,17 +44,9 @@ class Night:
         return max((outage.duration_ms(self.since) for outage in self.outages), default=None)
 
 
-def compute_night_start(now: int) -> int:
-    """Return 18:00 of the previous day (UTC ms)."""
-    local_now = datetime.fromtimestamp(now / 1000).astimezone()
-    this_evening = local_now.replace(hour=EVENING_HOUR, minute=0, second=0, microsecond=0)
-    yesterday_evening = this_evening - timedelta(days=1)
-    return round(yesterday_evening.timestamp() * 1000)
-
-
 def summarize_night(records: Iterable[Outage], on_same_ensemble: OnSameEnsemble, now: int) -> Night:
-    """Summarise the records since yesterday evening. What paths of one ensemble had at the same time counts once."""
-    since = compute_night_start(now)
+    """Summarise the records of the last 24 hours. What paths of one ensemble had at the same time counts once."""
+    since = now - DAY_MS
     recent = [record for record in records if record.end_as_of(now) >= since]
     recent.sort(key=lambda record: record.started_at)
 

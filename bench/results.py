@@ -37,7 +37,7 @@ Measured = dict[str, list[Figures]]
 
 @dataclass(frozen=True, slots=True)
 class Promise:
-    """A line of docs/how-it-works/performance.md. A `goal` is in the same unit."""
+    """A figure that matters. A `goal` is in the same unit. docs/how-it-works/performance.md has the headlines."""
 
     text: str
     benchmark: str
@@ -45,6 +45,7 @@ class Promise:
     unit: str
     goal: float | None = None
     contender: str = "zkdash"
+    is_headline: bool = False
 
     def measured(self, measured: Mapping[str, Measured]) -> str:
         runs = measured[self.benchmark].get(self.contender)
@@ -53,25 +54,33 @@ class Promise:
 
 AGED_FLEET = "zkdash, SQLite, 300 clusters"
 PROMISES = (
-    Promise("a cluster is shown as disconnected after its server was killed", "states", "SUSPENDED", "ms"),
+    Promise(
+        "a cluster is shown as disconnected after its server was killed", "states", "SUSPENDED", "ms", is_headline=True
+    ),
     Promise("… and as LOST after the session timeout has passed", "states", "LOST", "ms"),
     Promise("… and as CONNECTED again after the server is back", "states", "CONNECTED", "ms"),
-    Promise("a notification after a session is LOST: first byte at the receiver", "hook", "first byte", "ms"),
-    Promise("a cluster state change reaches 99% of 1,000 open overviews", "viewers", "p99", "ms", 50),
+    Promise(
+        "a notification after a session is LOST: first byte at the receiver",
+        "hook",
+        "first byte",
+        "ms",
+        is_headline=True,
+    ),
+    Promise("a cluster state change reaches 99% of 1,000 open overviews", "viewers", "p99", "ms", 50, is_headline=True),
     Promise("… and 99% of 1,000 open timelines", "viewers", "p99", "ms", 50, "zkdash, timeline"),
     Promise(
         "… and 99% of overviews among 200 different pages", "viewers", "p99", "ms", 250, "zkdash, 200 different pages"
     ),
     Promise("CPU time for a cluster state change, with an open overview", "transitions", "CPU", "ms"),
     Promise("an unchanged overview with 100 clusters, CPU time", "pages", "CPU", "ms"),
-    Promise("the first page of a znode with 100,000 children", "first_page", "first page", "ms"),
+    Promise("the first page of a znode with 100,000 children", "first_page", "first page", "ms", is_headline=True),
     Promise("the next page of a znode with 100,000 children", "first_page", "next page", "ms"),
     Promise("from an arrow key in the tree to the next znode's data", "arrow_keys", "wall", "ms"),
     Promise(
         "zooming into the timeline of 300 clusters and 30 days", "timeline_zoom", "wall", "ms", None, "zkdash, zoom"
     ),
     Promise("an outage report, CPU time", "outage_page", "CPU", "ms"),
-    Promise("a search through 111,000 znodes", "search", "end", "s"),
+    Promise("a search through 111,000 znodes", "search", "end", "s", is_headline=True),
     Promise("opening a snapshot of a million znodes with all checks, CPU time", "snapshots", "CPU", "s"),
     Promise("… and for each million of ten million", "snapshots", "CPU", "s", contender="zkdash, ten million"),
     Promise("the memory for a snapshot of a million znodes, besides the mapped file", "snapshots", "memory", "MiB", 60),
@@ -91,10 +100,25 @@ PROMISES = (
         None,
         AGED_FLEET,
     ),
-    Promise("the first notification when 1,000 clusters fail at once", "lost_at_once", "first hook", "ms", 1000),
+    Promise(
+        "the first notification when 1,000 clusters fail at once",
+        "lost_at_once",
+        "first hook",
+        "ms",
+        1000,
+        is_headline=True,
+    ),
     Promise("CPU time for one probe of all metrics", "idle", "a probe", "ms", None, "zkdash, 10 top-level znodes"),
-    Promise("startup with 50 clusters, until the first page", "start", "first page", "s"),
-    Promise("idle, with 1,000 clusters on one server", "clusters", "CPU", "% of a core", 10, "zkdash, 1,000 clusters"),
+    Promise("startup with 50 clusters, until the first page", "start", "first page", "s", is_headline=True),
+    Promise(
+        "idle, with 1,000 clusters on one server",
+        "clusters",
+        "CPU",
+        "% of a core",
+        10,
+        "zkdash, 1,000 clusters",
+        is_headline=True,
+    ),
     Promise("… and their memory", "clusters", "memory", "MiB", None, "zkdash, 1,000 clusters"),
     Promise(
         "… and the slowest response while all fail at once and recover",
@@ -196,7 +220,7 @@ def _cell(values: Sequence[float]) -> str:
 
 def promises(measured: Mapping[str, Measured]) -> str:
     """Return the table of docs/how-it-works/performance.md."""
-    return table(["", ""], [[each.text, each.measured(measured)] for each in PROMISES])
+    return table(["", ""], [[each.text, each.measured(measured)] for each in PROMISES if each.is_headline])
 
 
 def sizing(measured: Mapping[str, Measured]) -> str:

@@ -101,6 +101,7 @@ class ZkDashApplication(asab.Application):  # type: ignore[misc]  # asab has no 
             raise
 
         self._is_started = True
+        self.platform.reload = self._reload_and_wait
         if self._reload_requested:
             self._on_hup("")
 
@@ -118,7 +119,7 @@ class ZkDashApplication(asab.Application):  # type: ignore[misc]  # asab has no 
 
         self.platform.clusters.apply(config.clusters)
         self.sources = SourceWatch(lambda: self.platform.config, lambda: self._on_hup(""), self._use_named_files)
-        await self._running_services.start(GarbageTuner(), self.sources)
+        await self._running_services.start(GarbageTuner(), self.sources, self.platform.config_edits)
         self._running_services.on_stop(self.platform.replicas.hand_over)
 
         for url in server.urls:
@@ -145,6 +146,12 @@ class ZkDashApplication(asab.Application):  # type: ignore[misc]  # asab has no 
         self._reload_requested = True
         if self._is_started and (self._reload_task is None or self._reload_task.done()):
             self._reload_task = self.Loop.create_task(self._reload_while_requested())
+
+    async def _reload_and_wait(self) -> bool:
+        self._on_hup("")
+        if self._reload_task is not None:
+            await asyncio.shield(self._reload_task)
+        return not self._reload_error
 
     async def _reload_while_requested(self) -> None:
         """Reload the configuration, and again if another reload is requested in the meantime."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import socket
 import time
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from importlib import import_module
 
 from aiohttp import web
@@ -23,6 +23,7 @@ from zkdash.common.clock import ClockWatch, now_ms
 from zkdash.common.log import NOTICE, get_logger
 from zkdash.common.services import RunningServices, Services
 from zkdash.config import Config
+from zkdash.config.edits import ConfigEdits
 from zkdash.context import App
 from zkdash.ensemble.offline import OwnProblem
 from zkdash.ensemble.service import EnsembleService
@@ -49,6 +50,7 @@ from zkdash.store.rows import from_row
 from zkdash.timeline.service import EventService
 from zkdash.web.app import create_site
 from zkdash.zookeeper.service import ClusterService
+from zkdash.zookeeper.topics import CLUSTERS_CHANGED
 
 L = get_logger("zkdash.app")  # its name in released versions
 
@@ -72,6 +74,8 @@ class Platform:
         self.config = config
         self.clusters = clusters
         self.reload_trouble = ""
+        self.config_edits = ConfigEdits(self._get_config, lambda: bus.publish(CLUSTERS_CHANGED))
+        self.reload: Callable[[], Awaitable[bool]] | None = None
         self._replicas_changed_at = 0.0
         self._running_services = RunningServices()
         self._running_features = RunningServices()

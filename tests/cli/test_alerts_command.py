@@ -118,6 +118,11 @@ async def test_replay_has_one_message_for_clusters_on_the_same_servers(
     assert message.endswith("good  firing: prod lost, jobs lost")
     assert summary == "good: 1 notification from 2 events"
 
+    only_jobs = Configured(tmp_path).file("[alert:good]\nclusters = jobs", "jobs.conf")
+    arguments = ["alerts", "replay", "--route", "good", "-c", str(conf), "-c", str(only_jobs), "jobs=zk1:2181/jobs"]
+    await asyncio.to_thread(program.main, arguments)
+    assert capsys.readouterr().out.splitlines()[0].endswith("good  firing: jobs lost")
+
 
 async def test_replay_selects_by_tags(conf: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     tags = Configured(tmp_path).file(

@@ -46,7 +46,7 @@ def run(options: argparse.Namespace) -> int:
     say(f"\n{section_text}")
     if config_file is not None and (options.yes or _confirm(f"Add these lines to {config_file}?")):
         _append_section(config_file, section_text)
-        say(f"Added to {config_file}. To reload a running zkdash: kill -HUP PID")
+        say(f"Added to {config_file}. To apply it, click Reload in a running zkdash, or run: kill -HUP PID")
     return 0 if connection_test.connected else EXIT_FAILED
 
 

@@ -10,6 +10,7 @@ from collections.abc import Sequence
 
 from zkdash.alerts.incidents import ClusterLookup
 from zkdash.alerts.notifiers import send
+from zkdash.alerts.planner import route_matches_cluster
 from zkdash.alerts.processing import build_test_delivery
 from zkdash.alerts.replay import PastMessage, read_events_since, read_silences_since, replay
 from zkdash.cli.program import EXIT_FAILED, Parser, add_config_arguments, find_by_name, load_config, say
@@ -137,6 +138,7 @@ def _print_messages(
             " ".join(filter(None, (cluster, incident.rule, incident.subject)))
             for incident in message.incidents
             for cluster in cluster_lookup.affected_clusters(incident)
+            if route_matches_cluster(route, cluster_lookup, cluster)
         ]
         shown_names = ", ".join(incident_names[:MAX_SHOWN_INCIDENTS])
         line = f"{format_iso_time(message.at)}  {route.name}  {message.kind}: {shown_names}"

@@ -23,6 +23,7 @@ from zkdash import __version__
 from zkdash.cli.program import Parser
 from zkdash.common import StartError
 from zkdash.common.bodies import BodyTooLarge, read_body
+from zkdash.common.extras import format_install_command
 
 if TYPE_CHECKING:
     from mcp import types
@@ -74,7 +75,7 @@ def run(options: argparse.Namespace) -> int:
     try:
         asyncio.run(_serve(options.url, os.environ.get(TOKEN_VARIABLE, "")))
     except ImportError:
-        raise StartError("this command needs the extra mcp: pip install 'zkdash[mcp]'") from None
+        raise StartError(f"this command needs the extra mcp: {format_install_command('mcp')}") from None
     return 0
 
 

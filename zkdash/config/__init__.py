@@ -50,8 +50,10 @@ _INCLUDED_TEXTS = "included texts"
 class Origin:
     """What a configuration was made from, so that it can be made again without reading the INI files."""
 
-    def __init__(self, build: Callable[[NamedFiles, Config], Config], document: Document) -> None:
-        self.build = build
+    def __init__(self, inputs: _Inputs, document: Document) -> None:
+        self.build = partial(_build_config, inputs)
+        self.load_again = inputs.load_again
+        self.main_texts = document.main_texts
         self.named_files = document.named_files
         self.ignored_changes = tuple(dict.fromkeys(map(str, document.ignored_changes)))
 
@@ -106,6 +108,7 @@ def load(
     contains the last known answers from DNS and is updated; `kubernetes` has those from Kubernetes, and `last_valid`
     the values of the files that options name.
     """
+    files = tuple(files)
     named_files = NamedFiles(last_valid)
     document = read(files, environ, find_forms, named_files.last_valid.get(_INCLUDED_TEXTS))
     check_names(document)
@@ -123,6 +126,7 @@ def load(
         cluster_arguments=cluster_arguments,
         dns={} if dns is None else dns,
         kubernetes=kubernetes or Kubernetes(),
+        load_again=partial(load, files, environ, cluster_arguments, listen=listen, store_url=store_url),
     )
     config = _build_config(inputs, named_files)
     named_files.forget_unused()
@@ -147,6 +151,7 @@ class _Inputs:
     cluster_arguments: tuple[str, ...]
     dns: Answers
     kubernetes: Kubernetes
+    load_again: Callable[..., Config]
 
 
 def _build_config(inputs: _Inputs, named_files: NamedFiles, running: Config | None = None) -> Config:
@@ -203,7 +208,7 @@ def _build_config(inputs: _Inputs, named_files: NamedFiles, running: Config | No
         clusters=resolve_srv_records(clusters, inputs.dns),
         warnings=tuple(dict.fromkeys(map(str, document.warnings))),
         warning_places=tuple(dict.fromkeys(warning.where for warning in document.warnings)),
-        origin=Origin(partial(_build_config, inputs), document),
+        origin=Origin(inputs, document),
     )
 
 

@@ -12,6 +12,7 @@ from functools import partial
 from pathlib import Path
 
 from zkdash.common import plugins
+from zkdash.common.extras import format_install_command
 from zkdash.common.paths import is_within
 from zkdash.common.tags import ClusterIdentity, Tags, check_tags, parse_tags
 from zkdash.config import grammar, values
@@ -155,7 +156,7 @@ def _parse_digests(text: str) -> tuple[tuple[str, str], ...]:
 def _parse_sasl(text: str) -> SaslConfig:
     if text.strip().lower() == "kerberos":
         if importlib.util.find_spec("kerberos") is None:
-            raise ValueError("Kerberos needs another package: pip install 'zkdash[kerberos]'")
+            raise ValueError(f"Kerberos needs another package: {format_install_command('kerberos')}")
         return SaslConfig()
     if "\n" in text:
         raise ValueError("write one user:password, or kerberos")
@@ -280,8 +281,7 @@ class ClusterConfig:
     """Probe each server regularly: yes or no."""
     probe_every_s: float = option("probe_every", "2s", partial(values.seconds, low=MIN_PROBE_S, high=HOUR_S))
     """How often each server's state is checked, 500ms to 1h. It costs the server about a millisecond and, without an
-    AdminServer that zkdash can reach, a line in its log: 43,000 a day with 2s, and 84,000 together with
-    zkdash's other commands if all are allowed."""
+    AdminServer that zkdash can reach, a line in its log."""
     probe_full_every_s: float = option("probe_full_every", "15s", partial(values.seconds, low=MIN_PROBE_S, high=HOUR_S))
     """How often all of its metrics are read (AdminServer's monitor or mntr, which take it 20 to 40 ms), not more often
     than probe_every."""
@@ -609,7 +609,7 @@ def _read_cluster(reader: SectionReader, *, needs_servers: bool = True) -> Clust
         **reader.fields(ClusterConfig),
     )
     if config.srv and importlib.util.find_spec("dns") is None:
-        reader.error("", "DNS SRV records need another package: pip install 'zkdash[dns]'")
+        reader.error("", f"DNS SRV records need another package: {format_install_command('dns')}")
     _check_admin_urls(reader, config)
     _check_probe_intervals(reader, config)
     _warn_of_timeout_without_unit(reader)

@@ -58,6 +58,7 @@ class Document:
     named_files: NamedFiles = field(default_factory=NamedFiles)
     ignored_changes: list[ConfigProblem] = field(default_factory=list)
     """Why files that options name can't be used as they are now."""
+    main_texts: dict[Path, str] = field(default_factory=dict, repr=False)
     included_texts: dict[Path, str] = field(default_factory=dict, repr=False)
     previous_included_texts: Mapping[Path, str] = field(default_factory=dict, repr=False)
     main_values: dict[str, dict[str, str]] = field(default_factory=dict, repr=False)
@@ -285,6 +286,8 @@ def _read_file(document: Document, variables: _Variables, path: Path, included_a
     if included_at:
         text = text or _keep_emptied_file(document, path)
         document.included_texts[path] = text
+    else:
+        document.main_texts[path] = text
 
     document.files.append(path)
     if zoo_cfg.is_zoo_cfg(text):

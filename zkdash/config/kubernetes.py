@@ -260,6 +260,17 @@ class Kubernetes:
         return [self._config.url, list(self._config.labels), list(self._config.namespaces)]
 
 
+class FixedListing(Kubernetes):
+    """The clusters that Kubernetes lists now, whatever the options say. It asks nothing, and saves nothing."""
+
+    def __init__(self, running: Kubernetes) -> None:
+        super().__init__()
+        self._listing = running._listing
+
+    def read(self, config: KubernetesConfig, folder: Path | None) -> Listing:
+        return self._listing
+
+
 def add_listed_clusters(document: Document, listing: Listing, config: KubernetesConfig) -> None:
     """Add the clusters as if they were sections of the file, without credentials that may not be sent to them.
 

@@ -69,7 +69,7 @@ class TreeWalk:
     """A walk over `root` and its subtree, starting after the path `after`.
 
     It counts the znodes that it couldn't read: `denied` by ACLs, `too_large`, or `gone` during the walk.
-    `last_path` is the last returned path.
+    `at` is the last returned path.
     """
 
     def __init__(self, reads: BulkReads, root: str, *, data: bool, acls: bool = False, after: str = "") -> None:

@@ -221,3 +221,15 @@ async def test_every_glossary_entry_has_an_anchor(site: Site) -> None:
 @READS
 async def test_components_are_not_shown_unless_that_is_configured(site: Site) -> None:
     await site.text("/components", 404)
+
+
+@pytest.mark.parametrize(
+    ("words", "section"),
+    [
+        ("slack", "alerts#send-alerts-to-slack-or-another-chat"),
+        ("rename", "add-clusters#rename-a-cluster"),
+        ("remove+cluster", "add-clusters#remove-a-cluster"),
+    ],
+)
+async def test_sections_of_the_manual_are_found_by_everyday_words(site, words, section):
+    assert f'href="/help/{section}"' in await site.text(f"/go?q={words}")

@@ -369,7 +369,7 @@ async def test_a_page_without_clusters_says_how_to_add_one(empty_site: Site) -> 
     page = await empty_site.text("/")
 
     assert "No clusters configured" in page
-    assert "zkdash prod=zk1:2181" in page
+    assert re.search(r'action="/add-cluster".*name="servers".*zkdash demo', page, re.DOTALL)
     assert "<title>no clusters · zkdash</title>" in page
 
 

@@ -300,6 +300,20 @@ def test_connections_that_have_not_changed_count_as_listed() -> None:
     assert tracker.session_by_id[ID].client_alive_after is None  # nobody knows when it received these
 
 
+@pytest.mark.parametrize(("is_replaced", "last_listed_at"), [(True, T0), (False, T0 + 5000)])
+def test_equal_count_proves_nothing_if_another_connection_has_taken_the_place(is_replaced, last_listed_at):
+    tracker = SessionTracker()
+    tracker.add_answers([cons(4)], T0)
+    tracker.note_unchanged_connections({"zk2:2181": T0 + 5000})
+
+    with_other_session = cons(1).body.replace(f"{ID:x}".encode(), f"{ID + 1:x}".encode())
+    body = with_other_session if is_replaced else with_other_session.partition(b"\n")[2]
+    tracker.add_answers([replace(cons(1), body=body)], T0 + 6000)
+
+    session = tracker.session_by_id[ID]
+    assert (session.last_listed_at, session.disconnected_at) == (last_listed_at, T0 + 6000)
+
+
 def test_leader_knows_when_the_client_of_an_ended_session_was_alive() -> None:
     tracker = SessionTracker(500)
     tracker.add_answers([cons(4)], T0)

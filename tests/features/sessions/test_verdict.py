@@ -198,6 +198,11 @@ def test_failure_that_began_after_the_client_fell_silent_is_not_the_cause() -> N
     assert only(facts([session(1, 50, 42)], ("zk2", 43, SILENT), ("zk2", 70, FOLLOWER))).kind is LossKind.CLIENT
 
 
+@pytest.mark.parametrize(("looking_at", "kind"), [(52, LossKind.UNKNOWN), (70, LossKind.CLIENT)])
+def test_follower_that_soon_misses_its_leader_may_have_cost_the_session(looking_at, kind):
+    assert only(facts([session(1, 50, 49)], ("zk2", looking_at, LOOKING), ("zk2", 80, FOLLOWER))).kind is kind
+
+
 def test_client_that_froze_after_its_server_had_recovered_lost_its_session_by_itself() -> None:
     assert only(facts([session(1, 50, 48)], ("zk2", 20, LOOKING), ("zk2", 30, FOLLOWER))).kind is LossKind.CLIENT
 

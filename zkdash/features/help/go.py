@@ -418,7 +418,7 @@ def _to_glossary_hit(entry: GlossaryEntry) -> Hit:
 def _list_manual_hits(pages: Mapping[str, ManualPage]) -> Iterator[Hit]:
     for page in pages.values():
         href = urls.url_for(f"/help/{page.name}")
-        yield Hit(page.title, href, keywords=page.name)
+        yield Hit(page.title, href, keywords=f"{page.name} {page.description}")
         yield from (
             Hit(heading, f"{href}#{anchor}", page.title, keywords=page.title, rank=1)
             for anchor, heading in page.headings

@@ -41,6 +41,7 @@ class ManualPage:
     title: str
     headings: tuple[tuple[str, str], ...]
     html: Markup
+    description: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,7 +89,7 @@ def _render_page(entry: Entry, page_names: Collection[str]) -> ManualPage:
 
     html = Markup(parser.renderer.render(tokens, parser.options, {}))  # noqa: S704 - HTML in the text is escaped
     headings_below_title = tuple(headings[1:])
-    return ManualPage(name=entry.name, title=entry.title, headings=headings_below_title, html=html)
+    return ManualPage(entry.name, entry.title, headings_below_title, html, entry.description)
 
 
 def _add_anchors(tokens: Sequence[Token]) -> list[tuple[str, str]]:

@@ -14,6 +14,7 @@ from zkdash.features.overview.groups import Grouping, offer_groupings
 from zkdash.features.overview.history import RecentHistory
 from zkdash.features.overview.problem_rows import ProblemRows
 from zkdash.features.overview.recent_events import RecentEvents
+from zkdash.features.overview.reloading import may_configure
 from zkdash.features.overview.table import COLUMN_TITLES, COLUMNS_HIDDEN_IN_SHARE_LINKS, DEFAULT_ORDER, SortOrder
 from zkdash.features.overview.table_rows import TableRows
 from zkdash.web.components.maintenance import list_upcoming_maintenance
@@ -83,7 +84,7 @@ class Content:
     ) -> Markup:
         """Return the overview of the visible clusters. The links that sort it keep the parameters in `query`."""
         if not self._cards.get_visible_names(viewer):
-            return fragment("overview/_nothing.html", sees_every_cluster=viewer.sees_every_cluster)
+            return self._render_nothing(viewer)
 
         has_many_clusters = self._cards.has_many_clusters(viewer)
         if order == DEFAULT_ORDER:
@@ -123,6 +124,10 @@ class Content:
             watched_since=self._history.get_recent_watch_start(now_ms()),
         )
 
+    def _render_nothing(self, viewer: Permissions) -> Markup:
+        may_add = may_configure(self._dashboard, viewer)
+        return fragment("overview/_nothing.html", sees_every_cluster=viewer.sees_every_cluster, may_add=may_add)
+
     def _list_sorted_table_rows(self, names: Iterable[str], order: SortOrder, viewer: Permissions) -> list[TableRow]:
         healthy_names = [name for name in names if self._cards[name].section is Section.HEALTHY]
         rows = [self._table_rows.get_table_row(name, order, viewer) for name in healthy_names]
@@ -132,7 +137,7 @@ class Content:
         """Return the wall screen's tiles, and a cell for each cluster if there are many."""
         cluster_count = len(self._cards.get_visible_names(viewer))
         if not cluster_count:
-            return fragment("overview/_nothing.html", sees_every_cluster=viewer.sees_every_cluster)
+            return self._render_nothing(viewer)
 
         has_many_clusters = self._cards.has_many_clusters(viewer)
         grouping, groups = self._cards.group_visible(viewer, grouping)

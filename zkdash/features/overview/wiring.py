@@ -6,7 +6,7 @@ from cachetools import TTLCache
 
 from zkdash.access.permissions import RequiredRole
 from zkdash.context import App
-from zkdash.features.overview import pages
+from zkdash.features.overview import pages, reloading
 from zkdash.features.overview.board import BOARD, Board
 from zkdash.features.overview.groups import MAX_CACHE_ENTRIES
 from zkdash.features.versions.releases import follow_releases
@@ -35,6 +35,7 @@ def setup(app: App) -> None:
     site.add_resource("/favicon.ico", pages.serve_favicon, RequiredRole.NOTHING)
     site.add_to_team_views(TeamViewPart.STATUS, "/", "/frame")
     site.add_action("/acknowledge", pages.acknowledge_clusters)
+    site.add_action("/reload", reloading.reload_configuration)
 
     menus.add(
         Menu.MAIN,

@@ -126,6 +126,8 @@ class SessionTracker:
         """When each server answered. The times of transactions and dumps are stored under ANY_LEADER_KEY."""
         self.start_times_by_server: dict[str, deque[int]] = defaultdict(lambda: deque(maxlen=MAX_START_TIMES))
         self._listed_at_by_server: dict[str, int] = {}
+        self._really_listed_at_by_server: dict[str, int] = {}
+        """Without the times at which a server only had as many connections as before."""
         self._name_counts_by_server_id: dict[int, Counter[str]] = {}
         """A session's id contains the id of the server that opened it. This counts who lists such ids first."""
 
@@ -263,6 +265,7 @@ class SessionTracker:
     def _add_connections(self, answer: CommandAnswer, asked_at: int) -> None:
         self.note_answer_times({answer.server: answer.at})
         self._listed_at_by_server[answer.server] = asked_at
+        has_new_session = False
 
         for connection in parse_connected_sessions(answer):
             if _is_timeout_of_zkdash(connection.timeout_ms):
@@ -274,6 +277,7 @@ class SessionTracker:
             if session.server != answer.server:
                 self._assign_server(session, answer.server, asked_at)
                 session.address = sys.intern(connection.address)
+                has_new_session = True
             elif session.packets_received is not None and connection.received > session.packets_received:
                 session.client_alive_after = session.last_listed_at  # it has sent something since the last listing
 
@@ -284,7 +288,8 @@ class SessionTracker:
             session.disconnected_at = None
 
         if is_complete_list(answer):
-            self._note_disconnects(answer.server, asked_at)
+            self._note_disconnects(answer.server, asked_at, may_be_replaced=has_new_session)
+        self._really_listed_at_by_server[answer.server] = asked_at
 
     def _assign_server(self, session: Session, server: str, at: int) -> None:
         is_first_server = not session.server
@@ -295,12 +300,14 @@ class SessionTracker:
             session.earlier_servers = (*session.earlier_servers[-MAX_EARLIER_SERVERS:], (session.server, at))
         session.server = server
 
-    def _note_disconnects(self, server: str, listed_at: int) -> None:
+    def _note_disconnects(self, server: str, listed_at: int, *, may_be_replaced: bool) -> None:
         for session in list(self.session_by_id.values()):
             was_connected = session.server == server and session.disconnected_at is None
             is_still_listed = session.last_listed_at == listed_at
             if was_connected and not is_still_listed:
                 session.disconnected_at = listed_at
+                if may_be_replaced and session.last_listed_at:  # then an equal count hasn't proven that it was there
+                    session.last_listed_at = min(session.last_listed_at, self._really_listed_at_by_server[server])
 
     def note_no_leader(self, *, are_others_serving: bool, at: int = 0) -> None:
         """Note that no leader has answered at a time, and whether zkdash has reached other servers that serve."""

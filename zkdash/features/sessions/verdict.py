@@ -379,6 +379,8 @@ def _blame_client(session: Session, facts: LossFacts) -> Cause | None:
     has_client_disconnected = _find_time_closed_by_client(session, facts) is not None
     if not has_client_disconnected and _may_server_have_been_frozen(session, facts):
         return None
+    if not has_client_disconnected and _may_server_have_been_cut_off(session, facts):
+        return None
     if _may_leader_have_been_frozen(session, facts):
         return None
     if _may_server_behind_load_balancer_have_failed(session, facts):
@@ -392,6 +394,14 @@ def _may_server_have_been_frozen(session: Session, facts: LossFacts) -> bool:
     return not facts.has_kept_answering(
         session.server, since=session.silent_since, until=next_ping_at, max_gap_ms=session.min_outage_to_expire_ms
     )
+
+
+def _may_server_have_been_cut_off(session: Session, facts: LossFacts) -> bool:
+    # A follower without its leader answers probes and clients until it notices, but can't pass their pings on.
+    until = session.expired_at + LEADER_LOSS_NOTICE_MS
+    states = find_states_during(facts.state_changes, session.silent_since + session.ping_interval_ms, until)
+    was_there_election = any(session.silent_since <= at <= until for at in facts.election_times)
+    return ServerState.NOT_SERVING in states.get(session.server, ()) and not was_there_election
 
 
 def _may_leader_have_been_frozen(session: Session, facts: LossFacts) -> bool:

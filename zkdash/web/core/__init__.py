@@ -17,7 +17,7 @@ from zkdash.common.services import Service
 from zkdash.zookeeper.topics import STATE_TOPICS
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping
+    from collections.abc import Awaitable, Callable, Collection, Mapping
 
     from zkdash.access.audit import AuditLog
     from zkdash.access.permissions import RequiredRole
@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from zkdash.alerts.service import AlertService
     from zkdash.apps.service import ApplicationService
     from zkdash.config import Config
+    from zkdash.config.edits import ConfigEdits
     from zkdash.ensemble.clients import RequestCounts
     from zkdash.ensemble.service import EnsembleService
     from zkdash.history import HistoryService
@@ -62,6 +63,9 @@ class Dashboard(Protocol):
     status: StatusService
     replicas: ReplicaService
     reload_trouble: str
+    config_edits: ConfigEdits
+    reload: Callable[[], Awaitable[bool]] | None
+    """Reloads the configuration, and returns whether that worked. None until zkdash has started."""
 
     @property
     def clusters(self) -> Clusters: ...

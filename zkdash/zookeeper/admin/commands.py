@@ -43,7 +43,9 @@ COMMAND_TIMEOUT_S = 2.0
 ADMIN_SERVER_TIMEOUT_S = 1.2
 """AdminServer's share of that timeout if the command can also be sent as a four-letter word."""
 CACHE_TTL_S = 60.0
-"""How long addresses and TLS contexts are cached. Renewed certificates are used after that."""
+"""How long addresses are cached."""
+TLS_CONTEXT_TTL_S = 1.0
+"""Short, so that a replaced certificate is used at once. The configuration keeps the context itself."""
 MAX_ANSWER_BYTES = 16 * 1024 * 1024
 """The limit for AdminServer's answers, because parsed JSON takes many times its size in memory. If an answer is larger,
 the command is sent as a four-letter word instead, if it has one.
@@ -196,7 +198,7 @@ class ProbeClient:
         # All servers of a cluster share one `create_context`.
         return cast(
             ssl.SSLContext,
-            await self._cache.get(create_context, lambda: asyncio.to_thread(create_context), CACHE_TTL_S),
+            await self._cache.get(create_context, lambda: asyncio.to_thread(create_context), TLS_CONTEXT_TTL_S),
         )
 
     async def close(self) -> None:

@@ -25,6 +25,7 @@ from zkdash.config import Config, SourceWatch, needs_restart, reload_named_files
 from zkdash.config.asab import pass_options_to_asab
 from zkdash.config.ini import ConfigError
 from zkdash.config.named_files import FileContents
+from zkdash.context import App
 from zkdash.platform import Platform
 from zkdash.web.server import WebServer
 from zkdash.zookeeper.addresses import count_running_lookups
@@ -50,7 +51,14 @@ class ZkDashApplication(asab.Application):  # type: ignore[misc]  # asab has no 
     one fails, the services that have started are stopped, and the error is raised.
     """
 
-    def __init__(self, config: Config, reload: Callable[[], Config], verbose: bool = False) -> None:
+    def __init__(
+        self,
+        config: Config,
+        reload: Callable[[], Config],
+        verbose: bool = False,
+        extend: Callable[[App], None] | None = None,
+    ) -> None:
+        self._extend = extend
         self._load_config = reload
         self._reload_task: asyncio.Task[None] | None = None
         self._reload_requested = False
@@ -110,6 +118,8 @@ class ZkDashApplication(asab.Application):  # type: ignore[misc]  # asab has no 
         log_warnings(config)
         log_failed_plugins()
         self.platform = Platform(self._bus, config, ClusterService(self))
+        if self._extend is not None:
+            self._extend(self.platform.app)
         self._running_services.on_stop(self.platform.stop)
         await self.platform.start()
 
@@ -260,13 +270,18 @@ def log_shortages_briefly(loop: asyncio.AbstractEventLoop) -> None:
     loop.set_exception_handler(handle_exception)
 
 
-def run(config: Config, reload: Callable[[], Config], *, verbose: bool = False) -> int:
-    """Run zkdash until it's stopped, and return the exit code. Raises StartError if it can't start."""
+def run(
+    config: Config, reload: Callable[[], Config], *, verbose: bool = False, extend: Callable[[App], None] | None = None
+) -> int:
+    """Run zkdash until it's stopped, and return the exit code. Raises StartError if it can't start.
+
+    `extend` is called like a feature's `setup`. The demo adds its panel with it.
+    """
     sys.setswitchinterval(THREAD_SWITCH_INTERVAL_S)
     raise_open_files_limit(OPEN_FILES_LIMIT)
     asyncio.set_event_loop(asyncio.new_event_loop())  # asab asks for the current loop, and there is none yet
 
-    app = ZkDashApplication(config, reload, verbose)
+    app = ZkDashApplication(config, reload, verbose, extend)
     result = app.run()
     exit_code = result if isinstance(result, int) else 1
 

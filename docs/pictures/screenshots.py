@@ -109,7 +109,7 @@ class Camera:
         """Return the values of the placeholders in URLs. Creates a silence and two links for them."""
         url = self._sites["main"]
         page.goto(url + KAFKA)
-        known = {"SERVER": page.locator(".server__name a").first.inner_text()}
+        known = {"SERVER": last_part(page.locator(".server__name a").first.get_attribute("href"))}
         page.goto(f"{url}/timeline?range=6h&cluster={LOST}&state=LOST")
         known["LOST_EVENT"] = last_part(page.locator(".event__when").first.get_attribute("href"))
         page.goto(f"{url}/alerts/deliveries")

@@ -8,18 +8,22 @@ import signal
 import subprocess
 import sys
 from collections.abc import Iterator
+from html import unescape
 from pathlib import Path
 from typing import Any
+from urllib.parse import urlencode, urlsplit
 
 import psutil
 import pytest
 
 from tests.support.deadlines import patience_s
-from tests.support.network.http import request
+from tests.support.network.http import Answer, request
 from tests.support.processes.forked import run_zkdash
 from tests.support.processes.zkdash_process import REPO, SITE
 from tests.support.servers.class_archive import ARCHIVE
 from tests.support.until import block_until
+from zkdash.common.clock import now_ms
+from zkdash.common.spans import HOUR_MS
 from zkdash.demo import python_environment, spawn, wait_until
 from zkdash.demo.run import SERVICES
 
@@ -33,7 +37,7 @@ STATES = dict.fromkeys(("orders", "search", "catalogue", *SERVICES), "CONNECTED"
 def demo(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[tuple[subprocess.Popen[bytes], Path, Path]]:
     """A running demo, its output, and the only directory in which it may leave files.
 
-    It causes no outages before the file "outages" exists beside its output. A test can add options to its command.
+    It plays by itself only while the file "outages" exists beside its output. A test can add options to its command.
     """
     log, temporary = tmp_path / "said", tmp_path / "tmp"
     temporary.mkdir()
@@ -51,12 +55,7 @@ def demo(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[tuple[subpr
 
 def test_demo_runs_until_ctrl_c_and_cleans_up(demo: tuple[subprocess.Popen[bytes], Path, Path]) -> None:
     process, output, _ = demo
-
-    def address() -> re.Match[str] | None:
-        assert process.poll() is None, output.read_text()
-        return re.search(r"open  http://127\.0\.0\.1:(\d+)/", output.read_text())
-
-    port = int(wait_until(address, 4 * patience_s(), "the URL")[1])  # it starts eight servers first
+    port = wait_for_port(process, output)
     assert output.read_text().count("http://") == 1
     block_until(lambda: states(port) == STATES, "states")
     wide = znode(port, "search", "/index/documents")
@@ -92,30 +91,48 @@ def test_demo_runs_until_ctrl_c_and_cleans_up(demo: tuple[subprocess.Popen[bytes
 
     block_until(lambda: any(change["client"] for change in listed("orders", "changes")), "a change and who made it")
 
-    (output.parent / "outages").touch()
-    block_until(lambda: "loses the quorum" in output.read_text(), "the first trouble")
+    assert_sample_history_is_explained(port)
+
+    press(port, "follower", until="The other two servers still have a quorum")
+    follower = re.search(r"(server\.\d) of Orders prod is stopped", page(port, "/demo"))[1]
+    is_refusing = re.compile(rf"{follower} \(127\.0\.0\.1:\d+\) is refusing connections")
+    block_until(lambda: is_refusing.search(page(port, "/")), "the overview to name the server by its ID")
+    assert f"{follower} (127.0.0.1:" in page(port, "/clusters/orders/charts")
+    assert "server." not in request(port, "GET", "/api/v1/clusters/orders/ensemble").json()["sentence"]
+    wait_until(lambda: "hook received" in output.read_text(), 30 + patience_s(), "the warning, which waits for 30 s")
+
+    press(port, "quorum", until="so it has no quorum")
     block_until(lambda: states(port)["orders"] != "CONNECTED", "it to be seen")  # SUSPENDED, or LOST if this is slow
     block_until(lambda: "hook received: cluster.lost: orders" in output.read_text(), "the hook of orders")
+    block_until(lambda: "New orders aren" in page(port, "/status/shop"), "the public note")
+    assert_links_of_panel_work(port)
+
+    press(port, "client", until="A client of Payments prod is frozen")
+    block_until(lambda: states(port) == STATES, "the recovery")
     block_until(lambda: listed("payments", "losses"), "a lost session")
-    assert "Payments prod was unreachable for" in request(port, "GET", "/status/shop").text
+    press(port, "undo", until="Break something")
+    assert znode(port, "payments", "/state/export-lock")["data"] == "nightly-export"
     assert_ends_without_a_trace(demo, signal.SIGINT)
 
 
 @pytest.mark.parametrize("demo", [["--small"]], indirect=True)
 def test_small_demo_has_all_clusters_on_one_server(demo: tuple[subprocess.Popen[bytes], Path, Path]) -> None:
     process, output, _ = demo
-    address = wait_until(
-        lambda: re.search(r"open  http://127\.0\.0\.1:(\d+)/", output.read_text()), 4 * patience_s(), "URL"
-    )
-    port = int(address[1])
+    port = wait_for_port(process, output)
     block_until(lambda: states(port) == STATES, "states")
     assert znode(port, "orders", "/controller_epoch")["data"] == "7"
     assert znode(port, "search", "/aliases.json")["data"] == "{}"
     assert znode(port, find_moment_before_deletion(port), "/synonyms")["stat"]["num_children"] == 3
     assert [child.name() for child in psutil.Process(process.pid).children(recursive=True)].count("java") == 1
-    for harm in ("killing", "freezing"):
+    assert "History in search-backup" in request(port, "GET", "/clusters/search/znodes/synonyms").text
+    assert "History in" not in request(port, "GET", "/clusters/orders/znodes/synonyms").text
+    assert_forecast_has_a_date(port)
+    assert_links_of_panel_work(port)
+    assert_panel_is_only_for_the_visitor(port)
+
+    for harm in ("stopped", "frozen"):
         (output.parent / "outages").touch()
-        block_until(lambda harm=harm: f"{harm} their only server" in output.read_text(), "the outage")
+        block_until(lambda harm=harm: f"server of all clusters is {harm}" in output.read_text(), "the outage")
         block_until(lambda: "CONNECTED" not in states(port).values(), "all clusters to be lost")
         (output.parent / "outages").unlink()
         block_until(lambda: states(port) == STATES, "the recovery")
@@ -132,6 +149,14 @@ def test_demo_that_is_terminated_while_it_starts_cleans_up(demo: tuple[subproces
     assert_ends_without_a_trace(demo, signal.SIGTERM)
 
 
+def wait_for_port(process: subprocess.Popen[bytes], output: Path) -> int:
+    def address() -> re.Match[str] | None:
+        assert process.poll() is None, output.read_text()
+        return re.search(r"open  http://127\.0\.0\.1:(\d+)/", output.read_text())
+
+    return int(wait_until(address, 4 * patience_s(), "the URL")[1])  # it starts up to eight servers first
+
+
 def assert_ends_without_a_trace(demo: tuple[subprocess.Popen[bytes], Path, Path], sign: signal.Signals) -> None:
     process, output, temporary = demo
     children = psutil.Process(process.pid).children(recursive=True)
@@ -141,6 +166,71 @@ def assert_ends_without_a_trace(demo: tuple[subprocess.Popen[bytes], Path, Path]
     assert psutil.wait_procs(children, timeout=patience_s())[1] == []
     assert list(temporary.iterdir()) == []
     assert {path.name for path in output.parent.iterdir()} - {"outages"} == {output.name, temporary.name}
+
+
+def assert_sample_history_is_explained(port: int) -> None:
+    def find_explained() -> list[dict[str, Any]] | None:
+        url = f"/api/v1/outages?kind=downtime,planned&until={now_ms() - HOUR_MS}"
+        samples = list(request(port, "GET", url).json()["outages"])
+        return samples if all(outage["fault"] in ("ensemble", "election") for outage in samples) else None
+
+    outages = block_until(find_explained, "a cause for each sample outage")
+    assert {outage["kind"] for outage in outages} == {"downtime", "planned"}
+    lost_quorum = next(outage for outage in outages if outage["title"] == "No quorum")
+    report = page(port, f"/timeline/outages/{lost_quorum['id']}")
+    assert re.search(r"server\.\d \(\S+\) stopped, then the leader server\.\d", report)
+    assert "Sample history: the demo made this up" in report
+    assert "is sample history" in report
+    assert_forecast_has_a_date(port)
+
+
+def assert_forecast_has_a_date(port: int) -> None:
+    block_until(lambda: "will reach 500" in page(port, "/next"), "the forecast of a full disk")
+
+
+def assert_links_of_panel_work(port: int) -> None:
+    links = re.findall(r'<a href="([^"]+)"', request(port, "GET", "/demo").text)
+    assert len(links) > 4
+    for link in map(unescape, links):
+        path = link.removeprefix(f"http://127.0.0.1:{port}")
+        block_until(lambda path=path: request(port, "GET", path).status in (200, 303), path)
+
+
+def assert_panel_is_only_for_the_visitor(port: int) -> None:
+    overview = request(port, "GET", "/").text
+    assert re.findall(r'name="change" value="([^"]+)"', overview) == ["server", "frozen-server", "client", "undo"]
+    assert post(port, "/demo", change="quorum").status == 400
+    assert post(port, "/demo", change="server", origin="http://other.example").status == 403
+
+    team_view = urlsplit(re.search(r'href="([^"]+)" target="_blank">Team view', overview)[1]).path.rstrip("/")
+    assert request(port, "GET", f"{team_view}/demo").status == 404
+    assert post(port, f"{team_view}/demo", change="server").status in (404, 405)
+
+    paths = [f"{team_view}/", f"{team_view}/timeline", "/status/shop"]
+    for kind in ("live", "fixed"):
+        created = post(port, "/shares", of="/", kind=kind, title="Overview", lasts="7d").text
+        paths.append(urlsplit(re.search(r'id="link" value="([^"]+)"', created)[1]).path)
+    for path in paths:
+        answer = request(port, "GET", path)
+        assert (answer.status, "Orders prod" in answer.text) == (200, True), path
+        assert not re.search(r"Break something|demo\.css|demo__", answer.text), path
+    assert "Break something" in page(port, "/")
+
+
+def press(port: int, change: str, *, until: str) -> None:
+    """Press a button of the panel, and wait for its result."""
+    assert post(port, "/demo", change=change).status == 303
+    block_until(lambda: until in page(port, "/demo"), until)
+
+
+def post(port: int, path: str, *, origin: str = "", **fields: str) -> Answer:
+    headers = {"Origin": origin or f"http://127.0.0.1:{port}", "Content-Type": "application/x-www-form-urlencoded"}
+    return request(port, "POST", path, headers=headers, body=urlencode(fields).encode())
+
+
+def page(port: int, path: str) -> str:
+    """Return the text of a page without its markup."""
+    return unescape(re.sub(r"<[^>]+>", "", request(port, "GET", path).text))
 
 
 def find_moment_before_deletion(port: int) -> str:

@@ -1,5 +1,5 @@
-"""Start real ZooKeeper servers with sample data on free ports of this machine, stop and freeze them in turn, and watch
-them. Ctrl-C stops everything and removes it.
+"""Start real ZooKeeper servers with sample data on free ports of this machine, and watch them. A panel on each page
+stops them or freezes a client; left alone, the demo does that by itself. Ctrl-C stops everything and removes it.
 """
 
 from __future__ import annotations

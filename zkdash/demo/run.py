@@ -1,4 +1,4 @@
-"""The demo: real clusters, a webhook receiver, and one outage after another."""
+"""The demo: real clusters, a webhook receiver, and a zkdash that watches them."""
 
 from __future__ import annotations
 
@@ -14,21 +14,19 @@ import sys
 import tempfile
 import threading
 import time
-import urllib.request
-from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
+from functools import partial
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from types import FrameType
-from typing import Any, NoReturn
-from urllib.parse import urlencode
+from typing import NoReturn
 
 from zkdash.common import StartError
+from zkdash.common.clock import now_ms
 from zkdash.common.words import count
 from zkdash.demo import (
     LOOPBACK,
     free_port,
-    freezing_client,
     is_port_free,
     python_environment,
     sample_data,
@@ -36,24 +34,21 @@ from zkdash.demo import (
     stop_process,
     wait_until,
 )
+from zkdash.demo.director import PAUSE_BEFORE_FIRST_TROUBLE_S, Director
+from zkdash.demo.freezing_client import FreezingClient
+from zkdash.demo.mailbox import DemoState, Mailbox
 from zkdash.demo.measuring import measure_clusters
+from zkdash.demo.output import print_event, print_line
+from zkdash.demo.sample_growth import DISK_LIMIT_MIB, fill_disk, record_disk_growth
 from zkdash.demo.sample_history import record_history
 from zkdash.demo.servers import START_TIMEOUT_S, Ensemble, ZooKeeperServer
+from zkdash.demo.stage import Stage
+from zkdash.demo.teammate import Teammate
+from zkdash.demo.troubles import FROZEN_CLIENTS_ZNODE
 
 DEFAULT_PORT = 2180
 SESSION_TIMEOUT_S = 6.0
-PAUSE_BEFORE_FIRST_OUTAGE_S = 8.0
-"""The time before the first outage."""
-PAUSE_BETWEEN_OUTAGES_S = 20.0
-PAUSE_AFTER_FIRST_OUTAGE_S = 120.0
-"""Additional time for looking around."""
-PAUSE_BETWEEN_FAILURES_S = 6.0
-LOST_QUORUM_S = 22.0
-"""The duration of the first outage: long enough to look at it, and over within the demo's first minute."""
-OUTAGE_S = SESSION_TIMEOUT_S + 10.0
-"""Long enough for a cluster with a frozen server to become SUSPENDED (after two thirds of the timeout), then LOST."""
-SHORT_FREEZE_S = SESSION_TIMEOUT_S + 4.0
-RESTART_S = 8.0
+STEP_INTERVAL_S = 0.2
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 SERVICES = tuple(service.name for service in sample_data.SERVICES)
 LABELS = {
@@ -74,22 +69,16 @@ TAGS = {
     "shipping": "env=prod, region=eu, team=shop",
     "checkout-staging": "env=staging, region=eu, team=shop",
 }
-PAST_OUTAGES = dict.fromkeys(LABELS, 0) | {"orders": 3, "checkout-staging": 8}
+PAST_OUTAGES = dict.fromkeys(LABELS, 0) | {"orders": 3, "shipping": 3, "checkout-staging": 4}
 """How many outages each cluster had in the made-up history."""
+MAINTAINED_CLUSTERS = ("shipping",)
+"""Those whose outages were planned."""
+FILLING_CLUSTER = "inventory"
+"""The one whose disk is forecast to fill up."""
 HISTORY_MS = 3 * 24 * 3_600_000
 EARLIER_OUTAGES = {"orders": 1, "search": 0, "catalogue": 0, "payments": 1, "inventory": 2}
 """Those of the months before, for the status page. The other clusters weren't watched yet."""
 EARLIER_HISTORY_MS = 90 * 24 * 3_600_000
-PUBLIC_NOTE = "New orders aren't going through. We've found the cause and are restoring service."
-TEAM_VIEW = {
-    "kind": "team",
-    "name": "Shop team",
-    "clusters": "orders,payments,inventory,shipping",
-    "znodes": "yes",
-    "paths": "/",
-    "lasts": "30d",
-}
-"""The fields of the Share form."""
 SEEDING_SESSION_TIMEOUT_S = 40.0
 """The session timeout for planting the sample data, which a slow machine takes long for."""
 
@@ -124,7 +113,7 @@ class HookReceiver(BaseHTTPRequestHandler):
 
         hook = json.loads(body)
         data = hook.get("data", {})
-        _print_event(f"hook received: {hook.get('type')}: {data.get('cluster') or data.get('title')}")
+        print_event(f"hook received: {hook.get('type')}: {data.get('cluster') or data.get('title')}")
 
     def log_message(self, format: str, *args: object) -> None:
         """Suppress the request log, because the webhook itself is printed."""
@@ -144,15 +133,13 @@ def main(port: int | None = None, *, small: bool = False) -> int:
     with contextlib.ExitStack() as stack:
         try:
             demo = Demo(stack, small=small)
-            demo.start(DEFAULT_PORT if port is None else port)
-            while True:
-                demo.cause_outages()
+            demo.play(demo.start(DEFAULT_PORT if port is None else port))
         except KeyboardInterrupt:
-            _print_line("\nstopping everything …")
+            print_line("\nstopping everything …")
         finally:
             for signal_number in STOP_SIGNALS:
                 signal.signal(signal_number, signal.SIG_IGN)
-    _print_line("stopped and cleaned up")
+    print_line("stopped and cleaned up")
     return 0
 
 
@@ -172,7 +159,6 @@ class Demo:
         self.clusters = self._plan_clusters()
 
         self.zkdash_process: subprocess.Popen[bytes] | None = None
-        self.url = ""
 
     def _plan_clusters(self) -> dict[str, Cluster]:
         if self.is_small:
@@ -188,36 +174,56 @@ class Demo:
         clusters["orders"] = replace(clusters["orders"], extra_options=recording_options)
         return clusters
 
-    def start(self, port: int) -> None:
+    def start(self, port: int) -> Director:
         """Start servers, sample data, the webhook receiver and zkdash, and print the URL."""
         self._start_servers()
 
-        _print_line("loading sample data: Kafka, Solr, services, a contended lock, 20,000 documents, a made-up history")
+        print_line("loading sample data: Kafka, Solr, services, a contended lock, 20,000 documents, a made-up history")
         self._create_znodes()
         self._back_up_after_deletion()
         self._start_clients()
         self._record_fake_history()
 
-        hook_url = self._start_hook_receiver()
-        config_file = self._write_config(_choose_port(port), hook_url)
-        _print_line("starting zkdash")
-        self._start_zkdash(config_file)
+        mailbox = Mailbox(self.folder)
+        state = DemoState(is_small=self.is_small, sample_history_until=now_ms())
+        mailbox.write_state(state)
 
-        # zkdash has to see what these clients do.
-        sample_data.start_rollout(self.clusters["orders"].hosts)
+        self._write_config(_choose_port(port), self._start_hook_receiver())
+        print_line("starting zkdash")
+        url = self._start_zkdash()
+        teammate = Teammate(url)
+
+        sample_data.start_rollout(self.clusters["orders"].hosts)  # only now, because zkdash has to see it
+        stage = self._build_stage(teammate)
+        teammate.mark_sample_outages(state.sample_history_until)
+        state = replace(state, team_view_url=teammate.share_team_view())
+        director = Director(stage, mailbox, state, partial(teammate.publish_note, "orders"))
+
+        print_line(f"\n  open  {url}\n")
+        print_line("the panel above each page causes trouble, and links to where it shows")
+        print_line(
+            f"left alone, the demo starts an outage in {PAUSE_BEFORE_FIRST_TROUBLE_S:g} s; press Ctrl-C to stop\n"
+        )
+        return director
+
+    def play(self, director: Director) -> NoReturn:
+        """Cause and undo troubles. Raises StartError if zkdash ends."""
+        while self.zkdash_process is None or self.zkdash_process.poll() is None:
+            director.step()
+            time.sleep(STEP_INTERVAL_S)
+        raise StartError(f"the demo's zkdash exited with exit code {self.zkdash_process.returncode}")
+
+    def _build_stage(self, teammate: Teammate) -> Stage:
         payments = self.clusters["payments"]
-        freezing_client.start(payments.ensemble.servers[0].client_port, f"{payments.path}/state/export-lock")
-
-        _print_line(f"\n  open  {self.url}\n")
-        _print_line("its public status page is at /status/shop")
-        _print_line(f"a team view, as its readers see it: {self._share_team_view()}")
-        _print_line(f"{sample_data.SYNONYMS_PATH} was deleted in Search prod: its page links to earlier points in time")
-        _print_line(f"the first outage starts in {PAUSE_BEFORE_FIRST_OUTAGE_S:g} s; press Ctrl-C to stop\n")
+        client = FreezingClient(payments.ensemble.servers[0].client_port, payments.path + FROZEN_CLIENTS_ZNODE)
+        client.start()
+        find_connected_address = partial(teammate.find_connected_server, "orders")
+        return Stage(self.orders_ensemble.servers, self.search_server, client, find_connected_address)
 
     def _start_servers(self) -> None:
         ensembles = dict.fromkeys(cluster.ensemble for cluster in self.clusters.values())
         server_count = sum(len(ensemble.servers) for ensemble in ensembles)
-        _print_line(f"starting {count(server_count, 'ZooKeeper server')}")
+        print_line(f"starting {count(server_count, 'ZooKeeper server')}")
 
         for ensemble in ensembles:
             self.cleanup_stack.callback(ensemble.kill)
@@ -268,8 +274,13 @@ class Demo:
         """Store a past that ends in the servers' present numbers."""
         measurements = measure_clusters({name: cluster.ensemble.servers for name, cluster in self.clusters.items()})
         store_url = f"sqlite:///{self.folder}/zkdash.sqlite"
-        asyncio.run(record_history(store_url, EARLIER_OUTAGES, {}, EARLIER_HISTORY_MS, HISTORY_MS))
-        asyncio.run(record_history(store_url, PAST_OUTAGES, measurements, HISTORY_MS, 0))
+        asyncio.run(record_history(store_url, EARLIER_OUTAGES, measurements, EARLIER_HISTORY_MS, HISTORY_MS))
+        asyncio.run(record_history(store_url, PAST_OUTAGES, measurements, HISTORY_MS, planned=MAINTAINED_CLUSTERS))
+
+        (server,) = self.clusters[FILLING_CLUSTER].ensemble.servers
+        fill_disk(server.data_folder)
+        clusters = [name for name, cluster in self.clusters.items() if cluster.ensemble is server]
+        asyncio.run(record_disk_growth(store_url, clusters, server.address))
 
     def _start_hook_receiver(self) -> str:
         """Start the receiver, and return its URL."""
@@ -277,7 +288,7 @@ class Demo:
         threading.Thread(target=receiver.serve_forever, name="hooks", daemon=True).start()
         return f"http://{LOOPBACK}:{receiver.server_port}/hook"
 
-    def _write_config(self, port: int, hook_url: str) -> Path:
+    def _write_config(self, port: int, hook_url: str) -> None:
         template = Path(__file__).with_name("zkdash.conf").read_text(encoding="ascii")
         sections = [self.clusters[name].to_section(name, label) for name, label in LABELS.items()]
         text = template.format(
@@ -286,17 +297,16 @@ class Demo:
             timeout=SESSION_TIMEOUT_S,
             clusters="\n".join(sections),
             hook=hook_url,
+            disk_limit=DISK_LIMIT_MIB,
         )
+        (self.folder / "zkdash.conf").write_text(text)
 
-        config_file = self.folder / "zkdash.conf"
-        config_file.write_text(text)
-        return config_file
-
-    def _start_zkdash(self, config_file: Path) -> None:
+    def _start_zkdash(self) -> str:
+        """Start zkdash with the panel, and return its URL as soon as it's connected to all clusters."""
         log_file = self.folder / "zkdash.log"
         with log_file.open("wb") as log:
             self.zkdash_process = spawn(
-                [sys.executable, "-m", "zkdash", "-c", str(config_file)],
+                [sys.executable, "-m", "zkdash.demo.dashboard", str(self.folder)],
                 folder=self.folder,
                 output=log,
                 environment=python_environment(PYTHONPATH=str(Path(__file__).parents[2])),
@@ -308,10 +318,11 @@ class Demo:
 
         def is_ready() -> bool:
             self._read_log_or_raise(log_file)
-            return self._are_all_clusters_connected()
+            return Teammate(url).are_all_clusters_connected()
 
-        self.url = wait_until(find_address, START_TIMEOUT_S, "zkdash to say its address")[1]
+        url = wait_until(find_address, START_TIMEOUT_S, "zkdash to say its address")[1]
         wait_until(is_ready, START_TIMEOUT_S, "zkdash to connect to the clusters")
+        return url
 
     def _read_log_or_raise(self, log_file: Path) -> str:
         """Return what zkdash has printed. Raises StartError if it has ended."""
@@ -321,117 +332,6 @@ class Demo:
             raise StartError(f"the demo's zkdash exited: {last_line}")
         return log
 
-    def cause_outages(self) -> None:
-        """Cause each type of outage once, with a pause before each."""
-        self._wait(PAUSE_BEFORE_FIRST_OUTAGE_S)
-        if self.is_small:
-            self._cause_outages_of_only_server()
-        else:
-            self._cause_outages_of_orders_and_search()
-
-    def _cause_outages_of_only_server(self) -> None:
-        self._cause_outage(
-            [self.search_server], ZooKeeperServer.kill, LOST_QUORUM_S, "all clusters: killing their only server"
-        )
-        self._cause_outage(
-            [self.search_server], ZooKeeperServer.freeze, OUTAGE_S, "all clusters: freezing their only server"
-        )
-        self._cause_outage(
-            [self.search_server], ZooKeeperServer.stop, RESTART_S, "all clusters: stopping their only server"
-        )
-
-    def _cause_outages_of_orders_and_search(self) -> None:
-        connected_server = self._find_connected_orders_server()
-        other_servers = [server for server in self.orders_ensemble.servers if server is not connected_server]
-        message = "orders: killing two of three servers, which loses the quorum"
-        self._cause_outage(other_servers, ZooKeeperServer.kill, LOST_QUORUM_S, message, note=PUBLIC_NOTE)
-        self._wait(PAUSE_AFTER_FIRST_OUTAGE_S)
-
-        connected_server = self._find_connected_orders_server()
-        message = f"orders: {connected_server.address} is frozen; zkdash was connected to it"
-        self._cause_outage([connected_server], ZooKeeperServer.freeze, SHORT_FREEZE_S, message)
-
-        message = "search and catalogue: killing their only server"
-        self._cause_outage([self.search_server], ZooKeeperServer.kill, OUTAGE_S, message)
-
-        connected_server = self._find_connected_orders_server()
-        message = f"orders: {connected_server.address} is stopped; zkdash was connected to it"
-        self._cause_outage([connected_server], ZooKeeperServer.stop, RESTART_S, message)
-
-        message = "search and catalogue: freezing their only server"
-        self._cause_outage([self.search_server], ZooKeeperServer.freeze, OUTAGE_S, message)
-
-    def _cause_outage(
-        self,
-        servers: list[ZooKeeperServer],
-        cause_failure: Callable[[ZooKeeperServer], None],
-        duration_s: float,
-        message: str,
-        note: str = "",
-    ) -> None:
-        """Call `cause_failure` on one server after another, and restore them after `duration_s`.
-
-        `message` has the form "CLUSTERS: what happens". `note` is published on the status page before they are back.
-        """
-        clusters = message.partition(":")[0]
-        for server in servers:
-            cause_failure(server)
-            if server is not servers[-1]:
-                _print_event(f"{clusters}: one server fails")
-                self._wait(PAUSE_BETWEEN_FAILURES_S)
-        _print_event(message)
-        self._wait(duration_s)
-        if note:
-            self._publish_note(clusters, note)
-
-        _restore_servers(servers)
-        _print_event(f"{clusters}: all servers are back")
-        self._wait(PAUSE_BETWEEN_OUTAGES_S)
-
-    def _wait(self, seconds: float) -> None:
-        deadline = time.monotonic() + seconds
-        while time.monotonic() < deadline:
-            if self.zkdash_process is not None and self.zkdash_process.poll() is not None:
-                raise StartError(f"the demo's zkdash exited with exit code {self.zkdash_process.returncode}")
-            time.sleep(0.2)
-
-    def _request_api(self, path: str) -> dict[str, Any]:
-        """Return the JSON response of zkdash's API, or {} if the request fails."""
-        with contextlib.suppress(OSError), urllib.request.urlopen(f"{self.url}api/v1/{path}", timeout=5) as answer:  # noqa: S310 - http
-            return dict(json.load(answer))
-        return {}
-
-    def _submit_form(self, path: str, fields: Mapping[str, str]) -> str:
-        """Send a form as an operator would, and return the next page. Raises OSError."""
-        headers = {"Origin": self.url.rstrip("/")}
-        request = urllib.request.Request(self.url + path, urlencode(fields).encode(), headers)  # noqa: S310 - http
-        with urllib.request.urlopen(request, timeout=START_TIMEOUT_S) as response:  # noqa: S310 - http
-            return str(response.read().decode())
-
-    def _publish_note(self, cluster: str, text: str) -> None:
-        """Publish a note on the cluster's loss. Does nothing if zkdash hasn't seen one."""
-        if losses := self._request_api(f"incidents?cluster={cluster}&rule=lost").get("incidents"):
-            with contextlib.suppress(OSError):
-                self._submit_form(f"alerts/incidents/{losses[0]['id']}/note", {"by": "Ada", "text": text})
-
-    def _share_team_view(self) -> str:
-        """Create TEAM_VIEW, and return its link."""
-        links: list[str] = re.findall(r'id="link" value="([^"]+)"', self._submit_form("shares", TEAM_VIEW))
-        return links[0]
-
-    def _are_all_clusters_connected(self) -> bool:
-        """Return whether zkdash is connected to every cluster."""
-        clusters = self._request_api("clusters").get("clusters", [])
-        return bool(clusters) and all(cluster["state"] == "CONNECTED" for cluster in clusters)
-
-    def _find_connected_orders_server(self) -> ZooKeeperServer:
-        """Return the server of "orders" to which zkdash is connected, or the first one if that's unknown."""
-        address = self._request_api("clusters/orders").get("server")
-        for server in self.orders_ensemble.servers:
-            if server.address == address:
-                return server
-        return self.orders_ensemble.servers[0]
-
 
 def _choose_port(preferred: int) -> int:
     """Return `preferred`, or a free port if it's 0 or taken. Messages have links, so zkdash must know its address."""
@@ -439,31 +339,9 @@ def _choose_port(preferred: int) -> int:
         return free_port()
     if is_port_free(preferred):
         return preferred
-    _print_line(f"port {preferred} is in use; using another one")
+    print_line(f"port {preferred} is in use; using another one")
     return free_port()
-
-
-def _restore_servers(servers: list[ZooKeeperServer]) -> None:
-    for server in servers:
-        if server.running:
-            server.thaw()
-        else:
-            server.launch()
-
-    for server in servers:  # only now, because a server needs the others for a quorum
-        server.wait_ready()
 
 
 def _interrupt(_signal_number: int, _frame: FrameType | None) -> NoReturn:
     raise KeyboardInterrupt
-
-
-def _print_event(line: str) -> None:
-    """Print an event with the local time."""
-    _print_line(f"{time.strftime('%H:%M:%S')}  {line}")
-
-
-def _print_line(line: str) -> None:
-    with contextlib.suppress(OSError):  # the output may be closed
-        sys.stdout.write(f"{line}\n")
-        sys.stdout.flush()

@@ -4,17 +4,19 @@ from __future__ import annotations
 
 import math
 import random
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from typing import Any
 
+from zkdash.alerts.silences import Matchers, SilenceDraft, create_silence
 from zkdash.common.clock import now_ms
 from zkdash.common.spans import HOUR_MS, MINUTE_MS
 from zkdash.demo.measuring import Measurement
+from zkdash.demo.sample_outages import SampleOutage, invent_outages, invent_server_changes, invent_transitions
 from zkdash.store import Store, events, server_history
 from zkdash.store.queries import insert_one, update_row
 from zkdash.store.schema import FLOAT_METRICS, INTEGER_METRICS, Connection, runs
 
-_SESSION_TIMEOUT_MS = 6_000
+_MAINTENANCE_MARGIN_MS = 10 * MINUTE_MS
 _SAMPLED_PERIOD_MS = 6 * HOUR_MS
 _COUNTER_PREFIXES = ("sum_", "cnt_", "packets_", "response_")
 
@@ -25,25 +27,26 @@ async def record_history(
     servers: Mapping[str, Mapping[str, Measurement]],
     length_ms: int,
     age_ms: int = 0,
+    *,
+    planned: Collection[str] = (),
 ) -> None:
     """Store the history of a zkdash that watched for `length_ms` and ended `age_ms` ago.
 
-    `outages` has their number for each cluster, and `servers` the present numbers of its servers by address.
+    `outages` has their number for each cluster, and `servers` the present numbers of its servers by address. Only
+    outages of clusters with `servers` have a cause. Those of the `planned` clusters happen during maintenance.
     """
     end = now_ms() - age_ms
     begin = end - length_ms
+    outages_by_cluster = {cluster: invent_outages(cluster, count, begin, end) for cluster, count in outages.items()}
 
     transitions: list[dict[str, Any]] = []
-    for cluster, outage_count in outages.items():
-        transitions += _invent_transitions(cluster, outage_count, begin, end)
+    states: list[dict[str, Any]] = []
+    for cluster, invented in outages_by_cluster.items():
+        transitions += invent_transitions(cluster, invented, begin)
+        roles = {address: measurement.role for address, measurement in servers.get(cluster, {}).items()}
+        states += invent_server_changes(cluster, invented, roles, begin)
     transitions.sort(key=lambda row: int(row["at"]))
-
-    common_columns = {"at": begin, "was": None, "restarted": False, "epoch": None, "version": "", "why": ""}
-    states = [
-        common_columns | {"cluster": cluster, "server": address, "now": measurement.role}
-        for cluster, by_address in servers.items()
-        for address, measurement in by_address.items()
-    ]
+    states.sort(key=lambda row: int(row["at"]))
 
     store = Store(url)
     await store.open()
@@ -56,10 +59,26 @@ async def record_history(
             await update_row(connection, runs, run_id, stopped_at=end)
             if states:
                 await server_history.add_state_changes(connection, states)
-            for cluster, by_address in servers.items():
-                await _add_samples(connection, cluster, by_address, max(begin, end - _SAMPLED_PERIOD_MS), end)
+            for cluster in planned:
+                for outage in outages_by_cluster[cluster]:
+                    await _add_maintenance(connection, cluster, outage)
+            if not age_ms:  # the samples end in the present numbers
+                for cluster, by_address in servers.items():
+                    await _add_samples(connection, cluster, by_address, max(begin, end - _SAMPLED_PERIOD_MS), end)
     finally:
         await store.close()
+
+
+async def _add_maintenance(connection: Connection, cluster: str, outage: SampleOutage) -> None:
+    draft = SilenceDraft(
+        Matchers(clusters=(cluster,)),
+        reason="Sample history: security updates",
+        author="Demo",
+        ends_at=outage.end + _MAINTENANCE_MARGIN_MS,
+        is_maintenance=True,
+        public_message="We're installing security updates.",
+    )
+    await create_silence(connection, draft, now=outage.start - _MAINTENANCE_MARGIN_MS)
 
 
 async def _add_samples(
@@ -97,29 +116,3 @@ def _invent_samples(address: str, measurement: Measurement, begin: int, end: int
             counters[name] -= measurement.growth[name] * load * slowdown * step_ms / 1000
         metrics["avg_latency"] = measurement.metrics.get("avg_latency", 0) * (0.6 + 0.4 * load)
         at -= step_ms
-
-
-def _invent_transitions(cluster: str, outage_count: int, begin: int, end: int) -> Iterator[dict[str, Any]]:
-    """Yield the events of one cluster. Each outage has its own share of the time, so that none overlap."""
-    generator = random.Random(cluster)
-    steps = [(begin, "LOST", "starting"), (begin + 300, "CONNECTED", "connected")]
-    for number in range(outage_count):
-        start = begin + int((number + generator.uniform(0.1, 0.7)) * (end - begin) / outage_count)
-        steps.append((start, "SUSPENDED", "connection-lost"))
-        if number == 0 or generator.random() < 0.5:
-            steps.append((start + _SESSION_TIMEOUT_MS, "LOST", "session-timeout"))
-            steps.append((start + generator.randrange(90_000, 420_000), "CONNECTED", "connected"))
-        else:
-            steps.append((start + generator.randrange(800, 4_000), "CONNECTED", "reconnected"))
-
-    common_columns = {"kind": "state", "cluster": cluster, "session_id": None, "server": None, "about": None}
-    common_columns |= {"reason": "", "rule": "", "subject": ""}
-
-    previous_state = None
-    previous_at = begin
-    for at, state, cause in steps:
-        lasted_ms = None if previous_state is None else at - previous_at
-        transition = {"at": at, "cause": cause, "from_state": previous_state, "to_state": state, "lasted_ms": lasted_ms}
-        yield common_columns | transition
-        previous_state = state
-        previous_at = at

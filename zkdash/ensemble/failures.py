@@ -9,8 +9,9 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from zkdash.common.words import listed
+from zkdash.ensemble.names import name_servers
 from zkdash.ensemble.server_states import QuorumFinding
-from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict, shorten_server_names
+from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict
 
 MAX_NAMED_SERVERS = 3
 STATUS_COMMAND = """ssh -- {host} "systemctl status '*keeper*'\""""
@@ -97,7 +98,7 @@ class SentenceParts(NamedTuple):
 def explain_lost_quorum(status: EnsembleStatus) -> SentenceParts:
     """Return why an ensemble has no quorum."""
     verdict = status.verdict
-    clauses = list(describe_failed_servers(verdict, shorten_server_names(status.servers)))
+    clauses = list(describe_failed_servers(verdict, name_servers(status)))
     if verdict.servers != 1:
         return SentenceParts(start=f"{describe_answering_count(verdict)}. ", problem="; ".join(clauses) or "No leader")
 
@@ -138,7 +139,7 @@ def choose_first_step(status: EnsembleStatus, advice: str, fallback_address: tup
     `fallback_address` is a configured server, for the command if no member is known to have failed.
     """
     verdict = status.verdict
-    short_names = shorten_server_names(status.servers)
+    short_names = name_servers(status)
     # Only one kind of failure is advised on: the first of these that occurs.
     failed_servers = verdict.down or verdict.silent or verdict.closing or verdict.looking
     if not failed_servers:

@@ -13,6 +13,7 @@ from zkdash.ensemble.failures import (
     is_cut_off_from_quorum,
     summarize_votes,
 )
+from zkdash.ensemble.names import add_server_ids, name_servers, name_servers_on_shared_hosts
 from zkdash.ensemble.server_states import QuorumFinding
 from zkdash.ensemble.verdict import (
     EnsembleStatus,
@@ -46,7 +47,7 @@ def format_verdict_sentence(ensemble: EnsembleStatus) -> str:
     text = ensemble.verdict.sentence
     first_word, _, _ = text.partition(" ")
     starts_with_server = first_word in shorten_server_names(ensemble.servers).values()
-    return text if starts_with_server else capitalise(text)
+    return add_server_ids(text if starts_with_server else capitalise(text), name_servers_on_shared_hosts(ensemble))
 
 
 def explain_servers(ensemble: EnsembleStatus) -> Reason:
@@ -57,7 +58,7 @@ def explain_servers(ensemble: EnsembleStatus) -> Reason:
 
     headline = f"{verdict.serving} of {verdict.servers} serving"
     headline_with_tolerance = ", ".join(filter(None, [headline, describe_fault_tolerance(verdict)]))
-    failed_servers = "; ".join(describe_failed_servers(verdict, shorten_server_names(ensemble.servers)))
+    failed_servers = "; ".join(describe_failed_servers(verdict, name_servers(ensemble)))
     match verdict.health:
         case Health.NO_WRITES:
             details = f": {headline} reads only."

@@ -62,24 +62,14 @@ def hold_crawls(file: Path) -> None:
 
 
 def hold_outages(file: Path) -> None:
-    """Let each outage of the demo begin when the file exists, and end as soon as it's removed."""
-    from zkdash.demo import run
+    """Let the demo's own troubles begin when the file exists, and end as soon as it's removed."""
+    from zkdash.demo.director import Director
 
-    outage, wait = run.Demo._cause_outage, run.Demo._wait
+    def is_change_due(self: Director) -> bool:
+        has_trouble = bool(self._state.trouble_key)
+        return not (has_trouble and self._state.is_by_visitor) and file.exists() != has_trouble
 
-    def held_outage(self: run.Demo, *arguments: object, **options: object) -> None:
-        while not file.exists():
-            wait(self, SAMPLE_S)
-        outage(self, *arguments, **options)
-
-    def short_wait(self: run.Demo, seconds: float) -> None:
-        ends = time.monotonic() + seconds
-        wait(self, SAMPLE_S)
-        while file.exists() and time.monotonic() < ends:
-            wait(self, SAMPLE_S)
-
-    patch.object(run, "PAUSE_BEFORE_FIRST_OUTAGE_S", 0.0).start()
-    run.Demo._cause_outage, run.Demo._wait = held_outage, short_wait
+    patch.object(Director, "_is_change_due", is_change_due).start()
 
 
 def avoid_ports_of_workers() -> None:

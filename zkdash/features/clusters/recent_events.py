@@ -9,6 +9,7 @@ from markupsafe import Markup
 
 from zkdash.alerts.current import ClusterAlerts
 from zkdash.common.clock import now_ms
+from zkdash.ensemble.names import name_servers_on_shared_hosts
 from zkdash.ensemble.server_states import ServerStateChange
 from zkdash.status.outages import Outage
 from zkdash.web.components.alert_history import Entry, EntryKind, list_acknowledgements, sort_by_time
@@ -41,7 +42,8 @@ async def render_recent_events(
         *describe_outages(outages),
     ]
     newest = sort_by_time(entries)[::-1][:MAX_LINES]
-    return fragment("clusters/_recent_events.html", entries=newest, is_store_unavailable=False)
+    ids = name_servers_on_shared_hosts(visible.unfiltered.ensemble.latest(cluster))
+    return fragment("clusters/_recent_events.html", entries=newest, ids=ids, is_store_unavailable=False)
 
 
 def describe_outages(outages: Iterable[Outage]) -> Iterator[Entry]:

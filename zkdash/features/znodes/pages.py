@@ -17,7 +17,7 @@ from kazoo.protocol.states import ZnodeStat
 
 from zkdash.common.clock import now_ms
 from zkdash.common.invisible import escape_invisible
-from zkdash.common.moments import is_moment
+from zkdash.common.moments import MomentName, is_moment
 from zkdash.features.znodes.view import (
     MAX_FILTER_CHARS,
     MISSING_AS_PAGE,
@@ -38,7 +38,7 @@ from zkdash.web.core.permissions import get_policy, is_for_share_link
 from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import is_partial, render
 from zkdash.web.core.team_view import current_team_view
-from zkdash.web.core.visibility import require_cluster, require_znode
+from zkdash.web.core.visibility import require_cluster, require_znode, visible_to
 from zkdash.web.core.words import OPERATIONS
 from zkdash.znodes import data_view
 from zkdash.znodes.children import ChildrenLister, TreeLevel, add_summaries
@@ -329,10 +329,29 @@ async def render_missing_znode(request: web.Request, cluster: ClusterReader, pat
         status=404,
         cluster=cluster,
         failure=Failure(404, "Znode not found", detail),
-        ways_back=_list_links_from_missing_znode(cluster, path, nearest_ancestor),
+        ways_back=[
+            *_list_links_to_files(request, cluster, path),
+            *_list_links_from_missing_znode(cluster, path, nearest_ancestor),
+        ],
         node_live_url=NOT_LIVE if shows_past_moment or is_outside_view else live_url,
         live_page=NOT_LIVE,
     )
+
+
+def _list_links_to_files(request: web.Request, cluster: ClusterReader, path: str) -> list[tuple[str, str]]:
+    """Return links to a znode's history in the cluster's snapshots and logs, which may show who has deleted it."""
+    if is_moment(cluster.name) or current_team_view() is not None:
+        return []
+
+    links = []
+    for folder in request.app[ZKDASH].config.folders:
+        is_of_cluster = folder.cluster in (cluster.name, *cluster.config.former_names)
+        if is_of_cluster and visible_to(request).clusters.sees(
+            str(MomentName(cluster=cluster.name, folder=folder.name, key=0))
+        ):
+            url = urls.with_query(urls.url_for("/files"), {"folder": folder.name, "path": path, "only": 1})
+            links.append((f"History in {folder.name}", url))
+    return links
 
 
 def _list_links_from_missing_znode(cluster: ClusterReader, path: str, nearest_ancestor: str) -> list[tuple[str, str]]:

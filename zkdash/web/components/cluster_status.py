@@ -12,7 +12,8 @@ from zkdash.alerts.causes import get_cause_name
 from zkdash.alerts.incidents import Incident
 from zkdash.apps.application import ApplicationStatus, keep_with_problems
 from zkdash.common.events import Cause, Diagnosis
-from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict, shorten_server_names
+from zkdash.ensemble.names import name_servers
+from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict
 from zkdash.rules.rule import CauseGroup
 from zkdash.status.model import ClusterCondition
 from zkdash.status.wording import APPLICATION_PROBLEM, name_problem
@@ -100,7 +101,7 @@ def list_server_marks(ensemble: EnsembleStatus | None) -> list[ServerMark]:
     if ensemble is None or ensemble.verdict.health is Health.NOT_PROBED:
         return []
 
-    names = shorten_server_names(ensemble.servers)
+    names = name_servers(ensemble)
     members = [server.name for server in ensemble.servers if server.name not in ensemble.verdict.foreign]
     return [_choose_server_mark(server, names[server], ensemble.verdict) for server in members]
 

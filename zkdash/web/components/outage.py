@@ -10,8 +10,9 @@ from dataclasses import dataclass, replace
 from zkdash.common.clock import format_duration
 from zkdash.common.words import count
 from zkdash.ensemble.failures import count_answering_servers
+from zkdash.ensemble.names import name_servers
 from zkdash.ensemble.server_states import ServerState, ServerStateChange
-from zkdash.ensemble.verdict import EnsembleStatus, Health, shorten_server_names
+from zkdash.ensemble.verdict import EnsembleStatus, Health
 from zkdash.history import HistoryService
 from zkdash.history.rollups import Series
 from zkdash.rules.rule import Impact
@@ -166,7 +167,7 @@ def assess_progress(ensemble: EnsembleStatus, changes: Iterable[ServerStateChang
 
     newest = max(transitions, key=lambda change: change.at)
     has_returned = newest.was in AWAY_STATES and newest.now not in AWAY_STATES
-    short_name = shorten_server_names(ensemble.servers).get(newest.server, newest.server)
+    short_name = name_servers(ensemble).get(newest.server, newest.server)
     return replace(progress_at_start, changed_at=newest.at, returned_server=short_name if has_returned else "")
 
 

@@ -96,6 +96,8 @@ RAIL_VIEWS: web.RequestKey[tuple[SavedView, ...]] = web.RequestKey("rail views")
 """The saved views that a page lists in its rail."""
 MOMENT_NOTES = web.RequestKey("moment notes", str)
 """If a page shows past moments: the markup above its content that says which."""
+DEMO_PANEL = web.RequestKey("demo panel", str)
+"""Only in `zkdash demo`: the markup of its panel."""
 
 
 @dataclass(frozen=True, slots=True)

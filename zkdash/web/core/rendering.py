@@ -27,7 +27,19 @@ from zkdash.common.invisible import escape_invisible
 from zkdash.common.log import RepeatedWarning, get_logger
 from zkdash.common.moments import is_moment
 from zkdash.common.words import count, format_exact_size, format_size
-from zkdash.web.core import LIVE, MOMENT_NOTES, RAIL_VIEWS, SHARE_MODES, ZKDASH, formatting, menus, urls, words
+from zkdash.ensemble.names import add_server_ids, name_servers_on_shared_hosts
+from zkdash.web.core import (
+    DEMO_PANEL,
+    LIVE,
+    MOMENT_NOTES,
+    RAIL_VIEWS,
+    SHARE_MODES,
+    ZKDASH,
+    formatting,
+    menus,
+    urls,
+    words,
+)
 from zkdash.web.core.actions import can_operate, operates_only_some_clusters
 from zkdash.web.core.assets import find_assets_root, get_assets
 from zkdash.web.core.elements import is_live_update, live_part
@@ -142,6 +154,7 @@ def _add_filters(env: jinja2.Environment) -> None:
         utc=formatting.format_utc,
         iso=format_iso_time,
         visible=escape_invisible,
+        with_ids=add_server_ids,
         last_name=paths.last_name,
         plain_duration=format_duration,
         duration=lambda ms: formatting.mark_numbers(format_duration(ms)),
@@ -299,6 +312,7 @@ def _build_common_context(request: web.Request) -> dict[str, Any]:
         "acts_in_part": operates_only_some_clusters(person),
         "acts_on": partial(can_operate, person),
         "label": visible_to(request).clusters.label,
+        "server_ids": lambda cluster: name_servers_on_shared_hosts(request.app[ZKDASH].ensemble.latest(cluster)),
         "board": request.app[FRAME_RENDERER],
         "viewer": get_permissions_key(request),
         "policy": get_policy(request),
@@ -306,6 +320,7 @@ def _build_common_context(request: web.Request) -> dict[str, Any]:
         "rail_grouping": request.app[FRAME_RENDERER].read_saved_grouping(request),
         "rail_views": request.get(RAIL_VIEWS, ()),
         "moment_notes": request.get(MOMENT_NOTES, ""),
+        "demo_panel": request.get(DEMO_PANEL, ""),
         "missing_groups": request.app[ZKDASH].access.missing_groups if person and person.is_admin else None,
         "may_configure": person is not None and request.app[ZKDASH].access.may_add_clusters(person),
         "now": now_ms(),

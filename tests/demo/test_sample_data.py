@@ -1,56 +1,18 @@
-"""The demo's outages and sample data, without servers."""
+"""The demo's sample data and history, without servers."""
 
 from __future__ import annotations
 
 import json
-from collections.abc import Callable
 from pathlib import Path
-from typing import Any, cast
 
 import pytest
 
 from zkdash.common.spans import HOUR_MS
-from zkdash.demo import run, sample_data
+from zkdash.demo import sample_data
 from zkdash.demo.measuring import Measurement
 from zkdash.demo.sample_history import record_history
 from zkdash.history.rollups import to_chart_points
 from zkdash.store import Store, server_history
-
-
-class Server:
-    """Stands in for a ZooKeeper server. Like a real one, it's only ready if it runs and isn't frozen."""
-
-    running, is_frozen = True, False
-
-    def kill(self) -> None:
-        self.running = False
-
-    def launch(self) -> None:
-        assert not self.running
-        self.running = True
-
-    def freeze(self) -> None:
-        self.is_frozen = True
-
-    def thaw(self) -> None:
-        self.is_frozen = False
-
-    @property
-    def serves(self) -> bool:
-        return self.running and not self.is_frozen
-
-    def wait_ready(self) -> None:
-        assert self.serves, "the demo would wait for this server in vain"
-
-
-@pytest.mark.parametrize("harm", [Server.freeze, Server.kill])
-def test_outage_takes_one_server_after_another_and_brings_all_back(
-    harm: Callable[[Any], None], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    servers, serving = [Server(), Server()], []
-    monkeypatch.setattr(run.Demo, "_wait", lambda *_: serving.append(sum(server.serves for server in servers)))
-    run.Demo.__new__(run.Demo)._cause_outage(cast(Any, servers), harm, 1.0, "orders: an outage")
-    assert serving == [1, 0, 2]
 
 
 def test_every_shard_of_solr_has_a_leader_and_replicas_on_live_nodes() -> None:

@@ -1,0 +1,39 @@
+"""What people read for servers that share a host, and so differ only in their ports. Pure.
+
+These names are only for display. Everything that is stored or compared uses `Server.name`.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Mapping
+
+from zkdash.ensemble.verdict import EnsembleStatus, shorten_server_names
+
+
+def name_servers(status: EnsembleStatus) -> Mapping[str, str]:
+    """Return the name that sentences use for each server: "zk1", or "server.1 (127.0.0.1:2181)"."""
+    return {**shorten_server_names(status.servers), **name_servers_on_shared_hosts(status)}
+
+
+def name_servers_on_shared_hosts(status: EnsembleStatus | None) -> Mapping[str, str]:
+    """Return "server.1 (127.0.0.1:2181)" for each member that shares its host with another, if its ID is known."""
+    if status is None:
+        return {}
+
+    server_count_by_host = Counter(server.host for server in status.servers)
+    names = {}
+    for server in status.servers:
+        is_member = not server.balanced and not server.other_ensemble
+        if is_member and server.number is not None and server_count_by_host[server.host] > 1:
+            names[server.name] = f"server.{server.number} ({server.name})"
+    return names
+
+
+def add_server_ids(text: str, names: Mapping[str, str]) -> str:
+    """Return a text with `names` in the place of their addresses. Those that already have an ID stay as they are."""
+    if not names:
+        return text
+    alternatives = "|".join(map(re.escape, sorted([*names.values(), *names], key=len, reverse=True)))
+    return re.sub(rf"(?<![\w./-])(?:{alternatives})(?!\w)", lambda match: names.get(match[0], match[0]), text)

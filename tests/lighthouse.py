@@ -21,7 +21,7 @@ from urllib.parse import urlencode, urlsplit
 from docs.pictures.scene import LOST, scene
 from tests.support.browser.chromium import CHROMIUM
 from tests.support.network.http import OUR_FORM, request
-from tests.support.processes.share_links import share
+from tests.support.processes.share_links import create_team_view, share
 from tests.support.processes.zkdash_process import ZkDashProcess
 from tests.support.website.routes import further_pages
 from tests.support.website.signed import OURS, PASSWORD, ada_is_admin
@@ -73,6 +73,7 @@ PAGES = (
     "/views",
     "/shares",
     "/shares/new?of=/timeline",
+    "/shares/VIEWID/edit",
     "/s/SHARE",
     "/status/house",
     "/go",
@@ -149,6 +150,7 @@ def ids(url: str) -> dict[str, str]:
         "EVENT": str(lost[-1]["id"]),
         "DELIVERY": of("/deliveries")["deliveries"][0]["id"],
         "SILENCE": str(json.loads(made.text)["id"]),
+        "VIEWID": create_team_view(port, LOST),
         "SHARE": share(port, f"/clusters/{LOST}").removeprefix("/s/"),
     }
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 from dataclasses import replace
 
 import pytest
@@ -10,6 +11,7 @@ from tests.support.fakes.broken_store import away
 from tests.support.fakes.clock import Clock
 from tests.support.services.stores import ONE_ENGINE
 from zkdash.access import sharing
+from zkdash.access.link_limits import RecordedGrant
 from zkdash.access.permissions import OPERATOR_OF_ALL, Grant, Permissions, Person, Role
 from zkdash.access.saver import RevocationNotSaved
 from zkdash.access.sharing import NewShareLink, SavedView, SavedViews, ShareLink, ShareLinks, TeamScope
@@ -49,10 +51,13 @@ async def test_link_is_read_as_it_was_made(links, clock):
     scope = TeamScope(clusters=("a",), patterns=("b*",), paths=("/shop",))
     draft = replace(LIVE, password="sesame", title_follows_outage=True, team_scope=scope, is_preview=True)
 
-    link = await make(links, draft)
+    _, token = await links.make(draft, ADA)
+    link = await links.by_token(token)
 
     assert link == ShareLink(
         id=link.id,
+        token_hash=hashlib.sha256(token.encode()).hexdigest(),
+        owner_grants=(RecordedGrant(is_denial=False, clusters=("*",), paths=("/",)),),
         title="Shop",
         address=LIVE.address,
         made_at=clock.at,

@@ -13,7 +13,7 @@ from tests.support.browser.axe import violations
 from tests.support.browser.overflow import spills
 from tests.support.browser.pages import PLAIN_PAGES
 from tests.support.network.http import OUR_FORM, request
-from tests.support.processes.share_links import share
+from tests.support.processes.share_links import create_team_view, share
 from tests.support.processes.zkdash_process import ZkDashProcess
 from tests.support.website.html import Page as Markup
 
@@ -49,6 +49,7 @@ def known(site: ZkDashProcess) -> dict[str, str]:
         "LOCKED": share(site.port, "/timeline", password="sesame"),
     }
     return {
+        "VIEWID": create_team_view(site.port, "prod"),
         "SILENCE": str(made.json()["id"]),
         "DELIVERY": site.api("/deliveries")["deliveries"][0]["id"],
         **{word: path.removeprefix("/s/") for word, path in shares.items()},

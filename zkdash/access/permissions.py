@@ -260,6 +260,7 @@ class Permissions:
 
     If several grants cover a znode, the highest role applies, unless one of them denies access. `ceiling` is the
     maximum role, for example of a token or share link. `masking` identifies the masking rules of a level.
+    A level has no roles, so `may_configure` says whether its people may add clusters and reload the configuration.
     """
 
     grants: frozenset[Grant] = frozenset()
@@ -267,6 +268,7 @@ class Permissions:
     masking: str = ""
     team_view: TeamViewAccess | None = None
     policy: ReaderPolicy = MEMBER
+    may_configure: bool = False
 
     def role(self, cluster: str, path: str = "/") -> Role | None:
         """Return the person's role on this znode, or None if they have no access.

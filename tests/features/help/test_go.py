@@ -223,6 +223,7 @@ async def test_components_are_not_shown_unless_that_is_configured(site: Site) ->
     await site.text("/components", 404)
 
 
+@READS
 @pytest.mark.parametrize(
     ("words", "section"),
     [

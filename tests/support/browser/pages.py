@@ -70,6 +70,7 @@ PLAIN_PAGES = {
     "shares": "/shares",
     "new share": "/shares/new?of=/timeline",
     "new share of nothing": "/shares/new?of=/nowhere",
+    "edit a team view": "/shares/VIEWID/edit",
     "share": "/s/SHARE",
     "share of the overview": "/s/OVERVIEW",
     "share that asks for its password": "/s/LOCKED",

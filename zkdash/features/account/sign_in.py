@@ -44,7 +44,7 @@ INSECURE_CONNECTION_WARNING = "Sign-in requires HTTPS. If this page's URL begins
 TOO_MANY_FAILURES = "Too many failed sign-ins from your network. Try again in a minute."
 NAME_NOT_SAVED = (
     "Your username has changed or was somebody else's, and zkdash can't save that while its database is unavailable. "
-    "Try again later."
+    "Sign in again when the database is back."
 )
 SIGN_OUT_PATIENCE_S = 2.0
 

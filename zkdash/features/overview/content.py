@@ -14,7 +14,6 @@ from zkdash.features.overview.groups import Grouping, offer_groupings
 from zkdash.features.overview.history import RecentHistory
 from zkdash.features.overview.problem_rows import ProblemRows
 from zkdash.features.overview.recent_events import RecentEvents
-from zkdash.features.overview.reloading import may_configure
 from zkdash.features.overview.table import COLUMN_TITLES, COLUMNS_HIDDEN_IN_SHARE_LINKS, DEFAULT_ORDER, SortOrder
 from zkdash.features.overview.table_rows import TableRows
 from zkdash.web.components.maintenance import list_upcoming_maintenance
@@ -125,8 +124,7 @@ class Content:
         )
 
     def _render_nothing(self, viewer: Permissions) -> Markup:
-        may_add = may_configure(self._dashboard, viewer)
-        return fragment("overview/_nothing.html", sees_every_cluster=viewer.sees_every_cluster, may_add=may_add)
+        return fragment("overview/_nothing.html", viewer=viewer)
 
     def _list_sorted_table_rows(self, names: Iterable[str], order: SortOrder, viewer: Permissions) -> list[TableRow]:
         healthy_names = [name for name in names if self._cards[name].section is Section.HEALTHY]

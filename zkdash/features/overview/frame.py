@@ -13,7 +13,6 @@ from markupsafe import Markup
 from zkdash.access.permissions import Permissions
 from zkdash.features.overview.cards import Card, Cards
 from zkdash.features.overview.groups import MAX_CACHE_ENTRIES, Grouping, parse_grouping
-from zkdash.features.overview.reloading import may_configure
 from zkdash.web.components.open_alerts import count_alerts_to_acknowledge
 from zkdash.web.core import Dashboard
 from zkdash.web.core.elements import live_part
@@ -185,11 +184,10 @@ def _collect_own_problems(dashboard: Dashboard, viewer: Permissions) -> dict[str
     failing_routes = dashboard.alerts.failing_since
     hold_reason = dashboard.alerts.hold_reason if replicas.is_active else ""
     offline_reason = dashboard.ensemble.offline
-    may_reload = may_configure(dashboard, viewer)
 
     for_everybody: dict[str, object] = {
-        "edit": dashboard.config_edits.pending if may_reload else None,
-        "may_reload": may_reload,
+        "edit": dashboard.config_edits.pending if viewer.may_configure else None,
+        "may_reload": viewer.may_configure,
         "sees_errors": viewer.sees_everything,
         "alerts_are_in_memory": dashboard.events.live_store.is_in_memory,
         "others_delivered": len(failing_routes) < len(dashboard.config.alerts),

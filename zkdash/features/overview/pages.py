@@ -79,7 +79,6 @@ class PageKey(NamedTuple):
     grouping: Grouping | None
     rail: Hashable
     shows_getting_started: bool
-    may_add_clusters: bool
     encoding: str
 
 
@@ -187,7 +186,6 @@ async def _respond_from_cache(request: web.Request, viewer: Permissions, groupin
         grouping=grouping,
         rail=(read_pinned_and_recent_clusters(request), request.get(RAIL_VIEWS, ())),
         shows_getting_started=_shows_getting_started(request, viewer),
-        may_add_clusters=_may_add_clusters(request),
         encoding=encoding,
     )
 
@@ -269,10 +267,6 @@ def _shows_getting_started(request: web.Request, viewer: Permissions) -> bool:
     return request.app[BOARD].getting_started.is_newly_installed and viewer.sees_every_cluster and not is_hidden
 
 
-def _may_add_clusters(request: web.Request) -> bool:
-    return request.app[ZKDASH].access.may_add_clusters(require_person(request))
-
-
 def _build_template_variables(
     request: web.Request,
     viewer: Permissions,
@@ -322,7 +316,6 @@ def _build_template_variables(
         "limited_clusters": board.getting_started.list_with_disabled_commands(viewer) if shows_getting_started else [],
         "shows_getting_started": shows_getting_started,
         "alert_routes": config.alerts,
-        "may_add_clusters": _may_add_clusters(request),
         "requires_sign_in": config.access.sign_in != "none",
         "state_filter": state_filter,
     }

@@ -4,23 +4,17 @@ from __future__ import annotations
 
 from aiohttp import web
 
-from zkdash.access.permissions import Permissions, Person
-from zkdash.web.core import ZKDASH, Dashboard
+from zkdash.web.core import ZKDASH
 from zkdash.web.core.forms import find_form_page_url, read_form, redirect
 from zkdash.web.core.permissions import require_person
 from zkdash.web.core.urls import url_for
-
-
-def may_configure(dashboard: Dashboard, viewer: Permissions) -> bool:
-    """Return whether somebody may add clusters and reload the configuration."""
-    return dashboard.access.may_add_clusters(Person(viewer, via=dashboard.config.access.sign_in))
 
 
 async def reload_configuration(request: web.Request) -> web.Response:
     """POST /reload"""
     dashboard = request.app[ZKDASH]
     person = require_person(request)
-    if not may_configure(dashboard, person.permissions):
+    if not dashboard.access.may_add_clusters(person):
         raise web.HTTPForbidden(
             text="Only admins of all clusters can reload the configuration. Without sign-in, "
             "this is only allowed if zkdash listens on localhost."

@@ -322,7 +322,6 @@ def _build_common_context(request: web.Request) -> dict[str, Any]:
         "moment_notes": request.get(MOMENT_NOTES, ""),
         "demo_panel": request.get(DEMO_PANEL, ""),
         "missing_groups": request.app[ZKDASH].access.missing_groups if person and person.is_admin else None,
-        "may_configure": person is not None and request.app[ZKDASH].access.may_add_clusters(person),
         "now": now_ms(),
         "has_file": bool(request.app[ZKDASH].config.files),
         "here": page_url,

@@ -78,3 +78,20 @@ def test_failure_is_dated_by_the_first_request_without_a_response(failure, since
     last = response(10, transactions=0, packets=0)
     stale_full_sample = replace(last, at=11_900, full=True)
     assert find_last_change([last, stale_full_sample, failure]).since == since_ms
+
+
+@pytest.mark.parametrize(
+    ("transactions", "packets", "kept_serving"),
+    [
+        pytest.param(900, 0, True, id="writes went on"),
+        pytest.param(0, 44 * 80, True, id="reads went on"),
+        pytest.param(0, 14 * 80, False, id="frozen"),
+        pytest.param(0, 14 * 160, False, id="frozen after twice the load"),
+    ],
+)
+def test_requests_during_quiet_probes_prove_nothing_about_the_gap(transactions, packets, kept_serving):
+    with_metrics = [response(at, transactions=30 * at, packets=80 * at) for at in range(0, 101, 2)]
+    quiet = replace(response(114, transactions=30 * 114, packets=0), metrics={}, is_quiet=True)
+    back = response(144, transactions=30 * 114 + transactions, packets=80 * 100 + packets)
+
+    assert find_last_change([*with_metrics, quiet, timeout(120), back]).kept_serving is kept_serving

@@ -10,9 +10,11 @@ from contextlib import contextmanager
 from typing import Any
 
 import pytest
+from kazoo.client import KazooClient
 
 from tests.support.deadlines import SESSION_TIMEOUT_S, patience_s
 from tests.support.processes.zkdash_process import ZkDashProcess
+from tests.support.servers.light_client import open_session
 from tests.support.servers.zookeeper import Ensemble
 from zkdash.demo import wait_until
 
@@ -76,3 +78,24 @@ def test_lost_clients_are_listed_with_their_znodes_even_after_a_restart(
     )
     dash.restart()
     assert lost_sessions(dash, 2)[0]["ephemerals"] == 1
+
+
+def test_sessions_that_expire_between_two_large_dumps_are_counted(own_server, zkdash):
+    """A dump of 6 MB is followed by a pause of 20 s, in which these sessions begin and end."""
+    owner = KazooClient(own_server.address, timeout=40)
+    owner.start(patience_s())
+    for number in range(600):
+        owner.create(f"/large/{number}{'x' * 10_000}", ephemeral=True, makepath=True)
+    dash = zkdash(config=f"[zookeeper:prod]\nservers = {own_server.address}\n").start()
+    dash.wait_for(lambda: dash.api("/clusters/prod/losses")["checked_since"], 0, "the first dump")
+
+    for _ in range(12):
+        open_session(own_server, session_timeout_ms=2000).close()
+
+    def count_expired():
+        losses = dash.api("/clusters/prod/losses")
+        return sum(loss["number"] for loss in losses["losses"]) + losses["not_closed"]
+
+    dash.wait_for(lambda: count_expired() == 12, 3 * patience_s(), "12 expired sessions")
+    owner.stop()
+    owner.close()

@@ -14,47 +14,60 @@ _BASELINE_MS = 30_000
 _MIN_BASELINE_MS = 4_000
 _MIN_GAP_MS = 10_000
 """In a shorter gap, what happened between a thaw and the next probe could pass for the usual activity."""
+_MAX_UNSEEN_SPEEDUP = 1.5
 _BURST_PER_CONNECTION = 10
 _MIN_BURST = 50
 """With the line above: how much a counter may grow in the moment of a thaw. Other servers' sessions count, too."""
 
 
 class Activity(NamedTuple):
-    """A server's last response, and two earlier ones of the same epoch, from which its usual activity follows."""
+    """A server's last response with metrics, and two earlier ones of the same epoch, from which its usual activity
+    follows. `latest` is its very last response, which may be a quiet one.
+    """
 
     oldest: Sample
     older: Sample
     last: Sample
+    latest: Sample
 
 
-def advance_activity(activity: Activity | None, sample: Sample) -> Activity:
+def advance_activity(activity: Activity | None, sample: Sample) -> Activity | None:
     """Add the cheap sample of a serving server."""
+    if sample.is_quiet:
+        return None if activity is None else activity._replace(latest=sample)
     if activity is None or not _is_comparable(activity.last, sample):
-        return Activity(sample, sample, sample)
+        return Activity(sample, sample, sample, sample)
     if sample.at - activity.older.at > _BASELINE_MS:
-        return Activity(activity.older, sample, sample)
-    return Activity(activity.oldest, activity.older, sample)
+        return Activity(activity.older, sample, sample, sample)
+    return Activity(activity.oldest, activity.older, sample, sample)
 
 
 def has_kept_serving(activity: Activity, sample: Sample) -> bool:
     """Return whether transactions or requests went on, at half their usual rate or more, since the last response."""
-    oldest, _, last = activity
-    baseline_ms, gap_ms = last.at - oldest.at, sample.at - last.at
-    if baseline_ms < _MIN_BASELINE_MS or gap_ms < _MIN_GAP_MS or not _is_comparable(last, sample):
+    oldest, _, last, latest = activity
+    gap_ms = sample.at - latest.at
+    if last.at - oldest.at < _MIN_BASELINE_MS or gap_ms < _MIN_GAP_MS or not _is_comparable(last, sample):
         return False
 
     burst = _MIN_BURST + _BURST_PER_CONNECTION * last.metrics.get("num_alive_connections", 0)
-    for first, before, after in zip(*map(_read_counters, (oldest, last, sample)), strict=True):
+    for read_counter, last_reading in ((_read_zxid, latest), (_read_packets, last)):
+        first, before, after = map(read_counter, (oldest, last_reading, sample))
         if first is None or before is None or after is None:
             continue
-        usual_growth = (before - first) * gap_ms / baseline_ms
-        if after - before > usual_growth / 2 + burst:
+        usual_rate = (before - first) / (last_reading.at - oldest.at)
+        # Up to the last response, the counter may have grown unseen, also faster than usual.
+        unseen_growth = _MAX_UNSEEN_SPEEDUP * usual_rate * (latest.at - last_reading.at)
+        if after - before > unseen_growth + usual_rate * gap_ms / 2 + burst:
             return True
     return False
 
 
-def _read_counters(sample: Sample) -> tuple[float | None, float | None]:
-    return sample.zxid, sample.metrics.get("packets_received")
+def _read_zxid(sample: Sample) -> float | None:
+    return sample.zxid
+
+
+def _read_packets(sample: Sample) -> float | None:
+    return sample.metrics.get("packets_received")
 
 
 def _is_comparable(before: Sample, after: Sample) -> bool:

@@ -16,7 +16,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from zkdash.ensemble.facts import ServerConfig
-from zkdash.ensemble.samples import Sample, Server, ServerRole
+from zkdash.ensemble.samples import Sample, Server, ServerRole, may_have_restarted
 from zkdash.zookeeper.addresses import Address
 from zkdash.zookeeper.admin import Command, CommandError, CommandTarget, FailureReason, Transport
 from zkdash.zookeeper.admin.commands import ProbeClient
@@ -251,9 +251,7 @@ def may_be_from_different_servers(before: Sample | None, after: Sample) -> bool:
     are_both_from_client_port = before.way is Transport.WORD and after.way is Transport.WORD
     if not are_both_from_client_port:
         return False
-    # One server's count of packets only rises, unless it restarts.
-    has_fewer_packets = after.metrics.get("packets_received", 0.0) < before.metrics.get("packets_received", 0.0)
-    return before.role is not after.role or has_fewer_packets
+    return before.role is not after.role or may_have_restarted(before, after)
 
 
 def to_endpoint(target: CommandTarget | Address) -> Endpoint:

@@ -13,11 +13,14 @@ import random
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from kazoo.exceptions import KazooException
 
 from zkdash.common.clock import now_ms
 from zkdash.ensemble.facts import ServerConfig, add_conf_answer, parse_server_config, to_config_metrics
 from zkdash.ensemble.networks import guess_network
+from zkdash.ensemble.quiet_probe import QUIET_TIMEOUT_S, QuietSamples, read_zabstate_zxid
 from zkdash.ensemble.samples import Sample, Server, ServerRole
 from zkdash.ensemble.server_states import ServerState, to_server_state
 from zkdash.zookeeper.addresses import Address
@@ -46,12 +49,15 @@ from zkdash.zookeeper.admin.stats import (
 )
 from zkdash.zookeeper.handshake import explain_wrong_server
 
+if TYPE_CHECKING:
+    from zkdash.zookeeper.container import ClusterContainer
+
 _LONG_AGO = -math.inf
 """A monotonic time after which anything is due again."""
 CONFIG_READ_INTERVAL_S = 300.0
 """How often rarely changing information is read."""
 CLIENT_PORT_INTERVAL_S = 15.0
-"""How often to probe the client port if AdminServer answers: the server logs a line for each four-letter word."""
+"""How often to probe the client port if AdminServer answers, whose connection is kept."""
 KNOWN_ADMIN_TIMEOUT_S = 0.3
 """The timeout for an AdminServer that has answered before. Then the client port is probed in the same round."""
 ADMIN_TIMEOUT_S = 0.9
@@ -120,6 +126,7 @@ class Probe:
         self._last_srvr_at = _LONG_AGO
         self._last_zxid: int | None = None
         self._last_packet_count = 0.0
+        self._quiet_samples = QuietSamples()
 
     @property
     def refusals(self) -> tuple[CommandFailure, ...]:
@@ -138,15 +145,47 @@ class Probe:
     # It usually sends `srvr` over a bare socket, without a task, and parses the bytes when it's finished. If the server
     # refuses that word, or its AdminServer is preferred, a task tries one request after another and returns a sample.
 
-    def start_cheap_probe(self) -> asyncio.Future[bytes] | asyncio.Future[Sample] | None:
+    def start_cheap_probe(
+        self, *, is_calm: bool = False, session: ClusterContainer | None = None
+    ) -> asyncio.Future[Any] | None:
         """Start with the first usable command. Pass the result to `finish_cheap_probe`, even after a timeout.
 
-        Returns None if the server has no address.
+        `session` is a cluster that is connected to this server. Returns None if the server has no address.
         """
         self._cheap_probe_started_at = time.monotonic()
         if self.lookup_error:
             return None  # it has no address
 
+        can_ask_quietly = session is not None or self._does_admin_answer
+        if is_calm and can_ask_quietly and self._quiet_samples.is_enough():
+            return asyncio.ensure_future(self._probe_quietly(session))
+        return self._start_measuring()
+
+    async def _probe_quietly(self, session: ClusterContainer | None) -> Sample | bytes:
+        """Return a sample if the server serves as before, and otherwise the result of a probe with metrics."""
+        with contextlib.suppress(TimeoutError, CommandError, KazooException, OSError):
+            async with asyncio.timeout(QUIET_TIMEOUT_S):
+                zxid = await self._fetch_zxid_quietly(session)
+            took_ms = (time.monotonic() - self._cheap_probe_started_at) * 1000
+            if zxid is not None and (sample := self._quiet_samples.make_sample(zxid, took_ms)):
+                self._last_zxid = zxid
+                self._quiet_samples.note_cheap_sample(sample)
+                return sample
+
+        self._last_srvr_at = _LONG_AGO  # the client port says best what is wrong
+        return await self._start_measuring()
+
+    async def _fetch_zxid_quietly(self, session: ClusterContainer | None) -> int | None:
+        if session is None:
+            answer = await self._client.ask_admin_server(self.target, Command.ZABSTATE)
+            return read_zabstate_zxid(answer, self._quiet_samples.role)
+
+        # A server closes its sessions' connections when it stops serving or changes its role.
+        address = session.connection.address
+        await session.ZooKeeper.Client.exists_async("/")
+        return int(session.ZooKeeper.Client.last_zxid) if session.connection.address == address else None
+
+    def _start_measuring(self) -> asyncio.Future[bytes] | asyncio.Future[Sample]:
         requests = self._list_usable_cheap_requests()
         is_address_uncertain = len(self.targets) > 1 and not self._was_serving_last_time
         if requests[0] != WORD_SRVR:
@@ -248,7 +287,7 @@ class Probe:
         return self._record_failure(ProbeTimeout(FailureReason.SILENT, TIMEOUT_REASON))
 
     def _list_usable_cheap_requests(self) -> list[StatsRequest]:
-        # AdminServer comes first if it answers, because the server logs a line for each four-letter word.
+        # AdminServer comes first if it answers, because each four-letter word takes a new connection.
         was_client_port_probed_lately = self._cheap_probe_started_at - self._last_srvr_at < CLIENT_PORT_INTERVAL_S
         if self._does_admin_answer and was_client_port_probed_lately:
             requests = [ADMIN_STATS, WORD_SRVR, WORD_MNTR]
@@ -297,9 +336,12 @@ class Probe:
 
     async def run_full_probe(self, cheap_sample: Sample, timeout_s: float) -> Sample:
         """Run a full probe, and return its results combined with `cheap_sample`. Raises nothing."""
+        if cheap_sample.is_quiet:
+            cheap_sample = replace(cheap_sample, is_quiet=False, uptime_ms=None)  # that uptime isn't the server's word
         sample = cheap_sample
         if cheap_sample.ok and not self.lookup_error:
             sample = await self._add_all_metrics(cheap_sample, timeout_s)
+            self._quiet_samples.note_uptime(None if sample is cheap_sample else sample.uptime_ms)
 
         is_zookeeper = sample.ok or self._has_ever_served or sample.role is ServerRole.LOOKING
         is_something_listening = self.has_ever_accepted_connection or self._did_last_probe_hang_up
@@ -520,7 +562,7 @@ class Probe:
             self._last_srvr_at = time.monotonic()
 
         transport, _ = request
-        return Sample(
+        sample = Sample(
             cluster=self._cluster,
             server=self.server.name,
             at=now_ms(),
@@ -533,8 +575,11 @@ class Probe:
             metrics=_exclude_probe_connection(stats, transport),
             took_ms=((answered_at or time.monotonic()) - self._cheap_probe_started_at) * 1000,
         )
+        self._quiet_samples.note_cheap_sample(sample)
+        return sample
 
     def _record_failure(self, failure: CommandError) -> Sample:
+        self._quiet_samples = QuietSamples()
         self._was_serving_last_time = False
         self._does_admin_answer = False
         self._did_last_probe_hang_up = failure.kind is FailureReason.HUNG_UP

@@ -28,6 +28,7 @@ from zkdash.ensemble.identity import Endpoint, ForeignServers, to_endpoint
 from zkdash.ensemble.offline import Reachability
 from zkdash.ensemble.outsiders import Outsiders
 from zkdash.ensemble.probe import Probe, discard_request, is_silent, mark_never_reached
+from zkdash.ensemble.quiet_probe import CALM_AFTER_S
 from zkdash.ensemble.samples import (
     Sample,
     Server,
@@ -115,6 +116,8 @@ class EnsembleProber:
         """The status after the last round if it was healthy. Until something else changes it, a round in which all
         servers serve as before can't change the verdict.
         """
+        self._troubled_at = time.monotonic()
+        """When the ensemble last wasn't known to be healthy."""
         self._any_server_answered_at: int | None = None
         self._client = client
         self._on_sampled = on_sampled
@@ -436,8 +439,10 @@ class EnsembleProber:
             discard_request(overdue_by_probe[removed_probe])
 
         # A server that hasn't answered the last round's request gets no new one.
+        is_calm = self._note_whether_calm(has_slow_server=bool(overdue_by_probe))
         requests = {
-            probe: overdue_by_probe[probe] if probe in overdue_by_probe else probe.start_cheap_probe()
+            probe: overdue_by_probe.get(probe)
+            or probe.start_cheap_probe(is_calm=is_calm, session=self._find_session_with(probe))
             for probe in probes
         }
         await _wait_for_requests(
@@ -459,6 +464,22 @@ class EnsembleProber:
             *(probe.probe_with_fallbacks(self._round_timeout_s) for probe in probes_needing_fallback)
         )
         return samples + fallback_samples
+
+    def _note_whether_calm(self, *, has_slow_server: bool) -> bool:
+        """Return whether nothing has gone wrong for a while, so that servers may be probed quietly."""
+        cluster = self._connected_cluster
+        is_session_fine = cluster.is_connected() and cluster.writes.sync.answered is not False
+        has_load_balancer = any(server.balanced for server in self.status.servers)
+        is_healthy = self.status.verdict.health is Health.HEALTHY and not has_slow_server
+        if not is_healthy or not is_session_fine or has_load_balancer:
+            self._troubled_at = time.monotonic()
+        return time.monotonic() - self._troubled_at >= CALM_AFTER_S
+
+    def _find_session_with(self, probe: Probe) -> ClusterContainer | None:
+        cluster = self._connected_cluster
+        address = cluster.connection.address
+        is_same_endpoint = address is not None and to_endpoint(address) == to_endpoint(probe.target)
+        return cluster if is_same_endpoint else None
 
     async def _sample_load_balancer(self, probe: Probe, sample: Sample) -> Sample:
         """Return the sample for a load balancer, where each request may reach a different server.

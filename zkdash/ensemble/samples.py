@@ -84,7 +84,7 @@ class Sample:
     A serving load balancer also has a `refusal` if some recent requests got no answer. `way` is how most of the data
     was received. `full` marks samples of a full round, which contain all metrics, under AdminServer's names without a
     prefix, and the load of top-level znodes in `paths`. `version` looks like "3.8.4", "" if unknown. `zxid` is that of
-    the last transaction, unsigned, None if unknown.
+    the last transaction, unsigned, None if unknown. A sample that `is_quiet` has no metrics (quiet_probe.py).
     """
 
     cluster: str
@@ -101,6 +101,7 @@ class Sample:
     took_ms: float = 0.0
     full: bool = False
     paths: Mapping[str, PathLoad] = field(default_factory=dict, repr=False, compare=False)
+    is_quiet: bool = False
 
     @property
     def never_reached(self) -> bool:

@@ -117,7 +117,7 @@ def to_server_status(sample: Sample) -> ServerStatus:
     probed_at = None if sample.full else sample.at
     if not sample.ok:
         return ServerStatus(to_server_state(sample), probed_at=probed_at)
-    restart_baseline = sample if can_show_restarts(sample) else None
+    restart_baseline = sample if can_show_restarts(sample) and not sample.is_quiet else None
     return ServerStatus(to_server_state(sample), restart_baseline, sample.epoch, sample.version, probed_at)
 
 

@@ -147,6 +147,14 @@ class EnsembleStatus:
     writes: WriteStatus = NOT_CHECKED
     server_configs: Mapping[str, ServerConfig] = field(default_factory=dict, repr=False)
 
+    @property
+    def measured_samples(self) -> dict[str, Sample]:
+        """The latest sample of each server, or the latest full one in place of a quiet one, which has no metrics."""
+        return {
+            name: self.full_samples.get(name, sample) if sample.is_quiet else sample
+            for name, sample in self.samples.items()
+        }
+
 
 def account_for_stuck_writes(verdict: Verdict, writes: WriteStatus) -> Verdict:
     """Return the verdict, changed to NO_WRITES if writes are stuck, however healthy the servers look."""

@@ -774,3 +774,28 @@ async def test_sessions_with_the_most_ephemeral_znodes_are_kept_if_not_all_can_b
 
         (loss,) = await ensemble.losses()
     assert [session["ephemerals"] for session in json.loads(loss["sessions"])] == [3, 2]
+
+
+@ONE_ENGINE
+async def test_rare_dumps_without_a_counter_are_not_a_check(store, monkeypatch):
+    dumps = [dump(0, 6), dump(50, 56), dump(52, 58)]
+
+    async def ask(target, command):
+        return cons(4, target.name) if command is Command.CONS else dumps.pop(0)
+
+    monkeypatch.setattr("zkdash.features.sessions.poller.ask", ask)
+    async with following(store) as ensemble:
+        followed = ensemble.service._ensemble_by_cluster["prod"]
+        followed.container.members = Members((CommandTarget("zk1:2181", "127.0.0.1", 2181, "127.0.0.1"),))
+        samples = {"zk1:2181": Sample("prod", "zk1:2181", T0, ok=True, role=ServerRole.LEADER)}
+        ensemble.bus.ensemble.latest = lambda _: SimpleNamespace(samples=samples, full_samples={}, server_configs={})
+
+        reasons = []
+        while dumps:
+            await ensemble.service._poller._poll_servers(followed, ())
+            followed.coverage.update_visibility(T0, recent_loss_count=0, has_expiry_counter=False)
+            visibility = followed.coverage.visibility
+            reasons.append("" if visibility.checked_since else visibility.losses_check.reason)
+
+    gap = "the last two session lists were 50 s apart, and no counter shows what expired in between"
+    assert reasons == ["", gap, ""]

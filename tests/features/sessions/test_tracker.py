@@ -450,3 +450,38 @@ def test_session_that_was_left_at_once_only_counts_as_silent_if_it_owns_a_znode(
             answer = replace(answer, body=answer.body.replace(b"\t/brokers/ids/4\n", b""))
         tracker.add_answers([replace(cons(4), body=b"\n\n"), answer], T0 + 1000 * second + 1)
     assert tracker.silence_ms_by_session_id == silent
+
+
+@pytest.mark.parametrize(
+    ("due", "expired_total", "missed_count", "has_expired"),
+    [
+        pytest.param(58, 7, 0, None, id="nothing happened"),
+        pytest.param(58, 19, 12, None, id="opened and expired in between"),
+        pytest.param(None, 8, 0, True, id="a known session expired"),
+        pytest.param(None, 10, 2, True, id="a known one and two others"),
+        pytest.param(None, 7, 0, None, id="a known session was closed"),
+        pytest.param(58, 2, None, None, id="the leader has restarted"),
+        pytest.param(58, None, None, None, id="no counter"),
+    ],
+)
+def test_counter_shows_what_expired_between_rare_dumps(due, expired_total, missed_count, has_expired):
+    tracker = SessionTracker()
+    tracker.add_answers([cons(4), dump(0, 6), mntr(0.1, 7)], T0)
+
+    tracker.add_answers([dump(50, due)], T0)
+    assert tracker.needs_counter_reading
+    if expired_total is not None:
+        tracker.add_answers([mntr(50.1, expired_total)], T0)
+
+    assert tracker.take_long_gap() == (T0, T0 + 50_000, missed_count)
+    assert tracker.session_by_id[ID].has_expired is has_expired
+    assert tracker.take_long_gap() is None
+
+
+def test_usual_pace_and_elections_are_no_long_gaps():
+    tracker = SessionTracker()
+    tracker.add_answers([cons(4), dump(0, 6), dump(5, 11)], T0)
+    tracker.note_no_leader(are_others_serving=False)
+    tracker.add_answers([replace(dump(30, 36), server="zk3:2181")], T0)
+
+    assert tracker.take_long_gap() is None

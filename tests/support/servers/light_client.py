@@ -23,12 +23,18 @@ def _framed(body: bytes) -> bytes:
     return struct.pack(">i", len(body)) + body
 
 
-def open_session(server: ZooKeeperServer, source: str = LOOPBACK, timeout_s: float = 0.0) -> socket.socket:
+def open_session(
+    server: ZooKeeperServer,
+    source: str = LOOPBACK,
+    timeout_s: float = 0.0,
+    *,
+    session_timeout_ms: int = LONGEST_TIMEOUT_MS,
+) -> socket.socket:
     """Open a session from this address. Raises OSError if the server refuses it, or doesn't answer in time."""
     link = socket.create_connection((LOOPBACK, server.client_port), timeout_s or patience_s(), (source, 0))
     with contextlib.ExitStack() as stack:
         stack.enter_context(link)
-        link.sendall(_framed(Connect(0, 0, LONGEST_TIMEOUT_MS, 0, bytes(16), False).serialize()))
+        link.sendall(_framed(Connect(0, 0, session_timeout_ms, 0, bytes(16), False).serialize()))
         if not link.recv(1 << 10):
             raise ConnectionRefusedError
         stack.pop_all()

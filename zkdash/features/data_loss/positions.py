@@ -88,11 +88,12 @@ def advance_positions(previous_positions: Positions, status: EnsembleStatus) -> 
 def read_positions(status: EnsembleStatus) -> Positions:
     """Return the positions of the ensemble's serving servers."""
     positions = {}
+    measured_samples = status.measured_samples
     for server in status.servers:
         sample = status.samples.get(server.name)
         if server.other_ensemble or sample is None or sample.zxid is None or not _has_caught_up(sample):
             continue
-        znode_count = sample.metrics.get("znode_count")
+        znode_count = measured_samples[server.name].metrics.get("znode_count")
         positions[server.name] = Position(sample.zxid, None if znode_count is None else round(znode_count))
     return positions
 

@@ -13,7 +13,6 @@ from zkdash.alerts.incidents import Incident
 from zkdash.alerts.wording import describe_observation
 from zkdash.common.clock import now_ms
 from zkdash.common.words import count
-from zkdash.ensemble.samples import Sample
 from zkdash.ensemble.verdict import EnsembleStatus, Health, shorten_server_names
 from zkdash.features.overview.cards import Card, Cards, Element, Section, list_distinct_titles
 from zkdash.features.overview.groups import Group
@@ -26,6 +25,7 @@ from zkdash.status.wording import describe_condition, explain_zookeeper
 from zkdash.web.components.cluster_status import list_server_marks, render_connection_advice
 from zkdash.web.components.labels import describe_what_is_common
 from zkdash.web.components.lost_at_once import NEARLY_ALL_RATIO
+from zkdash.web.components.numbers import list_serving_samples
 from zkdash.web.core import Dashboard
 from zkdash.web.core.formatting import format_value
 from zkdash.web.core.rendering import fragment
@@ -220,18 +220,9 @@ def _rank_tile(group: Sequence[Card]) -> tuple[bool, int, int, int]:
     return not condition.is_urgent, condition.level.rank, not condition.is_lost, -len(group)
 
 
-def _list_successful_samples(ensemble_status: EnsembleStatus | None) -> list[Sample]:
-    """Return the latest answers of the ensemble's own servers."""
-    if ensemble_status is None:
-        return []
-
-    samples = ensemble_status.samples.values()
-    return [sample for sample in samples if sample.ok and sample.server not in ensemble_status.verdict.foreign]
-
-
 def _list_metric_values(ensemble_status: EnsembleStatus | None, metric: str) -> list[float]:
     """Return the latest value of each server that reports this metric."""
-    samples = _list_successful_samples(ensemble_status)
+    samples = list_serving_samples(ensemble_status)
     return [sample.metrics[metric] for sample in samples if metric in sample.metrics]
 
 

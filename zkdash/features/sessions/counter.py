@@ -42,6 +42,7 @@ class ExpiryCounter:
 
     def __init__(self) -> None:
         self._baseline_by_server: dict[str, Sample] = {}
+        self._sample_after_last_gap: Sample | None = None
         self._recent_counts_by_server: dict[str, deque[int]] = defaultdict(lambda: deque(maxlen=COMPARED_INTERVALS))
 
     def set_baselines(self, samples: Iterable[Sample]) -> None:
@@ -74,6 +75,17 @@ class ExpiryCounter:
                 all_expiries.append(expiries)
             self._recent_counts_by_server[sample.server].append(session_count)
         return all_expiries
+
+    def describe_missed(self, session_count: int, since: int, until: int, sample: Sample) -> Expiries | None:
+        """Return the sessions that have expired unseen between two dumps, if any. `sample` is the leader's."""
+        previous_sample, self._sample_after_last_gap = self._sample_after_last_gap or sample, sample
+        seem_harmless = self._look_like_health_checks(session_count, previous_sample, sample)
+        self._recent_counts_by_server[sample.server].append(session_count)
+        if not session_count:
+            return None
+        return Expiries(
+            server=sample.server, session_count=session_count, since=since, until=until, seem_harmless=seem_harmless
+        )
 
     def _look_like_health_checks(self, expired_count: int, previous_sample: Sample, sample: Sample) -> bool:
         # Health checks own no ephemeral znodes, so their number stays the same.

@@ -6,6 +6,7 @@ from collections.abc import Collection
 from dataclasses import dataclass, replace
 
 from zkdash.common.checks import CheckResult, Outcome
+from zkdash.common.clock import format_duration
 from zkdash.common.words import count, listed
 from zkdash.features.sessions.tracker import NO_LEADER
 from zkdash.zookeeper.admin import Command, CommandAnswer, CommandFailure, FailureReason
@@ -71,6 +72,7 @@ class Coverage:
         self._leader = NO_LEADER
         self._leaderless_since: int | None = None
         self._transactions_received_at: int | None = None
+        self._unchecked_gap_ms = 0
 
     # What happened
 
@@ -110,6 +112,10 @@ class Coverage:
     def note_transactions(self, now: int) -> None:
         """Note that zkdash receives the ensemble's transactions."""
         self._transactions_received_at = now
+
+    def note_unchecked_gap(self, gap_ms: int) -> None:
+        """Note for how long before the last dump sessions may have expired unseen and uncounted; 0 if they can't."""
+        self._unchecked_gap_ms = gap_ms
 
     def reset_checked_since(self, now: int) -> None:
         """Note that earlier losses may have been deleted."""
@@ -183,6 +189,11 @@ class Coverage:
             Command.DUMP, self._leaderless_since, now
         ):
             return LOSSES_CHECK.not_checked("zkdash can't reach a leader, and only the leader tracks session expiry")
+        if self._unchecked_gap_ms:
+            gap = format_duration(round(self._unchecked_gap_ms, -3))
+            return LOSSES_CHECK.not_checked(
+                f"the last two session lists were {gap} apart, and no counter shows what expired in between"
+            )
         return self._check_that_command_works(LOSSES_CHECK, Command.DUMP, [self._leader])
 
     def _check_that_addresses_are_seen(self) -> CheckResult:

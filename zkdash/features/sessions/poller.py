@@ -28,7 +28,7 @@ MIN_POLL_INTERVAL_S = 0.5
 NEW_SESSION_DELAY_S = 0.2
 """How soon a server is asked who has opened a new session, because many only live for a moment."""
 MAX_BYTES_PER_SECOND = 300_000
-"""How much the servers may list, which takes them less than 1 % of a core."""
+"""How much the servers may list, which takes them less than 1 % of a core. So large dumps come further apart."""
 PAUSE_BETWEEN_ENSEMBLES_S = 0.1
 """The minimum pause between the requests to two ensembles. With more than 50, each is asked less often."""
 REQUESTS_PER_LOAD_BALANCER = 3
@@ -168,9 +168,20 @@ class SessionPoller:
         )
         if is_full_poll and leader == NO_LEADER:
             ensemble.tracker.note_no_leader(are_others_serving=True, at=asked_at)
-        if leader != NO_LEADER and (full_sample := status.full_samples.get(leader)) is not None:
-            await self._read_expiry_counter(ensemble, answering_targets[leader], full_sample, asked_at)
+        if leader != NO_LEADER:
+            await self._account_for_expiries(ensemble, answering_targets[leader], asked_at)
         return received_bytes
+
+    async def _account_for_expiries(self, ensemble: TrackedEnsemble, leader: CommandTarget, asked_at: int) -> None:
+        status = self._ensemble_service.latest(ensemble.container.name)
+        full_sample = None if status is None else status.full_samples.get(leader.name)
+        if full_sample is not None:
+            await self._read_expiry_counter(ensemble, leader, full_sample, asked_at)
+
+        if ensemble.tracker.last_dump_at >= asked_at:
+            ensemble.coverage.note_unchecked_gap(0)
+        if (gap := ensemble.tracker.take_long_gap()) is not None:
+            ensemble.note_gap_between_dumps(gap, full_sample)
 
     async def _ask_servers(
         self,
@@ -185,15 +196,12 @@ class SessionPoller:
         asked_at_monotonic = time.monotonic()
 
         # Servers whose number of connections is unchanged needn't list them again.
-        probed_servers = answering_targets.keys() & samples.keys()
-        connection_count_by_server = {
-            server: samples[server].metrics.get("num_alive_connections") for server in probed_servers
-        }
         is_full_poll = not only_servers
-        unchanged_servers = (
-            ensemble.find_servers_with_same_connections(connection_count_by_server) if is_full_poll else set()
+        unchanged_servers = ensemble.find_servers_with_same_connections(samples) if is_full_poll else set()
+        unchanged_servers &= answering_targets.keys()
+        ensemble.tracker.note_unchanged_connections(
+            {server: samples[server].at for server in unchanged_servers if not samples[server].is_quiet}
         )
-        ensemble.tracker.note_unchanged_connections({server: samples[server].at for server in unchanged_servers})
 
         servers_to_list = answering_targets.keys() - unchanged_servers if is_full_poll else only_servers
         requests = _plan_requests(
@@ -211,9 +219,7 @@ class SessionPoller:
 
         for reply in replies:
             if reply.command is Command.CONS:
-                ensemble.note_connection_listing(
-                    reply, connection_count_by_server.get(reply.server), asked_at_monotonic
-                )
+                ensemble.note_connection_listing(reply, samples.get(reply.server), asked_at_monotonic)
                 ensemble.coverage.note_reply(reply, asked_at)
         if dumps := [reply for reply in replies if reply.command is Command.DUMP]:
             self._note_dump_replies(ensemble, dumps, asked_at)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 import time
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
@@ -14,12 +15,14 @@ from zkdash.features.sessions.counter import Expiries, ExpiryCounter
 from zkdash.features.sessions.coverage import Coverage
 from zkdash.features.sessions.facts import RECONNECT_WINDOW_MS
 from zkdash.features.sessions.revision import LossRowsById, Revision
-from zkdash.features.sessions.tracker import SessionTracker
+from zkdash.features.sessions.session import PINGS_PER_TIMEOUT
+from zkdash.features.sessions.tracker import DumpGap, SessionTracker
 from zkdash.zookeeper.admin import CommandAnswer, CommandFailure
 
 if TYPE_CHECKING:
     from zkdash.zookeeper.container import ClusterContainer
 
+CONNECTIONS_METRIC = "num_alive_connections"
 MAX_POLL_INTERVAL_S = 5.0
 MAX_LISTING_AGE_S = 30.0
 """How often a server lists its connections as long as their number and the sessions stay the same."""
@@ -33,10 +36,10 @@ RULE_WINDOW_MS = 300_000
 
 
 class _ConnectionListing(NamedTuple):
-    """When a server listed its connections (monotonic), and how many it had by its last probe."""
+    """When a server listed its connections (monotonic), and how many it had by its last probe, if known."""
 
     monotonic_at: float
-    connection_count: float
+    connection_count: float | None
 
 
 @dataclass(slots=True, eq=False)
@@ -81,34 +84,55 @@ class TrackedEnsemble:
     unstored_expiries: list[Expiries] = field(default_factory=list)
     expiries_counted_at: int = 0
 
-    def find_servers_with_same_connections(self, connection_count_by_server: Mapping[str, float | None]) -> set[str]:
+    def find_servers_with_same_connections(self, samples: Mapping[str, Sample]) -> set[str]:
         """Return the servers that needn't list their connections: they have done so lately, and still have as many."""
         if not self.tracker.are_sessions_stable:
             return set()
 
-        oldest_valid_at = time.monotonic() - MAX_LISTING_AGE_S
+        shortest_timeout_s_by_server = self._find_shortest_timeouts_s()
         unchanged_servers = set()
-        for server, listing in self.listing_by_server.items():
-            is_recent = listing.monotonic_at > oldest_valid_at
-            if is_recent and listing.connection_count == connection_count_by_server.get(server):
-                unchanged_servers.add(server)
+        for server in self.listing_by_server.keys() & samples.keys():
+            listing, sample = self.listing_by_server[server], samples[server]
+            age_s = time.monotonic() - listing.monotonic_at
+            shortest_timeout_s = shortest_timeout_s_by_server.get(server, math.inf)
+            if sample.is_quiet:  # without its count, it takes a recent list to tell a frozen client from a dead one
+                is_unchanged = age_s < shortest_timeout_s / PINGS_PER_TIMEOUT
+            else:
+                is_unchanged = listing.connection_count == sample.metrics.get(CONNECTIONS_METRIC, math.nan)
 
-        # Between two probes, a server can be frozen for long enough to cost these clients their sessions.
-        short_timeout_ms = 2 * 1000 * self.container.config.probe_every_s
-        sessions = list(self.tracker.session_by_id.values())
-        servers_with_short_timeouts = {
-            session.server for session in sessions if 0 < session.timeout_ms < short_timeout_ms
-        }
-        return unchanged_servers - servers_with_short_timeouts
+            # Between two probes, a server can be frozen for long enough to cost such clients their sessions.
+            has_short_timeout = shortest_timeout_s < 2 * self.container.config.probe_every_s
+            if is_unchanged and age_s < MAX_LISTING_AGE_S and not has_short_timeout:
+                unchanged_servers.add(server)
+        return unchanged_servers
+
+    def _find_shortest_timeouts_s(self) -> dict[str, float]:
+        timeout_s_by_server: dict[str, float] = {}
+        for session in list(self.tracker.session_by_id.values()):
+            if session.timeout_ms:
+                shortest_s = timeout_s_by_server.get(session.server, math.inf)
+                timeout_s_by_server[session.server] = min(shortest_s, session.timeout_ms / 1000)
+        return timeout_s_by_server
 
     def note_connection_listing(
-        self, reply: CommandAnswer | CommandFailure, connection_count: float | None, monotonic_at: float
+        self, reply: CommandAnswer | CommandFailure, sample: Sample | None, monotonic_at: float
     ) -> None:
         """Note when a server was asked for its connections (monotonic), and how many it had by its last probe."""
         if isinstance(reply, CommandFailure):
             self.listing_by_server.pop(reply.server, None)  # so that it's asked again
-        elif connection_count is not None:
+        elif sample is not None and (sample.is_quiet or CONNECTIONS_METRIC in sample.metrics):
+            connection_count = sample.metrics.get(CONNECTIONS_METRIC)
             self.listing_by_server[reply.server] = _ConnectionListing(monotonic_at, connection_count)
+
+    def note_gap_between_dumps(self, gap: DumpGap, leader_sample: Sample | None) -> None:
+        """Report the sessions that have expired unseen as a number, or else that the gap wasn't checked."""
+        if self.coverage.receives_transactions(gap.until):
+            return  # they show every loss
+        if gap.missed_count is None or leader_sample is None:
+            self.coverage.note_unchecked_gap(gap.until - gap.since)
+        elif expiries := self.expiry_counter.describe_missed(gap.missed_count, gap.since, gap.until, leader_sample):
+            self.unstored_expiries.append(expiries)
+            self.expiries_counted_at = gap.until
 
     def measure_poll_interval(self) -> None:
         """Note that a full poll begins, and how long ago the last one did."""

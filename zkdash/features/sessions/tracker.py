@@ -51,6 +51,8 @@ MAX_EARLIER_SERVERS = 4
 UNKNOWN_CLOCK_OFFSET_MS = sys.maxsize
 UNKNOWN_DUE_AT = 0
 """It differs from every real time of expiry, so the next one counts as moved."""
+MIN_LONG_GAP_MS = 6000
+"""At their usual pace, dumps come closer together."""
 MAX_ANSWER_TIMES = 600
 MAX_START_TIMES = 50
 """How many are remembered for each server."""
@@ -65,6 +67,15 @@ class Expiry(NamedTuple):
     """The time of the first answer that showed it."""
     changed_after: int
     """The time of the answer before that, which showed another one or none."""
+
+
+class DumpGap(NamedTuple):
+    """A time between two dumps that is long enough for sessions to expire unseen (UTC ms)."""
+
+    since: int
+    until: int
+    missed_count: int | None = None
+    """How many more sessions the leader has counted as expired than the dumps have shown; None if unknown."""
 
 
 class _CounterReading(NamedTuple):
@@ -150,6 +161,7 @@ class SessionTracker:
 
         # Sessions that may have expired or been closed. The leader's counter of expired sessions decides.
         self._maybe_expired_ids: set[int] = set()
+        self._long_gap: DumpGap | None = None
         self.counter_needed_after = 0
         """Only a reading of the counter after this time can decide; 0 if none is needed."""
         self._last_counter_reading = _CounterReading(
@@ -352,8 +364,22 @@ class SessionTracker:
         have_fewer_expired_than_assumed = unexplained_count < MIN_COUNTED_SHARE * assumed_loss_count
         if is_comparable and have_fewer_expired_than_assumed:
             self._mark_maybe_expired_sessions(have_expired=None, at=at)  # it's not known which ones did
+            identified_count = 0
         elif unexplained_count >= len(self._maybe_expired_ids):
             self._mark_maybe_expired_sessions(have_expired=True, at=at)  # the leader has counted all of them
+            identified_count = len(self._maybe_expired_ids)
+        else:
+            identified_count = assumed_loss_count
+
+        has_counted_on = expired_total >= previous_reading.expired_total  # false after a restart, and for NaN
+        if self._long_gap is not None and has_counted_on:
+            missed_count = max(0, round(unexplained_count - identified_count))
+            self._long_gap = self._long_gap._replace(missed_count=missed_count)
+
+    def take_long_gap(self) -> DumpGap | None:
+        """Return the time before the last dump, once, if it was long. Read the leader's counter first."""
+        gap, self._long_gap = self._long_gap, None
+        return gap
 
     def _mark_maybe_expired_sessions(self, *, have_expired: bool | None, at: int) -> None:
         for session_id in self._exclude_zkdash_sessions(self._maybe_expired_ids):
@@ -401,6 +427,7 @@ class SessionTracker:
         if self._last_dump is not None:
             self._note_opened_sessions(self._last_dump, due_at_by_id)
             self._note_ended_sessions(self._last_dump, dump, due_at_by_id)
+            self._note_gap_if_long(self._last_dump, dump)
 
         had_same_sessions = due_at_by_id.keys() == self._expiry_by_id.keys()
         self._update_expiry_times(dump, due_at_by_id)
@@ -409,6 +436,13 @@ class SessionTracker:
 
         self._last_dump = dump
         self._leader_outage = None
+
+    def _note_gap_if_long(self, previous_dump: CommandAnswer, dump: CommandAnswer) -> None:
+        """Note if dumps were rare although a leader served: because they are large, or there are many ensembles."""
+        longest_safe_gap_ms = max(MIN_LONG_GAP_MS, min(self.list_timeouts_ms()) // 2)
+        if self._leader_outage is None and dump.at - previous_dump.at > longest_safe_gap_ms:
+            self._long_gap = DumpGap(since=previous_dump.at, until=dump.at)
+            self.counter_needed_after = dump.at
 
     def forget_expiry_times(self) -> None:
         """Begin anew with the leader's next answer, because the losses until then are counted in another way."""

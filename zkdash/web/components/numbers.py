@@ -44,9 +44,8 @@ def list_serving_samples(ensemble: EnsembleStatus | None) -> list[Sample]:
     """Return the latest answers of the ensemble's own servers that serve."""
     if ensemble is None:
         return []
-    return [
-        sample for sample in ensemble.samples.values() if sample.ok and sample.server not in ensemble.verdict.foreign
-    ]
+    samples = ensemble.measured_samples.values()
+    return [sample for sample in samples if sample.ok and sample.server not in ensemble.verdict.foreign]
 
 
 def compute_numbers(ensemble: EnsembleStatus | None, earlier_samples: Sequence[Sample] = ()) -> Numbers:

@@ -34,6 +34,7 @@ class Command(enum.Enum):
     WCHP = ("wchp", "watches_by_path")
     VOTING_VIEW = ("", "voting_view")
     LEADER = ("", "leader")
+    ZABSTATE = ("", "zabstate")
     HASH = ("", "hash")
     LAST_SNAPSHOT = ("", "last_snapshot")
     DIRS = ("", "dirs")

@@ -1,0 +1,75 @@
+"""With default intervals and real servers: a calm ensemble logs few probes, and trouble is noticed all the same."""
+
+from __future__ import annotations
+
+import re
+import signal
+import time
+
+import pytest
+
+from tests.integration.test_lost_sessions import client_of, lost_sessions
+from tests.support.deadlines import patience_s
+from tests.support.servers.zookeeper import Ensemble
+from zkdash.ensemble.quiet_probe import CALM_AFTER_S
+
+pytestmark = pytest.mark.timeout(20 * patience_s())
+LOGGED_PROBE = re.compile(r"running stat|Processing srvr command")
+WINDOW_S = 10
+"""Five rounds of probes."""
+
+
+def count_logged_probes(servers):
+    return [len(LOGGED_PROBE.findall(server.log_file.read_text())) for server in servers]
+
+
+def wait_until_probed_quietly(dash, servers):
+    def are_few_probes_logged():
+        before = count_logged_probes(servers)
+        probed_at = max(server["at"] or "" for server in list_servers(dash))
+        time.sleep(WINDOW_S)
+        is_watching = min(server["at"] or "" for server in list_servers(dash)) > probed_at
+        after = count_logged_probes(servers)
+        return is_watching and all(new - old <= 1 for old, new in zip(before, after, strict=True))
+
+    dash.wait_for(are_few_probes_logged, CALM_AFTER_S + 4 * patience_s(), "quiet probes")
+
+
+def list_servers(dash):
+    return dash.api("/clusters/prod/ensemble")["servers"]
+
+
+def find_state(dash, server):
+    return next(each["state"] for each in list_servers(dash) if each["name"] == server.address)
+
+
+def test_calm_ensemble_logs_little_and_its_trouble_is_noticed(zkdash, tmp_path):
+    with Ensemble(folder=tmp_path / "servers", admin=True) as ensemble, client_of(ensemble, 12) as client:
+        admin = ", ".join(server.admin_url for server in ensemble.servers)
+        dash = zkdash(config=f"[zookeeper:prod]\nservers = {ensemble.hosts}\nadmin = {admin}\n").start()
+        dash.wait_for(lambda: len(list_servers(dash)) == 3, 0, "the servers")
+        wait_until_probed_quietly(dash, ensemble.servers)
+
+        assert all(server["uptime_ms"] and server["zxid"] for server in list_servers(dash))
+        assert sorted(server["role"] for server in list_servers(dash)) == ["follower", "follower", "leader"]
+
+        client.send_signal(signal.SIGSTOP)
+        lost_sessions(dash, 1)
+        assert "its connection stayed open" in dash.get("/clusters/prod/losses").text
+
+        frozen, killed = ensemble.followers()
+        frozen.freeze()
+        dash.wait_for(lambda: find_state(dash, frozen) == "silent", 0, "the frozen follower")
+        frozen.thaw()
+        wait_until_probed_quietly(dash, ensemble.servers)
+        killed.kill()
+        dash.wait_for(lambda: find_state(dash, killed) == "down", 0, "the killed follower")
+
+
+def test_server_without_an_admin_server_is_probed_by_the_session(zkdash, own_server):
+    dash = zkdash(config=f"[zookeeper:prod]\nservers = {own_server.address}\n").start()
+    dash.wait_for(lambda: list_servers(dash), 0, "the server")
+    wait_until_probed_quietly(dash, [own_server])
+
+    own_server.freeze()
+    dash.wait_for(lambda: find_state(dash, own_server) == "silent", 0, "the frozen server")

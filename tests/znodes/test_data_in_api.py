@@ -4,12 +4,12 @@ import json
 import re
 
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from zkdash.common.invisible import escape_invisible, split_at_invisible, split_name_at_invisible
 from zkdash.znodes.data_view import encode_for_json
-from zkdash.znodes.formats.json import MAX_INDENT, indent_json, is_json
+from zkdash.znodes.formats.json import MAX_INDENT, _indent_token_by_token, indent_json, is_json
 
 TOKEN = re.compile(r'"[^"\\]*(?:\\.[^"\\]*)*"|[{}\[\],:]|[^\s{}\[\],:"]+')
 
@@ -89,3 +89,11 @@ def test_in_a_name_tabs_and_newlines_are_marked_too() -> None:
 )
 def test_api_distinguishes_text_bytes_null_and_empty(data: bytes | None, given: tuple[str | None, str | None]) -> None:
     assert encode_for_json(data) == given
+
+
+@pytest.mark.slow
+@given(st.lists(json_values) | st.dictionaries(st.text(), json_values), st.sampled_from([None, 1]))
+@example([list(range(60)), {"a": [1, -2.5], "b": "[\n 1\n]", "c": [1, "x"]}], None)
+def test_both_ways_to_indent_agree(value, indent):
+    text = json.dumps(value, indent=indent, ensure_ascii=False)
+    assert indent_json(text) == _indent_token_by_token(text)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gzip
+import json
 
 import pytest
 
@@ -68,3 +69,15 @@ def test_names_of_views_in_urls_are_stable() -> None:
 async def test_large_values_are_prepared_in_a_thread() -> None:
     for data in (None, b"", b"text", b"x" * 100_000, b"\xff"):
         assert await build_data_view_async(data, None, TextPosition()) == build_data_view(data, None, TextPosition())
+
+
+async def test_further_pages_of_a_value_are_not_decoded_again(monkeypatch):
+    value = json.dumps([{"name": f"shard{number}"} for number in range(3000)]).encode()
+    first = await build_data_view_async(value, None, TextPosition())
+    as_text = await build_data_view_async(value, "text", TextPosition())
+    monkeypatch.setattr("zkdash.znodes.data_view.run_limited_async", None)
+
+    second = await build_data_view_async(value, first.view, TextPosition(offset=first.page.next))
+
+    assert second == build_data_view(value, first.view, TextPosition(offset=first.page.next))
+    assert (second.page.first, as_text.page.total) == (2001, 1)

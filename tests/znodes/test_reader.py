@@ -12,7 +12,7 @@ from kazoo.protocol.states import ZnodeStat
 from zkdash.access.permissions import Grant, Permissions, Role, ZnodePermissions
 from zkdash.config.clusters import ClusterConfig
 from zkdash.config.masking import MaskingConfig
-from zkdash.znodes.reader import NAME_ONLY_STAT, ClusterReader
+from zkdash.znodes.reader import NAME_ONLY_STAT, ClusterReader, with_masked_size
 from zkdash.znodes.unrestricted import EVERYTHING
 
 TREE = {"/": ["apps", "other"], "/apps": ["hidden", "shop"], "/apps/shop": [], "/apps/hidden": [], "/other": []}
@@ -85,3 +85,13 @@ def test_cached_data_is_shared_only_by_people_who_see_the_same() -> None:
     assert len(keys) == 3
     assert reader_for("/apps").key == reader_for("/apps").key
     assert everything.key == reader_for("/", unmask=True).key
+
+
+@pytest.mark.parametrize(
+    ("stored_size", "masked_size", "shown_size"),
+    [(8, 18, 18), (900, 18, 18), (5030, 5000, 5000), (1700, 18, 2048), (255_000, 18, 254_976), (300, 90_000, 1024)],
+    ids=["short secret", "long secret", "document with a secret", "private key", "over a limit", "compressed"],
+)
+def test_size_hides_the_length_of_a_secret_but_not_that_of_large_data(stored_size, masked_size, shown_size):
+    stat = NAME_ONLY_STAT._replace(dataLength=stored_size)
+    assert with_masked_size(stat, bytes(masked_size)).dataLength == shown_size

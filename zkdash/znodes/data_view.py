@@ -13,6 +13,8 @@ from dataclasses import dataclass, replace
 from itertools import islice
 from typing import Literal, NamedTuple
 
+from cachetools import LRUCache
+
 from zkdash.common.invisible import INVISIBLE_CHARACTERS, split_at_invisible
 from zkdash.common.worker import Failed, Unavailable, run_limited, run_limited_async
 from zkdash.znodes.formats import (
@@ -47,6 +49,7 @@ MAX_QUICK_BYTES = 16 * 1024
 TOO_COSTLY_NOTE = "Decoding takes too much time or memory, so the raw data is shown."
 UNAVAILABLE_NOTE = "Decoding failed, so the raw data is shown. Reload the page to try again."
 MAX_COPIED_BYTES = 1024 * 1024
+MAX_CACHED_CHARS = 16 * 1024 * 1024
 View = enum.StrEnum("View", {view.upper(): view for view in (*(format.view for format in FORMATS), STORED)})  # type: ignore[misc] # made from the registry
 View.__doc__ = "How data is read, as the URL spells it."
 
@@ -64,16 +67,14 @@ def encode_for_json(data: bytes | None) -> tuple[str | None, Literal["utf-8", "b
         return base64.b64encode(data).decode(), "base64"
 
 
-@dataclass(frozen=True, slots=True)
-class Span:
+class Span(NamedTuple):
     """A part of a line and its style, one of the four constants above or a colour of `syntax.py`."""
 
     text: str
     style: str = NO_STYLE
 
 
-@dataclass(frozen=True, slots=True)
-class TextLine:
+class TextLine(NamedTuple):
     """A line with its anchor, its label ("" if it continues from the previous page) and its text."""
 
     anchor: str
@@ -409,12 +410,29 @@ async def build_data_view_async(
         return build_data_view(data, view, position, charset)
 
     try:
-        data_view, content = await run_limited_async(_decode_view, data, view, charset)
+        data_view, content = await _decode_view_once(data, view, charset)
     except Failed as error:
         hex_only = Representation(view=HEX.view, title=HEX.title, noun=HEX.noun, guess=Guess(Confidence.CERTAIN))
         data_view = DataView(kind=HEX.noun, size=len(data), readings=(hex_only,), view=HEX.view)
         content = Dump(data, UNAVAILABLE_NOTE if isinstance(error, Unavailable) else TOO_COSTLY_NOTE)
     return await asyncio.to_thread(_add_body, position, data_view, content)
+
+
+_DECODED_TEXTS = LRUCache[tuple[bytes, str | None, str], tuple[DataView, Lines]](
+    MAX_CACHED_CHARS, getsizeof=lambda decoded: decoded[0].size + len(decoded[1].text)
+)
+"""Texts of several pages, by data, view and charset. Whoever has the data may see its text."""
+
+
+async def _decode_view_once(data: bytes, view: str | None, charset: str) -> tuple[DataView, Body]:
+    """Decode data in a process with limits, unless that was done for another of its pages. Raises Failed."""
+    if decoded := _DECODED_TEXTS.get((data, view, charset)):
+        return decoded
+
+    data_view, content = await run_limited_async(_decode_view, data, view, charset)
+    if isinstance(content, Lines) and PAGE_BYTES < len(content.text) <= MAX_CACHED_CHARS - len(data):
+        _DECODED_TEXTS[data, view, charset] = _DECODED_TEXTS[data, data_view.view, charset] = data_view, content
+    return data_view, content
 
 
 def _is_quick_to_decode(data: bytes) -> bool:

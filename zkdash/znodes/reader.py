@@ -39,6 +39,7 @@ if TYPE_CHECKING:
 NAME_ONLY_STAT = ZnodeStat(0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0)
 """The stat of a znode if only its name is visible. It reports one child, so that callers list the children."""
 ACCESS_DENIED = "access denied"
+SIZE_PRECISION_BYTES = 1024
 MIN_BYTES_FOR_THREAD = 16 * 1024
 MAX_CHECKED_ON_LOOP_BYTES = 512 * 1024
 """Checking this much data for possible secrets takes well below a millisecond."""
@@ -367,8 +368,13 @@ class ClusterReader:
 
 
 def with_masked_size(stat: ZnodeStat, masked_value: bytes | None) -> ZnodeStat:
-    """Return the stat with the size of the masked value, because the real size would reveal a secret's length."""
+    """Return the stat with a size that doesn't reveal a secret's length.
+
+    That is the size of the masked value, or the stored size in whole KiB if the two differ by more than one.
+    """
     size = len(masked_value or b"")
+    if abs(stat.dataLength - size) > SIZE_PRECISION_BYTES:
+        size = max(1, round(stat.dataLength / SIZE_PRECISION_BYTES)) * SIZE_PRECISION_BYTES
     return stat if stat.dataLength == size else stat._replace(dataLength=size)
 
 

@@ -76,7 +76,7 @@ def colour_lines(lines: tuple[TextLine, ...], lexer: str) -> tuple[TextLine, ...
             end = start + len(span.text)
             spans += _split_by_style(span.text, styles[start:end]) if span.style == NO_STYLE else [span]
             start = end
-        coloured_lines.append(replace(line, spans=tuple(spans)))
+        coloured_lines.append(line._replace(spans=tuple(spans)))
         start += len("\n")
     too_many = sum(len(line.spans) for line in coloured_lines) > MAX_SPANS
     return lines if too_many else tuple(coloured_lines)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gzip
 import re
+from html import unescape
 
 import pytest
 from kazoo.client import KazooClient
@@ -98,3 +99,21 @@ def test_a_charset_can_be_chosen_and_is_remembered_for_the_subtree(zkdash: ZkDas
     assert value(page(zkdash, "/readings/chinese/b", cookie=f"{cookie}; zkdash-charset=koi8-r")) == "密钥无"
     assert value(page(zkdash, "/readings/chinese/b", query="?charset=koi8-r", cookie=cookie)) != "密钥无"
     assert page(zkdash, "/readings/chinese/b", 400, query="?charset=cp037").status == 400
+
+
+def test_value_over_a_limit_keeps_its_size_and_names_the_limit(zkdash):
+    stored_kib = round(len(gzip.compress(bytes(64 << 20))) / 1024)
+    text = page(zkdash, "/readings/bomb").text
+    assert "(over the limit of 4 MiB when decompressed)" in text
+    assert f"about {stored_kib} KiB" in text
+
+    found = zkdash.get(f"/api/v1/search?root={ROOT}/readings&larger=60k").text
+    assert "/readings/bomb" in found
+    assert "/readings/packed" not in found
+
+
+def test_export_is_offered_with_and_without_acls(zkdash):
+    urls = map(
+        unescape, re.findall(r'href="([^"]*/export[?][^"]*format=json[^"]*)"', page(zkdash, "/readings/time").text)
+    )
+    assert ['"acl"' in zkdash.get(url).text for url in urls] == [True, False]

@@ -9,6 +9,8 @@ from __future__ import annotations
 import json
 import re
 
+import orjson
+
 from zkdash.znodes.formats import Body, Confidence, Content, Format, Guess, Lines
 
 TOO_LONG_NOTE = "Too long to format, so it's shown as is."
@@ -17,6 +19,8 @@ MAX_OUTPUT_CHARS = 4 * 1024 * 1024
 MAX_INDENT = 40
 MAX_ARRAY_LINE_CHARS = 100
 NUMBER_ARRAY = r"\[\s*+(?:-?\d[^\s\]\[,]*+\s*+(?:,\s*+(?=-?\d)|(?=\])))++\]"
+INDENTED_NUMBER_ARRAY = re.compile(r"\[\n(?: +-?\d.*\n)+( *)\]")
+WHITE_SPACE = b" \t\r\n"
 TOKEN = re.compile(rf'{NUMBER_ARRAY}|"[^"\\]*(?:\\.[^"\\]*)*"|[{{}}\[\],:]|[^\s{{}}\[\],:"]+')
 
 
@@ -54,6 +58,29 @@ def indent_json(text: str) -> str | None:
 
     Arrays of numbers stay on one line if they are short. Levels beyond MAX_INDENT aren't indented further.
     """
+    indented = _indent_with_orjson(text)
+    return _indent_token_by_token(text) if indented is None else indented
+
+
+def _indent_with_orjson(text: str) -> str | None:
+    """Indent JSON many times faster. None if orjson would change a token, or the result would exceed a limit."""
+    try:
+        document = orjson.loads(text)
+        has_same_tokens = orjson.dumps(document).translate(None, WHITE_SPACE) == text.encode().translate(
+            None, WHITE_SPACE
+        )
+        if not has_same_tokens:
+            return None
+        indented = orjson.dumps(document, option=orjson.OPT_INDENT_2).decode()
+    except (orjson.JSONDecodeError, orjson.JSONEncodeError):
+        return None
+
+    if len(indented) > MAX_OUTPUT_CHARS or _indent_new_line(MAX_INDENT) in indented:
+        return None
+    return INDENTED_NUMBER_ARRAY.sub(lambda array: _format_number_array(array[0], len(array[1]) // 2), indented)
+
+
+def _indent_token_by_token(text: str) -> str | None:
     pieces: list[str] = []
     total_chars = depth = 0
     previous_lexeme = ""

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 
+from zkdash.common.words import format_size
 from zkdash.znodes.formats import (
     LIMITS,
     Body,
@@ -20,7 +22,7 @@ from zkdash.znodes.formats import (
 )
 from zkdash.znodes.formats.address import ADDRESS
 from zkdash.znodes.formats.binary_json import CBOR, MESSAGE_PACK
-from zkdash.znodes.formats.compression import PACKINGS
+from zkdash.znodes.formats.compression import PACKINGS, compute_output_limit
 from zkdash.znodes.formats.java import JAVA
 from zkdash.znodes.formats.json import JSON
 from zkdash.znodes.formats.number import NUMBER
@@ -79,6 +81,20 @@ def unpack_layers(data: bytes) -> tuple[tuple[UnpackedLayer, ...], bytes, str]:
             f"The content is still compressed. zkdash decompresses at most {LIMITS.compression_layers} layers."
         )
     return tuple(layers), data, " ".join(notes)
+
+
+def describe_exceeded_limit(stored_size: int, layers: Sequence[UnpackedLayer]) -> str:
+    """Return the limit at which `unpack_layers` has stopped; "" if something else has stopped it."""
+    packed_size = stored_size
+    for layer in layers:
+        if layer.end is End.LIMIT:
+            max_bytes = compute_output_limit(packed_size)
+            size_limit = f"{format_size(max_bytes)} when decompressed"
+            return size_limit if layer.size >= max_bytes else f"{size_limit} or {LIMITS.members} streams"
+        if layer.end is not End.WHOLE:
+            return ""
+        packed_size = layer.size
+    return f"{LIMITS.compression_layers} levels" if len(layers) == LIMITS.compression_layers else ""
 
 
 def _unpack_outer_layer(data: bytes) -> tuple[str, Unpacked | None]:

@@ -13,7 +13,7 @@ from typing import Any
 
 from zkdash.znodes.formats.binary_json import BINARY_JSON_FIRST_BYTES, cbor_to_json, message_pack_to_json
 from zkdash.znodes.formats.json import is_json
-from zkdash.znodes.formats.registry import unpack_layers
+from zkdash.znodes.formats.registry import describe_exceeded_limit, unpack_layers
 from zkdash.znodes.formats.text import decode
 from zkdash.znodes.formats.xml import is_xml
 from zkdash.znodes.masking.fields import MARK, NUMBERS, FieldRule, MaskedText, TooMuchWork, WorkBudget
@@ -132,8 +132,10 @@ def _mask_by_content(value: bytes, rules: MaskingRules, budget: WorkBudget, dept
         decoded_bytes = len(data)  # it came from base64
     budget.spend_bytes(decoded_bytes)
 
-    if layers and problem:
-        return MaskedValue(MARK_BYTES, [UNCHECKABLE_ARCHIVE])  # it contains data that can't be inspected
+    if layers and problem:  # it contains data that can't be inspected
+        limit = describe_exceeded_limit(len(value), layers)
+        rule = f"{UNCHECKABLE_ARCHIVE} (over the limit of {limit})" if limit else UNCHECKABLE_ARCHIVE
+        return MaskedValue(MARK_BYTES, [rule])
     if not data.isascii() and contains_private_key(data):
         return MaskedValue(MARK_BYTES, ["private key"])
     if not data.isascii() and contains_archive(data):

@@ -133,7 +133,7 @@ types: setup ## mypy --strict for Linux; make test-long runs it for macOS
 	@$(BIN)/mypy --platform linux
 
 bench: setup ## measure what docs/how-it-works/performance.md promises, in about an hour, and update its table; or some of it (ARGS="viewers pages")
-	@.ci/ensure zookeeper postgresql
+	@.ci/ensure zookeeper postgresql prometheus alertmanager
 	@exec $(BIN)/python -m bench $(ARGS)
 
 bench-quick: setup ## a first picture of the same, in under 3 minutes
@@ -161,8 +161,9 @@ mutants: setup ## which small faults in the core the tests miss, with mutmut (AR
 	@$(MAKE) --silent $(WARM)
 	@exec $(BIN)/python -m tests.mutants $(ARGS)
 
-pictures: setup ## make the pictures of README.md again
+pictures: setup ## make the pictures of README.md and the guides again
 	@.ci/ensure zookeeper chromium
+	@$(BIN)/python -m docs.pictures.uses
 	@exec $(BIN)/python -m docs.pictures.make
 
 screenshots: setup ## every page in both themes at three widths, into .screenshots

@@ -1,4 +1,4 @@
-"""Take the pictures for README.md and docs/guides with real servers. One cluster loses its quorum, one is suspended.
+"""Take the pictures for docs/guides with real servers. One cluster loses its quorum, one is suspended.
 
 make pictures
 """
@@ -21,14 +21,13 @@ def main() -> None:
     with scene() as running, sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=CHROMIUM, args=["--no-sandbox"])
         time.sleep(SETTLED_S)
-        take_overview(browser, running)
+        cause_trouble(browser, running)
         take_tour(browser, running.url)
         browser.close()
 
 
-def take_overview(browser: Browser, running: Scene) -> None:
-    """Cause the problems, and take the overview in both themes."""
-    page = browser.new_page(viewport={"width": 1440, "height": 760}, device_scale_factor=1.25, locale="en")
+def cause_trouble(browser: Browser, running: Scene) -> None:
+    page = browser.new_page()
     page.goto(running.url)
     running.lose_quorum()
     expect(page.locator(f"#cluster-{LOST}[data-state=LOST]")).to_be_visible(timeout=30_000)
@@ -36,9 +35,6 @@ def take_overview(browser: Browser, running: Scene) -> None:
     running.suspended.kill()
     expect(page.locator(f"#cluster-{SUSPENDED}[data-state=SUSPENDED]")).to_be_visible(timeout=20_000)
     page.wait_for_timeout(5_000)
-    for scheme in ("light", "dark"):
-        page.emulate_media(color_scheme=scheme, reduced_motion="reduce")  # type: ignore[arg-type]  # one of the two
-        page.screenshot(path=FOLDER / f"overview-{scheme}.png")
     page.close()
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from zkdash.ensemble.facts import ServerConfig
 from zkdash.ensemble.names import add_server_ids, name_servers, name_servers_on_shared_hosts
 from zkdash.ensemble.samples import Server
 from zkdash.ensemble.verdict import EnsembleStatus
@@ -49,3 +50,12 @@ def test_stored_sentences_get_ids_only_for_whole_addresses(text: str, shown: str
 
 def test_cluster_that_is_no_longer_watched_keeps_its_addresses() -> None:
     assert add_server_ids("zk:2181 stopped.", name_servers_on_shared_hosts(None)) == "zk:2181 stopped."
+
+
+def test_server_that_is_gone_keeps_its_id_until_another_has_it():
+    configs = {"zk:1": ServerConfig(number=1), "zk:2": ServerConfig(number=2)}
+    status = EnsembleStatus(
+        "prod", (server("zk", 1, None), server("zk", 2, None), server("zk", 3, 2)), server_configs=configs
+    )
+
+    assert name_servers_on_shared_hosts(status) == {"zk:1": "server.1 (zk:1)", "zk:3": "server.2 (zk:3)"}

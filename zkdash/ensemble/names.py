@@ -9,6 +9,7 @@ import re
 from collections import Counter
 from collections.abc import Mapping
 
+from zkdash.ensemble.samples import Server
 from zkdash.ensemble.verdict import EnsembleStatus, shorten_server_names
 
 
@@ -26,9 +27,20 @@ def name_servers_on_shared_hosts(status: EnsembleStatus | None) -> Mapping[str, 
     names = {}
     for server in status.servers:
         is_member = not server.balanced and not server.other_ensemble
-        if is_member and server.number is not None and server_count_by_host[server.host] > 1:
-            names[server.name] = f"server.{server.number} ({server.name})"
+        server_id = _find_id(server, status)
+        if is_member and server_id is not None and server_count_by_host[server.host] > 1:
+            names[server.name] = f"server.{server_id} ({server.name})"
     return names
+
+
+def _find_id(server: Server, status: EnsembleStatus) -> int | None:
+    """Return a member's ID. One that is gone keeps the last that it reported, unless another has it now."""
+    if server.number is not None:
+        return server.number
+    config = status.server_configs.get(server.name)
+    reported_id = config.number if config else None
+    is_taken = any(other.number == reported_id for other in status.servers)
+    return None if is_taken or status.verdict.standalone else reported_id
 
 
 def add_server_ids(text: str, names: Mapping[str, str]) -> str:

@@ -19,9 +19,11 @@ from bench import results
 NAMES = (
     "states",
     "hook",
+    "beside_prometheus",
     "viewers",
     "pages",
     "first_page",
+    "large_value",
     "arrow_keys",
     "timeline_zoom",
     "outage_page",

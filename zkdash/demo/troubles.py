@@ -42,7 +42,10 @@ _NOTE = "New orders aren't going through. We've found the cause and are restorin
 STOPPED_FOLLOWER = Trouble(
     key="follower",
     button="Stop a follower",
-    description="{servers} of Orders prod is stopped. The other two servers still have a quorum.",
+    description=(
+        "{servers} of Orders prod is stopped. The other two servers still have a quorum, "
+        "so zkdash waits a minute before it notifies."
+    ),
     duration_s=90,
     links=(OVERVIEW, ORDERS, Link("Alerts", "/alerts"), MESSAGES),
 )
@@ -57,7 +60,7 @@ LOST_QUORUM = Trouble(
 FROZEN_CLIENT = Trouble(
     key="client",
     button="Freeze a client",
-    description="A client of Payments prod is frozen. After 20 s, its session expires and it loses its lock.",
+    description="A client of Payments prod is frozen. Within 20 s of that, it loses its session and its lock.",
     duration_s=60,
     links=(
         Link("Expired sessions", "/clusters/payments/losses"),

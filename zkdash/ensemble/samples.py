@@ -126,6 +126,11 @@ def drop_values_of_single_server(sample: Sample) -> Sample:
     return replace(sample, role=ServerRole.LOAD_BALANCER, zxid=None, uptime_ms=None, metrics=metrics, paths={})
 
 
+def is_quiet_round(samples: Collection[Sample]) -> bool:
+    """Return whether a round has only confirmed that all servers serve as before."""
+    return bool(samples) and all(sample.is_quiet for sample in samples)
+
+
 def find_version_skew(samples: Mapping[str, Sample]) -> dict[str, tuple[str, ...]]:
     """Group the servers by version. Return {} if all run the same version."""
     servers_by_version: dict[str, tuple[str, ...]] = {}

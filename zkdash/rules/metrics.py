@@ -279,14 +279,14 @@ RULES: tuple[Rule[Probes], ...] = (
         title="large responses",
         description=(
             "The largest response that a server has sent. Clients reject responses above their `jute.maxbuffer`: "
-            "by default 1 MiB, or 4 MiB before 3.6."
+            "by default 1 MiB, or 4 MiB before 3.6. zkdash's own reads of several znodes at once count too."
         ),
         severity="info",
         default="900KiB for 5m",
         unit=Unit.BYTES,
         condition=MetricAbove(
             names=("max_client_response_size",),
-            observed="has sent a response of {} since it started",
+            observed="has sent a response of {} since it started, possibly to a search or export in zkdash",
             unit="bytes",
             advice="for large znodes or high child counts, and the clients' -Djute.maxbuffer",
             severity=Severity.INFO,

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import NamedTuple, Protocol
@@ -22,11 +22,12 @@ from zkdash.common.priority import TimeSlicedQueue, in_slices
 from zkdash.common.services import Service
 from zkdash.common.tasks import later
 from zkdash.config import Config
+from zkdash.ensemble.samples import Sample, is_quiet_round
 from zkdash.ensemble.service import EnsembleService
 from zkdash.ensemble.topics import SERVERS_SAMPLED, VERDICT_CHANGED
 from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.status.assess import Signals, assess_cluster
-from zkdash.status.model import ClusterCondition
+from zkdash.status.model import ClusterCondition, Level
 from zkdash.status.outage_log import OutageLog
 from zkdash.status.outages import Outage
 from zkdash.status.topics import OUTAGES_CHANGED, STATUS_CHANGED
@@ -84,7 +85,7 @@ class StatusService(Service):
             yield topic.subscriber(self._bus, self._on_session_changed)
         yield VERDICT_CHANGED.subscriber(self._bus, self._on_one_changed)
         yield APPLICATIONS_CHANGED.subscriber(self._bus, self._on_one_changed)
-        yield SERVERS_SAMPLED.subscriber(self._bus, self._on_several_changed)
+        yield SERVERS_SAMPLED.subscriber(self._bus, self._on_servers_sampled)
         yield ALERTS_CHANGED.subscriber(self._bus, self._on_several_changed)
         yield OUTAGES_CHANGED.subscriber(self._bus, self._on_outages_changed)
         yield HOLD_CHANGED.subscriber(self._bus, self._on_all_changed)
@@ -156,6 +157,16 @@ class StatusService(Service):
 
     def _on_one_changed(self, _message: str, name: str, *_: object) -> None:
         self._publish_changes([name])
+
+    def _on_servers_sampled(self, message: str, names: Iterable[str], samples: Collection[Sample]) -> None:
+        if is_quiet_round(samples):
+            names = [name for name in names if not self._is_settled(name)]
+        self._on_several_changed(message, names)
+
+    def _is_settled(self, name: str) -> bool:
+        """Return whether a cluster is healthy, and the mere passing of time can't change that."""
+        is_healthy = self._published.get(name, NOT_WATCHED).level is Level.OK
+        return is_healthy and not self._sources.alerts.current.get(name).maintenance_silences
 
     def _on_several_changed(self, _message: str, names: Iterable[str], *_: object) -> None:
         for name in names:

@@ -10,7 +10,7 @@ from zkdash.common.checks import CheckResult, carry_over_since
 from zkdash.common.clock import now_ms
 from zkdash.common.services import Service
 from zkdash.common.spans import HOUR_MS
-from zkdash.ensemble.samples import Sample
+from zkdash.ensemble.samples import Sample, is_quiet_round
 from zkdash.ensemble.service import EnsembleService
 from zkdash.ensemble.topics import SERVERS_SAMPLED
 from zkdash.features.checks.servers import PACKETS_METRIC, check_servers, shows_restarts_by_packet_count
@@ -39,6 +39,8 @@ class ServerChecks(Service):
         yield SERVERS_SAMPLED.subscriber(self._bus, self._on_servers_sampled)
 
     def _on_servers_sampled(self, _message: str, clusters: Collection[str], samples: Collection[Sample]) -> None:
+        if is_quiet_round(samples):
+            return
         for cluster in clusters:
             self._note_packet_counts(cluster, samples)
         if any(sample.full for sample in samples):

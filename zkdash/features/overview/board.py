@@ -19,6 +19,7 @@ from zkdash.common.priority import in_slices
 from zkdash.common.spans import MINUTE_MS
 from zkdash.common.tasks import Version, Work
 from zkdash.config.releases import Releases
+from zkdash.ensemble.samples import Sample, is_quiet_round
 from zkdash.ensemble.topics import OFFLINE_CHANGED, SERVERS_SAMPLED, VERDICT_CHANGED
 from zkdash.features.overview.cards import Cards
 from zkdash.features.overview.content import Content
@@ -114,7 +115,9 @@ class Board(SitePart):
     def _on_cluster_changed(self, _message: str, name: str, *_: object) -> None:
         self._refresh_cluster(name)
 
-    def _on_servers_sampled(self, _message: str, names: Iterable[str], *_: object) -> None:
+    def _on_servers_sampled(self, _message: str, names: Iterable[str], samples: Collection[Sample]) -> None:
+        if is_quiet_round(samples):
+            return  # it has no numbers
         for name in names:
             meter = self.table_rows.meters.get(name)
             if meter is None:

@@ -9,6 +9,7 @@ from markupsafe import Markup
 
 from zkdash.access.permissions import Permissions
 from zkdash.common.events import Cause
+from zkdash.ensemble.names import add_server_ids, name_servers_on_shared_hosts
 from zkdash.features.overview.cards import Cards
 from zkdash.timeline.events import Event
 from zkdash.timeline.wording import describe_event, is_worth_listing
@@ -54,9 +55,13 @@ class RecentEvents:
 
     def _render_recent_event(self, event: Event) -> Markup:
         card = self._cards.get(event.cluster)
-        return live_part(f"recent-{event.id}", self._render_row(event, card.label if card else event.cluster))
+        server_names = name_servers_on_shared_hosts(self._dashboard.ensemble.latest(event.cluster))
+        description = add_server_ids(describe_event(event), server_names)
+        return live_part(
+            f"recent-{event.id}", self._render_row(event, card.label if card else event.cluster, description)
+        )
 
 
-def _render_row(event: Event, label: str) -> Markup:
+def _render_row(event: Event, label: str, description: str) -> Markup:
     symbol = choose_event_symbol(event)
-    return fragment("overview/_recent.html", event=event, label=label, symbol=symbol, description=describe_event(event))
+    return fragment("overview/_recent.html", event=event, label=label, symbol=symbol, description=description)

@@ -25,7 +25,7 @@ from zkdash.web.core.words import render_mark_icons
 from zkdash.znodes import data_view, stat
 from zkdash.znodes.children import ChildrenLister
 from zkdash.znodes.data_view import Charset, TextPosition, View
-from zkdash.znodes.masking import list_applied_rules
+from zkdash.znodes.masking import MARK_BYTES, list_applied_rules
 from zkdash.znodes.pages import ChildrenQuery, Match, Sort
 from zkdash.znodes.quotas import read_quotas
 from zkdash.znodes.reader import ClusterReader
@@ -90,6 +90,7 @@ async def read_znode_context(
         "data_parameters": query.data_parameters(),
         "data": data,
         "masks": list_applied_rules(value),
+        "is_all_masked": value == MARK_BYTES and bool(list_applied_rules(value)),
         "can_unmask": cluster.may_unmask(path),
         "unmasked": False,
         "sees_only_name": not cluster.may_see(path),

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import json
 import os
+import shutil
 import signal
 import subprocess
 import sys
@@ -147,5 +148,5 @@ def source_of(commit: str) -> Iterator[Path]:
     with tempfile.TemporaryDirectory(prefix="zkdash-bench-") as folder:
         archive = subprocess.run(["git", "archive", commit], cwd=ROOT, capture_output=True, check=True).stdout
         subprocess.run(["tar", "--extract", "--directory", folder], input=archive, check=True)
-        Path(folder, "static/vendor").symlink_to(ROOT / "static/vendor")
+        shutil.copytree(ROOT / "static/vendor", Path(folder, "static/vendor"))
         yield Path(folder)

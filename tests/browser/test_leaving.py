@@ -62,5 +62,5 @@ def test_admin_removes_a_person_and_keeps_their_view(site: ZkDashProcess, open_p
     assert violations(page, "main") == {}
     page.get_by_role("button", name="Remove this person").click()
 
-    expect(page.locator("#done")).to_have_text("Person removed.")
+    expect(page.locator("#done")).to_have_text("Person removed. If you took over views, replace their URLs.")
     expect(page.get_by_role("region", name="Table of people").locator("[data-label=User]")).to_have_text(["ada"])

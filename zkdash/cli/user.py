@@ -18,7 +18,7 @@ HELP_BY_ACTION = {
     "add": "add a user; asks for the password, or reads it from standard input",
     "password": "change a user's password and end their sessions",
     "groups": "set a user's groups",
-    "remove": "remove a user, their sessions and their tokens",
+    "remove": "remove a user, their sessions, tokens and share links",
     "list": "list all users",
 }
 

@@ -22,7 +22,7 @@ from zkdash.common.priority import TimeSlicedQueue, in_slices
 from zkdash.common.services import Service
 from zkdash.common.tasks import later
 from zkdash.config import Config
-from zkdash.ensemble.samples import Sample, is_quiet_round
+from zkdash.ensemble.samples import Sample
 from zkdash.ensemble.service import EnsembleService
 from zkdash.ensemble.topics import SERVERS_SAMPLED, VERDICT_CHANGED
 from zkdash.ensemble.verdict import EnsembleStatus
@@ -159,7 +159,7 @@ class StatusService(Service):
         self._publish_changes([name])
 
     def _on_servers_sampled(self, message: str, names: Iterable[str], samples: Collection[Sample]) -> None:
-        if is_quiet_round(samples):
+        if samples and all(sample.ok for sample in samples):  # a new verdict has a message of its own
             names = [name for name in names if not self._is_settled(name)]
         self._on_several_changed(message, names)
 

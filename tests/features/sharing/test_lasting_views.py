@@ -164,6 +164,16 @@ async def test_edit_stays_within_the_editors_rights(site, ada, reader):
     assert await list_paths(site, link) == ONLY_KAFKA
 
 
+async def test_cluster_that_the_owner_has_lost_is_not_dropped_unnoticed(site, ada, root):
+    await share_team_view(ada, *KAFKA_CLUSTERS)
+    change_grants(site, ADMINS, replace(KAFKA, clusters=("kafka-eu",)))
+
+    assert "Shows 1 of 2 clusters" in await read_words(ada, "/shares")
+    assert re.search(r'value="kafka-us" checked> kafka-us\s+<span[^>]*>\(you can', await read(ada, "/shares/1/edit"))
+    assert "kafka-us” not found" in await post(ada, "/shares/1/edit", 400, **team_form(*KAFKA_CLUSTERS))
+    assert "This view belongs to ada" in await read_words(root, "/shares/1/edit")
+
+
 async def test_revoked_link_cannot_be_changed(site, ada, root):
     await share_team_view(ada, "kafka-eu")
     stale = await site.find(SHARING).links.get(1)

@@ -338,6 +338,8 @@ def _restrict_to_page(creator: Person, page: SharedPage) -> Person:
 async def _require_content(page: SharedPage, viewer: Person, *, max_retries: int) -> str:
     try:
         return str(await render_content(page, viewer, max_retries=max_retries))
+    except web.HTTPRedirection:
+        raise NotShared("This URL leads to another one. Open it, and share the page that appears.") from None
     except web.HTTPException as error:
         raise NotShared(error.text or "This page is empty.") from None
 

@@ -166,7 +166,7 @@ async def test_edit_stays_within_the_editors_rights(site, ada, reader):
 
 async def test_cluster_that_the_owner_has_lost_is_not_dropped_unnoticed(site, ada, root):
     await share_team_view(ada, *KAFKA_CLUSTERS)
-    change_grants(site, ADMINS, replace(KAFKA, clusters=("kafka-eu",)))
+    change_grants(site, ADMINS, VIEWERS, replace(KAFKA, clusters=("kafka-eu",)))
 
     assert "Shows 1 of 2 clusters" in await read_words(ada, "/shares")
     assert re.search(r'value="kafka-us" checked> kafka-us\s+<span[^>]*>\(you can', await read(ada, "/shares/1/edit"))

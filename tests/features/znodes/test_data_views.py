@@ -107,7 +107,7 @@ def test_value_over_a_limit_keeps_its_size_and_names_the_limit(zkdash):
     assert "(over the limit of 4 MiB when decompressed)" in text
     assert f"about {stored_kib} KiB" in text
 
-    found = zkdash.get(f"/api/v1/search?root={ROOT}/readings&larger=60k").text
+    found = zkdash.get("/api/v1/search?cluster=up&root=/readings&larger=60k").text
     assert "/readings/bomb" in found
     assert "/readings/packed" not in found
 

@@ -47,7 +47,7 @@ class QuietSamples:
 
     def note_cheap_sample(self, sample: Sample) -> None:
         """Note the sample of a serving server, quiet or not."""
-        if self._recent and not serves_as_before(self._recent[-1], sample):
+        if not self._recent or not serves_as_before(self._recent[-1], sample):
             self._recent.clear()
             self._serving_since = None
         self._recent.append(sample)

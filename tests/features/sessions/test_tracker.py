@@ -12,6 +12,7 @@ from zkdash.features.sessions.tracked_ensemble import EXPLANATION_DELAYS_MS
 from zkdash.features.sessions.tracker import ANY_LEADER_KEY, SESSION_RETENTION_MS, SessionTracker
 from zkdash.zookeeper.admin import CommandAnswer, Transport
 from zkdash.zookeeper.observer import Transaction, WriteKind, ZnodeWrite
+from zkdash.zookeeper.protocol import OWN_MS
 
 
 @pytest.mark.parametrize("client", ["/10.0.3.14:45946[1]", "kafka4/10.0.3.14:45946[1]", "10.0.3.14:45946"])
@@ -485,3 +486,14 @@ def test_usual_pace_and_elections_are_no_long_gaps():
     tracker.add_answers([replace(dump(30, 36), server="zk3:2181")], T0)
 
     assert tracker.take_long_gap() is None
+
+
+def test_own_session_that_expires_in_a_long_gap_is_not_a_missed_one():
+    tracker = SessionTracker()
+    own = replace(cons(4), body=cons(4).body.replace(b"to=6000", f"to={6000 + OWN_MS}".encode()))
+    with_closed_session = dump(0, 6).body.replace(b"\t0x5\n", b"\t0x5\n\t0x6\n")
+    tracker.add_answers([own, replace(dump(0, 6), body=with_closed_session), mntr(0.1, 7)], T0)
+
+    tracker.add_answers([dump(50, None), mntr(50.1, 8)], T0)
+
+    assert tracker.take_long_gap().missed_count == 0

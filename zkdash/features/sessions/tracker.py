@@ -358,18 +358,19 @@ class SessionTracker:
         certain_loss_count = len(lost_ids - previous_reading.counted_session_ids - self._maybe_expired_ids)
         unexplained_count = expired_total - previous_reading.expired_total - certain_loss_count
         assumed_loss_count = len(lost_ids & self._maybe_expired_ids)
+        own_count = len(self._maybe_expired_ids & self._seen_at_by_zkdash_session.keys())
 
         # The leader may have been restarted before it resumed, and then counts from 0 again.
         is_comparable = previous_reading.at > self._leader_resumed_at
         have_fewer_expired_than_assumed = unexplained_count < MIN_COUNTED_SHARE * assumed_loss_count
         if is_comparable and have_fewer_expired_than_assumed:
             self._mark_maybe_expired_sessions(have_expired=None, at=at)  # it's not known which ones did
-            identified_count = 0
+            identified_count = own_count
         elif unexplained_count >= len(self._maybe_expired_ids):
             self._mark_maybe_expired_sessions(have_expired=True, at=at)  # the leader has counted all of them
             identified_count = len(self._maybe_expired_ids)
         else:
-            identified_count = assumed_loss_count
+            identified_count = assumed_loss_count + own_count
 
         has_counted_on = expired_total >= previous_reading.expired_total  # false after a restart, and for NaN
         if self._long_gap is not None and has_counted_on:

@@ -15,7 +15,7 @@ from kazoo.client import KazooClient
 from tests.support.deadlines import SESSION_TIMEOUT_S, patience_s
 from tests.support.processes.zkdash_process import ZkDashProcess
 from tests.support.servers.light_client import open_session
-from tests.support.servers.zookeeper import Ensemble
+from tests.support.servers.zookeeper import Ensemble, ZooKeeperServer
 from zkdash.demo import wait_until
 
 CLIENT = """
@@ -80,22 +80,29 @@ def test_lost_clients_are_listed_with_their_znodes_even_after_a_restart(
     assert lost_sessions(dash, 2)[0]["ephemerals"] == 1
 
 
-def test_sessions_that_expire_between_two_large_dumps_are_counted(own_server, zkdash):
+@pytest.fixture
+def server_with_large_dump(tmp_path):
+    """A server of its own, because the end of its 600 long ephemeral znodes is a transaction above jute.maxbuffer."""
+    with ZooKeeperServer(tmp_path / "server") as server:
+        owner = KazooClient(server.address, timeout=40)
+        owner.start(patience_s())
+        for number in range(600):
+            owner.create(f"/large/{number}{'x' * 10_000}", ephemeral=True, makepath=True)
+        yield server
+        owner.stop()
+        owner.close()
+
+
+def test_sessions_that_expire_between_two_large_dumps_are_counted(server_with_large_dump, zkdash):
     """A dump of 6 MB is followed by a pause of 20 s, in which these sessions begin and end."""
-    owner = KazooClient(own_server.address, timeout=40)
-    owner.start(patience_s())
-    for number in range(600):
-        owner.create(f"/large/{number}{'x' * 10_000}", ephemeral=True, makepath=True)
-    dash = zkdash(config=f"[zookeeper:prod]\nservers = {own_server.address}\n").start()
+    dash = zkdash(config=f"[zookeeper:prod]\nservers = {server_with_large_dump.address}\n").start()
     dash.wait_for(lambda: dash.api("/clusters/prod/losses")["checked_since"], 0, "the first dump")
 
     for _ in range(12):
-        open_session(own_server, session_timeout_ms=2000).close()
+        open_session(server_with_large_dump, session_timeout_ms=2000).close()
 
     def count_expired():
         losses = dash.api("/clusters/prod/losses")
         return sum(loss["number"] for loss in losses["losses"]) + losses["not_closed"]
 
     dash.wait_for(lambda: count_expired() == 12, 3 * patience_s(), "12 expired sessions")
-    owner.stop()
-    owner.close()

@@ -50,12 +50,14 @@ def test_calm_ensemble_logs_little_and_its_trouble_is_noticed(zkdash, tmp_path):
         dash.wait_for(lambda: len(list_servers(dash)) == 3, 0, "the servers")
         wait_until_probed_quietly(dash, ensemble.servers)
 
-        assert all(server["uptime_ms"] and server["zxid"] for server in list_servers(dash))
+        assert all(server["zxid"] for server in list_servers(dash))
+        # srvr, which is sent in one of eight rounds, reports no uptime.
+        dash.wait_for(lambda: all(server["uptime_ms"] for server in list_servers(dash)), 0, "the uptimes")
         assert sorted(server["role"] for server in list_servers(dash)) == ["follower", "follower", "leader"]
 
         client.send_signal(signal.SIGSTOP)
         lost_sessions(dash, 1)
-        assert "its connection stayed open" in dash.get("/clusters/prod/losses").text
+        dash.wait_for(lambda: "its connection stayed open" in dash.get("/clusters/prod/losses").text, 0, "the reason")
 
         frozen, killed = ensemble.followers()
         frozen.freeze()

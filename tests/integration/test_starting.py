@@ -73,7 +73,8 @@ def test_store_of_a_newer_version_is_rejected(zkdash: MakeProcess, tmp_path: Pat
 def test_starts_without_a_cluster_and_explains_how_to_add_one(zkdash: MakeProcess) -> None:
     answer = zkdash().start().get("/")
     assert answer.status == 200
-    assert "[zookeeper:" in Page(answer.text).text
+    assert "Test connection" in Page(answer.text).text
+    assert 'action="/add-cluster"' in answer.text
 
 
 def test_startup_log_mentions_connecting_instead_of_a_loss(zkdash: MakeProcess) -> None:

@@ -482,7 +482,7 @@ def test_counter_shows_what_expired_between_rare_dumps(due, expired_total, misse
 def test_usual_pace_and_elections_are_no_long_gaps():
     tracker = SessionTracker()
     tracker.add_answers([cons(4), dump(0, 6), dump(5, 11)], T0)
-    tracker.note_no_leader(are_others_serving=False)
+    tracker.note_no_leader(are_others_serving=False, at=T0 + 7000)
     tracker.add_answers([replace(dump(30, 36), server="zk3:2181")], T0)
 
     assert tracker.take_long_gap() is None
@@ -497,3 +497,13 @@ def test_own_session_that_expires_in_a_long_gap_is_not_a_missed_one():
     tracker.add_answers([dump(50, None), mntr(50.1, 8)], T0)
 
     assert tracker.take_long_gap().missed_count == 0
+
+
+def test_failed_dump_does_not_hide_the_long_gap_before_it():
+    tracker = SessionTracker()
+    tracker.add_answers([cons(4), dump(0, 6), mntr(0.1, 7)], T0)
+    tracker.note_no_leader(are_others_serving=False, at=T0 + 20_000)
+
+    tracker.add_answers([dump(23, 29), dump(45, 51), mntr(45.1, 19)], T0)
+
+    assert tracker.take_long_gap() == (T0, T0 + 45_000, 12)

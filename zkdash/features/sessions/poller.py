@@ -169,14 +169,19 @@ class SessionPoller:
         if is_full_poll and leader == NO_LEADER:
             ensemble.tracker.note_no_leader(are_others_serving=True, at=asked_at)
         if leader != NO_LEADER:
-            await self._account_for_expiries(ensemble, answering_targets[leader], asked_at)
+            will_pause = received_bytes / MAX_BYTES_PER_SECOND > MAX_POLL_INTERVAL_S
+            await self._account_for_expiries(ensemble, answering_targets[leader], asked_at, will_pause=will_pause)
         return received_bytes
 
-    async def _account_for_expiries(self, ensemble: TrackedEnsemble, leader: CommandTarget, asked_at: int) -> None:
+    async def _account_for_expiries(
+        self, ensemble: TrackedEnsemble, leader: CommandTarget, asked_at: int, *, will_pause: bool
+    ) -> None:
         status = self._ensemble_service.latest(ensemble.container.name)
         full_sample = None if status is None else status.full_samples.get(leader.name)
         if full_sample is not None:
             await self._read_expiry_counter(ensemble, leader, full_sample, asked_at)
+        elif will_pause:  # the counter must be known from the start of the pause
+            await self._ask_for_expiry_counter(ensemble, leader, asked_at)
 
         if ensemble.tracker.last_dump_at >= asked_at:
             ensemble.coverage.note_unchecked_gap(0)
@@ -270,6 +275,9 @@ class SessionPoller:
 
         may_have_counter = EXPIRED in full_sample.metrics or not full_sample.ok
         if tracker.needs_counter_reading and may_have_counter:  # it needs a newer value than the last probe's
-            answer = await ask(leader, Command.MNTR)
-            if isinstance(answer, CommandAnswer):
-                tracker.add_answers([answer], asked_at)
+            await self._ask_for_expiry_counter(ensemble, leader, asked_at)
+
+    async def _ask_for_expiry_counter(self, ensemble: TrackedEnsemble, leader: CommandTarget, asked_at: int) -> None:
+        answer = await ask(leader, Command.MNTR)
+        if isinstance(answer, CommandAnswer):
+            ensemble.tracker.add_answers([answer], asked_at)

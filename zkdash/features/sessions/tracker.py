@@ -93,6 +93,7 @@ class _LeaderOutage:
 
     were_others_always_serving: bool
     """Whether other servers answered zkdash all the time."""
+    began_at: int
     leader_woke_at: int | None = None
     """When the same leader answered again."""
     surviving_session_ids: Collection[int] = ()
@@ -324,7 +325,7 @@ class SessionTracker:
     def note_no_leader(self, *, are_others_serving: bool, at: int = 0) -> None:
         """Note that no leader has answered at a time, and whether zkdash has reached other servers that serve."""
         if self._leader_outage is None:
-            self._leader_outage = _LeaderOutage(were_others_always_serving=True)
+            self._leader_outage = _LeaderOutage(were_others_always_serving=True, began_at=at)
         if not are_others_serving:
             self._leader_outage.were_others_always_serving = False
         self._leader_outage.leader_woke_at = None  # if it had answered in between, it's silent again
@@ -441,7 +442,8 @@ class SessionTracker:
     def _note_gap_if_long(self, previous_dump: CommandAnswer, dump: CommandAnswer) -> None:
         """Note if dumps were rare although a leader served: because they are large, or there are many ensembles."""
         longest_safe_gap_ms = max(MIN_LONG_GAP_MS, min(self.list_timeouts_ms()) // 2)
-        if self._leader_outage is None and dump.at - previous_dump.at > longest_safe_gap_ms:
+        asked_again_at = dump.at if self._leader_outage is None else self._leader_outage.began_at
+        if asked_again_at - previous_dump.at > longest_safe_gap_ms:
             self._long_gap = DumpGap(since=previous_dump.at, until=dump.at)
             self.counter_needed_after = dump.at
 

@@ -27,6 +27,7 @@ from zkdash.ensemble.samples import Sample, ServerRole
 from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.features.sessions.counter import Expiries
 from zkdash.features.sessions.tracked_ensemble import MAX_POLL_INTERVAL_S
+from zkdash.features.sessions.tracker import DumpGap
 from zkdash.features.sessions.views import describe_losses_check
 from zkdash.store import Store
 from zkdash.zookeeper.admin import (
@@ -799,3 +800,18 @@ async def test_rare_dumps_without_a_counter_are_not_a_check(store, monkeypatch):
 
     gap = "the last two session lists were 50 s apart, and no counter shows what expired in between"
     assert reasons == ["", gap, ""]
+
+
+@ONE_ENGINE
+async def test_sessions_that_no_dump_has_shown_are_listed_but_page_nobody(store):
+    async with following(store) as ensemble:
+        followed = ensemble.service._ensemble_by_cluster["prod"]
+        leader = Sample("prod", "zk1:2181", T0, ok=True, role=ServerRole.LEADER)
+        now = ensemble.clock.now()
+
+        followed.note_gap_between_dumps(DumpGap(now - 60_000, now, missed_count=500), leader)
+        await ensemble.tick(10)
+
+        assert [loss["number"] for loss in await ensemble.losses()] == [500]
+        assert followed.count_recent_losses() == 0
+        assert [event for event in ensemble.recorded if event.rule == "sessions-lost"] == []

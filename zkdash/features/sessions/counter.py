@@ -35,6 +35,7 @@ class Expiries:
     since: int
     until: int
     seem_harmless: bool
+    may_alert: bool = True
 
 
 class ExpiryCounter:
@@ -84,7 +85,12 @@ class ExpiryCounter:
         if not session_count:
             return None
         return Expiries(
-            server=sample.server, session_count=session_count, since=since, until=until, seem_harmless=seem_harmless
+            server=sample.server,
+            session_count=session_count,
+            since=since,
+            until=until,
+            seem_harmless=seem_harmless,
+            may_alert=False,  # sessions that are too short for any dump are typical of health checks
         )
 
     def _look_like_health_checks(self, expired_count: int, previous_sample: Sample, sample: Sample) -> bool:

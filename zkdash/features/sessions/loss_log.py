@@ -168,7 +168,8 @@ class LossLog:
             if expiries.seem_harmless:
                 self._bus.publish(SESSIONS_LOST, cluster, {})  # pages are refreshed, but no metric counts them
             else:
-                ensemble.counted_expiries.append(expiries)
+                if expiries.may_alert:
+                    ensemble.counted_expiries.append(expiries)
                 self._bus.publish(SESSIONS_LOST, cluster, {row["kind"]: expiries.session_count})
 
     async def _store_and_publish_losses(

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 import signal
-import time
 
 import pytest
 
@@ -15,22 +14,24 @@ from zkdash.ensemble.quiet_probe import CALM_AFTER_S
 
 pytestmark = pytest.mark.timeout(20 * patience_s())
 LOGGED_PROBE = re.compile(r"running stat|Processing srvr command")
-WINDOW_S = 10
-"""Five rounds of probes."""
+ROUNDS = 5
 
 
 def count_logged_probes(servers):
     return [len(LOGGED_PROBE.findall(server.log_file.read_text())) for server in servers]
 
 
+def wait_for_next_round(dash):
+    probed_at = max(server["at"] or "" for server in list_servers(dash))
+    dash.wait_for(lambda: all((server["at"] or "") > probed_at for server in list_servers(dash)), 0, "the next round")
+
+
 def wait_until_probed_quietly(dash, servers):
     def are_few_probes_logged():
         before = count_logged_probes(servers)
-        probed_at = max(server["at"] or "" for server in list_servers(dash))
-        time.sleep(WINDOW_S)
-        is_watching = min(server["at"] or "" for server in list_servers(dash)) > probed_at
-        after = count_logged_probes(servers)
-        return is_watching and all(new - old <= 1 for old, new in zip(before, after, strict=True))
+        for _ in range(ROUNDS):
+            wait_for_next_round(dash)
+        return all(new - old <= 1 for old, new in zip(before, count_logged_probes(servers), strict=True))
 
     dash.wait_for(are_few_probes_logged, CALM_AFTER_S + 4 * patience_s(), "quiet probes")
 

@@ -60,7 +60,7 @@ MAX_ID_TOKEN_HINT_CHARS = 6000
 GOOGLE_ISSUER = "https://accounts.google.com"
 ISSUER_ALIASES = {GOOGLE_ISSUER: "accounts.google.com"}
 """Google documents both spellings for its ID tokens."""
-_DEX_REFUSAL = re.compile("refresh token.* (invalid|expired)", re.IGNORECASE)
+_DEX_REFUSAL = re.compile(r"refresh token.* (is\sinvalid|expired)", re.IGNORECASE)
 L = get_logger(__name__)
 _warn_of_failed_userinfo = RepeatedWarning(L, "The OpenID provider's userinfo can't be read. Using the ID token only.")
 

@@ -101,5 +101,5 @@ def _find_errors(running: Config, origin: Origin) -> str:
         return str(error)
     except Exception as error:  # its text may contain a secret
         L.exception("The changed configuration can't be checked.")
-        return f"zkdash failed while it checked it ({type(error).__name__}): its log has the details."
+        return f"zkdash couldn't check the file ({type(error).__name__}). Its log has the details."
     return ""

@@ -60,7 +60,7 @@ LOST_QUORUM = Trouble(
 FROZEN_CLIENT = Trouble(
     key="client",
     button="Freeze a client",
-    description="A client of Payments prod is frozen. Within 20 s of that, it loses its session and its lock.",
+    description="A client of Payments prod is frozen. About 20 s later, it loses its session and its lock.",
     duration_s=60,
     links=(
         Link("Expired sessions", "/clusters/payments/losses"),

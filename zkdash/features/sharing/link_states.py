@@ -72,7 +72,7 @@ async def _find_state(request: web.Request, share: ShareLink) -> LinkState:
         return _explain_refusal(share, str(error))
 
     if share.team_scope is not None and not list_shown_clusters(request.app[ZKDASH], share):
-        reason = "None matches" if share.is_declared else "None matches that it may show"
+        reason = "No cluster matches" if share.is_declared else "No matching cluster may be shared"
         return LinkState(LinkStatus.EMPTY, reason)
     return LinkState(LinkStatus.EXPIRING if share.expires_soon(now_ms()) else LinkStatus.ACTIVE)
 

@@ -20,7 +20,6 @@ MAX_INDENT = 40
 MAX_ARRAY_LINE_CHARS = 100
 NUMBER_ARRAY = r"\[\s*+(?:-?\d[^\s\]\[,]*+\s*+(?:,\s*+(?=-?\d)|(?=\])))++\]"
 INDENTED_NUMBER_ARRAY = re.compile(r"\[\n(?: +-?\d.*\n)+( *)\]")
-WHITE_SPACE = b" \t\r\n"
 TOKEN = re.compile(rf'{NUMBER_ARRAY}|"[^"\\]*(?:\\.[^"\\]*)*"|[{{}}\[\],:]|[^\s{{}}\[\],:"]+')
 
 
@@ -66,10 +65,7 @@ def _indent_with_orjson(text: str) -> str | None:
     """Indent JSON many times faster. None if orjson would change a token, or the result would exceed a limit."""
     try:
         document = orjson.loads(text)
-        has_same_tokens = orjson.dumps(document).translate(None, WHITE_SPACE) == text.encode().translate(
-            None, WHITE_SPACE
-        )
-        if not has_same_tokens:
+        if _drop_white_space(orjson.dumps(document)) != _drop_white_space(text.encode()):
             return None
         indented = orjson.dumps(document, option=orjson.OPT_INDENT_2).decode()
     except (orjson.JSONDecodeError, orjson.JSONEncodeError):
@@ -78,6 +74,10 @@ def _indent_with_orjson(text: str) -> str | None:
     if len(indented) > MAX_OUTPUT_CHARS or _indent_new_line(MAX_INDENT) in indented:
         return None
     return INDENTED_NUMBER_ARRAY.sub(lambda array: _format_number_array(array[0], len(array[1]) // 2), indented)
+
+
+def _drop_white_space(data: bytes) -> bytes:
+    return data.translate(None, b" \t\r\n")
 
 
 def _indent_token_by_token(text: str) -> str | None:

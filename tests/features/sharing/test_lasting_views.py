@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import re
 from dataclasses import replace
 
@@ -28,7 +29,7 @@ from zkdash.config.views import ViewConfig
 from zkdash.config.web import SharingConfig
 from zkdash.features.sharing import entrance
 from zkdash.features.sharing.owners import find_current_grants
-from zkdash.features.sharing.service import SHARING
+from zkdash.features.sharing.service import SHARING, Sharing
 from zkdash.features.sharing.team_views import TEAM_VIEWS
 from zkdash.store.schema import shares
 
@@ -350,6 +351,23 @@ async def test_list_notices_that_a_shared_page_is_gone(site, root, reader):
 
     await read(reader, live, 410)
     assert "Not working Its page no longer exists" in await read_words(root, "/shares")
+
+
+async def test_list_says_which_pages_it_had_no_time_to_check(site, root, monkeypatch):
+    await share(root, ["/clusters/solr"])
+    await share_team_view(root, "kafka-eu")
+
+    async def never_render(*_):
+        await asyncio.Event().wait()
+
+    monkeypatch.setattr(Sharing, "get_content", never_render)
+    assert (await read_words(root, "/shares")).count("Its page wasn't checked") == 1
+
+    async def render_at_once(*_):
+        return None
+
+    monkeypatch.setattr(Sharing, "get_content", render_at_once)
+    assert "wasn't checked" not in await read_words(root, "/shares")
 
 
 async def test_owner_and_readers_see_an_expiry_coming(site, ada, reader):

@@ -51,15 +51,24 @@ async def find_link_states(request: web.Request, shares: Sequence[ShareLink]) ->
         states.append(await _find_state(request, share))
         await asyncio.sleep(0)
 
+    to_render = [index for index, share in enumerate(shares) if states[index].is_open and _is_live_page(share)]
     with suppress(TimeoutError, StoreUnavailable):
         async with asyncio.timeout(RENDERING_BUDGET_S):
-            for index, share in enumerate(shares):
-                if states[index].is_open and not share.fixed and not is_served_as_team_view(share):
-                    try:
-                        await request.app[SHARING].get_content(request, share)
-                    except NotShared as error:
-                        states[index] = LinkState(LinkStatus.BROKEN, str(error))
+            while to_render:
+                index = to_render[0]
+                try:
+                    await request.app[SHARING].get_content(request, shares[index])
+                except NotShared as error:
+                    states[index] = LinkState(LinkStatus.BROKEN, str(error))
+                to_render.remove(index)
+
+    for index in to_render:
+        states[index] = LinkState(states[index].status, "Its page wasn't checked")
     return states
+
+
+def _is_live_page(share: ShareLink) -> bool:
+    return not share.fixed and not is_served_as_team_view(share)
 
 
 async def _find_state(request: web.Request, share: ShareLink) -> LinkState:

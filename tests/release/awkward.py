@@ -20,6 +20,25 @@ proxy_addresses = 127.0.0.1
 [grant:all]
 users = ada
 """
+TAGGED_CLUSTERS = """\
+[zookeeper]
+tags = region=eu-west
+[zookeeper:prod-orders]
+servers = zk2:2181
+tags = env=prod, team=payments
+former_name = dev-orders
+[zookeeper:vault]
+servers = zk3:2181
+tags = env=staging, region=us
+"""
+SELECTING_SECTIONS = (
+    "[grant:limited]\nusers = bob",
+    "[grant:denial]\nrole = none\nusers = eve",
+    "[view:team]\nsecret = 5b940710cda43849c1dae4533425c0d3",
+    "[status:shop]\npublic = yes",
+    "[silence:quiet]\nauthor = Ada\nreason = Tests\nwindow = Sun 02:00-04:00 UTC",
+)
+ALERTING_SECTIONS = ("[alert:a]\nurl = http://hook/", "[rule:lease]\npath = /lease", "[rules:some]\nwatches = 500")
 
 
 def read_case(case: Mapping[str, Any], folder: Path) -> dict[str, str]:
@@ -29,6 +48,9 @@ def read_case(case: Mapping[str, Any], folder: Path) -> dict[str, str]:
         text += f"[grant:denial]\nrole = none\n{case['denial']}"
     if "grant" in case:
         text += f"[grant:limited]\n{case['grant']}"
+    for key, sections in (("selector", SELECTING_SECTIONS), ("route", ALERTING_SECTIONS)):
+        if key in case:
+            text += TAGGED_CLUSTERS + "".join(f"{section}\nclusters = {case[key]}\n" for section in sections)
 
     for name, content in {"zkdash.conf": text, **case.get("files", {})}.items():
         (folder / name).parent.mkdir(parents=True, exist_ok=True)

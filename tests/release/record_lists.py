@@ -17,7 +17,14 @@ import tempfile
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
-COMMITS = {"0.1.0": "52605da", "1.0.0": "01b47849", "1.1.0": "a28e63dd", "1.2.0": "8620e8c6", "1.3.0": "831322cf"}
+COMMITS = {
+    "0.1.0": "52605da",
+    "1.0.0": "01b47849",
+    "1.1.0": "a28e63dd",
+    "1.2.0": "8620e8c6",
+    "1.3.0": "831322cf",
+    "1.4.0": "326b9bf8",
+}
 DENIAL = "[access]\nsign_in = proxy\nproxy_addresses = 127.0.0.1\n[grant:x]\nrole = none\n"
 SECTIONS = {
     "denied paths": DENIAL + "users = *\npaths = ",

@@ -30,6 +30,7 @@ from zkdash.ensemble.service import EnsembleService
 from zkdash.features import FEATURES
 from zkdash.history import HistoryService
 from zkdash.history.state_log import RECENT_RESTARTS_MS, ServerStateLog
+from zkdash.renames.kubernetes import restore_discovered_names
 from zkdash.renames.service import RenameService
 from zkdash.replicas.peers import RESTART_GRACE_S
 from zkdash.replicas.relay import Relay
@@ -162,7 +163,7 @@ class Platform:
             self.bus,
             self,
             is_active=lambda: self.replicas.is_active,
-            is_watched=lambda name: self._is_watched(name) or not self.config.kubernetes.is_known,
+            is_watched=lambda name: self._is_watched(name) or self.config.kubernetes.may_have(name),
             now=now,
         )
         self.outages = OutageLog(self, self.outage_recorder, now)
@@ -217,6 +218,8 @@ class Platform:
         running = self._running_services
         await self.store.open()
         running.on_stop(self.store.close)
+        if self.config.kubernetes.is_enabled:
+            await self._restore_discovered_names()
         await running.start(self.access, self.retention)
 
         # These only begin to write when this replica becomes active.
@@ -240,6 +243,11 @@ class Platform:
 
         running.on_stop(self._running_features.stop)
         await self._running_features.start(*self.services.in_every_replica)
+
+    async def _restore_discovered_names(self) -> None:
+        self.config = await restore_discovered_names(self.config, self.store)
+        self.access.reload(self.config.access)
+        self.alerts.reload(self.config.alerts)
 
     async def _read_restarts(self) -> dict[str, dict[str, int]]:
         try:

@@ -336,6 +336,70 @@ def test_selector_may_be_written_in_any_usual_way(written: str, means: str) -> N
         labels.parse(f"{written} (ours)")
 
 
+# Namespaces that fail
+
+
+@pytest.mark.slow
+def test_forbidden_namespace_keeps_its_clusters_and_does_not_stop_the_others(reading: Reading) -> None:
+    both = "namespaces = prod, test"
+    reading.api.services = [ZOOKEEPER, service("zk", {"client": 2181}, namespace="test")]
+    reading(both)
+    reading.api.forbidden = {"test"}
+    reading.api.services = [service("orders", {"client": 2181})]
+    for _ in range(MIN_EMPTY_ANSWERS + 1):
+        ask(reading.kubernetes)
+    assert reading.addresses(both).keys() == {"prod.orders", "test.zk"}
+    assert reading.kubernetes.trouble.startswith("Can't read test (HTTP 403")
+
+    reading.kubernetes = Kubernetes()
+    assert reading.addresses(both).keys() == {"prod.orders", "test.zk"}
+    assert list(filter(reading.kubernetes.may_have, ["test.other", "prod.zookeeper", "test"])) == ["test.other"]
+
+    assert reading.addresses("namespaces = prod").keys() == {"prod.orders"}
+    assert not reading.kubernetes.failing_namespaces
+    assert not reading.kubernetes.may_have("test.zk")
+
+
+@pytest.mark.long
+def test_hanging_namespace_does_not_stop_the_others(reading: Reading, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("zkdash.config.kubernetes.TIMEOUT_S", patience_s() / 4)
+    reading.api.services = [ZOOKEEPER]
+    reading.api.hanging = {"test"}
+    assert reading.addresses("namespaces = test, prod").keys() == {"prod.zookeeper"}
+    assert "test (no response within" in reading.kubernetes.trouble
+
+
+# Names in the saved list
+
+
+def test_cluster_is_recognized_after_a_restart_without_any_of_its_services(reading: Reading) -> None:
+    pods = {"app": "zk"}
+    headless = service("zk-hs", {"client": 2181}, selector=pods, headless=True)
+    reading.api.services = [ZOOKEEPER, headless, service("zk", {"client": 2181}, selector=pods)]
+    before = reading.addresses()
+    reading.api.services = [ZOOKEEPER]
+    ask(reading.kubernetes)
+
+    reading.kubernetes = Kubernetes()
+    reading.api.services = [ZOOKEEPER, headless]
+    assert reading.addresses("namespaces = prod") == before
+
+
+@pytest.mark.parametrize("name", ["prod.zk", "prod.zk-hs"])
+@pytest.mark.parametrize("more", [{}, {"known": [{"name": 7}]}], ids=["released", "damaged"])
+def test_names_in_a_plain_saved_list_are_kept(reading: Reading, name: str, more: dict[str, Any]) -> None:
+    reading.api.services = [
+        service("zk-hs", {"client": 2181}, selector={"app": "zk"}, headless=True),
+        service("zk", {"client": 2181}, created="2026-12-22T08:00:00Z"),
+    ]
+    reading()
+    (file,) = reading.folder.rglob("kubernetes.json")
+    clusters = {name: "zk-hs.prod.svc:2181"}
+    file.write_text(json.dumps({"asked": json.loads(file.read_text())["asked"], "clusters": clusters, **more}))
+    reading.kubernetes = Kubernetes()
+    assert reading.addresses() == clusters
+
+
 # Labels that become tags
 
 

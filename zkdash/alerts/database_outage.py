@@ -2,40 +2,34 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
-from zkdash.alerts.deliveries import (
-    Delivery,
-    DeliveryKind,
-    DeliveryState,
-    Notification,
-    new_delivery,
-    new_delivery_id,
-)
+from zkdash.alerts.deliveries import Delivery, DeliveryKind, Notification, new_delivery
 from zkdash.alerts.incidents import Incident, list_equivalent_rules
-from zkdash.alerts.message import MessageContext, build_announcement, build_message
+from zkdash.alerts.message import MessageContext, build_message
 from zkdash.alerts.notifiers import is_pager
+from zkdash.alerts.own_notices import MIN_NOTICE_GAP_MS, NOTICE_DELAY_MS, NoticeKind, OwnNotices, find_open_notices
 from zkdash.alerts.planner import IncidentNotification, route_matches_cluster
 from zkdash.alerts.processing import AlertSettings
 from zkdash.common.clock import format_duration
-from zkdash.common.events import Cause, Severity
 from zkdash.common.tasks import Later
 from zkdash.config.alerts import AlertConfig
 from zkdash.store import Store
-from zkdash.store import deliveries as delivery_rows
 from zkdash.store import incidents as incident_rows
-from zkdash.store.deliveries import NOTICE_END_ID_SUFFIX, OUTAGE_NOTICE_ID_PREFIX
+from zkdash.store.deliveries import OUTAGE_NOTICE_ID_PREFIX
 from zkdash.store.fallback import FallbackStore
 from zkdash.store.rows import from_row
-from zkdash.store.schema import Connection
 from zkdash.store.workers import MAX_WAIT_S, Worker
 
-NOTICE_DELAY_MS = 20_000
-"""Nobody needs to hear of a restart or failover of the database that is over sooner."""
-_MIN_NOTICE_GAP_MS = 15 * 60_000
-"""A disk that is nearly full fails again and again."""
+_NOTICE = NoticeKind(
+    id_prefix=OUTAGE_NOTICE_ID_PREFIX,
+    rule="database",
+    title="Warning: zkdash can't record events",
+    resolved_title="Resolved: zkdash is recording events again",
+    resolved_text="zkdash can write to its database again.",
+    resolved_why="the database recovered",
+)
 _CATCH_UP_MS = 20_000
 """How long the active replica may need to report what this one has reported from an abandoned memory."""
 
@@ -55,21 +49,17 @@ class DatabaseOutageReporter:
     def __init__(
         self,
         store: FallbackStore,
+        notices: OwnNotices,
         *,
         settings: Callable[[], AlertSettings],
-        retired_routes: Callable[[], tuple[AlertConfig, ...]],
-        on_delivery_created: Callable[[Delivery], None],
-        on_delivery_dropped: Callable[[Delivery], None],
         now: Callable[[], int],
         later: Later,
     ) -> None:
         self._store = store
+        self._notices = notices
         self._get_settings = settings
-        self._get_retired_routes = retired_routes
-        self._on_delivery_created = on_delivery_created
-        self._on_delivery_dropped = on_delivery_dropped
         self._now = now
-        self._notified_at = -_MIN_NOTICE_GAP_MS
+        self._notified_at = -MIN_NOTICE_GAP_MS
         self._may_have_open_notices = True  # of the previous process
         self._abandoned: list[_Abandoned] = []
 
@@ -84,7 +74,7 @@ class DatabaseOutageReporter:
             return await self._notify_when_due(unwritable_since)
 
         if self._may_have_open_notices:
-            await self._end_notices(await self._store.read(_find_open_notices))
+            await self._notices.end(_NOTICE, await self._store.read(find_open_notices, _NOTICE))
             self._may_have_open_notices = False
 
         while self._abandoned:
@@ -95,11 +85,6 @@ class DatabaseOutageReporter:
             del self._abandoned[0]
         return MAX_WAIT_S
 
-    async def _queue(self, deliveries: list[Delivery]) -> None:
-        if deliveries:
-            for delivery in await self._store.write(_add_with_next_numbers, deliveries):
-                self._on_delivery_created(delivery)
-
     def _find_route(self, name: str) -> AlertConfig | None:
         return next((route for route in self._get_settings().routes if route.name == name), None)
 
@@ -109,27 +94,19 @@ class DatabaseOutageReporter:
         if self._notified_at > unwritable_since:
             return MAX_WAIT_S
         now = self._now()
-        due_at = max(unwritable_since + NOTICE_DELAY_MS, self._notified_at + _MIN_NOTICE_GAP_MS)
+        due_at = max(unwritable_since + NOTICE_DELAY_MS, self._notified_at + MIN_NOTICE_GAP_MS)
         if now < due_at:
             return (due_at - now) / 1000
 
-        settings = self._get_settings()
-        routes = [route for route in settings.routes if _takes_new_alerts(route, now)]
-        await self._queue([_build_notice(route, unwritable_since, now, settings.public_url) for route in routes])
+        text = (
+            f"zkdash hasn't been able to write to its database for {format_duration(now - unwritable_since)}.\n"
+            "Monitoring and notifications continue. Events are kept in memory until the database recovers.\n"
+            "Check the database and its free disk space. Don't restart zkdash until then, or these events will be lost."
+        )
+        await self._notices.send(_NOTICE, text)
         self._notified_at = now
         self._may_have_open_notices = True
         return MAX_WAIT_S
-
-    async def _end_notices(self, notices: list[Delivery]) -> None:
-        """Drop those that haven't arrived, and resolve the incident that each has opened at a pager."""
-        unsent_ids = [notice.id for notice in notices if notice.state is DeliveryState.PENDING]
-        if unsent_ids:
-            for row in await self._store.write(delivery_rows.drop_by_ids, unsent_ids, "the database recovered"):
-                self._on_delivery_dropped(from_row(Delivery, row))
-
-        routes = (*self._get_settings().routes, *self._get_retired_routes())
-        pagers = {route.name for route in routes if is_pager(route)}
-        await self._queue([_build_end_of_notice(notice, self._now()) for notice in notices if notice.route in pagers])
 
     # After the memory was abandoned
 
@@ -138,7 +115,7 @@ class DatabaseOutageReporter:
             IncidentNotification(from_row(Notification, notification), from_row(Incident, incident))
             for notification, incident in await memory.read(incident_rows.find_open_at_receivers)
         ]
-        self._abandoned.append(_Abandoned(self._now(), alerts, notices=await memory.read(_find_open_notices)))
+        self._abandoned.append(_Abandoned(self._now(), alerts, notices=await memory.read(find_open_notices, _NOTICE)))
 
     async def _close_abandoned(self, abandoned: _Abandoned) -> None:
         closings = []
@@ -146,8 +123,8 @@ class DatabaseOutageReporter:
             route = self._find_route(pair.notification.route)
             if route is not None and route.notifies_resolved and not await self._is_continued(pair, route):
                 closings.append(self._build_closing(pair, route))
-        await self._end_notices(abandoned.notices)
-        await self._queue(closings)
+        await self._notices.end(_NOTICE, abandoned.notices)
+        await self._notices.queue(closings)
 
     async def _is_continued(self, pair: IncidentNotification, route: AlertConfig) -> bool:
         """Return whether the active replica has reported the same problem, and so reports its end."""
@@ -177,59 +154,3 @@ class DatabaseOutageReporter:
         incidents = [settings.redactor.redact_incident(incident)]
         payload = build_message(DeliveryKind.RESOLVED, incidents, route.name, now, context)
         return new_delivery(0, DeliveryKind.RESOLVED, route.name, payload, now)
-
-
-def _takes_new_alerts(route: AlertConfig, now: int) -> bool:
-    is_off_hours = route.hours is not None and not route.hours.contains(now)
-    is_only_for_escalations = route.on == {"none"}
-    return route.notifies_firing and not is_off_hours and not is_only_for_escalations
-
-
-def _build_notice(route: AlertConfig, unwritable_since: int, now: int, public_url: str) -> Delivery:
-    text = (
-        f"zkdash hasn't been able to write to its database for {format_duration(now - unwritable_since)}.\n"
-        "Monitoring and notifications continue. Events are kept in memory until the database recovers.\n"
-        "Check the database and its free disk space. Don't restart zkdash until then, or these events will be lost."
-    )
-    payload = build_announcement(
-        route.name, now, title="Warning: zkdash can't record events", text=text, public_url=public_url, path="/"
-    )
-    delivery_id = OUTAGE_NOTICE_ID_PREFIX + new_delivery_id()
-    return new_delivery(0, DeliveryKind.TEST, route.name, payload, now, delivery_id=delivery_id)
-
-
-def _build_end_of_notice(notice: Delivery, now: int) -> Delivery:
-    """Notifiers resolve the threads of a message's incidents, so the notice gets one, which isn't stored."""
-    incident = Incident(
-        id=0,
-        cluster="zkdash",
-        rule="database",
-        subject="",
-        severity=Severity.WARNING,
-        cause=Cause.FIRING,
-        reason="",
-        opened_at=notice.created_at,
-        opened_event_id=0,
-        last_seen_at=now,
-        resolved_at=now,
-        resolved_event_id=0,
-        resolved_why="the database recovered",
-    )
-    context = MessageContext(threads={incident.id: notice.id})
-    message = json.loads(build_message(DeliveryKind.RESOLVED, [incident], notice.route, now, context))
-    message["data"]["title"] = "Resolved: zkdash is recording events again"
-    message["data"]["text"] = message["data"]["incidents"][0]["text"] = "zkdash can write to its database again."
-    return new_delivery(
-        0, DeliveryKind.RESOLVED, notice.route, json.dumps(message), now, delivery_id=notice.id + NOTICE_END_ID_SUFFIX
-    )
-
-
-async def _find_open_notices(connection: Connection) -> list[Delivery]:
-    return [from_row(Delivery, row) for row in await delivery_rows.find_open_notices(connection)]
-
-
-async def _add_with_next_numbers(connection: Connection, deliveries: list[Delivery]) -> list[Delivery]:
-    first_number = await delivery_rows.find_next_number(connection)
-    numbered = [replace(delivery, number=number) for number, delivery in enumerate(deliveries, first_number)]
-    await delivery_rows.add(connection, [delivery.row for delivery in numbered])
-    return numbered

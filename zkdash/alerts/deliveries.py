@@ -11,7 +11,7 @@ from typing import Any
 
 from zkdash.alerts.incidents import list_equivalent_rules
 from zkdash.common import released_texts
-from zkdash.store.deliveries import OUTAGE_NOTICE_ID_PREFIX
+from zkdash.store.deliveries import DISCOVERY_NOTICE_ID_PREFIX, OUTAGE_NOTICE_ID_PREFIX
 from zkdash.store.rows import Row, from_row, to_row
 
 
@@ -105,6 +105,10 @@ class Delivery:
     @property
     def is_about_database(self) -> bool:
         return self.id.startswith(OUTAGE_NOTICE_ID_PREFIX)
+
+    @property
+    def is_about_discovery(self) -> bool:
+        return self.id.startswith(DISCOVERY_NOTICE_ID_PREFIX)
 
     @property
     def is_unwatched(self) -> bool:

@@ -59,6 +59,7 @@ class AlertSettings:
     started_at: int | None = None
     replicas_differ: Callable[[], bool] = lambda: False
     """Whether other replicas run with another configuration, so that they may have routes that are unknown here."""
+    may_be_discovered: Callable[[str], bool] = lambda _cluster: False
     is_watched: Callable[[str], bool] = lambda _cluster: True
     """Whether this process watches a cluster. With several replicas, incidents of others stay open for a while."""
     is_in_maintenance: Callable[[str], bool] = lambda _cluster: False
@@ -171,7 +172,7 @@ async def reconcile_incidents(connection: Connection, settings: AlertSettings, n
     await incident_rows.replace_deleted_events(connection)
     tracker = await _load_tracker(connection, clusters, settings)
     if settings.closes_unwatched and not settings.replicas_differ():
-        tracker.close_unwatched(settings.is_watched, now)
+        tracker.close_unwatched(lambda name: settings.is_watched(name) or settings.may_be_discovered(name), now)
     tracker.open_missing_incidents(settings.is_watched, now)
     changes = await _save_tracker_changes(connection, tracker, settings, now=now)
     return changes.incidents

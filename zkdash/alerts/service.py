@@ -17,9 +17,11 @@ from zkdash.alerts.database_outage import DatabaseOutageReporter
 from zkdash.alerts.deliveries import Delivery, DeliveryKind, DeliveryState
 from zkdash.alerts.delivery_stats import DeliveryStats
 from zkdash.alerts.directory import ClusterDirectory, Zones
+from zkdash.alerts.discovery_outage import DiscoveryOutageReporter
 from zkdash.alerts.dispatcher import Dispatcher
 from zkdash.alerts.incidents import ClusterLookup, Incident
 from zkdash.alerts.muting import AlertHold
+from zkdash.alerts.own_notices import OwnNotices
 from zkdash.alerts.processing import AlertSettings, process_events
 from zkdash.alerts.queries import AlertQueries
 from zkdash.alerts.redaction import Redactor
@@ -123,12 +125,21 @@ class AlertService(AlertQueries, Service):
             now=now,
             later=later,
         )
-        self._outage_reporter = DatabaseOutageReporter(
+        notices = OwnNotices(
             self._live_store,
             settings=lambda: self.settings,
             retired_routes=lambda: self._dispatcher.known_routes.retired,
             on_delivery_created=self._on_delivery_created,
             on_delivery_dropped=self._on_delivery_changed,
+            now=now,
+        )
+        self._outage_reporter = DatabaseOutageReporter(
+            self._live_store, notices, settings=lambda: self.settings, now=now, later=later
+        )
+        self._discovery_reporter = DiscoveryOutageReporter(
+            self._live_store,
+            notices,
+            failing_namespaces=lambda: config().kubernetes.failing_namespaces,
             now=now,
             later=later,
         )
@@ -174,6 +185,7 @@ class AlertService(AlertQueries, Service):
             raise StartError(f"can't read the pending deliveries: {error}") from error
         self._sender.start()
         self._refresher.worker.start()
+        self._discovery_reporter.start()
 
     async def reload_and_find_incidents(self, incident_ids: Collection[int]) -> list[Incident]:
         """Reload what another replica may have changed, and return the incidents with these ids."""
@@ -192,6 +204,7 @@ class AlertService(AlertQueries, Service):
 
     async def stop_sending(self) -> None:
         """Stop within a second. Deliveries that weren't accepted stay pending."""
+        await self._discovery_reporter.worker.cancel()
         await self._refresher.worker.stop()
         await self._dispatcher.worker.stop()
         await self._sender.stop()
@@ -217,6 +230,7 @@ class AlertService(AlertQueries, Service):
             redactor=Redactor(partial(may_send_names, config.access), cluster_lookup.clusters_on_same_ensemble),
             replicas_differ=self._replicas_differ,
             describe_status=self._describe_status,
+            may_be_discovered=config.kubernetes.may_have,
             is_watched=self._is_watched,
             is_in_maintenance=self._is_in_maintenance,
             is_confirmed_loss=self._confirmed_losses.includes,
@@ -234,6 +248,7 @@ class AlertService(AlertQueries, Service):
         other replicas have the same routes.
         """
         self._dispatcher.request_full_check()
+        self._discovery_reporter.worker.wake()
         self.current.worker.wake()
 
     def clock_was_set(self) -> None:

@@ -22,7 +22,13 @@ from zkdash.config import values
 from zkdash.config.access import AccessConfig, read_access, read_users_path
 from zkdash.config.alerts import ALERT_PREFIX, AlertConfig, AlertingConfig, SilenceConfig, read_routes, read_silences
 from zkdash.config.asab import read_asab_options
-from zkdash.config.clusters import ClusterConfig, add_command_line_clusters, read_clusters, read_defaults_for_trials
+from zkdash.config.clusters import (
+    KUBERNETES,
+    ClusterConfig,
+    add_command_line_clusters,
+    read_clusters,
+    read_defaults_for_trials,
+)
 from zkdash.config.discovery import Answers, look_up_servers, resolve_srv_records
 from zkdash.config.folders import FolderConfig, read_folder_configs
 from zkdash.config.includes import Includes, read_file_states
@@ -65,7 +71,8 @@ class Config:
     `files` are all files that were read, including `includes`. `warnings` are lines about accepted values that
     should be written differently; `warning_places` only name their files, lines and options, for people who may not see
     all paths. `asab` are asab's own options as (section, key, value); see asab.hand_over().
-    `kubernetes` has the clusters that Kubernetes lists now; `clusters` has those that it listed when this was read.
+    `kubernetes` has the clusters that Kubernetes lists now; `clusters` has those that it listed when this was read,
+    and `kubernetes_names` are their names.
     """
 
     clusters: tuple[ClusterConfig, ...]
@@ -89,6 +96,7 @@ class Config:
     asab: tuple[tuple[str, str, str], ...] = field(default=(), repr=False)
     defaults_for_trials: ClusterConfig = field(default=ClusterConfig(""), compare=False, repr=False)
     origin: Origin | None = field(default=None, compare=False, repr=False)
+    kubernetes_names: frozenset[str] = field(default=frozenset(), compare=False, repr=False)
 
 
 def load(
@@ -195,6 +203,7 @@ def _build_config(inputs: _Inputs, named_files: NamedFiles, running: Config | No
         folders=read_folder_configs(document, cluster_names),
         replicas=read_section(document, "replicas", ReplicasConfig),
         kubernetes=kubernetes,
+        kubernetes_names=frozenset(each.name for each in clusters if document.location(each.section) == KUBERNETES),
         files=tuple(document.files),
         includes=document.includes,
         asab=running.asab if running else read_asab_options(document),

@@ -1,18 +1,17 @@
 """[kubernetes]: clusters that Kubernetes lists, from Services and from the resources of ZooKeeper operators.
 
-zkdash only lists and reads them. Responses are validated, and an invalid one leaves the clusters unchanged.
+zkdash only lists and reads them. Responses are validated, and an invalid one leaves its namespace unchanged.
 """
 
 from __future__ import annotations
 
 import asyncio
-import hashlib
 import re
 import ssl
-from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
-from itertools import product
+from itertools import chain
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -26,6 +25,15 @@ from zkdash.config import values
 from zkdash.config.clusters import CLUSTER_PREFIX, DEFAULTS, KUBERNETES, OPTIONS
 from zkdash.config.credentials import withhold_credentials
 from zkdash.config.ini import HIDDEN, Document, printable
+from zkdash.config.kubernetes_clusters import (
+    KnownCluster,
+    Listing,
+    Service,
+    find_clusters,
+    get_namespace,
+    mark_removed_clusters,
+    prefer_stored_names,
+)
 from zkdash.config.named_files import LastValid, NamedFiles
 from zkdash.config.options import SectionReader, option, options_of, path
 from zkdash.config.text_files import file_text
@@ -43,12 +51,12 @@ EMPTY_LIST_ERROR = "Kubernetes no longer lists any cluster. If that lasts for a 
 MAX_RESPONSE_BYTES = 32 << 20
 MAX_ERROR_CHARS = 300
 SECTION = "kubernetes"
+_ALL_NAMESPACES = ""
+"""Stands in for a namespace if none are configured."""
 CORE_API = "api/v1"
 OPERATORS = {"zookeeper.pravega.io/v1beta1": "{}-headless", "zookeeper.stackable.tech/v1alpha1": "{}-server"}
 """The APIs of operators with a resource ZookeeperCluster, and the names of the Services that they create for it."""
 EPOCH = "1970-01-01T00:00:00Z"
-CREATED_TOGETHER_WITHIN_S = 3600
-"""Services that belong together are created within this time."""
 _SERVICE_ACCOUNT_FOLDER = "/var/run/secrets/kubernetes.io/serviceaccount"
 _DEFAULT_TLS_CONTEXT = True
 """Lets aiohttp verify servers with the system's certificate authorities."""
@@ -118,21 +126,21 @@ def read_kubernetes(document: Document) -> KubernetesConfig:
     return KubernetesConfig(**reader.fields(KubernetesConfig), tls=tls)
 
 
-class Listing(NamedTuple):
-    """The addresses of clusters, and those of their labels that become tags, both keyed by the cluster's name."""
-
-    addresses: Mapping[str, str]
-    labels: Mapping[str, Mapping[str, str]]
-
-
 _NO_CLUSTERS = Listing({}, {})
+
+
+class _Responses(NamedTuple):
+    """The Services of the namespaces that could be read, and the errors of the others, both keyed by namespace."""
+
+    services: Mapping[str, Sequence[Service]]
+    errors: Mapping[str, str]
 
 
 class Kubernetes:
     """The clusters that Kubernetes lists.
 
-    If `trouble` isn't empty, zkdash has been unable to list the clusters since the time `since` (UTC ms), and
-    `clusters` are those that were listed before. `is_known` is False if there has never been a valid list.
+    If `trouble` isn't empty, zkdash has been unable to list all clusters since the time `since` (UTC ms). A namespace
+    that fails keeps the clusters that it had. `is_known` is False if there has never been a valid list of any.
     """
 
     def __init__(self) -> None:
@@ -140,17 +148,35 @@ class Kubernetes:
         self.trouble = ""
         self.since = 0
         self.is_known = True
+        self.failing_namespaces: tuple[str, ...] = ()
         self.ignored_changes: Mapping[str, str] = {}
         """Why the previous token_file or ca is still used, by the option's key."""
         self._last_valid: LastValid = {}
         self._config = KubernetesConfig()
         self._saved_list_file: Path | None = None
         self._consecutive_empty_answers = 0
+        self._services_by_namespace: Mapping[str, Sequence[Service]] = {}
+        """The last valid responses with the current options."""
+        self._known: Mapping[str, KnownCluster] = {}
 
     @property
     def clusters(self) -> Mapping[str, str]:
         """The address of each cluster, HOST:PORT, keyed by the cluster's name."""
         return self._listing.addresses
+
+    @property
+    def is_enabled(self) -> bool:
+        return bool(self._config.labels)
+
+    def may_have(self, name: str) -> bool:
+        """Return whether a cluster is listed, or may be once its namespace can be read. Then it wasn't removed."""
+        return name in self.clusters or not self.is_known or self._is_in_unread_namespace(name)
+
+    def _is_in_unread_namespace(self, name: str) -> bool:
+        if not self.is_enabled or "." not in name:
+            return False
+        namespace = get_namespace(name) if self._config.namespaces else _ALL_NAMESPACES
+        return namespace in _list_namespaces(self._config) and namespace not in self._services_by_namespace
 
     def read(self, config: KubernetesConfig, folder: Path | None) -> Listing:
         """Return the listed clusters. If the options have changed, query Kubernetes first, which blocks.
@@ -161,16 +187,19 @@ class Kubernetes:
             return self._listing
         self._config = config
         self.ignored_changes = {}
+        self._services_by_namespace = {}
         self._saved_list_file = folder / "kubernetes.json" if folder else None
 
         if not config.labels:
             self._listing = _NO_CLUSTERS
             self.trouble = ""
+            self.failing_namespaces = ()
             self.is_known = True
             return self._listing
 
         if not self.clusters:
             self._listing = self._load_saved_list()
+            self._known = mark_removed_clusters(self._known or self._load_known_clusters(), self._listing, now_ms())
             self.is_known = bool(self.clusters)
         asyncio.run(self.refresh())
         return self._listing
@@ -182,42 +211,68 @@ class Kubernetes:
             return False
         state_before = (self._listing, self.trouble, self.ignored_changes)
 
-        listing = self._listing
-        error_message = ""
         credentials = _CredentialReader(self._last_valid)
-        try:
-            async with asyncio.timeout(TIMEOUT_S):
-                listing = await _list_clusters(config, credentials)
-        except (OSError, ValueError) as error:
-            error_message = printable(str(error))[:MAX_ERROR_CHARS] or f"no response within {TIMEOUT_S:.0f} s"
+        responses = await _query_namespaces(config, credentials)
         if config is not self._config:
             return False  # the configuration was reloaded in the meantime
 
         self.ignored_changes = dict(credentials.ignored_changes)
-        if error_message:
-            self._set_or_clear_error(error_message)
-        else:
-            await self._accept_list(listing)
+        self._accept_responses(responses)
+        await self.update_list()
         return (self._listing, self.trouble, self.ignored_changes) != state_before
 
-    async def _accept_list(self, listing: Listing) -> None:
-        """Take over a valid list. An empty one only counts once it has been repeated for a while."""
-        clusters = listing.addresses
-        self._consecutive_empty_answers = 0 if clusters else self._consecutive_empty_answers + 1
-        is_only_briefly_empty = 0 < self._consecutive_empty_answers < MIN_EMPTY_ANSWERS
-        if self.clusters and is_only_briefly_empty:
-            self._set_or_clear_error(EMPTY_LIST_ERROR)
-            return
+    def _accept_responses(self, responses: _Responses) -> None:
+        """Take over the valid ones. That they have no clusters only counts once it has been repeated for a while."""
+        self.failing_namespaces = tuple(responses.errors)
+        trouble = _describe_errors(responses)
+        if responses.services:
+            self.is_known = True
+            self._consecutive_empty_answers = self._consecutive_empty_answers + 1 if self._loses_all(responses) else 0
+            if 0 < self._consecutive_empty_answers < MIN_EMPTY_ANSWERS:
+                trouble = trouble or EMPTY_LIST_ERROR
+            else:
+                self._services_by_namespace = {**self._services_by_namespace, **responses.services}
+        self._set_or_clear_error(trouble)
 
-        self._set_or_clear_error("")
+    def _loses_all(self, responses: _Responses) -> bool:
+        """Return whether the namespaces that could be read had clusters, and have none now."""
+        had_clusters = any(get_namespace(name) not in responses.errors for name in self.clusters)
+        return had_clusters and not find_clusters(chain(*responses.services.values()), self._known, self._listing)
+
+    def remember(self, stored: Iterable[KnownCluster]) -> None:
+        """Use the names in the database, which outlast this machine's files, from the next `update_list` on."""
+        self._known = prefer_stored_names(self._known, stored)
+
+    async def update_list(self) -> None:
+        """Find the clusters in the last valid responses, and save them."""
+        found = find_clusters(chain(*self._services_by_namespace.values()), self._known, self._listing)
+        addresses = self._list_unread_clusters()
+        labels = {name: self._listing.labels.get(name, {}) for name in addresses}
+        known = dict(self._known)
+        for name, cluster in found.items():
+            addresses[name] = cluster.known.address
+            labels[name] = cluster.labels
+            known[name] = cluster.known
+        listing = Listing(dict(sorted(addresses.items())), labels)
+        known = mark_removed_clusters(known, listing, now_ms())
+
         if listing != self._listing:
-            added_names = sorted(clusters.keys() - self.clusters.keys())
-            removed_names = sorted(self.clusters.keys() - clusters.keys())
+            added_names = sorted(addresses.keys() - self.clusters.keys())
+            removed_names = sorted(self.clusters.keys() - addresses.keys())
             L.log(
                 NOTICE, "The clusters in Kubernetes changed.", struct_data={"new": added_names, "gone": removed_names}
             )
+        if (listing, known) != (self._listing, self._known):
             self._listing = listing
+            self._known = known
             await asyncio.to_thread(self._save_list)
+
+    def _list_unread_clusters(self) -> dict[str, str]:
+        """Return the last known addresses in the namespaces for which Kubernetes hasn't responded yet."""
+        addresses = dict(self.clusters)
+        if not self._config.tags:  # the database has no labels, and a cluster without its tags could escape a denial
+            addresses |= {name: known.address for name, known in self._known.items() if known.removed_at is None}
+        return {name: address for name, address in addresses.items() if self._is_in_unread_namespace(name)}
 
     def _set_or_clear_error(self, message: str) -> None:
         if message and not self.trouble:
@@ -226,14 +281,17 @@ class Kubernetes:
         elif self.trouble and not message:
             L.log(NOTICE, "The clusters in Kubernetes can be listed again.")
         self.trouble = message
-        if not message:
-            self.is_known = True  # there has been a valid list
 
     def _save_list(self) -> None:
         if self._saved_list_file is None:
             return
         draft = self._saved_list_file.with_suffix(".part")
-        saved = {"asked": self._build_query_key(), "clusters": self.clusters, "labels": self._listing.labels}
+        saved = {
+            "asked": self._build_query_key(),
+            "clusters": self.clusters,
+            "labels": self._listing.labels,
+            "known": list(self._known.values()),
+        }
         try:
             self._saved_list_file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
             draft.write_bytes(orjson.dumps(saved))
@@ -256,8 +314,44 @@ class Kubernetes:
         except (KeyError, TypeError, AttributeError, ValueError):
             return _NO_CLUSTERS
 
+    def _load_known_clusters(self) -> dict[str, KnownCluster]:
+        """Load what the saved clusters are recognized by. That holds with other labels and namespaces, too."""
+        try:
+            saved = orjson.loads(file_text(self._saved_list_file)) if self._saved_list_file else {}
+            if saved["asked"][0] != self._config.url:
+                return {}
+            return {item["name"]: _parse_known_cluster(item) for item in saved["known"]}
+        except (LookupError, TypeError, AttributeError, ValueError):
+            return {}  # versions up to 1.4 saved only the list
+
     def _build_query_key(self) -> list[object]:
         return [self._config.url, list(self._config.labels), list(self._config.namespaces)]
+
+
+def _parse_known_cluster(item: Any) -> KnownCluster:
+    return KnownCluster(
+        name=values.name(item["name"]),
+        address=str(item["address"]),
+        removed_at=None if item["removed_at"] is None else int(item["removed_at"]),
+        services=tuple(map(str, item["services"])),
+        late_services=dict(item["late_services"]),
+        provisional_since_s=item["provisional_since_s"],
+    )
+
+
+def _list_namespaces(config: KubernetesConfig) -> tuple[str, ...]:
+    return config.namespaces or (_ALL_NAMESPACES,)
+
+
+def _describe_errors(responses: _Responses) -> str:
+    """Return the first error, with the namespaces that fail unless all do; empty if there is none."""
+    first_error = next(iter(responses.errors.values()), "")
+    if not first_error or not responses.services:
+        return first_error
+    return (
+        f"Can't read {', '.join(responses.errors)} ({first_error}). Discovery continues in the other namespaces. "
+        "If a namespace was deleted, remove it from [kubernetes] namespaces."
+    )
 
 
 class FixedListing(Kubernetes):
@@ -326,43 +420,49 @@ def _find_former_names(document: Document) -> dict[str, str]:
     }
 
 
-@dataclass(frozen=True, slots=True)
-class _Service:
-    """A Service.
-
-    `pod_selector` is equal for Services that select the same pods. Clients connect to `port` of the Service, or to
-    `pod_port` of a pod; both are 0 if it has no client port. `resource` is the name of its ZookeeperCluster, or "".
-    `labels` and `resource_labels` have only those that become tags.
-    """
-
-    namespace: str
-    name: str
-    pod_selector: Hashable
-    is_headless: bool
-    port: int
-    pod_port: int
-    resource: str
-    created_at_s: float
-    labels: Mapping[str, str]
-    resource_labels: Mapping[str, str]
-
-
-async def _list_clusters(config: KubernetesConfig, credentials: _CredentialReader) -> Listing:
-    """Query Kubernetes for clusters. Raises OSError or ValueError with a readable message."""
+async def _query_namespaces(config: KubernetesConfig, credentials: _CredentialReader) -> _Responses:
+    """Query each namespace by itself, so that one that fails or hangs doesn't affect the others."""
     import aiohttp  # slow to import
 
-    token, context = await asyncio.to_thread(credentials.read, config)
-    headers = {"Authorization": f"Bearer {token}"} if token else {}
+    namespaces = _list_namespaces(config)
     try:
-        async with aiohttp.ClientSession(headers=headers, connector=aiohttp.TCPConnector(ssl=context)) as session:
-            return _group_into_clusters(await _fetch_services(session, config))
+        async with asyncio.timeout(TIMEOUT_S):
+            token, context = await asyncio.to_thread(credentials.read, config)
+    except (OSError, ValueError) as error:
+        return _Responses({}, dict.fromkeys(namespaces, _describe_error(error, token="")))
+
+    headers = {"Authorization": f"Bearer {token}"} if token else {}
+    async with aiohttp.ClientSession(headers=headers, connector=aiohttp.TCPConnector(ssl=context)) as session:
+        queries = [_query_namespace(session, config, namespace) for namespace in namespaces]
+        results = await asyncio.gather(*queries, return_exceptions=True)
+
+    services = {}
+    errors = {}
+    for namespace, result in zip(namespaces, results, strict=True):
+        if isinstance(result, BaseException):
+            errors[namespace] = _describe_error(result, token)
+        else:
+            services[namespace] = result
+    return _Responses(services, errors)
+
+
+async def _query_namespace(session: aiohttp.ClientSession, config: KubernetesConfig, namespace: str) -> list[Service]:
+    """Raises OSError or ValueError with a readable message."""
+    import aiohttp
+
+    try:
+        async with asyncio.timeout(TIMEOUT_S):
+            return await _fetch_services(session, config, namespace)
     except aiohttp.ClientError as error:
         reason = error.args[-1] if error.args else type(error).__name__  # str(error) has the address of an object
         raise OSError(f"{config.url} can't be reached: {reason}") from error
     except (KeyError, TypeError, AttributeError, orjson.JSONDecodeError) as error:
         raise ValueError(f"{config.url} doesn't respond like Kubernetes") from error
-    except ValueError as error:
-        raise ValueError(str(error).replace(token, HIDDEN) if token else str(error)) from None
+
+
+def _describe_error(error: BaseException, token: str) -> str:
+    message = str(error).replace(token, HIDDEN) if token else str(error)
+    return printable(message)[:MAX_ERROR_CHARS] or f"no response within {TIMEOUT_S:.0f} s"
 
 
 class _CredentialReader:
@@ -404,26 +504,27 @@ def _create_tls_context(certificates: str) -> ssl.SSLContext:
     return context
 
 
-async def _fetch_services(session: aiohttp.ClientSession, config: KubernetesConfig) -> Iterable[_Service]:
+async def _fetch_services(session: aiohttp.ClientSession, config: KubernetesConfig, namespace: str) -> list[Service]:
     """Return the Services with the configured labels, and those of ZookeeperCluster resources with these labels."""
-    services = [_parse_service(item, config) for item in await _list_objects(session, config, CORE_API, "services")]
+    items = await _list_objects(session, config, namespace, api=CORE_API, kind="services")
+    services = [_parse_service(item, config) for item in items]
     for api, name_pattern in OPERATORS.items():
-        resources = await _list_objects(session, config, f"apis/{api}", "zookeeperclusters")
+        resources = await _list_objects(session, config, namespace, api=f"apis/{api}", kind="zookeeperclusters")
         requests = [_fetch_service_of_resource(session, config, resource, name_pattern) for resource in resources]
         services += await asyncio.gather(*requests)
 
     without_duplicates = {(service.namespace, service.name): service for service in services if service}
-    return without_duplicates.values()
+    return list(without_duplicates.values())
 
 
-async def _list_objects(session: aiohttp.ClientSession, config: KubernetesConfig, api: str, kind: str) -> list[Any]:
-    """Return the objects of one kind that match any of the selectors in any of the namespaces."""
+async def _list_objects(
+    session: aiohttp.ClientSession, config: KubernetesConfig, namespace: str, *, api: str, kind: str
+) -> list[Any]:
+    """Return the objects of one kind that match any of the selectors."""
     base_url = f"{config.url.rstrip('/')}/{api}"
-    urls = [f"{base_url}/namespaces/{namespace}/{kind}" for namespace in config.namespaces] or [f"{base_url}/{kind}"]
+    url = f"{base_url}/{kind}" if namespace == _ALL_NAMESPACES else f"{base_url}/namespaces/{namespace}/{kind}"
     missing_ok = kind != "services"  # an operator's kinds only exist if it's installed
-    requests = [
-        _get_json(session, url, selector, missing_ok=missing_ok) for url, selector in product(urls, config.labels)
-    ]
+    requests = [_get_json(session, url, selector, missing_ok=missing_ok) for selector in config.labels]
 
     objects = []
     for answer in await asyncio.gather(*requests):
@@ -434,7 +535,7 @@ async def _list_objects(session: aiohttp.ClientSession, config: KubernetesConfig
 
 async def _fetch_service_of_resource(
     session: aiohttp.ClientSession, config: KubernetesConfig, resource: Any, name_pattern: str
-) -> _Service | None:
+) -> Service | None:
     namespace = _check_name(resource["metadata"]["namespace"])
     resource_name = resource["metadata"]["name"]
     service_name = name_pattern.format(resource_name)
@@ -469,7 +570,7 @@ async def _get_json(session: aiohttp.ClientSession, url: str, selector: str = ""
     raise ValueError(f"HTTP {response.status}: {reason}")
 
 
-def _parse_service(item: Any, config: KubernetesConfig, resource: str = "") -> _Service | None:
+def _parse_service(item: Any, config: KubernetesConfig, resource: str = "") -> Service | None:
     """Parse a Service. Raises KeyError, TypeError or AttributeError if it isn't one.
 
     Returns None if it may lead to any host that its creator wants, instead of pods. In configured namespaces, endpoints
@@ -484,10 +585,10 @@ def _parse_service(item: Any, config: KubernetesConfig, resource: str = "") -> _
         resource = _check_name(owners[0])
 
     client_port = _choose_client_port(spec.get("ports", ()), wants_tls=config.tls)
-    service = _Service(
+    service = Service(
         namespace=_check_name(metadata["namespace"]),
         name=name,
-        pod_selector=tuple(sorted(selector.items())) if selector else name,
+        pod_selector=frozenset(selector.items()) if selector else name,
         is_headless=spec.get("clusterIP") == "None",
         port=client_port["port"] if client_port else 0,
         pod_port=_find_pod_port(client_port) if client_port else 0,
@@ -541,79 +642,3 @@ def _check_port(number: Any) -> int:
     if type(number) is not int or not 0 < number < 65536:
         raise TypeError(f"no port: {number!r}")
     return number
-
-
-def _group_into_clusters(services: Iterable[_Service]) -> Listing:
-    """Return the address and the labels of each cluster.
-
-    A cluster is named after its resource, or else after the Service that clients use.
-    """
-    addresses: dict[str, str] = {}
-    labels: dict[str, Mapping[str, str]] = {}
-    for group in _group_by_pods(services):
-        client_service = min(group, key=_rank_as_client_service)
-        if not client_service.port:
-            continue
-
-        resource = max(service.resource for service in group)  # "" only if none of them belongs to a ZookeeperCluster
-        name = _shorten_name(f"{client_service.namespace}.{resource or client_service.name}")
-        if name in addresses:
-            name = _shorten_name(f"{client_service.namespace}.{client_service.name}")
-        addresses.setdefault(name, _choose_address(group, client_service))
-        labels.setdefault(name, _merge_labels(group))
-    return Listing(dict(sorted(addresses.items())), labels)
-
-
-def _merge_labels(group: Sequence[_Service]) -> dict[str, str]:
-    """Return a cluster's labels. Those of its resource win, then those of the Service that clients use."""
-    weakest_first = sorted(group, key=_rank_as_client_service, reverse=True)
-    labels: dict[str, str] = {}
-    for service in weakest_first:
-        labels.update(service.labels)
-    for service in weakest_first:
-        labels.update(service.resource_labels)
-    return labels
-
-
-def _group_by_pods(services: Iterable[_Service]) -> list[list[_Service]]:
-    """Return the Services of each cluster, the oldest cluster first.
-
-    Services that select the same pods are one cluster. Those that were created later than the others don't change it.
-    """
-    by_pods: dict[Hashable, list[_Service]] = {}
-    for service in services:
-        by_pods.setdefault((service.namespace, service.pod_selector), []).append(service)
-
-    groups = []
-    for group in sorted(by_pods.values(), key=_find_first_creation):
-        latest_accepted_creation_s = _find_first_creation(group) + CREATED_TOGETHER_WITHIN_S
-        groups.append([service for service in group if service.created_at_s <= latest_accepted_creation_s])
-    return groups
-
-
-def _find_first_creation(services: Iterable[_Service]) -> float:
-    return min(service.created_at_s for service in services)
-
-
-def _rank_as_client_service(service: _Service) -> tuple[bool, bool, int, str]:
-    """The lowest has a client port, isn't headless, and has the shortest name."""
-    lacks_client_port = not service.port
-    return lacks_client_port, service.is_headless, len(service.name), service.name
-
-
-def _choose_address(group: Iterable[_Service], client_service: _Service) -> str:
-    """Return HOST:PORT of a headless Service, if there is one, because that lets zkdash find each server."""
-    # A headless Service is preferred, because its name resolves to each server; then one with a client port.
-    chosen = min(group, key=lambda service: (not service.is_headless, not service.port, service.name))
-    port = chosen.port
-    if chosen.is_headless:
-        port = chosen.pod_port or client_service.pod_port
-    return f"{chosen.name}.{chosen.namespace}.svc:{port}"
-
-
-def _shorten_name(name: str) -> str:
-    """Shorten a name that is too long for a cluster, but keep it unique."""
-    if len(name) <= values.MAX_NAME_CHARACTERS:
-        return name
-    suffix = "-" + hashlib.sha256(name.encode()).hexdigest()[:8]
-    return name[: values.MAX_NAME_CHARACTERS - len(suffix)] + suffix

@@ -22,6 +22,7 @@ from zkdash.common.tasks import later
 from zkdash.config import Config
 from zkdash.history import HistoryService
 from zkdash.history.state_log import ServerStateLog
+from zkdash.renames.kubernetes import pass_names_to_discovery
 from zkdash.renames.live import begin_renames
 from zkdash.renames.names import KnownName, find_new_names, may_take_over, suggest_former_names, update_known_names
 from zkdash.renames.past import PastMover
@@ -110,6 +111,7 @@ class RenameService(Service):
     def _adopt(self, stored: queries.StoredNames) -> None:
         self._log.stored = [from_row(Rename, row) for row in stored.renames]
         self._known = {row["name"]: from_row(KnownName, row) for row in stored.names}
+        pass_names_to_discovery(self._platform.config, self._known.values())
 
     # A new configuration, or another active replica
 
@@ -285,6 +287,8 @@ class RenameService(Service):
             return
         now = now_ms()
         known = update_known_names(self._known, config.clusters, now, now - config.store.keep_events_days * DAY_MS)
+        missing_names = self._known.keys() - {cluster.name for cluster in config.clusters}
+        known |= {name: self._known[name] for name in missing_names if config.kubernetes.may_have(name)}
         if known != self._known:
             rows = [to_row(entry) for name, entry in known.items() if entry != self._known.get(name)]
             await self._store.write(queries.save_names, rows, self._known.keys() - known.keys())
@@ -303,6 +307,8 @@ class RenameService(Service):
 
     def _update_suggestions(self) -> None:
         suggestions = suggest_former_names(self._platform.config.clusters, self._known, now_ms())
+        for name in self._platform.config.kubernetes_names:
+            suggestions.pop(name, None)  # it has no section
         if suggestions == self.suggestions:
             return
         for name, former_names in suggestions.items() - self.suggestions.items():

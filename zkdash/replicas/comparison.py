@@ -67,6 +67,7 @@ def hash_shared_config(config: Config) -> str:
         "asab",
         "replicas",
         "kubernetes",
+        "kubernetes_names",
         "origin",
     }
     shared_settings = {

@@ -146,12 +146,11 @@ class RuleEngine(Service):
 
     def _on_clusters_changed(self, _message: str) -> None:
         """Forget removed clusters, whose incidents the alerts have closed."""
-        if not self.config().kubernetes.is_known:
-            return  # they may only be missing until Kubernetes answers
         watched = set(self._clusters.names())
         for tracker in self._trackers:
             for cluster in tracker.states_by_cluster.keys() - watched:
-                del tracker.states_by_cluster[cluster]
+                if not self.config().kubernetes.may_have(cluster):
+                    del tracker.states_by_cluster[cluster]
 
 
 class RuleTracker(Generic[E]):

@@ -52,13 +52,15 @@ _MAX_REVIVED_RESOLUTION_AGE_MS = 7 * DAY_MS
 
 OUTAGE_NOTICE_ID_PREFIX = "database-"
 """How the ids of messages about zkdash's own database begin."""
+DISCOVERY_NOTICE_ID_PREFIX = "discovery-"
+"""How the ids of messages about discovery in Kubernetes begin."""
 NOTICE_END_ID_SUFFIX = "-end"
 """Follows the id of such a notice in that of the message that resolves it at a pager."""
 _ENDINGS = deliveries.alias("endings")
 IS_OPEN_NOTICE = and_(
     deliveries.c.incident_id.is_(None),  # which has an index
     deliveries.c.kind == "test",
-    deliveries.c.id.startswith(OUTAGE_NOTICE_ID_PREFIX),
+    deliveries.c.id.startswith(OUTAGE_NOTICE_ID_PREFIX) | deliveries.c.id.startswith(DISCOVERY_NOTICE_ID_PREFIX),
     ~select(_ENDINGS.c.id).where(_ENDINGS.c.id == deliveries.c.id + NOTICE_END_ID_SUFFIX).exists(),
 )
 
@@ -357,8 +359,8 @@ async def find_arrived_incident_ids(
     return set(await connection.scalars(query))
 
 
-async def find_open_notices(connection: Connection) -> list[Row]:
-    return await fetch(connection, select(deliveries).where(IS_OPEN_NOTICE))
+async def find_open_notices(connection: Connection, id_prefix: str) -> list[Row]:
+    return await fetch(connection, select(deliveries).where(IS_OPEN_NOTICE, deliveries.c.id.startswith(id_prefix)))
 
 
 async def find_pending_resolutions(connection: Connection, route: str, incident_ids: Collection[int]) -> list[Row]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import time
 from collections.abc import Iterator
+from dataclasses import replace
 
 import pytest
 
@@ -56,6 +57,13 @@ async def test_incident_that_becomes_critical_is_no_longer_a_warning(alertmanage
         one = incident(rule="raised", severity=severity, opened_at=format_iso_time(now() - 60_000))
         assert (await settings(alertmanager.url).send(delivery(message(one)), message(one), now())).error == ""
         await until(lambda: alertmanager.severities("ZooKeeperRaised") == [severity], what=f"only {severity}")  # noqa: B023
+
+
+async def test_failing_discovery_has_an_alert_of_its_own(alertmanager: RealAlertmanager) -> None:
+    notice = message(incident(), kind="test")
+    queued = replace(delivery(notice, DeliveryKind.TEST), id="discovery-msg_1")
+    assert (await settings(alertmanager.url).send(queued, notice, now())).error == ""
+    await until(lambda: alertmanager.severities("ZkdashCannotDiscover") == ["warning"], what="it to fire")
 
 
 def test_each_affected_cluster_has_an_alert() -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import json
 import re
+import threading
 from collections.abc import Iterator, Mapping
 from http.server import ThreadingHTTPServer
 from pathlib import Path
@@ -74,7 +75,8 @@ class KubernetesApi:
     """An API server on this machine. `resources` maps the APIs of the installed operators to their objects.
 
     If `refuses` is set, all requests fail with this status. If `token` is set, requests without it fail with 401.
-    `body` replaces the body of every response.
+    `body` replaces the body of every response. Requests for the namespaces in `forbidden` fail with 403, and those for
+    the ones in `hanging` get no response until the server stops.
     """
 
     def __init__(self, folder: Path | None = None) -> None:
@@ -82,6 +84,9 @@ class KubernetesApi:
         self.resources: dict[str, list[dict[str, Any]]] = {}
         self.token = ""
         self.refuses = 0
+        self.forbidden: set[str] = set()
+        self.hanging: set[str] = set()
+        self._stopping = threading.Event()
         self.body: bytes | None = None
         self.asked: list[str] = []
         api = self
@@ -93,6 +98,10 @@ class KubernetesApi:
 
             def do_GET(self) -> None:
                 api.asked.append(self.path)
+                if any(f"/namespaces/{namespace}/" in self.path for namespace in api.hanging):
+                    api._stopping.wait()
+                    self.close_connection = True
+                    return
                 status, answer = api._answer(self.path, self.headers.get("Authorization", ""))
                 body = json.dumps(answer).encode() if api.body is None else api.body
                 self.send_response(status)
@@ -118,6 +127,8 @@ class KubernetesApi:
         question = _PATH.fullmatch(url.path)
         assert question, path
         operator, namespace, name = question.groups()
+        if namespace in self.forbidden:
+            return _status(403, f'services is forbidden in the namespace "{namespace}"')
         resources = self.resources.get(operator) if operator else self.services
         if resources is None:
             return _status(404, "the server could not find the requested resource")
@@ -133,7 +144,10 @@ class KubernetesApi:
     @contextlib.contextmanager
     def serving(self) -> Iterator[Self]:
         with serving(self._server):
-            yield self
+            try:
+                yield self
+            finally:
+                self._stopping.set()
 
 
 def _status(code: int, message: str) -> tuple[int, object]:

@@ -108,7 +108,9 @@ class AlertmanagerSettings:
     async def send(self, delivery: Delivery, message: Message, now: int) -> SendResult:
         """Post to each Alertmanager once."""
         if delivery.is_about_database:
-            return await self._post_to_all([_build_database_alert(message, now, self)], now)
+            return await self._post_to_all([_build_own_alert("ZkdashCannotRecord", message, now, self)], now)
+        if delivery.is_about_discovery:
+            return await self._post_to_all([_build_own_alert("ZkdashCannotDiscover", message, now, self)], now)
         if delivery.kind is DeliveryKind.TEST:
             return await self._post_to_all([_build_test_alert(delivery.id, message, now, self)], now)
 
@@ -254,9 +256,9 @@ def _build_test_alert(
     }
 
 
-def _build_database_alert(message: Message, now_ms: int, settings: AlertmanagerSettings) -> dict[str, Any]:
-    """Return the alert that zkdash can't record. It's sent once, and expires by itself."""
-    own_labels = {"alertname": "ZkdashCannotRecord", "severity": "warning", "service": "zookeeper"}
+def _build_own_alert(name: str, message: Message, now_ms: int, settings: AlertmanagerSettings) -> dict[str, Any]:
+    """Return an alert about zkdash itself. It's sent once, and expires by itself."""
+    own_labels = {"alertname": name, "severity": "warning", "service": "zookeeper"}
     return {
         "labels": {**dict(settings.labels), **own_labels},
         "annotations": {"summary": message["data"]["title"], "description": message["data"]["text"]},

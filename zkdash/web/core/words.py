@@ -169,6 +169,8 @@ def list_unreachable_servers(ensemble: EnsembleStatus) -> Iterable[str]:
 def name_delivery_kind(delivery: Delivery) -> str:
     if delivery.is_about_database:
         return "can't record events" if delivery.kind is DeliveryKind.TEST else "recording again"
+    if delivery.is_about_discovery:
+        return "discovery failing" if delivery.kind is DeliveryKind.TEST else "discovery recovered"
     return "no longer monitored" if delivery.is_unwatched else str(KIND_WORDS[delivery.kind])
 
 

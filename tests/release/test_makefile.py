@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import os
+import shlex
 import shutil
 import subprocess
 from pathlib import Path
@@ -26,18 +26,30 @@ class Checkout:
         for program in (".ci/ensure", ".venv/bin/python", ".venv/bin/zkdash", "uv"):
             self.write_program(program)
         shutil.copy(ROOT / ".ci/install", folder / ".ci")
+        (folder / "bin").mkdir()
+        for program in ("make", "sed", "head", "rm", "touch", "cp"):
+            (folder / "bin" / program).symlink_to(shutil.which(program))
 
-    def write_program(self, name: str, exit_code: int = 0) -> None:
+    def write_program(self, name: str, exit_code: int = 0, *, script: str = "") -> None:
         program = self._folder / name
         program.parent.mkdir(parents=True, exist_ok=True)
-        program.write_text(f'#!/bin/sh\necho "{program.name} $*" >>{self._log}\nexit {exit_code}\n')
+        program.write_text(f'#!/bin/sh\necho "{program.name} $*" >>{self._log}\n{script}\nexit {exit_code}\n')
         program.chmod(0o755)
 
-    def make(self, target: str, *, uv: str = "") -> list[str]:
-        """Run make, and return who installed what. Raises CalledProcessError."""
+    def configure_pip(self, *settings: str) -> None:
+        """Let `pip config list` print these lines."""
+        lines = shlex.quote("\n".join(settings))
+        self.write_program(".venv/bin/python", script=f'[ "$3" != config ] || echo {lines}')
+
+    def make(self, target: str, *, uv: str | None = "") -> list[str]:
+        """Run make, and return who installed what. With `uv=None`, the machine has no uv. Raises CalledProcessError."""
         self._log.write_text("")
-        command = ["make", target, "PYTHON=python3", f"UV={uv}"]
-        subprocess.run(command, cwd=self._folder, env={"PATH": os.environ["PATH"]}, capture_output=True, check=True)
+        command = ["make", target, "PYTHON=python3"]
+        if uv is not None:
+            command.append(f"UV={uv}")
+        subprocess.run(
+            command, cwd=self._folder, env={"PATH": str(self._folder / "bin")}, capture_output=True, check=True
+        )
         calls = [line.split() for line in self._log.read_text().splitlines()]
         return [f"{words[0]} {words[-1]}" for words in calls if "install" in words]
 
@@ -75,6 +87,32 @@ def test_demo_uses_uv(checkout: Checkout) -> None:
 def test_demo_uses_pip_if_uv_fails(checkout: Checkout) -> None:
     checkout.write_program("uv", exit_code=1)
     assert checkout.make("demo", uv="./uv") == ["uv .", "python ."]
+
+
+def test_uv_is_fetched_once_if_the_machine_has_none(checkout: Checkout) -> None:
+    checkout.write_program(".venv/bin/python", script='[ "$3" != install ] || cp uv .venv/bin')
+    assert checkout.make("demo", uv=None) == ["python uv", "uv ."]
+    assert checkout.make("setup", uv=None) == ["uv .[dev]"]
+
+
+def test_setup_uses_pip_if_uv_cannot_be_fetched(checkout: Checkout) -> None:
+    checkout.write_program(".venv/bin/python", script='case "$*" in *" uv") exit 1 ;; esac')
+    assert checkout.make("setup", uv=None) == ["python uv", "python .[dev]"]
+
+
+def test_uv_gets_the_index_and_the_certificates_of_pip(checkout: Checkout, tmp_path: Path) -> None:
+    checkout.configure_pip(
+        "global.cert='/my ca.pem'", "global.index-url='https://a.example'", "install.index-url='https://b.example'"
+    )
+    checkout.write_program("uv", script='echo "$UV_DEFAULT_INDEX, $SSL_CERT_FILE" >settings')
+    assert checkout.make("setup", uv="./uv") == ["uv .[dev]"]
+    assert (tmp_path / "settings").read_text() == "https://b.example, /my ca.pem\n"
+
+
+@pytest.mark.parametrize("setting", [":env:.no-index='1'", "global.extra-index-url='https://a.example'"])
+def test_pip_installs_if_uv_would_ignore_its_settings(checkout: Checkout, setting: str) -> None:
+    checkout.configure_pip(setting)
+    assert checkout.make("setup", uv=None) == ["python .[dev]"]
 
 
 def test_failed_installation_stops_the_demo_and_is_tried_again(checkout: Checkout) -> None:

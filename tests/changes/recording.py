@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import os
+import sys
 import sysconfig
 import tempfile
 import time
 from array import array
-from collections.abc import Generator
-from contextlib import closing
+from collections.abc import Generator, Iterator
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 import pytest
@@ -21,16 +22,37 @@ VERSION_VARIABLE = "ZKDASH_TEST_VERSION"
 STARTUP_LINE = f"import os; os.environ.get({probes.MARKS_VARIABLE!r}) and __import__({probes.__name__!r}, fromlist=['install']).install()\n"  # noqa: E501 - Python runs one line of a .pth file
 
 
-def pytest_load_initial_conftests(early_config: pytest.Config) -> None:
+@pytest.hookimpl(wrapper=True, tryfirst=True)  # before pytest captures the output
+def pytest_load_initial_conftests(early_config: pytest.Config) -> Generator[None, object, object]:
     """Begin before conftest.py imports zkdash. Workers record the version that their controller has found."""
-    if not Path(probes.ROOT, ".git").exists():
-        return
-    if "PYTEST_XDIST_WORKER" not in os.environ:
-        with closing(Record()) as record:
-            os.environ[VERSION_VARIABLE] = record.save_version(record.outline_repository())
-        # Its name sorts after the file that puts this repository on the path.
-        Path(sysconfig.get_path("purelib"), "zkdash_test_probes.pth").write_text(STARTUP_LINE)
+    if os.environ.get("RECORD_TESTS") == "no" or not Path(probes.ROOT, ".git").exists():
+        return (yield)
+    with never_failing():
+        if "PYTEST_XDIST_WORKER" not in os.environ:
+            prepare_recording()
+        if VERSION_VARIABLE in os.environ:
+            start_recording(early_config)
+    return (yield)
 
+
+@contextmanager
+def never_failing() -> Iterator[None]:
+    """The tests also run without a usable git, or with a cache that is read-only or damaged."""
+    try:
+        yield
+    except Exception as error:
+        sys.stderr.write(f"zkdash: this run isn't recorded for make test-changed: {error}\n")
+
+
+def prepare_recording() -> None:
+    with closing(Record()) as record:
+        version = record.save_version(record.outline_repository())
+    # Its name sorts after the file that puts this repository on the path.
+    Path(sysconfig.get_path("purelib"), "zkdash_test_probes.pth").write_text(STARTUP_LINE)
+    os.environ[VERSION_VARIABLE] = version
+
+
+def start_recording(early_config: pytest.Config) -> None:
     descriptor, file = tempfile.mkstemp(prefix="zkdash-marks-")
     os.truncate(descriptor, probes.SLOTS)
     os.close(descriptor)
@@ -96,7 +118,7 @@ class Recorder:
 
     def pytest_sessionfinish(self) -> None:
         """Save what has run, also after Ctrl-C."""
-        with closing(Record()) as record:
+        with never_failing(), closing(Record()) as record:
             record.save_runs(self._runs)
 
     def _take_marks(self) -> set[int]:

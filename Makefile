@@ -13,11 +13,11 @@ SOURCES := zkdash tests bench docs hatch_build.py
 # How many processes run the tests, each one file at a time; 0 runs one test after another.
 WORKERS ?= 3
 
-# PYTHON=python3.13 chooses the Python of a new environment. UV= installs with pip although uv is there.
+# PYTHON=python3.13 chooses the Python of a new environment. UV= installs with pip instead of uv.
 # Python keeps what it has compiled: the tests start zkdash hundreds of times.
 export PYTHONDONTWRITEBYTECODE :=
 
-.PHONY: help setup lock run demo test test-changed test-fast test-long test-all test-limits test-apps test-matrix releases lint fmt types bench bench-quick chaos fuzz mutants pictures screenshots manual lighthouse clean
+.PHONY: help setup lock run demo test test-changed test-fast test-long test-all test-limits test-apps test-matrix releases check lint fmt types bench bench-quick chaos fuzz mutants pictures screenshots manual lighthouse clean
 .DEFAULT_GOAL := help
 
 help: ## this list
@@ -41,7 +41,6 @@ $(READY):
 	@touch $(INSTALLED) $@
 
 lock: setup ## update constraints.txt to the newest releases that pyproject.toml allows
-	@.ci/install $(VENV) uv
 	@$(BIN)/uv pip compile --quiet --upgrade --universal --python-version 3.11 --all-extras --no-annotate \
 		--custom-compile-command 'make lock' --output-file constraints.txt pyproject.toml
 
@@ -54,10 +53,12 @@ demo: ## real ZooKeeper servers with trouble, and zkdash on them: prints one URL
 	@$(MAKE) --silent $(INSTALLED)
 	@exec $(BIN)/zkdash demo $(ARGS)
 
-test: ## lint, types, the tests of pure code, and the main way through every feature, with real servers and a browser
+# Recording for test-changed would add half a minute to the first run.
+test: export RECORD_TESTS ?= no
+test: ## the tests of pure code, and the main way through every feature, with real servers and a browser
 	@.ci/ensure zookeeper chromium
 	@$(MAKE) --silent setup
-	@.ci/each '$(CHECK)' ".ci/test $(VENV) main $(WORKERS) $$ARGS"
+	@.ci/each '$(MAKE) --silent $(WARM)' ".ci/test $(VENV) main $(WORKERS) $$ARGS"
 
 test-changed: WORKERS = 4
 test-changed: $(LONG_READY) ## lint, types, and the tests, long ones too, that use what has changed since they last passed
@@ -65,7 +66,7 @@ test-changed: $(LONG_READY) ## lint, types, and the tests, long ones too, that u
 
 # Most of these tests wait for servers, so more of them fit on a processor. With even more, servers answer too late.
 test-long: WORKERS = 4
-test-long: $(LONG_READY) ## all other tests that CI runs: PostgreSQL, proxies, Kerberos, Helm, long outages, every page at every width
+test-long: $(LONG_READY) ## all other tests that CI runs: variations of features, PostgreSQL, proxies, Kerberos, Helm, long outages, every page at every width
 	@$(MAKE) --silent $(WARM)
 	@.ci/each '$(BIN)/mypy --platform darwin --cache-dir .mypy_cache/darwin' \
 		'$(BIN)/pytest --collect-only -qqq tests/limits tests/apps_real' \
@@ -73,6 +74,7 @@ test-long: $(LONG_READY) ## all other tests that CI runs: PostgreSQL, proxies, K
 
 # This file is never created, because programs outside this folder may be gone.
 $(LONG_READY): $(READY)
+	@$(BIN)/python -W ignore -m compileall -qq -j 0 $(VENV)/lib || true # or tests would measure the time of compiling
 	@.ci/ensure zookeeper chromium postgresql pgbouncer alertmanager prometheus nginx kerberos faketime
 	@.ci/install $(VENV) kerberos || echo "zkdash: its test is skipped, because kerberos can't be built here" >&2
 	@.ci/ensure helm || echo "zkdash: the tests of the Helm chart are skipped" >&2
@@ -91,12 +93,12 @@ test-fast: setup ## the tests of plain functions and classes, without an event l
 # Fills the caches that every process of the tests would fill again: Java's classes, templates, compiled tests.
 $(WARM): $(READY) tests/support/servers/class_archive.py
 	@$(BIN)/python -m tests.support.servers.class_archive
-	@$(BIN)/python -c 'from zkdash.web.core.rendering import compile_templates; compile_templates()'
-	@$(BIN)/pytest -p tests.changes.recording --collect-only >/dev/null || true # the run itself shows what is wrong
+	@$(BIN)/python -c 'from zkdash.web.core.rendering import compile_templates; compile_templates()' & \
+		$(BIN)/pytest -p tests.changes.recording --collect-only -qqq >/dev/null 2>&1; wait # the run itself shows what is wrong
 	@touch $@
 
 test-all: export PYTEST_ADDOPTS = --hypothesis-profile=release
-test-all: test test-long test-limits ## also what takes long, before a release: WebKit, 20 minutes of chaos, all ZooKeeper versions, fuzzing, Lighthouse
+test-all: check test test-long test-limits ## also what takes long, before a release: WebKit, 20 minutes of chaos, all ZooKeeper versions, fuzzing, Lighthouse
 	@.ci/ensure webkit
 	@$(BIN)/pytest tests/browser/test_webkit.py
 	@$(MAKE) --no-print-directory chaos ARGS="--minutes 20"
@@ -117,6 +119,11 @@ test-matrix: setup ## the tests of protocol and states on ZooKeeper 3.4 to 3.10,
 
 releases: setup ## add new releases of Apache ZooKeeper to zkdash/features/versions/releases.json
 	@$(BIN)/python -m tests.releases
+
+# While mypy takes one processor, another one fills the caches of the tests.
+check: setup ## lint and types
+	@.ci/ensure zookeeper
+	@$(CHECK)
 
 lint: setup ## ruff, and which package may import which
 	@.ci/each '$(BIN)/ruff check $(SOURCES)' \

@@ -342,8 +342,8 @@ def network(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Network]:
 
 @pytest.fixture(autouse=True)
 def only_pushes(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Turn off periodic rendering in quick site tests, so that it can't hide a missing push."""
-    if request.node.get_closest_marker("site") and not request.node.get_closest_marker("long"):
+    """Turn off periodic rendering in site tests, so that it can't hide a missing push."""
+    if request.node.get_closest_marker("only_pushes"):
         for name, value in NO_SAFETY_NETS.items():
             monkeypatch.setattr(name, value)
 

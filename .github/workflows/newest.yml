@@ -20,4 +20,4 @@ jobs:
           python-version: "3.13"
       - run: make lock PYTHON=python
       - run: git diff constraints.txt
-      - run: make test test-long PYTHON=python
+      - run: make --keep-going check test test-long PYTHON=python

@@ -21,7 +21,7 @@ jobs:
       - uses: actions/setup-python@v7
         with:
           python-version: ${{ matrix.python }}
-      - run: make test test-long PYTHON=python
+      - run: make --keep-going check test test-long PYTHON=python
 
   macos:
     runs-on: macos-latest

@@ -66,6 +66,7 @@ async def behind_proxy(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterato
         yield one
 
 
+@pytest.mark.main_way
 async def test_denial_applies_if_groups_need_their_scope(site: Site, provider: StrictProvider) -> None:
     provider.claims["groups"] = ["guests"]
     await sign_in(site)

@@ -52,11 +52,11 @@ def _patient(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(provider_checks, "CONFIRM_PATIENCE_S", 60)
     monkeypatch.setattr(provider_checks, "OVERDUE_PATIENCE_S", 60)
     monkeypatch.setattr(provider_checks, "LOOK_INTERVAL_S", 0.02)
+    monkeypatch.setattr(provider_checks, "RETRY_DELAY_S", 0)  # each check sets it for the next one
 
 
 def check_constantly(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(provider_checks, "CHECK_INTERVAL_S", 0)
-    monkeypatch.setattr(provider_checks, "RETRY_DELAY_S", 0)
 
 
 @pytest.fixture
@@ -82,6 +82,7 @@ async def wait_for_refreshes(provider: StrictProvider, count: int = 3) -> None:
     await until(lambda: provider.refresh_count >= total, what=f"{count} refreshes")
 
 
+@pytest.mark.main_way
 async def test_ended_session_closes_its_open_page_but_no_token_or_link(
     site: Site, provider: StrictProvider, monkeypatch: pytest.MonkeyPatch
 ) -> None:

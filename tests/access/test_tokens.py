@@ -66,6 +66,7 @@ async def status_of(site: Site, path: str, secret: str, method: str = "GET", **o
         return answer.status
 
 
+@pytest.mark.main_way
 async def test_token_is_shown_once_and_stored_as_a_hash(site: Site) -> None:
     secret = await made(site)
     page = await site.text("/account")
@@ -78,6 +79,7 @@ async def test_token_is_shown_once_and_stored_as_a_hash(site: Site) -> None:
     assert (await actions(site))[-1] == ("token-create", "ada", "a script")
 
 
+@pytest.mark.main_way
 async def test_token_permissions_are_limited_by_owner_role_and_clusters(site: Site) -> None:
     secret, lesser, narrow = await made(site), await made(site, role="viewer"), await made(site, clusters="prod")
     assert await status_of(site, "/api/v1/clusters/prod", narrow) == 200

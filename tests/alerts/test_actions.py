@@ -267,7 +267,7 @@ async def test_silence_by_label_holds_while_zkdash_starts(store: Store, clock: C
         assert await here.alerts.deliveries() == []
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @ONE_ENGINE
 @pytest.mark.parametrize("restarts", [False, True])
 async def test_restart_in_any_state_does_not_change_notifications(
@@ -403,7 +403,7 @@ async def test_an_escalation_goes_to_the_other_route(store: Store, clock: Clock,
     ]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @ONE_ENGINE
 async def test_two_hundred_simultaneous_losses_cause_few_messages(store: Store, clock: Clock, there: Receiver) -> None:
     async with alerting(store, clock, route(there)) as here:

@@ -43,6 +43,7 @@ async def test_new_loss_overtakes_refused_messages_and_their_recovery_is_no_all_
     assert "cluster.recovered" not in [message["type"] for message in inbox.messages]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("how", ["test", "reload", "restart"])
 async def test_refused_alert_is_due_after_a_repair(store, how):
     inbox = Inbox(status=404)
@@ -52,6 +53,7 @@ async def test_refused_alert_is_due_after_a_repair(store, how):
         assert inbox.open_clusters == {"a"}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("how", ["test", "reload"])
 async def test_what_was_given_up_is_sent_after_a_repair_if_it_still_matters(store, how):
     inbox = Inbox()
@@ -106,6 +108,7 @@ async def test_refusals_are_counted_anew_after_another_response(store):
         assert inbox.open_clusters == {"a"}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("how", ["reload", "resend"])
 async def test_message_that_was_given_up_is_retried_as_before_if_it_is_refused_again(store, how):
     inbox = Inbox()
@@ -130,6 +133,7 @@ async def test_message_that_was_given_up_is_retried_as_before_if_it_is_refused_a
         assert not inbox.open_clusters
 
 
+@pytest.mark.long
 @ONE_ENGINE
 @pytest.mark.parametrize("status", [429, 503])
 @pytest.mark.parametrize("how", ["test", "reload"])

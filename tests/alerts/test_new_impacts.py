@@ -134,6 +134,7 @@ async def test_webhook_keeps_the_thread_of_an_alert_that_becomes_critical(store)
     assert first == second
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("resolves_first", [False, True])
 async def test_pager_that_refused_the_worse_alert_catches_up_after_its_repair(store, resolves_first):
     inbox = pager()

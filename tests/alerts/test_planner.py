@@ -137,7 +137,7 @@ def test_200_clusters_lost_in_the_same_second_cause_few_messages(spread_s: float
     assert len(story.told) <= 6
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_200_clusters_lost_within_a_minute_cause_few_messages() -> None:
     story = Story()
     for number in range(200):

@@ -60,6 +60,7 @@ async def test_removed_route_is_closed_and_notified_again_when_it_returns(store)
         assert inbox.open_clusters == {"a"}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("restarts", [False, True])
 async def test_renamed_route_keeps_its_incident_at_the_pager(store, restarts):
     inbox = pager()
@@ -102,6 +103,7 @@ async def test_pending_resolution_still_reaches_the_former_receiver(store):
         assert not former.open_alerts
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("moved", "other"), ["ab", "ba"])
 async def test_lost_cluster_keeps_an_incident_when_its_sibling_moves(store, moved, other):
     inbox = pager()
@@ -127,6 +129,7 @@ async def test_shared_incident_is_closed_for_the_team_whose_cluster_is_removed(s
     assert team_b.titles[-1] == "No longer monitored: b (alert lost)"
 
 
+@pytest.mark.long
 @ONE_ENGINE
 @pytest.mark.parametrize(("kept", "removed"), ["ab", "ba"])
 async def test_alertmanager_ends_only_the_alert_of_the_removed_path(store, kept, removed):

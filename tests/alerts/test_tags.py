@@ -105,6 +105,7 @@ async def test_open_alert_keeps_its_names_and_tags_in_every_message(store):
     assert list_tags(hook)[-2:] == [{"old": {"team": "a"}}, {"new": {"team": "c"}}]
 
 
+@pytest.mark.long
 @ONE_ENGINE
 async def test_flapping_alert_keeps_its_tags(store):
     hook = Inbox()
@@ -170,6 +171,7 @@ async def test_each_team_gets_only_its_own_tags_of_shared_servers(store):
     assert list_tags(boss) == [{"kafka": {}, "solr": {}}] * 2
 
 
+@pytest.mark.long
 @ONE_ENGINE
 @pytest.mark.parametrize(("removed", "kept"), ["ab", "ba"])
 async def test_removed_cluster_is_closed_with_its_tags(store, removed, kept):
@@ -253,6 +255,7 @@ async def forget_stored_tags(store):
             await connection.execute(update(schema.deliveries).filter_by(id=row.id).values(payload=json.dumps(message)))
 
 
+@pytest.mark.long
 @ONE_ENGINE
 async def test_refresh_ends_an_alert_whose_successor_has_other_tags(store):
     async with receiver() as there:

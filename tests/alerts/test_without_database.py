@@ -96,6 +96,7 @@ async def test_alert_passes_other_writes_and_a_stall_is_no_outage_of_the_databas
         assert not here.events.trouble
 
 
+@pytest.mark.long
 async def test_silences_delays_and_retries_of_an_earlier_process_apply(store):
     clock, inbox = Clock(), Inbox(status=429)
     async with alerting(store, clock, inbox.route()) as here:
@@ -131,6 +132,7 @@ async def test_incident_in_memory_is_listed_and_can_be_acknowledged(store):
         assert (await here.alerts.incident(incident.id)).acknowledged_by == "ada"
 
 
+@pytest.mark.long
 async def test_routes_hear_once_that_zkdash_cannot_record(store):
     chat, on_call, manager = Inbox(), pager(), pager()
     routes = chat.route("chat"), on_call.route("on-call"), manager.route("manager", on=frozenset({"none"}))
@@ -145,6 +147,7 @@ async def test_routes_hear_once_that_zkdash_cannot_record(store):
         assert not on_call.open_alerts
 
 
+@pytest.mark.long
 async def test_second_outage_is_reported_and_continues_the_alerts_of_the_first(store):
     on_call = pager()
     async with alerting(store, Clock(), on_call.route()) as here:
@@ -164,6 +167,7 @@ async def test_second_outage_is_reported_and_continues_the_alerts_of_the_first(s
         assert len(await here.events.find(after=0)) == 3
 
 
+@pytest.mark.long
 @ONE_ENGINE
 async def test_full_memory_drops_old_history_says_so_and_keeps_alerting(store, monkeypatch):
     monkeypatch.setattr(memory, "MAX_BYTES", 300_000)
@@ -186,6 +190,7 @@ async def test_full_memory_drops_old_history_says_so_and_keeps_alerting(store, m
         assert {one.cluster for one in await here.alerts.incidents(IncidentFilter(is_open=True))} == {"open", "last"}
 
 
+@pytest.mark.long
 async def test_replica_that_was_cut_off_uses_the_same_key_and_closes_what_only_it_has_opened(store, store_url):
     clock, inbox, other_store = Clock(), pager(), Store(store_url)
     await other_store.open()

@@ -16,7 +16,7 @@ from zkdash.apps.standing import Phase
 from zkdash.common.spans import HOUR_MS
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("name", [name for name in names() if name not in ("curator", "kazoo")])
 async def test_no_denied_subtree_causes_a_problem(desk: ApplicationDesk, name: str) -> None:
     desk.plant(tree(name))
@@ -139,6 +139,7 @@ async def test_decompression_has_a_budget_for_the_whole_reading(desk: Applicatio
     assert desk.status.phase is Phase.PARTLY_CHECKED
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("topic_count", "partition_count"), [(40, 20), (500, 1)])
 async def test_large_application_is_covered_in_parts(
     desk: ApplicationDesk, monkeypatch, topic_count: int, partition_count: int

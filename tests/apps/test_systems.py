@@ -203,7 +203,7 @@ def damaged(draw: Any, name: str) -> tuple[Captured, ...]:
     return tuple({one.path: one for one in znodes}.values())
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("name", names())
 @settings(max_examples=15, suppress_health_check=[HealthCheck.too_slow, HealthCheck.data_too_large])
 @given(st.data())

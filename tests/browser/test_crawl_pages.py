@@ -25,7 +25,6 @@ def test_crawl_pages_are_accessible_in_both_themes_on_a_phone(site: ZkDashProces
     assert violations(same_page, last_look=True) == {}
 
 
-@pytest.mark.main_way
 def test_search_by_keyboard_shows_results_and_a_short_url(site: ZkDashProcess, open_page: OpenPage) -> None:
     page = open_page()
     page.goto(site.url("/search"))

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-import pytest
 from playwright.sync_api import Locator, Page, expect
 
 from tests.browser.conftest import MakeProcess
@@ -27,7 +26,6 @@ def boxes_of(links: Locator) -> list[dict[str, float]]:
     return links.evaluate_all("links => links.map(link => link.getBoundingClientRect().toJSON())")
 
 
-@pytest.mark.main_way
 def test_switcher_keeps_the_tab_and_the_path(site: ZkDashProcess, page: Page) -> None:
     page.goto(site.url("/clusters/prod/znodes/apps"))
     page.locator("#tree").get_by_role("link", name="shop", exact=True).click()

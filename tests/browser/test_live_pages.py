@@ -223,7 +223,6 @@ def test_page_notices_a_skipped_message(unprobed_site: ZkDashProcess, link: Prox
     assert never_reloaded(faulty_page)
 
 
-@pytest.mark.main_way
 def test_page_says_how_old_it_is_although_heartbeats_arrive(site: ZkDashProcess, open_page: OpenPage) -> None:
     page = open_page(own=True, viewport={"width": 390, "height": 800})
     wire = Wire(page)
@@ -236,7 +235,6 @@ def test_page_says_how_old_it_is_although_heartbeats_arrive(site: ZkDashProcess,
     expect(page).to_have_title(re.compile("^1 unavailable"))
 
 
-@pytest.mark.main_way
 def test_page_is_not_live_while_only_the_websocket_of_its_znode_is_behind(
     site: ZkDashProcess, open_page: OpenPage
 ) -> None:

@@ -27,7 +27,6 @@ def test_search_box_works_before_the_page_has_loaded(site: ZkDashProcess, page: 
     held[0].continue_()
 
 
-@pytest.mark.main_way
 def test_search_box_finds_a_cluster_and_its_znodes_by_a_few_letters(site: ZkDashProcess, page: Page) -> None:
     page.goto(site.url("/timeline"))
     page.keyboard.press("Control+k")
@@ -73,7 +72,6 @@ def type_ahead_of_the_results(site: ZkDashProcess, page: Page, text: str) -> lis
     return held
 
 
-@pytest.mark.main_way
 def test_arrow_and_enter_open_no_result_of_the_previous_query(site: ZkDashProcess, page: Page) -> None:
     (request,) = type_ahead_of_the_results(site, page, "prod")
     page.keyboard.press("ArrowDown")

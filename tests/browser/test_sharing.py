@@ -30,7 +30,6 @@ def shows_exact_times(page: Page) -> None:
     expect(page.locator("#tip")).to_be_hidden()
 
 
-@pytest.mark.main_way
 def test_shared_view_is_live_and_has_exact_times_but_no_links(site: ZkDashProcess, page: Page) -> None:
     page.goto(site.url(share(site, "/clusters/prod")))
     expect(page.locator("#live")).to_have_attribute("data-state", "live")

@@ -15,10 +15,11 @@ from tests.changes.probes import ROOT
 
 pytestmark = pytest.mark.long
 COPIED = (".ci/test", "tests/changes", "tests/support/in_zkdash")
-COPIED += ("tests/support/suites.py", "tests/support/stopwatch.py", "tests/support/deadlines.py")
+COPIED += tuple(f"tests/support/{name}.py" for name in ("suites", "starts", "stopwatch", "deadlines"))
+RECORD = f"../cache/zkdash/tests-{sys.implementation.cache_tag}.sqlite"
 FILES = {
     ".gitignore": "__pycache__/\n.pytest_cache/",
-    "pytest.ini": "[pytest]\naddopts = --import-mode=importlib -rA\nmarkers =\n long\n realtime",
+    "pytest.ini": "[pytest]\naddopts = --import-mode=importlib -rA\nmarkers =\n long\n realtime\n process",
     "zkdash/__init__.py": "",
     "zkdash/words.py": 'def greet(): return "hello"\ndef part(): return "bye"\ndef thank(): return "thanks"',
     "zkdash/web/core/rendering.py": """
@@ -126,6 +127,31 @@ def test_only_tests_that_use_a_change_run_until_they_pass(repository):
     failures["killed_process"] = "FAILED"
     assert repository.test("changed") == failures | {"first_user_of_fixture": "PASSED"}
     assert repository.test("changed") == failures
+
+
+def refuse_git(repository):
+    repository.write(".git/HEAD", "")
+
+
+def block_cache(repository):
+    repository.write("../cache", "a file instead of a directory")
+
+
+def damage_record(repository):
+    repository.write(RECORD, "no database")
+
+
+def damage_record_during_the_run(repository):
+    repository.write("tests/test_damage.py", f"import pathlib\npathlib.Path({RECORD!r}).write_text('no database')")
+
+
+@pytest.mark.parametrize("trouble", [refuse_git, block_cache, damage_record, damage_record_during_the_run])
+def test_tests_pass_although_they_cannot_be_recorded(repository, trouble):
+    trouble(repository)
+    result = repository.run(".ci/test", sys.prefix, "main", "1")
+    assert result.returncode == 0, result.stdout + result.stderr
+    assert list(read_outcomes(result.stdout).values()) == ["PASSED"] * 6
+    assert "isn't recorded for make test-changed" in result.stderr
 
 
 def test_tests_of_the_changed_package_run_first(repository):

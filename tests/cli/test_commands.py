@@ -241,6 +241,7 @@ def test_help_and_check_import_no_slow_modules(conf: Path) -> None:
         assert (done.returncode, done.stdout.rstrip().rpartition("\n")[2], done.stderr) == (0, "set()", "")
 
 
+@pytest.mark.main_way
 @pytest.mark.slow
 def test_program_returns_the_exit_code(conf: Path) -> None:
     conf.write_text("[web]\nlissten = \x1b[31mred\n")

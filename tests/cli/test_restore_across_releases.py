@@ -135,7 +135,7 @@ async def test_tables_that_are_in_use_or_newer_are_not_moved(database, tmp_path,
     assert "newer zkdash" in capsys.readouterr().err
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("release", sorted(file.parent.name for file in RELEASES.glob("*/store.sqlite.xz")))
 def test_sqlite_backup_of_each_release_replaces_a_current_database(release, tmp_path):
     url = sqlite_store(tmp_path)

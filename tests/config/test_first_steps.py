@@ -63,6 +63,7 @@ def test_second_step_notifies_a_chat(configured: Configured) -> None:
     assert config.warnings == ()
 
 
+@pytest.mark.main_way
 @pytest.mark.slow
 @pytest.mark.parametrize("before", ["", (ROOT / "etc/zkdash.conf").read_text()], ids=["alone", "after every option"])
 def test_third_step_lets_a_colleague_look(before: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

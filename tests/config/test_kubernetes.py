@@ -63,6 +63,7 @@ def reading(tmp_path: Path, api: KubernetesApi, monkeypatch: pytest.MonkeyPatch)
     return Reading(tmp_path, api)
 
 
+@pytest.mark.main_way
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("services", "clusters"),

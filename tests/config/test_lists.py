@@ -254,7 +254,7 @@ def is_accident(version, kind, item, value):
     return is_sign or is_word_in_quotes or has_one_bracket or (comment is not None and item in value[comment.start() :])
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("kind", record_lists.SECTIONS)
 def test_what_a_release_denied_or_masked_stays_so(tmp_path, kind):
     effect, key = kind.split()

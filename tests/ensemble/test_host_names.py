@@ -82,7 +82,7 @@ async def test_servers_behind_one_name_are_distinguished_by_their_replies(names:
         assert len(three.followers) == 2
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @NEEDS_LOOPBACK_ALIASES
 async def test_a_server_with_a_new_address_is_found_soon(names: Names, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(discovery, "MIN_LOOKUP_INTERVAL_S", 0.5)
@@ -98,7 +98,7 @@ async def test_a_server_with_a_new_address_is_found_soon(names: Names, monkeypat
         assert [each.name for each in probing.view().servers] == [f"pod:{port}"]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @NEEDS_LOOPBACK_ALIASES
 async def test_a_pod_that_starts_behind_a_shared_name_is_found_soon(
     names: Names, monkeypatch: pytest.MonkeyPatch
@@ -119,7 +119,7 @@ async def test_a_pod_that_starts_behind_a_shared_name_is_found_soon(
             await probing.verdict(lambda v: v.servers == 3)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @NEEDS_LOOPBACK_ALIASES
 async def test_a_load_balancer_is_recognised(names: Names) -> None:
     names["lb"] = ["127.0.0.2"]

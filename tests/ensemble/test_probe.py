@@ -193,7 +193,7 @@ async def test_server_refusing_connections_is_down_and_one_without_quorum_is_loo
         assert verdict.health is Health.NO_QUORUM
 
 
-@pytest.mark.slow
+@pytest.mark.long
 async def test_quorum_is_certain_after_a_full_probe() -> None:
     """Behind a load balancer, the next server to answer may report less than the previous one."""
     answers = [b"zk_server_state\tleader\nzk_synced_followers\t2\n", b"zk_server_state\tfollower\n"]
@@ -392,7 +392,7 @@ async def test_removed_or_disabled_clusters_are_not_probed() -> None:
             assert probing.service.latest("c") is None
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @NEEDS_LOOPBACK_ALIASES
 async def test_alerts_are_held_back_while_all_clusters_are_silent(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(service, "MAX_LOOP_DELAY_S", math.inf)  # a pause of this process would hold them back, too

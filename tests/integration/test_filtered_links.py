@@ -131,8 +131,8 @@ async def read(session: ClientSession, url: str) -> str:
         return f"{response.headers} {await response.text()}"
 
 
-@pytest.mark.main_way
-@pytest.mark.parametrize("edition", [SECOND_EDITION, CURRENT_EDITION])
+@pytest.mark.only_pushes
+@pytest.mark.parametrize("edition", [SECOND_EDITION, pytest.param(CURRENT_EDITION, marks=pytest.mark.main_way)])
 async def test_no_shareable_page_has_anything_from_outside_its_filter(site: Site, edition: int) -> None:
     assert FILTERED_URLS.keys() == SHAREABLE_PAGES.keys()
     await lose(site, "zqout-neighbour", "acme-eu", "zqout0-eu", "zqout1-eu")

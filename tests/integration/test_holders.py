@@ -135,7 +135,6 @@ def scene(
                 client.retry(delete_tree, client, ROOT)
 
 
-@pytest.mark.main_way
 def test_holder_shows_session_server_client_and_other_znodes(scene: Scene) -> None:
     ours, yours = (from_all(lambda path=path: holder(scene.zkdash, "up", path)) for path in ("/mine", "/yours"))
     for answer, client, server in ((ours, scene.first, 0), (yours, scene.last, -1)):

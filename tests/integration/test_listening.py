@@ -201,7 +201,6 @@ def observe(quorum: Ensemble, client: KazooClient, zkdash: MakeProcess) -> Calla
     return started
 
 
-@pytest.mark.main_way
 def test_every_change_has_session_client_and_both_values(observe: Callable[..., Observed]) -> None:
     here = observe()
     here.until_recording()

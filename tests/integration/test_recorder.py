@@ -144,7 +144,6 @@ def test_page_says_that_servers_are_too_old(zookeeper: ZooKeeperServer, records:
     block_until(lambda: text in dash.get("/clusters/prod/changes").text, text)
 
 
-@pytest.mark.main_way
 def test_changes_during_downtime_are_found_and_the_gap_is_shown(dash: ZkDashProcess, client: KazooClient) -> None:
     client.create("/config/kept", b"1")
     until_changes(dash, 1)

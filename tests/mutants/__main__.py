@@ -1,4 +1,4 @@
-"""Put small faults into a copy of the core, one at a time, and show those that the tests of `make test` miss."""
+"""Put small faults into a copy of the core, one at a time, and show those that the quicker tests miss."""
 
 from __future__ import annotations
 

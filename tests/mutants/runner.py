@@ -26,7 +26,7 @@ LIBRARIES = [
     *("hypothesis.stateful", "jinja2", "jsonschema", "kazoo.client", "markdown_it", "playwright.sync_api"),
     *("prometheus_client", "sqlalchemy.dialects.postgresql", "sqlalchemy.ext.asyncio", "yaml"),
 ]
-OPTIONS = ["-m", "not long", "-p", "no:xdist", "-W", "ignore::pytest.PytestAssertRewriteWarning"]
+OPTIONS = ["-m", "not long or only_pushes", "-p", "no:xdist", "-W", "ignore::pytest.PytestAssertRewriteWarning"]
 
 FORKS = multiprocessing.get_context("forkserver")
 FORKS.set_forkserver_preload([*LIBRARIES, __name__])

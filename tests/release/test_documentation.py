@@ -54,6 +54,7 @@ EXAMPLES = [
 ENVIRONMENT = dict.fromkeys(("ZONE", "HOOK_SECRET", "HOOK_TOKEN", "MAIL_PASSWORD", "OPSGENIE_KEY", "PAGER_TOKEN"), "a")
 
 
+@pytest.mark.main_way
 @pytest.mark.parametrize("example", EXAMPLES)
 def test_every_configuration_in_the_documentation_is_accepted(example: str, tmp_path: Path) -> None:
     for name in ("users", "client_secret"):

@@ -146,6 +146,7 @@ def situations(tmp_path_factory):
     return folder
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("command", EXIT_CODES)
 def test_exit_code_is_as_released(situations, monkeypatch, command):
     monkeypatch.chdir(situations)

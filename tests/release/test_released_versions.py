@@ -140,6 +140,7 @@ async def current_interface(tmp_path_factory: pytest.TempPathFactory) -> set[str
     return await interface(tmp_path_factory.mktemp("site"))
 
 
+@pytest.mark.main_way
 def test_commands_metrics_and_urls_are_kept(version: str, current_interface: set[str]) -> None:
     released = set((RELEASES / version / "interface.txt").read_text().splitlines())
 

@@ -142,7 +142,9 @@ async def test_late_rename_merges_what_both_names_have(store, store_url, tmp_pat
 
 
 @pytest.mark.parametrize("owner", ["old", "neighbour"])
-async def test_rename_without_the_database_pages_nobody_again(store_url, tmp_path, owner):
+async def test_rename_without_the_database_pages_nobody_again(store_url, tmp_path, owner, monkeypatch):
+    monkeypatch.setattr("zkdash.store.workers.STORE_RETRY_DELAY_S", 0.05)
+    monkeypatch.setattr("zkdash.renames.service.STORE_RETRY_DELAY_S", 0.05)
     inbox = pager()
     async with running_site(tmp_path, store_url=store_url, routes=(inbox.route(),)) as site:
         platform = site.platform
@@ -176,6 +178,7 @@ async def test_rename_without_the_database_pages_nobody_again(store_url, tmp_pat
         ]
 
 
+@pytest.mark.main_way
 @ONE_ENGINE
 async def test_tokens_silences_views_and_notes_follow(store, store_url, tmp_path):
     await fill(store, store_url, Age(clusters=1, days=8, flapping_days=0, has_metrics=False))

@@ -174,6 +174,7 @@ async def test_start_and_an_alert_scan_nothing(store_url, tmp_path):
     assert list_scans(alert) == []
 
 
+@pytest.mark.long
 async def test_pruning_scans_nothing_when_little_is_due(store_url, store):
     with count_work(store_url) as work:
         await prune(store, 0, deliveries.prune, prune_audit_entries)
@@ -182,6 +183,7 @@ async def test_pruning_scans_nothing_when_little_is_due(store_url, store):
     assert list_scans(work) == []
 
 
+@pytest.mark.long
 async def test_a_scan_is_noticed(store_url, store):
     with count_work(store_url) as work:
         await store.read(deliveries.count_states_and_find_failing_routes)

@@ -1,6 +1,6 @@
 """Which target runs a test, and in which order. tests/conftest.py imports these hooks of pytest.
 
-Tests are marked by what they start. One that needs ZooKeeper or Chromium is `long`, unless it's marked `main_way`.
+Tests are marked by what they start. One that starts a site or a process is `long`, unless it's marked `main_way`.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.deadlines import patience_s
+from tests.support.starts import find_what_test_starts
 from tests.support.stopwatch import TooSlow
 
 MARKERS_BY_FOLDER = {"browser": "browser", "integration": "zookeeper", "scenarios": "zookeeper"}
@@ -29,8 +30,9 @@ MARKERS_BY_FIXTURE = {
     "shared_site": "site",
     "empty_site": "site",
 }
-ALWAYS_LONG = {"postgresql", "realtime"}
-LONG_UNLESS_MAIN_WAY = {"browser", "zookeeper"}
+ALWAYS_LONG = {"long", "postgresql", "realtime"}
+SERVERS = {"browser", "zookeeper"}
+LONG_UNLESS_MAIN_WAY = {*SERVERS, "site", "process"}
 SHARE_OF_RUN_BY_FOLDER = {"scenarios": 0.5, "integration": 0.8, "browser": 0.8}
 """The files of these folders start within this share of a run, because they take longer than the rest."""
 MAX_TEST_S = 1200.0
@@ -84,19 +86,27 @@ def show_repeated_tests(terminal: pytest.TerminalReporter) -> None:
 
 
 def derive_markers(item: pytest.Function, written: set[str]) -> set[str]:
-    """Return the markers that follow from a test's folder, its fixtures and the markers written on it."""
+    """Return the markers that follow from a test's folder, its fixtures, its code and the markers written on it."""
     markers = {MARKERS_BY_FIXTURE[name] for name in item.fixturenames if name in MARKERS_BY_FIXTURE}
     if item.path.parent.name in MARKERS_BY_FOLDER:
         markers.add(MARKERS_BY_FOLDER[item.path.parent.name])
-    if "running_site" in item.function.__code__.co_names:
-        markers.add("site")
+    markers |= find_what_test_starts(item)
 
     all_markers = markers | written
     if all_markers & ALWAYS_LONG:
         markers.add("long")
     if all_markers & LONG_UNLESS_MAIN_WAY and "main_way" not in written:
         markers.add("long")
+    if needs_only_pushes(all_markers):
+        markers.add("only_pushes")
     return markers
+
+
+def needs_only_pushes(markers: set[str]) -> bool:
+    """Return whether a test's site does without periodic rendering. A test that lets real time pass may need that."""
+    if "site" not in markers or markers & ALWAYS_LONG:
+        return False
+    return "main_way" in markers or not markers & SERVERS
 
 
 def plan_starts(files: Iterable[Path]) -> dict[Path, float]:

@@ -50,6 +50,7 @@ def is_served_with(dash, certificate):
     return True
 
 
+@pytest.mark.main_way
 async def test_sign_in_and_live_updates_are_encrypted(zkdash, tmp_path):
     dash, certificate = start(zkdash, tmp_path)
     origin = f"https://127.0.0.1:{dash.port}"

@@ -39,7 +39,7 @@ json_values = st.recursive(
 )
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @given(st.lists(json_values) | st.dictionaries(st.text(), json_values), st.sampled_from([None, 1, 7]), st.booleans())
 def test_pretty_printed_json_has_the_same_tokens_and_the_same_value(
     value: object, indent: int | None, escape: bool
@@ -91,7 +91,7 @@ def test_api_distinguishes_text_bytes_null_and_empty(data: bytes | None, given: 
     assert encode_for_json(data) == given
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @given(st.lists(json_values) | st.dictionaries(st.text(), json_values), st.sampled_from([None, 1]))
 @example([list(range(60)), {"a": [1, -2.5], "b": "[\n 1\n]", "c": [1, "x"]}], None)
 def test_both_ways_to_indent_agree(value, indent):

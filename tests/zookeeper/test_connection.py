@@ -120,7 +120,7 @@ async def test_a_silent_server_is_dropped_after_two_thirds_of_the_session_timeou
         assert not client.connected
 
 
-@pytest.mark.slow
+@pytest.mark.long
 async def test_silent_server_delays_only_its_own_attempt() -> None:
     async def tarpit(wire: Wire) -> None:
         await asyncio.Event().wait()
@@ -246,7 +246,7 @@ async def test_a_relay_that_speaks_tls_but_whose_server_is_down_is_recognised(
         assert signals[0] == Unreachable(f"127.0.0.1:{port}: {connection.CLOSES_EVERYTHING_REASON}")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 async def test_an_http_server_that_waits_for_the_end_of_a_line_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(handshake, "DIAGNOSIS_TIMEOUT_S", patience_s())
     with ThreadingHTTPServer(("127.0.0.1", 0), BaseHTTPRequestHandler) as server:
@@ -386,7 +386,7 @@ async def stay_briefly(wire: Wire) -> None:
     await wire.welcome()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 async def test_new_session_is_requested_if_servers_keep_rejecting_the_old_one() -> None:
     wanted: list[int] = []
 
@@ -497,7 +497,7 @@ async def test_server_of_another_ensemble_is_left_for_the_right_one() -> None:
         assert wrong.connections == 1
 
 
-@pytest.mark.slow
+@pytest.mark.long
 async def test_a_server_that_restarts_is_found_before_silent_ones_are_tried_again() -> None:
     restart = asyncio.Event()
 

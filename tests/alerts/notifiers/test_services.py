@@ -70,6 +70,7 @@ async def shown(services: Services, name: str) -> list[dict[str, Any]]:
     return [*double.messages, *double.incidents]
 
 
+@pytest.mark.main_way
 async def test_message_is_readable_with_a_link(services: Services, name: str, sending: Sending) -> None:
     answer = await sending(DeliveryKind.FIRING, outage("orders"))
     assert answer.error == ""

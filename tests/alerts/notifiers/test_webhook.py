@@ -221,7 +221,7 @@ async def test_a_redirect_to_a_private_address_is_not_followed(there: Receiver) 
     assert (answer.status, answer.permanent, private.hits) == (307, True, [])
 
 
-@pytest.mark.slow
+@pytest.mark.long
 async def test_response_of_100_mb_is_cut_off(there: Receiver) -> None:
     there.script.append(status(200, body="x" * 100_000_000))
     answer = await send(WebhookSettings(there.url))

@@ -74,6 +74,7 @@ async def test_one_new_incident_opens_before_the_old_one_closes(
         assert list_states(double) == ["resolved", "resolved"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("url", "field", "keys"),
     [

@@ -53,6 +53,7 @@ async def entries(site: Site) -> list[tuple[str, str, str, str]]:
     return [(each.who, each.action, each.what, each.cluster) for each in found]
 
 
+@pytest.mark.main_way
 async def test_every_change_is_in_the_audit_log(site: Site) -> None:
     draft = {"matchers": {"clusters": ["prod"]}, "lasts": "1h", "reason": "work"}
     made = await site.client.post("/api/v1/silences", json=draft)

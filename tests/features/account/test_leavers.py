@@ -85,6 +85,7 @@ async def test_removal_ends_everything_but_the_views_taken_over(
     assert ("person-remove", "root", "leo") in await actions(site)
 
 
+@pytest.mark.main_way
 async def test_only_admins_remove_and_only_others(site: Site, provider: StrictProvider, tmp_path: Path) -> None:
     leo, root = await use_method(site, "basic", provider, tmp_path)
     admin_script = await root.create_token("admin")

@@ -76,6 +76,7 @@ async def and_back(address: str, sub: str = "1") -> str:
         return f"{parts.path}?{parts.query}"
 
 
+@pytest.mark.main_way
 async def test_sign_in_at_the_provider_opens_a_session(site: Site) -> None:
     assert 'href="/sign-in/start?next=%2Fclusters%2Fprod"' in await site.text("/clusters/prod")
     address = await to_the_provider(site)

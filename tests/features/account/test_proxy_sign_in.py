@@ -30,6 +30,7 @@ async def site(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Site]:
         yield running
 
 
+@pytest.mark.main_way
 @READS
 async def test_proxy_header_identifies_the_user(site: Site) -> None:
     page = await site.text("/clusters/prod", headers=ADA)
@@ -44,6 +45,7 @@ async def test_proxy_header_identifies_the_user(site: Site) -> None:
     assert "Groups: /ops, ops" in await site.text("/account", headers=keycloak)
 
 
+@pytest.mark.main_way
 @READS
 async def test_request_without_a_user_header_is_anonymous(site: Site) -> None:
     for headers in [

@@ -60,6 +60,7 @@ async def status_of(site: Site, path: str, **headers: str) -> int:
         return answer.status
 
 
+@pytest.mark.main_way
 async def test_sign_in_returns_to_the_requested_page(site: Site) -> None:
     page = await site.text("/clusters/prod?x=1")  # redirects to the sign-in page
     assert 'name="next" value="/clusters/prod?x=1"' in page

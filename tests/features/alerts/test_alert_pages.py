@@ -122,6 +122,7 @@ async def post(site: Site, path: str, data: str = "", **headers: str) -> tuple[i
         return answer.status, answer.headers.get("Location", ""), await answer.text()
 
 
+@pytest.mark.main_way
 @READS
 async def test_open_incident_shows_cause_cluster_and_notifications(shared_site: Site) -> None:
     fired_incident = await opened(shared_site, "zk2:2181")
@@ -141,6 +142,7 @@ async def test_an_incident_that_lasts_has_no_time_when_it_was_last_seen(shared_s
     assert "Last seen" not in await shared_site.text(f"/alerts/incidents/{fired_incident.id}")
 
 
+@pytest.mark.main_way
 @READS
 async def test_an_incidents_page_shows_each_notification_once(shared_site: Site) -> None:
     fired_incident = await opened(shared_site, "zk2:2181")

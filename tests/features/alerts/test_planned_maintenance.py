@@ -74,6 +74,7 @@ async def read_part(site, url, element_id, tag):
 # Creating it
 
 
+@pytest.mark.main_way
 async def test_form_and_api_create_maintenance_that_is_listed_and_audited(site):
     await site.client.post(
         "/alerts/silences", data=FORM | {"maintenance": "yes", "public_message": MESSAGE}, headers=OURS

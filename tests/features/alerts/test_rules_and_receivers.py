@@ -84,6 +84,7 @@ def limit_to(site: Site, cluster: str, path: str = "/") -> None:
     door.person = person(Role.VIEWER, (cluster,), (path,))
 
 
+@pytest.mark.main_way
 @READS
 async def test_rule_has_its_thresholds_and_the_routes_that_it_would_notify(shared_site: Site) -> None:
     row = await read_row(shared_site, "/alerts/rules", "rule-average-latency")
@@ -117,6 +118,7 @@ async def test_rule_with_several_severities_lists_each(shared_site: Site) -> Non
     assert "Info, warning" in await read_row(shared_site, "/alerts/rules", "rule-disk-stall")
 
 
+@pytest.mark.main_way
 @READS
 async def test_receiver_page_says_in_words_what_it_is_notified_of(shared_site: Site) -> None:
     assert "Unreachable clusters, critical alerts, recoveries" in await shared_site.text("/alerts/routes/pager")

@@ -303,7 +303,6 @@ def test_every_schema_is_used() -> None:
     assert used == set(SCHEMAS)
 
 
-@pytest.mark.main_way
 @pytest.mark.parametrize(("path", "address", "status"), ASKED, ids=[f"{address}" for _, address, _ in ASKED])
 def test_responses_match_the_document(
     zkdash: ZkDashProcess, zookeeper: ZooKeeperServer, path: str, address: str, status: int
@@ -313,7 +312,6 @@ def test_responses_match_the_document(
     check_answer(path, answer)
 
 
-@pytest.mark.main_way
 def test_actions_respond_as_documented(zkdash: ZkDashProcess) -> None:
     for method, path, address, body, status in ACTED:
         answer = act(zkdash, method, real(zkdash, address), body)

@@ -90,6 +90,7 @@ def test_conf_has_the_sizes_and_the_election_port(answer: bytes, disk_bytes: int
     assert (facts.disk_bytes, facts.election_port, facts.refuses_conf) == (disk_bytes, election_port, False)
 
 
+@pytest.mark.main_way
 @READS
 async def test_summary_and_api_say_why_and_give_one_advice(site: Site, cluster: str) -> None:
     refusals = (refusal(FailureReason.NOT_ALLOWED), refusal(FailureReason.NO_ADMIN_SERVER, "connection refused"))

@@ -31,6 +31,7 @@ async def shared_site(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator
         yield running
 
 
+@pytest.mark.main_way
 async def test_page_has_a_row_per_window_and_the_outages_of_the_selected_one(site: Site) -> None:
     site["a"].drop()
     await site.recorded(3)  # an outage of less than a millisecond doesn't count

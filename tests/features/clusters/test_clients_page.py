@@ -42,6 +42,7 @@ def there_are(connections: int, monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setattr(f"zkdash.features.{module}.fetch_clients", fetch_clients)
 
 
+@pytest.mark.main_way
 @READS
 async def test_address_near_connection_limit_is_highlighted(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     there_are(17, monkeypatch)

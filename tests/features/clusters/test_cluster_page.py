@@ -131,6 +131,7 @@ async def post(site: Site, path: str, data: str) -> tuple[int, str]:
         return answer.status, answer.headers.get("Location", "")
 
 
+@pytest.mark.main_way
 @READS
 async def test_page_explains_the_problem_its_effect_and_who_is_notified_next(shared_site: Site) -> None:
     text = await shared_site.text("/clusters/a")
@@ -184,6 +185,7 @@ async def test_an_outage_shows_the_runbook_and_the_owner(own_site: Site) -> None
     assert "Owner: #payments" in text
 
 
+@pytest.mark.main_way
 async def test_one_acknowledgement_covers_the_cause_and_leads_back(site: Site) -> None:
     text = await site.text("/clusters/a")
     (action,) = re.findall(r'action="(/alerts/incidents/\d+/acknowledge)"', text)

@@ -72,6 +72,7 @@ async def test_uptime_says_that_an_election_resets_it(site: Site) -> None:
     assert "/glossary#uptime" in await site.text("/clusters/a")
 
 
+@pytest.mark.main_way
 @READS
 async def test_the_cluster_page_has_the_verdict_and_a_row_for_each_server(site: Site) -> None:
     text = await site.text("/clusters/a")
@@ -84,6 +85,7 @@ async def test_the_cluster_page_has_the_verdict_and_a_row_for_each_server(site: 
     assert "3.9.3" in text
 
 
+@pytest.mark.main_way
 @READS
 async def test_dead_idle_and_silent_servers_are_distinguished(
     site: Site,

@@ -112,6 +112,7 @@ def list_worker_processes() -> list[psutil.Process]:
 # What the pages show
 
 
+@pytest.mark.main_way
 async def test_history_names_the_session_and_leads_to_the_moment_before_the_whole_deletion(site: Site) -> None:
     history = await fetch(site, f"/clusters/{BEFORE}/changes?path=/shop/coupons&only=1")
     assert f"Deleted at 2025-12-24 03:00:{LAST} UTC by session {CULPRIT:#x}." in history.text

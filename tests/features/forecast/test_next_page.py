@@ -57,6 +57,7 @@ def watch(site: Site, cluster: str, days: float, version: str = "3.9.7") -> None
     site.platform.ensemble.judged(cluster, WELL)
 
 
+@pytest.mark.main_way
 async def test_nearest_forecast_of_all_clusters_comes_first(tmp_path: Path) -> None:
     async with running_site(tmp_path, "a", "b", "c") as site:
         for cluster, days in (("a", 20.0), ("b", 3.0), ("c", 300.0)):

@@ -27,11 +27,13 @@ async def own_site(tmp_path: Path) -> AsyncIterator[Site]:
         yield running
 
 
+@pytest.mark.main_way
 @READS
 async def test_healthz_returns_ok(site: Site) -> None:
     assert orjson.loads(await site.text("/healthz")) == {"status": "ok"}
 
 
+@pytest.mark.main_way
 @READS
 async def test_it_is_ready_once_its_clusters_are_watched(site: Site) -> None:
     assert orjson.loads(await site.text("/readyz")) == {"status": "ready", "version": zkdash.__version__}

@@ -83,6 +83,7 @@ def test_shortcuts_are_unique() -> None:
     assert {place.href.partition("?")[0] for place in everywhere} <= {route.path for route in ROUTES}
 
 
+@pytest.mark.main_way
 async def test_clusters_pages_and_incidents_are_found(own_site: Site) -> None:
     assert 'href="/clusters/staging"' in await own_site.text("/go?q=stag")
     assert 'href="/clusters/prod/charts"' in await own_site.text("/go?q=prod+charts")

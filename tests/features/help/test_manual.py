@@ -28,6 +28,7 @@ async def pages(site: Site) -> dict[str, str]:
     return {f"/help/{name}": await site.text(f"/help/{name}") for name in load_manual_pages()}
 
 
+@pytest.mark.main_way
 @READS
 async def test_every_link_between_pages_leads_to_its_anchor(pages: dict[str, str]) -> None:
     assert len(pages) > 15
@@ -75,6 +76,7 @@ async def test_own_links_lead_directly_to_their_sections(pages: dict[str, str]) 
     assert [link for link in links if not is_in_the_text(link, pages)] == []
 
 
+@pytest.mark.main_way
 @READS
 async def test_contents_show_the_four_parts_and_every_page(site: Site) -> None:
     contents = (await site.text("/help")).partition("<main")[2]

@@ -46,6 +46,7 @@ async def until_metric(site: Site, name: str, value: float) -> None:
             pass
 
 
+@pytest.mark.main_way
 async def test_the_state_of_each_cluster_is_1_and_the_others_are_0(own_site: Site) -> None:
     own_site["a"].drop()
 

@@ -140,6 +140,7 @@ async def test_links_and_team_views_show_no_notes(site: Site) -> None:
             assert not re.search(f"{TEXT}|ote by|/notes", await site.text(link))
 
 
+@pytest.mark.main_way
 async def test_links_show_a_note_without_its_author_while_a_public_status_page_does(site: Site) -> None:
     await report_rule(site, "shop", "fsync")
     set_pages(site, SHOP)

@@ -72,6 +72,7 @@ def card(text: str, name: str) -> str:
     return found[0]
 
 
+@pytest.mark.main_way
 async def test_clusters_are_sorted_by_state_and_name(site: Site) -> None:
     assert ORDER.findall(await site.text("/")) == ["a", "b", "c"]
     site["c"].drop()

@@ -38,6 +38,7 @@ async def site(tmp_path: Path) -> AsyncIterator[Site]:
         yield running
 
 
+@pytest.mark.main_way
 async def test_a_change_is_shown_with_its_client_and_difference(site: Site) -> None:
     await record(site, change("/a", Operation.SEEN, b'{"n": 1}', NOW - 60_000))
     await record(site, change("/a", Operation.SET, b'{"n": 2}', version=3))

@@ -88,6 +88,7 @@ async def own_site(tmp_path: Path) -> AsyncIterator[Site]:
         yield running
 
 
+@pytest.mark.main_way
 @pytest.mark.parametrize("page", ["/clusters/prod/losses", f"/clusters/prod/clients/{CLIENT}"])
 async def test_loss_is_explained_with_its_evidence(site: Site, page: str) -> None:
     assert "No expired sessions" in await site.text(page)

@@ -128,6 +128,7 @@ async def list_link_actions(site):
 # Editing
 
 
+@pytest.mark.main_way
 async def test_owner_edits_a_view_under_the_same_url(site, ada, reader):
     link = await share_team_view(ada, "kafka-eu")
     await change_rows(site, edition=SECOND_EDITION)

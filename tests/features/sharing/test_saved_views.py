@@ -39,6 +39,7 @@ async def post(site: Site, path: str, **form: str) -> tuple[int, str]:
     return answer.status, await answer.text()
 
 
+@pytest.mark.main_way
 async def test_a_view_is_saved_listed_changed_and_removed(site: Site) -> None:
     of = "/timeline?range=24h&cluster=a1"
     assert "Save a view" in await site.text("/views", params={"of": of})

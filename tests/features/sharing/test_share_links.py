@@ -85,6 +85,7 @@ async def own_site(tmp_path: Path, quick: None) -> AsyncIterator[Site]:
         yield with_team(one)
 
 
+@pytest.mark.main_way
 @READS
 async def test_a_link_opens_one_view_without_signing_in(site: Site) -> None:
     link = await share(site, "/clusters/prod")

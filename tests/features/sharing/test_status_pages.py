@@ -62,6 +62,7 @@ async def lose(site: Site) -> None:
     await site.recorded(6)
 
 
+@pytest.mark.main_way
 async def test_public_status_page_shows_only_the_status(site: Site) -> None:
     await lose(site)
     text = await site.text("/status/shop")
@@ -108,6 +109,7 @@ async def test_badge_is_well_formed_with_any_title(site: Site) -> None:
         await site.text(f"/status/shop/badge.svg?cluster={name}", 404)
 
 
+@pytest.mark.main_way
 async def test_the_feed_is_valid_atom(site: Site) -> None:
     await lose(site)
     async with site.client.get("/status/shop/feed.atom") as answer:

@@ -112,6 +112,7 @@ async def get_only_link(site):
     return link
 
 
+@pytest.mark.main_way
 @READS
 async def test_reader_browses_the_chosen_clusters_without_signing_in(shared_ada, shared_reader):
     link = await share_team_view(shared_ada, "kafka-eu", "kafka-us")
@@ -125,6 +126,7 @@ async def test_reader_browses_the_chosen_clusters_without_signing_in(shared_ada,
     assert "Cluster “solr” not found" in await read(shared_reader, f"{link}/clusters/solr", 404)
 
 
+@pytest.mark.main_way
 @READS
 async def test_pages_of_a_view_are_private_and_lead_only_to_each_other(shared_ada, shared_reader):
     link = await share_team_view(shared_ada, "kafka-eu", "kafka-us")
@@ -138,6 +140,7 @@ async def test_pages_of_a_view_are_private_and_lead_only_to_each_other(shared_ad
     assert [url for url in urls if not url.startswith(f"{link}/")] == []
 
 
+@pytest.mark.main_way
 @READS
 @pytest.mark.parametrize(
     "page",
@@ -153,6 +156,7 @@ async def test_other_pages_are_not_found_even_for_a_signed_in_reader(shared_ada,
     assert "part of this view" in text
 
 
+@pytest.mark.main_way
 async def test_reader_cannot_act(site, ada, reader):
     link = await share_team_view(ada, "kafka-eu")
     await lose(site, "kafka-eu")
@@ -222,6 +226,7 @@ async def test_view_loses_what_its_creator_loses(site, ada, reader):
     assert "expired or was revoked" in await read(reader, link, 410)
 
 
+@pytest.mark.main_way
 async def test_loss_appears_live_and_revocation_ends_the_updates(site, ada, reader):
     link = await share_team_view(ada, "kafka-eu", "kafka-us")
     (socket_url,) = sockets_of([await read(reader, link)])
@@ -247,6 +252,7 @@ async def test_expiry_ends_the_updates(site, ada, reader, monkeypatch):
     await read(reader, f"{link}/timeline", 410)
 
 
+@pytest.mark.main_way
 @READS
 async def test_websocket_cannot_open_a_page_outside_the_view(shared_ada, shared_reader):
     link = await share_team_view(shared_ada, "kafka-eu")
@@ -299,6 +305,7 @@ async def test_visit_is_audited_once_however_many_pages_it_opens(site, ada, read
     assert (await get_only_link(site)).opened == 1
 
 
+@pytest.mark.main_way
 @READS
 async def test_go_to_knows_only_the_view(shared_ada, shared_reader):
     link = await share_team_view(shared_ada, "kafka-eu")

@@ -63,6 +63,7 @@ async def write_history(site: Site, cluster: str) -> None:
     await site.platform.history.start()
 
 
+@pytest.mark.main_way
 async def test_slow_disk_is_explained(site: Site, cluster: str) -> None:
     disk = {"sum_fsynctime": 900.0, "cnt_fsynctime": 20.0, "sum_quorum_ack_latency": 960.0}
 

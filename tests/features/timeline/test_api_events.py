@@ -44,6 +44,7 @@ async def ids(site: Site, query: str) -> list[int]:
     return [event["id"] for event in (await get(site, f"/events{query}"))["events"]]
 
 
+@pytest.mark.main_way
 @READS
 async def test_events_are_listed_newest_first(site: Site) -> None:
     assert await ids(site, "") == [6, 5, 4, 3, 2, 1]

@@ -71,6 +71,7 @@ async def read_kinds(site: Site, *ids: int) -> list[str]:
     return [(await site.platform.outages.get(each)).kind for each in ids]
 
 
+@pytest.mark.main_way
 async def test_mark_changes_the_uptime_keeps_what_was_measured_and_can_be_taken_back(site: Site) -> None:
     measured = await fits_document(site, API)
     down_s, _ = await read_seconds_down_and_in_maintenance(site)

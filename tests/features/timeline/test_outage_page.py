@@ -105,6 +105,7 @@ def list_urls(alert: Incident) -> list[str]:
     return [OUTAGE, event, f"{event}/story", f"/alerts/incidents/{alert.id}"]
 
 
+@pytest.mark.main_way
 @READS
 async def test_every_url_shows_the_same_page_with_one_chronology(shared_site: Site) -> None:
     alert = await wait_for_alert(shared_site, "lost")

@@ -50,6 +50,7 @@ async def outage(site: Site, name: str, after: int) -> None:
     await site.recorded(after)
 
 
+@pytest.mark.main_way
 @READS
 async def test_events_are_listed_newest_first(shared_site: Site) -> None:
     ids = [int(found) for found in ROW.findall(await shared_site.text(EVENTS))]
@@ -67,6 +68,7 @@ async def test_event_that_is_recorded_late_stands_at_its_time(site: Site) -> Non
     assert re.findall(r"(\d) min ago", await site.text(EVENTS)) == ["1", "3", "5"]
 
 
+@pytest.mark.main_way
 @READS
 async def test_clusters_and_states_are_selected_by_the_url(shared_site: Site) -> None:
     page = await shared_site.text("/timeline?cluster=b&state=SUSPENDED&state=lost")

@@ -103,6 +103,7 @@ async def read_api(site, query=OCTOBER):
     return report, {row["cluster"]: row for row in report["clusters"]}
 
 
+@pytest.mark.main_way
 async def test_worst_cluster_comes_first_and_days_link_to_their_outages(site):
     for cluster in "abc":
         await watch(site, cluster)

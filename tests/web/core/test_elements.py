@@ -90,7 +90,7 @@ def parse(html: str) -> Element:
     return fromstring(f"<body>{html.replace(' data-part', '')}</body>")  # noqa: S314 - the test's own markup
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @settings(max_examples=300)
 @given(pages(), pages())
 def test_messages_turn_the_old_page_into_the_new_one(before: Part, after: Part) -> None:

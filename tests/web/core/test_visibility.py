@@ -199,6 +199,7 @@ async def ask_every_route(site: Site, who: str) -> None:
             assert not [word for word in PLANTED if word in answered], (who, url)
 
 
+@pytest.mark.main_way
 @READS
 async def test_hidden_cluster_looks_like_a_missing_one(site: Site) -> None:
     for who in ("viewer", "viewer of a path", "operator", "denied"):
@@ -252,6 +253,7 @@ async def test_filtering_by_hidden_cluster_reveals_nothing(site: Site) -> None:
         assert leaks[0] == leaks[1], query
 
 
+@pytest.mark.main_way
 @READS
 async def test_lists_and_limits_count_only_visible_clusters(site: Site) -> None:
     site.platform.access.person = EVERYBODY["viewer"]
@@ -515,6 +517,7 @@ def test_people_can_silence_only_clusters_that_they_operate(
     assert (find_reason_against_silencing(permissions, patterns) == "") is allowed
 
 
+@pytest.mark.main_way
 @READS
 async def test_metrics_contain_only_visible_clusters(site: Site) -> None:
     site.platform.access.person = EVERYBODY["viewer"]

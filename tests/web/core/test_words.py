@@ -90,7 +90,7 @@ def test_titles_and_labels_are_in_sentence_case() -> None:
     assert wrong == []
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_messages_are_specific_and_suggest_a_fix() -> None:
     missing_words = [
         (where, match[0])

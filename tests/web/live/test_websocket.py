@@ -49,6 +49,7 @@ async def test_frame_takes_pinned_clusters_by_their_released_name(tmp_path: Path
         assert await site.text("/frame?own=m") == await site.text("/frame?pinned=m") != await site.text("/frame")
 
 
+@pytest.mark.main_way
 async def test_a_viewer_gets_the_present_state_first_and_then_every_change(site: Site) -> None:
     async with await site.listen("/") as viewer:
         assert states(await message(viewer)) == {"a": "CONNECTED", "b": "CONNECTED"}

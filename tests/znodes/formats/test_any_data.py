@@ -93,7 +93,7 @@ def test_detecting_and_rendering_never_fail(data: bytes) -> None:
             assert shown.text == recognised.content.text
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @given(
     st.recursive(
         st.none() | st.booleans() | st.integers() | st.text(), lambda x: st.lists(x) | st.dictionaries(st.text(), x)

@@ -81,7 +81,7 @@ async def test_data_that_exceeds_the_limits_is_shown_as_stored_and_masked_as_a_w
     assert list_applied_rules(await MaskedValues().mask(value, "/a", RULES)) == (TOO_MANY_CANDIDATES,)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @settings(max_examples=300, deadline=None)
 @given(st.integers(0, len(TOKENS) - 1), st.binary(max_size=200))
 def test_any_sequence_of_a_formats_tokens_is_handled(kind: int, chosen: bytes) -> None:

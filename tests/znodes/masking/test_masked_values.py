@@ -135,6 +135,7 @@ async def test_passing_failure_is_not_cached(number: int, monkeypatch: pytest.Mo
     assert await values.mask_all(rows, RULES) == [mask(stored, path, RULES) for path, stored in rows]
 
 
+@pytest.mark.long
 async def test_passing_failure_is_neither_recorded_nor_shown_as_a_fact(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("zkdash.znodes.masking.cache.mask", get_killed)
     monkeypatch.setattr("zkdash.znodes.data_view._decode_view", get_killed)

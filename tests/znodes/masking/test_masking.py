@@ -591,7 +591,7 @@ trees = some.recursive(
 )
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @given(trees, keys, names, some.sampled_from([None, 2]))
 @settings(max_examples=60, deadline=None)
 def test_no_planted_secret_survives_in_json_or_yaml(tree: object, key: str, name: str, indent: int | None) -> None:

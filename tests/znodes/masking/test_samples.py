@@ -30,7 +30,7 @@ def test_secrets_are_masked() -> None:
     assert not leaked
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_secret_field_is_masked_directly_after_any_value() -> None:
     leaked = set()
     for sample in (*samples("secret.txt"), *samples("harmless.txt")):

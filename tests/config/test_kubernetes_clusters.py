@@ -126,6 +126,14 @@ def test_last_stored_name_wins(client: Service, removed_at: int | None, earlier:
     assert discovery.see(client, HEADLESS) == {last: ADDRESS}
 
 
+def test_name_that_is_not_stored_yet_survives_repeated_readings_of_the_database() -> None:
+    discovery = Discovery()
+    discovery.see(CLIENT, HEADLESS)
+    for _ in range(2):
+        discovery.known = prefer_stored_names(discovery.known, [])
+    assert discovery.see(LATE_CLIENT, HEADLESS) == {"prod.zk": ADDRESS}
+
+
 def test_clusters_that_were_removed_first_are_forgotten() -> None:
     known = {str(at): KnownCluster(str(at), removed_at=at) for at in range(MAX_REMOVED_CLUSTERS + 1)}
     assert known.keys() - mark_removed_clusters(known, Listing({}, {}), now=0).keys() == {"0"}

@@ -137,7 +137,8 @@ def mark_removed_clusters(known: Mapping[str, KnownCluster], listing: Listing, n
 
 def prefer_stored_names(known: Mapping[str, KnownCluster], stored: Iterable[KnownCluster]) -> dict[str, KnownCluster]:
     """Return the known clusters, corrected by the database. That has only their names, addresses and removals."""
-    merged = {name: replace(own, removed_at=LONG_AGO) for name, own in known.items() if own.removed_at is None}
+    may_be_unsaved = [own for own in known.values() if own.removed_at in (None, LONG_AGO)]
+    merged = {own.name: replace(own, removed_at=LONG_AGO) for own in may_be_unsaved}
     for cluster in stored:
         own = known.get(cluster.name, cluster)
         services = tuple(sorted({*own.services, *cluster.services}))

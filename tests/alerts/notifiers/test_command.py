@@ -2,18 +2,28 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import json
+import os
 import shlex
+import signal
+import sys
+from collections.abc import Iterator
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import psutil
 import pytest
 
 from tests.support.builders.messages import NOW, delivery, message
 from tests.support.deadlines import brief_s, patience_s
+from tests.support.processes.forked import REPO
 from tests.support.until import until
 from zkdash.alerts.notifiers import SendResult
 from zkdash.alerts.notifiers.command import CommandSettings
+from zkdash.common.output_pipe import OutputPipe
+from zkdash.common.tasks import cancel
 
 
 async def run(script: str, timeout_s: float = 0.0, payload: str = "{}", **environment: str) -> SendResult:
@@ -66,9 +76,72 @@ def is_gone(pid: str) -> bool:
         return True
 
 
-async def test_background_processes_of_a_command_do_not_delay_its_result() -> None:
-    answer = await run("sleep 1000 & echo done")
-    assert (answer.status, answer.response) == (0, "done\n")
+class Child:
+    """A background process that keeps all pipes. On request, it writes more than a pipe holds, and ends."""
+
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
+        (folder / "pid").touch()
+        work = "until [ -e go ]; do sleep 0.05; done; head -c 3000000 /dev/zero && echo late >&2 && touch survived"
+        self.script = f"cd {shlex.quote(str(folder))}; exec 3<&0; ({work}) <&3 & echo $! > pid"
+
+    def read_pid(self) -> str:
+        return (self._folder / "pid").read_text().strip()
+
+    async def check_survives_writing(self) -> None:
+        (self._folder / "go").touch()
+        await until(lambda: is_gone(self.read_pid()), what="the child to end")
+        assert (self._folder / "survived").exists()
+
+
+@pytest.fixture
+def child(tmp_path: Path) -> Iterator[Child]:
+    child = Child(tmp_path)
+    yield child
+    if (pid := child.read_pid()) and not is_gone(pid):
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(int(pid), signal.SIGKILL)
+
+
+@pytest.mark.parametrize("code", [0, 1])
+async def test_background_processes_keep_running_and_do_not_delay_the_result(child: Child, code: int) -> None:
+    answer = await run(f"{child.script}; echo done; exit {code}")
+    assert (answer.status, answer.response) == (code, "done\n")
+    await child.check_survives_writing()
+
+
+async def test_background_process_with_unread_input_costs_no_open_files(child: Child) -> None:
+    open_files = psutil.Process().num_fds()
+    assert (await run(child.script, payload="y" * 1_000_000)).status == 0
+    await until(lambda: psutil.Process().num_fds() <= open_files, what="the pipes to be closed")
+    await child.check_survives_writing()
+
+
+@pytest.mark.long
+async def test_background_process_can_write_after_zkdash_was_killed_with_its_group(child: Child) -> None:
+    code = (
+        "import asyncio, os, sys; from tests.alerts.notifiers.test_command import run; "
+        "asyncio.run(run(sys.argv[1])); os.killpg(os.getpid(), 9)"
+    )
+    sender = await asyncio.create_subprocess_exec(
+        sys.executable, "-c", code, child.script, cwd=REPO, start_new_session=True
+    )
+    assert await sender.wait() == -signal.SIGKILL
+    await child.check_survives_writing()
+
+
+async def test_cancellation_kills_a_running_program_with_its_children(child: Child) -> None:
+    sending = asyncio.create_task(run(f"cat; {child.script}; wait"))
+    await until(child.read_pid, what="the child to start")
+    await cancel(sending)
+    await until(lambda: is_gone(child.read_pid()), what="the child to end")
+
+
+async def test_cancellation_after_the_exit_kills_nothing(child: Child, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(OutputPipe, "wait_for_end", AsyncMock(side_effect=asyncio.CancelledError))
+    with pytest.raises(asyncio.CancelledError):
+        await run(child.script)
+    await child.check_survives_writing()
 
 
 async def test_output_of_a_program_is_limited() -> None:

@@ -9,9 +9,11 @@ import shutil
 import signal
 from dataclasses import dataclass, field, replace
 from functools import partial
+from typing import cast
 
 from zkdash.alerts.deliveries import Delivery
 from zkdash.alerts.notifiers import MAX_BYTES_SEARCHED_FOR_SECRETS, Message, Secrets, SendResult, bounded, tags_of
+from zkdash.common.output_pipe import OutputPipe
 from zkdash.common.tags import to_label_name
 from zkdash.common.tasks import end
 from zkdash.config import values
@@ -21,7 +23,6 @@ from zkdash.config.options import SectionReader, option, options_of
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 # sysexits.h: EX_USAGE, EX_DATAERR, EX_NOPERM, EX_CONFIG. Retrying won't help until somebody changes something.
 _PERMANENT_EXIT_CODES = (64, 65, 77, 78)
-_READ_CHUNK_BYTES = 65_536
 _EXIT_POLL_INTERVAL_S = 0.01
 _FINAL_OUTPUT_TIMEOUT_S = 0.1
 
@@ -53,7 +54,7 @@ class CommandSettings:
     """Environment variables for the program: NAME=value, one per line, further lines indented. Otherwise it only gets
     PATH, LANG and variables that start with ZKDASH_."""
     timeout_s: float = option("timeout", "10s", partial(values.seconds, low=0.1, high=300))
-    """The program and everything that it started are killed after this time, 100ms to 5m."""
+    """If the program is still running after this time, it's killed with its children: 100ms to 5m."""
     hidden: tuple[str, ...] = field(default=(), repr=False)
 
     def shown(self) -> str:
@@ -66,35 +67,34 @@ class CommandSettings:
         """Run the program once."""
         secrets = self.secrets()
         request = bounded(secrets.hide(f"{self.words[0]}\n\n{delivery.payload}"))
+        environment = {**_build_environment(delivery, message), **dict(self.environment)}
         try:
-            process = await asyncio.create_subprocess_exec(
-                *self.words,
-                stdin=asyncio.subprocess.PIPE,
-                stdout=asyncio.subprocess.PIPE,
-                stderr=asyncio.subprocess.STDOUT,
-                env={**_build_environment(delivery, message), **dict(self.environment)},
-                cwd="/",
-                start_new_session=True,
-            )
+            with contextlib.closing(OutputPipe(MAX_BYTES_SEARCHED_FOR_SECRETS)) as output:
+                process = await asyncio.create_subprocess_exec(
+                    *self.words,
+                    stdin=asyncio.subprocess.PIPE,
+                    stdout=output.write_end,
+                    stderr=asyncio.subprocess.STDOUT,
+                    env=environment,
+                    cwd="/",
+                    start_new_session=True,
+                )
+                exit_code = await _run_until_exit(process, delivery.payload.encode(), self.timeout_s)
+                await output.wait_for_end(_FINAL_OUTPUT_TIMEOUT_S)
         except OSError as error:
             reason = (error.strerror or "it isn't executable").lower()
             return SendResult(error=f"{self.words[0]} can't be run: {reason}", permanent=True, request=request)
 
-        output = bytearray()
-        try:
-            async with asyncio.timeout(self.timeout_s):
-                exit_code = await _run_until_exit(process, delivery.payload.encode(), output)
-        except TimeoutError:
+        response = bounded(secrets.hide(output.beginning.decode(errors="replace")))
+        if exit_code is None:
             error_text = f"timed out after {self.timeout_s:g} s and was killed"
-            return SendResult(error=error_text, request=request, response=_build_output_excerpt(output, secrets))
-        finally:
-            await end(process)
+            return SendResult(error=error_text, request=request, response=response)
         return SendResult(
             status=exit_code,
             error=_describe_exit_code(exit_code),
             permanent=exit_code in _PERMANENT_EXIT_CODES,
             request=request,
-            response=_build_output_excerpt(output, secrets),
+            response=response,
         )
 
 
@@ -132,37 +132,26 @@ def _build_environment(delivery: Delivery, message: Message) -> dict[str, str | 
     return environment
 
 
-async def _run_until_exit(process: asyncio.subprocess.Process, payload: bytes, output: bytearray) -> int:
-    """Return the exit code as soon as the program ends. Its children may keep its pipes open for longer."""
-    input_task = asyncio.ensure_future(_write_input(process, payload))
-    output_task = asyncio.ensure_future(_collect_output(process, output))
+async def _run_until_exit(process: asyncio.subprocess.Process, payload: bytes, timeout_s: float) -> int | None:
+    """Return the exit code as soon as the program ends, and leave its children running.
+
+    After the timeout, kill it with its children, and return None. Cancellation kills them too.
+    """
+    stdin = cast(asyncio.StreamWriter, process.stdin)
     try:
-        # asyncio's wait() would also wait for the end of its output.
-        while process.returncode is None:  # noqa: ASYNC110 - there is no event for that
-            await asyncio.sleep(_EXIT_POLL_INTERVAL_S)
-        await asyncio.wait({output_task}, timeout=_FINAL_OUTPUT_TIMEOUT_S)
+        stdin.write(payload)
+        stdin.close()
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(timeout_s):
+                # asyncio's wait() would also wait for a child that keeps unread input open.
+                while process.returncode is None:  # noqa: ASYNC110 - there is no event for that
+                    await asyncio.sleep(_EXIT_POLL_INTERVAL_S)
         return process.returncode
     finally:
-        input_task.cancel()
-        output_task.cancel()
-
-
-async def _write_input(process: asyncio.subprocess.Process, payload: bytes) -> None:
-    """Write the input. A program may exit without reading it."""
-    stdin = process.stdin
-    if stdin is None:
-        return
-    with contextlib.suppress(BrokenPipeError, ConnectionResetError):
-        stdin.write(payload)
-        await stdin.drain()
-    stdin.close()
-
-
-async def _collect_output(process: asyncio.subprocess.Process, output: bytearray) -> None:
-    """Collect the beginning of the output, and discard the rest so that the program isn't blocked."""
-    while process.stdout is not None and (chunk := await process.stdout.read(_READ_CHUNK_BYTES)):
-        room_left = MAX_BYTES_SEARCHED_FOR_SECRETS - len(output)
-        output += chunk[:room_left]
+        if stdin.transport.get_write_buffer_size():
+            stdin.transport.abort()
+        if process.returncode is None:
+            await end(process)
 
 
 def _describe_exit_code(exit_code: int) -> str:
@@ -175,7 +164,3 @@ def _describe_exit_code(exit_code: int) -> str:
     if signal_number in set(signal.Signals):
         return f"killed by signal {signal.Signals(signal_number).name}"
     return f"killed by signal {signal_number}"
-
-
-def _build_output_excerpt(output: bytearray, secrets: Secrets) -> str:
-    return bounded(secrets.hide(output.decode(errors="replace")))

@@ -67,14 +67,21 @@ def test_six_tabs_and_a_menu_lead_to_the_pages_of_a_cluster(site: ZkDashProcess,
     expect(page.get_by_role("dialog", name="Silence Production")).to_be_visible()
 
 
-def test_one_click_in_the_menu_silences_a_cluster_for_maintenance(zkdash: MakeProcess, page: Page) -> None:
+def test_maintenance_menu_plans_maintenance_and_has_no_one_click_silence(zkdash: MakeProcess, page: Page) -> None:
     dash = zkdash(config=f"[zookeeper:prod]\nservers = 127.0.0.1:{free_port()}\nprobe = no\n").start()
     page.goto(dash.url("/clusters/prod/charts"))
     page.get_by_role("button", name="Maintenance").click()
-    page.get_by_role("button", name="Silence for 2 hours").click()
+    expect(page.locator("#maintenance").get_by_role("button")).to_have_count(0)
+    page.get_by_role("link", name="Plan maintenance").click()
+    page.get_by_label("Reason (required)").fill("New kernel")
+    page.get_by_role("button", name="2 h", exact=True).click()
     expect(page.locator("#done")).to_contain_text("ilence")
     (silence,) = dash.api("/silences")["silences"]
-    assert (silence["matchers"]["clusters"], silence["reason"]) == (["prod"], "Maintenance")
+    assert (silence["matchers"]["clusters"], silence["reason"], silence["maintenance"]) == (
+        ["prod"],
+        "New kernel",
+        True,
+    )
 
 
 def test_typed_filter_applies_when_the_focus_leaves_its_form(site: ZkDashProcess, page: Page) -> None:

@@ -10,6 +10,7 @@ from zkdash.alerts.silences import Matchers, SilenceDraft, create_silence
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Cause, EventKind, Observation, Severity, State
 from zkdash.ensemble.server_states import QuorumFinding, ServerState
+from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict
 from zkdash.store import server_history
 from zkdash.store.outages import OutageFilter, OutageKind
 from zkdash.store.rows import to_row
@@ -233,3 +234,13 @@ async def test_stall_that_led_to_an_election_is_not_blamed_on_it(tmp_path):
         ((outage, *times),) = await record(site, [*stall(-60, 11), *disconnect(10, 14)], FROZEN_LEADER)
         assert (outage.fault, *times) == ("unknown", -60, 14)
         assert "stalled writes" in outage.cause
+
+
+async def test_observer_that_zkdash_never_saw_running_is_not_blamed(tmp_path, monkeypatch):
+    events, changes, (*_, cause) = CASES["followers are killed"]
+    status = EnsembleStatus("prod", verdict=Verdict(Health.UNKNOWN, "", non_voters=frozenset({"zk4"})))
+    async with running_site(tmp_path) as site:
+        monkeypatch.setattr(site.platform.ensemble, "latest", lambda cluster: status)
+        ((outage, *_),) = await record(site, events, [*probe(-200, None, zk4=DOWN), *changes])
+        assert outage.cause.startswith(cause)
+        assert "zk4" not in outage.cause

@@ -99,7 +99,7 @@ def _check_no_leader(probes: Probes) -> Evaluation:
     if has_several_servers:
         summary = "no leader"
         advice = "the server logs and the network between the servers"
-        if verdict.down:
+        if verdict.keep_voters(verdict.down):
             advice = "that ZooKeeper is running on every server"
     else:
         summary = "the server is down" if verdict.down else "the server isn't serving requests"

@@ -61,6 +61,8 @@ class Evidence:
     """The servers whose uptime was known before and after. Any other may have restarted between two probes."""
     was_blind: bool | None = None
     """Whether zkdash was offline or paused throughout; None if an earlier version recorded the outage."""
+    current_observers: frozenset[str] = frozenset()
+    """The ensemble's observers at `now`. They only matter for servers whose `changes` show no role."""
     now: int = 0
 
     @property
@@ -161,11 +163,8 @@ class ServerDuringOutage:
     after: ServerState | None
     restarted: bool
     current: ServerState | None = None
-
-    @property
-    def is_voter(self) -> bool:
-        """Whether the server counts towards the quorum: it does unless it's known to be an observer."""
-        return ServerState.OBSERVER not in (self.before, *self.during, self.after)
+    is_voter: bool = True
+    """Whether the server counts towards the quorum: it does unless it's known to be an observer."""
 
     @property
     def was_reached(self) -> bool:
@@ -195,9 +194,26 @@ def summarize_servers(evidence: Evidence) -> tuple[ServerDuringOutage, ...]:
             after=states_after.get(server),
             restarted=_has_failed_and_restarted(evidence, server),
             current=current_states.get(server),
+            is_voter=not _was_observer(evidence, server),
         )
         for server in _list_probed_servers(evidence)
     )
+
+
+def _was_observer(evidence: Evidence, server: str) -> bool:
+    """Go by the server's last role before the outage, or else by its first one since: a `reconfig` may change it."""
+    earlier_roles: list[ServerState] = []
+    later_roles: list[ServerState] = []
+    for change in evidence.changes:
+        if change.server == server:
+            roles = earlier_roles if change.at <= evidence.start else later_roles
+            roles.extend(state for state in (change.was, change.now) if state is not None and state.serves)
+
+    if earlier_roles:
+        return earlier_roles[-1] is ServerState.OBSERVER
+    if later_roles:
+        return later_roles[0] is ServerState.OBSERVER
+    return server in evidence.current_observers
 
 
 def _list_probed_servers(evidence: Evidence) -> list[str]:

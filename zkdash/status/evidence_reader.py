@@ -9,6 +9,7 @@ from typing import Protocol
 from zkdash.alerts.service import AlertService
 from zkdash.common.events import Cause, EventKind, State
 from zkdash.config import Config
+from zkdash.ensemble.service import EnsembleService
 from zkdash.history import HistoryService
 from zkdash.history.state_log import ServerStateLog
 from zkdash.status.blindness import BlindPeriods
@@ -38,6 +39,7 @@ class Sources(Protocol):
     store: Store
     events: EventService
     alerts: AlertService
+    ensemble: EnsembleService
     server_states: ServerStateLog
     history: HistoryService
     blind_periods: BlindPeriods
@@ -107,6 +109,7 @@ async def read_own_evidence(sources: Sources, event: Event, now: int) -> Evidenc
     cluster = event.cluster
     newest_first = await sources.events.find(clusters=[cluster], since=since, until=until, limit=MAX_EVIDENCE_EVENTS)
     changes = await sources.server_states.between(cluster, since, until)
+    status = sources.ensemble.latest(cluster)
 
     # Only a server that has served reports an uptime.
     servers_with_uptime: frozenset[str] = frozenset()
@@ -123,6 +126,7 @@ async def read_own_evidence(sources: Sources, event: Event, now: int) -> Evidenc
         ),
         is_probed_often=_is_probed_often(sources.clusters.get(cluster)),
         servers_with_uptime=servers_with_uptime,
+        current_observers=frozenset() if status is None else status.verdict.non_voters,
         was_blind=await sources.blind_periods.covers(evidence.start, evidence.until),
     )
 

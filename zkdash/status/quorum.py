@@ -10,12 +10,15 @@ from zkdash.common.events import State
 from zkdash.common.words import listed
 from zkdash.ensemble.failures import ProvenOutage
 from zkdash.ensemble.server_states import QuorumFinding, ServerState, ServerStateChange, find_states_at
+from zkdash.ensemble.votes import Tally, compute_majority
 from zkdash.status.evidence import FAILURE_DETECTION_MS, MEMBER_STATES, Evidence, ServerDuringOutage
 
 ABSENT_STATES = {ServerState.DOWN, ServerState.SILENT, ServerState.CLOSING}
 """The states of a server that takes no part in the ensemble."""
 SAME_MOMENT_MS = 2_500
 """Probes can't tell the order of what happens within this time."""
+_REPORTED_FAILURES = {ServerState.DOWN, ServerState.NOT_SERVING, ServerState.READ_ONLY}
+"""The failures that zkdash only knows from a response."""
 _PROVEN_FINDINGS = (QuorumFinding.TOO_FEW_UP, QuorumFinding.NO_LEADER)
 _VERB_BY_STATE = {
     ServerState.DOWN: "stopped",
@@ -72,8 +75,17 @@ def is_service_proven(states: Mapping[str, ServerState]) -> bool:
     return any(state.serves and state is not ServerState.LEADER for state in states.values())
 
 
-def is_majority_missing(missing: Collection[object], voters: Collection[object]) -> bool:
-    return 2 * (len(voters) - len(missing)) <= len(voters)
+def tally_outage(servers: Sequence[ServerDuringOutage]) -> Tally:
+    """Count the voters of a whole outage. One has failed if no problem of zkdash's network explains what it did."""
+    voters = [server for server in servers if server.is_voter]
+    absent = sum(not ABSENT_STATES.isdisjoint(voter.during) for voter in voters)
+    failed = sum(voter.restarted or not _REPORTED_FAILURES.isdisjoint(voter.during) for voter in voters)
+    return _build_tally(len(voters), absent=absent, failed=failed)
+
+
+def _build_tally(total: int, *, absent: int, failed: int) -> Tally:
+    """The size of the quorum isn't recorded, so a majority stands in for it."""
+    return Tally(total=total, needed=compute_majority(total), up=total - absent, absent=absent, failed=failed)
 
 
 def _count_by_majority(
@@ -84,12 +96,13 @@ def _count_by_majority(
     unclear = {name for name in failing if states[name] in (ServerState.SILENT, ServerState.CLOSING)}
     if ServerState.LEADER in states.values():
         failing -= unclear  # they may still follow: a leader without followers soon stops leading
-    if not failing or not is_majority_missing(failing, voters):
+
+    tally = _build_tally(len(voters), absent=len(absent), failed=len(failing - unclear))
+    if not tally.rules_out_quorum(len(failing)):
         return QuorumFinding.NONE
-    if not is_majority_missing(absent, voters):
+    if tally.are_enough_up:
         return QuorumFinding.NO_LEADER
-    is_proven = is_majority_missing(failing - unclear, voters)
-    return QuorumFinding.TOO_FEW_UP if is_proven else QuorumFinding.TOO_FEW_RESPONDING
+    return QuorumFinding.TOO_FEW_UP if tally.is_failure_proven else QuorumFinding.TOO_FEW_RESPONDING
 
 
 def find_loss_of_quorum(snapshots: Sequence[Snapshot]) -> Snapshot | None:

@@ -43,15 +43,12 @@ from zkdash.status.quorum import (
     describe_failures,
     find_loss_of_quorum,
     find_worst_snapshot,
-    is_majority_missing,
     is_service_proven,
     list_failures,
     name_outage,
     take_snapshots,
+    tally_outage,
 )
-
-_REPORTED_FAILURES = {ServerState.DOWN, ServerState.NOT_SERVING, ServerState.READ_ONLY}
-"""The failures that zkdash only knows from a response."""
 
 
 class FaultLocation(enum.StrEnum):
@@ -160,7 +157,7 @@ def _locate_fault(evidence: Evidence, servers: Sequence[ServerDuringOutage], sna
     if any(event.cause is Cause.AUTH_FAILED for event in evidence.session_events):
         return Fault(FaultLocation.CREDENTIALS, "The servers denied access to zkdash.", _quote_session_errors(evidence))
 
-    is_failure_proven = _is_failure_proven(servers)
+    is_failure_proven = tally_outage(servers).is_failure_proven
     if evidence.was_blind and not is_failure_proven:
         verb = "seems" if evidence.is_ongoing else "seemed"
         return Fault(
@@ -214,13 +211,6 @@ def _date_fault(fault: Fault, evidence: Evidence, trouble: Snapshot) -> Fault:
 
 
 # The network
-
-
-def _is_failure_proven(servers: Sequence[ServerDuringOutage]) -> bool:
-    """Return whether too many voters for a quorum have failed in ways that no problem of zkdash's network explains."""
-    voters = [server for server in servers if server.is_voter]
-    failed = [voter for voter in voters if voter.restarted or not _REPORTED_FAILURES.isdisjoint(voter.during)]
-    return bool(failed) and is_majority_missing(failed, voters)
 
 
 def _find_cut(evidence: Evidence, snapshots: Sequence[Snapshot]) -> Fault | None:
@@ -294,7 +284,7 @@ def _find_ensemble_fault(
 ) -> Fault | None:
     """Return the fault if the ensemble had no quorum or no leader."""
     reasons = [*_list_failures(servers), *elections.signs]
-    has_several_voters = sum(server.is_voter for server in servers) > 1
+    has_several_voters = tally_outage(servers).total > 1
     loss = find_loss_of_quorum(snapshots)
     if has_several_voters and loss is not None:
         sentence = _describe_loss_of_quorum(evidence, loss, snapshots)

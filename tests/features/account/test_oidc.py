@@ -84,9 +84,10 @@ async def test_sign_in_at_the_provider_opens_a_session(site: Site) -> None:
     assert asked["code_challenge_method"] == ["S256"]
     assert asked["redirect_uri"][0].endswith("/sign-in/callback")
     assert {"state", "nonce", "code_challenge"} < set(asked)
+    (flow_cookie,) = site.client.session.cookie_jar
     async with site.client.get(await and_back(address), allow_redirects=False) as answer:
         assert (answer.status, answer.headers["Location"]) == (303, "/clusters/prod")
-        assert answer.cookies["zkdash-way"]["max-age"] == "0"
+        assert answer.cookies[flow_cookie.key]["max-age"] == "0"
     assert 'id="who">ada<' in await site.text("/clusters/prod")
     assert "Groups: ops, all" in await site.text("/account")
     assert await actions(site) == [("sign-in", "ada", "")]
@@ -97,7 +98,8 @@ async def test_another_browsers_answer_and_a_second_use_are_refused(site: Site) 
     async with aiohttp.ClientSession() as stranger, stranger.get(site.client.make_url(back)) as answer:
         assert (answer.status, "zkdash-session" in answer.cookies) == (403, False)
         assert "Single sign-on failed" in await answer.text()
-    await to_the_provider(site)  # start another sign-in, with another state
+    site.client.session.cookie_jar.clear()
+    await to_the_provider(site)  # another browser with a sign-in of its own
     async with site.client.get(back, allow_redirects=False) as answer:
         assert answer.status == 403
     back = await and_back(await to_the_provider(site))
@@ -106,6 +108,44 @@ async def test_another_browsers_answer_and_a_second_use_are_refused(site: Site) 
     async with site.client.get(back, allow_redirects=False) as answer:
         assert answer.status == 403
     assert [what for what, _, _ in await actions(site)] == ["sign-in-failed"] * 2 + ["sign-in", "sign-in-failed"]
+
+
+@pytest.mark.parametrize("order", [(0, 1, 2), (2, 0, 1)])
+async def test_tabs_sign_in_at_the_same_time_and_return_to_their_own_pages(site: Site, order: tuple[int, ...]) -> None:
+    pages = ("/alerts", "/timeline", "/clusters/prod")
+    addresses = await asyncio.gather(*(to_the_provider(site, page) for page in pages))
+    for tab in order:
+        async with site.client.get(await and_back(addresses[tab]), allow_redirects=False) as answer:
+            assert (answer.status, answer.headers.get("Location")) == (303, pages[tab])
+        assert 'id="who">ada<' in await site.text(pages[tab])
+    assert [cookie.key for cookie in site.client.session.cookie_jar if "-way" in cookie.key] == []
+
+
+async def test_failure_in_one_tab_does_not_end_the_sign_in_of_another(site: Site) -> None:
+    address = await to_the_provider(site)
+    other_state = parse_qs(urlsplit(await to_the_provider(site)).query)["state"][0]
+    for query in (f"state={other_state}&error=access_denied", "state=%C3%BC;%20&code=1", ""):
+        await site.text(f"/sign-in/callback?{query}", 403)
+    assert 'id="who">ada<' in await site.text(await and_back(address))
+
+
+@pytest.mark.parametrize(("page", "kept"), [("/alerts", 10), ("/?q=" + "x" * 900, 3)], ids=["short", "long"])
+async def test_abandoned_sign_ins_give_way_to_the_newest(site: Site, page: str, kept: int) -> None:
+    cookies: dict[str, str] = {}  # in the order of their creation, unlike in aiohttp's jar
+    created = []
+    async with aiohttp.ClientSession(cookie_jar=aiohttp.DummyCookieJar()) as browser:
+        for _ in range(30):
+            header = "; ".join(f"{name}={value}" for name, value in cookies.items())
+            assert len(header) < 6000
+            url = site.client.make_url("/sign-in/start").with_query(next=page)
+            async with browser.get(url, headers={"Cookie": header}, allow_redirects=False) as answer:
+                for name, cookie in answer.cookies.items():
+                    if cookie.value:
+                        cookies[name] = cookie.coded_value
+                        created.append(name)
+                    else:
+                        del cookies[name]
+    assert list(cookies)[-kept:] == created[-kept:]
 
 
 async def test_a_refusal_of_the_provider_a_foreign_issuer_and_a_wrong_code_are_refused(site: Site) -> None:

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import hashlib
 import math
+import re
 from contextlib import suppress
 from typing import Any
 from urllib.parse import urlsplit
@@ -38,6 +40,8 @@ WRONG_CREDENTIALS = "Incorrect username or password."
 L = get_logger("zkdash.web.account.sign_in")  # its name in released versions
 CALLBACK_PATH = "/sign-in/callback"
 MAX_NEXT_URL_CHARS = 1000
+MAX_FLOW_COOKIES_BYTES = 5000
+"""Enough for about a dozen unfinished sign-ins. Proxies commonly refuse a header of more than 8 KB."""
 PROVIDER_IS_DOWN = "The sign-in provider isn't responding. Existing sessions still work."
 PROVIDER_REFUSED = "Single sign-on failed. Try again."
 INSECURE_CONNECTION_WARNING = "Sign-in requires HTTPS. If this page's URL begins with http://, open {} instead."
@@ -185,10 +189,23 @@ async def _redirect_to_provider(request: web.Request, next_url: str, *, wants_gr
         return _render_sign_in(request, next_url, status=503, problem=PROVIDER_IS_DOWN)
 
     response = web.Response(status=303, headers={"Location": provider_url})
-    response.set_cookie(
-        _get_flow_cookie_name(request), flow.to_cookie(), max_age=SIGN_IN_TIMEOUT_S, **_build_cookie_options(request)
-    )
+    _add_flow_cookie(request, response, flow)
     return response
+
+
+def _add_flow_cookie(request: web.Request, response: web.Response, flow: Flow) -> None:
+    """Store a sign-in beside those of the browser's other tabs. If there are too many, the oldest are dropped."""
+    options = _build_cookie_options(request)
+    new_name = _get_flow_cookie_name(request, flow.state)
+    new_value = flow.to_cookie()
+    response.set_cookie(new_name, new_value, max_age=SIGN_IN_TIMEOUT_S, **options)
+
+    total_bytes = len(new_name) + len(new_value)
+    for name, value in reversed(list(request.cookies.items())):  # the oldest is sent first (RFC 6265, section 5.4)
+        if re.fullmatch(f"{_get_flow_cookie_prefix(request)}-[0-9a-f]+", name):
+            total_bytes += len(name) + len(value)
+            if total_bytes > MAX_FLOW_COOKIES_BYTES:
+                response.del_cookie(name, **options)
 
 
 async def finish_oidc_sign_in(request: web.Request) -> web.StreamResponse:
@@ -198,9 +215,13 @@ async def finish_oidc_sign_in(request: web.Request) -> web.StreamResponse:
     address = request.remote or ""
     query = {name: request.query.getall(name)[0] for name in request.query}
 
+    cookie_name = _get_flow_cookie_name(request, query.get("state", ""))
+    if cookie_name not in request.cookies:
+        cookie_name = _get_flow_cookie_prefix(request)  # a version up to 1.4 may have started this sign-in
+
     next_url = url_for("/")
     try:
-        flow = Flow.from_cookie(request.cookies.get(_get_flow_cookie_name(request), ""))
+        flow = Flow.from_cookie(request.cookies.get(cookie_name, ""))
         next_url = safe_return_url(flow.after)
         check_response(query, flow)
         if not access.oidc_code_limit.allows(address):
@@ -215,7 +236,9 @@ async def finish_oidc_sign_in(request: web.Request) -> web.StreamResponse:
         if isinstance(error, ScopeRefused) and flow.adds_groups_scope:
             # This isn't remembered for other sign-ins, because anybody can send such an error.
             _warn_of_refused_scope(error=f"{error}")
-            return await _redirect_to_provider(request, next_url, wants_groups=False)
+            response = await _redirect_to_provider(request, next_url, wants_groups=False)
+            response.del_cookie(cookie_name, **_build_cookie_options(request))
+            return response
         _log_refusal(request, error)
         await access.audit.record("sign-in-failed", None, "oidc", address=address, reason=f"{error}")
         reason = f"Sign-in failed: {error}." if isinstance(error, UnusableClaims) else PROVIDER_REFUSED
@@ -234,7 +257,7 @@ async def finish_oidc_sign_in(request: web.Request) -> web.StreamResponse:
             _log_refusal(request, error)
             response = _render_sign_in(request, next_url, status=503, problem=NAME_NOT_SAVED)
 
-    response.del_cookie(_get_flow_cookie_name(request), **_build_cookie_options(request))
+    response.del_cookie(cookie_name, **_build_cookie_options(request))
     return response
 
 
@@ -279,7 +302,11 @@ def _build_redirect_uri(request: web.Request) -> str:
     return f"{request.scheme}://{request.host}{url_for(CALLBACK_PATH)}"
 
 
-def _get_flow_cookie_name(request: web.Request) -> str:
-    """Return the name of the cookie that stores the state of a sign-in."""
+def _get_flow_cookie_name(request: web.Request, state: str) -> str:
+    """Return the name of one sign-in's cookie. Tabs that start at the same time would overwrite a shared one."""
+    return f"{_get_flow_cookie_prefix(request)}-{hashlib.sha256(state.encode(errors='replace')).hexdigest()[:12]}"
+
+
+def _get_flow_cookie_prefix(request: web.Request) -> str:
     session_cookie_name = request.app[ZKDASH].access.cookie_name(request)
     return session_cookie_name.replace("session", "way")  # keeps a prefix such as __Host-

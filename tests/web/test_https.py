@@ -11,6 +11,7 @@ import socket
 import ssl
 import subprocess
 import sys
+from datetime import UTC, datetime, timedelta
 
 import aiohttp
 import pytest
@@ -20,7 +21,7 @@ from tests.support.deadlines import patience_s
 from tests.support.network.http import request
 from tests.support.network.https_client import HttpsClient
 from tests.support.processes.forked import REPO
-from tests.support.servers.certificates import self_signed
+from tests.support.servers.certificates import self_signed, write_dated
 from tests.support.until import block_until
 from tests.support.website.signed import PASSWORD, ada_is_admin
 from tests.support.website.site import message
@@ -132,6 +133,27 @@ def test_renewed_certificate_is_used_and_a_broken_one_is_not(zkdash, tmp_path):
     shutil.copy(renewed_key, tmp_path / "key.pem")
     dash.wait_for(lambda: is_served_with(dash, renewed), 0, "the new certificate")
     assert not is_served_with(dash, first)
+
+
+@pytest.mark.long
+def test_expired_certificate_is_served_only_until_there_is_a_valid_one(zkdash, tmp_path):
+    def issue(days_left):
+        end = datetime.now(UTC) + timedelta(days_left)
+        return write_dated(tmp_path / "both.pem", end - timedelta(365), end)
+
+    def read_served():
+        return ssl.get_server_certificate(("127.0.0.1", dash.port))
+
+    expired = issue(-1)
+    dash = zkdash(config=f"[web]\nlisten = 127.0.0.1 0 ssl\ncert = {tmp_path}/both.pem").start()
+    assert read_served() == expired
+    assert "this certificate expired on" in dash.log
+
+    valid = issue(100)
+    dash.wait_for(lambda: read_served() == valid, 4, "the valid certificate")
+    issue(-1)
+    dash.wait_for(lambda: "keeps the previous value: this certificate expired" in dash.log, 4, "the refusal")
+    assert read_served() == valid
 
 
 def test_unfinished_handshakes_count_as_connections(zkdash, tmp_path):

@@ -331,7 +331,8 @@ class SourceWatch(Service):
         settled = {path: text for path, text in current.items() if text == self._contents_at_last_check.get(path)}
         self._contents_at_last_check = current
         contents = loaded | settled
-        if contents != loaded and (origin, contents) != self._last_reported:
+        is_outdated = contents != loaded or origin.named_files.is_reload_due
+        if is_outdated and (origin, contents) != self._last_reported:
             self._last_reported = (origin, contents)
             await self._use_named_files(contents)
 

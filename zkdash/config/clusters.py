@@ -16,6 +16,7 @@ from zkdash.common.extras import format_install_command
 from zkdash.common.paths import is_within
 from zkdash.common.tags import ClusterIdentity, Tags, check_tags, parse_tags
 from zkdash.config import grammar, values
+from zkdash.config.certificates import LoadedTls, choose_certificate, read_validity
 from zkdash.config.cleaning import Form
 from zkdash.config.connection_strings import ConnectionString, parse_connection_string, split_servers_and_path
 from zkdash.config.grammar import Item
@@ -705,19 +706,20 @@ def read_tls_files(reader: SectionReader) -> TlsConfig:
         return tls
 
     try:
-        _, problem = named_files.load(tls, partial(_load_tls_context, tls))
+        newest, problem = named_files.load(("newest", tls), partial(_load_tls_context, tls))
     except _InvalidTlsFile as error:
         reader.error(error.key, str(error))
         return tls
     if problem:
         reader.document.note_ignored_change(reader.section, "ca, cert and key" if tls.cert else "ca", problem)
+    choose_certificate(reader, newest, use=tls)
     return tls
 
 
 def create_tls_context(config: TlsConfig) -> ssl.SSLContext:
     """Return an SSL context with the last valid certificates. It may read files, so don't call it in the event loop."""
-    context: ssl.SSLContext | None = config._last_valid.get(config)
-    return context or _load_tls_context(config)
+    loaded: LoadedTls = config._last_valid.get(config) or _load_tls_context(config)
+    return loaded.context
 
 
 class _InvalidTlsFile(ValueError):
@@ -726,7 +728,7 @@ class _InvalidTlsFile(ValueError):
         self.key = key
 
 
-def _load_tls_context(config: TlsConfig) -> ssl.SSLContext:
+def _load_tls_context(config: TlsConfig) -> LoadedTls:
     for key, file in (("ca", config.ca), ("cert", config.cert), ("key", config.key)):
         if file and isinstance(content := read_content(file), Unreadable):  # OpenSSL would also take an unsafe file
             raise _InvalidTlsFile(key, content.reason)
@@ -747,4 +749,4 @@ def _load_tls_context(config: TlsConfig) -> ssl.SSLContext:
         if isinstance(error, ssl.SSLError) and error.reason == "KEY_VALUES_MISMATCH":
             message = "this certificate and key don't match"
         raise _InvalidTlsFile("cert", message) from None
-    return context
+    return LoadedTls(context, read_validity(config.cert))

@@ -7,6 +7,7 @@ import ssl
 from pathlib import Path
 
 from zkdash.config import values
+from zkdash.config.certificates import LoadedTls, choose_certificate, read_validity
 from zkdash.config.named_files import Unreadable, read_content
 from zkdash.config.options import SectionReader
 
@@ -38,7 +39,7 @@ def read_certificate(
         return None
 
     try:
-        context, problem = reader.document.named_files.load(
+        newest, problem = reader.document.named_files.load(
             ("https", cert, key), lambda: _load_certificate(cert, key, password)
         )
     except ValueError as error:
@@ -46,10 +47,10 @@ def read_certificate(
         return None
     if problem:
         reader.document.note_ignored_change(reader.section, "cert and key", problem)
-    return context
+    return choose_certificate(reader, newest, use="https").context
 
 
-def _load_certificate(cert: Path, key: Path | None, password: str) -> ssl.SSLContext:
+def _load_certificate(cert: Path, key: Path | None, password: str) -> LoadedTls:
     for file in filter(None, (cert, key)):
         if isinstance(content := read_content(file), Unreadable):  # OpenSSL would also take an unsafe file
             raise ValueError(content.reason)
@@ -64,4 +65,4 @@ def _load_certificate(cert: Path, key: Path | None, password: str) -> ssl.SSLCon
             "cert must be a PEM file with the certificate and its chain, and key one with its private key; "
             "set key_password if that is encrypted"
         ) from None
-    return context
+    return LoadedTls(context, read_validity(cert))

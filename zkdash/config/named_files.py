@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Mapping
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, TypeVar, cast
 
@@ -36,7 +37,14 @@ class NamedFiles:
         self.last_valid = {} if last_valid is None else last_valid
         self.contents = dict(known_contents or {})
         """What was in each file, even if it was unusable."""
+        self.certificate_warnings: set[str] = set()
+        self.reload_times: set[datetime] = set()
+        """When the same contents give another result, because a certificate has reached one of its dates."""
         self._loaded_keys: set[Hashable] = set()
+
+    @property
+    def is_reload_due(self) -> bool:
+        return any(at <= datetime.now(UTC) for at in self.reload_times)
 
     def read_text(self, path: Path, *, use: Hashable, check: Callable[[str], object]) -> tuple[str, str]:
         """Return a file's text as `load` does. `check` raises ValueError if a text is invalid for this `use`."""

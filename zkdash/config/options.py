@@ -169,6 +169,10 @@ class SectionReader:
                 return settings[key] or ""
         return ""
 
+    def find_section(self, key: str) -> str:
+        """Return the nearest section that sets an option; the reader's own if none does."""
+        return next((section for section in self._sections if key in self.document.section(section)), self.section)
+
     def read_either(self, key: str, other_name: str) -> Any:
         """Return the value of an option with two names, from the nearest section that has one of them."""
         for section in self._sections:

@@ -25,6 +25,16 @@ def self_signed(folder: Path) -> tuple[Path, Path]:
     return certificate, key
 
 
+def write_dated(file: Path, start: datetime, end: datetime) -> str:
+    """Write a self-signed certificate and its key to one file. Returns the certificate as PEM."""
+    key = ec.generate_private_key(ec.SECP256R1())
+    name = x509.Name.from_rfc4514_string("CN=zkdash")
+    unsigned = x509.CertificateBuilder(name, name, key.public_key(), x509.random_serial_number(), start, end)
+    certificate = unsigned.sign(key, SHA256()).public_bytes(Encoding.PEM)
+    file.write_bytes(key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()) + certificate)
+    return certificate.decode()
+
+
 def server_context(certificate: Path, key: Path) -> ssl.SSLContext:
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     context.load_cert_chain(certificate, key)

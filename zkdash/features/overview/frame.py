@@ -178,6 +178,15 @@ class FrameRenderer:
         )
 
 
+def _list_certificate_warnings(dashboard: Dashboard, viewer: Permissions) -> list[str]:
+    """Return the warnings for admins. Without sign-in, any visitor may be the one who runs zkdash."""
+    config = dashboard.config
+    may_be_admin = viewer.may_configure or (config.access.sign_in == "none" and viewer.sees_everything)
+    if config.origin is None or not may_be_admin:
+        return []
+    return sorted(config.origin.named_files.certificate_warnings)
+
+
 def _collect_own_problems(dashboard: Dashboard, viewer: Permissions) -> dict[str, object]:
     """Return zkdash's own problems. Details are only included for users who can see everything."""
     replicas = dashboard.replicas
@@ -190,6 +199,7 @@ def _collect_own_problems(dashboard: Dashboard, viewer: Permissions) -> dict[str
         "may_reload": viewer.may_configure,
         "sees_errors": viewer.sees_everything,
         "alerts_are_in_memory": dashboard.events.live_store.is_in_memory,
+        "certificates": _list_certificate_warnings(dashboard, viewer),
         "others_delivered": len(failing_routes) < len(dashboard.config.alerts),
         "renamed": {
             name: former_names

@@ -1,0 +1,90 @@
+"""The dates of the certificates that zkdash presents: to browsers, to ZooKeeper and to receivers."""
+
+from __future__ import annotations
+
+import ssl
+from collections.abc import Hashable
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+
+from zkdash.config.named_files import Unreadable, read_content
+from zkdash.config.options import SectionReader
+
+MAX_NOTICE = timedelta(days=30)
+NOTICE_SHARE_OF_LIFETIME = 1 / 4
+"""Automatic renewal is usually due when a third is left, so that there is no warning while it works."""
+_TIME_FORMAT = "%Y-%m-%d at %H:%M UTC"
+
+
+@dataclass(frozen=True, slots=True)
+class Validity:
+    start: datetime
+    end: datetime
+
+    @property
+    def warning_start(self) -> datetime:
+        return self.end - min(MAX_NOTICE, (self.end - self.start) * NOTICE_SHARE_OF_LIFETIME)
+
+    def includes(self, now: datetime) -> bool:
+        return self.start <= now < self.end
+
+    def describe_problem(self, now: datetime) -> str:
+        """Return what is wrong, or soon will be, and what to do; "" if nothing is."""
+        if now >= self.end:
+            return f"this certificate expired on {self.end:{_TIME_FORMAT}}: renew it"
+        if now < self.start:
+            return f"this certificate only becomes valid on {self.start:{_TIME_FORMAT}}: wait, or check the clock"
+        if now >= self.warning_start:
+            return f"the certificate in use expires on {self.end:{_TIME_FORMAT}}: renew it"
+        return ""
+
+
+@dataclass(frozen=True, slots=True)
+class LoadedTls:
+    context: ssl.SSLContext
+    validity: Validity | None
+    """None without a certificate, or if only OpenSSL can read it."""
+
+
+def read_validity(cert: Path | None) -> Validity | None:
+    """Return the dates of a file's first certificate. Its chain doesn't count, because clients may know another."""
+    if cert is None or isinstance(content := read_content(cert), Unreadable):
+        return None
+
+    from cryptography import x509  # slow to import, and most configurations don't need it
+
+    try:
+        certificate = x509.load_pem_x509_certificate(content.encode())
+        return Validity(certificate.not_valid_before_utc, certificate.not_valid_after_utc)
+    except (ValueError, x509.InvalidVersion):
+        return None
+
+
+def choose_certificate(reader: SectionReader, newest: LoadedTls, *, use: Hashable) -> LoadedTls:
+    """Return the newest certificate for a `use`, unless only the previous one is valid now. Warn of its expiry.
+
+    Dates are never an error: zkdash must start and send alerts even with an expired certificate.
+    """
+    named_files = reader.document.named_files
+    section = reader.find_section("cert")
+    previous: LoadedTls = named_files.last_valid.get(use, newest)
+    now = datetime.now(UTC)
+
+    def accept_newest() -> LoadedTls:
+        is_previous_valid = previous.validity is None or previous.validity.includes(now)
+        if is_previous_valid and newest.validity and not newest.validity.includes(now):
+            raise ValueError(newest.validity.describe_problem(now))
+        return newest
+
+    chosen, refusal = named_files.load(use, accept_newest)
+    if refusal:
+        reader.document.note_ignored_change(section, "cert", refusal)
+    if chosen.validity and (problem := chosen.validity.describe_problem(now)):
+        reader.document.warning(section, "cert", problem)
+        named_files.certificate_warnings.add(f"[{section}] cert: {problem}")
+
+    for validity in filter(None, (chosen.validity, newest.validity)):
+        dates = (validity.start, validity.warning_start, validity.end)
+        named_files.reload_times.update(date for date in dates if date > now)
+    return chosen

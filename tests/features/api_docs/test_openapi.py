@@ -12,6 +12,7 @@ import aiohttp
 import pytest
 from kazoo.client import KazooClient
 from kazoo.security import make_digest_acl
+from yarl import URL
 
 from tests.support.deadlines import patience_s
 from tests.support.network.http import Answer, request
@@ -19,13 +20,17 @@ from tests.support.processes.zkdash_process import ZkDashProcess
 from tests.support.servers.zookeeper import ZooKeeperServer
 from tests.support.website.api import SCHEMAS, check, check_answer
 from tests.support.website.routes import ROUTES, api_document, feature_of
+from tests.support.website.signed import by_password, sign_in, user
+from tests.support.website.site import running_site
 from zkdash.demo import free_port
+from zkdash.web.core.query import Query
 
 ROOT = "/openapi"
 TREE = {
     "/text": "grüße".encode(),
     "/binary": b"\xff\x00",
     "/empty": b"",
+    "/settings": b"password=sesame",
     "/many/a": b"",
     "/many/b": b"",
     "/many/c": b"",
@@ -224,6 +229,8 @@ def zkdash(
     client.create(f"{ROOT}/ephemeral", b"x", ephemeral=True)
     client.create(f"{ROOT}/forbidden", b"x", acl=[make_digest_acl("ann", "secret", all=True)])
     config = f"""
+[masking]
+unmask_without_sign_in = yes
 [zookeeper:gone]
 servers = 127.0.0.1:{free_port()}
 session_timeout = 2
@@ -310,6 +317,84 @@ def test_responses_match_the_document(
     answer = zkdash.get(real(zkdash, address.replace("{zookeeper}", zookeeper.address)))
     assert answer.status == status
     check_answer(path, answer)
+
+
+def find_defaults(operation: dict[str, Any]) -> dict[str, str]:
+    """Return what a generated client sends if its caller sets nothing."""
+    schemas = {parameter["name"]: parameter["schema"] for parameter in operation.get("parameters", ())}
+    return {name: str(schema["default"]) for name, schema in schemas.items() if "default" in schema}
+
+
+DEFAULTS = {
+    (method, path): defaults
+    for path, item in api_document()["paths"].items()
+    for method, operation in item.items()
+    if (defaults := find_defaults(operation))
+}
+TIMES = re.compile(
+    r'\d{4}-\d\d-\d\dT[\d:.]+Z|\b\d{13}\b|"(elapsed|up|down|not_monitored|longest_outage|ratio|percent|\w+_ms)":[\d.e-]+'
+)
+
+
+def list_valid_urls(path: str) -> list[str]:
+    return [url for asked, url, status in ASKED if (asked, status) == (path, 200)] or [path.replace("{name}", "up")]
+
+
+@pytest.mark.parametrize(("method", "path"), DEFAULTS)
+def test_documented_defaults_equal_sending_nothing(zkdash: ZkDashProcess, method: str, path: str) -> None:
+    def ask(url: URL) -> tuple[int, str]:
+        answer = act(zkdash, method.upper(), str(url))
+        assert answer.status == (403 if path == "/api/v1/audit" else 200), answer.text
+        return answer.status, TIMES.sub("", answer.body.decode(errors="replace"))
+
+    def compare(plain: URL) -> None:
+        filled = plain.with_query(DEFAULTS[method, path] | dict(plain.query))
+        # A probe or a retry may change the data between two requests.
+        zkdash.wait_for(lambda: ask(plain) == ask(filled), 0, f"{filled} to equal {plain}")
+
+    for url in list_valid_urls(path):
+        compare(URL(url))
+
+
+async def test_documented_numbers_and_flags_are_those_of_the_handlers(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """With little data, responses are equal even if a limit differs."""
+    used: dict[str, str] = {}
+
+    def record(read: Any) -> Any:
+        def read_and_record(query: Query, name: str, **options: Any) -> Any:
+            value = read(query, name, **options)
+            used[name] = str(int(value) if isinstance(value, bool) else value)
+            return value
+
+        return read_and_record
+
+    monkeypatch.setattr(Query, "integer", record(Query.integer))
+    monkeypatch.setattr(Query, "flag", record(Query.flag))
+    async with running_site(tmp_path, "prod", access=by_password(tmp_path, user("root"))) as site:
+        await sign_in(site, "root")
+        for (method, path), defaults in DEFAULTS.items():
+            used.clear()
+            async with site.client.request(method, path.replace("{name}", "prod")):
+                pass
+            assert {name: used.get(name, value) for name, value in defaults.items()} == defaults, path
+            assert "limit" in used or "limit" not in defaults, path
+
+        filled = URL("/api/v1/audit").with_query(DEFAULTS["get", "/api/v1/audit"])
+        assert await site.text(str(filled)) == await site.text("/api/v1/audit")
+
+
+def test_request_bodies_have_no_defaults_that_would_need_the_same_tests() -> None:
+    for name, schema in SCHEMAS.items():
+        assert not any("default" in field for field in schema["properties"].values()), name
+
+
+def test_search_and_compare_return_objects_and_compare_requires_both_sides() -> None:
+    for path, required in {"/api/v1/search": [], "/api/v1/compare": ["left", "right"]}.items():
+        operation = api_document()["paths"][path]["get"]
+        assert operation["responses"]["200"]["content"]["application/x-ndjson"]["schema"]["type"] == "object"
+        assert [parameter["name"] for parameter in operation["parameters"] if parameter.get("required")] == required
 
 
 def test_actions_respond_as_documented(zkdash: ZkDashProcess) -> None:

@@ -285,7 +285,7 @@ class ExportQuery(PathParameters):
     stat: Switch
     acl: Switch
     wait: Annotated[int, Keywords(minimum=0, maximum=MAX_WAIT_S, default=0)]
-    unmask: Annotated[Switch, UNMASK_DESCRIPTION]
+    unmask: Annotated[Switch, Keywords(default=0), UNMASK_DESCRIPTION]
 
 
 @get(

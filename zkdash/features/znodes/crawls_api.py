@@ -323,6 +323,7 @@ async def search(request: web.Request) -> web.StreamResponse:
     "/api/v1/compare",
     tag="crawls",
     query=CompareParameters,
+    required_parameters=("left", "right"),
     response_type=Annotated[
         DifferenceJson | CompareEnd,
         "JSON lines: each difference as soon as it's found, then a final status line.",

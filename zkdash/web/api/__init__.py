@@ -108,7 +108,8 @@ def _add_annotations(schema: Schema, notes: Iterable[object]) -> Schema:
 def _describe_union(members: Sequence[Any]) -> Schema:
     options = [to_json_schema(member) for member in members if member is not type(None)]
     if type(None) not in members:
-        return {"oneOf": options}
+        are_objects = all("$ref" in option for option in options)
+        return {"type": "object", "oneOf": options} if are_objects else {"oneOf": options}
 
     schema = options[0]
     if "$ref" in schema:
@@ -271,6 +272,7 @@ class Operation:
     error_statuses: Sequence[HTTPStatus]
     role: RequiredRole
     query: Any = None
+    required_parameters: Sequence[str] = ()
     body: Any = None
     response_type: Any = None
     success_status: HTTPStatus = HTTPStatus.OK
@@ -291,6 +293,9 @@ class Operation:
         responses = self._describe_responses()
         path_parameters = _describe_parameters("path", _infer_path_parameters(self.path))
         query_parameters = _describe_parameters("query", self.query.types() if self.query else {})
+        for parameter in query_parameters:
+            if parameter["name"] in self.required_parameters:
+                parameter["required"] = True
 
         operation: Schema = {
             "tags": [self.tag],

@@ -17,5 +17,4 @@ def test_demo_asks_no_server_that_it_did_not_start(small: bool) -> None:
         for name, label in LABELS.items():
             config = ConfigParser(interpolation=None)
             config.read_string(clusters[name].to_section(name, label))
-            own = [server.admin_url for server in clusters[name].ensemble.servers]
-            assert config[f"zookeeper:{name}"]["admin"].split(", ") == own  # the default is port 8080 of this machine
+            assert config[f"zookeeper:{name}"]["admin"] == "off"  # the default is port 8080 of this machine

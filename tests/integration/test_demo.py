@@ -56,6 +56,7 @@ def demo(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[tuple[subpr
 def test_demo_runs_until_ctrl_c_and_cleans_up(demo: tuple[subprocess.Popen[bytes], Path, Path]) -> None:
     process, output, _ = demo
     port = wait_for_port(process, output)
+    assert_first_page_is_complete(port)
     assert output.read_text().count("http://") == 1
     block_until(lambda: states(port) == STATES, "states")
     wide = znode(port, "search", "/index/documents")
@@ -134,19 +135,23 @@ def test_small_demo_has_all_clusters_on_one_server(demo: tuple[subprocess.Popen[
         (output.parent / "outages").touch()
         block_until(lambda harm=harm: f"server of all clusters is {harm}" in output.read_text(), "the outage")
         block_until(lambda: "CONNECTED" not in states(port).values(), "all clusters to be lost")
+        block_until(lambda: "New orders aren" in page(port, "/status/shop"), "the public note")
         (output.parent / "outages").unlink()
         block_until(lambda: states(port) == STATES, "the recovery")
         block_until(lambda: znode(port, "orders", "/brokers/ids")["stat"]["num_children"] == 3, "Kafka's brokers")
     assert_ends_without_a_trace(demo, signal.SIGINT)
 
 
-def test_demo_that_is_terminated_while_it_starts_cleans_up(demo: tuple[subprocess.Popen[bytes], Path, Path]) -> None:
+@pytest.mark.parametrize("sign", [signal.SIGTERM, signal.SIGINT])
+def test_demo_that_is_terminated_while_it_starts_cleans_up(
+    demo: tuple[subprocess.Popen[bytes], Path, Path], sign: signal.Signals
+) -> None:
     def are_starting() -> bool:
         logs = [log.read_text() for log in demo[2].rglob("server.log")]
-        return len(logs) >= 3 and all(log.count("\n") > 1 for log in logs)  # 4 if this test is slow
+        return len(logs) >= 3 and all(log.count("\n") > 1 for log in logs)  # more if this test is slow
 
-    block_until(are_starting, "Java to run in the three servers of its ensemble")
-    assert_ends_without_a_trace(demo, signal.SIGTERM)
+    block_until(are_starting, "Java to run in three servers")
+    assert_ends_without_a_trace(demo, sign)
 
 
 def wait_for_port(process: subprocess.Popen[bytes], output: Path) -> int:
@@ -166,6 +171,12 @@ def assert_ends_without_a_trace(demo: tuple[subprocess.Popen[bytes], Path, Path]
     assert psutil.wait_procs(children, timeout=patience_s())[1] == []
     assert list(temporary.iterdir()) == []
     assert {path.name for path in output.parent.iterdir()} - {"outages"} == {output.name, temporary.name}
+
+
+def assert_first_page_is_complete(port: int) -> None:
+    overview = request(port, "GET", "/").text
+    assert 'aria-label="unknown"' not in overview
+    assert [text for text in ("Kafka", "SolrCloud", "planned outage", "Team view") if text not in overview] == []
 
 
 def assert_sample_history_is_explained(port: int) -> None:

@@ -98,13 +98,13 @@ def is_port_free(port: int) -> bool:
         return True
 
 
-def wait_until(condition: Callable[[], T | None], deadline_s: float, what: str) -> T:
+def wait_until(condition: Callable[[], T | None], deadline_s: float, what: str, *, max_interval_s: float = 0.5) -> T:
     """Wait until `condition` returns a true value, and return it.
 
     Raises TimeoutError, which names `what`, after `deadline_s` seconds.
 
-    The condition is checked every 20 ms at first, and less often later (up to every 500 ms), because a check may be a
-    request to a server.
+    The condition is checked every 20 ms at first, and less often later (up to `max_interval_s`), because a check may
+    be a request to a server.
     """
     started_at = time.monotonic()
     while True:
@@ -114,4 +114,4 @@ def wait_until(condition: Callable[[], T | None], deadline_s: float, what: str) 
         waited_s = time.monotonic() - started_at
         if waited_s > deadline_s:
             raise TimeoutError(f"waited {deadline_s:g} s for {what}")
-        time.sleep(min(max(0.02, waited_s / 10), 0.5))
+        time.sleep(min(max(0.02, waited_s / 10), max_interval_s))

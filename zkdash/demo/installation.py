@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import shutil
 import subprocess
+import zipfile
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from functools import cache
@@ -40,6 +41,17 @@ def find_zookeeper() -> Installation:
     Raises StartError, which says what to do.
     """
     return Installation(_find_java(), _find_classpath())
+
+
+@cache
+def has_dynamic_configuration(classpath: str) -> bool:
+    """Return whether it's ZooKeeper 3.5 or later, whose server.N lines may end with the address for clients."""
+    for jar in map(Path, classpath.split(os.pathsep)):
+        if jar.name.startswith("zookeeper") and zipfile.is_zipfile(jar):
+            with zipfile.ZipFile(jar) as archive:
+                if "org/apache/zookeeper/cli/ReconfigCommand.class" in archive.namelist():
+                    return True
+    return False
 
 
 def _find_java() -> str:

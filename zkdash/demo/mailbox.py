@@ -9,6 +9,10 @@ import json
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
+from zkdash.demo.measuring import Measurement, Measurements
+
+POLL_INTERVAL_S = 0.03
+"""How often the two processes look for each other's progress during the start."""
 UNDO = "undo"
 """Any other request is the key of a trouble."""
 
@@ -30,17 +34,37 @@ class DemoState:
 
 
 class Mailbox:
-    """The demo's state, and the requests of visitors that it hasn't carried out yet."""
+    """The demo's state, how far its start is, and the requests of visitors that it hasn't carried out yet."""
 
     def __init__(self, folder: Path) -> None:
         self._state_file = folder / "state.json"
+        self._measurements_file = folder / "measurements.json"
+        self._ready_file = folder / "ready.json"
         self._requests_folder = folder / "requests"
         self._requests_folder.mkdir(exist_ok=True)
 
+    def write_measurements(self, measurements: Measurements) -> None:
+        """Let zkdash begin: it waits for these before it reads its configuration."""
+        _write_at_once(self._measurements_file, measurements)
+
+    def find_measurements(self) -> Measurements | None:
+        if not self._measurements_file.exists():
+            return None
+        measurements = {}
+        for cluster, servers in json.loads(self._measurements_file.read_bytes()).items():
+            measurements[cluster] = {address: Measurement(**fields) for address, fields in servers.items()}
+        return measurements
+
+    def mark_ready(self, team_view_path: str) -> None:
+        """Say that zkdash's first page is complete, and where its team view is."""
+        _write_at_once(self._ready_file, team_view_path)
+
+    def find_team_view(self) -> str | None:
+        """Return the team view's path; None until zkdash is ready."""
+        return json.loads(self._ready_file.read_bytes()) if self._ready_file.exists() else None
+
     def write_state(self, state: DemoState) -> None:
-        draft = self._state_file.with_suffix(".draft")
-        draft.write_text(json.dumps(asdict(state)), encoding="ascii")
-        draft.replace(self._state_file)
+        _write_at_once(self._state_file, state)
 
     def read_state(self) -> DemoState:
         return DemoState(**json.loads(self._state_file.read_bytes()))
@@ -58,3 +82,9 @@ class Mailbox:
 
     def remove_request(self, request: str) -> None:
         (self._requests_folder / request).unlink()
+
+
+def _write_at_once(file: Path, content: DemoState | Measurements | str) -> None:
+    draft = file.with_suffix(".draft")
+    draft.write_text(json.dumps(content, default=asdict), encoding="ascii")
+    draft.replace(file)

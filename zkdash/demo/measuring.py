@@ -21,30 +21,49 @@ class Measurement:
     growth: Mapping[str, float]
 
 
-def measure_clusters(clusters: Mapping[str, Collection[ZooKeeperServer]]) -> dict[str, dict[str, Measurement]]:
-    """Return the measurements of each cluster's servers by address. Clusters may share servers."""
-    measurements = _measure_servers(set(chain.from_iterable(clusters.values())))
-    by_cluster = {}
-    for name, servers in clusters.items():
-        addresses = [server.address for server in servers if server.address in measurements]
-        by_cluster[name] = {address: measurements[address] for address in addresses}
-    return by_cluster
+Measurements = dict[str, dict[str, Measurement]]
+"""By the cluster's name and the server's address."""
 
 
-def _measure_servers(servers: Iterable[ZooKeeperServer]) -> dict[str, Measurement]:
-    """Return the measurements of those servers that serve, by address. Takes `MEASURING_DURATION_S`."""
-    first_readings = {server: (time.monotonic(), _to_numbers(_read_mntr(server))) for server in servers}
+class Meter:
+    """Measures each server from the last `begin` for it until `finish`, so that other work can be done meanwhile."""
+
+    def __init__(self) -> None:
+        self._first_readings: dict[ZooKeeperServer, tuple[float, dict[str, float]]] = {}
+
+    def begin(self, servers: Iterable[ZooKeeperServer]) -> None:
+        for server in servers:
+            server.send_four_letter_word("srst")  # or its average latency would be that of loading the sample data
+            metrics = _to_numbers(_read_mntr(server))
+            self._first_readings[server] = (time.monotonic(), metrics)
+
+    def finish(self, clusters: Mapping[str, Collection[ZooKeeperServer]]) -> Measurements:
+        """Return the measurements of those servers that serve. Clusters may share servers."""
+        measurements = self._measure_servers()
+        by_cluster = {}
+        for name, servers in clusters.items():
+            addresses = [server.address for server in servers if server.address in measurements]
+            by_cluster[name] = {address: measurements[address] for address in addresses}
+        return by_cluster
+
+    def _measure_servers(self) -> dict[str, Measurement]:
+        measurements = {}
+        for server, (first_read_at, first_metrics) in self._first_readings.items():
+            answer = _read_mntr(server)
+            elapsed_s = time.monotonic() - first_read_at
+            metrics = _to_numbers(answer)
+            growth = {name: (value - first_metrics.get(name, value)) / elapsed_s for name, value in metrics.items()}
+            if "server_state" in answer:
+                measurements[server.address] = Measurement(answer["server_state"], metrics, growth)
+        return measurements
+
+
+def measure_clusters(clusters: Mapping[str, Collection[ZooKeeperServer]]) -> Measurements:
+    """Measure the servers of these clusters for `MEASURING_DURATION_S`."""
+    meter = Meter()
+    meter.begin(set(chain.from_iterable(clusters.values())))
     time.sleep(MEASURING_DURATION_S)
-
-    measurements = {}
-    for server, (first_read_at, first_metrics) in first_readings.items():
-        elapsed_s = time.monotonic() - first_read_at
-        answer = _read_mntr(server)
-        metrics = _to_numbers(answer)
-        growth = {name: (value - first_metrics.get(name, value)) / elapsed_s for name, value in metrics.items()}
-        if "server_state" in answer:
-            measurements[server.address] = Measurement(answer["server_state"], metrics, growth)
-    return measurements
+    return meter.finish(clusters)
 
 
 def _read_mntr(server: ZooKeeperServer) -> dict[str, str]:

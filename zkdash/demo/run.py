@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import json
 import logging
-import re
+import os
 import shutil
 import signal
 import subprocess
@@ -14,9 +13,11 @@ import sys
 import tempfile
 import threading
 import time
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import partial
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from itertools import chain
 from pathlib import Path
 from types import FrameType
 from typing import NoReturn
@@ -36,12 +37,11 @@ from zkdash.demo import (
 )
 from zkdash.demo.director import PAUSE_BEFORE_FIRST_TROUBLE_S, Director
 from zkdash.demo.freezing_client import FreezingClient
-from zkdash.demo.mailbox import DemoState, Mailbox
-from zkdash.demo.measuring import measure_clusters
-from zkdash.demo.output import print_event, print_line
-from zkdash.demo.sample_growth import DISK_LIMIT_MIB, fill_disk, record_disk_growth
-from zkdash.demo.sample_history import record_history
-from zkdash.demo.servers import START_TIMEOUT_S, Ensemble, ZooKeeperServer
+from zkdash.demo.mailbox import POLL_INTERVAL_S, DemoState, Mailbox
+from zkdash.demo.measuring import Measurements, Meter
+from zkdash.demo.output import print_event, print_line, waiting_for
+from zkdash.demo.sample_disk import DISK_LIMIT_MIB, FILLING_CLUSTER, fill_disk
+from zkdash.demo.servers import START_TIMEOUT_S, Ensemble, PortTaken, ZooKeeperServer
 from zkdash.demo.stage import Stage
 from zkdash.demo.teammate import Teammate
 from zkdash.demo.troubles import FROZEN_CLIENTS_ZNODE
@@ -69,16 +69,12 @@ TAGS = {
     "shipping": "env=prod, region=eu, team=shop",
     "checkout-staging": "env=staging, region=eu, team=shop",
 }
-PAST_OUTAGES = dict.fromkeys(LABELS, 0) | {"orders": 3, "shipping": 3, "checkout-staging": 4}
-"""How many outages each cluster had in the made-up history."""
-MAINTAINED_CLUSTERS = ("shipping",)
-"""Those whose outages were planned."""
-FILLING_CLUSTER = "inventory"
-"""The one whose disk is forecast to fill up."""
-HISTORY_MS = 3 * 24 * 3_600_000
-EARLIER_OUTAGES = {"orders": 1, "search": 0, "catalogue": 0, "payments": 1, "inventory": 2}
-"""Those of the months before, for the status page. The other clusters weren't watched yet."""
-EARLIER_HISTORY_MS = 90 * 24 * 3_600_000
+CLUSTERS_STARTING_AT_ONCE = max(2, os.cpu_count() or 1)
+"""With more, zkdash would get too little CPU time to load its code meanwhile."""
+RUN_DASHBOARD = "import gc; gc.disable(); from zkdash.demo.dashboard import main; main()"
+"""Collecting garbage would only slow the imports. zkdash turns it on when it has started."""
+LAST_MEASURING_S = 0.3
+"""How long the cluster that is filled last is measured. It has the most traffic."""
 SEEDING_SESSION_TIMEOUT_S = 40.0
 """The session timeout for planting the sample data, which a slow machine takes long for."""
 
@@ -96,10 +92,15 @@ class Cluster:
         """The connection string for its clients."""
         return self.ensemble.hosts + self.path
 
+    def create_root(self) -> None:
+        if self.path:
+            client = sample_data.connect(self.ensemble.hosts)
+            sample_data.create_znodes(client, {self.path: b""})
+            client.stop()
+
     def to_section(self, name: str, label: str) -> str:
         """Return its section of the configuration file."""
-        admin = ", ".join(server.admin_url for server in self.ensemble.servers)
-        options = f"servers = {self.ensemble.hosts}\nadmin = {admin}\npath = {self.path or '/'}\nlabel = {label}\n"
+        options = f"servers = {self.ensemble.hosts}\nadmin = off\npath = {self.path or '/'}\nlabel = {label}\n"
         return f"[zookeeper:{name}]\n{options}tags = {TAGS[name]}\n{self.extra_options}"
 
 
@@ -157,7 +158,11 @@ class Demo:
             self.search_server if small else Ensemble(3, self.folder / "orders")
         )
         self.clusters = self._plan_clusters()
+        self.servers = list(dict.fromkeys(chain(*(cluster.ensemble.servers for cluster in self.clusters.values()))))
+        for server in self.servers:
+            stack.callback(server.kill)
 
+        self.mailbox = Mailbox(self.folder)
         self.zkdash_process: subprocess.Popen[bytes] | None = None
 
     def _plan_clusters(self) -> dict[str, Cluster]:
@@ -176,28 +181,25 @@ class Demo:
 
     def start(self, port: int) -> Director:
         """Start servers, sample data, the webhook receiver and zkdash, and print the URL."""
-        self._start_servers()
+        print_line(f"starting zkdash and {count(len(self.servers), 'ZooKeeper server')}")
+        self._launch_zkdash()
+        measurements = self._fill_clusters()
 
-        print_line("loading sample data: Kafka, Solr, services, a contended lock, 20,000 documents, a made-up history")
-        self._create_znodes()
-        self._back_up_after_deletion()
-        self._start_clients()
-        self._record_fake_history()
-
-        mailbox = Mailbox(self.folder)
+        print_line("connecting zkdash, and making up a history")
         state = DemoState(is_small=self.is_small, sample_history_until=now_ms())
-        mailbox.write_state(state)
+        port = _choose_port(port)
+        self._write_config(port, self._start_hook_receiver())
+        self.mailbox.write_state(state)
+        self.mailbox.write_measurements(measurements)
 
-        self._write_config(_choose_port(port), self._start_hook_receiver())
-        print_line("starting zkdash")
-        url = self._start_zkdash()
+        url = f"http://{LOOPBACK}:{port}/"
         teammate = Teammate(url)
-
-        sample_data.start_rollout(self.clusters["orders"].hosts)  # only now, because zkdash has to see it
         stage = self._build_stage(teammate)
-        teammate.mark_sample_outages(state.sample_history_until)
-        state = replace(state, team_view_url=teammate.share_team_view())
-        director = Director(stage, mailbox, state, partial(teammate.publish_note, "orders"))
+        with waiting_for("zkdash to read all clusters"):
+            path = wait_until(self._find_team_view, START_TIMEOUT_S, "its first page", max_interval_s=POLL_INTERVAL_S)
+            sample_data.start_rollout(self.clusters["orders"].hosts)  # only now, because zkdash has to see it
+        state = replace(state, team_view_url=url + path)
+        director = Director(stage, self.mailbox, state, partial(teammate.publish_note, "orders"))
 
         print_line(f"\n  open  {url}\n")
         print_line("the panel above each page causes trouble, and links to where it shows")
@@ -220,67 +222,46 @@ class Demo:
         find_connected_address = partial(teammate.find_connected_server, "orders")
         return Stage(self.orders_ensemble.servers, self.search_server, client, find_connected_address)
 
-    def _start_servers(self) -> None:
-        ensembles = dict.fromkeys(cluster.ensemble for cluster in self.clusters.values())
-        server_count = sum(len(ensemble.servers) for ensemble in ensembles)
-        print_line(f"starting {count(server_count, 'ZooKeeper server')}")
+    def _fill_clusters(self) -> Measurements:
+        """Give each cluster its znodes and clients as soon as it serves, and return the numbers of its servers."""
+        print_line("loading sample data: Kafka, Solr, services, a contended lock, 20,000 documents")
+        # The less traffic a cluster has, the longer it has to be measured.
+        fill_by_cluster: dict[str, Callable[[str], None]] = {}
+        for service in sorted(sample_data.SERVICES, key=lambda service: service.requests_per_s):
+            fill_by_cluster[service.name] = partial(sample_data.run_service, service=service)
+        fill_by_cluster |= {"search": self._fill_search, "orders": _fill_orders}
 
-        for ensemble in ensembles:
-            self.cleanup_stack.callback(ensemble.kill)
-            ensemble.start()
+        meter = Meter()
+        ensembles = [self.clusters[name].ensemble for name in fill_by_cluster]
+        for index, (name, fill) in enumerate(fill_by_cluster.items()):
+            cluster = self.clusters[name]
+            with waiting_for(f"ZooKeeper to start for {LABELS[name]}"):
+                for ensemble in ensembles[index : index + CLUSTERS_STARTING_AT_ONCE]:
+                    with contextlib.suppress(PortTaken):  # `start` chooses other ports
+                        ensemble.launch_missing()
+                cluster.ensemble.start()
+            with waiting_for(f"the sample data of {LABELS[name]}"):
+                cluster.create_root()
+                fill(cluster.hosts)
+                meter.begin(cluster.ensemble.servers)
 
-    def _create_znodes(self) -> None:
-        if self.is_small:
-            root_client = sample_data.connect(self.search_server.hosts)
-            for name in ("orders", "search", *SERVICES):
-                root_client.ensure_path(self.clusters[name].path)
+        with waiting_for("the servers' metrics"):
+            fill_disk(self.clusters[FILLING_CLUSTER].ensemble.servers[0].data_folder)
+            time.sleep(LAST_MEASURING_S)
+            return meter.finish({name: cluster.ensemble.servers for name, cluster in self.clusters.items()})
 
-        orders_client = sample_data.connect(self.clusters["orders"].hosts, SEEDING_SESSION_TIMEOUT_S)
-        sample_data.create_znodes(orders_client, sample_data.build_orders_znodes())
-        sample_data.create_unusual_znodes(orders_client)
+    def _fill_search(self, hosts: str) -> None:
+        client = sample_data.connect(hosts, SEEDING_SESSION_TIMEOUT_S)
+        collections = sample_data.build_solr_collections()
+        sample_data.create_znodes(client, {**sample_data.build_search_znodes(), **collections})
+        sample_data.create_documents(client)
 
-        search_client = sample_data.connect(self.clusters["search"].hosts, SEEDING_SESSION_TIMEOUT_S)
-        sample_data.create_znodes(
-            search_client, {**sample_data.build_search_znodes(), **sample_data.build_solr_collections()}
-        )
-        sample_data.create_documents(search_client)
-
-    def _back_up_after_deletion(self) -> None:
-        """Delete a subtree of "search", and copy its server's files, in which people can go back to before that."""
-        sample_data.create_and_delete_synonyms(self.clusters["search"].hosts, SEEDING_SESSION_TIMEOUT_S)
+        # In the copy of the server's files, people can go back to before the deletion.
+        sample_data.create_and_delete_synonyms(hosts, SEEDING_SESSION_TIMEOUT_S)
         shutil.copytree(self.search_server.data_folder, self.folder / "search-backup")
 
-    def _start_clients(self) -> None:
-        sessions = []
-        for name in ("orders", "search"):
-            for ephemerals in sample_data.list_ephemerals_by_session(name):
-                client = sample_data.connect(self.clusters[name].hosts)
-                sample_data.create_missing_ephemerals(client, ephemerals)
-                sessions.append((client, ephemerals))
-        sample_data.start_renewing_ephemerals(sessions)
-
-        orders_hosts = self.clusters["orders"].hosts
-        search_hosts = self.clusters["search"].hosts
-        sample_data.queue_for_lock(orders_hosts)
-        sample_data.start_traffic(
-            orders_hosts, list(sample_data.build_orders_znodes()), "/apps/shop/last-order", requests_per_s=80
-        )
-        sample_data.start_traffic(search_hosts, list(sample_data.build_solr_collections()), "/index/generation")
-
-        for service in sample_data.SERVICES:
-            sample_data.run_service(self.clusters[service.name].hosts, service)
-
-    def _record_fake_history(self) -> None:
-        """Store a past that ends in the servers' present numbers."""
-        measurements = measure_clusters({name: cluster.ensemble.servers for name, cluster in self.clusters.items()})
-        store_url = f"sqlite:///{self.folder}/zkdash.sqlite"
-        asyncio.run(record_history(store_url, EARLIER_OUTAGES, measurements, EARLIER_HISTORY_MS, HISTORY_MS))
-        asyncio.run(record_history(store_url, PAST_OUTAGES, measurements, HISTORY_MS, planned=MAINTAINED_CLUSTERS))
-
-        (server,) = self.clusters[FILLING_CLUSTER].ensemble.servers
-        fill_disk(server.data_folder)
-        clusters = [name for name, cluster in self.clusters.items() if cluster.ensemble is server]
-        asyncio.run(record_disk_growth(store_url, clusters, server.address))
+        _start_sessions("search", hosts)
+        sample_data.start_traffic(hosts, list(collections), "/index/generation")
 
     def _start_hook_receiver(self) -> str:
         """Start the receiver, and return its URL."""
@@ -301,36 +282,40 @@ class Demo:
         )
         (self.folder / "zkdash.conf").write_text(text)
 
-    def _start_zkdash(self) -> str:
-        """Start zkdash with the panel, and return its URL as soon as it's connected to all clusters."""
-        log_file = self.folder / "zkdash.log"
-        with log_file.open("wb") as log:
+    def _launch_zkdash(self) -> None:
+        """Start zkdash's process, which loads its code while the servers start."""
+        with (self.folder / "zkdash.log").open("wb") as log:
             self.zkdash_process = spawn(
-                [sys.executable, "-m", "zkdash.demo.dashboard", str(self.folder)],
+                [sys.executable, "-c", RUN_DASHBOARD, str(self.folder)],
                 folder=self.folder,
                 output=log,
                 environment=python_environment(PYTHONPATH=str(Path(__file__).parents[2])),
             )
         self.cleanup_stack.callback(stop_process, self.zkdash_process, deadline_s=5.0)
 
-        def find_address() -> re.Match[str] | None:
-            return re.search(r"^zkdash: (http://\S+)", self._read_log_or_raise(log_file), re.MULTILINE)
-
-        def is_ready() -> bool:
-            self._read_log_or_raise(log_file)
-            return Teammate(url).are_all_clusters_connected()
-
-        url = wait_until(find_address, START_TIMEOUT_S, "zkdash to say its address")[1]
-        wait_until(is_ready, START_TIMEOUT_S, "zkdash to connect to the clusters")
-        return url
-
-    def _read_log_or_raise(self, log_file: Path) -> str:
-        """Return what zkdash has printed. Raises StartError if it has ended."""
-        log = log_file.read_text(errors="replace")
+    def _find_team_view(self) -> str | None:
+        """Return the team view's path once zkdash is ready. Raises StartError if it has ended."""
         if self.zkdash_process is not None and self.zkdash_process.poll() is not None:
+            log = (self.folder / "zkdash.log").read_text(errors="replace")
             last_line = log.splitlines()[-1] if log else "it printed nothing"
             raise StartError(f"the demo's zkdash exited: {last_line}")
-        return log
+        return self.mailbox.find_team_view()
+
+
+def _fill_orders(hosts: str) -> None:
+    client = sample_data.connect(hosts, SEEDING_SESSION_TIMEOUT_S)
+    znodes = sample_data.build_orders_znodes()
+    sample_data.create_znodes(client, znodes)
+    sample_data.create_unusual_znodes(client)
+
+    sample_data.queue_for_lock(hosts)
+    _start_sessions("orders", hosts)
+    sample_data.start_traffic(hosts, list(znodes), "/apps/shop/last-order", requests_per_s=80)
+
+
+def _start_sessions(cluster: str, hosts: str) -> None:
+    trees = sample_data.list_ephemerals_by_session(cluster)
+    sample_data.start_renewing_ephemerals([(sample_data.connect(hosts), tree) for tree in trees])
 
 
 def _choose_port(preferred: int) -> int:

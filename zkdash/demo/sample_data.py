@@ -10,7 +10,7 @@ import threading
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 from typing import NoReturn
 
 import yaml
@@ -158,22 +158,38 @@ def _to_json(value: object) -> bytes:
 
 def connect(hosts: str, session_timeout_s: float = 10.0) -> KazooClient:
     """Return a connected client, which is back within seconds after an outage of any length."""
-    client = KazooClient(hosts, timeout=session_timeout_s, connection_retry=KazooRetry(max_tries=-1, max_delay=1.0))
+    client = KazooClient(
+        hosts,
+        timeout=session_timeout_s,
+        connection_retry=KazooRetry(max_tries=-1, max_delay=1.0),
+        command_retry=KazooRetry(max_tries=-1, max_delay=1.0, deadline=START_TIMEOUT_S),
+    )
     client.start(timeout=START_TIMEOUT_S)
     return client
 
 
 def create_znodes(client: KazooClient, tree: Tree) -> None:
-    """Create persistent znodes, and missing parents."""
-    for path in sorted(tree):
-        client.create(path, tree[path], makepath=True)
+    """Create the missing persistent znodes and their parents, also if a busy machine drops the connection."""
+    paths = set(tree)
+    for path in tree:
+        paths.update(map(str, PurePosixPath(path).parents[:-1]))
+
+    def create_missing() -> None:
+        results = [client.create_async(path, tree.get(path, b"")) for path in sorted(paths)]
+        for result in results:
+            with contextlib.suppress(NodeExistsError):
+                result.get(timeout=START_TIMEOUT_S)
+
+    client.retry(create_missing)
 
 
 def create_unusual_znodes(client: KazooClient) -> None:
     """Create a znode that only its owner may read, and one without data."""
     owner = make_digest_acl("shop", "only-the-demo-knows", all=True)
-    client.create("/apps/shop/credentials", b"secret", acl=[owner])
-    client.create("/apps/shop/nothing", None)
+    with contextlib.suppress(NodeExistsError):
+        client.retry(client.create, "/apps/shop/credentials", b"secret", acl=[owner])
+    with contextlib.suppress(NodeExistsError):
+        client.retry(client.create, "/apps/shop/nothing", None)
 
 
 def create_and_delete_synonyms(hosts: str, session_timeout_s: float) -> None:
@@ -184,17 +200,21 @@ def create_and_delete_synonyms(hosts: str, session_timeout_s: float) -> None:
     author.stop()
 
     culprit = connect(hosts, session_timeout_s)
-    culprit.delete(SYNONYMS_PATH, recursive=True)
+    culprit.retry(culprit.delete, SYNONYMS_PATH, recursive=True)
     culprit.stop()
 
 
 def create_documents(client: KazooClient, count: int = DOCUMENT_COUNT) -> None:
     """Create `count` children of /index/documents with few requests."""
-    for start in range(0, count, CREATES_PER_REQUEST):
+
+    def create_batch(start: int) -> None:
         transaction = client.transaction()
         for document in range(start, min(start + CREATES_PER_REQUEST, count)):
             transaction.create(f"/index/documents/doc-{document:06}", b'{"boost": 1}')
-        transaction.commit()  # one at a time, or a slow server's answers to pings would wait behind them
+        transaction.commit()
+
+    for start in range(0, count, CREATES_PER_REQUEST):
+        client.retry(create_batch, start)  # one at a time, or a slow server's answers to pings would wait behind them
 
 
 def create_missing_ephemerals(client: KazooClient, tree: Tree) -> None:
@@ -212,16 +232,20 @@ def create_missing_ephemerals(client: KazooClient, tree: Tree) -> None:
 
 
 def start_renewing_ephemerals(sessions: Sequence[tuple[KazooClient, Tree]]) -> None:
-    """Register sessions again whenever their znodes are gone, as real brokers do, until the process ends.
+    """Register sessions now, and again whenever their znodes are gone, as real brokers do, until the process ends.
 
     Once after an outage isn't enough: the znodes of an old session remain until the servers expire it.
     """
+    for client, tree in sessions:
+        for path, value in tree.items():
+            with contextlib.suppress(NodeExistsError):
+                client.retry(client.create, path, value, ephemeral=True, makepath=True)
 
     def register() -> NoReturn:
         while True:
+            time.sleep(2.0)
             for client, tree in sessions:
                 create_missing_ephemerals(client, tree)
-            time.sleep(2.0)
 
     threading.Thread(target=register, name="registrations", daemon=True).start()
 
@@ -229,7 +253,7 @@ def start_renewing_ephemerals(sessions: Sequence[tuple[KazooClient, Tree]]) -> N
 def start_traffic(hosts: str, paths: Sequence[str], counter_path: str, requests_per_s: int = REQUESTS_PER_S) -> None:
     """Start a client that reads `paths` and writes to `counter_path` at a changing rate, until the process ends."""
     client = connect(hosts)
-    client.ensure_path(counter_path)
+    client.retry(client.ensure_path, counter_path)
     threading.Thread(
         target=_read_and_write_forever, args=(client, paths, counter_path, requests_per_s), name="traffic", daemon=True
     ).start()

@@ -20,7 +20,7 @@ from typing import Self
 from zkdash.common import StartError
 from zkdash.common.system import suspend_child
 from zkdash.demo import LOOPBACK, free_port, is_port_free, spawn, stop_process, wait_until
-from zkdash.demo.installation import find_zookeeper
+from zkdash.demo.installation import find_zookeeper, has_dynamic_configuration
 
 MAIN_CLASS = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
 MAX_START_ATTEMPTS = 5
@@ -40,6 +40,8 @@ JVM_OPTIONS = (
     "-Djava.awt.headless=true",
     "-Djava.net.preferIPv4Stack=true",
 )
+SKIP_VERIFICATION = ("-XX:+UnlockDiagnosticVMOptions", "-XX:-BytecodeVerificationRemote")
+"""Java starts sooner if it doesn't verify ZooKeeper's bytecode."""
 
 
 class PortTaken(StartError):
@@ -53,15 +55,14 @@ class _Servers:
     servers: list[ZooKeeperServer]
 
     def start(self, deadline_s: float = START_TIMEOUT_S) -> Self:
-        """Start all servers, and wait until each of them serves clients.
+        """Start the servers that aren't running yet, and wait until each of them serves clients.
 
         If another program has taken a port, the first start chooses new ports. Later starts raise PortTaken.
         """
         is_restart = any(server.has_served for server in self.servers)
         for _ in range(MAX_START_ATTEMPTS):
             try:
-                for server in self.servers:
-                    server.launch()
+                self.launch_missing()
                 self.wait_ready(deadline_s)
             except PortTaken:
                 self.kill()
@@ -72,6 +73,12 @@ class _Servers:
             else:
                 return self
         raise StartError(f"no free port found for ZooKeeper; its log is in {self.folder}")
+
+    def launch_missing(self) -> None:
+        """Start the processes that aren't running, and return immediately. Raises PortTaken."""
+        for server in self.servers:
+            if not server.running:
+                server.launch()
 
     def wait_ready(self, deadline_s: float = START_TIMEOUT_S) -> None:
         """Wait until every server serves clients."""
@@ -183,10 +190,13 @@ class ZooKeeperServer(_Servers):
 
     def settings(self) -> dict[str, str]:
         """Return the content of its zoo.cfg."""
-        ensemble = {
-            f"server.{member.number}": f"{LOOPBACK}:{member.quorum_port}:{member.election_port}"
-            for member in self.members
-        }
+        ensemble = {}
+        for member in self.members:
+            line = f"{LOOPBACK}:{member.quorum_port}:{member.election_port}"
+            if has_dynamic_configuration(self.installation.classpath):
+                line += f";{member.address}"  # without AdminServer, only this tells zkdash which server has which ID
+            ensemble[f"server.{member.number}"] = line
+
         return {
             "tickTime": str(TICK_MS),
             "initLimit": "40",
@@ -197,7 +207,7 @@ class ZooKeeperServer(_Servers):
             "clientPort": str(self.client_port),
             "clientPortAddress": LOOPBACK,
             "4lw.commands.whitelist": "*",
-            "admin.enableServer": "true",
+            "admin.enableServer": "false",  # it would take a third of the CPU time of a start
             "admin.serverAddress": LOOPBACK,
             "admin.serverPort": str(self.admin_port),
             **ensemble,
@@ -211,7 +221,8 @@ class ZooKeeperServer(_Servers):
             "zookeeper.forceSync=no",
             "zookeeper.preAllocSize=64",
         )
-        return [self.installation.java, *JVM_OPTIONS, *(f"-D{assignment}" for assignment in properties)]
+        definitions = [f"-D{assignment}" for assignment in properties]
+        return [self.installation.java, *JVM_OPTIONS, *SKIP_VERIFICATION, *definitions]
 
     def wait_ready(self, deadline_s: float = START_TIMEOUT_S) -> None:
         """Wait until the server serves clients, which needs a quorum in an ensemble.
@@ -223,8 +234,8 @@ class ZooKeeperServer(_Servers):
 
     def _is_serving(self) -> bool:
         if self.running:
-            # A server that is still starting may never answer this connection.
-            answer = self.send_four_letter_word("srvr", timeout_s=2.0)
+            # A server that is still starting may never answer a connection, so the first try is short.
+            answer = self.send_four_letter_word("srvr", 0.2) or self.send_four_letter_word("srvr", 2.0)
             return "Mode: " in answer or "not in the whitelist" in answer
 
         log = self.log_file.read_bytes()[self._log_start_offset :].decode(errors="replace")

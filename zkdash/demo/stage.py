@@ -8,6 +8,7 @@ from collections.abc import Callable, Sequence
 from zkdash.common.words import listed
 from zkdash.demo import troubles
 from zkdash.demo.freezing_client import FreezingClient
+from zkdash.demo.output import waiting_for
 from zkdash.demo.servers import ZooKeeperServer
 from zkdash.demo.troubles import Trouble
 
@@ -64,8 +65,9 @@ class Stage:
                 server.launch()
 
         # Only now, because a server needs the others for a quorum. One that was left alone must rejoin, too.
-        for server in (*self._failed_servers, *self._orders_servers):
-            server.wait_ready()
+        with waiting_for("ZooKeeper to serve again"):
+            for server in (*self._failed_servers, *self._orders_servers):
+                server.wait_ready()
         self._failed_servers = []
 
     def _choose_servers(self, trouble: Trouble) -> list[ZooKeeperServer]:

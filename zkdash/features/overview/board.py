@@ -85,7 +85,7 @@ class Board(SitePart):
         self._on_clusters_changed(CLUSTERS_CHANGED.name)
 
     def background(self) -> Iterable[Work]:
-        return self.history.keep_lanes_current, self._load_sparkline_history, self._refresh_rows_every_minute
+        return self.history.keep_lanes_current, self._load_sparkline_history_later, self._refresh_rows_every_minute
 
     def subscribers(self) -> Iterable[Subscriber]:
         for topic in STATE_TOPICS:
@@ -104,6 +104,11 @@ class Board(SitePart):
         yield VERDICT_CHANGED.subscriber(self._bus, self._on_cluster_changed)
         yield SERVERS_SAMPLED.subscriber(self._bus, self._on_servers_sampled)
         yield APPLICATIONS_CHANGED.subscriber(self._bus, self._on_cluster_changed)
+
+    async def read_history(self) -> None:
+        """Read the lanes and sparklines now, instead of in a few seconds. Raises StoreUnavailable."""
+        await self.history.read_lanes(list(self.cards))
+        await self._load_sparkline_history()
 
     # Messages
 
@@ -185,9 +190,12 @@ class Board(SitePart):
 
     # Background tasks
 
+    async def _load_sparkline_history_later(self) -> None:
+        await asyncio.sleep(SPARKLINE_DELAY_S)
+        await self._load_sparkline_history()
+
     async def _load_sparkline_history(self) -> None:
         """Begin the sparklines with the requests that were recorded before zkdash was started."""
-        await asyncio.sleep(SPARKLINE_DELAY_S)
         all_servers = None
         point_count = SPARKLINE_MINUTES + 1
         for name, meter in list(self.table_rows.meters.items()):

@@ -91,14 +91,8 @@ class RecentHistory:
             names = [name for name in self._clusters_with_outdated_lane if name in self._cards]
             self._clusters_with_outdated_lane = set()
 
-            now = now_ms()
-            since = now - LANE_SPAN_MS
             try:
-                lanes = await self._dashboard.events.lanes(names, since, now)
-                filters = OutageFilter(names, since=since, kinds=tuple(OutageKind))
-                records = await self._dashboard.outages.find(filters, MAX_READ_RECORDS)
-                await self._read_outage_impacts(names)
-                await self._read_maintenance(since, now + DAY_MS)
+                await self.read_lanes(names)
             except Exception as error:
                 L.warning("Failed to read state history.", struct_data={"error": str(error)})
                 self._clusters_with_outdated_lane.update(names)
@@ -106,9 +100,20 @@ class RecentHistory:
                 await asyncio.sleep(LANES_RETRY_DELAY_S)
                 continue
 
-            self._set_lanes(lanes, records)
-            self._announce_change()
             await asyncio.sleep(LANES_MIN_INTERVAL_S)
+
+    async def read_lanes(self, names: list[str]) -> None:
+        """Read and show the lanes of these clusters. Raises StoreUnavailable."""
+        now = now_ms()
+        since = now - LANE_SPAN_MS
+        lanes = await self._dashboard.events.lanes(names, since, now)
+        filters = OutageFilter(names, since=since, kinds=tuple(OutageKind))
+        records = await self._dashboard.outages.find(filters, MAX_READ_RECORDS)
+        await self._read_outage_impacts(names)
+        await self._read_maintenance(since, now + DAY_MS)
+
+        self._set_lanes(lanes, records)
+        self._announce_change()
 
     async def _read_outage_impacts(self, names: Iterable[str]) -> None:
         """Read what these clusters had before they were lost. Raises StoreUnavailable."""

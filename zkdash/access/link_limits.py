@@ -41,7 +41,7 @@ def parse_limit(stored: Iterable[tuple[bool, Sequence[str], Sequence[str]]]) -> 
 
 
 def allows_everything(limit: Limit) -> bool:
-    has_denials = any(grant.is_denial for grant in limit)
+    has_denials = any(grant.is_denial or get_selector(grant.clusters).exclusions for grant in limit)
     return not has_denials and any("*" in grant.clusters and "/" in grant.paths for grant in limit)
 
 
@@ -59,12 +59,15 @@ def apply_limit(permissions: Permissions, limit: Limit, clusters: tuple[ClusterI
 def _resolve_clusters(recorded: RecordedGrant, clusters: Sequence[ClusterIdentity]) -> Grant:
     """Return the grant with the names that it would cover now if it stood in the configuration."""
     selector = get_selector(recorded.clusters)
-    covers = selector.matches_for_denial if recorded.is_denial else selector.matches_for_grant
-    further_names = [name for name in _list_names(filter(covers, clusters)) if not selector.matches_name(name)]
+    covers = selector.matches_for_denial if recorded.is_denial else selector.matches_for_access
+    patterns = selector.list_certain_patterns(is_denial=recorded.is_denial)
+    further_names = [
+        name for name in _list_names(filter(covers, clusters)) if not get_selector(patterns).matches_name(name)
+    ]
     return Grant(
         "",
         None if recorded.is_denial else Role.OPERATOR,
-        clusters=(*selector.name_patterns, *further_names),
+        clusters=(*patterns, *further_names),
         paths=recorded.paths,
         tag_selector=str(selector) if selector.has_tags else "",
         known_clusters=frozenset(_list_names(clusters)) if recorded.is_denial and selector.has_tags else None,

@@ -17,11 +17,12 @@ import orjson
 from zkdash.access.link_limits import Limit, allows_everything, parse_limit, record_grants
 from zkdash.access.passwords import hash_password
 from zkdash.access.permissions import NO_PERMISSIONS, Grant, Permissions, Person, Role, sees_no_less
-from zkdash.access.policies import CURRENT_EDITION
+from zkdash.access.policies import CURRENT_EDITION, SECOND_EDITION
 from zkdash.access.saver import RevocationNotSaved, Saver
 from zkdash.access.sessions import hash_secret, new_secret
 from zkdash.common import released_texts
 from zkdash.common.clock import now_ms
+from zkdash.common.filter_text import quote_filter_in_url
 from zkdash.common.selectors import get_selector
 from zkdash.common.spans import DAY_MS
 from zkdash.common.tags import ClusterIdentity
@@ -438,6 +439,7 @@ class ShareLinks:
             owner_grants=parse_limit(orjson.loads(row["owner_grants"])) if row["owner_grants"] else None,
             limits=tuple(map(parse_limit, orjson.loads(row["limits"]))),
             section="",
+            address=read_address(row),
             **lists,
         )
         return self.apply_unsaved_revocation(link)
@@ -447,6 +449,12 @@ class ShareLinks:
         if revocation := self._unsaved_revocations.get(link.id):
             return replace(link, revoked_at=revocation.at, revoked_by=revocation.by, content="")
         return link
+
+
+def read_address(row: Row) -> str:
+    """Return the URL that means today what a stored link's URL meant when it was shared."""
+    address: str = row["address"]
+    return address if row["fixed"] or row["edition"] > SECOND_EDITION else quote_filter_in_url(address)
 
 
 def _to_owner_columns(owner: Person) -> Row:

@@ -177,7 +177,7 @@ def _split_silences(
     partial_silences = []
     for silence in silences:
         matchers = silence.matchers
-        if not matchers.selector.matches(cluster_lookup.identify(cluster)):
+        if not matchers.covers(cluster_lookup.identify(cluster)):
             continue
         if is_covered and matchers.matches_every_problem:
             full_silences.append(_hide_reason_if_for_other_clusters(silence, cluster))
@@ -206,7 +206,7 @@ def _select_maintenance(silences: Iterable[Silence], cluster: str, lookup: Clust
     return tuple(
         _hide_reason_if_for_other_clusters(silence, cluster)
         for silence in silences
-        if silence.is_maintenance and silence.matchers.selector.matches(lookup.identify(cluster))
+        if silence.is_maintenance and silence.matchers.covers(lookup.identify(cluster))
     )
 
 

@@ -779,7 +779,7 @@ def route_matches_incident(route: AlertConfig, incident: Incident, cluster_looku
 
 def route_matches_cluster(route: AlertConfig, cluster_lookup: ClusterLookup, cluster: str) -> bool:
     """Return whether a route's filters match a cluster."""
-    return route.selector.matches(cluster_lookup.identify(cluster))
+    return route.covers(cluster_lookup.identify(cluster))
 
 
 def _asks_for_losses(route: AlertConfig) -> bool:

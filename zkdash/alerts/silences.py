@@ -10,7 +10,8 @@ from fnmatch import fnmatchcase
 from typing import TypeVar
 
 from zkdash.alerts.incidents import ClusterLookup, Incident
-from zkdash.common.selectors import ALL, ClusterSelector, get_selector
+from zkdash.common.selectors import ALL, ClusterSelector, Reading, get_selector
+from zkdash.common.tags import ClusterIdentity
 from zkdash.config.alerts import SilenceConfig
 from zkdash.config.windows import Windows, add_missing_zones, parse_windows
 from zkdash.store import silences as silence_rows
@@ -63,6 +64,9 @@ class Matchers:
     def selector(self) -> ClusterSelector:
         """The filters of clusters and labels."""
         return get_selector(self.clusters or ALL, self.labels)
+
+    def covers(self, cluster: ClusterIdentity) -> bool:
+        return self.selector.matches(cluster, Reading.NARROW)
 
     @property
     def is_empty(self) -> bool:
@@ -325,7 +329,7 @@ def find_silences_of_clusters(
     found = []
     for cluster in clusters:
         identity = cluster_lookup.identify(cluster)
-        silence = next((each for each in silences if each.matchers.selector.matches(identity)), None)
+        silence = next((each for each in silences if each.matchers.covers(identity)), None)
         if silence is None:
             return []
         if silence not in found:

@@ -217,7 +217,7 @@ class ZnodeRules(ContentRules):
         rule_by_cluster_and_name = {}
         clusters = [container.config.identity for container in self._clusters]
         for rule in self._engine.config().znode_rules:
-            for cluster in rule.selector.select(clusters):
+            for cluster in rule.select(clusters):
                 rule_by_cluster_and_name[cluster, rule.name] = rule
 
         for key, watched in list(self._watched_rules.items()):

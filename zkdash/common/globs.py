@@ -38,9 +38,7 @@ def unmatched(patterns: Iterable[str], names: Sequence[str], kind: str) -> str:
             continue
 
         if kind == "cluster" and pattern.startswith("!"):
-            return (
-                f"{pattern} excludes nothing: write cluster!={pattern[1:]}, or cluster=PATTERN, cluster!={pattern[1:]}"
-            )
+            return f"{pattern} is ambiguous: write cluster!={pattern[1:]}, or cluster=PATTERN, cluster!={pattern[1:]}"
         if kind == "cluster" and re.fullmatch(r"\w+:[\w-]+", pattern):
             return f"{pattern} matches no cluster: for a tag, write {pattern.replace(':', '=')}"
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from fnmatch import fnmatchcase
 from functools import lru_cache
 from typing import Any, TypeAlias
@@ -31,6 +31,7 @@ _PART = re.compile(
     re.VERBOSE,
 )
 _VALUE_PATTERN = re.compile(r"(?:[\w./*?-]|\[!?[\w.-]+\])+")
+_NAME = re.compile(r"[\w.-]+")
 _PLAIN_QUOTES = str.maketrans("“”„‘’", '"""\'\'')
 _JOINERS = (",", ";", "and")
 
@@ -55,6 +56,47 @@ class Requirement:
         if self.is_regex and not values:
             values = [""]
         return any(map(self.matches_value, values)) != self.is_negated
+
+    def is_met_ignoring_case(self, values: Sequence[str]) -> bool:
+        patterns = tuple(f"(?i){each}" if self.is_regex else each.lower() for each in self.values)
+        return replace(self, values=patterns).is_met_by([value.lower() for value in values])
+
+    @property
+    def spelt_out(self) -> list[str]:
+        """The values that it names without a wildcard, as `a` in `in (a, b*)` and in `=~"a|b.*"`."""
+        return list(filter(_NAME.fullmatch, map(self._unescape, self._list_choices())))
+
+    def with_value(self, value: str) -> Requirement:
+        """Return it with one more value spelt out."""
+        return self._with_choices([*self._list_choices(), self._escape(value)])
+
+    def replace_value(self, value: str, new_values: Sequence[str]) -> Requirement:
+        """Return it with other values wherever it spells out this one. It may be left without any."""
+        choices: list[str] = []
+        for choice in self._list_choices():
+            choices += map(self._escape, new_values) if self._unescape(choice) == value else [choice]
+        return self._with_choices(choices)
+
+    def _list_choices(self) -> Sequence[str]:
+        if not self.is_regex:
+            return self.values
+        choices: list[str] = []
+        for part in self.values[0].split("|"):
+            if choices and not _is_valid_regex(choices[-1]):  # this | is within brackets
+                choices[-1] += f"|{part}"
+            else:
+                choices.append(part)
+        return choices
+
+    def _with_choices(self, choices: Sequence[str]) -> Requirement:
+        values = tuple(dict.fromkeys(choices))
+        return replace(self, values=("|".join(values),) if self.is_regex and values else values)
+
+    def _escape(self, value: str) -> str:
+        return value.replace(".", "[.]") if self.is_regex else value
+
+    def _unescape(self, choice: str) -> str:
+        return choice.replace("[.]", ".").replace("\\.", ".") if self.is_regex else choice
 
     def __str__(self) -> str:
         if self.is_regex:

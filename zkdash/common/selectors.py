@@ -7,6 +7,7 @@ text with tags. Joined with commas, the items are what a person would write.
 from __future__ import annotations
 
 import difflib
+import enum
 import re
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
@@ -49,6 +50,21 @@ def is_plain_name(item: str) -> bool:
     return _WILDCARD.search(item) is None and not has_tag_syntax(item)
 
 
+class Reading(enum.Enum):
+    """What a selector does with a cluster if only a pattern for its former name, or a slip, would decide."""
+
+    AS_WRITTEN = enum.auto()
+    """Neither counts: filters and thresholds."""
+    WIDE = enum.auto()
+    """It's selected: routes, znode rules and denials."""
+    NARROW = enum.auto()
+    """It's left out: silences, and whatever gives access."""
+
+    def follows_patterns(self, requirement: Requirement) -> bool:
+        """Return whether a former name counts in a condition that doesn't spell it out."""
+        return self is (Reading.NARROW if requirement.is_negated else Reading.WIDE)
+
+
 class ClusterSelector:
     """Selects the clusters that match one of `items` and, if there are `labels`, one of those patterns, too.
 
@@ -58,105 +74,94 @@ class ClusterSelector:
     def __init__(self, items: tuple[str, ...], labels: tuple[str, ...]) -> None:
         self.items = items
         self.labels = labels
-        self._alternatives: Alternatives = ()
+        self.alternatives: Alternatives = ()
         if len(items) == 1 and has_tag_syntax(items[0]):
             with suppress(ValueError):  # an earlier version has stored it as a pattern, which matches nothing
-                self._alternatives = parse_alternatives(items[0])
+                self.alternatives = parse_alternatives(items[0])
 
-        self.name_patterns = () if self._alternatives else items
+        self.name_patterns = () if self.alternatives else items
         """Its names and patterns; none if it has tags."""
         self._names = frozenset(self.name_patterns)
-        self._spelt_out_names = self._names.union(
-            *(requirement.values for requirement in self._list_requirements() if requirement.key == NAME_KEY)
-        )
         self._wildcard_patterns = tuple(filter(_WILDCARD.search, self.name_patterns))
+        self.exclusions = tuple(item[1:] for item in self.name_patterns if item.startswith("!"))
+        """What follows a ! in a list of names. Only the narrow reading leaves these out."""
 
     def __str__(self) -> str:
         return ", ".join(self.items)
 
     @property
     def has_tags(self) -> bool:
-        return bool(self._alternatives)
+        return bool(self.alternatives)
 
     @property
     def required_tags(self) -> Tags:
         """The tags that every cluster has that it can ever match."""
         return tuple(
             (each.key, each.values[0])
-            for each in dict.fromkeys(self._list_requirements())
-            if all(each in requirements for requirements in self._alternatives)
+            for each in dict.fromkeys(self.list_requirements())
+            if all(each in requirements for requirements in self.alternatives)
             and not (each.key == NAME_KEY or each.is_negated or each.is_regex)
             and len(each.values) == 1
             and is_plain_name(each.values[0])
         )
 
-    def matches(self, cluster: ClusterIdentity) -> bool:
-        """A former name selects a cluster as its name does. To exclude it, it must be spelt out, not only match."""
-        return self._matches(cluster, selecting=cluster.former_names, excluding=self._keep_spelt_out(cluster))
+    def matches(self, cluster: ClusterIdentity, reading: Reading = Reading.AS_WRITTEN) -> bool:
+        """In every reading, a former name counts as the cluster's name where it's spelt out."""
+        if self.labels and not self._matches_label(cluster, reading):
+            return False
+        if not self.has_tags:
+            return self._matches_list(cluster, reading)
+        return any(all(_is_met(each, cluster, reading) for each in part) for part in self.alternatives)
 
     def matches_for_access(self, cluster: ClusterIdentity) -> bool:
-        """Like `matches`, for whatever shows a cluster to more people: what isn't trusted only counts against it."""
-        former_names = cluster.former_names
-        if cluster.is_trusted:
-            return self._matches(cluster, selecting=former_names, excluding=former_names)
-        return self._matches(cluster, selecting=(), excluding=former_names, tags_are_met=False)
-
-    def matches_for_grant(self, cluster: ClusterIdentity) -> bool:
-        """Whoever renames dev-orders to prod-orders doesn't mean to leave it to those who have dev-*."""
-        by_spelt_out_names = cluster._replace(former_names=self._keep_spelt_out(cluster))
-        return self.matches_for_access(cluster) and self.matches_for_access(by_spelt_out_names)
+        """For whatever shows a cluster: another case, and what isn't trusted, only count against it."""
+        if not self.has_tags:
+            is_named = cluster.is_trusted or self.matches_name(cluster.name)
+            return is_named and self.matches(cluster, Reading.NARROW)
+        return any(
+            all(all(_list_results(each, cluster, Reading.NARROW)) for each in part) for part in self.alternatives
+        )
 
     def matches_for_denial(self, cluster: ClusterIdentity) -> bool:
-        """Like `matches`, but a cluster that isn't trusted may have any tags, and no former name excludes it."""
-        if cluster.is_trusted:
-            return self.matches(cluster)
-        return self._matches(cluster, selecting=cluster.former_names, excluding=(), tags_are_met=True)
+        """The opposite: another case, and what isn't trusted, never let a cluster escape."""
+        if not self.has_tags:
+            return self.matches(cluster, Reading.WIDE)
+        return any(all(any(_list_results(each, cluster, Reading.WIDE)) for each in part) for part in self.alternatives)
+
+    def list_certain_patterns(self, *, is_denial: bool) -> tuple[str, ...]:
+        """Return the names and patterns whose every match a grant with this selector covers."""
+        return self.name_patterns if is_denial or not self.exclusions else ()
 
     def matches_name(self, name: str) -> bool:
         """Return whether one of its names and patterns matches. Tags and labels play no part."""
         return name in self._names or any(fnmatchcase(name, pattern) for pattern in self._wildcard_patterns)
 
-    def select(self, clusters: Iterable[ClusterIdentity]) -> list[str]:
+    def select(self, clusters: Iterable[ClusterIdentity], reading: Reading = Reading.AS_WRITTEN) -> list[str]:
         """Return the names of the clusters that match."""
-        return [cluster.name for cluster in clusters if self.matches(cluster)]
+        return [cluster.name for cluster in clusters if self.matches(cluster, reading)]
 
-    def spells_out(self, name: str) -> bool:
-        """Return whether a cluster's name stands in the selector as it is."""
-        return name in self._spelt_out_names
+    def list_spelt_out(self, *, is_negated: bool = False) -> set[str]:
+        """Return the clusters that it selects, or excludes, by their exact names."""
+        names = set(Requirement(NAME_KEY, self.exclusions if is_negated else self.name_patterns).spelt_out)
+        for requirement in self.list_requirements():
+            if requirement.key == NAME_KEY and requirement.is_negated == is_negated:
+                names.update(requirement.spelt_out)
+        return names
 
-    def _keep_spelt_out(self, cluster: ClusterIdentity) -> tuple[str, ...]:
-        return tuple(filter(self.spells_out, cluster.former_names))
+    def _matches_list(self, cluster: ClusterIdentity, reading: Reading) -> bool:
+        if self.exclusions and reading is Reading.NARROW:
+            exclusion = Requirement(NAME_KEY, self.exclusions, is_negated=True)
+            if not all(_list_results(exclusion, cluster, reading)):
+                return False
+        if self.matches_name(cluster.name) or not self._names.isdisjoint(cluster.former_names):
+            return True
+        return reading is Reading.WIDE and any(map(self.matches_name, cluster.former_names))
 
-    def _matches(
-        self,
-        cluster: ClusterIdentity,
-        *,
-        selecting: Sequence[str],
-        excluding: Sequence[str],
-        tags_are_met: bool | None = None,
-    ) -> bool:
-        """`selecting` and `excluding` are the former names that count in plain and in negated conditions.
-
-        Unless `tags_are_met` is None, it's the result of each condition on a tag.
-        """
-        if self.labels and not self._matches_label(cluster):
-            return False
-        if not self._alternatives:
-            return self.matches_name(cluster.name) or any(map(self.matches_name, selecting))
-
-        def is_met(requirement: Requirement) -> bool:
-            if requirement.key == NAME_KEY:
-                return requirement.is_met_by([cluster.name, *(excluding if requirement.is_negated else selecting)])
-            if tags_are_met is not None:
-                return tags_are_met
-            return requirement.is_met_by(_list_values(cluster, requirement.key))
-
-        return any(all(map(is_met, requirements)) for requirements in self._alternatives)
-
-    def _matches_label(self, cluster: ClusterIdentity) -> bool:
+    def _matches_label(self, cluster: ClusterIdentity, reading: Reading) -> bool:
         """Without a label of its own, a cluster's names count as labels."""
-        labels = _list_values(cluster, NAME_KEY) if cluster.label in ("", cluster.name) else [cluster.label]
-        return any(fnmatchcase(label, pattern) for label in labels for pattern in self.labels)
+        if cluster.label in ("", cluster.name):
+            return _is_met(Requirement(NAME_KEY, self.labels), cluster, reading)
+        return any(fnmatchcase(cluster.label, pattern) for pattern in self.labels)
 
     def includes(self, item: str) -> bool:
         """Return whether its items certainly match every current and future cluster that another item can match."""
@@ -164,7 +169,7 @@ class ClusterSelector:
             return True
         other = get_selector((item,))
         if other.has_tags:
-            return all(map(self._includes_alternative, other._alternatives))
+            return all(map(self._includes_alternative, other.alternatives))
         if self.has_tags:
             return False
         # A pattern without any wildcard but * includes every pattern whose text it matches.
@@ -172,7 +177,7 @@ class ClusterSelector:
         return "[" not in item and any(fnmatchcase(item, pattern) for pattern in with_only_stars)
 
     def _includes_alternative(self, requirements: Collection[Requirement]) -> bool:
-        if any(set(own).issubset(requirements) for own in self._alternatives):
+        if any(set(own).issubset(requirements) for own in self.alternatives):
             return True
         on_name = [each for each in requirements if each.key == NAME_KEY and not (each.is_negated or each.is_regex)]
         return any(all(map(self.includes, requirement.values)) for requirement in on_name)
@@ -183,12 +188,12 @@ class ClusterSelector:
         Return "" if all is well. A misspelt `env!=prod` matches every cluster, so a match alone doesn't prove that.
         """
         if not self.has_tags:
-            names = [name for cluster in clusters for name in _list_values(cluster, NAME_KEY)]
+            names = [name for cluster in clusters for name in cluster.list_values(NAME_KEY)]
             return unmatched(self.items, names, "cluster")
-        for requirement in self._list_requirements():
+        for requirement in self.list_requirements():
             if message := _describe_unknown_tag(requirement, clusters):
                 return message
-        return "" if any(map(self.matches, clusters)) else f"{self} matches no cluster"
+        return "" if self.select(clusters, Reading.WIDE) else f"{self} matches no cluster"
 
     def reveals_only(self, clusters: Sequence[ClusterIdentity]) -> bool:
         """Return whether it names nothing but what these clusters have, so that somebody who sees them may read it."""
@@ -196,23 +201,23 @@ class ClusterSelector:
         if not all(any(fnmatchcase(label, pattern) for label in labels) for pattern in self.labels):
             return False
         if not self.has_tags:
-            return all(any(map(get_selector((item,)).matches, clusters)) for item in self.items)
-        has_regex = any(requirement.is_regex for requirement in self._list_requirements())
+            return all(get_selector((item.removeprefix("!"),)).select(clusters, Reading.WIDE) for item in self.items)
+        has_regex = any(requirement.is_regex for requirement in self.list_requirements())
         return not has_regex and not self.describe_mismatch(clusters)
 
     def limit_to(self, clusters: Sequence[ClusterIdentity]) -> ClusterSelector:
-        """Return a selector that matches the same among these clusters, and reveals nothing about others."""
-        labels = tuple(label for label in self.labels if get_selector(ALL, (label,)).select(clusters))
+        """Return a route's selector so that it matches the same among these clusters, and reveals nothing about others."""
+        labels = tuple(label for label in self.labels if get_selector(ALL, (label,)).select(clusters, Reading.WIDE))
         if self.labels and not labels:
             return get_selector(())
 
         items = tuple(item for item in self.items if get_selector((item,)).reveals_only(clusters))
         if self.has_tags and not items:
-            items = tuple(self.select(clusters))
+            items = tuple(self.select(clusters, Reading.WIDE))
         return get_selector(items, labels)
 
-    def _list_requirements(self) -> Iterator[Requirement]:
-        for requirements in self._alternatives:
+    def list_requirements(self) -> Iterator[Requirement]:
+        for requirements in self.alternatives:
             yield from requirements
 
 
@@ -222,15 +227,33 @@ def get_selector(items: tuple[str, ...], labels: tuple[str, ...] = ()) -> Cluste
     return ClusterSelector(items, labels)
 
 
-def _list_values(cluster: ClusterIdentity, key: str) -> list[str]:
-    if key == NAME_KEY:
-        return [cluster.name, *cluster.former_names]
-    return [value for own_key, value in cluster.tags if own_key == key]
+def _is_met(requirement: Requirement, cluster: ClusterIdentity, reading: Reading) -> bool:
+    if requirement.key == NAME_KEY:
+        return requirement.is_met_by(_list_counting_names(requirement, cluster, reading))
+    return requirement.is_met_by(cluster.list_values(requirement.key))
+
+
+def _list_counting_names(requirement: Requirement, cluster: ClusterIdentity, reading: Reading) -> list[str]:
+    follows_patterns = reading.follows_patterns(requirement)
+    return [cluster.name, *(name for name in cluster.former_names if follows_patterns or name in requirement.spelt_out)]
+
+
+def _list_results(requirement: Requirement, cluster: ClusterIdentity, reading: Reading) -> Iterator[bool]:
+    """Yield whether a condition is met: as written, in any case, and if what isn't trusted were untrue."""
+    yield _is_met(requirement, cluster, reading)
+    if requirement.key == NAME_KEY:
+        yield requirement.is_met_ignoring_case(_list_counting_names(requirement, cluster, reading))
+        if not cluster.is_trusted:
+            yield requirement.is_met_by([cluster.name])
+    elif cluster.is_trusted:
+        yield requirement.is_met_ignoring_case(cluster.list_values_in_any_case(requirement.key))
+    else:
+        yield from (True, False)
 
 
 def _describe_unknown_tag(requirement: Requirement, clusters: Sequence[ClusterIdentity]) -> str:
     key = requirement.key
-    known_values = list(dict.fromkeys(value for cluster in clusters for value in _list_values(cluster, key)))
+    known_values = list(dict.fromkeys(value for cluster in clusters for value in cluster.list_values(key)))
     if known_values or key == NAME_KEY:
         kind = "cluster" if key == NAME_KEY else f"value of {key}"
         return "" if requirement.is_regex else unmatched(requirement.values, known_values, kind)

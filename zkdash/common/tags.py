@@ -28,6 +28,20 @@ class ClusterIdentity(NamedTuple):
     former_names: tuple[str, ...] = ()
     is_trusted: bool = True
 
+    def list_values(self, key: str) -> list[str]:
+        """Return the value of a tag, if it has that; for NAME_KEY, all its names."""
+        if key == NAME_KEY:
+            return [self.name, *self.former_names]
+        return [value for own_key, value in self.tags if own_key == key]
+
+    def list_values_in_any_case(self, key: str) -> list[str]:
+        """Return the values of its tags with this key, whether that's written env or Env."""
+        return [value for own_key, value in self.tags if own_key.lower() == key.lower()]
+
+    def under_name(self, name: str) -> ClusterIdentity:
+        """Return the cluster as if it had only ever had this name."""
+        return self._replace(name=name, label=name if self.label == self.name else self.label, former_names=())
+
 
 def parse_tags(text: str) -> Tags:
     """Parse "env=prod, region=eu", also as in YAML or Prometheus. Raises ValueError with the allowed form."""

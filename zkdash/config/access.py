@@ -146,12 +146,12 @@ class GrantConfig:
     @property
     def name_patterns(self) -> tuple[str, ...]:
         """The names and patterns of all clusters that it covers now."""
-        return (*self.selector.name_patterns, *self.further_names)
+        return (*self.selector.list_certain_patterns(is_denial=self.role == "none"), *self.further_names)
 
     def covers(self, cluster: ClusterIdentity) -> bool:
         if self.role == "none":
             return self.selector.matches_for_denial(cluster)
-        return self.selector.matches_for_grant(cluster)
+        return self.selector.matches_for_access(cluster)
 
     def covers_name(self, cluster: str) -> bool:
         return get_selector(self.name_patterns).matches_name(cluster)
@@ -287,9 +287,7 @@ def read_access(
 
 def _resolve_clusters(grant: GrantConfig, clusters: Sequence[ClusterIdentity]) -> GrantConfig:
     """Return a grant with the names that it covers now. Stored texts have former names, so these are among them."""
-    further_names = [
-        name for name in _list_names(filter(grant.covers, clusters)) if not grant.selector.matches_name(name)
-    ]
+    further_names = [name for name in _list_names(filter(grant.covers, clusters)) if not grant.covers_name(name)]
     denies_by_tags = grant.role == "none" and grant.selector.has_tags
     known_names = frozenset(_list_names(clusters)) if denies_by_tags else None
     return replace(grant, further_names=tuple(further_names), known_names=known_names)

@@ -13,7 +13,8 @@ from typing import Protocol
 from zkdash.common import plugins
 from zkdash.common.clock import now_ms
 from zkdash.common.parsing import AmbiguousTime, describe_ambiguity, parse_datetime, to_ms
-from zkdash.common.selectors import ClusterSelector, get_selector, parse_required_selector, parse_selector
+from zkdash.common.selectors import ClusterSelector, Reading, get_selector, parse_required_selector, parse_selector
+from zkdash.common.tags import ClusterIdentity
 from zkdash.config import values
 from zkdash.config.cleaning import Form
 from zkdash.config.ini import Document
@@ -194,6 +195,9 @@ class AlertConfig:
     @property
     def selector(self) -> ClusterSelector:
         return get_selector(self.clusters, self.labels)
+
+    def covers(self, cluster: ClusterIdentity) -> bool:
+        return self.selector.matches(cluster, Reading.WIDE)
 
     @property
     def notifies_firing(self) -> bool:

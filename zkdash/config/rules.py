@@ -11,7 +11,7 @@ from functools import cache, partial
 import re2
 
 from zkdash.common.plugins import load_rule_options
-from zkdash.common.selectors import ClusterSelector, get_selector, parse_required_selector, parse_selector
+from zkdash.common.selectors import ClusterSelector, Reading, get_selector, parse_required_selector, parse_selector
 from zkdash.common.tags import ClusterIdentity
 from zkdash.config import values
 from zkdash.config.cleaning import QUOTES_STAY, Form
@@ -260,6 +260,12 @@ class ZnodeRuleConfig:
     @property
     def selector(self) -> ClusterSelector:
         return get_selector(self.clusters)
+
+    def covers(self, cluster: ClusterIdentity) -> bool:
+        return self.selector.matches(cluster, Reading.WIDE)
+
+    def select(self, clusters: Iterable[ClusterIdentity]) -> list[str]:
+        return [cluster.name for cluster in clusters if self.covers(cluster)]
 
 
 def read_znode_rules(document: Document) -> tuple[ZnodeRuleConfig, ...]:

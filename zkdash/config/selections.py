@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING
 
-from zkdash.common.selectors import ALL, ClusterSelector, get_selector
+from zkdash.common.selector_slips import describe_slip, guess_intended_tags
+from zkdash.common.selectors import ALL, ClusterSelector, Reading, get_selector
 from zkdash.common.tags import ClusterIdentity
 from zkdash.common.words import listed
 from zkdash.config.access import GRANT_PREFIX
@@ -30,6 +32,8 @@ class Selection:
     section: str
     selector: ClusterSelector
     covers: Callable[[ClusterIdentity], bool]
+    gives_access: bool = False
+    is_denial: bool = False
 
     def select(self, clusters: Sequence[ClusterConfig]) -> list[str]:
         return [cluster.name for cluster in clusters if self.covers(cluster.identity)]
@@ -37,35 +41,43 @@ class Selection:
 
 def list_selections(config: Config) -> Iterator[Selection]:
     for grant in config.access.grants:
-        yield Selection(GRANT_PREFIX + grant.name, grant.selector, grant.covers)
+        is_denial = grant.role == "none"
+        section = GRANT_PREFIX + grant.name
+        yield Selection(section, grant.selector, grant.covers, gives_access=not is_denial, is_denial=is_denial)
     for page in config.sharing.statuses:
-        yield Selection(STATUS_PREFIX + page.name, get_selector(page.clusters), page.shows)
+        yield Selection(STATUS_PREFIX + page.name, get_selector(page.clusters), page.shows, gives_access=page.public)
     for view in config.sharing.views:
-        yield Selection(view.section, get_selector(view.clusters), view.shows)
+        yield Selection(view.section, get_selector(view.clusters), view.shows, gives_access=True)
 
-    selector_by_section = {ALERT_PREFIX + route.name: route.selector for route in config.alerts}
+    for route in config.alerts:
+        yield Selection(ALERT_PREFIX + route.name, route.selector, route.covers)
     for silence in config.silences:
-        selector_by_section[SILENCE_PREFIX + silence.name] = get_selector(silence.clusters or ALL, silence.labels)
+        selector = get_selector(silence.clusters or ALL, silence.labels)
+        yield Selection(SILENCE_PREFIX + silence.name, selector, partial(selector.matches, reading=Reading.NARROW))
     for name, items in config.rules.selectors.items():
-        selector_by_section[f"{RULES_SECTION}:{name}"] = get_selector(items)
+        selector = get_selector(items)
+        yield Selection(f"{RULES_SECTION}:{name}", selector, selector.matches)
     for rule in config.znode_rules:
-        selector_by_section[ZNODE_RULE_PREFIX + rule.name] = rule.selector
-    for section, selector in selector_by_section.items():
-        yield Selection(section, selector, selector.matches)
+        yield Selection(ZNODE_RULE_PREFIX + rule.name, rule.selector, rule.covers)
 
 
 def warn_of_surprising_selections(document: Document, config: Config) -> None:
-    """Warn of tags that match nothing, of tags that aren't trusted, and of what only a former name selects."""
+    """Warn of tags that match nothing, of likely slips, of tags that aren't trusted, and of renames."""
     identities = [cluster.identity for cluster in config.clusters]
     untrusted = [cluster for cluster in config.clusters if not cluster.is_trusted]
     renamed = [cluster for cluster in identities if cluster.former_names]
 
     for selection in list_selections(config):
         if not document.has(selection.section, "clusters"):
+            for message in _describe_renames(selection, renamed):
+                document.warning(selection.section, "label", message)
             continue
-        messages = [_describe_untrusted_tags(document, selection, untrusted), _describe_renames(selection, renamed)]
+        messages = [_describe_untrusted_tags(document, selection, untrusted), *_describe_renames(selection, renamed)]
         if selection.selector.has_tags:  # names are checked even if their own sections are invalid
-            messages.append(selection.selector.describe_mismatch(identities))
+            messages.append(
+                selection.selector.describe_mismatch(identities) or describe_slip(selection.selector, identities)
+            )
+            messages.extend(_describe_escapes(selection, identities))
         for message in filter(None, messages):
             document.warning(selection.section, "clusters", message)
 
@@ -84,13 +96,31 @@ def _describe_untrusted_tags(document: Document, selection: Selection, untrusted
     return f"this {effect} {names}, whose tags or former names aren't from the main configuration. {advice}"
 
 
-def _describe_renames(selection: Selection, renamed: Sequence[ClusterIdentity]) -> str:
+def _describe_escapes(selection: Selection, clusters: Sequence[ClusterIdentity]) -> Iterator[str]:
+    """Name the clusters that a section would hide, if it weren't for a tag that is missing or seems misspelt."""
+    if not selection.gives_access and not selection.is_denial:
+        return
+    effect = "doesn't deny" if selection.is_denial else "includes"
+
+    for requirement in dict.fromkeys(selection.selector.list_requirements()):
+        escaping = []
+        for cluster, corrected in guess_intended_tags(requirement, clusters):
+            is_shown = selection.covers(cluster) == selection.gives_access
+            if is_shown and selection.covers(corrected) != selection.covers(cluster):
+                escaping.append(cluster.name)
+        if escaping:
+            yield (
+                f"this {effect} {listed(escaping, _MAX_NAMED_CLUSTERS)}, whose tag {requirement.key} is missing or "
+                "may be misspelt: correct the tags, or set a default in [zookeeper]"
+            )
+
+
+def _describe_renames(selection: Selection, renamed: Sequence[ClusterIdentity]) -> Iterator[str]:
     for cluster in renamed:
         is_covered = selection.covers(cluster)
+        had_it = any(selection.covers(cluster.under_name(name)) for name in cluster.former_names)
         if is_covered != selection.covers(cluster._replace(former_names=())):
             effect = "selects" if is_covered else "excludes"
-            return f"only a former name {effect} {cluster.name}: add its new name before you remove former_name"
-        had_it = selection.covers(cluster._replace(name=cluster.former_names[-1], former_names=()))
-        if had_it and not is_covered and not selection.selector.spells_out(cluster.name):
-            return f"since its rename, this doesn't select {cluster.name}: add its new name if it should"
-    return ""
+            yield f"only a former name {effect} {cluster.name}: add its new name before you remove former_name"
+        elif had_it and not is_covered and cluster.name not in selection.selector.list_spelt_out(is_negated=True):
+            yield f"since its rename, this doesn't select {cluster.name}: add its new name if it should"

@@ -9,7 +9,7 @@ from functools import partial
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from zkdash.common.selectors import get_selector, parse_selector
+from zkdash.common.selectors import Reading, get_selector, parse_selector
 from zkdash.common.tags import ClusterIdentity
 from zkdash.config import values
 from zkdash.config.https import list_https_addresses, parse_listen, read_certificate
@@ -221,7 +221,7 @@ class StatusConfig:
 
     def shows(self, cluster: ClusterIdentity) -> bool:
         selector = get_selector(self.clusters)
-        return selector.matches_for_access(cluster) if self.public else selector.matches(cluster)
+        return selector.matches_for_access(cluster) if self.public else selector.matches(cluster, Reading.NARROW)
 
 
 @dataclass(frozen=True, slots=True)

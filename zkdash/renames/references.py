@@ -6,24 +6,20 @@ Each function for a table gets a row, and returns new values for its columns.
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Iterable, Sequence
-from contextlib import suppress
-from dataclasses import replace
 
 from yarl import URL
 
 from zkdash.access.link_limits import Limit, parse_limit
 from zkdash.access.token_limits import format_limits, parse_limits
-from zkdash.common.selector_syntax import Requirement, format_alternatives, has_tag_syntax, parse_alternatives
-from zkdash.common.selectors import get_selector
-from zkdash.common.tags import NAME_KEY, ClusterIdentity
+from zkdash.common.filter_text import has_cluster_filter, list_selector_items, split_off_selector
+from zkdash.common.selector_edits import replace_name
+from zkdash.common.selector_syntax import Requirement, has_tag_syntax
+from zkdash.common.selectors import Reading, get_selector
+from zkdash.common.tags import NAME_KEY
 from zkdash.store.rows import Row
 from zkdash.timeline.renames import Rename
 from zkdash.web.core.former_names import rename_clusters_in_url
-
-_PAGES_WITH_CLUSTER_FILTER = re.compile(r"/|/(timeline|alerts)(/.*)?")
-"""Elsewhere, `q` searches znodes or clients."""
 
 
 def rename_in_silence(rename: Rename, row: Row) -> Row:
@@ -41,7 +37,7 @@ def rename_in_token(rename: Rename, row: Row) -> Row:
 
 
 def rename_in_saved_view(rename: Rename, row: Row) -> Row:
-    return {"address": rename_in_url(rename, row["address"])}
+    return {"address": rename_in_url(rename, row["address"], Reading.AS_WRITTEN)}
 
 
 def rename_in_public_note(rename: Rename, row: Row) -> Row:
@@ -97,16 +93,12 @@ def rename_in_token_limits(rename: Rename, row: Row) -> Row:
 def _rename_in_limit(rename: Rename, limit: Limit) -> Limit:
     """As in the configuration, a denial follows its cluster, and a grant only if it spells out the former name."""
     grants = []
-    with_any_tags = ClusterIdentity(rename.name, is_trusted=False)
     for grant in limit:
-        selector = get_selector(grant.clusters)
-        is_spelt_out = selector.spells_out(rename.former_name)
-        if grant.is_denial or is_spelt_out:
-            grants.append(grant._replace(clusters=tuple(rename_in_selector(rename, grant.clusters))))
+        reading = Reading.WIDE if grant.is_denial else Reading.NARROW
+        grants.append(grant._replace(clusters=tuple(rename_in_selector(rename, grant.clusters, reading))))
 
         # A denial stays as well, since another replica may still use the former name. Not so if it exempts that.
-        is_replaced = is_spelt_out and (not grant.is_denial or selector.matches_for_denial(with_any_tags))
-        if not is_replaced or (grant.is_denial and not selector.has_tags):
+        if grant.is_denial and rename.former_name not in get_selector(grant.clusters).list_spelt_out(is_negated=True):
             grants.append(grant)
     return tuple(dict.fromkeys(grants))
 
@@ -115,34 +107,13 @@ def _replace_name(rename: Rename, names: Iterable[str]) -> list[str]:
     return list(dict.fromkeys(rename.name if name == rename.former_name else name for name in names))
 
 
-def rename_in_selector(rename: Rename, items: Sequence[str]) -> list[str]:
-    """Return a selector's items so that they say about the new name what they said about the former one."""
-    if len(items) == 1 and has_tag_syntax(items[0]):
-        with suppress(ValueError):  # an earlier version has stored it as a pattern, which matches nothing
-            alternatives = parse_alternatives(items[0])
-            renamed = tuple(tuple(_rename_in_requirement(rename, each) for each in part) for part in alternatives)
-            return list(items) if renamed == alternatives else [format_alternatives(renamed)]
-    return _rename_in_patterns(rename, items)
+def rename_in_selector(rename: Rename, items: Sequence[str], reading: Reading = Reading.NARROW) -> list[str]:
+    return replace_name(items, rename.former_name, rename.name, reading)
 
 
-def _rename_in_patterns(rename: Rename, patterns: Sequence[str]) -> list[str]:
-    if not get_selector(tuple(patterns)).matches_name(rename.former_name):
-        return list(patterns)
-    renamed = _replace_name(rename, patterns)
-    return renamed if get_selector(tuple(renamed)).matches_name(rename.name) else [*renamed, rename.name]
-
-
-def _rename_in_requirement(rename: Rename, requirement: Requirement) -> Requirement:
-    if requirement.key != NAME_KEY:
-        return requirement
-    if not requirement.is_regex:
-        return replace(requirement, values=tuple(_rename_in_patterns(rename, requirement.values)))
-    if requirement.matches_value(rename.former_name) and not requirement.matches_value(rename.name):
-        return replace(requirement, values=(f"{requirement.values[0]}|{rename.name.replace('.', '[.]')}",))
-    return requirement
-
-
-def rename_in_url(rename: Rename, stored: str, *, is_of_snapshot: bool = False) -> str:
+def rename_in_url(
+    rename: Rename, stored: str, reading: Reading = Reading.NARROW, *, is_of_snapshot: bool = False
+) -> str:
     """Return the URL of a page with the new name wherever it names the cluster. Other URLs stay exactly as they are.
 
     The filter of a snapshot stays, because its content has the former name.
@@ -152,12 +123,21 @@ def rename_in_url(rename: Rename, stored: str, *, is_of_snapshot: bool = False) 
 
     parameters = []
     for (key, value), renamed_value in zip(url.query.items(), renamed.query.values(), strict=True):
-        is_filter = key == "q" and not is_of_snapshot and _PAGES_WITH_CLUSTER_FILTER.fullmatch(url.path) is not None
+        is_filter = key == "q" and not is_of_snapshot and has_cluster_filter(url)
         if is_filter and value == rename.former_name:  # as a word, the new name could also be a part of other names
             renamed_value = str(Requirement(NAME_KEY, (f"*{value}*", rename.name)))
-        elif (is_filter or key == "cluster") and has_tag_syntax(value):
-            renamed_value = rename_in_selector(rename, [value])[0]
+        elif is_filter:
+            renamed_value = _rename_in_filter(rename, value, reading)
+        elif key == "cluster" and has_tag_syntax(value):
+            renamed_value = rename_in_selector(rename, [value], reading)[0]
         parameters.append((key, renamed_value))
     if parameters != list(renamed.query.items()):
         renamed = renamed.with_query(parameters)
     return stored if renamed == url else str(renamed)
+
+
+def _rename_in_filter(rename: Rename, text: str, reading: Reading) -> str:
+    word_text, _selector_text = split_off_selector(text)
+    items = list_selector_items(text)
+    renamed = rename_in_selector(rename, items, reading)
+    return text if renamed == list(items) else word_text + ", ".join(renamed)

@@ -53,7 +53,8 @@ async def read_maintenance(
 ) -> dict[str, list[Maintenance]]:
     """Return the planned maintenance of each cluster that overlaps a window (UTC ms)."""
     identities = list(map(sources.alerts.names.identify, clusters))
-    return list_maintenance(await sources.alerts.find_maintenance_since(since), identities, since, until)
+    silences = await sources.alerts.find_maintenance_since(since)
+    return list_maintenance(silences, identities, since, until, sources.events.renames)
 
 
 async def add_other_clusters(sources: Sources, evidence: Evidence) -> Evidence:

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from zkdash.alerts.silences import Silence
+from zkdash.common.selector_edits import has_lost_by_rename
 from zkdash.common.spans import DAY_MS
 from zkdash.common.tags import ClusterIdentity
 from zkdash.status.uptime import Period, merge_periods
+from zkdash.timeline.renames import RenameLog
 
 _LONGEST_WINDOW_MS = 7 * DAY_MS
 
@@ -25,28 +27,51 @@ class Maintenance:
 
 
 def list_maintenance(
-    silences: Iterable[Silence], clusters: Collection[ClusterIdentity], since: int, until: int
+    silences: Iterable[Silence], clusters: Collection[ClusterIdentity], since: int, until: int, renames: RenameLog
 ) -> dict[str, list[Maintenance]]:
     """Return the occurrences that overlap a window, for each of the clusters."""
     maintenance_by_cluster: dict[str, list[Maintenance]] = {cluster.name: [] for cluster in clusters}
     for silence in silences:
         if not silence.is_maintenance:
             continue
-        occurrences = _list_occurrences(silence, since, until)
-        for name in silence.matchers.selector.select(clusters):
-            maintenance_by_cluster[name] += occurrences
+        for applied, covered in group_by_coverage(silence, clusters, renames).items():
+            occurrences = list_occurrences(applied, since, until)
+            for cluster in covered:
+                maintenance_by_cluster[cluster.name] += occurrences
     return maintenance_by_cluster
+
+
+def group_by_coverage(
+    silence: Silence, clusters: Iterable[ClusterIdentity], renames: RenameLog
+) -> dict[Silence, list[ClusterIdentity]]:
+    """Return a silence with its clusters. For those that a rename took out of its patterns, it has ended then."""
+    groups: dict[Silence, list[ClusterIdentity]] = {}
+    for cluster in clusters:
+        if applied := _find_applied_part(silence, cluster, renames):
+            groups.setdefault(applied, []).append(cluster)
+    return groups
+
+
+def _find_applied_part(silence: Silence, cluster: ClusterIdentity, renames: RenameLog) -> Silence | None:
+    if silence.matchers.covers(cluster):
+        return silence
+    for rename in renames.list_renames_of(cluster.name):
+        had_begun = max(silence.starts_at, silence.created_at) < rename.at
+        if had_begun and has_lost_by_rename(silence.matchers.selector, cluster, rename.former_name):
+            was_over = any(at is not None and at <= rename.at for at in (silence.ends_at, silence.ended_at))
+            return silence if was_over else replace(silence, ended_at=rename.at)
+    return None
 
 
 def list_current_maintenance(silences: Iterable[Silence], now: int) -> tuple[Maintenance, ...]:
     """Return what is going on of a cluster's maintenance: that of the whole cluster first, the latest end first."""
-    current = (each for silence in silences for each in _list_occurrences(silence, now, now))
+    current = (each for silence in silences for each in list_occurrences(silence, now, now))
     return tuple(sorted(current, key=lambda each: (not each.is_of_whole_cluster, -each.period.end)))
 
 
 def find_next_maintenance(silence: Silence, now: int, until: int) -> Maintenance | None:
     """Return the first occurrence of a planned maintenance that begins after `now`, and by `until`."""
-    return next((each for each in _list_occurrences(silence, now, until) if each.period.start > now), None)
+    return next((each for each in list_occurrences(silence, now, until) if each.period.start > now), None)
 
 
 def list_excused_periods(maintenance: Iterable[Maintenance]) -> list[Period]:
@@ -54,7 +79,7 @@ def list_excused_periods(maintenance: Iterable[Maintenance]) -> list[Period]:
     return merge_periods(each.period for each in maintenance if each.is_of_whole_cluster)
 
 
-def _list_occurrences(silence: Silence, since: int, until: int) -> list[Maintenance]:
+def list_occurrences(silence: Silence, since: int, until: int) -> list[Maintenance]:
     start = max(silence.starts_at, silence.created_at)  # a start in the past excuses nothing that has happened
     ends = [at for at in (silence.ends_at, silence.ended_at) if at is not None]
     if silence.windows is None:

@@ -18,6 +18,7 @@ from zkdash.alerts.queries import DeliveryProgress, SilencedIncident
 from zkdash.alerts.silences import Silence, SilenceSource, find_silences_of_incident
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Severity
+from zkdash.common.filter_text import quote_words
 from zkdash.common.priority import in_slices
 from zkdash.features.alerts.outage_groups import group_by_outage, read_page_of_alerts, read_problems
 from zkdash.features.alerts.receivers import Receiver, read_receivers
@@ -39,7 +40,7 @@ from zkdash.web.components.open_alerts import (
     list_open_alerts,
     needs_acknowledgement,
 )
-from zkdash.web.components.page_filter import PageFilter, parse_page_filter
+from zkdash.web.components.page_filter import PageFilter, is_found_as_words, parse_page_filter
 from zkdash.web.core.failures import read_or_none
 from zkdash.web.core.permissions import is_for_share_link
 from zkdash.web.core.query import Query
@@ -132,6 +133,8 @@ async def show_overview(request: web.Request) -> web.Response:
     visible = visible_to(request)
     is_for_link = is_for_share_link(request)
     page_filter = parse_page_filter(wanted, visible, is_for_link=is_for_link)
+    if not is_for_link and page_filter.note and await _is_text_of_alert(wanted, visible):
+        page_filter = parse_page_filter(quote_words(wanted), visible)
     # Except on links, rows without the words are only hidden, because the browser filters while the user types.
     required = page_filter if is_for_link else replace(page_filter, words=())
     overview = await _read_or_recall_overview(visible, required)
@@ -155,6 +158,13 @@ async def show_overview(request: web.Request) -> web.Response:
         has_clusters=bool(clusters),
         quiet_cluster_count=len(clusters.difference(*(row.clusters for row in overview.active))),
     )
+
+
+async def _is_text_of_alert(text: str, visible: Visible) -> bool:
+    """Return whether what looks like a selector is rather part of an alert, such as the path /jobs/id=7."""
+    overview = await _read_or_recall_overview(visible, PageFilter())
+    texts = (" ".join(_list_search_texts(visible, row)) for row in (*overview.active, *overview.resolved))
+    return is_found_as_words(text, visible.clusters.identities(), texts)
 
 
 async def _find_matching_clusters(visible: Visible, overview: _Overview, required: PageFilter) -> list[str]:

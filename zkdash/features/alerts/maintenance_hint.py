@@ -26,7 +26,7 @@ _TEAM_VIEWS_TIMEOUT_S = 1.0
 async def render_maintenance_hint(request: web.Request, matchers: Matchers) -> Markup:
     """Return the hint for a maintenance with these filters; nothing unless the user can create it for a cluster."""
     dashboard = request.app[ZKDASH]
-    clusters = list(filter(matchers.selector.matches, visible_to(request).clusters.identities()))
+    clusters = list(filter(matchers.covers, visible_to(request).clusters.identities()))
     if matchers.is_empty or not clusters or find_reason_against_silencing(get_permissions(request), matchers.clusters):
         return Markup()
 

@@ -138,7 +138,7 @@ class RuleList:
 
     def _build_znode_row(self, rule: ZnodeRuleConfig) -> RuleRow | None:
         """Its name and path may be of any of its clusters. Users who don't see all of those only see it firing."""
-        clusters = set(rule.selector.select(cluster.config.identity for cluster in self._visible.unfiltered.clusters))
+        clusters = set(rule.select(cluster.config.identity for cluster in self._visible.unfiltered.clusters))
         firing = [
             alert for alert in self._alerts if alert.rule == ZNODE_RULE and alert.subject.partition(" ")[0] == rule.name
         ]

@@ -371,7 +371,7 @@ def parse_json_matchers(fields: Any, errors: dict[str, str]) -> Matchers:
                 f"matchers.{name} must be a list of at most {MAX_PATTERNS} strings "
                 f"of 1 to {MAX_PATTERN_LENGTH} characters."
             )
-        elif name == "clusters" and any(has_tag_syntax(item) or item.startswith("!") for item in patterns):
+        elif name == "clusters" and any(map(has_tag_syntax, patterns)):
             patterns_by_field[name] = read_selector_field(", ".join(patterns), "matchers.clusters", errors)
         else:
             patterns_by_field[name] = tuple(dict.fromkeys(patterns))

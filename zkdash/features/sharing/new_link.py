@@ -14,6 +14,7 @@ from zkdash.access.link_limits import Limit
 from zkdash.access.permissions import Permissions, Person, Role, covers
 from zkdash.access.sharing import NewShareLink, ShareLink, TeamScope
 from zkdash.common.clock import now_ms
+from zkdash.common.filter_text import quote_filter_in_url
 from zkdash.common.selector_syntax import has_tag_syntax
 from zkdash.common.spans import MINUTE_MS
 from zkdash.common.tags import ClusterIdentity
@@ -44,6 +45,7 @@ from zkdash.features.sharing.team_applications import find_team_applications
 from zkdash.features.sharing.team_scope_form import parse_team_scope
 from zkdash.features.sharing.team_views import find_wall_query
 from zkdash.features.timeline.address import spell_out_defaults
+from zkdash.web.components.page_filter import is_text_of_label
 from zkdash.web.core import ZKDASH
 from zkdash.web.core.audit import MAX_AUDIT_TEXT_LENGTH, write_audit_entry
 from zkdash.web.core.forms import MAX_FIELDS, read_form, read_text_field
@@ -105,6 +107,9 @@ async def show_form(request: web.Request) -> web.Response:
 async def _add_page(request: web.Request, form: ShareForm) -> None:
     """Look up the page on which the form was opened. Raises NotShared."""
     form.page = await find_shared_page(request, form.typed["of"])
+    if is_text_of_label(form.page.request.query.get("q", ""), visible_to(request)):
+        form.typed["of"] = quote_filter_in_url(form.typed["of"])  # so that no later tag changes what the link shows
+        form.page = await find_shared_page(request, form.typed["of"])
     form.filtered_clusters = find_filtered_clusters(form.page, require_person(request))
 
 

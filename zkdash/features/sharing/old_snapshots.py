@@ -13,11 +13,11 @@ from itertools import zip_longest
 
 from markupsafe import Markup
 
+from zkdash.common.filter_text import list_words
 from zkdash.features.sharing.pages import SharedPage
 from zkdash.features.sharing.snapshot_markup import Element, parse_snapshot
 from zkdash.features.sharing.snapshot_styles import MARK
 from zkdash.web.components.labels import keep_named_clusters
-from zkdash.web.components.page_filter import split_off_selector
 from zkdash.web.core.failures import GENERIC_STORE_ERROR
 from zkdash.zookeeper.paths import is_within
 
@@ -56,8 +56,7 @@ def redact_snapshot(
 
 
 def _redact_marked_snapshot(html: str, shared: SharedPage, name_by_label: Mapping[str, str]) -> Markup:
-    word_text, _selector_text = split_off_selector(shared.request.query.get("q", ""))
-    words = word_text.lower().split()
+    words = list_words(shared.request.query.get("q", ""))
     if shared.route == "/alerts" and words:
         page = parse_snapshot(html)
         for row in page.find_by_class("incident"):

@@ -14,7 +14,7 @@ from zkdash.common.priority import in_slices
 from zkdash.common.spans import DAY_MS
 from zkdash.common.tags import ClusterIdentity
 from zkdash.common.words import listed
-from zkdash.status.maintenance import list_maintenance
+from zkdash.status.maintenance import group_by_coverage, list_occurrences
 from zkdash.status.uptime import Period, merge_periods
 from zkdash.web.core import Dashboard
 
@@ -98,8 +98,8 @@ async def read_public_maintenance(
     clusters = list(map(dashboard.alerts.names.identify, label_by_cluster))
     entries = []
     async for silence in in_slices(await dashboard.alerts.find_maintenance_since(since)):
-        if covered := list(filter(silence.matchers.selector.matches, clusters)):
-            entries.append(_build_entry(silence, covered, len(clusters), since, now))
+        for applied, covered in group_by_coverage(silence, clusters, dashboard.events.renames).items():
+            entries.append(_build_entry(applied, covered, len(clusters), since, now))
     return entries
 
 
@@ -108,7 +108,7 @@ def _build_entry(
 ) -> PublicMaintenance:
     until = now + RECURRING_NOTICE_MS if silence.window else _NEVER
     label_by_cluster = {cluster.name: cluster.label for cluster in clusters}
-    occurrences = next(iter(list_maintenance([silence], clusters, since, until).values()))
+    occurrences = list_occurrences(silence, since, until)
     periods = [each.period for each in occurrences if each.period.start <= now]
     if not periods or periods[-1].end <= now:
         periods += [each.period for each in occurrences if each.period.start > now][:1]
@@ -135,7 +135,11 @@ def list_planned_periods(maintenance: Iterable[PublicMaintenance], cluster: str)
     return merge_periods(period for each in whole for period in each.periods)
 
 
-def choose_listed(maintenance: Iterable[PublicMaintenance]) -> list[PublicMaintenance]:
+def choose_listed(maintenance: Sequence[PublicMaintenance]) -> list[PublicMaintenance]:
     """Return all that isn't over and the latest of the rest, each with the latest change first."""
-    ordered = sorted(maintenance, key=lambda each: each.updated_at, reverse=True)
+    # One that has ended early for a renamed cluster has two entries.
+    longest_by_id = {each.id: each for each in sorted(maintenance, key=lambda each: each.ends_at or _NEVER)}
+    ordered = sorted(
+        (each for each in maintenance if each is longest_by_id[each.id]), key=lambda each: each.updated_at, reverse=True
+    )
     return [each for each in ordered if not each.is_over] + [each for each in ordered if each.is_over][:MAX_FINISHED]

@@ -377,7 +377,7 @@ def preview_silence(matchers: Matchers, clusters: Iterable[ClusterFacts], dashbo
     """
     selector = matchers.selector
     identities = [cluster.config.identity for cluster in clusters]
-    covered_clusters = selector.select(identities)
+    covered_clusters = [cluster.name for cluster in identities if matchers.covers(cluster)]
     mismatch = selector.describe_mismatch(identities) if selector.has_tags else ""
     if not covered_clusters:
         return f"No matching clusters ({mismatch})." if mismatch else "No matching clusters."

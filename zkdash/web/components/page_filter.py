@@ -2,29 +2,22 @@
 
 from __future__ import annotations
 
-import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
+from zkdash.common.filter_text import (
+    has_selector_signs,
+    has_space_between_names,
+    list_selector_items,
+    list_words,
+    quote_words,
+    split_off_selector,
+)
 from zkdash.common.selector_syntax import Requirement, format_alternatives, has_tag_syntax, parse_alternatives
 from zkdash.common.selectors import get_selector, parse_selector
-from zkdash.common.tags import NAME_KEY
+from zkdash.common.tags import NAME_KEY, ClusterIdentity
 from zkdash.web.core.selectors import read_selector_field
 from zkdash.web.core.visibility import Visible
-
-LEADING_WORDS = re.compile(
-    r"""
-    \A [ ]*
-    (?: (?! (?i:and|or|not)[ ] )                     # these belong to the selector, which refuses what is ambiguous
-        [^\s,;=!~(){}*?\[]+ [ ]+
-        (?! [ ] | = | ![=~] | (?:not\s*)?in\s*\( )   # before an operator, it's a key
-        (?! (?i:or)[ ] )
-    )*
-    """,
-    re.VERBOSE,
-)
-_SPACE_BETWEEN_NAMES = re.compile(r"[^\s,;]\s+[^\s,;]")
-"""In a filter it means and, but in a list of names, or."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,6 +32,8 @@ class PageFilter:
     """Why the selector is invalid."""
     mismatch: str = ""
     """What the selector asks for that none of the reader's clusters has."""
+    has_quotes: bool = False
+    """Whether its words differ from its text, so that the browser must be sent them."""
 
     @property
     def has_selector(self) -> bool:
@@ -64,14 +59,17 @@ class PageFilter:
 def parse_page_filter(text: str, visible: Visible, *, is_for_link: bool = False) -> PageFilter:
     """Return the filter for a text.
 
-    If it `is_for_link`, it decides what outsiders see: untrusted tags don't count, and it names no other tags.
+    If it `is_for_link`, it decides what outsiders see: untrusted tags don't count, it names no other tags, and
+    no label changes how it's read.
     """
-    word_text, selector_text = split_off_selector(text)
-    words = tuple(word_text.lower().split())
+    if not is_for_link and is_text_of_label(text, visible):
+        text = quote_words(text)
+    _word_text, selector_text = split_off_selector(text)
+    words = list_words(text)
     if not selector_text:
-        return PageFilter(words)
+        return PageFilter(words, has_quotes=has_selector_signs(text))
 
-    if not has_tag_syntax(selector_text) and _SPACE_BETWEEN_NAMES.search(selector_text):
+    if has_space_between_names(selector_text):
         advice = "write words before a pattern, as in prod kafka-*, and commas between several names"
         return PageFilter(words, frozenset(), error=f"Invalid selector: {advice}.")
     problems: dict[str, str] = {}
@@ -83,6 +81,25 @@ def parse_page_filter(text: str, visible: Visible, *, is_for_link: bool = False)
     if is_for_link:
         return PageFilter(words, frozenset(each.name for each in clusters if selector.matches_for_access(each)))
     return PageFilter(words, frozenset(selector.select(clusters)), mismatch=selector.describe_mismatch(clusters))
+
+
+def is_text_of_label(text: str, visible: Visible) -> bool:
+    """Return whether what looks like a selector is rather part of a label, such as "Orders dc=fra"."""
+    if not has_selector_signs(text):
+        return False
+    clusters = visible.clusters.identities()
+    return is_found_as_words(text, clusters, (f"{cluster.label} {cluster.name}" for cluster in clusters))
+
+
+def is_found_as_words(text: str, clusters: Sequence[ClusterIdentity], searched_texts: Iterable[str]) -> bool:
+    """Return whether a filter finds one of these texts as words, and has nothing to go by as a selector."""
+    selector = get_selector(list_selector_items(text))
+    if any(cluster.list_values(each.key) for each in selector.list_requirements() for cluster in clusters):
+        return False
+    if not selector.has_tags and str(selector).strip("*") and selector.select(clusters):
+        return False
+    words = text.lower().split()
+    return any(all(word in searched.lower() for word in words) for searched in searched_texts)
 
 
 def narrow_by_tag(text: str, key: str, value: str) -> str:
@@ -102,12 +119,3 @@ def narrow_by_tag(text: str, key: str, value: str) -> str:
         if all(each.is_met_by([value]) for each in requirements if each.key == key)
     ]
     return " ".join((*word_text.split(), format_alternatives(tuple(dict.fromkeys(narrowed))) or str(tag)))
-
-
-def split_off_selector(text: str) -> tuple[str, str]:
-    """Return the words and the selector: "kafka env=prod" -> ("kafka ", "env=prod")."""
-    if "*" not in text and not has_tag_syntax(text):
-        return text, ""
-
-    selector_text = LEADING_WORDS.sub("", text)
-    return text.removesuffix(selector_text), selector_text

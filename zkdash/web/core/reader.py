@@ -15,7 +15,7 @@ from zkdash.alerts.incidents import ClusterLookup, Incident
 from zkdash.alerts.planner import route_matches_cluster
 from zkdash.alerts.silences import Silence
 from zkdash.common.events import Cause
-from zkdash.common.selectors import ALL, get_selector
+from zkdash.common.selectors import ALL, Reading, get_selector
 from zkdash.common.sentences import Sentence, to_full_text
 from zkdash.config.rules import ZNODE_RULE
 from zkdash.rules.catalog import is_about_data
@@ -198,7 +198,8 @@ class Reader:
             return False
         if not has_address(text):
             return True
-        selected = get_selector(tuple(patterns) or ALL).select(cluster.config.identity for cluster in self._clusters)
+        identities = (cluster.config.identity for cluster in self._clusters)
+        selected = get_selector(tuple(patterns) or ALL).select(identities, Reading.WIDE)
         return all(map(self.sees_clients, selected))
 
     def may_read_name(self, name: str, clusters: Collection[str] = ()) -> bool:

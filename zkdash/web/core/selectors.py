@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from aiohttp import web
 
 from zkdash.common.globs import unmatched
+from zkdash.common.selector_slips import describe_useless_exclusion
 from zkdash.common.selectors import ClusterSelector, get_selector, is_plain_name, parse_selector
 from zkdash.common.tags import ClusterIdentity
 from zkdash.web.core.query import Query
@@ -23,7 +24,7 @@ def read_selector_field(text: str, field: str, problems: dict[str, str]) -> tupl
 
     if not items and text.replace(",", " ").strip():  # to many fields, none means all
         problems[field] = "Invalid selector: write names, patterns or tags."
-    # Released configurations may have such items, but whoever enters one now would select more than they mean to.
+    # Released configurations may have such items, but they don't exclude in every place.
     if exclusions := [item for item in items if item.startswith("!")]:
         problems[field] = f"Invalid selector: {unmatched(exclusions, (), 'cluster')}."
         return ()
@@ -34,7 +35,7 @@ def check_tags_for_access(
     selector: ClusterSelector, clusters: Sequence[ClusterIdentity], field: str, problems: dict[str, str]
 ) -> None:
     """Add an error to `problems` if a link or token with these tags may be misspelt, or would have no cluster."""
-    if mismatch := selector.describe_mismatch(clusters):
+    if mismatch := selector.describe_mismatch(clusters) or describe_useless_exclusion(selector, clusters):
         problems[field] = f"Check the tags ({mismatch})."
     elif not any(map(selector.matches_for_access, clusters)):
         problems[field] = (

@@ -1,0 +1,51 @@
+"""Change the names in a stored selector, which outlasts the line `former_name` and the cluster itself. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+from zkdash.common.selector_syntax import Requirement, format_alternatives
+from zkdash.common.selectors import ClusterSelector, Reading, get_selector
+from zkdash.common.tags import NAME_KEY, ClusterIdentity
+
+
+def replace_name(items: Sequence[str], former_name: str, name: str, reading: Reading) -> list[str]:
+    """Return items that say about the new name alone what these say about a cluster with both names."""
+
+    def rename(requirement: Requirement) -> Requirement:
+        if former_name in requirement.spelt_out:
+            return requirement.replace_value(former_name, [name])
+        has_left = requirement.matches_value(former_name) and not requirement.matches_value(name)
+        return requirement.with_value(name) if has_left and reading.follows_patterns(requirement) else requirement
+
+    return _change_conditions_on_name(items, rename)
+
+
+def remove_name(items: Sequence[str], name: str) -> list[str]:
+    """Return items that no longer select a cluster by this exact name; none if they selected nothing else."""
+    return _change_conditions_on_name(items, lambda each: each if each.is_negated else each.replace_value(name, []))
+
+
+def has_lost_by_rename(selector: ClusterSelector, cluster: ClusterIdentity, former_name: str) -> bool:
+    """Return whether a silence, link or token had a cluster under a former name, and doesn't have it now."""
+    if selector.matches(cluster, Reading.NARROW) or cluster.name in selector.list_spelt_out(is_negated=True):
+        return False
+    return selector.matches(cluster.under_name(former_name), Reading.NARROW)
+
+
+def _change_conditions_on_name(items: Sequence[str], change: Callable[[Requirement], Requirement]) -> list[str]:
+    selector = get_selector(tuple(items))
+    if not selector.has_tags:
+        selected = change(Requirement(NAME_KEY, tuple(item for item in items if not item.startswith("!"))))
+        excluded = change(Requirement(NAME_KEY, selector.exclusions, is_negated=True))
+        changed_items = [*selected.values, *(f"!{value}" for value in excluded.values)]
+        return list(items) if set(changed_items) == set(items) else changed_items
+
+    alternatives = []
+    for requirements in selector.alternatives:
+        changed = tuple(change(each) if each.key == NAME_KEY else each for each in requirements)
+        if all(each.values for each in changed):
+            alternatives.append(changed)
+    if tuple(alternatives) == selector.alternatives:
+        return list(items)
+    return [format_alternatives(tuple(alternatives))] if alternatives else []

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import socket
 import time
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from importlib import import_module
 
 from aiohttp import web
@@ -48,6 +48,7 @@ from zkdash.store import Store, access, applications, events, incidents, outages
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.retention import Retention
 from zkdash.store.rows import from_row
+from zkdash.timeline.renames import RenameNotice
 from zkdash.timeline.service import EventService
 from zkdash.web.app import create_site
 from zkdash.zookeeper.service import ClusterService
@@ -354,6 +355,10 @@ class Platform:
     @property
     def suggested_former_names(self) -> Mapping[str, tuple[str, ...]]:
         return self.renames.suggestions
+
+    @property
+    def rename_notices(self) -> Sequence[RenameNotice]:
+        return self.renames.notices
 
     @property
     def offline_reason(self) -> str:

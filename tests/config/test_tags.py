@@ -253,3 +253,62 @@ def test_rename_never_lifts_a_denial_or_an_exclusion_from_access(configured, sel
 )
 def test_invalid_former_name_is_an_error(configured, text, error):
     assert error in configured.error(f"[zookeeper]\nservers = zk1\n{text}")
+
+
+VAULT_AND_LAB = "[zookeeper]\nservers = zk1\n[zookeeper:vault]\ntags = env=prod\n[zookeeper:lab]\ntags = env=dev\n"
+DENIAL = "[grant:x]\nusers = *\nrole = none"
+
+
+@pytest.mark.parametrize("selector", ["*, !vault", "*, !V*", "env!=Prod", "Env notin (prod)", 'env!~"PROD"'])
+def test_slip_in_an_exclusion_shows_less(configured, selector):
+    sections = (
+        "[grant:x]\nusers = *",
+        "[status:x]\npublic = yes",
+        "[view:x]\nsecret = 3f9a1c7e5b2d8046f1e9c3a7b5d20864",
+    )
+    config = configured(VAULT_AND_LAB + SIGN_IN + "".join(f"{each}\nclusters = {selector}\n" for each in sections))
+
+    assert list(list_selected(config).values()) == ["lab"] * 3
+    assert [config.access.grants[0].covers_name(name) for name in ("vault", "lab")] == [False, True]
+    assert len(config.warnings) == 3
+
+
+@pytest.mark.parametrize(
+    ("section", "selector", "tags", "selected", "warning"),
+    [
+        (DENIAL, "env=prod", "env=Prod", "vault, new", "only in upper and lower case"),
+        (DENIAL, "env=prod", "ENV=prod", "vault, new", "only in upper and lower case"),
+        (DENIAL, "env!=dev", "env=Dev", "vault, new", "only in upper and lower case"),
+        (DENIAL, "*, !lab", "", "vault, lab, new", "write cluster!=lab"),
+        (DENIAL, "env=prod", "evn=prod", "vault", "doesn't deny new, whose tag env is missing"),
+        (DENIAL, "env=prod", "env=prd", "vault", "doesn't deny new"),
+        (DENIAL, "env=prod", "env=production", "vault", "doesn't deny new"),
+        (DENIAL, "env=prod", "env=preprod", "vault", ""),
+        (DENIAL, "env=prod, cluster=v*", "", "vault", ""),
+        (DENIAL, "env=*", "", "vault, lab", ""),
+        ("[grant:x]\nusers = *", "env=dev", "env=Dev", "lab", "only in upper and lower case"),
+        ("[grant:x]\nusers = *", "env=dev", "", "lab", ""),
+        ("[grant:x]\nusers = *", "env!=prod", "", "lab, new", "includes new, whose tag env is missing"),
+        ("[grant:x]\nusers = *", 'env!~"pr*"', "env=dev", "vault, lab, new", "excludes no cluster"),
+        ("[grant:x]\nusers = *", "env!=prod or env!=dev", "env=dev", "vault, lab, new", "write env!=prod, env!=dev"),
+        ("[alert:x]\nurl = http://h", "env=prod", "env=Prod", "vault", "only in upper and lower case"),
+        ("[alert:x]\nurl = http://h", "env!=prod", "", "lab, new", ""),
+    ],
+)
+def test_likely_slip_gets_one_warning(configured, section, selector, tags, selected, warning):
+    access = f"{SIGN_IN}[grant:all]\nusers = *\n"
+    config = configured(f"{VAULT_AND_LAB}[zookeeper:new]\ntags = {tags}\n{access}{section}\nclusters = {selector}")
+
+    assert list(list_selected(config).values()) == [selected]
+    assert [warning in each for each in config.warnings] == ([True] if warning else [])
+
+
+@pytest.mark.parametrize(
+    "line", ["clusters = dev-*", "label = dev-*", "clusters = cluster=dev-* or {cluster=dev-a, x=*}"]
+)
+def test_silence_loses_each_renamed_cluster_with_a_warning(configured, line):
+    clusters = "".join(f"[zookeeper:prod-{name}]\nservers = zk1\nformer_name = dev-{name}\n" for name in "ab")
+    config = configured(f"{clusters}[silence:x]\nreason = r\nauthor = a\nends = 2099-01-01T00:00Z\n{line}")
+
+    assert list_selected(config) == {"[silence:x]": "no cluster"}
+    assert sum("since its rename" in warning for warning in config.warnings) == 2

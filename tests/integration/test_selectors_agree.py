@@ -36,7 +36,12 @@ TABLE = {
     "cluster=pay-*, env notin (prod)": {"pay-test"},
     "{env=test, team=payments} or cluster=untagged": {"pay-test", "untagged"},
     "env=test, team=search": set(),
+    "cluster=dev-search": {"search-us"},
+    "cluster!=dev-search": ALL - {"search-us"},
+    "cluster in (dev-*, pay-eu)": {"pay-eu"},
 }
+FOLLOWED = {"cluster in (dev-*, pay-eu)": {"search-us"}}
+"""What routes, znode rules and denials select besides, because search-us was called dev-search."""
 AMBIGUOUS = "env=prod, test"
 ADVICE = "test may be a name or another value"
 ADMIN = "[access]\nsign_in = proxy\nproxy_addresses = 127.0.0.1\n[grant:root]\nusers = root\nrole = admin\n"
@@ -108,12 +113,14 @@ def hooks():
 def root(zookeeper, tree_of_file, hooks, tmp_path_factory):
     tree_of_file.make("/needle")
     config = write_clusters(zookeeper, tree_of_file, TAGS)
+    config = config.replace("[zookeeper:search-us]", "[zookeeper:search-us]\nformer_name = dev-search")
     config += "[rule:everywhere]\npath = /missing\n[grant:all]\nusers = denied-*\n"
     config += "".join(write_sections(f"s{number}", selector, hooks.url) for number, selector in enumerate(TABLE))
     dash = ZkDashProcess(tmp_path_factory.mktemp("selectors"), config).start()
     try:
         visitor = Visitor(dash)
-        dash.wait_for(lambda: len(list_firing(visitor)) == len(ALL) + sum(map(len, TABLE.values())), 0, "znode rules")
+        alert_count = sum(map(len, (ALL, *TABLE.values(), *FOLLOWED.values())))
+        dash.wait_for(lambda: len(list_firing(visitor)) == alert_count, 0, "znode rules")
         yield visitor
     finally:
         dash.close()
@@ -176,6 +183,7 @@ def select_in_search(root, selector):
 
 def select_in_thresholds(folder, selector):
     sections = "".join(f"[zookeeper:{name}]\nservers = zk1\ntags = {text}\n" for name, text in TAGS.items())
+    sections = sections.replace("[zookeeper:search-us]", "[zookeeper:search-us]\nformer_name = dev-search")
     rules = Configured(folder)(f"{sections}[rules:some]\nclusters = {selector}\nznodes = off").rules
     return {name for name in ALL if rules.for_cluster(name)["znodes"] is None}
 
@@ -188,7 +196,8 @@ def test_every_place_selects_the_same_clusters(root, hooks, tmp_path, number, se
     items = selector.split(", ")  # as somebody would fill a JSON list
     assert root.silence(items, maintenance=True, public_message=f"api {name}").status == 201
     dash.wait_for(lambda: list_in_maintenance(root, f"api {name}") >= expected, 0, "the silences")
-    dash.wait_for(lambda: list_notified(hooks, name) >= expected, 0, "the notifications")
+    followed = expected | FOLLOWED.get(selector, set())
+    dash.wait_for(lambda: list_notified(hooks, name) >= followed, 0, "the notifications")
 
     check = run_zkdash("check", "-c", str(dash.config_file), "--clusters", selector)
     selected = {
@@ -215,7 +224,7 @@ def test_every_place_selects_the_same_clusters(root, hooks, tmp_path, number, se
         "API: search": select_in_search(root, selector),
         "command line": set(check.stdout.split()),
     }
-    assert selected == dict.fromkeys(selected, expected)
+    assert selected == dict.fromkeys(selected, expected) | dict.fromkeys(("route", "znode rule", "denial"), followed)
     assert check.returncode == (0 if expected else 1)
 
 
@@ -241,14 +250,19 @@ def test_every_place_refuses_an_ambiguous_selector(root):
     assert (check.returncode, check.stdout, ADVICE in check.stderr) == (2, "", True)
 
 
-def test_exclusion_that_would_exclude_nothing_is_refused(root):
+def test_ambiguous_exclusion_is_refused(root):
     answers = [
         root.submit("/alerts/silences", clusters="pay-*, !pay-eu", rules="fsync", lasts="1h", reason="r"),
-        root.silence(["pay-*", "!pay-eu"]),
         root.create_token("pay-*, !pay-eu"),
         root.get("/api/v1/clusters", cluster="pay-*,!pay-eu"),
     ]
-    assert [(answer.status, "write cluster!=pay-eu" in answer.text) for answer in answers] == [(400, True)] * 4
+    assert [(answer.status, "write cluster!=pay-eu" in answer.text) for answer in answers] == [(400, True)] * 3
+
+
+def test_api_accepts_an_exclusion_as_it_did_and_leaves_that_cluster_out(root):
+    assert root.silence(["pay-*", "!pay-eu"], maintenance=True, public_message="not eu").status == 201
+    root.dash.wait_for(lambda: list_in_maintenance(root, "not eu"), 0, "the silence")
+    assert list_in_maintenance(root, "not eu") == {"pay-test"}
 
 
 def test_selector_without_items_never_means_all(root):

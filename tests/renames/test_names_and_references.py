@@ -74,16 +74,19 @@ def test_cluster_that_takes_a_former_name_has_no_past():
     [
         (["a", "old"], ["a", "new"]),
         (["old", "new"], ["new"]),
-        (["ol?"], ["ol?", "new"]),
+        (["ol?"], ["ol?"]),
+        (["*", "!ol?"], ["*", "!ol?", "!new"]),
         (["*"], ["*"]),
         (["older"], ["older"]),
         ([], []),
         (["cluster=old, env=old"], ["cluster=new, env=old"]),
         (["cluster!=o*"], ["cluster notin (o*, new)"]),
-        (['cluster=~"o.*"'], ['cluster=~"o.*|new"']),
+        (['cluster=~"o.*"'], ['cluster=~"o.*"']),
+        (['cluster=~"old|(a|old|b)x"'], ['cluster=~"new|(a|old|b)x"']),
+        (['cluster!~"o.*"'], ['cluster!~"o.*|new"']),
     ],
 )
-def test_selector_says_about_the_new_name_what_it_said_about_the_old_one(items, renamed):
+def test_stored_selector_follows_a_name_that_it_spells_out_or_excludes(items, renamed):
     assert rename_in_selector(RENAME, items) == renamed
 
 
@@ -98,6 +101,9 @@ def test_selector_says_about_the_new_name_what_it_said_about_the_old_one(items, 
         ("/compare?left=old:/a%3Db", "/compare?left=new:/a%3Db"),
         ("/?q=old", "/?q=cluster+in+(*old*,+new)"),
         ("/?q=cluster%3Dold", "/?q=cluster%3Dnew"),
+        ("/?q=eu+cluster!%3Dold", "/?q=eu+cluster!%3Dnew"),
+        ("/?q=a*,old", "/?q=a*,+new"),
+        ("/?q=cluster%3Do*", "/?q=cluster%3Do*"),
         ("", ""),
         ("/search?q=old&clusters=old", "/search?q=old&clusters=new"),
         ("/compare?left=old:/old&right=/old&right_in=old", "/compare?left=new:/old&right=/old&right_in=new"),

@@ -50,7 +50,11 @@ async def fill(store, url, age):
 
 
 async def insert(store, table, **row):
-    defaults = {column.name: column.type.python_type() for column in table.c if not column.nullable}
+    defaults = {
+        column.name: column.type.python_type()
+        for column in table.c
+        if not column.nullable and column.server_default is None
+    }
     defaults.pop("id", None)
     async with store.begin() as connection:
         return (await fetch(connection, table.insert().values(defaults | row).returning(*table.c)))[0]
@@ -187,7 +191,7 @@ async def test_tokens_silences_views_and_notes_follow(store, store_url, tmp_path
     await insert(store, schema.saved_views, address="/clusters/old/znodes")
     await insert(store, schema.public_notes, incident_id=1, destination="old house:public")
     silences = [
-        await insert(store, schema.silences, matchers='{"clusters": ["ol*"]}', source="api", ends_at=ends_at)
+        await insert(store, schema.silences, matchers='{"clusters": ["old", "o*"]}', source="api", ends_at=ends_at)
         for ends_at in (now_ms() - DAY_MS, now_ms() + DAY_MS)
     ]
 
@@ -202,4 +206,4 @@ async def test_tokens_silences_views_and_notes_follow(store, store_url, tmp_path
         assert await connection.scalar(sa.select(schema.public_notes.c.destination)) == "new house:public"
         for silence in silences:
             matchers = await connection.scalar(sa.select(schema.silences.c.matchers).filter_by(id=silence["id"]))
-            assert json.loads(matchers) == {"clusters": ["ol*", "new"]}
+            assert json.loads(matchers) == {"clusters": ["new", "o*"]}

@@ -31,6 +31,7 @@ from zkdash.access.permissions import (
     permissions_for,
 )
 from zkdash.access.provider_checks import ProviderChecks
+from zkdash.access.removed_clusters import leave_out_unconfirmed
 from zkdash.access.saver import RevocationNotSaved
 from zkdash.access.sealed_tokens import derive_key, seal_tokens
 from zkdash.access.sessions import TOKEN_PREFIX, Session, Sessions, Token, Tokens
@@ -541,6 +542,7 @@ class AccessService(Service):
         permissions = self._limit_to_token(self.permissions(token.who, groups), token)
         if token.clusters:
             permissions = permissions.within(self._cached_clusters_of_token(tuple(token.clusters)))
+        permissions = leave_out_unconfirmed(permissions, token.removed_clusters, self._config().clusters)
         return Person(permissions, token.who, groups, "token", token.id)
 
     def _limit_to_token(self, permissions: Permissions, token: Token) -> Permissions:

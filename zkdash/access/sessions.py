@@ -11,14 +11,16 @@ import hashlib
 import secrets
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import Any, ClassVar, Generic, TypeVar, cast
 
 import orjson
 
 from zkdash.access.permissions import Role
+from zkdash.access.removed_clusters import NONE_REMOVED, confirm
 from zkdash.access.saver import RevocationNotSaved, Saver
 from zkdash.common.clock import now_ms
-from zkdash.store import Store, access, people, schema
+from zkdash.store import Store, access, people, renames, schema
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.queries import find_row, update_row
 from zkdash.store.rows import Row, from_row, to_row
@@ -94,6 +96,7 @@ class Token:
     used_from: str = ""
     unmask: bool = False
     limits: str = ""
+    removed_clusters: str = NONE_REMOVED
 
     @property
     def secret_hash(self) -> str:
@@ -201,6 +204,7 @@ class _Entries(Generic[Entry]):
             cached.checked_at = max(cached.checked_at or 0, stored.checked_at or 0) or None
         if isinstance(cached, Token) and isinstance(stored, Token):
             cached.clusters = stored.clusters  # one of them may have been renamed
+            cached.removed_clusters = stored.removed_clusters
             cached.role, cached.unmask, cached.limits = stored.role, stored.unmask, stored.limits
         if stored.last_used_at > cached.last_used_at:
             for column in self.LAST_USE_COLUMNS:
@@ -393,6 +397,11 @@ class Tokens(_Entries[Token]):
         if is_changed and token.secret_hash in self._by_secret_hash:
             self._update_from_store(token, changed)
         return is_changed
+
+    async def confirm_cluster(self, token: Token, name: str) -> None:
+        """Let a token include the cluster that has the name of a removed one."""
+        await self._store.write(renames.change_removed_clusters, self.TABLE, token.id, partial(confirm, name=name))
+        await self.refresh()
 
     def touch(self, token: Token, address: str) -> None:
         """Record that the token was used now."""

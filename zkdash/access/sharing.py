@@ -9,7 +9,7 @@ import re
 from collections import Counter
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field, replace
-from functools import lru_cache
+from functools import lru_cache, partial
 from urllib.parse import urlencode
 
 import orjson
@@ -18,6 +18,7 @@ from zkdash.access.link_limits import Limit, allows_everything, parse_limit, rec
 from zkdash.access.passwords import hash_password
 from zkdash.access.permissions import NO_PERMISSIONS, Grant, Permissions, Person, Role, sees_no_less
 from zkdash.access.policies import CURRENT_EDITION, SECOND_EDITION
+from zkdash.access.removed_clusters import NONE_REMOVED, confirm
 from zkdash.access.saver import RevocationNotSaved, Saver
 from zkdash.access.sessions import hash_secret, new_secret
 from zkdash.common import released_texts
@@ -27,7 +28,7 @@ from zkdash.common.selectors import get_selector
 from zkdash.common.spans import DAY_MS
 from zkdash.common.tags import ClusterIdentity
 from zkdash.config.masking import MaskingConfig
-from zkdash.store import Store, access, schema
+from zkdash.store import Store, access, renames, schema
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.queries import find_row, insert_one, update_row
 from zkdash.store.rows import Row, from_row
@@ -158,6 +159,7 @@ class ShareLink:
     owner_grants: Limit | None = None
     limits: tuple[Limit, ...] = ()
     section: str = ""
+    removed_clusters: str = NONE_REMOVED
 
     @property
     def is_declared(self) -> bool:
@@ -367,6 +369,10 @@ class ShareLinks:
     async def extend(self, share_id: int, expires_at: int) -> None:
         await self._store.write(update_row, schema.shares, share_id, expires_at=expires_at)
 
+    async def confirm_cluster(self, share_id: int, name: str) -> None:
+        """Let a link include the cluster that has the name of a removed one."""
+        await self._store.write(renames.change_removed_clusters, schema.shares, share_id, partial(confirm, name=name))
+
     async def take_over(self, link: ShareLink, new_owner: Person) -> None:
         """Give a link to somebody else. It goes on showing no more than it did. Raises LinkChanged."""
         await self._change(link, self._hand_to(link, new_owner))
@@ -385,6 +391,7 @@ class ShareLinks:
             "team_scope": orjson.dumps(edited.team_scope).decode(),
             "expires_at": edited.expires_at,
             "limits": json.dumps(edited.limits),
+            "removed_clusters": edited.removed_clusters,
             "edition": CURRENT_EDITION,  # it shows what the form's summary and preview have said
         }
         await self._change(link, {**_to_owner_columns(owner), **changes})
@@ -467,7 +474,7 @@ def _to_owner_columns(owner: Person) -> Row:
 
 
 def _to_what_decides_access(link: ShareLink) -> tuple[object, ...]:
-    return link.token_hash, link.made_by, link.via, link.limits, link.revoked_at
+    return link.token_hash, link.made_by, link.via, link.limits, link.revoked_at, link.removed_clusters
 
 
 def _parse_team_scope(text: str) -> TeamScope:

@@ -201,12 +201,13 @@ class ClusterSelector:
         if not all(any(fnmatchcase(label, pattern) for label in labels) for pattern in self.labels):
             return False
         if not self.has_tags:
-            return all(get_selector((item.removeprefix("!"),)).select(clusters, Reading.WIDE) for item in self.items)
+            patterns = (item.removeprefix("!") for item in self.items)
+            return all(get_selector((pattern,)).select(clusters, Reading.WIDE) for pattern in patterns)
         has_regex = any(requirement.is_regex for requirement in self.list_requirements())
         return not has_regex and not self.describe_mismatch(clusters)
 
     def limit_to(self, clusters: Sequence[ClusterIdentity]) -> ClusterSelector:
-        """Return a route's selector so that it matches the same among these clusters, and reveals nothing about others."""
+        """Return what selects the same among these clusters for a route, and reveals nothing about others."""
         labels = tuple(label for label in self.labels if get_selector(ALL, (label,)).select(clusters, Reading.WIDE))
         if self.labels and not labels:
             return get_selector(())

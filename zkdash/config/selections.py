@@ -74,10 +74,7 @@ def warn_of_surprising_selections(document: Document, config: Config) -> None:
             continue
         messages = [_describe_untrusted_tags(document, selection, untrusted), *_describe_renames(selection, renamed)]
         if selection.selector.has_tags:  # names are checked even if their own sections are invalid
-            messages.append(
-                selection.selector.describe_mismatch(identities) or describe_slip(selection.selector, identities)
-            )
-            messages.extend(_describe_escapes(selection, identities))
+            messages.extend(_describe_tags(selection, identities))
         for message in filter(None, messages):
             document.warning(selection.section, "clusters", message)
 
@@ -94,6 +91,12 @@ def _describe_untrusted_tags(document: Document, selection: Selection, untrusted
     effect = "also denies" if selection.covers(affected[0].identity) else "leaves out"
     advice = advise_on_trust(document, affected[0])
     return f"this {effect} {names}, whose tags or former names aren't from the main configuration. {advice}"
+
+
+def _describe_tags(selection: Selection, clusters: Sequence[ClusterIdentity]) -> list[str]:
+    if mismatch := selection.selector.describe_mismatch(clusters):
+        return [mismatch]
+    return [describe_slip(selection.selector, clusters), *_describe_escapes(selection, clusters)]
 
 
 def _describe_escapes(selection: Selection, clusters: Sequence[ClusterIdentity]) -> Iterator[str]:

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from zkdash.common.spans import DAY_MS
 from zkdash.config.clusters import ClusterConfig
 from zkdash.timeline.renames import RenameLog
-from zkdash.zookeeper.addresses import server_name
+from zkdash.zookeeper.addresses import format_address
 
 SUGGEST_FOR_MS = 7 * DAY_MS
 
@@ -21,12 +21,6 @@ class KnownName:
     address: str
     added_at: int
     removed_at: int | None = None
-
-
-def format_address(cluster: ClusterConfig) -> str:
-    """Return a text that is the same for clusters with the same servers and path."""
-    servers = cluster.srv or ",".join(sorted(server_name(host.lower(), port) for host, port in cluster.servers))
-    return f"{servers}{cluster.path}"
 
 
 def update_known_names(

@@ -24,6 +24,8 @@ from zkdash.timeline.renames import Rename, rename_in_sentence
 ROWS_PER_STEP = 250
 _ROWS_PER_READ = 10_000
 _REFERENCES = (
+    (schema.tokens, ("removed_clusters",), references.rename_in_removed_clusters),
+    (schema.shares, ("removed_clusters",), references.rename_in_removed_clusters),
     (schema.tokens, ("clusters",), references.rename_in_token),
     (schema.tokens, ("limits",), references.rename_in_token_limits),
     (schema.shares, ("address", "fixed", "clusters", "seen", "team_scope"), references.rename_in_share),

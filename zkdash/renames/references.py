@@ -36,6 +36,14 @@ def rename_in_token(rename: Rename, row: Row) -> Row:
     return {} if renamed == items else {"clusters": json.dumps(renamed)}
 
 
+def rename_in_removed_clusters(rename: Rename, row: Row) -> Row:
+    """A cluster that a link or token leaves out stays left out under its new name."""
+    address_by_name = json.loads(row["removed_clusters"])
+    if rename.former_name in address_by_name:
+        address_by_name[rename.name] = address_by_name.pop(rename.former_name)
+    return {"removed_clusters": json.dumps(address_by_name)}
+
+
 def rename_in_saved_view(rename: Rename, row: Row) -> Row:
     return {"address": rename_in_url(rename, row["address"], Reading.AS_WRITTEN)}
 

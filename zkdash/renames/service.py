@@ -1,4 +1,4 @@
-"""Decide when a rename begins and ends, and suggest those that the configuration may lack."""
+"""Decide when a rename begins and ends, suggest those that the configuration may lack, and notice reused names."""
 
 from __future__ import annotations
 
@@ -6,11 +6,13 @@ import asyncio
 from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from typing import Protocol
 
 from zkdash.access.service import AccessService
 from zkdash.access.topics import ACCESS_CHANGED
 from zkdash.alerts.service import AlertService
+from zkdash.alerts.topics import SILENCE_CHANGED
 from zkdash.apps.memory import ApplicationMemory
 from zkdash.common import StartError, crashpoints
 from zkdash.common.bus import Bus, Subscriber
@@ -25,7 +27,9 @@ from zkdash.history.state_log import ServerStateLog
 from zkdash.renames.kubernetes import pass_names_to_discovery
 from zkdash.renames.live import begin_renames
 from zkdash.renames.names import KnownName, find_new_names, may_take_over, suggest_former_names, update_known_names
+from zkdash.renames.notices import read_notices
 from zkdash.renames.past import PastMover
+from zkdash.renames.reuse import Addresses, Removals, find_reused_names, note_removed_clusters, remove_from_silences
 from zkdash.rules.engine import FiringRule, RuleEngine
 from zkdash.status.recorder import OutageRecorder
 from zkdash.store import Store
@@ -33,9 +37,10 @@ from zkdash.store import renames as queries
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.rows import from_row, to_row
 from zkdash.store.workers import MAX_WAIT_S, STORE_RETRY_DELAY_S, Worker
-from zkdash.timeline.renames import Rename
+from zkdash.timeline.renames import Rename, RenameNotice
 from zkdash.timeline.service import EventService
 from zkdash.timeline.topics import HISTORY_MOVED
+from zkdash.zookeeper.addresses import format_address
 from zkdash.zookeeper.service import ClusterService
 from zkdash.zookeeper.topics import CLUSTERS_CHANGED
 
@@ -64,6 +69,7 @@ class RenameService(Service):
     def __init__(self, bus: Bus, platform: NamedThings) -> None:
         self.suggestions: Mapping[str, tuple[str, ...]] = {}
         """The value that `former_name` should probably have, by the name of the cluster."""
+        self.notices: list[RenameNotice] = []
         self._bus = bus
         self._platform = platform
         self._store = platform.store
@@ -73,6 +79,10 @@ class RenameService(Service):
         self._new_names: dict[str, str] = {}
         self._names_with_rule_states: set[str] = set()
         """The new names that got the states of their rules from memory, until their rename has begun."""
+        self._removals = Removals()
+        self._noted_addresses: Addresses | None = None
+        self._names_to_unsilence: dict[str, int] = {}
+        """The reused names that stored silences may still have, with the time of their removal."""
         self._lock = asyncio.Lock()
         """Held by the active replica while it moves rows, or reads or changes the known names."""
         self._worker = Worker("move the history of a renamed cluster", self._synchronize, later)
@@ -81,6 +91,7 @@ class RenameService(Service):
     def subscribers(self) -> Iterable[Subscriber]:
         yield CLUSTERS_CHANGED.subscriber(self._bus, self._on_change)
         yield ACCESS_CHANGED.subscriber(self._bus, self._on_change)  # which the active replica relays after a rename
+        yield SILENCE_CHANGED.subscriber(self._bus, self._on_change)
 
     def _on_change(self, _message: str) -> None:
         self._worker.wake()
@@ -93,9 +104,11 @@ class RenameService(Service):
         """Raises StartError."""
         try:
             self._adopt(await self._read_names())
+            self._rename_in_memory(self._platform.config)
+            await self._prepare_for_reuse(self._platform.config)
         except StoreUnavailable as error:
             raise StartError(f"can't read the names of the clusters: {error}") from error
-        self._rename_in_memory(self._platform.config)
+        self._removals.follow(self._platform.config.clusters, now_ms())
         self._extend_denials()
         await super().start()
         self._worker.start()
@@ -126,6 +139,7 @@ class RenameService(Service):
                 raise StoreUnavailable("a former name is used again, but its history hasn't been moved yet")
             async with self._lock:
                 await self._finish_renames()
+        await self._prepare_for_reuse(config)
 
     def apply(self, config: Config) -> None:
         """Call this for a reload, right before the clusters are changed."""
@@ -133,6 +147,7 @@ class RenameService(Service):
         self._rename_in_memory(config)
         if self._is_active:
             self._queue_renames(watched_names)
+        self._removals.follow(config.clusters, now_ms())
 
     async def become_active(self) -> None:
         """Begin the renames that the previous replica hasn't, before anything is recorded. Raises StartError."""
@@ -154,10 +169,13 @@ class RenameService(Service):
     def become_standby(self) -> None:
         self._is_active = False
         self._log.pending.clear()
+        self._names_to_unsilence.clear()
+        self._noted_addresses = None
 
     @property
     def _may_finish(self) -> bool:
-        return not self._log.pending and not self._platform.events.live_store.is_in_memory
+        has_pending_work = self._log.pending or self._names_to_unsilence
+        return not has_pending_work and not self._platform.events.live_store.is_in_memory
 
     def _reuses_moving_name(self, config: Config) -> bool:
         """Return whether a cluster would get the rows of another one, which are still under its former name."""
@@ -193,11 +211,13 @@ class RenameService(Service):
             was_used_again = former_name in self._known or former_name in names_in_use
             if last is None or (last.is_finished and was_used_again):
                 self._log.pending.setdefault(former_name, name)
-        if self._log.pending:
+        self._names_to_unsilence |= find_reused_names(self._platform.config.clusters, self._last_known)
+        if self._log.pending or self._names_to_unsilence:
             self._platform.events.wake()
 
     async def _begin_pending(self) -> None:
         """The event log calls this before it writes. Alerts aren't planned until then. Raises StoreUnavailable."""
+        await self._unsilence_reused_names()
         while new_names := dict(self._log.pending):
             try:
                 await self._begin(new_names)
@@ -223,6 +243,48 @@ class RenameService(Service):
         platform.alerts.on_changed_by_other_replica(changes.incidents)
         self._bus.publish(ACCESS_CHANGED)  # other replicas extend their denials before most rows have moved
 
+    # Removed clusters, and their names
+
+    @property
+    def _last_known(self) -> dict[str, KnownName]:
+        return self._known | self._removals.by_name
+
+    async def _prepare_for_reuse(self, config: Config) -> None:
+        """Links and tokens must know of a removal before another cluster has the name. Raises StoreUnavailable."""
+        added = [cluster for cluster in config.clusters if self._platform.clusters.get(cluster.name) is None]
+        if reused := find_reused_names(added, self._last_known):
+            await self._note_removed_clusters(self._collect_addresses(reused))
+
+    def _collect_addresses(self, reused_names: Collection[str] = ()) -> Addresses:
+        config = self._platform.config
+        last = {name: entry.address for name, entry in self._last_known.items()}
+        present = {cluster.name: format_address(cluster) for cluster in config.clusters}
+        present |= {former_name: present[name] for former_name, name in self._new_names.items() if name in present}
+        for name, entry in self._last_known.items():
+            if entry.removed_at is None and config.kubernetes.may_have(name):
+                present.setdefault(name, entry.address)
+        return Addresses({name: address for name, address in present.items() if name not in reused_names}, last)
+
+    async def _note_removed_clusters(self, addresses: Addresses) -> None:
+        has_changed = await note_removed_clusters(self._store, addresses)
+        await self._platform.access.tokens.refresh()  # another replica may have noted it first
+        self._noted_addresses = addresses
+        if has_changed:
+            self._bus.publish(ACCESS_CHANGED)
+
+    async def _unsilence_reused_names(self) -> None:
+        while reused := dict(self._names_to_unsilence):
+            try:
+                await self._platform.events.live_store.record(
+                    partial(remove_from_silences, reused=reused, now=now_ms())
+                )
+            except StoreUnavailable:
+                raise
+            except Exception:  # it must not hold up events
+                L.exception("Failed to end the silences of a removed cluster.", struct_data={"names": list(reused)})
+            self._names_to_unsilence = dict(self._names_to_unsilence.items() - reused.items())
+            self._platform.alerts.on_changed_by_other_replica([])
+
     # In the background
 
     async def _synchronize(self) -> float:
@@ -234,9 +296,13 @@ class RenameService(Service):
                 if not self._may_finish:
                     return STORE_RETRY_DELAY_S
                 await self._finish_renames()
+                addresses = self._collect_addresses()
+                if addresses != self._noted_addresses and self._platform.config.kubernetes.is_known:
+                    await self._note_removed_clusters(addresses)
                 await self._save_known_names()
         self._extend_denials()
         self._update_suggestions()
+        await self._update_notices()
         return MAX_WAIT_S
 
     async def _follow_active_replica(self) -> None:
@@ -304,6 +370,22 @@ class RenameService(Service):
             if rename.former_name in configured
         }
         self._platform.access.deny_later_names(dict(sorted(name_by_later_name.items())))
+
+    async def _update_notices(self) -> None:
+        clusters = [cluster.identity for cluster in self._platform.config.clusters]
+        notices = await read_notices(self._store, clusters, self._log, now_ms())
+        if notices == self.notices:
+            return
+        for notice in set(notices).difference(self.notices):
+            details = {notice.kind: notice.id, "owner": notice.owner, "cluster": notice.cluster}
+            if notice.is_widened:
+                L.warning(
+                    "A rename by zkdash 1.4 may have added a cluster by mistake. See /about.", struct_data=details
+                )
+            else:
+                L.log(NOTICE, "A pattern no longer includes a renamed cluster.", struct_data=details)
+        self.notices = notices
+        self._bus.publish(CLUSTERS_CHANGED)
 
     def _update_suggestions(self) -> None:
         suggestions = suggest_former_names(self._platform.config.clusters, self._known, now_ms())

@@ -106,11 +106,15 @@ async def find_team_views(connection: Connection, now: int) -> list[Row]:
     return await fetch(connection, query)
 
 
-async def find_lasting_shares(connection: Connection) -> list[Row]:
-    """Return the share links that are neither revoked nor previews, without the content of snapshots."""
+async def find_unrevoked_links(connection: Connection) -> list[Row]:
+    """Return the share links that aren't revoked, without the content of snapshots."""
     columns = [column for column in shares.c if column is not shares.c.content]
-    query = select(*columns, literal("").label("content")).where(shares.c.revoked_at.is_(None), ~shares.c.is_preview)
-    return await fetch(connection, query)
+    return await fetch(connection, select(*columns, literal("").label("content")).where(shares.c.revoked_at.is_(None)))
+
+
+async def find_lasting_shares(connection: Connection) -> list[Row]:
+    """Like `find_unrevoked_links`, without previews."""
+    return [row for row in await find_unrevoked_links(connection) if not row["is_preview"]]
 
 
 async def change_share(connection: Connection, share_id: int, expected: Row, changes: Row) -> bool:

@@ -184,6 +184,14 @@ async def rewrite(
         await connection.execute(update(table).where(table.c.id == bindparam("row_id")), changes)
 
 
+async def change_removed_clusters(
+    connection: Connection, table: Table, row_id: int | str, change: Callable[[str], str]
+) -> None:
+    """Change this column of a link or token, without undoing what others do to it meanwhile."""
+    column = table.c.removed_clusters
+    await rewrite(connection, [column], [row_id], lambda row: {column.name: change(row[column.name])})
+
+
 # Tables with rules of their own
 
 

@@ -170,6 +170,7 @@ renames = Table(
     *_columns(Text, "former_name", "name"),
     *_columns(BigInteger, "at", "last_event_id"),
     *_columns(Boolean, "is_late", "is_finished"),
+    Column("upgraded_at", BigInteger),
 )
 # One row per recording process. No process was recording outside these times.
 runs = _table_with_ids(
@@ -488,6 +489,7 @@ shares = _table_with_ids(
     Column("contact", Text, nullable=False, server_default=""),
     Column("owner_grants", Text),  # JSON: what its owner could share when it last worked; null if unknown
     Column("limits", Text, nullable=False, server_default="[]"),  # JSON: the same for each former owner
+    Column("removed_clusters", Text, nullable=False, server_default="{}"),  # see access/removed_clusters.py
 )
 sessions = Table(
     "sessions",
@@ -527,6 +529,7 @@ tokens = Table(
     Column("used_from", Text, nullable=False),
     Column("unmask", Boolean, nullable=False, server_default=sa.true()),  # those of earlier versions may see secrets
     Column("limits", Text, nullable=False, server_default=""),  # JSON: what it could do before it was reassigned
+    Column("removed_clusters", Text, nullable=False, server_default="{}"),  # see access/removed_clusters.py
 )
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
+from typing import Literal
 
 from zkdash.common.events import Observation
 from zkdash.store.rows import Row, from_row
@@ -25,6 +26,25 @@ class Rename:
     last_event_id: int
     is_late: bool
     is_finished: bool = False
+    upgraded_at: int | None = None
+    """Only for a rename by version 1.4, which added the new name to stored patterns: when that version was replaced."""
+
+
+@dataclass(frozen=True, slots=True)
+class RenameNotice:
+    """A rename has taken a cluster out of a stored selector or, if that `is_widened`, may have been added to it.
+
+    It `is_recent` in the week after the rename, or after the upgrade that brought it to light.
+    """
+
+    kind: Literal["silence", "link", "token"]
+    id: int | str
+    owner: str
+    selector: str
+    cluster: str
+    former_name: str
+    is_widened: bool
+    is_recent: bool
 
 
 class RenameLog:

@@ -11,6 +11,8 @@ from collections.abc import Iterable, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass, field
 
+from zkdash.config.clusters import ClusterConfig
+
 KNOWN_HOST_TIMEOUT_S = 0.3
 """How long to wait for the name service if it has returned addresses of the host before."""
 # A separate, bounded pool, so that a hanging resolver can't block anything else.
@@ -129,3 +131,16 @@ def _parse_ip(host: str) -> str:
         return str(ipaddress.ip_address(host))
     except ValueError:
         return ""
+
+
+def format_address(cluster: ClusterConfig) -> str:
+    """Return a text that is the same for clusters with the same servers and path."""
+    servers = cluster.srv or ",".join(sorted(server_name(host.lower(), port) for host, port in cluster.servers))
+    return f"{servers}{cluster.path}"
+
+
+def is_same_cluster(address: str, other: str) -> bool:
+    """Return whether two results of `format_address` have the same path, and a server in common."""
+    servers, _, path = address.partition("/")
+    other_servers, _, other_path = other.partition("/")
+    return path == other_path and not set(servers.split(",")).isdisjoint(other_servers.split(","))

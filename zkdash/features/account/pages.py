@@ -9,10 +9,12 @@ from aiohttp import web
 from zkdash.access.groups import list_group_names
 from zkdash.access.permissions import Person, Role
 from zkdash.access.service import AccessService
+from zkdash.access.topics import ACCESS_CHANGED
 from zkdash.common.selectors import get_selector
 from zkdash.common.spans import DAY_MS
 from zkdash.features.account.roles import group_by_role
 from zkdash.features.account.sign_in import finish_sign_out
+from zkdash.web.components.name_changes import NameChanges, read_cluster_to_confirm
 from zkdash.web.core import ZKDASH, forms
 from zkdash.web.core.audit import write_audit_entry
 from zkdash.web.core.forms import read_form, read_text_field
@@ -58,6 +60,7 @@ def _render_account(request: web.Request, person: Person, **overrides: Any) -> w
         sign_in=access.config.sign_in,
         has_sign_out_url=bool(access.config.sign_out_url),
         lifetimes=_list_token_lifetimes(access),
+        name_changes=NameChanges(request),
         **context,
     )
 
@@ -140,6 +143,21 @@ def _read_clusters_of_token(request: web.Request, text: str, problems: dict[str,
     elif selector.describe_mismatch(visible_to(request).clusters.identities()):
         problems["clusters"] = "Enter names of existing clusters, separated by commas, or tags such as env=prod."
     return items
+
+
+async def confirm_cluster(request: web.Request) -> web.Response:
+    """POST /account/tokens/{id}/confirm (cluster): it then includes the cluster that has the name of a removed one"""
+    person = await confirm_account(request)
+    dashboard = request.app[ZKDASH]
+    token = dashboard.access.tokens.get(request.match_info["id"])
+    if token is None or (token.who, token.via) != (person.name, person.via):
+        raise web.HTTPNotFound(text="Token not found.")
+    name = await read_cluster_to_confirm(request, token.removed_clusters)
+
+    await dashboard.access.tokens.confirm_cluster(token, name)
+    dashboard.bus.publish(ACCESS_CHANGED)
+    await write_audit_entry(request, "token-confirm", token.name, clusters=name)
+    return forms.redirect(url_for("/account"), "cluster-confirmed")
 
 
 async def revoke_token(request: web.Request) -> web.Response:

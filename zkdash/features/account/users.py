@@ -17,6 +17,7 @@ from zkdash.common.clock import now_ms
 from zkdash.features.account.pages import confirm_account, require_account
 from zkdash.store import people
 from zkdash.store.errors import StoreUnavailable
+from zkdash.web.components.name_changes import NameChanges
 from zkdash.web.core import SHARE_LINKS, ZKDASH, forms
 from zkdash.web.core.audit import MAX_AUDIT_TEXT_LENGTH, write_audit_entry
 from zkdash.web.core.forms import InvalidFields, read_form
@@ -63,6 +64,7 @@ async def show_all_sessions_and_tokens(request: web.Request) -> web.Response:
         tokens=tokens,
         sign_in=access.config.sign_in,
         new_owners=sorted(access.list_known_users()),
+        name_changes=NameChanges(request),
     )
 
 

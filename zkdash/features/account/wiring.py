@@ -26,6 +26,7 @@ def setup(app: App) -> None:
     site.add_action("/account/sessions/{id}/end", pages.end_session, RequiredRole.VIEWER)
     site.add_action("/account/tokens", pages.create_token, RequiredRole.VIEWER)
     site.add_action("/account/tokens/{id}/revoke", pages.revoke_token, RequiredRole.VIEWER)
+    site.add_action("/account/tokens/{id}/confirm", pages.confirm_cluster, RequiredRole.VIEWER)
     site.add_page("/locale", pages.show_locale_settings)
     site.add_to_team_views(TeamViewPart.STATUS, "/locale")
     site.add_page("/audit", audit.show_audit_log, RequiredRole.ADMIN)

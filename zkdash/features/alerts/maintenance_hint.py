@@ -10,6 +10,7 @@ from markupsafe import Markup
 
 from zkdash.access.declared_views import list_declared_views
 from zkdash.access.permissions import find_reason_against_silencing
+from zkdash.access.removed_clusters import list_unconfirmed
 from zkdash.access.sharing import ShareLink
 from zkdash.alerts.silences import Matchers
 from zkdash.common.tags import ClusterIdentity
@@ -54,7 +55,12 @@ async def _find_team_views(request: web.Request, clusters: Sequence[ClusterIdent
         return None
     views += list_declared_views(request.app[ZKDASH].config.sharing.views)
     names = {cluster.name for cluster in clusters}
-    return [view for view in views if view.team_scope and not names.isdisjoint(view.team_scope.list_clusters(clusters))]
+    showing = []
+    for view in views:
+        confirmed = names.difference(list_unconfirmed(view.removed_clusters, request.app[ZKDASH].config.clusters))
+        if view.team_scope and not confirmed.isdisjoint(view.team_scope.list_clusters(clusters)):
+            showing.append(view)
+    return showing
 
 
 def _may_know_title(request: web.Request, view: ShareLink) -> bool:

@@ -33,6 +33,7 @@ from zkdash.features.alerts.silence_schedule import (
 )
 from zkdash.features.alerts.tabs import read_tabs
 from zkdash.store.errors import StoreUnavailable
+from zkdash.web.components.name_changes import NameChanges
 from zkdash.web.components.notified import preview_silence
 from zkdash.web.core import ZKDASH, forms, words
 from zkdash.web.core.audit import write_audit_entry
@@ -72,7 +73,15 @@ async def list_silences(request: web.Request) -> web.Response:
     silences_by_state["over"] = await alerts.find_last_ended_silences(now, _MAX_ENDED_LISTED)
     tabs = await read_tabs(visible_to(request))
     may_change = partial(_may_change, request)
-    return render(request, "alerts/silences.html", groups=silences_by_state, tabs=tabs, now=now, may_change=may_change)
+    return render(
+        request,
+        "alerts/silences.html",
+        groups=silences_by_state,
+        tabs=tabs,
+        now=now,
+        may_change=may_change,
+        name_changes=NameChanges(request),
+    )
 
 
 def _may_change(request: web.Request, silence: Silence) -> bool:

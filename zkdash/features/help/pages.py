@@ -12,6 +12,7 @@ from aiohttp import web
 import zkdash
 from zkdash.common.files import read_toml
 from zkdash.common.plugins import list_added_plugins
+from zkdash.web.components.name_changes import reviews_renames
 from zkdash.web.core import ZKDASH, menus
 from zkdash.web.core.permissions import current_person
 from zkdash.web.core.rendering import render
@@ -69,6 +70,7 @@ async def show_about(request: web.Request) -> web.Response:
         store_location=dashboard.store.where if sees_everything else "",
         warnings=dashboard.config.warnings if sees_everything else (),
         warning_places=dashboard.config.warning_places if person and person.is_admin else (),
+        rename_notices=dashboard.rename_notices if reviews_renames(get_permissions_key(request), dashboard) else (),
         plugins=await asyncio.to_thread(list_added_plugins),
         sees_everything=sees_everything,
         replicas=dashboard.replicas.peers.running_replicas if sees_everything else (),

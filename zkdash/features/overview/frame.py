@@ -13,6 +13,7 @@ from markupsafe import Markup
 from zkdash.access.permissions import Permissions
 from zkdash.features.overview.cards import Card, Cards
 from zkdash.features.overview.groups import MAX_CACHE_ENTRIES, Grouping, parse_grouping
+from zkdash.web.components.name_changes import reviews_renames
 from zkdash.web.components.open_alerts import count_alerts_to_acknowledge
 from zkdash.web.core import Dashboard
 from zkdash.web.core.elements import live_part
@@ -201,6 +202,8 @@ def _collect_own_problems(dashboard: Dashboard, viewer: Permissions) -> dict[str
         "alerts_are_in_memory": dashboard.events.live_store.is_in_memory,
         "certificates": _list_certificate_warnings(dashboard, viewer),
         "others_delivered": len(failing_routes) < len(dashboard.config.alerts),
+        "has_widened_selectors": reviews_renames(viewer, dashboard)
+        and any(each.is_widened and each.is_recent for each in dashboard.rename_notices),
         "renamed": {
             name: former_names
             for name, former_names in dashboard.suggested_former_names.items()

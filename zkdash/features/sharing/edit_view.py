@@ -6,6 +6,7 @@ from dataclasses import replace
 
 from aiohttp import web
 
+from zkdash.access.removed_clusters import NONE_REMOVED, list_unconfirmed
 from zkdash.access.sharing import ShareLink, TeamScope
 from zkdash.common.clock import now_ms
 from zkdash.features.sharing.entrance import audit_link
@@ -19,7 +20,7 @@ from zkdash.features.sharing.links import (
 )
 from zkdash.features.sharing.new_link import FORM_FIELDS, ShareForm, list_form_limits, read_share_form, render_form
 from zkdash.features.sharing.service import SHARING
-from zkdash.web.core import forms
+from zkdash.web.core import ZKDASH, forms
 from zkdash.web.core.formatting import format_utc
 from zkdash.web.core.query import check_for_unknown_parameters
 from zkdash.web.core.urls import url_for
@@ -31,6 +32,7 @@ async def show_form(request: web.Request) -> web.Response:
     check_for_unknown_parameters(request)
     view = await require_editable_view(request, request.match_info["id"])
     scope = view.team_scope or TeamScope()
+    unconfirmed = list_unconfirmed(view.removed_clusters, request.app[ZKDASH].config.clusters)
 
     is_ending = view.is_over(now_ms()) or view.expires_soon(now_ms())
     longest = list(list_lifetimes(request))[-1]
@@ -41,7 +43,7 @@ async def show_form(request: web.Request) -> web.Response:
         "name": view.title,
         "contact": view.contact,
         "choose": "pattern" if scope.patterns else "clusters",
-        "clusters": ",".join(scope.clusters),
+        "clusters": ",".join(name for name in scope.clusters if name not in unconfirmed),
         "pattern": ", ".join(scope.patterns),
         "znodes": "yes" if scope.paths else "",
         "paths": "\n".join(scope.paths),
@@ -66,6 +68,8 @@ async def save_view(request: web.Request) -> web.Response:
         team_scope=form.scope,
         expires_at=now_ms() + get_lifetime_ms(request, lifetime) if lifetime else view.expires_at,
         limits=list_form_limits(request, form),
+        # A cluster that its owner ticks is confirmed.
+        removed_clusters=view.removed_clusters if form.typed["choose"] == "pattern" else NONE_REMOVED,
     )
     with changing_link(request):
         await request.app[SHARING].links.edit(view, edited, person)

@@ -21,6 +21,7 @@ from zkdash.features.sharing.link_states import LinkState, LinkStatus, find_link
 from zkdash.features.sharing.owners import list_shown_clusters
 from zkdash.features.sharing.pages import NotShared
 from zkdash.features.sharing.service import SHARING
+from zkdash.web.components.name_changes import NameChanges, read_cluster_to_confirm
 from zkdash.web.core import ZKDASH, forms
 from zkdash.web.core.formatting import format_utc
 from zkdash.web.core.forms import InvalidFields, read_form
@@ -70,6 +71,7 @@ async def list_links(request: web.Request) -> web.Response:
         is_admin=person.is_admin,
         can_share=person.role >= Role.OPERATOR,
         lifetimes=list_lifetimes(request),
+        name_changes=NameChanges(request),
     )
 
 
@@ -167,6 +169,20 @@ async def extend_link(request: web.Request) -> web.Response:
         await request.app[SHARING].links.extend(share.id, expires_at)
     await audit_link(request, "share-extend", share, until=format_utc(expires_at))
     return forms.redirect(url_for("/shares"), "extended")
+
+
+async def confirm_cluster(request: web.Request) -> web.Response:
+    """POST /shares/{id}/confirm (cluster): the link then includes the cluster that has the name of a removed one."""
+    person = await confirm_person(request)
+    share = await _require_changeable_link(request, request.match_info["id"])
+    if not share.is_owned_by(person):
+        raise web.HTTPForbidden(text=ONLY_FOR_OWNER)
+    name = await read_cluster_to_confirm(request, share.removed_clusters)
+
+    with changing_link(request):
+        await request.app[SHARING].links.confirm_cluster(share.id, name)
+    await audit_link(request, "share-confirm", share, clusters=name)
+    return forms.redirect(url_for("/shares"), "cluster-confirmed")
 
 
 async def take_over_link(request: web.Request) -> web.Response:

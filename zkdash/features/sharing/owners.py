@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from zkdash.access.link_limits import Limit, apply_limit, record_grants
 from zkdash.access.permissions import OPERATOR_OF_ALL, Permissions, Role, Scope, covers
+from zkdash.access.removed_clusters import leave_out_unconfirmed
 from zkdash.access.sharing import ShareLink
 from zkdash.common.tags import ClusterIdentity
 from zkdash.features.sharing.pages import NotShared
@@ -42,9 +43,12 @@ def _get_owner_permissions(dashboard: Dashboard, share: ShareLink) -> Permission
 
 
 def require_link_permissions(dashboard: Dashboard, share: ShareLink, scope: Scope) -> Permissions:
-    """Like `get_link_permissions`. Raises NotShared with the reason unless they cover the scope and its clusters."""
+    """Return what a link's readers may see. Raises NotShared with the reason unless that covers its clusters."""
     permissions = get_link_permissions(dashboard, share)
     if covers(permissions, scope, share.clusters):
+        permissions = leave_out_unconfirmed(permissions, share.removed_clusters, dashboard.config.clusters)
+        if scope.clusters and not any(map(permissions.sees_cluster, scope.clusters)):
+            raise NotShared("Its cluster was removed")
         return permissions
 
     sign_in = dashboard.access.config.sign_in
@@ -69,6 +73,7 @@ def list_shown_clusters(dashboard: Dashboard, share: ShareLink) -> list[str]:
         return []
     watched = {cluster.name: cluster for cluster in _list_watched_clusters(dashboard)}
     permissions = get_link_permissions(dashboard, share)
+    permissions = leave_out_unconfirmed(permissions, share.removed_clusters, dashboard.config.clusters)
     selected = share.team_scope.list_clusters(watched.values())
     return [name for name in selected if name in watched and permissions.sees_cluster(name)]
 

@@ -38,6 +38,7 @@ def setup(app: App) -> None:
     site.add_action("/shares/{id}/edit", edit_view.save_view)
     site.add_action("/shares/{id}/replace", links.replace_url)
     site.add_action("/shares/{id}/extend", links.extend_link)
+    site.add_action("/shares/{id}/confirm", links.confirm_cluster)
     site.add_action("/shares/{id}/revoke", links.revoke_link)
     site.add_action("/shares/{id}/take-over", links.take_over_link, RequiredRole.ADMIN)
     site.add_action("/shares/{id}/release", links.release_held_link, RequiredRole.ADMIN)

@@ -5,7 +5,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Awaitable, Callable
+from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from enum import Enum
 from typing import TYPE_CHECKING, Protocol
@@ -37,6 +37,7 @@ if TYPE_CHECKING:
     from zkdash.status.outage_log import OutageLog
     from zkdash.status.service import StatusService
     from zkdash.store import Store
+    from zkdash.timeline.renames import RenameNotice
     from zkdash.timeline.service import EventService
     from zkdash.znodes.children import ChildrenReader
     from zkdash.znodes.holders import ServerQueries
@@ -73,6 +74,9 @@ class Dashboard(Protocol):
     @property
     def suggested_former_names(self) -> Mapping[str, tuple[str, ...]]:
         """The value that `former_name` should probably have, by the name of the cluster."""
+
+    @property
+    def rename_notices(self) -> Sequence[RenameNotice]: ...
 
 
 class SitePart(Service):

@@ -75,7 +75,8 @@ def test_cluster_inherits_tags_by_key(configured):
     ],
 )
 def test_every_section_refuses_an_ambiguous_selector_and_warns_of_a_misspelt_one(configured, section):
-    text = f"{FLEET}{section}\nclusters = "
+    fleet = FLEET.replace("tags = env=prod\n", "tags = env=prod, team=search\n")
+    text = f"{fleet}{section}\nclusters = "
 
     assert "clusters = env=prod, test: test may be a name or another value" in configured.error(f"{text}env=prod, test")
     assert "a value of env is missing" in configured.error(f"{text}env=$STAGE", {"STAGE": ""})

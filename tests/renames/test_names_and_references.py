@@ -14,6 +14,7 @@ from zkdash.renames.names import SUGGEST_FOR_MS, find_new_names, suggest_former_
 from zkdash.renames.references import rename_in_selector, rename_in_share, rename_in_url
 from zkdash.store.rows import to_row
 from zkdash.timeline.renames import Rename, RenameLog
+from zkdash.zookeeper.addresses import is_same_cluster
 
 RENAME = Rename(1, "old", "new", at=5, last_event_id=10, is_late=False, is_finished=True)
 OLD, NEW, OTHER = config_of("old"), config_of("new"), config_of("other")
@@ -126,3 +127,19 @@ def test_snapshot_needs_as_much_of_its_creator_as_before():
     assert (clusters, row["address"]) == (["new"], "/?q=old")
     assert sees_no_less(allow(("new", "/secret")), earlier, clusters)
     assert not sees_no_less(allow(("n*", "/shown")), earlier, clusters)
+
+
+@pytest.mark.parametrize(
+    ("name", "before", "after", "is_same"),
+    [
+        ("kafka", "zk1:2181,zk2:2181", "zk2:2181,zk3:2181", True),
+        ("kafka", "zk1:2181/a", "zk1:2181/b", False),
+        ("kafka", "zk1:2181", "zk1:2182", False),
+        ("kafka", "", "zk1:2181", False),
+        ("prod.zk", "zk-headless.prod.svc:2181", "zk.prod.svc:2181", True),
+        ("prod.zk", "zk.prod.svc:2181", "zk.test.svc:2181", False),
+        ("prod", "a.prod.svc:2181", "b.prod.svc:2181", False),
+    ],
+)
+def test_name_that_returns_is_the_same_cluster_only_at_the_same_place(name, before, after, is_same):
+    assert is_same_cluster(name, before, after) is is_same

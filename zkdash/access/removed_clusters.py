@@ -24,7 +24,7 @@ def list_unconfirmed(removed_clusters: str, clusters: Iterable[ClusterConfig]) -
     unconfirmed = []
     for cluster in clusters:
         names = address_by_name.keys() & {cluster.name, *cluster.former_names}
-        if not all(is_same_cluster(address_by_name[name], format_address(cluster)) for name in names):
+        if not all(is_same_cluster(name, address_by_name[name], format_address(cluster)) for name in names):
             unconfirmed.append(cluster.name)
     return unconfirmed
 

@@ -27,7 +27,9 @@ def find_reused_names(clusters: Iterable[ClusterConfig], known: Mapping[str, Kno
     reused = {}
     for cluster in clusters:
         earlier = known.get(cluster.name)
-        if earlier and earlier.removed_at is not None and not is_same_cluster(earlier.address, format_address(cluster)):
+        if earlier is None or earlier.removed_at is None:
+            continue
+        if not is_same_cluster(cluster.name, earlier.address, format_address(cluster)):
             reused[cluster.name] = earlier.removed_at
     return reused
 
@@ -43,7 +45,7 @@ class Addresses:
         """Return that column of a link or token that names these clusters. A cluster that is back is forgotten."""
         removed = {}
         for name, address in json.loads(stored).items():
-            if name not in self.present or not is_same_cluster(address, self.present[name]):
+            if name not in self.present or not is_same_cluster(name, address, self.present[name]):
                 removed[name] = address
         for name in sorted(named):
             if name not in self.present:

@@ -1,4 +1,4 @@
-"""Resolve host names in the background, with a time limit."""
+"""Name and compare addresses, and resolve host names in the background, with a time limit."""
 
 from __future__ import annotations
 
@@ -139,8 +139,14 @@ def format_address(cluster: ClusterConfig) -> str:
     return f"{servers}{cluster.path}"
 
 
-def is_same_cluster(address: str, other: str) -> bool:
-    """Return whether two results of `format_address` have the same path, and a server in common."""
+def is_same_cluster(name: str, address: str, other: str) -> bool:
+    """Return whether two results of `format_address` for one name have the same path, and a server in common.
+
+    A cluster that is named after its namespace in Kubernetes may come back there through another of its Services.
+    """
     servers, _, path = address.partition("/")
     other_servers, _, other_path = other.partition("/")
-    return path == other_path and not set(servers.split(",")).isdisjoint(other_servers.split(","))
+    namespace, dot, _service = name.partition(".")
+    is_in_own_namespace = bool(dot) and all(f".{namespace}.svc" in each for each in (servers, other_servers))
+    has_common_server = not set(servers.split(",")).isdisjoint(other_servers.split(","))
+    return path == other_path and (has_common_server or is_in_own_namespace)

@@ -56,7 +56,7 @@ def redact_snapshot(
 
 
 def _redact_marked_snapshot(html: str, shared: SharedPage, name_by_label: Mapping[str, str]) -> Markup:
-    words = list_words(shared.request.query.get("q", ""))
+    words = list(list_words(shared.request.query.get("q", "")))
     if shared.route == "/alerts" and words:
         page = parse_snapshot(html)
         for row in page.find_by_class("incident"):

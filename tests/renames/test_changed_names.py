@@ -194,3 +194,16 @@ async def test_name_is_not_reused_before_its_removal_is_stored(dash):
             await dash.apply(SHOP, OTHER_KAFKA)
     await dash.apply(SHOP, OTHER_KAFKA)
     assert await dash.list_for(token=token) == {"shop"}
+
+
+@ONE_ENGINE
+async def test_exclusion_by_a_former_name_outlasts_that_line(dash):
+    await dash.reload(DEV, AFTER)
+    selector = "cluster!=dev-orders"
+    view, page = await dash.create_view(pattern=selector), await dash.share(f"/?q={selector}")
+    token = await dash.create_token(selector)
+    await dash.silence(selector)
+    await dash.reload(DEV, section("prod-orders", "zk1"))
+
+    assert await dash.list_in_link(view) == await dash.list_in_link(page) == {"dev-other"}
+    assert await dash.list_for(token=token) == dash.list_silenced() == {"dev-other"}

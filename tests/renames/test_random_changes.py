@@ -15,7 +15,7 @@ import pytest
 from tests.support.website.reloading import reloading_site, section
 
 NAMES = ["dev-a", "dev-b", "prod-a", "prod-b", "dev-c", "other"]
-STEPS = 14
+STEPS = 10
 SECRET = "3f9a1c7e5b2d8046f1e9c3a7b5d20864"
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Callable, Sequence
 
 from yarl import URL
 
@@ -63,6 +64,14 @@ def list_selector_items(text: str) -> tuple[str, ...]:
         return () if has_space_between_names(selector_text) else parse_selector(selector_text)
     except ValueError:
         return ()
+
+
+def change_selector(text: str, change: Callable[[Sequence[str]], Sequence[str]]) -> str:
+    """Return a filter with other items in its selector; the same text if they don't change."""
+    word_text, _selector_text = split_off_selector(text)
+    items = list_selector_items(text)
+    changed = tuple(change(items))
+    return text if changed == items else word_text + ", ".join(changed)
 
 
 def quote_words(text: str) -> str:

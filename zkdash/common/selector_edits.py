@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 
 from zkdash.common.selector_syntax import Requirement, format_alternatives
 from zkdash.common.selectors import ClusterSelector, Reading, get_selector
@@ -24,6 +24,19 @@ def replace_name(items: Sequence[str], former_name: str, name: str, reading: Rea
 def remove_name(items: Sequence[str], name: str) -> list[str]:
     """Return items that no longer select a cluster by this exact name; none if they selected nothing else."""
     return _change_conditions_on_name(items, lambda each: each if each.is_negated else each.replace_value(name, []))
+
+
+def exclude_present_names(items: Sequence[str], clusters: Iterable[ClusterIdentity]) -> tuple[str, ...]:
+    """Return items to store, which go on excluding a cluster once the former name that they spell out is gone."""
+    present_names = {former_name: cluster.name for cluster in clusters for former_name in cluster.former_names}
+
+    def extend(requirement: Requirement) -> Requirement:
+        for name in requirement.spelt_out:
+            if requirement.is_negated and name in present_names:
+                requirement = requirement.with_value(present_names[name])
+        return requirement
+
+    return tuple(_change_conditions_on_name(items, extend))
 
 
 def has_lost_by_rename(selector: ClusterSelector, cluster: ClusterIdentity, former_name: str) -> bool:

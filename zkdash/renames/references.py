@@ -12,7 +12,7 @@ from yarl import URL
 
 from zkdash.access.link_limits import Limit, parse_limit
 from zkdash.access.token_limits import format_limits, parse_limits
-from zkdash.common.filter_text import has_cluster_filter, list_selector_items, split_off_selector
+from zkdash.common.filter_text import change_selector, has_cluster_filter
 from zkdash.common.selector_edits import replace_name
 from zkdash.common.selector_syntax import Requirement, has_tag_syntax
 from zkdash.common.selectors import Reading, get_selector
@@ -135,17 +135,10 @@ def rename_in_url(
         if is_filter and value == rename.former_name:  # as a word, the new name could also be a part of other names
             renamed_value = str(Requirement(NAME_KEY, (f"*{value}*", rename.name)))
         elif is_filter:
-            renamed_value = _rename_in_filter(rename, value, reading)
+            renamed_value = change_selector(value, lambda items: rename_in_selector(rename, items, reading))
         elif key == "cluster" and has_tag_syntax(value):
             renamed_value = rename_in_selector(rename, [value], reading)[0]
         parameters.append((key, renamed_value))
     if parameters != list(renamed.query.items()):
         renamed = renamed.with_query(parameters)
     return stored if renamed == url else str(renamed)
-
-
-def _rename_in_filter(rename: Rename, text: str, reading: Reading) -> str:
-    word_text, _selector_text = split_off_selector(text)
-    items = list_selector_items(text)
-    renamed = rename_in_selector(rename, items, reading)
-    return text if renamed == list(items) else word_text + ", ".join(renamed)

@@ -10,6 +10,7 @@ from zkdash.access.groups import list_group_names
 from zkdash.access.permissions import Person, Role
 from zkdash.access.service import AccessService
 from zkdash.access.topics import ACCESS_CHANGED
+from zkdash.common.selector_edits import exclude_present_names
 from zkdash.common.selectors import get_selector
 from zkdash.common.spans import DAY_MS
 from zkdash.features.account.roles import group_by_role
@@ -142,7 +143,7 @@ def _read_clusters_of_token(request: web.Request, text: str, problems: dict[str,
         check_tags_for_access(selector, visible_to(request).clusters.identities(), "clusters", problems)
     elif selector.describe_mismatch(visible_to(request).clusters.identities()):
         problems["clusters"] = "Enter names of existing clusters, separated by commas, or tags such as env=prod."
-    return items
+    return exclude_present_names(items, visible_to(request).clusters.identities())
 
 
 async def confirm_cluster(request: web.Request) -> web.Response:

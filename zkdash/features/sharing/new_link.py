@@ -14,7 +14,8 @@ from zkdash.access.link_limits import Limit
 from zkdash.access.permissions import Permissions, Person, Role, covers
 from zkdash.access.sharing import NewShareLink, ShareLink, TeamScope
 from zkdash.common.clock import now_ms
-from zkdash.common.filter_text import quote_filter_in_url
+from zkdash.common.filter_text import change_selector, has_cluster_filter, quote_words
+from zkdash.common.selector_edits import exclude_present_names
 from zkdash.common.selector_syntax import has_tag_syntax
 from zkdash.common.spans import MINUTE_MS
 from zkdash.common.tags import ClusterIdentity
@@ -107,10 +108,23 @@ async def show_form(request: web.Request) -> web.Response:
 async def _add_page(request: web.Request, form: ShareForm) -> None:
     """Look up the page on which the form was opened. Raises NotShared."""
     form.page = await find_shared_page(request, form.typed["of"])
-    if is_text_of_label(form.page.request.query.get("q", ""), visible_to(request)):
-        form.typed["of"] = quote_filter_in_url(form.typed["of"])  # so that no later tag changes what the link shows
+    lasting_url = _pin_filter(request, form.typed["of"])
+    if lasting_url != form.typed["of"]:
+        form.typed["of"] = lasting_url
         form.page = await find_shared_page(request, form.typed["of"])
     form.filtered_clusters = find_filtered_clusters(form.page, require_person(request))
+
+
+def _pin_filter(request: web.Request, address: str) -> str:
+    """Return a page's URL so that its filter means the same after a new tag, or once a former name is gone."""
+    url = URL(address, encoded=True)
+    text = url.query.get("q", "") if has_cluster_filter(url) else ""
+    visible = visible_to(request)
+    if is_text_of_label(text, visible):
+        pinned = quote_words(text)
+    else:
+        pinned = change_selector(text, lambda items: exclude_present_names(items, visible.clusters.identities()))
+    return address if pinned == text else str(url.update_query(q=pinned))
 
 
 async def _suggest_values(request: web.Request, form: ShareForm, page: SharedPage) -> dict[str, str]:

@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 
 from zkdash.access.permissions import Permissions
 from zkdash.access.sharing import TeamScope
+from zkdash.common.selector_edits import exclude_present_names
 from zkdash.common.selectors import get_selector
 from zkdash.common.tags import ClusterIdentity
 from zkdash.web.core.selectors import check_tags_for_access, read_selector_field
@@ -66,7 +67,7 @@ def _parse_patterns(text: str, operated: Sequence[ClusterIdentity], problems: di
                     f"“{pattern}” matches no cluster that you can share. Patterns match whole names, not labels, "
                     "and * stands for any text."
                 )
-    return patterns
+    return exclude_present_names(patterns, operated)
 
 
 def _parse_paths(text: str, problems: dict[str, str]) -> tuple[str, ...]:

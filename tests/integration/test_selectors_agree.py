@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import json
 import re
+import sqlite3
+from contextlib import closing
 from html import unescape
 from urllib.parse import urlencode
 
@@ -400,3 +402,23 @@ def test_old_urls_lead_to_the_new_name_only_for_those_who_see_it(zkdash, zookeep
     for answer in (pat.get("/clusters/search-us"), root.get(f"{other_link}/clusters/search-us")):
         assert (answer.status, "finder" in answer.text) == (404, False)
     assert pat.list_clusters(cluster="search-us") == set()
+
+
+def test_name_that_is_reused_at_a_restart_is_left_out_from_the_first_request(zkdash, zookeeper, tree):
+    config = write_clusters(zookeeper, tree, TAGS)
+    dash = start(zkdash, config)
+    root = Visitor(dash)
+    link = LINK.search(root.submit("/shares", **team_form("pay-eu", "untagged")).text)[1]
+    assert root.silence(["untagged"]).status == 201
+    reload(dash, config.replace("[zookeeper:untagged]\ntags = \n", ""))
+
+    def is_removal_stored():
+        with closing(sqlite3.connect(next(dash.folder.rglob("*.sqlite")))) as database:
+            return database.execute("SELECT name FROM cluster_names WHERE removed_at IS NOT NULL").fetchall()
+
+    dash.wait_for(is_removal_stored, 0, "the removal")
+    dash.sigterm()
+    dash.configure(config.replace("[zookeeper:untagged]", "[zookeeper:untagged]\npath = /zookeeper"))
+    dash.start()
+    assert list_in_team_view(dash, link) == {"pay-eu"}
+    assert [silence["state"] for silence in root.api("silences")["silences"]] == ["over"]

@@ -9,6 +9,8 @@ import pytest
 
 from tests.support.website.reloading import reloading_site, section
 from tests.support.website.site import READS
+from zkdash.common.clock import now_ms
+from zkdash.common.events import Cause, EventKind, Observation, Severity
 from zkdash.store.schema import shares
 
 FLEET = (
@@ -62,3 +64,15 @@ async def test_later_tag_does_not_change_a_link_to_words(tmp_path):
         await dash.reload(*FLEET, section("d", "zk4", tags="dc=fra"))
         assert await list_shown(dash, link) == await list_shown(dash, '/?q="dc=fra"') == "a"
         assert await list_shown(dash, "/?q=dc%3Dfra") == "d"
+
+
+async def test_bookmark_finds_an_alert_by_a_path_with_an_equals_sign(tmp_path):
+    async with reloading_site(tmp_path) as dash:
+        await dash.reload(*FLEET)
+        alert = {"rule": "znode", "subject": "jobs /jobs/id=7", "severity": Severity.CRITICAL}
+        dash.platform.events.record(Observation("a", now_ms(), EventKind.RULE, Cause.FIRING, **alert))
+        await dash.settled()
+
+        found, missed = await dash.read("/alerts?q=id=7"), await dash.read("/alerts?q=id=8")
+        assert ("/jobs/id=7" in found, "Check the selector" in found) == (True, False)
+        assert ("/jobs/id=7" in missed, "Check the selector" in missed) == (False, True)

@@ -581,7 +581,7 @@ async def add_silence(request: web.Request) -> web.Response:
     if draft is None:
         raise InvalidFields(errors)
 
-    silence = await _run_action(request.app[ZKDASH].alerts.actions.add_silence(draft), error_field="silence")
+    silence = await _run_action(silences.save_draft(request, draft), error_field="silence")
     await silences.audit_silence(request, "silence-create", silence, silence.author)
     response = json_response(_silence_to_json(silence), status=201)
     response.headers["Location"] = url_for(f"/api/v1/silences/{silence.id}")

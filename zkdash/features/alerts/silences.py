@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from typing import Any
 from urllib.parse import urlsplit, urlunsplit
@@ -16,6 +17,7 @@ from zkdash.access.permissions import Person, find_reason_against_silencing
 from zkdash.alerts.silences import MAX_PATTERNS, MAX_TEXT_LENGTH, Matchers, Silence, SilenceDraft, SilenceSource
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Severity
+from zkdash.common.selector_edits import exclude_present_names
 from zkdash.common.selector_syntax import has_tag_syntax
 from zkdash.common.spans import parse_spans_ms
 from zkdash.common.words import capitalise
@@ -170,7 +172,7 @@ async def create_silence(request: web.Request) -> web.Response:
         return await _render_form(request, form)
 
     try:
-        silence = await request.app[ZKDASH].alerts.actions.add_silence(draft)
+        silence = await save_draft(request, draft)
     except ValueError as error:
         form.problems["form"] = f"{capitalise(str(error))}."
         return await _render_form(request, form)
@@ -323,6 +325,13 @@ class SilenceForm:
         if len(patterns) > MAX_PATTERNS:
             self.problems[name] = f"Too many patterns ({len(patterns)}); at most {MAX_PATTERNS} are allowed."
         return patterns
+
+
+async def save_draft(request: web.Request, draft: SilenceDraft) -> Silence:
+    """Create a silence that somebody has entered. Raises ValueError with a readable message."""
+    clusters = exclude_present_names(draft.matchers.clusters, visible_to(request).clusters.identities())
+    lasting = replace(draft, matchers=replace(draft.matchers, clusters=clusters))
+    return await request.app[ZKDASH].alerts.actions.add_silence(lasting)
 
 
 def parse_draft(

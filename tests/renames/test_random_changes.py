@@ -51,6 +51,8 @@ class Fleet:
         self.named = self.watched[0]
         self.removed = []
         self.story = []
+        # By chance alone, few stories would do all of this to the cluster that the selectors name.
+        self.fate = ["rename", "remove", self.random.choice(["add", "rename"])]
 
     def change(self):
         cluster = self.random.choice([*self.watched, *({self.named} & set(self.watched))])
@@ -58,6 +60,12 @@ class Fleet:
         free = [name for name in (*NAMES, self.named.name, self.named.name) if name not in taken]
         returning = [each for each in self.removed if each.name in free]
         action = self.random.choice(["rename", "rename", "forget", "remove", "add", "add", "return", "move", "tag"])
+        if self.fate and self.random.random() < 0.5:
+            action = self.fate.pop(0)
+            if self.named in self.watched:
+                cluster, free = self.named, [name for name in free if "dev" not in name]
+            else:
+                free = [name for name in free if name == self.named.name]
 
         if action == "rename" and free:
             cluster.former_names.append(cluster.name)

@@ -280,6 +280,8 @@ def test_slip_in_an_exclusion_shows_less(configured, selector):
         (DENIAL, "env=prod", "env=Prod", "vault, new", "only in upper and lower case"),
         (DENIAL, "env=prod", "ENV=prod", "vault, new", "only in upper and lower case"),
         (DENIAL, "env!=dev", "env=Dev", "vault, new", "only in upper and lower case"),
+        (DENIAL, "*, -lab", "", "vault, lab, new", "write cluster!=lab"),
+        (DENIAL, "*, ! lab", "", "vault, lab, new", "write cluster!=NAME"),
         (DENIAL, "*, !lab", "", "vault, lab, new", "write cluster!=lab"),
         (DENIAL, "env=prod", "evn=prod", "vault", "doesn't deny new, whose tag env is missing"),
         (DENIAL, "env=prod", "env=prd", "vault", "doesn't deny new"),

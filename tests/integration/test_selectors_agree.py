@@ -267,6 +267,13 @@ def test_api_accepts_an_exclusion_as_it_did_and_leaves_that_cluster_out(root):
     assert list_in_maintenance(root, "not eu") == {"pay-test"}
 
 
+def test_api_reads_a_list_within_one_item(root):
+    assert root.silence([","], maintenance=True, public_message="in one").status == 201
+    assert root.silence(["pay-eu, untagged"], maintenance=True, public_message="in one").status == 201
+    root.dash.wait_for(lambda: list_in_maintenance(root, "in one"), 0, "the silence")
+    assert list_in_maintenance(root, "in one") == {"pay-eu", "untagged"}
+
+
 def test_selector_without_items_never_means_all(root):
     assert root.submit("/alerts/silences", clusters=";", rules="fsync", lasts="1h", reason="r").status == 400
     assert root.create_token(";").status == 400

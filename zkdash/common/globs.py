@@ -37,8 +37,9 @@ def unmatched(patterns: Iterable[str], names: Sequence[str], kind: str) -> str:
         if pattern == "*" or any(fnmatchcase(name, pattern) for name in names):
             continue
 
-        if kind == "cluster" and pattern.startswith("!"):
-            return f"{pattern} is ambiguous: write cluster!={pattern[1:]}, or cluster=PATTERN, cluster!={pattern[1:]}"
+        if kind == "cluster" and (negation := re.fullmatch(r"[!^-](.*)|not|except", pattern)):
+            name = negation[1] or "NAME"
+            return f"{pattern} isn't a valid exclusion: write cluster!={name}, or cluster=PATTERN, cluster!={name}"
         if kind == "cluster" and re.fullmatch(r"\w+:[\w-]+", pattern):
             return f"{pattern} matches no cluster: for a tag, write {pattern.replace(':', '=')}"
 

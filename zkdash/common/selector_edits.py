@@ -13,10 +13,11 @@ def replace_name(items: Sequence[str], former_name: str, name: str, reading: Rea
     """Return items that say about the new name alone what these say about a cluster with both names."""
 
     def rename(requirement: Requirement) -> Requirement:
-        if former_name in requirement.spelt_out:
+        if not reading.follows_patterns(requirement):
             return requirement.replace_value(former_name, [name])
+        # Here the former name stays, too: a replica may still use it, or an earlier cluster come back under it.
         has_left = requirement.matches_value(former_name) and not requirement.matches_value(name)
-        return requirement.with_value(name) if has_left and reading.follows_patterns(requirement) else requirement
+        return requirement.with_value(name) if has_left else requirement
 
     return _change_conditions_on_name(items, rename)
 
@@ -41,9 +42,8 @@ def exclude_present_names(items: Sequence[str], clusters: Iterable[ClusterIdenti
 
 def has_lost_by_rename(selector: ClusterSelector, cluster: ClusterIdentity, former_name: str) -> bool:
     """Return whether a silence, link or token had a cluster under a former name, and doesn't have it now."""
-    if selector.matches(cluster, Reading.NARROW) or cluster.name in selector.list_spelt_out(is_negated=True):
-        return False
-    return selector.matches(cluster.under_name(former_name), Reading.NARROW)
+    had_it = selector.matches(cluster.under_name(former_name), Reading.NARROW)
+    return had_it and not selector.matches(cluster, Reading.NARROW)
 
 
 def _change_conditions_on_name(items: Sequence[str], change: Callable[[Requirement], Requirement]) -> list[str]:

@@ -104,10 +104,6 @@ def _rename_in_limit(rename: Rename, limit: Limit) -> Limit:
     for grant in limit:
         reading = Reading.WIDE if grant.is_denial else Reading.NARROW
         grants.append(grant._replace(clusters=tuple(rename_in_selector(rename, grant.clusters, reading))))
-
-        # A denial stays as well, since another replica may still use the former name. Not so if it exempts that.
-        if grant.is_denial and rename.former_name not in get_selector(grant.clusters).list_spelt_out(is_negated=True):
-            grants.append(grant)
     return tuple(dict.fromkeys(grants))
 
 

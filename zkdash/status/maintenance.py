@@ -56,6 +56,8 @@ def _find_applied_part(silence: Silence, cluster: ClusterIdentity, renames: Rena
     if silence.matchers.covers(cluster):
         return silence
     for rename in renames.list_renames_of(cluster.name):
+        if rename.upgraded_at is not None:
+            break  # version 1.4 has rewritten the silence, so it no longer tells about the former name
         had_begun = max(silence.starts_at, silence.created_at) < rename.at
         if had_begun and has_lost_by_rename(silence.matchers.selector, cluster, rename.former_name):
             was_over = any(at is not None and at <= rename.at for at in (silence.ends_at, silence.ended_at))

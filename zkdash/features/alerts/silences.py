@@ -391,6 +391,9 @@ def parse_json_matchers(fields: Any, errors: dict[str, str]) -> Matchers:
             )
         elif name == "clusters" and any(map(has_tag_syntax, patterns)):
             patterns_by_field[name] = read_selector_field(", ".join(patterns), "matchers.clusters", errors)
+        elif name == "clusters":
+            items = [item.strip() for item in ",".join(patterns).split(",") if item.strip()]
+            patterns_by_field[name] = tuple(dict.fromkeys(items or patterns))  # none would mean all clusters
         else:
             patterns_by_field[name] = tuple(dict.fromkeys(patterns))
 

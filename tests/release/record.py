@@ -11,12 +11,14 @@ import contextlib
 import io
 import json
 import lzma
+import os
 import shutil
 import sqlite3
 import sys
 import tarfile
 import tempfile
 from pathlib import Path
+from unittest.mock import patch
 
 from sqlalchemy import Table, delete, insert, select
 
@@ -66,7 +68,8 @@ async def interface(folder: Path) -> set[str]:
     async with running_site(folder, "a") as site:
         assert site.client.app is not None
         ignored = io.TextIOWrapper(io.BytesIO(), encoding="utf-8")
-        with contextlib.redirect_stdout(ignored), contextlib.redirect_stderr(ignored):
+        without_own_database = patch.dict(os.environ, STATE_DIRECTORY=str(folder / "state"))
+        with without_own_database, contextlib.redirect_stdout(ignored), contextlib.redirect_stderr(ignored):
             return {*promises.of_site(site.client.app), *promises.of_command_line()}
 
 

@@ -118,6 +118,7 @@ def sources(paths: tuple[str, ...] = (), later: Sequence[Event] = (LOST, BACK), 
         store=SimpleNamespace(read=nothing),
         events=SimpleNamespace(find=find, lanes=lanes, find_notices_about=nothing),
         server_states=SimpleNamespace(between=nothing),
+        ensemble=SimpleNamespace(latest=lambda _: None),
         history=SimpleNamespace(series=series),
         blind_periods=SimpleNamespace(covers=AsyncMock(return_value=None)),
         clusters=SimpleNamespace(

@@ -33,7 +33,7 @@ def waiting_for(what: str) -> Iterator[None]:
     except (OSError, KazooException, KazooTimeoutError) as error:
         raise StartError(
             f"the demo gave up waiting for {what}: {str(error) or type(error).__name__}. "
-            "If this machine is busy, try again later, or with --small"
+            "If this machine is busy, stop other programs, or use --small"
         ) from error
     finally:
         is_done.set()

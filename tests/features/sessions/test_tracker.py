@@ -507,3 +507,14 @@ def test_failed_dump_does_not_hide_the_long_gap_before_it():
     tracker.add_answers([dump(23, 29), dump(45, 51), mntr(45.1, 19)], T0)
 
     assert tracker.take_long_gap() == (T0, T0 + 45_000, 12)
+
+
+@pytest.mark.parametrize(("expired_total", "has_expired"), [(8, True), (7, None)])
+def test_counter_decides_about_a_session_that_slower_dumps_have_shown_late(expired_total, has_expired):
+    """Dumps only speed up once its short timeout is known. By then, most of its silence has passed unseen."""
+    tracker = SessionTracker(200)
+    tracker.add_answers([dump(0, None), mntr(0.1, 7)], T0)
+    tracker.add_answers([cons(4), dump(4, 6), dump(5, 6), dump(6, 6), dump(7, None)], T0)
+    tracker.add_answers([mntr(7.1, expired_total)], T0)
+
+    assert tracker.session_by_id[ID].has_expired is has_expired

@@ -545,7 +545,12 @@ class SessionTracker:
                 return True
             return None  # not known: in such a long gap, it may have expired or been closed
 
-        time_to_show_silence_ms = 2 * gap_ms + self._compute_tolerated_silence_ms(session.timeout_ms)
+        # Its last ping may lie in a longer gap, because dumps only speed up once a short timeout is known.
+        expiry = self._expiry_by_id[session.id]
+        first_gap_ms = gap_ms
+        if expiry.changed_after > self._leader_resumed_at:  # an election starts its time again
+            first_gap_ms = max(gap_ms, expiry.unchanged_since - expiry.changed_after)
+        time_to_show_silence_ms = first_gap_ms + gap_ms + self._compute_tolerated_silence_ms(session.timeout_ms)
         has_short_timeout = 0 < session.timeout_ms < time_to_show_silence_ms
         if was_due_to_expire and has_short_timeout:
             return None  # not known: it can expire before the dumps show its silence

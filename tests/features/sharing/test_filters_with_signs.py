@@ -76,3 +76,13 @@ async def test_bookmark_finds_an_alert_by_a_path_with_an_equals_sign(tmp_path):
         found, missed = await dash.read("/alerts?q=id=7"), await dash.read("/alerts?q=id=8")
         assert ("/jobs/id=7" in found, "Check the selector" in found) == (True, False)
         assert ("/jobs/id=7" in missed, "Check the selector" in missed) == (False, True)
+
+
+async def test_alerts_page_reads_a_selector_that_its_link_would_follow(tmp_path):
+    async with reloading_site(tmp_path) as dash:
+        await dash.reload(*FLEET)
+        alert = {"rule": "znode", "subject": "jobs /jobs/id!=7", "severity": Severity.CRITICAL}
+        dash.platform.events.record(Observation("a", now_ms(), EventKind.RULE, Cause.FIRING, **alert))
+        await dash.settled()
+
+        assert "no cluster has the tag id" in await dash.read("/alerts?q=id!=7")

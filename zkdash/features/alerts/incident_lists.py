@@ -133,7 +133,9 @@ async def show_overview(request: web.Request) -> web.Response:
     visible = visible_to(request)
     is_for_link = is_for_share_link(request)
     page_filter = parse_page_filter(wanted, visible, is_for_link=is_for_link)
-    if not is_for_link and page_filter.note and await _is_text_of_alert(wanted, visible):
+    # A link to this page reads the selector, and must not show more than the page did.
+    selects_nothing = page_filter.has_selector and not page_filter.selected_names
+    if selects_nothing and not is_for_link and await _is_text_of_alert(wanted, visible):
         page_filter = parse_page_filter(quote_words(wanted), visible)
     # Except on links, rows without the words are only hidden, because the browser filters while the user types.
     required = page_filter if is_for_link else replace(page_filter, words=())

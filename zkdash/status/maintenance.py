@@ -46,15 +46,16 @@ def group_by_coverage(
 ) -> dict[Silence, list[ClusterIdentity]]:
     """Return a silence with its clusters. For those that a rename took out of its patterns, it has ended then."""
     groups: dict[Silence, list[ClusterIdentity]] = {}
+    renamed_since = {rename.name for rename in renames.stored if rename.at > silence.created_at}
     for cluster in clusters:
-        if applied := _find_applied_part(silence, cluster, renames):
+        if silence.matchers.covers(cluster):
+            groups.setdefault(silence, []).append(cluster)
+        elif cluster.name in renamed_since and (applied := _find_part_before_rename(silence, cluster, renames)):
             groups.setdefault(applied, []).append(cluster)
     return groups
 
 
-def _find_applied_part(silence: Silence, cluster: ClusterIdentity, renames: RenameLog) -> Silence | None:
-    if silence.matchers.covers(cluster):
-        return silence
+def _find_part_before_rename(silence: Silence, cluster: ClusterIdentity, renames: RenameLog) -> Silence | None:
     for rename in renames.list_renames_of(cluster.name):
         if rename.upgraded_at is not None:
             break  # version 1.4 has rewritten the silence, so it no longer tells about the former name

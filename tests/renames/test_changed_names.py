@@ -207,3 +207,11 @@ async def test_exclusion_by_a_former_name_outlasts_that_line(dash):
 
     assert await dash.list_in_link(view) == await dash.list_in_link(page) == {"dev-other"}
     assert await dash.list_for(token=token) == dash.list_silenced() == {"dev-other"}
+
+
+@ONE_ENGINE
+async def test_exclusion_can_be_entered_before_its_cluster_exists(dash):
+    await dash.reload(SHOP)
+    view, token = await dash.create_view(pattern='cluster!~"kaf.*"'), await dash.create_token('cluster!~"kaf.*"')
+    await dash.reload(SHOP, KAFKA)
+    assert await dash.list_in_link(view) == await dash.list_for(token=token) == {"shop"}

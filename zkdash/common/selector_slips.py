@@ -17,10 +17,10 @@ _MIN_SIMILARITY = 0.75
 
 def describe_slip(selector: ClusterSelector, clusters: Sequence[ClusterIdentity]) -> str:
     """Return the first likely slip in a selector with tags, or in the tags that it asks about; else ""."""
-    return describe_useless_exclusion(selector, clusters) or _describe_other_case(selector, clusters)
+    return _describe_useless_exclusion(selector, clusters) or _describe_other_case(selector, clusters)
 
 
-def describe_useless_exclusion(selector: ClusterSelector, clusters: Sequence[ClusterIdentity]) -> str:
+def _describe_useless_exclusion(selector: ClusterSelector, clusters: Sequence[ClusterIdentity]) -> str:
     """Return why a negation in a selector leaves out no cluster; else ""."""
     for each in selector.list_requirements():
         if each.is_negated and each.is_regex and all(each.is_met_by(one.list_values(each.key)) for one in clusters):

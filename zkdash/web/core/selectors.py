@@ -7,7 +7,6 @@ from collections.abc import Sequence
 from aiohttp import web
 
 from zkdash.common.globs import unmatched
-from zkdash.common.selector_slips import describe_useless_exclusion
 from zkdash.common.selectors import ClusterSelector, get_selector, is_plain_name, parse_selector
 from zkdash.common.tags import ClusterIdentity
 from zkdash.web.core.query import Query
@@ -35,7 +34,7 @@ def check_tags_for_access(
     selector: ClusterSelector, clusters: Sequence[ClusterIdentity], field: str, problems: dict[str, str]
 ) -> None:
     """Add an error to `problems` if a link or token with these tags may be misspelt, or would have no cluster."""
-    if mismatch := selector.describe_mismatch(clusters) or describe_useless_exclusion(selector, clusters):
+    if mismatch := selector.describe_mismatch(clusters):
         problems[field] = f"Check the tags ({mismatch})."
     elif not any(map(selector.matches_for_access, clusters)):
         problems[field] = (

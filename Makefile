@@ -17,7 +17,7 @@ WORKERS ?= 3
 # Python keeps what it has compiled: the tests start zkdash hundreds of times.
 export PYTHONDONTWRITEBYTECODE :=
 
-.PHONY: help setup lock run demo test test-changed test-fast test-long test-all test-limits test-apps test-matrix releases check lint fmt types bench bench-quick chaos fuzz mutants pictures screenshots manual lighthouse clean
+.PHONY: help setup lock run demo test test-changed test-fast test-long test-all test-limits test-apps test-matrix releases check lint fmt types bench bench-quick simulate chaos fuzz mutants pictures screenshots manual lighthouse clean
 .DEFAULT_GOAL := help
 
 help: ## this list
@@ -98,9 +98,10 @@ $(WARM): $(READY) tests/support/servers/class_archive.py
 	@touch $@
 
 test-all: export PYTEST_ADDOPTS = --hypothesis-profile=release
-test-all: check test test-long test-limits ## also what takes long, before a release: WebKit, 20 minutes of chaos, all ZooKeeper versions, fuzzing, Lighthouse
+test-all: check test test-long test-limits ## also what takes long, before a release: WebKit, 300 new stories, 20 minutes of chaos, all ZooKeeper versions, fuzzing, Lighthouse
 	@.ci/ensure webkit
 	@$(BIN)/pytest tests/browser/test_webkit.py
+	@$(MAKE) --no-print-directory simulate ARGS="--stories 300"
 	@$(MAKE) --no-print-directory chaos ARGS="--minutes 20"
 	@OUTAGES=14 SEED=$$(date +%s) $(BIN)/pytest tests/scenarios/test_replicas.py -k fails_during_an_outage
 	@$(MAKE) --no-print-directory test-matrix ARGS=
@@ -146,6 +147,9 @@ bench: setup ## measure what docs/how-it-works/performance.md promises, in about
 bench-quick: setup ## a first picture of the same, in under 3 minutes
 	@.ci/ensure zookeeper
 	@exec $(BIN)/python -m bench --runs 1 viewers pages states start transitions
+
+simulate: setup ## random stories of outages and upkeep on a virtual clock, judged by the rules of paging and the record (ARGS="--seed 7 --stories 100")
+	@exec $(BIN)/python -m tests.simulation $(ARGS)
 
 chaos: setup ## a real zkdash under random faults, then its outages compared with those of clients (ARGS="--seed 7 --minutes 30")
 	@.ci/ensure zookeeper

@@ -1,0 +1,16 @@
+"""The rules that zkdash is known to break, each with a seed that shows it.
+
+`make simulate` only counts these findings. test_known_faults.py fails once a seed no longer has its fault: then delete
+the line, and every story is held to that rule.
+"""
+
+SEED_BY_KNOWN_FAULT = {
+    "missed-page": 7,
+    "page-after-maintenance": 33,
+    "page-for-improvement": 5,
+    "list-and-month-differ": 2,
+    "maintenance-rewritten": 21,
+    "outage-misdated": 5,
+    "overrun-unmentioned": 21,
+    "servers-blamed": 2,
+}

@@ -1,0 +1,108 @@
+"""What a story leaves behind for the judge. Times are seconds since it began."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
+
+from tests.simulation.spans import Facts
+from tests.simulation.stories import Setup
+
+
+@dataclass
+class Page:
+    """An incident at the pager. If its key was used before, and a person closed it, then it `is_reopened`."""
+
+    at: float
+    key: str
+    title: str
+    text: str
+    is_reopened: bool = False
+    closed_at: float = math.inf
+    is_closed_by_person: bool = False
+
+    def __str__(self) -> str:
+        return f'"{self.title}" at {self.at:.0f} s'
+
+
+class Message(NamedTuple):
+    at: float
+    type: str
+    data: dict[str, Any]
+
+
+class Alert(NamedTuple):
+    """An alert with new labels at Alertmanager, which notifies people."""
+
+    at: float
+    labels: dict[str, str]
+
+
+class Status(NamedTuple):
+    at: float
+    path: int
+    status: dict[str, Any]
+
+
+@dataclass
+class Past:
+    """What the API says about a path's history. Each of the `records` also has its `span`."""
+
+    at: float
+    records: list[dict[str, Any]]
+    alerts: list[dict[str, Any]]
+    expiry_count: int
+    uptime: dict[str, Any]
+
+
+class Upkeep(NamedTuple):
+    """A path's history before and after a step that must not change it."""
+
+    step: str
+    before: Past
+    after: Past
+
+
+class Finding(NamedTuple):
+    rule: str
+    at: float
+    text: str
+
+
+@dataclass
+class Outcome:
+    """`facts` has the truth, which zkdash never sees:
+
+    - down: clients can't write. stalled: that is because the leader hangs. exposed: one more failure ends the quorum.
+    - server N failed, server N frozen, kafka partly, kafka out, and expiring: sessions of other clients.
+    - cut: zkdash can't reach the servers. stopped: it isn't running. disk full. refusing: the receivers are.
+    - For each path: watched N, muted N by any silence, and planned N by maintenance.
+    """
+
+    setup: Setup
+    facts: Facts = field(default_factory=Facts)
+    pages: list[Page] = field(default_factory=list)
+    chat: list[Message] = field(default_factory=list)
+    hook: list[Message] = field(default_factory=list)
+    alertmanager: list[Alert] = field(default_factory=list)
+    statuses: list[Status] = field(default_factory=list)
+    upkeeps: list[Upkeep] = field(default_factory=list)
+    past_by_path: dict[int, Past] = field(default_factory=dict)
+    """At the end."""
+    responses_by_api_path: dict[str, list[Any]] = field(default_factory=dict)
+    """One for each `read` step, for stories with their own checks."""
+    errors: list[Finding] = field(default_factory=list)
+    """Tracebacks, and requests that a receiver has rejected."""
+    diary: list[tuple[float, str]] = field(default_factory=list)
+    addresses: list[str] = field(default_factory=list)
+    ended_at: float = 0.0
+
+    def tell(self, findings: Sequence[Finding] = ()) -> str:
+        """Return the story for people, until a little after its last finding."""
+        until = max((finding.at for finding in findings), default=math.inf) + 30
+        entries = [(at, text) for at, text in self.diary if at <= until]
+        entries += [(finding.at, f"WRONG ({finding.rule}): {finding.text}") for finding in findings]
+        entries.sort(key=lambda entry: entry[0])
+        return "\n".join([str(self.setup), *(f"{at:7.1f}  {text}" for at, text in entries)])

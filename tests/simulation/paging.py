@@ -1,0 +1,310 @@
+"""Judge the pager by the eight rules in docs/how-it-works/notifications.md: what must page, and what must not."""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+
+from tests.simulation.outcome import Finding, Outcome, Page
+from tests.simulation.spans import Span, Spans
+from tests.simulation.truth import ELECTION_S, Truth
+
+_FREE_PAGES = 3
+_LASTING_S = 180
+_SETTLING_S = 360
+_CLOSING_S = 40
+_FLAP_CALM_S = 300
+_BARE_ELECTION_S = 1
+_DATING_S = 10
+"""How exactly zkdash knows when something began or ended."""
+_PATTERN_BY_LEVEL = {
+    "database": r"^[^\n]*can't record",
+    "sessions": r"^[^\n]*expired sessions",
+    "kafka out": r"^kafka.*(no controller|no broker)",
+    "kafka partly": r"^kafka",
+    "stalled": r"^[^\n]*stalled writes",
+    "exposed": r"^[\d.:]+ in [^\n]* is down",
+    "out": r"^[^\n]*(no quorum|unreachable|is down|isn't serving|can't be reached)",
+}
+
+
+@dataclass
+class Level:
+    """A level of the ensemble or the application, and its pages."""
+
+    name: str
+    pages: list[Page]
+    certain: Spans
+    """When it must page, if it lasts for `deadline_s` while zkdash isn't `blocked`."""
+    spells: Spans
+    """When it, or something worse, was true. Each spell may page once, `earliest_s` after it began."""
+    joined: Spans
+    """The spells, joined where zkdash may have missed a recovery."""
+    deadline_s: float
+    earliest_s: float
+    blind: Spans
+    muted: Spans
+    worse: list[Level] = field(default_factory=list)
+
+    @property
+    def blocked(self) -> Spans:
+        return self.blind | self.muted
+
+    def list_pages(self, since: float = -math.inf, until: float = math.inf) -> list[Page]:
+        return [page for page in self.pages if since <= page.at <= until and not page.is_reopened]
+
+    def has_open_incident(self, at: float) -> bool:
+        """One that a person has closed counts: zkdash can't know that."""
+        return any(page.at <= at and (at < page.closed_at or page.is_closed_by_person) for page in self.pages)
+
+    def get_patience_s(self, at: float) -> float:
+        excess = len(self.list_pages(until=at)) - _FREE_PAGES
+        return 0 if excess < 0 else 60 * 2 ** min(excess, 5)
+
+
+def classify(page: Page) -> str:
+    text = f"{page.title}\n{page.text}"
+    for name, pattern in _PATTERN_BY_LEVEL.items():
+        if re.search(pattern, text, re.DOTALL | re.IGNORECASE):
+            return name
+    return ""
+
+
+def judge_paging(outcome: Outcome, truth: Truth) -> Iterator[Finding]:
+    levels = _list_levels(outcome, truth)
+    for level in levels:
+        yield from _find_missing_pages(level, truth)
+        yield from _find_needless_pages(level, truth)
+    yield from _find_wrong_closings(levels[0], truth)
+    yield from _judge_sessions(outcome, truth)
+
+    for page in outcome.pages:
+        if not classify(page) or (classify(page) == "database" and not truth.facts["disk full"].within(0, page.at)):
+            yield Finding("needless-page", page.at, f"nothing explains {page}")
+        if classify(page) == "exposed":
+            yield from _judge_named_server(page, outcome, truth)
+        if not page.is_reopened and classify(page) != "database":
+            yield from _judge_other_receivers(page, outcome, truth)
+
+
+def _list_levels(outcome: Outcome, truth: Truth) -> list[Level]:
+    def create(name, *, certain, spells, deadline_s, earliest_s, blind=truth.stopped, muted=truth.muted, worse=()):
+        return Level(
+            name,
+            pages=[page for page in outcome.pages if classify(page) == name],
+            certain=certain & truth.story,
+            spells=spells,
+            joined=truth.join_unnoticed(spells, blind),
+            deadline_s=deadline_s,
+            earliest_s=earliest_s,
+            blind=blind,
+            muted=muted,
+            worse=list(worse),
+        )
+
+    facts = truth.facts
+    outages = truth.unreachable.bridge(ELECTION_S).at_least(ELECTION_S)
+    blind = truth.stopped | outages
+    out = create("out", certain=truth.out, spells=truth.unreachable, deadline_s=30, earliest_s=0)
+    stalled = create(
+        "stalled",
+        certain=facts["stalled"] - truth.cut,
+        spells=truth.down,
+        deadline_s=60,
+        earliest_s=0,
+        blind=truth.stopped | truth.cut,
+        worse=[out],
+    )
+    exposed = create(
+        "exposed",
+        certain=facts["exposed"].bridge(ELECTION_S) - blind,
+        spells=facts["exposed"] | truth.unreachable,
+        deadline_s=90,
+        earliest_s=50,
+        worse=[out, stalled],
+    )
+
+    watched = facts["watched 1"]  # Kafka is in the first path
+    application = {"deadline_s": 90, "earliest_s": 0, "blind": blind, "muted": facts["muted 1"]}
+    kafka_out = create("kafka out", certain=facts["kafka out"] & watched, spells=facts["kafka out"], **application)
+    kafka_partly = create(
+        "kafka partly",
+        certain=facts["kafka partly"] & watched,
+        spells=facts["kafka partly"] | facts["kafka out"],
+        worse=[kafka_out],
+        **application,
+    )
+    return [out, stalled, exposed, kafka_out, kafka_partly]
+
+
+# What must page
+
+
+def _find_missing_pages(level: Level, truth: Truth) -> Iterator[Finding]:
+    for piece in (level.certain - level.blocked - truth.undeliverable).at_least(level.deadline_s):
+        began_at = level.joined.find(piece.start).start
+        deadline = piece.start + level.deadline_s
+        if level.list_pages(began_at, deadline):
+            continue
+
+        rule = "missed-page"
+        if worse_ended_at := _find_end_of_worse_page(level, began_at, deadline):
+            if level.name != "exposed" or level.has_open_incident(piece.start + _SETTLING_S):
+                continue
+            rule = "missed-leftover"
+            deadline = max(deadline, truth.delay(worse_ended_at + _SETTLING_S, 60, level.blocked))
+
+        if patience_s := level.get_patience_s(began_at):
+            if deadline <= piece.end and not any(other.has_open_incident(deadline) for other in (level, *level.worse)):
+                yield Finding("closed-in-relapse", deadline, f"{level.name} {piece}, but no incident is open")
+            last_end = max(spell.end for spell in level.spells if spell.start < began_at)
+            patience_ends_at = truth.delay(last_end, _CLOSING_S, level.blocked) + patience_s
+            deadline = max(deadline, truth.delay(min(patience_ends_at, deadline + _LASTING_S), 10, level.blocked))
+
+        if deadline <= piece.end and not level.list_pages(began_at, deadline):
+            yield Finding(rule, deadline, f"{level.name} {piece}, but nobody was paged by {deadline:.0f} s")
+
+
+def _find_end_of_worse_page(level: Level, since: float, until: float) -> float:
+    """Return when something worse last ended of which the pager has heard in this time; 0 if there was none."""
+    ends = [0.0]
+    for worse in level.worse:
+        for spell in worse.spells.within(since, until):
+            is_known = worse.has_open_incident(spell.end) or worse.list_pages(since, until)
+            if is_known:
+                ends.append(spell.end)
+    return max(ends)
+
+
+# What must not
+
+
+def _find_needless_pages(level: Level, truth: Truth) -> Iterator[Finding]:
+    unused = list(level.spells)
+    removals = list(truth.removals)
+    for page in level.pages:
+        spells = [
+            spell for spell in (level.spells if page.is_reopened else unused) if _explains(spell, page, level, truth)
+        ]
+        if page.is_reopened and spells:
+            continue
+        if not spells and (removal := next((at for at in removals if at < page.at), None)):
+            removals.remove(removal)  # the other path gets an alert of its own
+            continue
+        if not spells:
+            spells = [spell for spell in level.spells if _is_left_over_again(spell, page, level, truth)]
+        if not spells:
+            yield Finding("needless-page", page.at, f"{page}, although it hasn't become worse")
+            continue
+
+        spell = spells[0]
+        unused = [other for other in unused if other != spell]
+        if not any(at < page.at for at in truth.removals):  # the history of a removed path is gone
+            yield from _judge_time_of_page(page, spells[-1], level, truth)
+
+
+def _explains(spell: Span, page: Page, level: Level, truth: Truth) -> bool:
+    """Return whether a spell was long enough, not wholly muted, and recent enough to cause a page."""
+    whole = level.joined.find(spell.start)
+    is_harmless = level.spells.bridge(ELECTION_S).find(spell.start).length < ELECTION_S
+    if truth.wants_proof and level.name == "out":
+        is_harmless &= spell.length < _BARE_ELECTION_S
+    if is_harmless or page.at < max(spell.start, whole.start + level.earliest_s):
+        return False
+
+    noticed_until = truth.delay(spell.end, 20, level.blind)
+    return page.at <= noticed_until and bool(Spans([(spell.start, page.at + 0.1)]) - level.muted)
+
+
+def _is_left_over_again(spell: Span, page: Page, level: Level, truth: Truth) -> bool:
+    """After an outage, another server than before may be missing. Then the earlier incident has closed."""
+    last_page = max((other for other in level.pages if other.at < page.at), key=lambda one: one.at, default=None)
+    if level.name != "exposed" or last_page is None or last_page.closed_at > page.at:
+        return False
+    return _explains(spell, page, level, truth) and bool(truth.unreachable.within(last_page.at, page.at))
+
+
+def _judge_time_of_page(page: Page, spell: Span, level: Level, truth: Truth) -> Iterator[Finding]:
+    for worse in level.worse:
+        for worse_page in worse.list_pages(spell.start, page.at - ELECTION_S):
+            ended_at = max((one.end for one in worse.spells if spell.start <= one.start <= worse_page.at), default=0)
+            has_failed_since = level.name == "exposed" and any(
+                ended_at < failure.start < page.at for server in truth.failures for failure in server
+            )
+            if ended_at and not has_failed_since and page.at < ended_at + _SETTLING_S - _DATING_S:
+                yield Finding("page-for-improvement", page.at, f"{page} is only what is left of {worse_page}")
+
+    patience_s = level.get_patience_s(page.at - 0.001)
+    noticed = (level.certain - level.blocked).at_least(level.deadline_s)
+    last_end = max((piece.end for piece in noticed if piece.end <= level.joined.find(spell.start).start), default=0)
+    earliest = min(last_end + patience_s, level.joined.find(spell.start).start + _LASTING_S) - _DATING_S
+    if patience_s and page.at < earliest:
+        yield Finding("impatient-page", page.at, f"{page} is a relapse, and mustn't page before {earliest:.0f} s")
+
+
+# When incidents close
+
+
+def _find_wrong_closings(level: Level, truth: Truth) -> Iterator[Finding]:
+    for page in level.pages:
+        spell = level.certain.find(page.closed_at)
+        is_replaced = level.has_open_incident(page.closed_at + 1) or any(at < page.closed_at for at in truth.removals)
+        was_delayed = page.closed_at in truth.undeliverable.widen(after=2)
+        is_early = spell and spell.start < page.closed_at - 30 and page.closed_at < spell.end - 3
+        if is_early and not (page.is_closed_by_person or is_replaced or was_delayed):
+            yield Finding("closed-early", page.closed_at, f"{page} was closed while the cluster was out {spell}")
+
+        for calm in (~level.spells).within(page.at, page.closed_at) & truth.story:
+            recent_spell_count = len(level.spells.within(calm.start - 1800, calm.start))
+            held_s = max(level.get_patience_s(calm.start), _FLAP_CALM_S if recent_spell_count >= _FREE_PAGES else 0)
+            deadline = truth.delay(truth.delay(calm.start, _CLOSING_S) + held_s, ELECTION_S)
+            if deadline < calm.end:
+                yield Finding("closed-late", deadline, f"{page} is still open, although all is well {calm}")
+
+
+# Other things about a page
+
+
+def _judge_sessions(outcome: Outcome, truth: Truth) -> Iterator[Finding]:
+    pages = [page for page in outcome.pages if classify(page) == "sessions"]
+    expiries = [expiry.start for expiry in truth.facts["expiring"]]
+    for page in pages:
+        if not any(at < page.at and at not in truth.planned for at in expiries):
+            yield Finding("page-after-maintenance", page.at, f"{page}, although they expired during maintenance")
+
+    disturbed = truth.unreachable | truth.muted | truth.undeliverable
+    for failures in truth.failures:
+        disturbed |= failures
+    for at in expiries:
+        is_plain = at > 60 and not disturbed.within(at - 90, at + 60) and at + 60 in truth.story
+        if is_plain and not outcome.upkeeps and not any(at < page.at < at + 60 for page in pages):
+            yield Finding("missed-page", at + 60, f"many sessions expired at {at:.0f} s, but nobody was paged")
+
+
+def _judge_named_server(page: Page, outcome: Outcome, truth: Truth) -> Iterator[Finding]:
+    """Of two servers that are down, the page is about the one that has just failed."""
+    failed_at = {
+        address: failure.start
+        for address, failures in zip(outcome.addresses, truth.failures, strict=False)
+        if (failure := failures.find(page.at)) and failure.start < page.at - 55
+    }
+    named_at = failed_at.get(page.title.split()[0], math.inf)
+    was_watched = not (truth.unreachable.at_least(ELECTION_S) | truth.stopped).within(named_at, page.at)
+    if was_watched and named_at < math.inf and named_at < max(failed_at.values()) - _DATING_S:
+        yield Finding("page-names-older-failure", page.at, f"{page}, but another server has failed since")
+
+
+def _judge_other_receivers(page: Page, outcome: Outcome, truth: Truth) -> Iterator[Finding]:
+    """Whatever pages also reaches the chat, and makes Alertmanager notify."""
+    if truth.wants_proof and classify(page) == "out":
+        return
+    if page.at in truth.undeliverable.widen(before=6, after=6) or any(at < page.at for at in truth.removals):
+        return
+    if not any(abs(alert.at - page.at) < 6 for alert in outcome.alertmanager):
+        yield Finding("missed-at-alertmanager", page.at, f"Alertmanager got no new alert for {page}")
+
+    news = [message for message in outcome.chat if message.data["kind"] != "resolved"]
+    if not any(page.at - _LASTING_S - 30 < message.at < page.at + 6 for message in news):
+        yield Finding("missed-in-chat", page.at, f"the chat got no message for {page}")

@@ -1,0 +1,53 @@
+"""What follows from the facts of a story: what clients experienced, and when zkdash could know and say it."""
+
+from __future__ import annotations
+
+from functools import reduce
+from operator import and_, or_
+
+from tests.simulation.outcome import Outcome
+from tests.simulation.spans import Span, Spans
+
+ELECTION_S = 5
+"""A shorter interruption is harmless."""
+NOTICE_RECOVERY_S = 15
+"""zkdash may miss a shorter recovery."""
+
+
+class Truth:
+    def __init__(self, outcome: Outcome) -> None:
+        facts = self.facts = outcome.facts
+        setup = outcome.setup
+        self.story = Spans([(0, outcome.ended_at)])
+        self.paths = range(1, setup.paths + 1)
+        self.wants_proof = setup.pager_wants_proof
+        self.down = facts["down"]
+        self.cut = facts["cut"]
+        self.stopped = facts["stopped"]
+        self.failures = [facts[f"server {number} failed"] for number in range(1, setup.voters + 1)]
+        self.frozen = reduce(or_, (facts[f"server {number} frozen"] for number in range(1, setup.voters + 1)))
+
+        self.unreachable = self.down | self.cut
+        """zkdash can't tell a cut from an outage while it lasts, so it pages for both."""
+        self.out = (self.down - facts["stalled"]) | self.cut
+        self.muted = self._for_all_paths("muted")
+        self.planned = self._for_all_paths("planned")
+        self.removals = [span.end for path in self.paths for span in facts[f"watched {path}"] & self.story]
+        self.removals = [at for at in self.removals if at < outcome.ended_at]
+
+        retried = Spans((start, end + 1.2 * (end - start) + 3) for start, end in facts["refusing"])
+        self.undeliverable = retried | self.stopped
+        """A refused message is retried after pauses that double."""
+
+    def _for_all_paths(self, fact: str) -> Spans:
+        return reduce(and_, (self.facts[f"{fact} {path}"] | ~self.facts[f"watched {path}"] for path in self.paths))
+
+    def delay(self, at: float, seconds: float, blocked: Spans | None = None) -> float:
+        """Return when zkdash has first been able to send for this long without a break."""
+        free = Spans([(at, float("inf"))]) - self.undeliverable - (blocked or Spans())
+        return next(iter(free.at_least(seconds)), Span(float("inf"), float("inf"))).start + seconds
+
+    def join_unnoticed(self, trouble: Spans, blind: Spans, notice_s: float = NOTICE_RECOVERY_S) -> Spans:
+        """Join spells of trouble if zkdash may have missed the recovery between them."""
+        seen_calm = (~trouble - blind).at_least(notice_s)
+        return ~Spans(calm for calm in ~trouble if seen_calm.within(*calm))

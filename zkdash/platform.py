@@ -236,7 +236,7 @@ class Platform:
         running.on_stop(self.history.stop)
 
         await running.start(self.renames)
-        self.ensemble.earlier_restarts = await self._read_restarts()
+        await self._recall_servers()
         await running.start(self.rules, self.server_rules, self.ensemble)
         await running.start(self.app_memory, self.apps, self.app_rules, self.znode_rules, self.zone_rules, self.status)
         await self._join_replicas()
@@ -250,12 +250,16 @@ class Platform:
         self.access.reload(self.config.access)
         self.alerts.reload(self.config.alerts)
 
-    async def _read_restarts(self) -> dict[str, dict[str, int]]:
+    async def _recall_servers(self) -> None:
+        """Tell the probes what earlier runs have found out."""
         try:
             restarts = await self.server_states.restarts_since(now_ms() - RECENT_RESTARTS_MS)
+            servers = await self.server_states.find_servers_that_served()
         except StoreUnavailable as error:
             raise StartError(f"can't read which servers have restarted: {error}") from error
-        return {self.renames.get_current_name(name): times for name, times in restarts.items()}
+        current_name = self.renames.get_current_name
+        self.ensemble.earlier_restarts = {current_name(name): times for name, times in restarts.items()}
+        self.ensemble.earlier_servers = {current_name(name): names for name, names in servers.items()}
 
     async def _join_replicas(self) -> None:
         """Become the active replica, or stand by if another one is."""

@@ -25,7 +25,7 @@ from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict
 from zkdash.features.forecast.checks import Forecast
 from zkdash.rules.firing import MAX_UNKNOWN_MS, PendingRule, RuleState, apply_evaluations
 from zkdash.rules.probes import ELECTION_COUNTERS
-from zkdash.rules.rule import Evaluation
+from zkdash.rules.rule import Evaluation, Level
 from zkdash.timeline.events import read_proven_outage
 from zkdash.zookeeper.admin import Command, CommandFailure, FailureReason
 
@@ -571,7 +571,7 @@ async def test_pending_rule_has_the_time_at_which_it_will_fire() -> None:
         desk.see(verdict=down, gone=NAMES[2:])
     began = desk.now
     first = [one for one in desk.expected[-1] if one.rule == "server-down"]
-    assert first == [PendingRule("server-down", NAMES[2], Severity.CRITICAL, began + 60_000)]
+    assert first == [PendingRule("server-down", NAMES[2], Severity.CRITICAL, began + 60_000, began, Level.EXPOSED)]
     desk.see(60, verdict=down, gone=NAMES[2:])
     assert ("server-down", NAMES[2], Cause.FIRING) in desk.said()
     assert first[0] in desk.expected[-1]  # until its incident is open

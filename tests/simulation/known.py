@@ -5,9 +5,6 @@ the line, and every story is held to that rule.
 """
 
 SEED_BY_KNOWN_FAULT = {
-    "missed-page": 7,
-    "page-after-maintenance": 33,
-    "page-for-improvement": 5,
     "list-and-month-differ": 2,
     "maintenance-rewritten": 21,
     "outage-misdated": 5,

@@ -57,11 +57,15 @@ def get_group_key(incident: Incident, cluster_lookup: ClusterLookup) -> str:
 
 def is_news(incident: Incident, known: Incident, cluster_lookup: ClusterLookup) -> bool:
     """Return whether somebody who knows of one incident must be notified anew of another with the same cause."""
-    if _is_worse(incident, than=known):
+    if incident.seriousness.exceeds(known.seriousness):
         return True
     if known.is_flapping and not incident.is_flapping:
         return incident.severity is Severity.CRITICAL
+    return reaches_further(incident, known, cluster_lookup)
 
+
+def reaches_further(incident: Incident, known: Incident, cluster_lookup: ClusterLookup) -> bool:
+    """Return whether an outage has spread to other paths of the ensemble."""
     # Paths of one ensemble notice an outage at different times, since their session timeouts may differ.
     if not incident.has_impact or incident.opened_at <= known.opened_at + JOIN_WINDOW_MS:
         return False
@@ -71,11 +75,7 @@ def is_news(incident: Incident, known: Incident, cluster_lookup: ClusterLookup) 
 def is_covered_by_acknowledging(incident: Incident, by: Incident, cluster_lookup: ClusterLookup) -> bool:
     """Return whether acknowledging `by` also acknowledges an open incident."""
     has_same_cause = get_group_key(incident, cluster_lookup) == get_group_key(by, cluster_lookup)
-    return has_same_cause and not _is_worse(incident, than=by)
-
-
-def _is_worse(incident: Incident, *, than: Incident) -> bool:
-    return incident.severity.rank < than.severity.rank or incident.impact.rank < than.impact.rank
+    return has_same_cause and not incident.seriousness.exceeds(by.seriousness)
 
 
 def is_consequence_of(incident: Incident, other: Incident, cluster_lookup: ClusterLookup) -> bool:

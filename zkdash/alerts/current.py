@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, replace
 
 from zkdash.alerts.causes import IncidentGroup, get_cause_name, group_by_cause, inherit_acknowledgement
 from zkdash.alerts.deliveries import OPEN_STATES, Notification, NotificationState
+from zkdash.alerts.episodes import Episode
 from zkdash.alerts.incidents import ClusterLookup, Incident
 from zkdash.alerts.muting import PlanningContext
 from zkdash.alerts.planner import IncidentNotification, get_group_wait_ms, predict_sending_times, route_matches_incident
@@ -88,6 +89,7 @@ class OpenAlerts:
     """By incident id."""
     progress: Mapping[tuple[int, str], DeliveryProgress]
     """By incident id and route."""
+    episodes: Sequence[Episode] = ()
 
 
 def summarize_by_cluster(
@@ -116,6 +118,7 @@ def summarize_by_cluster(
             incidents=alerts.incidents,
             notifications=alerts.notifications,
             predicted_incidents=predicted_incidents,
+            episodes=alerts.episodes,
         )
     worsening_clusters = find_worsening_clusters(predicted_incidents, alerts.incidents, cluster_lookup)
     active_silences = [silence for silence in context.silences if silence.is_active(context.now)]
@@ -226,6 +229,7 @@ def predict_notifications(
     incidents: Collection[Incident],
     notifications: Mapping[int, Iterable[Notification]],
     predicted_incidents: Iterable[Incident],
+    episodes: Collection[Episode] = (),
 ) -> dict[str, tuple[ExpectedNotification, ...]]:
     """Return the first expected notification of each route and cause, by cluster.
 
@@ -242,7 +246,8 @@ def predict_notifications(
             if route_matches_incident(route, incident, settings.cluster_lookup):
                 unsent.append(_anticipate_notification(route, incident))
 
-        for incident_id, send_at in predict_sending_times(route, unsent, context).items():
+        own_episodes = [episode for episode in episodes if episode.route == route.name]
+        for incident_id, send_at in predict_sending_times(route, unsent, context, own_episodes).items():
             if send_at < context.now - _MAX_OVERDUE_MS:
                 continue
             incident = incidents_by_id[incident_id]

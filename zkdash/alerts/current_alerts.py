@@ -8,10 +8,11 @@ import math
 import time
 from collections.abc import Callable, Iterable
 
+from zkdash.alerts.candidates import NEVER
 from zkdash.alerts.current import NO_ALERTS, ClusterAlerts, OpenAlerts, summarize_by_cluster
 from zkdash.alerts.deliveries import Notification
+from zkdash.alerts.episodes import parse_episodes
 from zkdash.alerts.incidents import CLUSTER_IS_GONE, LOST, Incident
-from zkdash.alerts.planner import NEVER
 from zkdash.alerts.processing import AlertSettings, build_planning_context
 from zkdash.alerts.queries import group_by_incident, summarize_progress
 from zkdash.alerts.silences import Silence
@@ -19,9 +20,11 @@ from zkdash.alerts.topics import ALERTS_CHANGED
 from zkdash.common.bus import Bus
 from zkdash.common.events import NO_ANSWER_S, Cause, Severity, State
 from zkdash.common.priority import give_way, in_slices
+from zkdash.common.sentences import Sentence
 from zkdash.common.tasks import Later
 from zkdash.rules.firing import PendingRule
 from zkdash.store import deliveries as delivery_rows
+from zkdash.store import episodes as episode_rows
 from zkdash.store import incidents as incident_rows
 from zkdash.store.fallback import FallbackStore
 from zkdash.store.rows import from_row
@@ -114,6 +117,7 @@ class CurrentAlerts:
             incidents=incidents,
             notifications=group_by_incident(ids, notifications),
             progress=summarize_progress(await self._live_store.read(delivery_rows.find_states_by_incident, ids)),
+            episodes=parse_episodes(await self._live_store.read(episode_rows.find_all)),
         )
 
     async def _set_current_alerts(self, alerts_by_cluster: dict[str, ClusterAlerts]) -> None:
@@ -162,6 +166,7 @@ def _anticipate_incident(pending: PendingRule, cluster: str, *, incident_id: int
         severity=pending.severity,
         cause=Cause.FIRING,
         reason="",
+        reason_phrases=Sentence((), cluster, since=pending.since, level=pending.level).to_json(),
         opened_at=since,
         opened_event_id=0,
         last_seen_at=pending.at,

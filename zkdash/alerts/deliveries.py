@@ -236,9 +236,10 @@ class Notification:
     """A route's notification about an incident. Times are UTC ms.
 
     `since` is when its waiting times start, `next_at` when to check it again. `why` says what it waits for or why
-    nothing was sent; `muted` is what holds it back (held, inhibited, silenced, maintenance, off-hours), if anything.
+    nothing was sent; `muted` is what holds it back (held, inhibited, silenced, maintenance, off-hours, damped).
     `group_id` is the delivery that first included the incident. `thread` identifies the problem at a pager, and only
-    changes there if the severity rises. `severity` and `acknowledged_at` are those that the receiver last got.
+    changes there if it gets worse. `severity` and `acknowledged_at` are those that the receiver last got, and `level`
+    is the lowest since then.
     """
 
     id: int
@@ -259,3 +260,4 @@ class Notification:
     acknowledged_at: int | None = None
     thread: str = ""
     severity: str = ""
+    level: int | None = None

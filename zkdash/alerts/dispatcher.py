@@ -10,12 +10,14 @@ from functools import partial
 
 from zkdash.alerts import processing
 from zkdash.alerts.cluster_status import ClusterStatuses
-from zkdash.alerts.deliveries import Delivery, Notification, new_delivery_id
+from zkdash.alerts.deliveries import Delivery, new_delivery_id
 from zkdash.alerts.identity import index_last_reported
 from zkdash.alerts.incidents import CLUSTER_IS_GONE, NO_LEADER, ClusterLookup, Incident
 from zkdash.alerts.message import MessageContext, build_message, find_single_outage, get_reported_event_id
 from zkdash.alerts.muting import MAX_HOLD_MS
+from zkdash.alerts.notifiers import is_alertmanager
 from zkdash.alerts.planner import (
+    Plan,
     PlannedMessage,
     RoutedMessage,
     RouteRateLimits,
@@ -25,6 +27,7 @@ from zkdash.alerts.planner import (
 from zkdash.alerts.processing import (
     AlertSettings,
     PlanningInput,
+    build_episode_upserts,
     build_notification_upserts,
     read_planning_input,
 )
@@ -40,7 +43,7 @@ from zkdash.store import silences as silence_rows
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.fallback import FallbackStore
 from zkdash.store.periods import ClusterPeriod
-from zkdash.store.queries import save
+from zkdash.store.queries import Upsert, save
 from zkdash.store.rows import Row, from_row
 from zkdash.store.schema import Connection
 from zkdash.store.workers import MAX_WAIT_S, Worker
@@ -274,7 +277,7 @@ class Dispatcher:
         rate_limits = run.rate_limits
         context = planning_input.context
         messages = run.messages
-        unsaved_notifications: list[Notification] = []
+        unsaved_plans: list[Plan] = []
 
         for _ in range(1 + len(routes_by_name)):  # an escalation may lead to further ones
             escalation_targets = set()
@@ -286,10 +289,12 @@ class Dispatcher:
                     context,
                     rate_limits=rate_limits.get(route_name, RouteRateLimits()),
                     new_message_id=new_delivery_id,
+                    episodes=[episode for episode in planning_input.episodes if episode.route == route_name],
                 )
                 rate_limits[route_name] = plan.rate_limits
                 messages += [RoutedMessage(route, message) for message in plan.messages]
-                unsaved_notifications += plan.changed_notifications
+                unsaved_plans.append(plan)
+                run.changed_incidents += await _remove_acknowledgements(connection, plan.ids_to_unacknowledge)
                 await silence_rows.record_mutes(connection, plan.mutes, context.now)
 
                 if plan.incidents_to_escalate and route.escalate_to in routes_by_name:
@@ -301,26 +306,26 @@ class Dispatcher:
 
             if not escalation_targets:
                 break
-            await save(connection, *build_notification_upserts(unsaved_notifications))
-            unsaved_notifications = []
+            await save(connection, *_build_upserts(unsaved_plans))
+            unsaved_plans = []
             planning_input = await read_planning_input(
                 connection, self.settings, now=context.now, routes=escalation_targets, only_due=False
             )
 
         if not messages:
-            await save(connection, *build_notification_upserts(unsaved_notifications))
+            await save(connection, *_build_upserts(unsaved_plans))
             return []
-        return await self._store_deliveries(connection, messages, unsaved_notifications, now=context.now)
+        return await self._store_deliveries(connection, messages, _build_upserts(unsaved_plans), now=context.now)
 
     async def _store_deliveries(
         self,
         connection: Connection,
         messages: Sequence[RoutedMessage],
-        changed_notifications: Collection[Notification],
+        unsaved: Sequence[Upsert],
         *,
         now: int,
     ) -> list[Delivery]:
-        """Save the messages as deliveries, in one request with the notifications that they have changed."""
+        """Save the messages as deliveries, in one request with the other rows that the plans have changed."""
         first_number, context = await self._read_message_context(connection, messages, now)
 
         deliveries = []
@@ -333,7 +338,7 @@ class Dispatcher:
             connection,
             [delivery.row for delivery in deliveries],
             incident_links,
-            other_upserts=build_notification_upserts(changed_notifications),
+            other_upserts=unsaved,
         )
         return deliveries
 
@@ -396,6 +401,8 @@ class Dispatcher:
             context,
             threads=message.threads,
             recurred_ids=message.recurred_ids,
+            worsened_ids=message.worsened_ids,
+            is_for_alertmanager=is_alertmanager(routed.route),
             route_matches_cluster=partial(route_matches_cluster, routed.route, context.cluster_lookup),
         )
 
@@ -445,6 +452,17 @@ async def _read_outages_during_losses(
         for alert in alerts_by_cluster[loss.cluster]
         if alert.opened_at <= period.until and (alert.resolved_at is None or alert.resolved_at >= period.since)
     }
+
+
+def _build_upserts(plans: Sequence[Plan]) -> list[Upsert]:
+    notifications = [notification for plan in plans for notification in plan.changed_notifications]
+    episodes = [episode for plan in plans for episode in plan.changed_episodes]
+    return [*build_notification_upserts(notifications), *build_episode_upserts(episodes)]
+
+
+async def _remove_acknowledgements(connection: Connection, ids: Collection[int]) -> list[Incident]:
+    rows = await incident_rows.set_acknowledgement(connection, ids, at=None, by="", note="") if ids else []
+    return [from_row(Incident, row) for row in rows]
 
 
 async def _reconcile(connection: Connection, run: _DispatchRun) -> None:

@@ -11,7 +11,7 @@ from typing import Any
 
 from zkdash.alerts.deliveries import list_clusters, parse_incidents
 from zkdash.alerts.incidents import ClusterLookup, Incident
-from zkdash.alerts.notifiers import tags_of
+from zkdash.alerts.notifiers import RECURRENCE_SUFFIX, recurrence_of, tags_of
 from zkdash.store.rows import Row
 
 ReportedIncident = Mapping[str, Any]
@@ -70,6 +70,14 @@ def build_identity(
         return _describe(previous["cluster"], previous["label"], tags_by_name, tags)
     first = (clusters or affected)[0]
     return _describe(reported_names.get(first, first), cluster_lookup.label(first), tags_by_name, tags)
+
+
+def build_recurrence(thread: str, previous: ReportedIncident | None) -> dict[str, str]:
+    """Return the label that makes an alert new to Alertmanager, and the one of the alert that it replaces."""
+    former = "" if previous is None else recurrence_of(previous)
+    if not thread.endswith(RECURRENCE_SUFFIX) or thread == former:
+        return {"recurrence": former}
+    return {"recurrence": thread} if previous is None else {"recurrence": thread, "replaces_recurrence": former}
 
 
 def find_common_tags(all_tags: Sequence[Mapping[str, str]]) -> dict[str, str]:

@@ -12,8 +12,8 @@ from zkdash.common.sentences import Sentence
 from zkdash.common.tags import ClusterIdentity, Tags
 from zkdash.common.words import listed
 from zkdash.ensemble.failures import ProvenOutage, QuorumLoss
-from zkdash.rules.catalog import get_impact, is_about_data
-from zkdash.rules.rule import Impact
+from zkdash.rules.catalog import get_impact, incident_types, is_about_data
+from zkdash.rules.rule import Impact, Level, read_level
 from zkdash.timeline.events import read_proven_outage
 from zkdash.timeline.wording import drop_advice, find_condition_start
 
@@ -34,6 +34,10 @@ CLUSTER_UNWATCHED_REASON = "its cluster is no longer watched"
 NOTIFIED_LATE_SUFFIX = ". zkdash couldn't notify you earlier"
 """Follows `resolved_why` in a message about a problem that was over before anybody heard of it."""
 _MAX_CLUSTERS_IN_HEADLINE = 4
+_LEVEL_BY_IMPACT = {Impact.UNAVAILABLE: Level.OUT, Impact.NO_WRITES: Level.STALLED}
+_FIRES_WITHIN_MS = 20_000
+_UPDATED_WITHIN_MS = 50_000
+"""How long after something has happened a rule that counts it fires, and how long until its alert has the total."""
 
 
 class IncidentKey(NamedTuple):
@@ -42,6 +46,18 @@ class IncidentKey(NamedTuple):
     cluster: str
     rule: str
     subject: str
+
+
+class Seriousness(NamedTuple):
+    """Everything by which one problem can be worse than another. `level` is None if it's unknown."""
+
+    severity: Severity
+    impact: Impact
+    level: int | None
+
+    def exceeds(self, other: Seriousness) -> bool:
+        has_higher_level = self.level is not None and other.level is not None and self.level > other.level
+        return has_higher_level or self.severity.rank < other.severity.rank or self.impact.rank < other.impact.rank
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,13 +100,39 @@ class Incident:
 
     @property
     def version(self) -> str:
-        """What a form calls it. That changes with its severity, so that an outdated page can't acknowledge it."""
-        return f"{self.id}.{self.severity.rank}"
+        """What a form calls it. That changes if it gets worse, so that an outdated page can't acknowledge it."""
+        level = read_level(self.reason_phrases)
+        return f"{self.id}.{self.severity.rank}.{level:d}" if level else f"{self.id}.{self.severity.rank}"
 
     @property
     def impact(self) -> Impact:
         """The impact that its rule declares. Rejected credentials say nothing about other clients."""
         return Impact.NONE if self.cause is Cause.AUTH_FAILED else get_impact(self.rule, self.severity)
+
+    @property
+    def firing_level(self) -> Level | None:
+        """Its level when it was last firing; None if its rule has no levels, or it isn't known."""
+        return _LEVEL_BY_IMPACT.get(self.impact) or read_level(self.reason_phrases)
+
+    @property
+    def level(self) -> Level | None:
+        level = self.firing_level
+        return level if self.firing or level is None else Level.FINE
+
+    @property
+    def seriousness(self) -> Seriousness:
+        """How serious it was when it was last firing."""
+        return Seriousness(self.severity, self.impact, self.firing_level)
+
+    @property
+    def looks_back(self) -> bool:
+        incident_type = incident_types().get(self.rule)
+        return incident_type is not None and incident_type.looks_back
+
+    def is_about_time_before(self, at: int) -> bool:
+        """Return whether it only counts what had happened by a time (UTC ms)."""
+        is_old = self.began_at <= at + _FIRES_WITHIN_MS and self.last_seen_at <= at + _UPDATED_WITHIN_MS
+        return self.looks_back and is_old
 
     @property
     def has_impact(self) -> bool:

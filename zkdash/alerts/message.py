@@ -13,7 +13,13 @@ from typing import Any
 from zkdash.alerts.causes import IncidentGroup, get_group_key, group_by_cause
 from zkdash.alerts.cluster_status import StatusFields
 from zkdash.alerts.deliveries import DeliveryKind
-from zkdash.alerts.identity import ReportedIncident, build_identity, find_common_tags, find_reported_names
+from zkdash.alerts.identity import (
+    ReportedIncident,
+    build_identity,
+    build_recurrence,
+    find_common_tags,
+    find_reported_names,
+)
 from zkdash.alerts.incidents import (
     SESSION_LOSS_RULES,
     SUSPENDED,
@@ -26,6 +32,7 @@ from zkdash.common.clock import format_iso_time
 from zkdash.common.events import State
 from zkdash.common.tags import Tags
 from zkdash.common.words import listed
+from zkdash.rules.rule import Level
 from zkdash.timeline.events import Event
 
 _TYPE_BY_KIND = {
@@ -43,6 +50,7 @@ _OUTAGE_TYPE_BY_KIND = {
     DeliveryKind.RESOLVED: "cluster.recovered",
 }
 """The types of messages that are only about the outage of one cluster."""
+_SIMULTANEOUS_FAILURES_MS = 5_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,6 +72,9 @@ class MessageContext:
     """The incidents as they were in the previous message about them, by route and id."""
     recurred_ids: Set[int] = frozenset()
     """The resolved incidents whose problem has already come back."""
+    worsened_ids: Set[int] = frozenset()
+    """The incidents that the route has heard of before, when they weren't as bad."""
+    is_for_alertmanager: bool = False
     describe_cluster_status: Callable[[Incident], StatusFields | None] = lambda _incident: None
     """Returns the status of an incident's cluster."""
 
@@ -98,6 +109,8 @@ def build_message(
             fields = {"id": incident.id, **identity, **_incident_to_json(incident, kind, context)}
             fields["group"] = (previous or {}).get("group", group_key)
             fields["thread"] = context.threads.get(incident.id, group_key)
+            if context.is_for_alertmanager:
+                fields |= build_recurrence(fields["thread"], previous)
             fields["text"] = writer.write_standalone_paragraph(problem) if incident is problem.incident else ""
             incidents_json.append(fields)
 
@@ -231,13 +244,25 @@ def _to_reported_incident(incident: Incident, kind: DeliveryKind, cluster_lookup
 
 
 def _build_problem(group: IncidentGroup, context: MessageContext) -> Problem:
+    group = _lead_with_newest_failure(group)
     incident_id = group.first.id
     return Problem(
         group=group,
+        has_worsened=incident_id in context.worsened_ids,
         history=context.histories.get(incident_id, []),
         has_recurred=incident_id in context.recurred_ids,
         url=_build_url(context.public_url, f"/alerts/incidents/{incident_id}"),
     )
+
+
+def _lead_with_newest_failure(group: IncidentGroup) -> IncidentGroup:
+    """If another server has been down for a while, it's the one that has just failed that ends the fault tolerance."""
+    first = group.first
+    alike = [each for each in group.incidents if each.rule == first.rule and each.level == Level.EXPOSED]
+    newest = max(alike, key=lambda incident: incident.began_at, default=first)
+    if newest.began_at < first.began_at + _SIMULTANEOUS_FAILURES_MS:
+        return group
+    return IncidentGroup((newest, *group.without({newest.id}).incidents))
 
 
 def _incident_to_json(incident: Incident, kind: DeliveryKind, context: MessageContext) -> dict[str, Any]:
@@ -252,7 +277,12 @@ def _incident_to_json(incident: Incident, kind: DeliveryKind, context: MessageCo
         "cluster_status": context.describe_cluster_status(incident),
         "cause": incident.cause.value,
         "reason": incident.reason,
-        "headline": format_headline(incident, context.cluster_lookup, has_recurred=incident.id in context.recurred_ids),
+        "headline": format_headline(
+            incident,
+            context.cluster_lookup,
+            has_recurred=incident.id in context.recurred_ids,
+            has_worsened=incident.id in context.worsened_ids,
+        ),
         "opened_at": format_iso_time(incident.opened_at),
         "last_seen_at": format_iso_time(incident.last_seen_at),
         "resolved_at": None if resolved_at is None else format_iso_time(resolved_at),

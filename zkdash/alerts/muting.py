@@ -17,6 +17,8 @@ INHIBITED = "inhibited"
 SILENCED = "silenced"
 MAINTENANCE = "maintenance"
 OFF_HOURS = "off-hours"
+DAMPED = "damped"
+"""By the rules in `paging.py`."""
 
 MAX_HOLD_MS = 5 * 60_000
 """The longest time for which alerts are held back because zkdash itself may have a problem."""
@@ -41,6 +43,9 @@ class PlanningContext:
     now: int
     silences: tuple[Silence, ...] = ()
     """Those that haven't ended."""
+    recent_maintenance: tuple[Silence, ...] = ()
+    """Planned maintenance that may have ended within SETTLING_MS."""
+    flap_changes: int = 6
     lost_clusters: frozenset[str] = frozenset()
     hold: AlertHold | None = None
     cluster_lookup: ClusterLookup = field(default_factory=ClusterLookup)

@@ -72,6 +72,8 @@ class Problem:
     has_recurred: bool
     """Whether they have resolved, but the problem has already come back."""
     url: str | None
+    has_worsened: bool = False
+    """Whether the route has heard of it before, when it wasn't as bad."""
 
     @property
     def incident(self) -> Incident:
@@ -151,7 +153,11 @@ class MessageWriter:
         outages = self._find_proven_outages(similar_problems)
         # What is proven of only some clusters mustn't be said of all.
         headline = wording.format_headline(
-            incident, self.cluster_lookup, has_recurred=problem.has_recurred, names_outage=len(outages) == 1
+            incident,
+            self.cluster_lookup,
+            has_recurred=problem.has_recurred,
+            has_worsened=problem.has_worsened,
+            names_outage=len(outages) == 1,
         )
 
         clusters = self._find_affected_clusters(similar_problems)
@@ -232,7 +238,7 @@ class MessageWriter:
 
     def _explain_why_sent(self, similar_problems: Sequence[Problem]) -> str:
         """Say why people get this message, if they have heard of the problem before or aren't the first to."""
-        if self.kind is DeliveryKind.FLAPPING:
+        if self.kind is DeliveryKind.FLAPPING and not similar_problems[0].has_worsened:
             return "Notifications are paused until it stabilizes. You'll be notified if it lasts."
         if self.kind not in (DeliveryKind.REPEAT, DeliveryKind.ESCALATION):
             return ""
@@ -301,6 +307,7 @@ class MessageWriter:
         incident = problem.incident
         if incident.is_open:
             sentences = self._describe_observation(incident, is_one_of_several=is_one_of_several)
+            sentences.append(_describe_worsening(problem))
             sentences.append(self._describe_zone_disagreement(incident))
             sentences.append(_describe_related_incidents(problem))
             sentences.append(wording.describe_preceding_changes(problem.group, problem.history))
@@ -419,6 +426,16 @@ def _are_simultaneous(problems: Sequence[Problem]) -> bool:
         max(start_times) - min(start_times) <= _SIMULTANEOUS_WITHIN_MS
         and max(end_times) - min(end_times) <= _SIMULTANEOUS_WITHIN_MS
     )
+
+
+def _describe_worsening(problem: Problem) -> str:
+    if not problem.has_worsened:
+        return ""
+    if problem.incident.is_flapping:
+        return "The problem has come back."
+    if wording.is_wholly_out_application(problem.incident):
+        return "It has become worse: no members are left."
+    return ""
 
 
 def _describe_related_incidents(problem: Problem) -> str:

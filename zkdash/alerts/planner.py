@@ -2,7 +2,8 @@
 
 Every open notification of the route passes four stages:
 
-1. Decide for it alone: is it muted, too young, due for a reminder, or resolved?
+1. Decide for it alone: is it muted, too young, due for a reminder, or resolved? `paging.py` then corrects that by
+   what the route has heard of the cause before.
 2. Let it wait for related ones, so that they become one message.
 3. Let it wait if the route got a message a moment ago.
 4. Turn those that are still ready into messages, one for each kind.
@@ -19,8 +20,10 @@ from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 from typing import Any
 
+from zkdash.alerts.candidates import FIRST_MESSAGE_KINDS, NEVER, Candidate
 from zkdash.alerts.causes import get_group_key, is_consequence_of, is_news
 from zkdash.alerts.deliveries import OPEN_STATES, DeliveryKind, Notification, NotificationState
+from zkdash.alerts.episodes import Episode
 from zkdash.alerts.incidents import (
     CLUSTER_IS_GONE,
     NOTIFIED_LATE_SUFFIX,
@@ -32,16 +35,25 @@ from zkdash.alerts.incidents import (
     IncidentKey,
     list_equivalent_rules,
 )
-from zkdash.alerts.muting import HELD, INHIBITED, MAINTENANCE, OFF_HOURS, SILENCED, Mute, PlanningContext, find_mute
-from zkdash.alerts.notifiers import can_acknowledge, is_pager
+from zkdash.alerts.muting import (
+    DAMPED,
+    HELD,
+    INHIBITED,
+    MAINTENANCE,
+    OFF_HOURS,
+    SILENCED,
+    Mute,
+    PlanningContext,
+    find_mute,
+)
+from zkdash.alerts.notifiers import RECURRENCE_SUFFIX, can_acknowledge, is_alertmanager, is_hook, is_pager, wakes_people
+from zkdash.alerts.paging import Paging
 from zkdash.alerts.silences import MAINTENANCE_GRACE_MS
 from zkdash.common.events import Severity
 from zkdash.common.sentences import Sentence, to_phrases
 from zkdash.config.alerts import AlertConfig
 from zkdash.rules.catalog import is_about_data
-
-NEVER = 253_402_300_799_999
-"""The end of the year 9999 (UTC ms), for notifications that need no further check until something changes."""
+from zkdash.rules.rule import Level
 
 _MIN_MESSAGE_GAP_MS = 1_000
 _MAX_MESSAGE_GAP_MS = 5_000
@@ -60,7 +72,6 @@ _MAX_NEW_PAGER_THREADS = 10
 _MAX_PLANNING_ROUNDS = 3
 _MAX_SIMULATED_PLANS = 40
 
-_FIRST_MESSAGE_KINDS = {DeliveryKind.FIRING, DeliveryKind.ESCALATION, DeliveryKind.FLAPPING}
 _SENDING_ORDER = (
     DeliveryKind.RESOLVED,  # first, because the next incident of the same kind may be among the new ones
     DeliveryKind.FIRING,
@@ -127,6 +138,8 @@ class PlannedMessage:
     """What a pager knows each incident by, keyed by the incident's id."""
     recurred_ids: Set[int]
     """The resolved incidents whose problem has already come back."""
+    worsened_ids: Set[int] = frozenset()
+    """The incidents that the route has heard of before, when they weren't as bad."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,52 +155,12 @@ class Plan:
     rate_limits: RouteRateLimits
     messages: list[PlannedMessage] = field(default_factory=list)
     changed_notifications: list[Notification] = field(default_factory=list)
+    episodes: list[Episode] = field(default_factory=list)
+    changed_episodes: list[Episode] = field(default_factory=list)
+    ids_to_unacknowledge: list[int] = field(default_factory=list)
     incidents_to_escalate: list[Incident] = field(default_factory=list)
     mutes: list[tuple[int, int]] = field(default_factory=list)
     """The ids (silence, incident) of silenced incidents."""
-
-
-@dataclass(frozen=True, slots=True)
-class _Candidate:
-    """A notification on its way through the stages of a plan."""
-
-    notification: Notification
-    incident: Incident
-    keys: Sequence[IncidentKey]
-    """The keys that an earlier incident about the same problem may have had: any path may be the first to notice it."""
-    outage_thread: str = ""
-    """The thread that a loss opens, unless it joins another."""
-    kind_to_send: DeliveryKind | None = None
-    """The kind of message to send, None for none."""
-    due_at: int = 0
-    batch_key: str = ""
-    """Candidates of the same batch are sent together, when the first of them is due."""
-    muting_silence_ids: tuple[int, ...] = ()
-    should_escalate: bool = False
-    """Whether the incident is now sent to the route's escalate_to."""
-
-    @property
-    def incident_as_notified(self) -> Incident:
-        """The incident with the severity that the route knows."""
-        if not self.has_worsened:
-            return self.incident
-        return replace(self.incident, severity=Severity(self.notification.severity))
-
-    @property
-    def has_worsened(self) -> bool:
-        known_severity = self.notification.severity
-        return bool(known_severity) and self.incident.severity.rank < Severity(known_severity).rank
-
-    def with_notification(self, **fields: Any) -> _Candidate:
-        return replace(self, notification=replace(self.notification, **fields))
-
-    def postpone_until(self, at: int, reason: str) -> _Candidate:
-        """Send nothing now, and check again at a time (UTC ms)."""
-        return replace(self.with_notification(next_at=at, why=reason), kind_to_send=None)
-
-    def skip(self, reason: str) -> _Candidate:
-        """Never send anything."""
-        return self.with_notification(state=NotificationState.SKIPPED, next_at=NEVER, why=reason)
 
 
 def plan_messages(
@@ -197,13 +170,14 @@ def plan_messages(
     *,
     rate_limits: RouteRateLimits,
     new_message_id: Callable[[], str],
+    episodes: Iterable[Episode] = (),
 ) -> Plan:
     """Decide what to send to a route, given all of its open notifications."""
     now = context.now
     candidates = [
-        _Candidate(
+        Candidate(
             pair.notification,
-            pair.incident,
+            _get_incident_to_report(pair),
             keys=_list_keys(pair.incident, context.cluster_lookup),
             outage_thread=_name_outage_thread(pair),
         )
@@ -213,9 +187,11 @@ def plan_messages(
     firing_limit = rate_limits.firing.reset_if_clock_was_set_back(now)
     resolved_limit = rate_limits.resolved.reset_if_clock_was_set_back(now)
     plan = Plan(rate_limits)
+    paging = Paging(route, episodes, context)
 
     for _ in range(_MAX_PLANNING_ROUNDS):
-        candidates = _decide_individually(candidates, route, context)
+        candidates = _decide_individually(paging.note_levels(candidates), route, context)
+        candidates = [paging.decide(candidate) for candidate in candidates]
         for candidate in candidates:
             if candidate.should_escalate:
                 plan.incidents_to_escalate.append(candidate.incident)
@@ -225,21 +201,38 @@ def plan_messages(
         waiting = _wait_for_related(candidates, now)
         candidates = _end_causes_together(candidates, waiting, context.cluster_lookup)
         candidates, resolved_limit = _apply_rate_limit(candidates, resolved_limit, {DeliveryKind.RESOLVED}, now=now)
-        candidates, firing_limit = _apply_rate_limit(candidates, firing_limit, _FIRST_MESSAGE_KINDS, now=now)
+        candidates, firing_limit = _apply_rate_limit(candidates, firing_limit, FIRST_MESSAGE_KINDS, now=now)
+        plan.ids_to_unacknowledge += [each.incident.id for each in candidates if _outdates_acknowledgement(each)]
+        candidates = [_start_over_if_worse(candidate, route, now) for candidate in candidates]
         candidates, messages = _create_messages(candidates, route, context, new_message_id=new_message_id)
+        paging.note_messages(candidates)
         plan.messages += messages
         if not messages:  # after a message, another round finds out when to repeat it
             break
 
     plan.rate_limits = RouteRateLimits(firing=firing_limit, resolved=resolved_limit)
+    plan.episodes = paging.episodes
+    plan.changed_episodes = paging.changed_episodes
     for candidate in candidates:
         if candidate.notification != originals_by_id[candidate.notification.id]:
             plan.changed_notifications.append(candidate.notification)
     return plan
 
 
+def _get_incident_to_report(pair: IncidentNotification) -> Incident:
+    """An incident keeps its highest severity. For a route that never heard of that, it's the warning that it is now."""
+    incident = pair.incident
+    has_improved = incident.firing_level == Level.FINE and incident.severity is Severity.CRITICAL
+    if has_improved and pair.notification.severity != Severity.CRITICAL:
+        return replace(incident, severity=Severity.WARNING)
+    return incident
+
+
 def predict_sending_times(
-    route: AlertConfig, unsent: Iterable[IncidentNotification], context: PlanningContext
+    route: AlertConfig,
+    unsent: Iterable[IncidentNotification],
+    context: PlanningContext,
+    episodes: Iterable[Episode] = (),
 ) -> dict[int, int]:
     """Return the time (UTC ms) when a route will be notified of each incident if it lasts, keyed by incident id.
 
@@ -258,9 +251,15 @@ def predict_sending_times(
 
         started = [pair for pair in waiting_by_id.values() if pair.notification.since <= now]
         plan = plan_messages(
-            route, started, replace(context, now=now), rate_limits=rate_limits, new_message_id=lambda: "forecast"
+            route,
+            started,
+            replace(context, now=now),
+            rate_limits=rate_limits,
+            new_message_id=lambda: "forecast",
+            episodes=episodes,
         )
         rate_limits = plan.rate_limits
+        episodes = plan.episodes
 
         for message in plan.messages:
             for incident in message.incidents:
@@ -285,8 +284,8 @@ class _NotifiedIncidents:
 
 
 def _decide_individually(
-    candidates: Sequence[_Candidate], route: AlertConfig, context: PlanningContext
-) -> list[_Candidate]:
+    candidates: Sequence[Candidate], route: AlertConfig, context: PlanningContext
+) -> list[Candidate]:
     notified = _NotifiedIncidents()
     for candidate in candidates:
         sent_at = _reset_future_times(candidate.notification, context.now).last_told_at
@@ -301,12 +300,12 @@ def _decide_individually(
 
 
 def _decide_next_step(
-    previous: _Candidate, *, route: AlertConfig, context: PlanningContext, notified: _NotifiedIncidents
-) -> _Candidate:
+    previous: Candidate, *, route: AlertConfig, context: PlanningContext, notified: _NotifiedIncidents
+) -> Candidate:
     notification = previous.notification
     incident = previous.incident
     if notification.state not in OPEN_STATES:
-        return _Candidate(notification, incident, previous.keys)
+        return Candidate(notification, incident, previous.keys)
     if incident.is_unwatched and notification.state is NotificationState.WAITING:
         return previous.skip("it's no longer monitored")
     if notification.muted in (SILENCED, MAINTENANCE) and incident.is_open and not context.is_watched(incident.cluster):
@@ -314,7 +313,7 @@ def _decide_next_step(
     if notification.muted == HELD and context.is_confirmed_loss(incident):
         notification = replace(notification, muted="", why="")
 
-    candidate = _Candidate(
+    candidate = Candidate(
         _reset_future_times(notification, context.now),
         incident,
         keys=previous.keys,
@@ -329,6 +328,8 @@ def _decide_next_step(
             return candidate.skip(f"it resolved while {mute.reason}")
         if not incident.is_open and notification.muted:
             return candidate.skip(f"it resolved while {notification.why}")
+        if _has_improved_for(route, candidate, context):
+            return _hold_back(candidate, Mute(DAMPED, "it was no longer critical"))
         if _is_explained_by_sent_incident(candidate, notified, context.cluster_lookup):
             reason = "a more severe alert with the same cause is firing"
             return _hold_back(candidate, Mute(INHIBITED, reason, until=context.now + _INHIBITION_CHECK_INTERVAL_MS))
@@ -340,12 +341,20 @@ def _decide_next_step(
     return _decide_resolved_notice(candidate, route, mute=mute, now=context.now)
 
 
-def _hold_back(candidate: _Candidate, mute: Mute) -> _Candidate:
+def _hold_back(candidate: Candidate, mute: Mute) -> Candidate:
     return candidate.with_notification(muted=mute.kind, why=mute.reason, next_at=mute.until or NEVER)
 
 
+def _has_improved_for(route: AlertConfig, candidate: Candidate, context: PlanningContext) -> bool:
+    """Return whether an unsent incident no longer matches the route, because its level has fallen."""
+    incident = candidate.incident
+    if incident.firing_level != Level.FINE or not incident.is_open or candidate.notification.escalation:
+        return False
+    return not route_matches_incident(route, incident, context.cluster_lookup)
+
+
 def _is_explained_by_sent_incident(
-    candidate: _Candidate, notified: _NotifiedIncidents, cluster_lookup: ClusterLookup
+    candidate: Candidate, notified: _NotifiedIncidents, cluster_lookup: ClusterLookup
 ) -> bool:
     """One dead broker is one message, although its rules fire minutes apart. So is one flapping outage."""
     incident = candidate.incident
@@ -356,7 +365,7 @@ def _is_explained_by_sent_incident(
     return any(is_consequence_of(incident, other, cluster_lookup) for other in notified.incidents)
 
 
-def _decide_first_message(candidate: _Candidate, route: AlertConfig, context: PlanningContext) -> _Candidate:
+def _decide_first_message(candidate: Candidate, route: AlertConfig, context: PlanningContext) -> Candidate:
     """Decide about a notification that hasn't been sent yet, and isn't muted."""
     incident = candidate.incident
     is_escalation = candidate.notification.escalation
@@ -406,7 +415,7 @@ def _decide_first_message(candidate: _Candidate, route: AlertConfig, context: Pl
     return replace(candidate, kind_to_send=kind, due_at=due_at, batch_key=f"group wait of {group_wait_ms} ms")
 
 
-def _find_start_of_delay(candidate: _Candidate, delay_ms: int, context: PlanningContext) -> int:
+def _find_start_of_delay(candidate: Candidate, delay_ms: int, context: PlanningContext) -> int:
     """After an outage, a maintenance or a hold, it's unknown whether the problem lasted, so the delay starts over."""
     notification = candidate.notification
     unmuted_at = None
@@ -433,8 +442,8 @@ def _mark_as_notified_late(incident: Incident) -> Incident:
 
 
 def _decide_follow_up(
-    candidate: _Candidate, route: AlertConfig, context: PlanningContext, *, notified: _NotifiedIncidents
-) -> _Candidate:
+    candidate: Candidate, route: AlertConfig, context: PlanningContext, *, notified: _NotifiedIncidents
+) -> Candidate:
     """Decide about a notification that was sent, and whose incident is still open."""
     notification = candidate.notification
     incident = candidate.incident
@@ -444,18 +453,19 @@ def _decide_follow_up(
     if route.escalate_after_s is not None and notification.told_at is not None:
         escalate_at = notification.told_at + round(route.escalate_after_s * 1000)
 
-    if candidate.has_worsened:
-        if escalate_at <= now:  # the time to escalation starts over for the worse problem
-            candidate = candidate.with_notification(told_at=now)
-        candidate = candidate.with_notification(escalated_at=None, next_at=now)
-        return replace(candidate, kind_to_send=DeliveryKind.FIRING)
+    if candidate.has_come_back and _hears_of_relapse(route, notification):
+        kind = DeliveryKind.ESCALATION if notification.escalation else DeliveryKind.FLAPPING
+        return replace(candidate.with_notification(next_at=now), kind_to_send=kind)
+    if candidate.has_worsened and not candidate.has_come_back:
+        return replace(candidate.with_notification(next_at=now), kind_to_send=DeliveryKind.FIRING)
 
     was_reported_as_flapping = notification.flapping_told_at is not None
-    if incident.is_flapping and was_reported_as_flapping:
+    is_relapse = bool(incident.level) and not is_hook(route)
+    if incident.is_flapping and was_reported_as_flapping and not is_relapse:
         return candidate.postpone_until(NEVER, "it's flapping; notifications resume when it stabilizes")
-    if incident.is_flapping:
+    if incident.is_flapping and not was_reported_as_flapping:
         return replace(candidate, kind_to_send=DeliveryKind.FLAPPING)
-    if was_reported_as_flapping:
+    if was_reported_as_flapping and not incident.is_flapping:
         return replace(candidate, kind_to_send=DeliveryKind.REPEAT)
     if incident.is_acknowledged:
         return candidate.postpone_until(NEVER, f"acknowledged by {incident.acknowledged_by}")
@@ -466,7 +476,7 @@ def _decide_follow_up(
         escalate_at = NEVER
 
     repeat_at = NEVER
-    if route.repeat_interval_s is not None:
+    if route.repeat_interval_s is not None and not incident.is_flapping:
         group_key = get_group_key(incident, context.cluster_lookup)
         last_message_at = notified.last_message_at_by_cause.get(
             group_key, notification.last_told_at or notification.since
@@ -477,7 +487,14 @@ def _decide_follow_up(
     return candidate.with_notification(next_at=min(repeat_at, escalate_at))
 
 
-def _decide_resolved_notice(candidate: _Candidate, route: AlertConfig, *, mute: Mute | None, now: int) -> _Candidate:
+def _hears_of_relapse(route: AlertConfig, notification: Notification) -> bool:
+    """A hook only runs again if the relapse lasts. A route that it was escalated to waits for the next escalation."""
+    if notification.escalation:
+        return notification.since > (notification.last_told_at or 0)
+    return not is_hook(route)
+
+
+def _decide_resolved_notice(candidate: Candidate, route: AlertConfig, *, mute: Mute | None, now: int) -> Candidate:
     """A route that was notified also gets the resolved notice, even if the incident is silenced or inhibited now."""
     if not route.notifies_resolved:
         return candidate.with_notification(state=NotificationState.DONE, next_at=NEVER)
@@ -507,7 +524,7 @@ def _reset_future_times(notification: Notification, now: int) -> Notification:
 # Stage 2: wait for related incidents
 
 
-def _wait_for_related(candidates: Sequence[_Candidate], now: int) -> list[_Candidate]:
+def _wait_for_related(candidates: Sequence[Candidate], now: int) -> list[Candidate]:
     """Let notifications of related incidents wait for one another.
 
     New ones with the same group_wait are sent as soon as the first of them is due. Resolved ones wait while other
@@ -524,7 +541,7 @@ def _wait_for_related(candidates: Sequence[_Candidate], now: int) -> list[_Candi
     open_groups = {candidate.notification.group_id for candidate in candidates if candidate.incident.is_open}
     open_groups.discard("")
 
-    def wait_if_early(candidate: _Candidate) -> _Candidate:
+    def wait_if_early(candidate: Candidate) -> Candidate:
         due_at = due_at_by_batch.get(candidate.batch_key, now)
         if candidate.kind_to_send is None or due_at <= now:
             return candidate
@@ -539,8 +556,8 @@ def _wait_for_related(candidates: Sequence[_Candidate], now: int) -> list[_Candi
 
 
 def _end_causes_together(
-    before_waiting: Sequence[_Candidate], after_waiting: Sequence[_Candidate], cluster_lookup: ClusterLookup
-) -> list[_Candidate]:
+    before_waiting: Sequence[Candidate], after_waiting: Sequence[Candidate], cluster_lookup: ClusterLookup
+) -> list[Candidate]:
     """Undo the wait of a resolved notice if another one with the same cause is sent now.
 
     The end of a warning must not arrive without the end of its outage.
@@ -565,7 +582,7 @@ def _list_keys(incident: Incident, cluster_lookup: ClusterLookup) -> list[Incide
     return [IncidentKey(cluster, rule, incident.subject) for cluster, rule in pairs]
 
 
-def _find_open_keys(candidates: Iterable[_Candidate]) -> set[IncidentKey]:
+def _find_open_keys(candidates: Iterable[Candidate]) -> set[IncidentKey]:
     return {key for candidate in candidates if candidate.incident.is_open for key in candidate.keys}
 
 
@@ -573,8 +590,8 @@ def _find_open_keys(candidates: Iterable[_Candidate]) -> set[IncidentKey]:
 
 
 def _apply_rate_limit(
-    candidates: list[_Candidate], limit: RateLimit, kinds: Set[DeliveryKind], *, now: int
-) -> tuple[list[_Candidate], RateLimit]:
+    candidates: list[Candidate], limit: RateLimit, kinds: Set[DeliveryKind], *, now: int
+) -> tuple[list[Candidate], RateLimit]:
     """Let messages of these kinds wait if the last one was sent a moment ago. Also returns the limit afterwards."""
     ready = [candidate for candidate in candidates if candidate.kind_to_send in kinds]
     if not ready:
@@ -598,8 +615,8 @@ def _apply_rate_limit(
 
 
 def _create_messages(
-    candidates: Iterable[_Candidate], route: AlertConfig, context: PlanningContext, *, new_message_id: Callable[[], str]
-) -> tuple[list[_Candidate], list[PlannedMessage]]:
+    candidates: Iterable[Candidate], route: AlertConfig, context: PlanningContext, *, new_message_id: Callable[[], str]
+) -> tuple[list[Candidate], list[PlannedMessage]]:
     """Return the candidates after their messages, and the messages in the order in which the route must get them."""
     candidates_by_id = {candidate.notification.id: candidate for candidate in candidates}
     messages = []
@@ -616,12 +633,11 @@ def _create_messages(
 
         message = None
         if route.notifies_firing or kind is DeliveryKind.RESOLVED:
-            if kind in _FIRST_MESSAGE_KINDS:
-                ready = [_leave_thread_if_worse(candidate, route) for candidate in ready]
             message = _create_message(
                 new_message_id(),
                 kind,
                 ready,
+                route=route,
                 all_candidates=candidates_by_id.values(),
                 cluster_lookup=context.cluster_lookup,
             )
@@ -634,14 +650,45 @@ def _create_messages(
     return list(candidates_by_id.values()), messages
 
 
-def _leave_thread_if_worse(candidate: _Candidate, route: AlertConfig) -> _Candidate:
-    """The sender closes the former thread at a pager. Other receivers rely on an incident keeping its thread."""
-    if candidate.has_worsened and is_pager(route):
-        return candidate.with_notification(thread="")
-    return candidate
+def _is_sent_again(candidate: Candidate) -> bool:
+    """Return whether a message now says that an incident is worse than the route knows, or is a relapse that lasts."""
+    is_news = candidate.has_worsened or candidate.is_page
+    return candidate.is_notified and is_news and candidate.kind_to_send in FIRST_MESSAGE_KINDS
 
 
-def _is_ready_to_send(kind: DeliveryKind, candidate: _Candidate, route: AlertConfig) -> bool:
+def _outdates_acknowledgement(candidate: Candidate) -> bool:
+    """The tracker does this for an incident that gets worse. But only a route knows whether a relapse pages."""
+    is_relapse = candidate.has_come_back or not candidate.has_worsened
+    return _is_sent_again(candidate) and candidate.is_page and is_relapse and candidate.incident.is_acknowledged
+
+
+def _start_over_if_worse(candidate: Candidate, route: AlertConfig, now: int) -> Candidate:
+    """Restart the escalation, and leave the thread, which the sender then closes at a pager.
+
+    Receivers that don't wake people rely on an incident keeping its thread.
+    """
+    if candidate.kind_to_send not in FIRST_MESSAGE_KINDS:
+        return candidate
+    if candidate.thread_to_join and not candidate.is_notified:
+        return candidate.with_notification(thread=candidate.thread_to_join)
+    if not _is_sent_again(candidate):
+        return candidate
+
+    if _outdates_acknowledgement(candidate):
+        incident = replace(candidate.incident, acknowledged_at=None, acknowledged_by="", acknowledged_note="")
+        candidate = replace(candidate, incident=incident)
+    if wakes_people(route):
+        candidate = candidate.with_notification(thread=candidate.thread_to_join)
+    if candidate.has_come_back and not candidate.is_page:
+        return candidate
+
+    waited_s = (now - (candidate.notification.told_at or now)) / 1000
+    if route.escalate_after_s is not None and (waited_s >= route.escalate_after_s or candidate.incident.is_flapping):
+        candidate = candidate.with_notification(told_at=now)
+    return candidate.with_notification(escalated_at=None)
+
+
+def _is_ready_to_send(kind: DeliveryKind, candidate: Candidate, route: AlertConfig) -> bool:
     if kind is not DeliveryKind.ACKNOWLEDGED:
         return candidate.kind_to_send is kind
 
@@ -659,9 +706,10 @@ def _is_ready_to_send(kind: DeliveryKind, candidate: _Candidate, route: AlertCon
 def _create_message(
     message_id: str,
     kind: DeliveryKind,
-    ready: Sequence[_Candidate],
+    ready: Sequence[Candidate],
     *,
-    all_candidates: Iterable[_Candidate],
+    route: AlertConfig,
+    all_candidates: Iterable[Candidate],
     cluster_lookup: ClusterLookup,
 ) -> PlannedMessage:
     still_open = [candidate for candidate in all_candidates if candidate.incident.is_open]
@@ -673,8 +721,11 @@ def _create_message(
         id=message_id,
         kind=kind,
         incidents=tuple(incidents),
-        threads=_assign_pager_threads(message_id, ready, still_open=still_open, cluster_lookup=cluster_lookup),
+        threads=_assign_pager_threads(
+            message_id, ready, route=route, still_open=still_open, cluster_lookup=cluster_lookup
+        ),
         recurred_ids={incident.id for incident in incidents if not incident.is_open and incident.key in open_keys},
+        worsened_ids={each.incident.id for each in ready if kind in FIRST_MESSAGE_KINDS and _is_sent_again(each)},
     )
 
 
@@ -691,7 +742,12 @@ def _name_outage_thread(pair: IncidentNotification) -> str:
 
 
 def _assign_pager_threads(
-    message_id: str, ready: Sequence[_Candidate], *, still_open: Iterable[_Candidate], cluster_lookup: ClusterLookup
+    message_id: str,
+    ready: Sequence[Candidate],
+    *,
+    route: AlertConfig,
+    still_open: Iterable[Candidate],
+    cluster_lookup: ClusterLookup,
 ) -> dict[int, str]:
     """Return the thread of each incident. One that has none yet joins a thread of its cause, unless it's news.
 
@@ -700,16 +756,21 @@ def _assign_pager_threads(
     known_by_cause = _split_by_cause((each for each in still_open if each.notification.thread), cluster_lookup)
     new_by_cause = _split_by_cause((each for each in ready if not each.notification.thread), cluster_lookup)
 
-    thread_by_cause = {
-        cause: _find_thread_to_join(new, known_by_cause.get(cause, []), cluster_lookup)
-        for cause, new in new_by_cause.items()
-    }
+    thread_by_cause = {}
+    for cause, new in new_by_cause.items():
+        must_page = wakes_people(route) and any(candidate.is_page for candidate in new)
+        thread_by_cause[cause] = (
+            "" if must_page else _find_thread_to_join(new, known_by_cause.get(cause, []), cluster_lookup)
+        )
     causes_with_news = [cause for cause, thread in thread_by_cause.items() if not thread]
     share_one_thread = len(causes_with_news) > _MAX_NEW_PAGER_THREADS
     for thread_number, cause in enumerate(causes_with_news):
         outage_threads = [candidate.outage_thread for candidate in new_by_cause[cause] if candidate.outage_thread]
         own_thread = outage_threads[-1] if outage_threads else f"{message_id}.{thread_number}"
-        thread_by_cause[cause] = message_id if share_one_thread else own_thread
+        if is_alertmanager(route) and any(map(_has_same_labels_as_before, new_by_cause[cause])):
+            thread_by_cause[cause] = own_thread + RECURRENCE_SUFFIX
+        else:
+            thread_by_cause[cause] = message_id if share_one_thread else own_thread
 
     thread_by_incident_id = {}
     for candidate in ready:
@@ -718,25 +779,31 @@ def _assign_pager_threads(
     return thread_by_incident_id
 
 
-def _split_by_cause(candidates: Iterable[_Candidate], cluster_lookup: ClusterLookup) -> dict[str, list[_Candidate]]:
-    candidates_by_cause: dict[str, list[_Candidate]] = {}
+def _has_same_labels_as_before(candidate: Candidate) -> bool:
+    is_as_severe = candidate.notification.severity == candidate.incident.severity
+    return is_as_severe or candidate.incident.follows_flapping
+
+
+def _split_by_cause(candidates: Iterable[Candidate], cluster_lookup: ClusterLookup) -> dict[str, list[Candidate]]:
+    candidates_by_cause: dict[str, list[Candidate]] = {}
     for candidate in candidates:
         candidates_by_cause.setdefault(get_group_key(candidate.incident, cluster_lookup), []).append(candidate)
     return candidates_by_cause
 
 
-def _find_thread_to_join(new: Sequence[_Candidate], known: Iterable[_Candidate], cluster_lookup: ClusterLookup) -> str:
+def _find_thread_to_join(new: Sequence[Candidate], known: Iterable[Candidate], cluster_lookup: ClusterLookup) -> str:
     """Return the oldest thread in which none of the new incidents is news, or "".
 
     Newer threads are about something worse, and should close as soon as that is over.
     """
     for other in known:
-        if not any(is_news(candidate.incident, other.incident_as_notified, cluster_lookup) for candidate in new):
+        is_worse = any(candidate.incident.seriousness.exceeds(other.known_seriousness) for candidate in new)
+        if not is_worse and not any(is_news(candidate.incident, other.incident, cluster_lookup) for candidate in new):
             return other.notification.thread
     return ""
 
 
-def _mark_as_sent(candidate: _Candidate, kind: DeliveryKind, *, message: PlannedMessage | None, now: int) -> _Candidate:
+def _mark_as_sent(candidate: Candidate, kind: DeliveryKind, *, message: PlannedMessage | None, now: int) -> Candidate:
     """Record what the route knows now. `message` is None for a route that only gets resolved notices."""
     notification = candidate.notification
     incident = candidate.incident
@@ -752,6 +819,7 @@ def _mark_as_sent(candidate: _Candidate, kind: DeliveryKind, *, message: Planned
     return candidate.with_notification(
         state=NotificationState.NOTIFIED,
         severity=incident.severity.value,
+        level=incident.level,
         told_at=notification.told_at or now,
         last_told_at=now,
         flapping_told_at=now if incident.is_flapping else None,

@@ -19,12 +19,13 @@ from zkdash.alerts.deliveries import (
     NotificationState,
     new_delivery,
 )
+from zkdash.alerts.episodes import Episode, parse_episodes
 from zkdash.alerts.incidents import CLUSTER_IS_GONE, ClusterLookup, Incident
 from zkdash.alerts.message import build_test_message
 from zkdash.alerts.muting import AlertHold, PlanningContext
 from zkdash.alerts.planner import IncidentNotification, route_matches_incident
 from zkdash.alerts.redaction import Redactor
-from zkdash.alerts.silences import Silence
+from zkdash.alerts.silences import SETTLING_MS, Silence
 from zkdash.alerts.tracker import Condition, IncidentTracker, is_check_due
 from zkdash.config.alerts import AlertConfig, AlertingConfig, SilenceConfig
 from zkdash.store import deliveries as delivery_rows
@@ -86,6 +87,7 @@ class PlanningInput:
     context: PlanningContext
     scheduled_conditions: list[Row]
     notifications_by_route: dict[str, list[IncidentNotification]]
+    episodes: list[Episode]
 
 
 async def read_planning_input(
@@ -93,7 +95,12 @@ async def read_planning_input(
 ) -> PlanningInput:
     """With `only_due`, routes without a notification that is due are left out."""
     rows = await incident_rows.read_planning_rows(
-        connection, now=now, loss_rules=CLUSTER_IS_GONE, routes=routes, only_due=only_due
+        connection,
+        now=now,
+        maintenance_since=now - SETTLING_MS,
+        loss_rules=CLUSTER_IS_GONE,
+        routes=routes,
+        only_due=only_due,
     )
 
     notifications_by_route: dict[str, list[IncidentNotification]] = {}
@@ -107,6 +114,7 @@ async def read_planning_input(
         context=build_planning_context(settings, rows.muting, now),
         scheduled_conditions=rows.scheduled_conditions,
         notifications_by_route=notifications_by_route,
+        episodes=parse_episodes(rows.episodes),
     )
 
 
@@ -114,6 +122,8 @@ def build_planning_context(settings: AlertSettings, rows: MutingRows, now: int) 
     return PlanningContext(
         now=now,
         silences=tuple(Silence.from_row(row) for row in rows.silences),
+        recent_maintenance=tuple(Silence.from_row(row) for row in rows.recent_maintenance),
+        flap_changes=settings.alerting.flap_changes,
         lost_clusters=rows.lost_clusters,
         hold=settings.hold,
         overloaded_until=settings.overloaded_until,
@@ -334,6 +344,8 @@ async def escalate(
         if not was_sent:
             escalation = replace(notification, state=NotificationState.WAITING, escalation=True, since=now, next_at=now)
             escalations.append(escalation)
+        elif notification.escalation and incident.is_flapping:  # it may be waiting to hear of a relapse
+            escalations.append(replace(notification, since=now, next_at=now))
     await save(connection, *build_notification_upserts(escalations))
 
 
@@ -364,6 +376,12 @@ def build_notification_upserts(notifications: Collection[Notification]) -> tuple
     new_rows = [to_row_without_id(notification) for notification in notifications if not notification.id]
     updated_rows = [to_row(notification) for notification in notifications if notification.id]
     return Upsert(schema.notifications, new_rows, returning="id"), Upsert(schema.notifications, updated_rows)
+
+
+def build_episode_upserts(episodes: Collection[Episode]) -> tuple[Upsert, Upsert]:
+    new_rows = [episode.to_row() for episode in episodes if not episode.id]
+    updated_rows = [episode.to_row() for episode in episodes if episode.id]
+    return Upsert(schema.episodes, new_rows, returning="id"), Upsert(schema.episodes, updated_rows)
 
 
 def _new_notification(route: AlertConfig, incident: Incident, *, since: int) -> Notification:

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field, replace
 
 from zkdash.alerts import processing
 from zkdash.alerts.actions import queue_copy
+from zkdash.alerts.candidates import NEVER
 from zkdash.alerts.deliveries import (
     Delivery,
     DeliveryKind,
@@ -24,7 +25,6 @@ from zkdash.alerts.incidents import CLUSTER_UNWATCHED_REASON, Incident
 from zkdash.alerts.muting import find_mute
 from zkdash.alerts.notifiers import is_pager
 from zkdash.alerts.planner import (
-    NEVER,
     IncidentNotification,
     PlannedMessage,
     RoutedMessage,
@@ -37,6 +37,7 @@ from zkdash.alerts.silences import sync_configured_silences
 from zkdash.common.clock import format_iso_time
 from zkdash.config.alerts import AlertConfig
 from zkdash.store import deliveries as delivery_rows
+from zkdash.store import episodes as episode_rows
 from zkdash.store import incidents as incident_rows
 from zkdash.store.queries import save
 from zkdash.store.rows import Row, from_row
@@ -118,6 +119,7 @@ class Reconciliation:
             await self._remove_route(change.before)  # the new name was used before, and resumes its own notifications
         else:
             await incident_rows.rename_route(self.connection, change.before.name, change.after.name)
+            await episode_rows.rename_route(self.connection, change.before.name, change.after.name)
 
     async def _hand_over_incidents(self, change: RouteChange) -> None:
         """Remind the new receiver of open incidents, and keep the former one until it has heard their end.
@@ -146,6 +148,7 @@ class Reconciliation:
     async def _remove_route(self, route: AlertConfig) -> None:
         """Close what has arrived at its receiver, and drop the rest."""
         retired = self._retire(route, route.name)
+        await episode_rows.forget_route(self.connection, route.name)
         # A pager may have accepted a request without a response, and ignores the end of what it doesn't know.
         arrived_ids = await delivery_rows.find_arrived_incident_ids(
             self.connection, route.name, includes_unconfirmed=is_pager(route)
@@ -169,6 +172,7 @@ class Reconciliation:
             await self._offer_ending_to_new_pagers(
                 from_row(Notification, notification_row), from_row(Incident, incident_row)
             )
+        await episode_rows.forget_other_routes(self.connection, names)
         self.dropped_deliveries += await incident_rows.drop_for_other_routes(
             self.connection, names, _ROUTE_REMOVED_REASON
         )

@@ -10,10 +10,11 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from zkdash.alerts.deliveries import OPEN_STATES, DeliveryKind, Notification, NotificationState
+from zkdash.alerts.episodes import Episode
 from zkdash.alerts.incidents import CLUSTER_IS_GONE, ClusterLookup, Incident, IncidentKey
 from zkdash.alerts.muting import AlertHold, PlanningContext
 from zkdash.alerts.planner import IncidentNotification, Plan, RouteRateLimits, plan_messages, route_matches_incident
-from zkdash.alerts.silences import Silence
+from zkdash.alerts.silences import SETTLING_MS, Silence
 from zkdash.alerts.tracker import IncidentTracker
 from zkdash.common.events import Cause, State
 from zkdash.common.priority import in_slices
@@ -90,10 +91,10 @@ class _PastSilences:
         self._started: list[Silence] = []
 
     def advance(self, since: int, *, until: int) -> list[Silence]:
-        """Return the silences that may be active in a period (UTC ms). `since` must never go back."""
+        """Return the silences that may matter in a period (UTC ms). `since` must never go back."""
         while self._upcoming and self._upcoming[0].starts_at <= until:
             self._started.append(self._upcoming.popleft())
-        self._started = [silence for silence in self._started if not silence.is_over(since)]
+        self._started = [silence for silence in self._started if not silence.is_over(since - SETTLING_MS)]
         return self._started
 
 
@@ -134,6 +135,8 @@ class ReplayEngine:
 
         self._routes_by_name = {route.name: route for route in routes}
         self._rate_limits_by_route: dict[str, RouteRateLimits] = {}
+        self._episodes_by_route: dict[str, list[Episode]] = {}
+        self._flap_changes = alerting.flap_changes
         self._ids = itertools.count(1)
         self._connected_clusters: set[str] = set()
         self._cluster_lookup = ClusterLookup(
@@ -243,6 +246,8 @@ class ReplayEngine:
             now=self.at,
             silences=tuple(self.silences),
             lost_clusters=frozenset(key.cluster for key in self._true_losses),
+            recent_maintenance=tuple(silence for silence in self.silences if silence.is_maintenance),
+            flap_changes=self._flap_changes,
             hold=self.hold,
             cluster_lookup=self._cluster_lookup,
             recovered_at=self.recovered_at,
@@ -261,8 +266,10 @@ class ReplayEngine:
             context,
             rate_limits=self._rate_limits_by_route.get(route.name, RouteRateLimits()),
             new_message_id=lambda: f"msg_{next(self._ids)}",
+            episodes=self._episodes_by_route.get(route.name, ()),
         )
 
+        self._episodes_by_route[route.name] = plan.episodes
         self._rate_limits_by_route[route.name] = plan.rate_limits
         for notification in plan.changed_notifications:
             self._set_notification(notification)

@@ -43,6 +43,7 @@ from zkdash.ensemble.offline import OwnProblem
 from zkdash.ensemble.service import EnsembleService
 from zkdash.store import Store, prune
 from zkdash.store import deliveries as delivery_rows
+from zkdash.store import episodes as episode_rows
 from zkdash.store import incidents as incident_rows
 from zkdash.store import silences as silence_rows
 from zkdash.store.errors import StoreUnavailable
@@ -384,7 +385,7 @@ class AlertService(AlertQueries, Service):
     # Retention
 
     async def _on_housekeeping(self, _message: str) -> None:
-        """Delete old deliveries, incidents, silences and conditions."""
+        """Delete old deliveries, incidents, silences, conditions and episodes."""
         now = self._now()
         config = self._config().store
         deliveries_cutoff = now - config.keep_deliveries_days * DAY_MS
@@ -392,7 +393,7 @@ class AlertService(AlertQueries, Service):
 
         await prune(self._store, deliveries_cutoff, delivery_rows.prune)
         await prune(self._store, events_cutoff, incident_rows.prune_incidents, silence_rows.prune)
-        await prune(self._store, now - DAY_MS, incident_rows.prune_conditions)
+        await prune(self._store, now - DAY_MS, incident_rows.prune_conditions, episode_rows.prune)
         self._live_store.request_refresh()
 
         with suppress(StoreUnavailable):

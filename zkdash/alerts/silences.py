@@ -22,6 +22,8 @@ MAX_TEXT_LENGTH = 500
 MAX_PATTERNS = 100
 MAINTENANCE_GRACE_MS = 5_000
 """How far a planned outage may reach beyond its maintenance. Probes and reconnects take about that long."""
+SETTLING_MS = 6 * 60_000
+"""How long what a maintenance or an outage leaves behind waits before it's sent. It's longer than rules look back."""
 _MAX_PATTERN_LENGTH = 200
 _TEN_YEARS_MS = 10 * 366 * 86_400_000
 
@@ -147,6 +149,13 @@ class Silence:
         window_ends_at = parse_windows(self.window).next_edge(now) if self.window else None
         end_times = [at for at in (self.ends_at, window_ends_at) if at is not None]
         return min(end_times, default=None)
+
+    def find_last_end(self, since: int, until: int) -> int | None:
+        """Return the last moment (UTC ms) of a period in which the silence was active; None if it never was."""
+        start = max(since, self.starts_at, self.created_at)
+        end = min(at for at in (until, self.ends_at, self.ended_at) if at is not None)
+        periods = self.windows.list_open_times(start, end) if self.windows else [(start, end)]
+        return max((period_end for period_start, period_end in periods if period_start < period_end), default=None)
 
 
 async def create_silence(connection: Connection, draft: SilenceDraft, now: int, *, name: str = "") -> Silence:

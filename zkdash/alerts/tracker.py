@@ -190,7 +190,7 @@ class IncidentTracker:
         """The new or changed incidents by id, in the order of their first change."""
         self.changed_condition_keys: set[IncidentKey] = set()
         self.worsened_ids: set[int] = set()
-        """The incidents whose severity has risen."""
+        """The incidents whose severity or level has risen."""
 
     def apply_event(self, event: Event) -> None:
         if event.cause is Cause.NO_ANSWER and not self._config.no_answer:
@@ -292,10 +292,13 @@ class IncidentTracker:
         if incident is None:
             return
 
+        before = incident.seriousness
         has_newer_reason = incident.rule == result.rule and event.rule and event.reason
         if has_newer_reason:
             incident = replace(incident, reason=event.reason, reason_phrases=event.reason_phrases)
-        if _is_worse(result.severity, than=incident.severity):
+            condition = replace(condition, reason=event.reason, reason_phrases=event.reason_phrases)
+            self._set_condition(condition)
+        if incident.seriousness._replace(severity=result.severity).exceeds(before):
             incident = self._raise_severity(incident, result.severity)
             self._set_condition(replace(condition, severity=result.severity, changes=()).with_next_check(at=None))
         self._set_incident(replace(incident, last_seen_at=event.at))

@@ -11,7 +11,7 @@ from zkdash.common.clock import format_iso_time
 from zkdash.common.events import CAUSE_WORDS, Cause, EventKind, explain
 from zkdash.ensemble.failures import ProvenOutage, QuorumLoss
 from zkdash.rules.catalog import incident_types
-from zkdash.rules.rule import Impact
+from zkdash.rules.rule import Impact, Level
 from zkdash.timeline.events import Event
 from zkdash.timeline.wording import drop_timing, format_outage_statement, format_rule_statement
 
@@ -111,11 +111,16 @@ def _decapitalise(text: str) -> str:
 
 
 def format_headline(
-    incident: Incident, cluster_lookup: ClusterLookup, *, has_recurred: bool = False, names_outage: bool = True
+    incident: Incident,
+    cluster_lookup: ClusterLookup,
+    *,
+    has_recurred: bool = False,
+    has_worsened: bool = False,
+    names_outage: bool = True,
 ) -> str:
     """Describe an incident in one line. `has_recurred`: it has resolved, but the problem has already come back.
 
-    Without `names_outage`, it only says what the rule says.
+    `has_worsened`: the reader has heard of it before. Without `names_outage`, it only says what the rule says.
     """
     affected = cluster_lookup.describe_affected(incident)
     if incident.is_unwatched:
@@ -133,7 +138,13 @@ def format_headline(
         return f"{headline} (intermittent)"
     if has_recurred and not incident.is_open:
         return f"{headline} again after recovering"
+    if has_worsened and is_wholly_out_application(incident):
+        return f"{headline} (no members left)"
     return headline
+
+
+def is_wholly_out_application(incident: Incident) -> bool:
+    return incident.impact is Impact.APP_UNAVAILABLE and incident.level == Level.OUT
 
 
 def describe_observation(incident: Incident) -> str:

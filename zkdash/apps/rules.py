@@ -13,7 +13,7 @@ from zkdash.common.sentences import Phrase
 from zkdash.common.words import count
 from zkdash.config.rules import RuleConfig, Unit
 from zkdash.rules.firing import RuleKey, RuleState
-from zkdash.rules.rule import CauseGroup, Evaluation, Evaluations, Impact, IncidentType, Rule
+from zkdash.rules.rule import CauseGroup, Evaluation, Evaluations, Impact, IncidentType, Level, Rule
 
 if TYPE_CHECKING:
     from zkdash.apps.application import Application, ApplicationStatus, ClusterApplications
@@ -108,6 +108,8 @@ def _evaluate_application(status: ApplicationStatus, *, rule: str, settings: Rul
                 path="/",
             ),
             advice="the application page",
+            level=_find_level(status, worst) if rule == "app-unavailable" else None,
+            keeps_summary_current=rule == "app-unavailable",
             at=_find_time_of_evidence(status, problems),
             began_at=min((problem.since for problem in problems if problem.since), default=0),
             postponed_to=status.standing.replacing_at if status.standing and rule == "app-member-missing" else 0,
@@ -121,6 +123,13 @@ def _evaluate_application(status: ApplicationStatus, *, rule: str, settings: Rul
 
     summary = Phrase(f"{title}: {status.summary_at(now)}", instead=f"{title} has recovered", path="/")
     return DataEvaluation(is_true=False, summary=summary, at=status.at)
+
+
+def _find_level(status: ApplicationStatus, worst: _Finding) -> Level:
+    if worst.severity is not Severity.CRITICAL:
+        return Level.FINE
+    groups = status.model.member_groups() if status.model else None
+    return Level.OUT if groups and not any(group.members for group in groups) else Level.EXPOSED
 
 
 def _find_time_of_evidence(status: ApplicationStatus, problems: Sequence[Problem]) -> int:

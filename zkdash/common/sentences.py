@@ -79,6 +79,8 @@ class Sentence:
     """Whether it says that zkdash no longer checks a condition, which may still be true."""
     outage: str = ""
     """The value of the `ProvenOutage` whose start or end it describes."""
+    level: int | None = None
+    """The `Level` of the problem that it describes."""
 
     def to_text(self, may_see: MaySee) -> str:
         return to_full_text(self.for_reader(may_see).phrases)
@@ -112,4 +114,5 @@ class Sentence:
             advice=fields.get("advice", ""),
             is_unwatched=fields.get("is_unwatched", False),
             outage=fields.get("outage", ""),
+            level=fields.get("level"),
         )

@@ -137,6 +137,8 @@ class EnsembleProber:
         self._leader_sample_by_balancer: dict[str, Sample] = {}
         """For each load balancer, the last full sample that came from the leader."""
         self._answered_at_by_server: dict[str, int] = {}
+        self.earlier_servers: Collection[str] = ()
+        """The servers that were seen serving before zkdash started."""
         """The time (UTC ms) of each server's last answer, without servers that have never answered."""
         self._last_role_by_server: dict[str, ServerRole] = {}
         """The role that each server had when it last served."""
@@ -377,6 +379,7 @@ class EnsembleProber:
                 return
 
         self._update_visible_servers(hidden_names=self._find_possible_duplicates(samples))
+        self._count_earlier_servers_as_reached(probes)
         await self._confirm_quorum_and_update(mark_never_reached(probes, samples, self._answered_at_by_server))
         self._last_healthy_status = self.status if self.status.verdict.health is Health.HEALTHY else None
 
@@ -385,6 +388,14 @@ class EnsembleProber:
             return False  # the last round wasn't healthy, or something has changed the status since
         previous_samples = self.status.samples
         return all(serves_as_before(previous_samples.get(name), sample) for name, sample in samples.items())
+
+    def _count_earlier_servers_as_reached(self, probes: Sequence[Probe]) -> None:
+        """Go on missing a server that failed before zkdash was restarted."""
+        if not self._answered_at_by_server:
+            return  # zkdash may have moved to a network from which it reaches none
+        for probe in probes:
+            if probe.server.configured and probe.server.name in self.earlier_servers:
+                self._answered_at_by_server.setdefault(probe.server.name, now_ms())
 
     def _note_whether_answered(self, probe: Probe, sample: Sample) -> None:
         """Remember when a server last answered. If it has only served a session, its first failure counts instead."""

@@ -10,7 +10,7 @@ import asyncio
 import math
 import os
 import time
-from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Hashable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
@@ -72,6 +72,8 @@ class EnsembleService(Service):
         self._config = config
         self.earlier_restarts: Mapping[str, Mapping[str, int]] = {}
         """Recent restarts of servers, recorded before zkdash started: cluster -> server -> UTC ms."""
+        self.earlier_servers: Mapping[str, Collection[str]] = {}
+        """The servers of each cluster that were seen serving before zkdash started."""
         self.offline = ""
         """Why zkdash can't judge the clusters, such as being offline or overloaded. Empty if it can."""
         self._clusters = clusters
@@ -157,6 +159,7 @@ class EnsembleService(Service):
         initial_delay_s = SESSION_HEAD_START_S + stagger_s % max_stagger_s
         prober = EnsembleProber(clusters, self._client, self._on_sampled, initial_delay_s=initial_delay_s)
         prober.status = replace(prober.status, restarts=self.earlier_restarts.get(prober.name, {}))
+        prober.earlier_servers = {name for each in clusters for name in self.earlier_servers.get(each.name, ())}
         return prober
 
     def _on_writes_checked(self, _message: str, clusters: Sequence[str], writes: WriteStatus) -> None:

@@ -124,6 +124,14 @@ class ServerStateLog(Service):
             restarts.setdefault(row["cluster"], {})[row["server"]] = row["at"]
         return restarts
 
+    async def find_servers_that_served(self) -> dict[str, set[str]]:
+        """Return the servers of each cluster that zkdash has ever seen serving."""
+        serving_states = [state.value for state in ServerState if state.serves]
+        servers: dict[str, set[str]] = {}
+        for cluster, server in await self._store.read(server_history.find_servers_ever_in_state, serving_states):
+            servers.setdefault(cluster, set()).add(server)
+        return servers
+
     def _on_clock_set(self, _jump_ms: int) -> None:
         """Forget all times, because later ones can't be compared with them: servers would seem to have restarted."""
         self._watched_since = {}

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field, replace
 from zkdash.alerts.incidents import CLUSTER_UNWATCHED_REASON, Incident
 from zkdash.renames.names import KnownName
 from zkdash.renames.references import rename_in_silence
+from zkdash.store import episodes as episode_rows
 from zkdash.store import renames as queries
 from zkdash.store import schema
 from zkdash.store import silences as silence_rows
@@ -72,6 +73,7 @@ async def _move_live_rows(connection: Connection, rename: Rename, changes: LiveC
     changes.renames.append(rename)
     changes.conditions += await _move_conditions(connection, rename)
     changes.incidents += await move_open_incidents(connection, rename)
+    await episode_rows.rename_cluster(connection, rename.former_name, rename.name)
 
     silences = await silence_rows.find_not_ended(connection, rename.at)
     renamed_silences = [{**row, **values} for row in silences if (values := rename_in_silence(rename, row))]

@@ -23,7 +23,7 @@ from zkdash.rules.firing import (
     apply_evaluations,
     find_pending_rules,
 )
-from zkdash.rules.rule import Evaluation, Rule
+from zkdash.rules.rule import Evaluation, Level, Rule, read_level
 from zkdash.zookeeper.facts import Clusters
 from zkdash.zookeeper.topics import CLUSTERS_CHANGED
 
@@ -39,6 +39,7 @@ class FiringRule:
     subject: str
     severity: Severity
     since: int
+    reason_phrases: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,7 +83,10 @@ class RuleEngine(Service):
         """Take over the rules that fire according to the log. They aren't recorded again, and may have to resolve."""
         for firing_rule in firing_rules:
             state = RuleState(
-                since=firing_rule.since, last_seen_at=firing_rule.since, firing_severity=firing_rule.severity
+                since=firing_rule.since,
+                last_seen_at=firing_rule.since,
+                firing_severity=firing_rule.severity,
+                level=read_level(firing_rule.reason_phrases),
             )
             key = (firing_rule.rule, firing_rule.subject)
             for tracker in self._trackers:
@@ -128,6 +132,7 @@ class RuleEngine(Service):
         advice: str = "",
         is_unwatched: bool = False,
         outage: str = "",
+        level: Level | None = None,
     ) -> None:
         """Record an observation with its reason: worded for notifications, and as phrases for people who read it."""
         sentence = Sentence(
@@ -137,6 +142,7 @@ class RuleEngine(Service):
             advice=advice,
             is_unwatched=is_unwatched,
             outage=outage,
+            level=level,
         )
         if any(phrase.is_shared for phrase in sentence.phrases):
             sentence = replace(sentence, together=tuple(self._clusters.on_same_ensemble(observation.cluster)))
@@ -240,10 +246,16 @@ class RuleTracker(Generic[E]):
             advice=transition.advice,
             is_unwatched=transition.is_unwatched,
             outage=transition.outage or "",
+            level=transition.level,
         )
 
     def shift_times(self, jump_ms: int) -> None:
         """Shift all times after the wall clock was set, so that the rules' delays remain right."""
         for states in self.states_by_cluster.values():
             for key, state in states.items():
-                states[key] = replace(state, since=state.since + jump_ms, last_seen_at=state.last_seen_at + jump_ms)
+                states[key] = replace(
+                    state,
+                    since=state.since + jump_ms,
+                    last_seen_at=state.last_seen_at + jump_ms,
+                    rising_since=state.rising_since and state.rising_since + jump_ms,
+                )

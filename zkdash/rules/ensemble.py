@@ -12,7 +12,7 @@ from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.rules.interruptions import INTERRUPTION_WINDOW_MS, Interruption, InterruptionKind
 from zkdash.rules.metric import format_amount
 from zkdash.rules.probes import WINDOW_MS, Probes, for_each_server, for_whole_cluster
-from zkdash.rules.rule import UNKNOWN, CauseGroup, Evaluation, Evaluations, Impact, Rule
+from zkdash.rules.rule import UNKNOWN, CauseGroup, Evaluation, Evaluations, Impact, Level, Rule
 from zkdash.zookeeper.states import CheckStatus
 
 _SERVER_LOG = "the server log"
@@ -296,13 +296,16 @@ def _check_server_down(status: EnsembleStatus, server: str, *, is_voter: bool) -
         problem = f"{server} isn't serving requests, although the ensemble has quorum"
 
     no_other_may_fail = is_voter and verdict.may_fail is not None and verdict.may_fail <= 0
-    return _build_evaluation(
-        bool(problem),
-        summary_if_true=problem,
-        summary_if_false=f"{server} is back up",
-        advice=_advise_on_down_server(closes_connections=server in verdict.closing),
-        severity=Severity.CRITICAL if no_other_may_fail else Severity.WARNING,
-    )
+    advice = _advise_on_down_server(closes_connections=server in verdict.closing)
+    severity = Severity.CRITICAL if no_other_may_fail else Severity.WARNING
+    if not problem:
+        return Evaluation(False, severity, f"{server} is back up", advice=advice)
+    if not verdict.quorum or verdict.may_fail is None:  # then its level stays as it is
+        return Evaluation(True, severity, problem, advice=advice)
+    if no_other_may_fail:
+        summary = f"{problem}; one more failure would break quorum"
+        return Evaluation(True, severity, summary, advice=advice, level=Level.EXPOSED)
+    return Evaluation(True, severity, problem, advice=advice, level=Level.FINE)
 
 
 def _is_missed_by_leader(status: EnsembleStatus, server: str) -> bool:
@@ -476,6 +479,7 @@ RULES: tuple[Rule[Probes], ...] = (
         condition=for_whole_cluster(_check_election),
         firing="has elected a leader",
         resolved="has had no recent election",
+        looks_back=True,
         is_momentary=True,
         cause=CauseGroup.OUTAGE,
         rank_in_cause=160,
@@ -489,6 +493,7 @@ RULES: tuple[Rule[Probes], ...] = (
         condition=for_each_server(_check_restarted),
         firing="{subject} restarted",
         resolved="{subject} has stayed up since its restart",
+        looks_back=True,
         is_momentary=True,
         cause=CauseGroup.OUTAGE,
         rank_in_cause=170,

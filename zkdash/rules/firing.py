@@ -1,7 +1,7 @@
 """When rules fire and resolve. Pure.
 
-A rule fires once its condition has been true for its delay, and again if it gets worse or affects more. It resolves as
-soon as its condition is false, or when it no longer applies. An unknown value does neither.
+A rule fires once its condition has been true for its delay, and again if it gets worse, affects more or changes
+its level. It resolves as soon as its condition is false, or when it no longer applies. An unknown value does neither.
 """
 
 from __future__ import annotations
@@ -14,12 +14,12 @@ from zkdash.common.events import Severity
 from zkdash.common.sentences import Phrase, Text, to_phrases
 from zkdash.config.rules import RuleConfig
 from zkdash.ensemble.failures import ProvenOutage
-from zkdash.rules.rule import Evaluation
+from zkdash.rules.rule import Evaluation, Level
 
 MAX_UNKNOWN_MS = 60_000
 """If a condition has been unknown for longer than this, its delay starts again."""
-_GROWTH_REPORT_INTERVAL_MS = 30_000
-"""How often a firing rule is recorded again while more and more are affected."""
+_UPDATE_INTERVAL_MS = 30_000
+"""How often a firing rule is recorded again while more and more are affected, or its summary keeps changing."""
 RuleKey = tuple[str, str]
 """(rule, subject): the subject is a server, or "" for the whole cluster."""
 SettingsLookup = Callable[[RuleKey], RuleConfig | None]
@@ -32,7 +32,8 @@ class RuleState:
 
     `since` is the time (UTC ms) when it became true. `firing_severity` is the severity with which the rule fires, None
     during its delay. `severity` is that of the last evaluation. `reported_count` is how many were affected when it was
-    last recorded; None if the rule doesn't count them. `outage` is the name under which it has fired.
+    last recorded; None if the rule doesn't count them. `outage` is the name under which it has fired. `level`
+    is the last recorded one, and `rising_since` is when a higher one began that hasn't lasted for the delay yet.
     """
 
     since: int
@@ -40,8 +41,11 @@ class RuleState:
     firing_severity: Severity | None = None
     severity: Severity = Severity.WARNING
     reported_count: int | None = None
-    count_reported_at: int = 0
+    reported_summary: Text | None = None
+    reported_at: int = 0
     outage: ProvenOutage | None = None
+    level: Level | None = None
+    rising_since: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,11 +56,13 @@ class PendingRule:
     subject: str
     severity: Severity
     at: int
+    since: int | None = None
+    level: Level | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class RuleTransition:
-    """A rule fires (`firing`) or resolves, with the reason. For the last four fields see `Sentence`."""
+    """A rule fires (`firing`) or resolves, with the reason. For the last five fields see `Sentence`."""
 
     rule: str
     subject: str
@@ -67,6 +73,7 @@ class RuleTransition:
     advice: str = ""
     is_unwatched: bool = False
     outage: ProvenOutage | None = None
+    level: Level | None = None
 
 
 def apply_evaluations(
@@ -125,7 +132,9 @@ def find_pending_rules(
         if is_true_now and key not in fired_earlier and config is not None:
             rule, subject = key
             fires_at = state.since + round(config.for_s * 1000)
-            pending_rules.append(PendingRule(rule, subject, severity=state.severity, at=fires_at))
+            pending_rules.append(
+                PendingRule(rule, subject, severity=state.severity, at=fires_at, since=state.since, level=state.level)
+            )
     return tuple(pending_rules)
 
 
@@ -166,19 +175,25 @@ def _apply_true_evaluation(
     if state is None or (state.firing_severity is None and now - state.last_seen_at > MAX_UNKNOWN_MS):
         state = RuleState(since=now, last_seen_at=now)
     state = replace(state, last_seen_at=now, severity=evaluation.severity)
+    if state.firing_severity is None and state.level != Level.FINE:  # a problem that is growing fires as it is then
+        state = replace(state, level=evaluation.level)
+    is_rising = state.level is not None and evaluation.level is not None and evaluation.level > state.level
+    state = replace(state, rising_since=(state.rising_since or now) if is_rising else None)
 
     severity = _choose_severity_to_report(state, evaluation, delay_s=delay_s, now=now)
     if severity is None:
-        if (
-            state.firing_severity is not None and state.reported_count is None
-        ):  # loaded from the log, which has no counts
-            state = replace(state, reported_count=evaluation.affected_count)
+        was_loaded_from_log = state.firing_severity is not None and state.reported_summary is None
+        if was_loaded_from_log:
+            state = replace(state, reported_count=evaluation.affected_count, reported_summary=evaluation.summary)
         return state, None
 
     if evaluation.since is not None:
         state = replace(state, since=min(state.since, evaluation.since))
     if evaluation.affected_count is not None:
-        state = replace(state, reported_count=evaluation.affected_count, count_reported_at=now)
+        state = replace(state, reported_count=evaluation.affected_count)
+    if evaluation.level is not None and not _is_rise_pending(state, delay_s, now):
+        state = replace(state, level=evaluation.level, rising_since=None)
+    state = replace(state, reported_summary=evaluation.summary, reported_at=now)
     rule, subject = key
     transition = RuleTransition(
         rule=rule,
@@ -189,6 +204,7 @@ def _apply_true_evaluation(
         since=state.since,
         advice=evaluation.advice,
         outage=evaluation.outage,
+        level=state.level,
     )
     return replace(state, firing_severity=severity, outage=evaluation.outage), transition
 
@@ -199,21 +215,30 @@ def _choose_severity_to_report(
     """Return the severity with which a rule fires now, for the first time or again; None if there is no news."""
     if state.firing_severity is None:
         has_lasted = now - state.since >= delay_s * 1000
-        return evaluation.severity if has_lasted and evaluation.is_confirmed else None
+        if not has_lasted or not evaluation.is_confirmed:
+            return None
+        return Severity.WARNING if _is_rise_pending(state, delay_s, now) else evaluation.severity
+    if _is_rise_pending(state, delay_s, now):
+        return None
     has_worsened = evaluation.severity.rank < state.firing_severity.rank
     if has_worsened:
         return evaluation.severity
-    if _should_report_growth(state, evaluation, now):
+    if evaluation.level not in (None, state.level) or _is_report_outdated(state, evaluation, now):
         return state.firing_severity
     return None
 
 
-def _should_report_growth(state: RuleState, evaluation: Evaluation, now: int) -> bool:
-    affected_count = evaluation.affected_count
-    if state.reported_count is None or affected_count is None:
+def _is_rise_pending(state: RuleState, delay_s: float, now: int) -> bool:
+    return state.rising_since is not None and now - state.rising_since < delay_s * 1000
+
+
+def _is_report_outdated(state: RuleState, evaluation: Evaluation, now: int) -> bool:
+    if abs(now - state.reported_at) < _UPDATE_INTERVAL_MS:  # the clock may have been set back
         return False
-    since_last_report_ms = abs(now - state.count_reported_at)  # the clock may have been set back
-    return affected_count > state.reported_count and since_last_report_ms >= _GROWTH_REPORT_INTERVAL_MS
+    if evaluation.keeps_summary_current:
+        return state.reported_summary not in (None, evaluation.summary)
+    affected_count = evaluation.affected_count
+    return state.reported_count is not None and affected_count is not None and affected_count > state.reported_count
 
 
 def _explain_firing(evaluation: Evaluation, since: int, delay_s: float) -> tuple[Phrase, ...]:

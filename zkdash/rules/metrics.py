@@ -68,6 +68,7 @@ RULES: tuple[Rule[Probes], ...] = (
         resolved="has had no recent internal errors on {subject}",
         cause=CauseGroup.OUTAGE,
         rank_in_cause=180,
+        looks_back=True,
     ),
     Rule(
         name="average-latency",
@@ -145,6 +146,7 @@ RULES: tuple[Rule[Probes], ...] = (
         resolved="has normal snapshot times on {subject} again",
         cause=CauseGroup.SLOWNESS,
         rank_in_cause=30,
+        looks_back=True,
     ),
     Rule(
         name="jvm-pauses",
@@ -164,6 +166,7 @@ RULES: tuple[Rule[Probes], ...] = (
         resolved="no longer has long JVM pauses on {subject}",
         cause=CauseGroup.SLOWNESS,
         rank_in_cause=10,
+        looks_back=True,
     ),
     Rule(
         name="throttling",
@@ -183,6 +186,7 @@ RULES: tuple[Rule[Probes], ...] = (
         resolved="is no longer throttling requests on {subject}",
         cause=CauseGroup.SLOWNESS,
         rank_in_cause=60,
+        looks_back=True,
     ),
     Rule(
         name="integrity",
@@ -223,6 +227,7 @@ RULES: tuple[Rule[Probes], ...] = (
         ),
         firing="is failing to write snapshots on {subject}",
         resolved="has had no recent snapshot failures on {subject}",
+        looks_back=True,
     ),
     Rule(
         name="snapshot-overdue",
@@ -313,6 +318,7 @@ RULES: tuple[Rule[Probes], ...] = (
         ),
         firing="is rejecting connections on {subject}",
         resolved="is no longer rejecting connections on {subject}",
+        looks_back=True,
     ),
     Rule(
         name="connection-drops",

@@ -5,14 +5,32 @@ from __future__ import annotations
 import enum
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import Generic, TypeVar
 
 from zkdash.common.events import Severity
-from zkdash.common.sentences import Text
+from zkdash.common.sentences import Sentence, Text
 from zkdash.config.rules import RuleConfig, Unit
 from zkdash.ensemble.failures import ProvenOutage
 
 E = TypeVar("E")
+
+
+class Level(enum.IntEnum):
+    """How bad an ensemble or an application is now. Unlike an alert's severity, it also falls."""
+
+    FINE = 0
+    EXPOSED = 1
+    """No fault tolerance is left, or an application is partly out."""
+    STALLED = 2
+    OUT = 3
+
+
+@lru_cache(maxsize=4096)  # every plan asks about every open alert
+def read_level(reason_phrases: str) -> Level | None:
+    """Return the level in a stored `Sentence`; None if it has none."""
+    level = Sentence.from_json(reason_phrases).level if reason_phrases else None
+    return None if level is None else Level(level)
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,6 +44,8 @@ class Evaluation:
     `is_unwatched`: it only counts as false because zkdash no longer checks it, so its end is no recovery.
     `since` is when it became true (UTC ms), if that took a while to notice. It doesn't shorten the delay.
     `outage` is what probes prove, and its alert is called that instead of the rule's title.
+    `level` is None if it's unknown, or follows from the rule's impact. It rises after the delay, and falls at once.
+    With `keeps_summary_current`, an open incident is updated whenever `summary` changes.
     """
 
     is_true: bool | None
@@ -39,6 +59,8 @@ class Evaluation:
     is_unwatched: bool = False
     since: int | None = None
     outage: ProvenOutage | None = None
+    level: Level | None = None
+    keeps_summary_current: bool = False
 
     @staticmethod
     def unwatched(why: str) -> Evaluation:
@@ -110,6 +132,8 @@ class IncidentType:
     """The lower, the more significant it is among the incidents with the same cause."""
     is_about_data: bool = False
     """Whether it's about a cluster's znodes, which not everybody may see. Otherwise it's about its servers."""
+    looks_back: bool = False
+    """Whether it counts what has happened in the last 5 minutes, so that an outage or a maintenance may explain it."""
     is_momentary: bool = False
     """Whether it's about something that has happened, such as a restart, and resolves by itself some minutes later."""
 

@@ -46,7 +46,10 @@ class Signals(NamedTuple):
 
 def assess_cluster(signals: Signals, now: int, previous: ClusterCondition | None = None) -> ClusterCondition:
     """Return a cluster's status. The `previous` one only helps to tell since when."""
-    alerts = _list_relevant_alerts(signals)
+    maintenance = list_current_maintenance(signals.alerts.maintenance_silences, now)
+    is_in_maintenance = any(each.is_of_whole_cluster for each in maintenance)
+    maintenance_ended_at = 0 if is_in_maintenance else _find_end_of_maintenance(previous, now)
+    alerts = [alert for alert in _list_relevant_alerts(signals) if not alert.is_about_time_before(maintenance_ended_at)]
     if _are_probes_outdated(signals):
         signals = signals._replace(ensemble=EnsembleStatus(signals.ensemble.cluster))
 
@@ -57,8 +60,6 @@ def assess_cluster(signals: Signals, now: int, previous: ClusterCondition | None
     if signals.alerts.silence is not None:
         findings = [apply_silence(finding) for finding in findings]
 
-    maintenance = list_current_maintenance(signals.alerts.maintenance_silences, now)
-    is_in_maintenance = any(each.is_of_whole_cluster for each in maintenance)
     if is_in_maintenance:
         planned = Finding(Problem.MAINTENANCE, Level.MAINTENANCE, since=maintenance[0].period.start)
         findings = [planned, *(finding for finding in findings if finding.impact is Impact.DATA_LOST)]
@@ -67,7 +68,6 @@ def assess_cluster(signals: Signals, now: int, previous: ClusterCondition | None
     main = min((finding for finding in findings if finding.level.needs_attention), key=_rank, default=findings[0])
     outage = _find_outage(main, signals.ongoing_outages)
     since = outage.started_at if outage else _find_start(main, signals, now, previous)
-    maintenance_ended_at = 0 if is_in_maintenance else _find_end_of_maintenance(previous, now)
     if _is_excused_by_maintenance(main, outage):
         since = max(since, maintenance_ended_at)
     return ClusterCondition(

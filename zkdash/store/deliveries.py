@@ -44,6 +44,7 @@ _WAS_SENT = deliveries.c.state + "" == "sent"
 """Most were. `+ ""` keeps the database from starting at the index of states, instead of at the few incidents."""
 _PENDING_STATE = literal_column("'owed'", String)
 IS_PENDING = deliveries.c.state == _PENDING_STATE
+IS_OPEN_NOTIFICATION = notifications.c.state.in_((literal_column("'waiting'"), literal_column("'told'")))
 # The receiver didn't respond or had a server error. 429 and 503 don't count, because they ask zkdash to wait.
 _RECEIVER_WAS_DOWN = deliveries.c.last_status.is_(None) | deliveries.c.last_status.in_((500, 502, 504))
 
@@ -537,9 +538,9 @@ async def find_last_sent(
 ) -> list[Row]:
     """Return each open incident about which a route accepted a message, with the `payload` of the newest one.
 
-    With `resolved_since` (UTC ms), this includes the resolved notices of incidents that resolved later. The incidents
-    with `also_ids` needn't be open. The rows also have `route`, `incident_id`, `cluster`, `acknowledged_at`,
-    `is_ongoing` and `is_silenced`.
+    With `resolved_since` (UTC ms), this includes the resolved notices of incidents that resolved later, and incidents
+    whose resolved notice is held back. The incidents with `also_ids` needn't be open. The rows also have `route`,
+    `incident_id`, `cluster`, `acknowledged_at`, `is_ongoing` and `is_silenced`.
     """
     its_notification = select(notifications.c.id).where(
         notifications.c.route == deliveries.c.route, notifications.c.incident_id == incidents.c.id
@@ -547,13 +548,16 @@ async def find_last_sent(
     is_dropped = its_notification.where(notifications.c.state == "dropped").exists()
     is_ongoing = incidents.c.resolved_at.is_(None) & ~is_dropped
     is_relevant = and_(is_ongoing | incidents.c.id.in_(also_ids), deliveries.c.kind != "resolved")
-    if resolved_since is not None:
-        is_relevant |= and_(incidents.c.resolved_at >= resolved_since, deliveries.c.kind == "resolved")
-
-    incident_ids = union_all(
+    id_queries = [
         select(select_incident_ids_since(resolved_since).subquery()),
         select(incidents.c.id).where(incidents.c.id.in_(also_ids)).correlate(None),
-    )
+    ]
+    if resolved_since is not None:
+        is_relevant |= and_(incidents.c.resolved_at >= resolved_since, deliveries.c.kind == "resolved")
+        is_relevant |= and_(its_notification.where(IS_OPEN_NOTIFICATION).exists(), deliveries.c.kind != "resolved")
+        id_queries.append(select(notifications.c.incident_id).where(IS_OPEN_NOTIFICATION).correlate(None))
+
+    incident_ids = union_all(*id_queries)
     newest_number = func.max(deliveries.c.number).label("number")
     query = (
         select(

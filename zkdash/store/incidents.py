@@ -14,7 +14,6 @@ from sqlalchemy import (
     case,
     delete,
     func,
-    literal_column,
     select,
     true,
     tuple_,
@@ -24,7 +23,13 @@ from sqlalchemy import (
 from sqlalchemy.sql import ColumnElement
 
 from zkdash.common.events import Cause
-from zkdash.store.deliveries import IS_OPEN_NOTICE, IS_PENDING, drop_pending, select_incident_ids_since
+from zkdash.store.deliveries import (
+    IS_OPEN_NOTICE,
+    IS_OPEN_NOTIFICATION,
+    IS_PENDING,
+    drop_pending,
+    select_incident_ids_since,
+)
 from zkdash.store.periods import ClusterPeriod, find_overlapping
 from zkdash.store.queries import (
     Upsert,
@@ -43,19 +48,18 @@ from zkdash.store.schema import (
     conditions,
     deliveries,
     delivery_incidents,
+    episodes,
     events,
     incidents,
     notifications,
 )
-from zkdash.store.silences import select_not_ended
+from zkdash.store.silences import select_maintenance_since, select_not_ended
 
 _MIN_UNANSWERED_ATTEMPT_MS = 1000
 """A receiver that can't be reached fails sooner than this. One that doesn't answer may have accepted the message."""
 _INCIDENT_COLUMN_PREFIX = "its_"
 
 IS_OPEN = incidents.c.resolved_at.is_(None)
-# Literals instead of parameters, so that the query planner can use the partial indexes.
-IS_OPEN_NOTIFICATION = notifications.c.state.in_((literal_column("'waiting'"), literal_column("'told'")))
 
 # These statements run for every event, so they are built only once.
 _CLUSTERS: BindParameter[Any] = bindparam("clusters", expanding=True)
@@ -149,10 +153,11 @@ async def prune_conditions(connection: Connection, before: int, limit: int) -> i
 
 @dataclass(frozen=True, slots=True)
 class MutingRows:
-    """What may mute notifications: the silences that haven't ended, and the clusters that are lost."""
+    """What may mute notifications: the silences that haven't ended, lost clusters, and recent maintenance."""
 
     silences: list[Row]
     lost_clusters: frozenset[str]
+    recent_maintenance: list[Row]
 
 
 @dataclass(frozen=True, slots=True)
@@ -162,10 +167,17 @@ class PlanningRows:
     muting: MutingRows
     scheduled_conditions: list[Row]
     notifications_with_incidents: list[tuple[Row, Row]]
+    episodes: list[Row]
 
 
 async def read_planning_rows(
-    connection: Connection, *, now: int, loss_rules: Collection[str], routes: Collection[str], only_due: bool
+    connection: Connection,
+    *,
+    now: int,
+    maintenance_since: int,
+    loss_rules: Collection[str],
+    routes: Collection[str],
+    only_due: bool,
 ) -> PlanningRows:
     """Return the open notifications of some routes, and all that they depend on.
 
@@ -174,19 +186,24 @@ async def read_planning_rows(
     is_unsent_loss = incidents.c.rule.in_(loss_rules) & (notifications.c.thread == "")
     connected_at = case((is_unsent_loss, _CONNECTED_BEFORE_INCIDENT_AT)).label("connected_at")
     select_notifications = _SELECT_NOTIFICATIONS_WITH_INCIDENTS.add_columns(connected_at).where(IS_OPEN_NOTIFICATION)
+    select_episodes = select(episodes).where(episodes.c.route.in_(routes))
     if only_due:
         due_routes = select(notifications.c.route).where(IS_OPEN_NOTIFICATION, notifications.c.next_at <= now)
         select_notifications = select_notifications.where(notifications.c.route.in_(due_routes))
+        select_episodes = select_episodes.where(episodes.c.route.in_(due_routes))
 
-    silence_rows, lost_rows, condition_rows, notification_rows = await execute_batch(
+    silence_rows, maintenance_rows, lost_rows, condition_rows, notification_rows, episode_rows = await execute_batch(
         connection,
         select_not_ended(now),
+        select_maintenance_since(maintenance_since),
         _select_unreachable_clusters(loss_rules),
         select(conditions).where(conditions.c.look_at.is_not(None)),
         select_notifications.where(notifications.c.route.in_(routes)),
+        select_episodes,
     )
     return PlanningRows(
-        muting=MutingRows(silence_rows, lost_clusters=frozenset(row["cluster"] for row in lost_rows)),
+        muting=MutingRows(silence_rows, frozenset(row["cluster"] for row in lost_rows), maintenance_rows),
+        episodes=episode_rows,
         scheduled_conditions=condition_rows,
         notifications_with_incidents=[(row, _extract_incident(row)) for row in notification_rows],
     )
@@ -203,7 +220,7 @@ async def find_open_with_muting(
     open_rows, silence_rows, lost_rows = await execute_batch(
         connection, _SELECT_OPEN, select_not_ended(now), _select_unreachable_clusters(loss_rules)
     )
-    return open_rows, MutingRows(silence_rows, lost_clusters=frozenset(row["cluster"] for row in lost_rows))
+    return open_rows, MutingRows(silence_rows, frozenset(row["cluster"] for row in lost_rows), recent_maintenance=[])
 
 
 def _select_unreachable_clusters(loss_rules: Collection[str]) -> Select[Any]:
@@ -504,6 +521,7 @@ async def retract_escalation(
         acknowledged_at=None,
         group_id="",
         severity="",
+        level=None,
     )
     return dropped_deliveries
 

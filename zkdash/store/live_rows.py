@@ -8,9 +8,9 @@ from typing import Any
 from sqlalchemy import Column, Select, Table, func, select, union
 
 from zkdash.store import schema
-from zkdash.store.deliveries import IS_PENDING
+from zkdash.store.deliveries import IS_OPEN_NOTIFICATION, IS_PENDING
 from zkdash.store.events import select_last_event_ids
-from zkdash.store.incidents import IS_OPEN, IS_OPEN_NOTIFICATION
+from zkdash.store.incidents import IS_OPEN
 from zkdash.store.queries import Upsert, execute_batch
 from zkdash.store.rows import Row
 from zkdash.store.schema import Connection, deliveries, delivery_incidents, events, incidents, notifications, silences
@@ -28,6 +28,7 @@ TABLES = (
     delivery_incidents,
     schema.attempts,
     schema.renames,
+    schema.episodes,
 )
 """The tables of events and alerts. Each refers only to those before it."""
 
@@ -84,6 +85,7 @@ async def read_live_rows(connection: Connection, clusters: Collection[str], now:
         select(delivery_incidents).where(delivery_incidents.c.delivery_id.in_(live_deliveries)),
         select(schema.attempts).where(schema.attempts.c.delivery_id.in_(pending_escalations)),
         select(schema.renames),
+        select(schema.episodes),
     )
     return RowSet(Upsert(table, rows) for table, rows in zip(TABLES, results, strict=True))
 

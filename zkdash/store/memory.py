@@ -12,8 +12,8 @@ from sqlalchemy.engine import URL
 
 from zkdash.store import Store
 from zkdash.store import events as event_rows
-from zkdash.store.deliveries import IS_PENDING
-from zkdash.store.incidents import IS_OPEN, IS_OPEN_NOTIFICATION
+from zkdash.store.deliveries import IS_OPEN_NOTIFICATION, IS_PENDING
+from zkdash.store.incidents import IS_OPEN
 from zkdash.store.live_rows import TABLES, RowSet
 from zkdash.store.queries import Upsert, delete_first, fetch, fetch_one, find_row, save
 from zkdash.store.schema import (
@@ -21,6 +21,7 @@ from zkdash.store.schema import (
     attempts,
     deliveries,
     delivery_incidents,
+    episodes,
     events,
     incidents,
     metadata,
@@ -154,7 +155,7 @@ class MemoryStore(Store):
             await self._copy_table(table, database)
 
         if database.dialect.name == "postgresql":  # SQLite continues after the highest id by itself
-            for table in (events, incidents, notifications, silences):
+            for table in (events, incidents, notifications, silences, episodes):
                 sequence = func.pg_get_serial_sequence(table.name, "id")
                 last_id = func.greatest(func.max(table.c.id), func.nextval(sequence))
                 await database.execute(select(func.setval(sequence, last_id)))

@@ -318,7 +318,18 @@ notifications = _table_with_ids(
     Column("acknowledged_at", BigInteger),  # the acknowledgement of which the route was notified
     Column("thread", Text, nullable=False, server_default=""),  # the incident at a pager that it belongs to
     Column("severity", Text, nullable=False, server_default=""),  # as the route was last notified; empty if it wasn't
+    Column("level", Integer),  # as the route knows it; null if it's unknown, or the rule has no levels
     sa.UniqueConstraint("route", "incident_id"),
+)
+# What each route remembers of a cause's level beyond its alerts.
+episodes = _table_with_ids(
+    "episodes",
+    Column("route", Text, nullable=False, index=True),
+    *_columns(Text, "cluster", "cause"),
+    Column("level", Integer, nullable=False),
+    *_columns(Text, "state", "thread"),
+    Column("page_times", Text, nullable=False),  # JSON
+    *_columns(BigInteger, "began_at", "ended_at"),
 )
 silences = _table_with_ids(
     "silences",

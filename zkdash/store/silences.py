@@ -62,7 +62,11 @@ async def find_since(connection: Connection, since: int) -> list[Row]:
 
 async def find_maintenance_since(connection: Connection, since: int) -> list[Row]:
     """Like `find_since`, but only planned maintenance."""
-    return await fetch(connection, _select_since(since).where(silences.c.is_maintenance))
+    return await fetch(connection, select_maintenance_since(since))
+
+
+def select_maintenance_since(since: int) -> Select[Any]:
+    return _select_since(since).where(silences.c.is_maintenance)
 
 
 def _select_since(since: int) -> Select[Any]:

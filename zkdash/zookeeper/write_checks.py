@@ -145,7 +145,11 @@ class WriteChecks:
             await wait_for_tick(time.monotonic() + wait_s)
             if not self._connected.is_set():
                 await self._connected.wait()
-                await asyncio.sleep(random.uniform(0, max_first_delay_s))  # noqa: S311 - as above
+                is_verdict_outdated = self.status.stuck_since is not None  # it would be sent 10 s after the outage
+                max_delay_s = (
+                    min(max_first_delay_s, STUCK_CHECK_INTERVAL_S) if is_verdict_outdated else max_first_delay_s
+                )
+                await asyncio.sleep(random.uniform(0, max_delay_s))  # noqa: S311 - as above
             try:
                 if self._should_check():
                     await check()

@@ -11,7 +11,9 @@ from zkdash.alerts.incidents import ClusterLookup
 from zkdash.alerts.replay import ReplayEngine
 from zkdash.alerts.silences import Silence
 from zkdash.common.events import Cause, EventKind, Observation, Severity
+from zkdash.common.sentences import Sentence, to_phrases
 from zkdash.config.alerts import AlertConfig, AlertingConfig
+from zkdash.rules.rule import Level
 from zkdash.timeline.events import Event, event_from_row, to_event_row
 
 ALERTING = AlertingConfig()
@@ -30,11 +32,13 @@ def rule(
     subject: str = "zk1:2181",
     severity: Severity = Severity.WARNING,
     at: int = T0,
+    level: Level | None = None,
 ) -> Observation:
     cause = Cause.FIRING if fires else Cause.RESOLVED
-    return Observation(
-        cluster, at, EventKind.RULE, cause, reason=f"{name} was seen", rule=name, subject=subject, severity=severity
-    )
+    reason = f"{name} was seen"
+    phrases = "" if level is None else Sentence(to_phrases(reason), cluster, level=level).to_json()
+    fields = {"reason": reason, "reason_phrases": phrases, "rule": name, "subject": subject, "severity": severity}
+    return Observation(cluster, at, EventKind.RULE, cause, **fields)
 
 
 def to(name: str = "ops", **more: object) -> AlertConfig:

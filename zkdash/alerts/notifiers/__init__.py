@@ -54,6 +54,10 @@ class RefreshedReceiver(Receiver, Protocol):
     async def refresh(self, incidents: list[Mapping[str, Any]], now: int) -> SendResult: ...
 
 
+RECURRENCE_SUFFIX = ".again"
+"""Ends the name of a thread whose alerts Alertmanager would take for those of an earlier one."""
+
+
 def can_acknowledge(route: AlertConfig) -> bool:
     """Return whether zkdash can acknowledge incidents at a route's receiver, whose settings then say `acknowledges`."""
     return bool(getattr(route.settings, "acknowledges", False))
@@ -62,6 +66,20 @@ def can_acknowledge(route: AlertConfig) -> bool:
 def is_pager(route: AlertConfig) -> bool:
     """Return whether a route's receiver keeps an incident for each thread, until zkdash resolves it."""
     return can_acknowledge(route) or bool(getattr(route.settings, "can_resolve_incidents", False))
+
+
+def is_alertmanager(route: AlertConfig) -> bool:
+    return route.type == "alertmanager"
+
+
+def wakes_people(route: AlertConfig) -> bool:
+    """Return whether a route's receiver notifies people of each alert that opens there: a pager or Alertmanager."""
+    return is_pager(route) or is_alertmanager(route)
+
+
+def is_hook(route: AlertConfig) -> bool:
+    """Return whether a program may act on a route's messages, for example by restarting servers."""
+    return not wakes_people(route) and (route.type == "command" or "CRITICAL" not in route.on)
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,7 +135,7 @@ async def send(
 
 
 def _build_closing(message: Message, incidents: Sequence[Mapping[str, Any]]) -> Message:
-    text = "The problem has become more severe, and continues in another incident."
+    text = "The problem has become worse, and continues in another incident."
     data = {
         **message["data"],
         "kind": "resolved",
@@ -160,6 +178,11 @@ def is_unwatched(message: Message) -> bool:
 def thread_of(incident: Mapping[str, Any]) -> str:
     """Return the name of the incident that a pager keeps for this one."""
     return str(incident.get("thread") or incident.get("group") or incident["id"]).replace("/", ":")
+
+
+def recurrence_of(incident: Mapping[str, Any]) -> str:
+    """Return what tells an incident from earlier ones at Alertmanager, or "". Version 1.4 stored no such field."""
+    return str(incident.get("recurrence", incident["id"] if incident.get("follows_flapping") else ""))
 
 
 def tags_of(incident: Mapping[str, Any], cluster: str = "") -> dict[str, str]:

@@ -11,7 +11,16 @@ from functools import partial
 from typing import Any
 
 from zkdash.alerts.deliveries import Delivery, DeliveryKind
-from zkdash.alerts.notifiers import Message, Secrets, SendResult, headline, list_details, shown_url, tags_of
+from zkdash.alerts.notifiers import (
+    Message,
+    Secrets,
+    SendResult,
+    headline,
+    list_details,
+    recurrence_of,
+    shown_url,
+    tags_of,
+)
 from zkdash.alerts.notifiers.http import HttpOptions, read_connection
 from zkdash.common.clock import format_iso_time
 from zkdash.common.events import Severity
@@ -177,11 +186,13 @@ def _combine_results(results_by_url: Mapping[str, SendResult]) -> SendResult:
 def build_alerts(incident: Mapping[str, Any], now_ms: int, settings: AlertmanagerSettings) -> Iterator[dict[str, Any]]:
     """Yield an alert for each cluster that an incident affects."""
     for cluster in incident.get("clusters") or [incident["cluster"]]:
-        if cluster == incident["cluster"]:
-            alert = build_alert(incident, now_ms, settings)
-        else:
-            alert = build_alert({**incident, "cluster": cluster, "label": cluster}, now_ms, settings)
+        own = incident if cluster == incident["cluster"] else {**incident, "cluster": cluster, "label": cluster}
+        alert = build_alert(own, now_ms, settings)
         yield alert
+
+        if "replaces_recurrence" in incident:
+            replaced = build_alert({**own, "recurrence": incident["replaces_recurrence"]}, now_ms, settings)
+            yield {**replaced, "endsAt": max(format_iso_time(now_ms), replaced["startsAt"])}
 
         can_become_more_severe = incident.get("rule") not in STATE_RULES
         if can_become_more_severe:
@@ -217,8 +228,8 @@ def build_alert(incident: Mapping[str, Any], now_ms: int, settings: Alertmanager
     }
     if subject:
         labels["server"] = subject
-    if incident.get("follows_flapping"):  # with the labels of the flapping alert, Alertmanager would see nothing new
-        labels[_RECURRENCE_LABEL] = str(incident["id"])
+    if recurrence := recurrence_of(incident):
+        labels[_RECURRENCE_LABEL] = recurrence
 
     description = incident.get("text") or "\n".join(list_details(incident))
     summary = f"No longer monitored: {headline(incident)}" if incident.get("unwatched") else headline(incident)

@@ -67,6 +67,7 @@ RULES = (
         resolved="no longer has many expired sessions",
         cause=CauseGroup.OUTAGE,
         rank_in_cause=190,
+        looks_back=True,
     ),
     Rule(
         name="sessions-silent",

@@ -68,6 +68,7 @@ DISK_STALL = Rule(
     affected="If the disks of a quorum stall, writes hang and clients may be disconnected.",
     cause=CauseGroup.SLOWNESS,
     rank_in_cause=15,
+    looks_back=True,
 )
 SLOW = Rule(
     name="slow",

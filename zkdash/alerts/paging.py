@@ -1,0 +1,283 @@
+"""The rules of paging: worse wakes somebody, and better never does. Pure. Times are UTC ms.
+
+docs/how-it-works/notifications.md states them, with the numbers that are used here.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+from typing import NamedTuple
+
+from zkdash.alerts.candidates import FIRST_MESSAGE_KINDS, NEVER, Candidate
+from zkdash.alerts.causes import JOIN_WINDOW_MS, get_cause_name, reaches_further
+from zkdash.alerts.deliveries import OPEN_STATES, DeliveryKind, NotificationState
+from zkdash.alerts.episodes import Episode, EpisodeState
+from zkdash.alerts.incidents import STATE_RULES, Incident
+from zkdash.alerts.muting import DAMPED, PlanningContext
+from zkdash.alerts.notifiers import is_pager, wakes_people
+from zkdash.alerts.silences import SETTLING_MS, find_silences_of_incident
+from zkdash.common.events import Severity
+from zkdash.common.spans import MINUTE_MS
+from zkdash.config.alerts import AlertConfig
+from zkdash.rules.rule import CauseGroup, Level
+
+_LASTING_MS = 3 * MINUTE_MS
+_NOTICED_WITHIN_MS = 10_000
+"""An alert that begins this soon after an outage is about something that began in it."""
+
+
+class _Key(NamedTuple):
+    cluster: str
+    cause: str
+    level: Level
+
+
+class Paging:
+    """A route's episodes during one plan."""
+
+    def __init__(self, route: AlertConfig, episodes: Iterable[Episode], context: PlanningContext) -> None:
+        self._route = route
+        self._context = context
+        self._now = context.now
+        self._episodes = {
+            self._build_key(episode.cluster, episode.cause, episode.level): episode
+            for episode in sorted(episodes, key=lambda episode: episode.began_at)
+        }
+        self._changed_keys: set[_Key] = set()
+        self._notified_by_thread: dict[str, list[Candidate]] = {}
+
+    @property
+    def changed_episodes(self) -> list[Episode]:
+        return [self._episodes[key] for key in sorted(self._changed_keys)]
+
+    @property
+    def episodes(self) -> list[Episode]:
+        return list(self._episodes.values())
+
+    # What the route knows
+
+    def note_levels(self, candidates: Sequence[Candidate]) -> list[Candidate]:
+        """End the episodes whose level is over, and let each notification forget a level that has fallen."""
+        candidates = [self._update_known_level(candidate) for candidate in candidates]
+
+        self._notified_by_thread = defaultdict(list)
+        firing_by_key = defaultdict(list)
+        for candidate in candidates:
+            if candidate.is_notified:
+                self._notified_by_thread[candidate.notification.thread].append(candidate)
+            if candidate.incident.level and candidate.notification.state in OPEN_STATES:
+                firing_by_key[self._get_key(candidate.incident, candidate.incident.level)].append(candidate)
+
+        for key, episode in self._episodes.items():
+            has_ended = episode.is_active and not self._goes_on(episode, firing_by_key[key])
+            if has_ended or episode.ended_at > self._now:  # or the clock was set back
+                self._set(key, replace(episode, state=EpisodeState.ENDED, ended_at=self._now))
+        return candidates
+
+    def _update_known_level(self, candidate: Candidate) -> Candidate:
+        level = candidate.incident.level
+        notification = candidate.notification
+        if level is None or not candidate.is_notified or candidate.has_worsened:
+            return candidate
+
+        if notification.level is None and level:  # version 1.4 has sent it, or its level wasn't known then
+            key = self._get_key(candidate.incident, level)
+            if not self._find_episode(key).is_active:
+                self._set(key, self._find_episode(key).with_page(notification.thread, self._now))
+        return candidate if level == notification.level else candidate.with_notification(level=level)
+
+    def _goes_on(self, episode: Episode, firing: Iterable[Candidate]) -> bool:
+        """Return whether an alert in its thread is still at its level, or an unsent one has taken over at once."""
+        in_thread = self._notified_by_thread[episode.thread]
+        for candidate in firing:
+            if candidate.is_notified and candidate.notification.thread == episode.thread:
+                return True
+            if not candidate.is_notified and any(self._takes_over(candidate, other, episode) for other in in_thread):
+                return True
+        return False
+
+    def _takes_over(self, unsent: Candidate, notified: Candidate, episode: Episode) -> bool:
+        new, old = unsent.incident, notified.incident
+        affected_clusters = self._context.cluster_lookup.affected_clusters
+        if not set(affected_clusters(new)).issuperset(affected_clusters(old)):
+            return False
+        if new.follows_flapping:
+            return new.opened_at <= episode.began_at
+        return new.opened_at < (old.resolved_at or old.last_seen_at)
+
+    def note_messages(self, candidates: Iterable[Candidate]) -> None:
+        """Remember what has just been sent."""
+        for candidate in candidates:
+            level = candidate.incident.firing_level
+            if not level or candidate.kind_to_send not in FIRST_MESSAGE_KINDS:
+                continue
+
+            key = self._get_key(candidate.incident, level)
+            episode = self._find_episode(key)
+            if candidate.is_page and episode.state is EpisodeState.PAGED:
+                self._set(key, replace(episode, thread=candidate.notification.thread))
+            elif candidate.is_page:
+                self._set(key, episode.with_page(candidate.notification.thread, self._now))
+            elif candidate.thread_to_join and not episode.is_active:
+                self._set(key, replace(episode, state=EpisodeState.RELAPSED, began_at=self._now))
+
+    # What it gets
+
+    def decide(self, candidate: Candidate) -> Candidate:
+        """Correct what was decided for a notification alone."""
+        if candidate.kind_to_send is DeliveryKind.RESOLVED:
+            return self._keep_open_for_relapse(candidate)
+
+        is_news = not candidate.is_notified or candidate.has_worsened
+        if is_news and candidate.kind_to_send in FIRST_MESSAGE_KINDS:
+            return self._decide_news(candidate)
+
+        is_between_flaps = candidate.kind_to_send is DeliveryKind.FLAPPING and candidate.incident.level == Level.FINE
+        if is_between_flaps and wakes_people(self._route):  # it would reopen an incident that somebody has closed
+            return candidate.postpone_until(NEVER, "it's flapping").with_notification(flapping_told_at=self._now)
+        return self._page_if_relapse_lasts(candidate)
+
+    def _decide_news(self, candidate: Candidate) -> Candidate:
+        incident = candidate.incident
+        level = incident.firing_level
+        is_escalation = candidate.notification.escalation
+        if incident.is_open and not is_escalation and (held := self._hold_if_left_over(candidate)):
+            return held
+        if not level or (not is_escalation and self._is_part_of_worse(candidate, level)):
+            return candidate
+
+        episode = self._find_episode(self._get_key(incident, level))
+        pages_at = self._now if is_escalation else self._find_time_of_page(episode)
+        if not wakes_people(self._route):
+            if candidate.has_come_back and self._now < pages_at:
+                return candidate.postpone_until(pages_at, "it's flapping")
+            return replace(candidate, is_page=True)
+
+        if incident.is_open and not incident.firing:
+            return _hold(candidate, NEVER, "it wasn't firing")
+        is_known = episode.state is EpisodeState.PAGED or self._now < pages_at
+        if is_known and not self._reaches_further(incident, episode):
+            return replace(candidate, thread_to_join=episode.thread)
+        return replace(candidate, is_page=True)
+
+    def _is_part_of_worse(self, candidate: Candidate, level: Level) -> bool:
+        worse_keys = (self._get_key(candidate.incident, other) for other in Level if other > level)
+        return not candidate.is_notified and any(self._find_episode(key).is_active for key in worse_keys)
+
+    def _reaches_further(self, incident: Incident, episode: Episode) -> bool:
+        known = [each.incident for each in self._notified_by_thread[episode.thread]]
+        return bool(known) and all(reaches_further(incident, other, self._context.cluster_lookup) for other in known)
+
+    # Rules 4 and 5: patience
+
+    def _compute_patience_ms(self, episode: Episode) -> int:
+        return episode.compute_patience_ms(max(self._context.flap_changes // 2, 1), self._now)
+
+    def _find_time_of_page(self, episode: Episode) -> int:
+        patience_ends_at = episode.ended_at + self._compute_patience_ms(episode)
+        if episode.state is EpisodeState.RELAPSED:
+            return min(patience_ends_at, episode.began_at + _LASTING_MS)
+        return patience_ends_at
+
+    def _page_if_relapse_lasts(self, candidate: Candidate) -> Candidate:
+        incident = candidate.incident
+        notification = candidate.notification
+        if not incident.level or not candidate.is_notified or notification.muted:
+            return candidate
+        episode = self._find_episode(self._get_key(incident, incident.level))
+        if episode.state is not EpisodeState.RELAPSED or episode.thread != notification.thread:
+            return candidate
+
+        pages_at = self._find_time_of_page(episode)
+        if self._now < pages_at:
+            return candidate.with_notification(next_at=min(notification.next_at, pages_at))
+        return replace(candidate, kind_to_send=DeliveryKind.FIRING, is_page=True)
+
+    def _keep_open_for_relapse(self, candidate: Candidate) -> Candidate:
+        episode = self._find_episode_of_thread(candidate)
+        if episode is None or candidate.incident.is_unwatched or not wakes_people(self._route):
+            return candidate
+
+        in_thread = self._notified_by_thread[episode.thread]
+        is_kept_open = any(other.incident.is_open for other in in_thread)
+        until = NEVER if episode.is_active else self._find_time_of_page(episode)
+        if until <= self._now or (is_kept_open and not self._compute_patience_ms(episode)):
+            return candidate
+        if any(other.incident.is_open and candidate.incident.key in other.keys for other in in_thread):
+            done = candidate.postpone_until(NEVER, "a relapse continues it")  # whose end will close the thread
+            return done.with_notification(state=NotificationState.DONE)
+        return candidate.postpone_until(until, "it may come back")
+
+    def _find_episode_of_thread(self, candidate: Candidate) -> Episode | None:
+        if candidate.incident.firing_level is None:
+            return None
+        episodes = (self._find_episode(self._get_key(candidate.incident, level)) for level in reversed(Level))
+        return next((each for each in episodes if each.thread and each.thread == candidate.notification.thread), None)
+
+    # Rules 3 and 6: what is left over
+
+    def _hold_if_left_over(self, candidate: Candidate) -> Candidate | None:
+        incident = candidate.incident
+        if incident.rule in self._route.on:
+            return None
+        if self._now < (until := self._find_end_of_maintenance(incident) + SETTLING_MS):
+            return _hold(candidate, until, "it was left over from maintenance")
+        if self._now < (until := self._find_end_of_outage(incident) + SETTLING_MS):
+            return _hold(candidate, until, "it was left over from an outage")
+        return None
+
+    def _find_end_of_maintenance(self, incident: Incident) -> int:
+        """Return when the maintenance ended in which everything happened that an alert counts; 0 if there is none."""
+        end_by_silence = {}
+        for silence in self._context.recent_maintenance if incident.looks_back else ():
+            ended_at = silence.find_last_end(self._now - SETTLING_MS, self._now)
+            if ended_at is not None and incident.is_about_time_before(ended_at):
+                end_by_silence[silence] = ended_at
+        silences = find_silences_of_incident(end_by_silence, incident, self._context.cluster_lookup)
+        return min((end_by_silence[silence] for silence in silences), default=0)
+
+    def _find_end_of_outage(self, incident: Incident) -> int:
+        """Return when the outage ended that has left an alert behind; 0 unless the route has heard of one."""
+        is_critical = incident.severity is Severity.CRITICAL
+        if incident.looks_back and (is_critical or is_pager(self._route)):
+            cause = CauseGroup.OUTAGE.value
+            began_by = incident.last_seen_at - JOIN_WINDOW_MS  # sessions expire up to a timeout later
+        elif incident.level == Level.EXPOSED or (is_pager(self._route) and not is_critical):
+            cause = get_cause_name(incident.rule, incident.subject)
+            began_by = incident.began_at - _NOTICED_WITHIN_MS
+        else:
+            return 0
+        if incident.rule in STATE_RULES:
+            return 0
+
+        ends = [0]
+        for level in (Level.STALLED, Level.OUT):
+            episode = self._find_episode(self._build_key(incident.cluster, cause, level))
+            ended_at = self._now if episode.is_active else episode.ended_at
+            if began_by <= ended_at:
+                ends.append(ended_at)
+        return max(ends)
+
+    # Bookkeeping
+
+    def _get_key(self, incident: Incident, level: Level) -> _Key:
+        return self._build_key(incident.cluster, get_cause_name(incident.rule, incident.subject), level)
+
+    def _build_key(self, cluster: str, cause: str, level: Level) -> _Key:
+        """The paths of an ensemble share their outages. A rename or a new path may change which one is the first."""
+        if cause == CauseGroup.OUTAGE:
+            cluster = next(iter(self._context.cluster_lookup.clusters_on_same_ensemble(cluster)), cluster)
+        return _Key(cluster, cause, level)
+
+    def _find_episode(self, key: _Key) -> Episode:
+        return self._episodes.get(key) or Episode(self._route.name, key.cluster, key.cause, key.level)
+
+    def _set(self, key: _Key, episode: Episode) -> None:
+        self._episodes[key] = episode
+        self._changed_keys.add(key)
+
+
+def _hold(candidate: Candidate, until: int, reason: str) -> Candidate:
+    return candidate.postpone_until(until, reason).with_notification(muted=DAMPED)

@@ -157,7 +157,8 @@ class AlertConfig:
     on: frozenset[str] = option("on", "LOST, CRITICAL, RECOVERED", _parse_triggers)
     """What to notify about: LOST (the cluster is lost, or has never been reachable), CRITICAL (any other critical
     alert, such as no-leader), RECOVERED (it has recovered), warning or info (any alert of this severity), and
-    names or patterns of rules such as suspended, server-* or *."""
+    names or patterns of rules such as suspended, server-* or *. With the name no-leader, a proven loss of quorum is
+    sent at once."""
     clusters: tuple[str, ...] = option("clusters", "*", parse_required_selector)
     """Names of clusters, or patterns with * and ?, separated by commas. Each must match at least one cluster, so that a
     typo can't suppress alerts; only * may match none. Or tags, such as env=prod, team=payments."""
@@ -200,6 +201,11 @@ class AlertConfig:
         return self.selector.matches(cluster, Reading.WIDE)
 
     @property
+    def wants_proof_at_once(self) -> bool:
+        """Whether a proven loss of quorum is sent without the rule's delay. A pattern such as * doesn't ask for it."""
+        return "no-leader" in self.on
+
+    @property
     def notifies_firing(self) -> bool:
         """Whether the receiver is notified about new incidents, and not only when they resolve."""
         return self.on != {"RECOVERED"}
@@ -214,6 +220,11 @@ class AlertConfig:
             return self.send_resolved
         # Whoever writes LOST without RECOVERED has left it out on purpose.
         return "RECOVERED" in self.on or "LOST" not in self.on
+
+
+def is_proof_wanted(routes: Iterable[AlertConfig], cluster: ClusterIdentity) -> bool:
+    """Return whether any route wants to be notified as soon as probes prove that this cluster has lost its quorum."""
+    return any(route.wants_proof_at_once and route.covers(cluster) for route in routes)
 
 
 def read_routes(document: Document) -> tuple[AlertConfig, ...]:

@@ -3,7 +3,8 @@
 An `EnsembleProber` runs a round every `probe_every`: it sends a cheap command to all servers at once, and judges their
 answers (verdict.py). Two tasks run in the background: a full probe every `probe_full_every`, and the search for new
 servers and addresses (discovery.py). Servers of other ensembles are recognised by their answers (identity.py). All
-samples go through `update`, which publishes them with the verdict.
+samples go through `update`, which publishes them with the verdict. After a disconnect, a few extra rounds may look for
+proof of a lost quorum (proof.py).
 """
 
 from __future__ import annotations
@@ -23,11 +24,13 @@ from zkdash.common.clock import ClockWatch, now_ms, wait_for_tick
 from zkdash.common.log import get_logger
 from zkdash.common.tasks import cancel
 from zkdash.ensemble.discovery import DiscoveredServers, ServerKnowledge, ServerSearch
+from zkdash.ensemble.extra_rounds import EXTRA_ROUND_GAP_S, MAX_EXTRA_ROUNDS, RoundBudget
 from zkdash.ensemble.facts import ServerConfig, find_outdated_voter_lists
 from zkdash.ensemble.identity import Endpoint, ForeignServers, to_endpoint
 from zkdash.ensemble.offline import Reachability
 from zkdash.ensemble.outsiders import Outsiders
 from zkdash.ensemble.probe import Probe, discard_request, is_silent, mark_never_reached
+from zkdash.ensemble.proof import is_quorum_loss_proven
 from zkdash.ensemble.quiet_probe import CALM_AFTER_S
 from zkdash.ensemble.samples import (
     Sample,
@@ -51,6 +54,7 @@ from zkdash.zookeeper.states import WriteStatus
 
 if TYPE_CHECKING:
     from zkdash.zookeeper.container import ClusterContainer
+    from zkdash.zookeeper.facts import ClusterFacts
 
 L = get_logger(__name__)
 ROUND_TIMEOUT_SHARE_OF_INTERVAL = 0.75
@@ -148,6 +152,9 @@ class EnsembleProber:
         """Whether the ensemble was a single standalone server when it last served."""
         self._is_leader_by_admin: dict[str, bool] = {}
         self._last_uptime_samples: dict[str, Sample] = {}
+        self._round_lock = asyncio.Lock()
+        self._extra_rounds_left = 0
+        self._extra_rounds_task: asyncio.Task[None] | None = None
         self._full_round_task: asyncio.Task[None] | None = None
         self._search_task: asyncio.Task[None] | None = None
         self._session_move_test_task: asyncio.Task[None] | None = None
@@ -160,10 +167,33 @@ class EnsembleProber:
             # Withdraw the servers that this prober has offered for commands and for sessions.
             cluster.members = None
             cluster.connection.others = ()
-        tasks = (self._loop_task, self._full_round_task, self._search_task, self._session_move_test_task)
+        tasks = (
+            self._loop_task,
+            self._extra_rounds_task,
+            self._full_round_task,
+            self._search_task,
+            self._session_move_test_task,
+        )
         await cancel(*(task for task in tasks if task is not None))
         for request in self._overdue_requests.values():
             discard_request(request)
+
+    def look_for_proof(self, disconnected: ClusterFacts, budget: RoundBudget) -> None:
+        """Probe now and a few more times, until the cluster is connected again or its quorum is proven to be lost."""
+        if self.status.verdict.servers <= 1:
+            return  # there is no survivor to ask, or the first round hasn't ended yet
+        self._extra_rounds_left = MAX_EXTRA_ROUNDS
+        if _is_absent_or_done(self._extra_rounds_task):
+            self._extra_rounds_task = self._start_background_task(partial(self._run_extra_rounds, disconnected, budget))
+
+    async def _run_extra_rounds(self, disconnected: ClusterFacts, budget: RoundBudget) -> None:
+        while self._extra_rounds_left > 0:
+            self._extra_rounds_left -= 1
+            async with self._round_lock:
+                if disconnected.is_connected() or is_quorum_loss_proven(self.status) or not budget.take_round():
+                    return
+                await self._run_round()
+            await asyncio.sleep(EXTRA_ROUND_GAP_S)
 
     def get_reachability(self) -> Reachability | None:
         """Return the reachability of the ensemble's servers, or None before the first round."""
@@ -238,7 +268,8 @@ class EnsembleProber:
                 elif is_full_round_due or self._is_search_due():
                     self._start_search_unless_running()
 
-                await self._run_round()
+                async with self._round_lock:
+                    await self._run_round()
                 self._offer_unconfigured_members_to_sessions()
 
                 if is_full_round_due and _is_absent_or_done(self._full_round_task):
@@ -784,7 +815,7 @@ class EnsembleProber:
             outsiders=tuple(discovered.outsider_endpoints),
             foreign_outsiders=self._outsiders.evidence_by_foreign_server,
         )
-        return replace(status, verdict=verdict)
+        return replace(status, verdict=verdict, reached_servers=frozenset(self._answered_at_by_server))
 
     def _find_servers_with_sessions(self) -> set[str]:
         addresses: set[Address] = set()

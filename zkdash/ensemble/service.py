@@ -22,6 +22,8 @@ from zkdash.common.priority import TimeSlicedQueue
 from zkdash.common.services import Service
 from zkdash.common.tasks import TimedCache, Work, add_task
 from zkdash.config import Config
+from zkdash.config.alerts import is_proof_wanted
+from zkdash.ensemble.extra_rounds import RoundBudget
 from zkdash.ensemble.offline import (
     MAX_LOOP_DELAY_S,
     ON_TIME_LOOP_DELAY_S,
@@ -37,10 +39,11 @@ from zkdash.ensemble.topics import OFFLINE_CHANGED, RAN_ON_TIME, SERVERS_SAMPLED
 from zkdash.ensemble.verdict import NOT_PROBED, EnsembleStatus, account_for_stuck_writes
 from zkdash.zookeeper.admin.commands import ProbeClient
 from zkdash.zookeeper.states import WriteStatus
-from zkdash.zookeeper.topics import CLUSTERS_CHANGED, WRITES_CHECKED
+from zkdash.zookeeper.topics import CLUSTER_SUSPENDED, CLUSTERS_CHANGED, WRITES_CHECKED
 
 if TYPE_CHECKING:
     from zkdash.zookeeper.container import ClusterContainer
+    from zkdash.zookeeper.facts import ClusterFacts
     from zkdash.zookeeper.service import ClusterService
 
 L = get_logger(__name__)
@@ -80,6 +83,7 @@ class EnsembleService(Service):
         self._hold_alerts = hold_alerts
         self._client = ProbeClient()
         self._prober_by_ensemble: dict[Hashable, EnsembleProber] = {}
+        self._extra_round_budget = RoundBudget()
         self._work_queue = TimeSlicedQueue()
         self._prober_by_cluster: dict[str, EnsembleProber] = {}
         self._stopping_tasks: set[asyncio.Task[None]] = set()
@@ -93,6 +97,7 @@ class EnsembleService(Service):
     def subscribers(self) -> Iterable[Subscriber]:
         yield CLUSTERS_CHANGED.subscriber(self._bus, self._on_clusters_changed)
         yield WRITES_CHECKED.subscriber(self._bus, self._on_writes_checked)
+        yield CLUSTER_SUSPENDED.subscriber(self._bus, self._on_suspended)
 
     def background(self) -> Iterable[Work]:
         return (self._check_own_health_regularly,)
@@ -161,6 +166,11 @@ class EnsembleService(Service):
         prober.status = replace(prober.status, restarts=self.earlier_restarts.get(prober.name, {}))
         prober.earlier_servers = {name for each in clusters for name in self.earlier_servers.get(each.name, ())}
         return prober
+
+    def _on_suspended(self, _message: str, cluster: ClusterFacts) -> None:
+        prober = self._prober_by_cluster.get(cluster.name)
+        if prober is not None and is_proof_wanted(self._config().alerts, cluster.config.identity):
+            prober.look_for_proof(cluster, self._extra_round_budget)
 
     def _on_writes_checked(self, _message: str, clusters: Sequence[str], writes: WriteStatus) -> None:
         prober = self._prober_by_cluster.get(clusters[0])

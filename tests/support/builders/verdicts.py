@@ -151,7 +151,10 @@ def view_of(words: str, known: str = "") -> EnsembleStatus:
         last_answered_at=answered,
         outsiders=outsiders,
     )
-    return EnsembleStatus("c", tuple(servers), samples, full, account_for_stuck_writes(verdict, writes), writes=writes)
+    verdict = account_for_stuck_writes(verdict, writes)
+    return EnsembleStatus(
+        "c", tuple(servers), samples, full, verdict, writes=writes, reached_servers=frozenset(answered)
+    )
 
 
 def readings(view: EnsembleStatus, counters: Counters, now: int) -> dict[tuple[str, str], Evaluation]:

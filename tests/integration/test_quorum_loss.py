@@ -6,6 +6,8 @@ from collections.abc import Callable
 
 import pytest
 
+from tests.support.deadlines import SESSION_TIMEOUT_S, patience_s
+from tests.support.fakes.webhook import HookSink
 from tests.support.processes.zkdash_process import ZkDashProcess
 from tests.support.servers.zookeeper import Ensemble
 
@@ -28,3 +30,28 @@ def test_lost_quorum_is_a_critical_incident(own_ensemble: Ensemble, zkdash: Call
         "the incident",
     )
     assert incident["severity"] == "critical"
+
+
+def test_pager_that_asks_gets_one_early_page_and_one_recovery(
+    own_ensemble: Ensemble, zkdash: Callable[..., ZkDashProcess]
+) -> None:
+    with HookSink().serving() as pager:
+        config = (
+            f"[zookeeper]\nadmin = off\nsession_timeout = {SESSION_TIMEOUT_S}s\n"
+            f"[asab:alert:pagerduty]\nurl = {pager.url}\napi_key = k\nintegration_key = {'a' * 32}\n"
+            "[alert:pager]\ntype = asab\non = LOST, CRITICAL, RECOVERED, no-leader\n"
+        )
+        dash = zkdash(f"c={own_ensemble.hosts}", config=config).start()
+        dash.wait_for(lambda: dash.api("/clusters/c/ensemble")["serving"] == 3, patience_s(), "all servers")
+        dash.wait_state("c", "CONNECTED")
+
+        for server in (own_ensemble.leader(), own_ensemble.followers()[0]):
+            server.kill()
+        dash.wait_for(lambda: len(pager.hits) >= 2, patience_s(), "the page, and the loss of the session")
+        own_ensemble.start(patience_s())
+        dash.wait_for(lambda: pager.hits[-1].json()["event_action"] == "resolve", patience_s(), "the recovery")
+
+    # The session is lost before the rule's usual delay ends, so only proof lets the rule fire first.
+    events = [hit.json() for hit in pager.hits]
+    assert [event["event_action"] for event in events[:3]] == ["trigger", "trigger", "resolve"]
+    assert len({event["dedup_key"] for event in events}) == 1

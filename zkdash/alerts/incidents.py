@@ -179,6 +179,11 @@ class Incident:
         return find_condition_start(self.reason, self.reason_phrases, fired_at=self.opened_at)
 
     @property
+    def usual_at(self) -> int | None:
+        """If proof has let its rule fire early, the time (UTC ms) when the rule's delay ends."""
+        return Sentence.from_json(self.reason_phrases).usual_at if self.reason_phrases else None
+
+    @property
     def proven_outage(self) -> ProvenOutage | None:
         """The outage that probes had proven when its rule fired."""
         return read_proven_outage(self.reason_phrases)

@@ -1,4 +1,6 @@
-"""The reasons to hold back a notification: zkdash's own problem, a lost cluster, a silence, or the time of day."""
+"""The reasons to hold back a notification: zkdash's own problem, a lost cluster, a silence, the time of day, or
+a rule that has fired early for another route.
+"""
 
 from __future__ import annotations
 
@@ -6,7 +8,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 
-from zkdash.alerts.incidents import CLUSTER_IS_GONE, STATE_RULES, ClusterLookup, Incident
+from zkdash.alerts.incidents import CLUSTER_IS_GONE, NO_LEADER, STATE_RULES, ClusterLookup, Incident
 from zkdash.alerts.silences import Silence, find_silences_of_incident
 from zkdash.common.events import Severity
 from zkdash.config.alerts import AlertConfig
@@ -19,12 +21,15 @@ MAINTENANCE = "maintenance"
 OFF_HOURS = "off-hours"
 DAMPED = "damped"
 """By the rules in `paging.py`."""
+EARLY = "early"
 
 MAX_HOLD_MS = 5 * 60_000
 """The longest time for which alerts are held back because zkdash itself may have a problem."""
 _MAX_WAIT_FOR_LOSS_MS = 60_000
 """The rule no-answer reports a cluster without a session as lost after this time at the latest."""
 _LOSS_POLL_INTERVAL_MS = 2_000
+_MIN_DELAY_AFTER_INHIBITION_MS = 10_000
+"""After an inhibition, the planner starts a route's own delay over, and waits at least this long."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,7 +101,27 @@ def find_mute(route: AlertConfig, incident: Incident, context: PlanningContext) 
 
     if route.hours is not None and not route.hours.contains(now):
         return Mute(OFF_HOURS, "outside the route's active hours", until=route.hours.next_edge(now))
-    return None
+    return _find_wait_for_usual_delay(route, incident, now)
+
+
+def _find_wait_for_usual_delay(route: AlertConfig, incident: Incident, now: int) -> Mute | None:
+    """If a rule has fired early, keep the timing of a route that hasn't asked for that."""
+    if incident.rule != NO_LEADER or route.wants_proof_at_once:
+        return None
+    usual_at = incident.usual_at
+    if usual_at is None or now < incident.began_at:  # the clock may have been set back
+        return None
+
+    reason = "waiting for the rule's delay"
+    if not incident.firing and incident.last_seen_at < usual_at:
+        return Mute(EARLY, reason)  # it wouldn't have fired, even if it stays open because it's flapping
+
+    # The route's own delay follows that of the rule. A long one isn't added here, as escalations must not wait for it.
+    route_delay_ms = round((route.for_s + (route.group_wait_s or 0)) * 1000)
+    if route_delay_ms >= _MIN_DELAY_AFTER_INHIBITION_MS:
+        return Mute(INHIBITED, reason, until=usual_at) if now < usual_at else None
+    due_at = usual_at + route_delay_ms
+    return Mute(EARLY, reason, until=due_at) if now < due_at else None
 
 
 def _build_silence_mute(silences: Sequence[Silence], now: int) -> Mute:

@@ -81,6 +81,8 @@ class Sentence:
     """The value of the `ProvenOutage` whose start or end it describes."""
     level: int | None = None
     """The `Level` of the problem that it describes."""
+    usual_at: int | None = None
+    """If its rule has fired early, when the rule's delay ends (UTC ms)."""
 
     def to_text(self, may_see: MaySee) -> str:
         return to_full_text(self.for_reader(may_see).phrases)
@@ -115,4 +117,5 @@ class Sentence:
             is_unwatched=fields.get("is_unwatched", False),
             outage=fields.get("outage", ""),
             level=fields.get("level"),
+            usual_at=fields.get("usual_at"),
         )

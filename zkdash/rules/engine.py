@@ -133,6 +133,7 @@ class RuleEngine(Service):
         is_unwatched: bool = False,
         outage: str = "",
         level: Level | None = None,
+        usual_at: int | None = None,
     ) -> None:
         """Record an observation with its reason: worded for notifications, and as phrases for people who read it."""
         sentence = Sentence(
@@ -143,6 +144,7 @@ class RuleEngine(Service):
             is_unwatched=is_unwatched,
             outage=outage,
             level=level,
+            usual_at=usual_at,
         )
         if any(phrase.is_shared for phrase in sentence.phrases):
             sentence = replace(sentence, together=tuple(self._clusters.on_same_ensemble(observation.cluster)))
@@ -247,6 +249,7 @@ class RuleTracker(Generic[E]):
             is_unwatched=transition.is_unwatched,
             outage=transition.outage or "",
             level=transition.level,
+            usual_at=transition.usual_at,
         )
 
     def shift_times(self, jump_ms: int) -> None:

@@ -362,7 +362,11 @@ RULES: tuple[Rule[Probes], ...] = (
     Rule(
         name="no-leader",
         title="no quorum or down",  # each alert is called by its `ProvenOutage`
-        description="An ensemble has no quorum, or a standalone server is down or not serving requests.",
+        description=(
+            "An ensemble has no quorum, or a standalone server is down or not serving requests. A route that names "
+            "this rule in `on` gets a [proven loss of quorum](../guides/alerts.md#get-a-lost-quorum-at-once) at once, "
+            "unless the delay is longer than the default."
+        ),
         severity="critical",
         default="for 5s",
         condition=for_whole_cluster(_check_no_leader),

@@ -62,7 +62,7 @@ class PendingRule:
 
 @dataclass(frozen=True, slots=True)
 class RuleTransition:
-    """A rule fires (`firing`) or resolves, with the reason. For the last five fields see `Sentence`."""
+    """A rule fires (`firing`) or resolves, with the reason. For the last six fields see `Sentence`."""
 
     rule: str
     subject: str
@@ -74,6 +74,7 @@ class RuleTransition:
     is_unwatched: bool = False
     outage: ProvenOutage | None = None
     level: Level | None = None
+    usual_at: int | None = None
 
 
 def apply_evaluations(
@@ -194,6 +195,7 @@ def _apply_true_evaluation(
     if evaluation.level is not None and not _is_rise_pending(state, delay_s, now):
         state = replace(state, level=evaluation.level, rising_since=None)
     state = replace(state, reported_summary=evaluation.summary, reported_at=now)
+    usual_at = state.since + round(delay_s * 1000)
     rule, subject = key
     transition = RuleTransition(
         rule=rule,
@@ -205,6 +207,7 @@ def _apply_true_evaluation(
         advice=evaluation.advice,
         outage=evaluation.outage,
         level=state.level,
+        usual_at=usual_at if evaluation.skips_delay and now < usual_at else None,
     )
     return replace(state, firing_severity=severity, outage=evaluation.outage), transition
 
@@ -214,7 +217,7 @@ def _choose_severity_to_report(
 ) -> Severity | None:
     """Return the severity with which a rule fires now, for the first time or again; None if there is no news."""
     if state.firing_severity is None:
-        has_lasted = now - state.since >= delay_s * 1000
+        has_lasted = evaluation.skips_delay or now - state.since >= delay_s * 1000
         if not has_lasted or not evaluation.is_confirmed:
             return None
         return Severity.WARNING if _is_rise_pending(state, delay_s, now) else evaluation.severity

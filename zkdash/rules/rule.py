@@ -46,6 +46,7 @@ class Evaluation:
     `outage` is what probes prove, and its alert is called that instead of the rule's title.
     `level` is None if it's unknown, or follows from the rule's impact. It rises after the delay, and falls at once.
     With `keeps_summary_current`, an open incident is updated whenever `summary` changes.
+    `skips_delay`: it's so certain that the rule fires at once.
     """
 
     is_true: bool | None
@@ -61,6 +62,7 @@ class Evaluation:
     outage: ProvenOutage | None = None
     level: Level | None = None
     keeps_summary_current: bool = False
+    skips_delay: bool = False
 
     @staticmethod
     def unwatched(why: str) -> Evaluation:

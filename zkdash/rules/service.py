@@ -9,7 +9,9 @@ from typing import Any, NamedTuple, TypeVar, cast
 from zkdash.common.bus import MINUTE, Bus, Subscriber
 from zkdash.common.clock import ClockWatch
 from zkdash.common.services import Service
-from zkdash.config.rules import RuleConfig
+from zkdash.config.alerts import is_proof_wanted
+from zkdash.config.rules import RuleConfig, default_rule_settings
+from zkdash.ensemble.proof import is_quorum_loss_proven
 from zkdash.ensemble.samples import Counters, Sample
 from zkdash.ensemble.service import EnsembleService
 from zkdash.ensemble.topics import SERVERS_SAMPLED
@@ -28,6 +30,7 @@ from zkdash.zookeeper.topics import CLUSTERS_CHANGED
 E = TypeVar("E")
 _WRITE_CHECK_RULES = ("sync-timeout", "commit-timeout")
 """Their evidence comes from zkdash's session, so they also work without probes."""
+_NO_LEADER = "no-leader"
 
 
 class _QuietRound(NamedTuple):
@@ -49,6 +52,7 @@ class ServerRules(Service):
         self._ensemble = ensemble
         self._engine = engine
         self.tracker = engine.track([*ensemble_rules.RULES, *metric_rules.RULES])
+        self._default_no_leader_delay_s = (default_rule_settings()[_NO_LEADER] or RuleConfig()).for_s
         self._cause_finder_by_rule: dict[str, Callable[[str], Explanations | None]] = {}
         self._counters_by_cluster: dict[str, Counters] = {}
         self._interruptions_by_cluster: dict[str, Interruptions] = {}
@@ -102,6 +106,8 @@ class ServerRules(Service):
 
         evaluations = self.tracker.check_conditions(cluster, probes)
         self._add_causes(cluster, evaluations)
+        if is_quorum_loss_proven(status) and self._may_report_proof_at_once(cluster):
+            evaluations[_NO_LEADER, ""] = replace(evaluations[_NO_LEADER, ""], skips_delay=True)
         if self._is_probing_off(cluster):
             self._end_rules_that_need_probes(cluster, evaluations)
         self.tracker.report(cluster, evaluations, now, servers={server.name for server in status.servers})
@@ -119,6 +125,16 @@ class ServerRules(Service):
             for subject, (cause, advice) in explanations.items():
                 if (rule, subject) in evaluations:
                     evaluations[rule, subject] = replace(evaluations[rule, subject], cause=cause, advice=advice)
+
+    def _may_report_proof_at_once(self, cluster: str) -> bool:
+        """Return whether a route asks for it on any path, unless the rule is off or has a longer delay."""
+        config = self._engine.config()
+        settings = config.rules.for_cluster(cluster).get(_NO_LEADER)
+        if settings is None or settings.for_s > self._default_no_leader_delay_s:
+            return False
+
+        paths = map(self._clusters.get, self._clusters.on_same_ensemble(cluster))
+        return any(path is not None and is_proof_wanted(config.alerts, path.config.identity) for path in paths)
 
     def _is_probing_off(self, cluster: str) -> bool:
         facts = self._clusters.get(cluster)

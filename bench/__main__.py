@@ -20,6 +20,7 @@ NAMES = (
     "states",
     "hook",
     "beside_prometheus",
+    "proven_loss",
     "viewers",
     "pages",
     "first_page",

@@ -85,6 +85,7 @@ PROMISES = (
         is_headline=True,
     ),
     Promise("… and with tuned ones", "beside_prometheus", "webhook", "s", None, "Prometheus, tuned", is_headline=True),
+    Promise("a proven loss of quorum reaches a route that asks", "proven_loss", "webhook", "s", 3, is_headline=True),
     Promise("lines in a leader's log", "beside_prometheus", "leader's lines", "a day", 6000, "zkdash, AdminServer"),
     Promise("a cluster state change reaches 99% of 1,000 open overviews", "viewers", "p99", "ms", 50, is_headline=True),
     Promise("… and 99% of 1,000 open timelines", "viewers", "p99", "ms", 50, "zkdash, timeline"),

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import sqlite3
 from collections.abc import Callable
+from contextlib import closing
 
 import pytest
 
@@ -10,6 +12,7 @@ from tests.support.deadlines import SESSION_TIMEOUT_S, patience_s
 from tests.support.fakes.webhook import HookSink
 from tests.support.processes.zkdash_process import ZkDashProcess
 from tests.support.servers.zookeeper import Ensemble
+from zkdash.common.sentences import Sentence
 
 pytestmark = pytest.mark.zookeeper
 
@@ -51,7 +54,10 @@ def test_pager_that_asks_gets_one_early_page_and_one_recovery(
         own_ensemble.start(patience_s())
         dash.wait_for(lambda: pager.hits[-1].json()["event_action"] == "resolve", patience_s(), "the recovery")
 
-    # The session is lost before the rule's usual delay ends, so only proof lets the rule fire first.
+    with closing(sqlite3.connect(dash.folder / "zkdash.sqlite")) as database:
+        (reason,) = database.execute("SELECT reason_phrases FROM incidents WHERE rule = 'no-leader'").fetchone()
+    assert Sentence.from_json(reason).usual_at is not None, "the rule has waited for its delay"
+
     events = [hit.json() for hit in pager.hits]
     assert [event["event_action"] for event in events[:3]] == ["trigger", "trigger", "resolve"]
     assert len({event["dedup_key"] for event in events}) == 1

@@ -91,7 +91,7 @@ class Outcome:
     upkeeps: list[Upkeep] = field(default_factory=list)
     past_by_path: dict[int, Past] = field(default_factory=dict)
     """At the end."""
-    responses_by_api_path: dict[str, list[Any]] = field(default_factory=dict)
+    responses_by_url: dict[str, list[Any]] = field(default_factory=dict)
     """One for each `read` step, for stories with their own checks."""
     errors: list[Finding] = field(default_factory=list)
     """Tracebacks, and requests that a receiver has rejected."""

@@ -28,10 +28,12 @@ class _Path:
     name: str
     chroot: str
     env: str = "prod"
+    team: str = ""
     former_names: list[str] = field(default_factory=list)
 
     def write_section(self, servers: str) -> str:
-        section = f"[zookeeper:{self.name}]\nservers = {servers}\npath = {self.chroot}\ntags = env={self.env}\n"
+        tags = f"env={self.env}" + (f", team={self.team}" if self.team else "")
+        section = f"[zookeeper:{self.name}]\nservers = {servers}\npath = {self.chroot}\ntags = {tags}\n"
         return section + (f"former_name = {', '.join(self.former_names)}\n" if self.former_names else "")
 
 
@@ -152,6 +154,10 @@ class World:
             path.env = "test" if path.env == "prod" else "prod"
             await self.reload()
 
+    async def set_team(self, number: int, team: str) -> None:
+        self._paths[number].team = team
+        await self.reload()
+
     async def rename(self, number: int) -> None:
         if path := self._paths.get(number):
             path.former_names.append(path.name)
@@ -187,6 +193,16 @@ class World:
         self._set_disk_full(True)
         asyncio.get_running_loop().call_later(seconds, self._set_disk_full, False)
 
+    async def mend(self) -> None:
+        """End a cut. `write` can't pass the empty argument that does so."""
+        await self._servers.cut("")
+
+    async def create_znode(self, path: str) -> None:
+        self._servers.tree.put(path)
+
+    async def delete_znode(self, path: str) -> None:
+        self._servers.tree.delete(path)
+
     async def end(self) -> None:
         self.outcome.ended_at = self.now()
         self.outcome.past_by_path = await self._read_pasts()
@@ -211,7 +227,13 @@ class World:
     # What they read
 
     async def read(self, path: str) -> None:
-        self.outcome.responses_by_api_path.setdefault(path, []).append(await self._call("GET", path))
+        """Keep a response of the API, or the HTML of a page if the path begins with a slash."""
+        if path.startswith("/"):
+            async with self._http.get(self._zkdash.url + path, raise_for_status=True) as page:
+                response = await page.text()
+        else:
+            response = await self._call("GET", path)
+        self.outcome.responses_by_url.setdefault(path, []).append(response)
 
     async def _watch_status(self) -> None:
         while True:

@@ -28,8 +28,6 @@ MAX_HOLD_MS = 5 * 60_000
 _MAX_WAIT_FOR_LOSS_MS = 60_000
 """The rule no-answer reports a cluster without a session as lost after this time at the latest."""
 _LOSS_POLL_INTERVAL_MS = 2_000
-_MIN_DELAY_AFTER_INHIBITION_MS = 10_000
-"""After an inhibition, the planner starts a route's own delay over, and waits at least this long."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,13 +113,7 @@ def _find_wait_for_usual_delay(route: AlertConfig, incident: Incident, now: int)
     reason = "waiting for the rule's delay"
     if not incident.firing and incident.last_seen_at < usual_at:
         return Mute(EARLY, reason)  # it wouldn't have fired, even if it stays open because it's flapping
-
-    # The route's own delay follows that of the rule. A long one isn't added here, as escalations must not wait for it.
-    route_delay_ms = round((route.for_s + (route.group_wait_s or 0)) * 1000)
-    if route_delay_ms >= _MIN_DELAY_AFTER_INHIBITION_MS:
-        return Mute(INHIBITED, reason, until=usual_at) if now < usual_at else None
-    due_at = usual_at + route_delay_ms
-    return Mute(EARLY, reason, until=due_at) if now < due_at else None
+    return Mute(EARLY, reason, until=usual_at) if now < usual_at else None
 
 
 def _build_silence_mute(silences: Sequence[Silence], now: int) -> Mute:

@@ -37,6 +37,7 @@ from zkdash.alerts.incidents import (
 )
 from zkdash.alerts.muting import (
     DAMPED,
+    EARLY,
     HELD,
     INHIBITED,
     MAINTENANCE,
@@ -418,6 +419,9 @@ def _decide_first_message(candidate: Candidate, route: AlertConfig, context: Pla
 def _find_start_of_delay(candidate: Candidate, delay_ms: int, context: PlanningContext) -> int:
     """After an outage, a maintenance or a hold, it's unknown whether the problem lasted, so the delay starts over."""
     notification = candidate.notification
+    if notification.muted == EARLY:
+        return max(notification.since, candidate.incident.usual_at or 0)
+
     unmuted_at = None
     if notification.muted in (INHIBITED, MAINTENANCE):
         unmuted_at = context.now

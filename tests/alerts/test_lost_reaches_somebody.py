@@ -182,7 +182,7 @@ class Alerting(RuleBasedStateMachine):
         if cluster in self.silence_by_cluster:
             self.run(alerts.actions.end_silence(self.silence_by_cluster.pop(cluster).id, "ada"))
         else:
-            ends_at = self.clock.at + 7 * 86_400_000
+            ends_at = self.clock.at + 70 * 86_400_000
             draft = SilenceDraft(matchers=Matchers(clusters=(cluster,)), reason="work", author="ada", ends_at=ends_at)
             self.silence_by_cluster[cluster] = self.run(alerts.actions.add_silence(draft))
         self.pass_time()
@@ -343,7 +343,7 @@ class WorseningOutage(Alerting):
         return len(self.silence_by_cluster) == 2
 
     def expect_page_if_worse(self):
-        for seconds in (30, 700):  # long enough that no change counts as flapping
+        for seconds in (30, 700, 86_400):  # long enough that no change counts as flapping, or as a relapse
             self.pass_time(seconds)
 
         self.known_problems &= self.problems

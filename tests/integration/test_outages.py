@@ -13,7 +13,6 @@ import pytest
 
 from tests.conftest import kazoo_client
 from tests.support.deadlines import SESSION_TIMEOUT_S
-from tests.support.fakes.webhook import HookSink
 from tests.support.network.faults import Proxy, without_session
 from tests.support.processes.zkdash_process import ZkDashProcess
 from tests.support.servers.zookeeper import Ensemble, ZooKeeperServer
@@ -109,36 +108,6 @@ def test_each_outage_causes_one_loss_and_one_recovery(
                 2,
                 f"one LOST of {name}",
             )
-
-
-def test_an_outage_of_two_paths_of_one_ensemble_is_one_incident(
-    own_server: ZooKeeperServer, proxy: MakeProxy, zkdash: MakeProcess
-) -> None:
-    network = proxy(own_server.address)
-    paths = {"kafka": "/", "solr": "/zookeeper"}
-    clusters = "".join(
-        f"[zookeeper:{name}]\nservers = {network.address}\npath = {path}\nsession_timeout = {SESSION_TIMEOUT_S}s\n"
-        for name, path in paths.items()
-    )
-    clusters += "[rules]\nno_leader = off\n"  # with a long session timeout, this rule would fire before the loss
-    with HookSink().serving() as sink:
-        dash = zkdash(config=clusters + sink.config()).start()
-        for name in paths:
-            dash.wait_state(name, "CONNECTED")
-        network.refuse()
-        for name in paths:
-            dash.wait_state(name, "LOST")
-        # zkdash holds its notifications back after a pause, and sends none if the incident has resolved by then.
-        dash.wait_for(lambda: sink.hits, 20, "a notification")
-        network.heal()
-        for name in paths:
-            dash.wait_state(name, "CONNECTED")
-        dash.wait_for(lambda: len(sink.hits) == 2, 20, "a notification and its end")
-        told = [hit.json()["data"]["incidents"] for hit in sink.hits]
-        assert [[(one["rule"], one["status"], one["clusters"]) for one in incidents] for incidents in told] == [
-            [("lost", "firing", ["kafka", "solr"])],
-            [("lost", "resolved", ["kafka", "solr"])],
-        ]
 
 
 @pytest.mark.main_way

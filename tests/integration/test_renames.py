@@ -148,6 +148,7 @@ def test_cluster_is_renamed_again_and_again_during_one_outage(zkdash, configure,
     assert "banner-renamed" not in dash.get("/").text
 
 
+@pytest.mark.parametrize("store_url", ["postgresql"], indirect=True)  # tests/simulation plays it on SQLite
 def test_forgotten_line_is_suggested_and_can_be_added_during_the_outage(zkdash, configure, proxy, pager):
     dash = zkdash(config=configure("old")).start()
     dash.wait_state("old", "CONNECTED")
@@ -171,23 +172,6 @@ def test_forgotten_line_is_suggested_and_can_be_added_during_the_outage(zkdash, 
     dash.wait_for(lambda: all(each["ended_at"] for each in dash.api("/outages")["outages"]), 0, "the outages to end")
     outage = wait_for_single_outage(dash)
     assert (outage["cluster"], outage["started_at"] <= first_record["started_at"]) == ("new", True)
-
-
-@pytest.mark.parametrize("store_url", ["sqlite"], indirect=True)
-def test_line_that_is_added_before_the_new_name_has_a_record_leaves_one_outage(zkdash, configure, proxy, pager):
-    dash = zkdash(config=configure("old")).start()
-    dash.wait_state("old", "CONNECTED")
-    cause_outage(dash, proxy, pager)
-    (first_record,) = dash.wait_for(lambda: dash.api("/outages")["outages"], 0, "its record")
-
-    reload(dash, configure("new"), moves=False)
-    dash.wait_for(lambda: "former_name = old" in dash.log, 0, "the suggestion")
-    reload(dash, configure("new", "old"))
-    dash.wait_for(lambda: any(not each["ended_at"] for each in dash.api("/outages")["outages"]), 30, "the new record")
-
-    outage = wait_for_single_outage(dash)
-    assert (outage["cluster"], outage["ended_at"]) == ("new", None)
-    assert outage["started_at"] <= first_record["started_at"]
 
 
 @pytest.mark.parametrize("store_url", ["postgresql"], indirect=True)

@@ -222,21 +222,25 @@ class Paging:
         incident = candidate.incident
         if incident.rule in self._route.on:
             return None
-        if self._now < (until := self._find_end_of_maintenance(incident) + SETTLING_MS):
+        if self._now < (until := self._find_end_of_maintenance(candidate) + SETTLING_MS):
             return _hold(candidate, until, "it was left over from maintenance")
         if self._now < (until := self._find_end_of_outage(incident) + SETTLING_MS):
             return _hold(candidate, until, "it was left over from an outage")
         return None
 
-    def _find_end_of_maintenance(self, incident: Incident) -> int:
+    def _find_end_of_maintenance(self, candidate: Candidate) -> int:
         """Return when the maintenance ended in which everything happened that an alert counts; 0 if there is none."""
+        incident = candidate.incident
         end_by_silence = {}
         for silence in self._context.recent_maintenance if incident.looks_back else ():
             ended_at = silence.find_last_end(self._now - SETTLING_MS, self._now)
             if ended_at is not None and incident.is_about_time_before(ended_at):
                 end_by_silence[silence] = ended_at
         silences = find_silences_of_incident(end_by_silence, incident, self._context.cluster_lookup)
-        return min((end_by_silence[silence] for silence in silences), default=0)
+        if silences:
+            return min(end_by_silence[silence] for silence in silences)
+        muted_at = candidate.muted_by_maintenance_at or 0
+        return muted_at if incident.is_about_time_before(muted_at) else 0
 
     def _find_end_of_outage(self, incident: Incident) -> int:
         """Return when the outage ended that has left an alert behind; 0 unless the route has heard of one."""

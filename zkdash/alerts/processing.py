@@ -106,7 +106,10 @@ async def read_planning_input(
     notifications_by_route: dict[str, list[IncidentNotification]] = {}
     for notification_row, incident_row in rows.notifications_with_incidents:
         pair = IncidentNotification(
-            from_row(Notification, notification_row), from_row(Incident, incident_row), notification_row["connected_at"]
+            from_row(Notification, notification_row),
+            from_row(Incident, incident_row),
+            connected_at=notification_row["connected_at"],
+            muted_by_maintenance_at=notification_row["muted_by_maintenance_at"],
         )
         notifications_by_route.setdefault(pair.notification.route, []).append(pair)
 

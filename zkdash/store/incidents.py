@@ -51,7 +51,9 @@ from zkdash.store.schema import (
     episodes,
     events,
     incidents,
+    mutes,
     notifications,
+    silences,
 )
 from zkdash.store.silences import select_maintenance_since, select_not_ended
 
@@ -83,6 +85,13 @@ _CONNECTED_BEFORE_INCIDENT_AT = (
     .order_by(events.c.id.desc())
     .limit(1)
     .scalar_subquery()
+)
+_MUTED_BY_MAINTENANCE_AT = (
+    select(func.max(mutes.c.at))
+    .join(silences, silences.c.id == mutes.c.silence_id)
+    .where(mutes.c.incident_id == incidents.c.id, silences.c.is_maintenance)
+    .scalar_subquery()
+    .label("muted_by_maintenance_at")
 )
 _MAKE_NOTIFICATIONS_DUE = (
     update(notifications)
@@ -185,7 +194,8 @@ async def read_planning_rows(
     """
     is_unsent_loss = incidents.c.rule.in_(loss_rules) & (notifications.c.thread == "")
     connected_at = case((is_unsent_loss, _CONNECTED_BEFORE_INCIDENT_AT)).label("connected_at")
-    select_notifications = _SELECT_NOTIFICATIONS_WITH_INCIDENTS.add_columns(connected_at).where(IS_OPEN_NOTIFICATION)
+    select_notifications = _SELECT_NOTIFICATIONS_WITH_INCIDENTS.add_columns(connected_at, _MUTED_BY_MAINTENANCE_AT)
+    select_notifications = select_notifications.where(IS_OPEN_NOTIFICATION)
     select_episodes = select(episodes).where(episodes.c.route.in_(routes))
     if only_due:
         due_routes = select(notifications.c.route).where(IS_OPEN_NOTIFICATION, notifications.c.next_at <= now)

@@ -236,7 +236,9 @@ async def test_incident_continues_when_grants_change(named: bool, subject: str, 
     if restarts:
         (fired,), judge = judge.log, Judge()
         judge.log.append(fired)
-        judge.engine.load([FiringRule("prod", fired.rule, fired.subject, Severity.CRITICAL, fired.at)])
+        judge.engine.load(
+            [FiringRule("prod", fired.rule, fired.subject, Severity.CRITICAL, fired.at, fired.reason_phrases)]
+        )
 
     judge.named = not named
     judge.watch(down, 40)

@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 WARM_UP_S = 25
 _CALM_AT_END_S = 70
-_SHORT_FAULTS_S = (6, 15, 25, 25, 35, 35, 35, 50, 70)
+_SHORT_FAULTS_S = (15, 25, 32, 32, 35, 35, 40, 50, 70)
 _FAULTS_S = (2, 6, 15, 35, 50, 70, 100, 100, 130, 220)
 _CALM_S = (3, 10, 20, 20, 20, 30, 30, 45, 70, 130, 240)
 _FORGOTTEN_S = 440
@@ -103,14 +103,15 @@ def _vary(dice: random.Random, weights: dict[str, float]) -> Iterator[str]:
 def _invent_trouble(dice: random.Random, setup: Setup) -> Iterator[Step]:
     """Yield faults of the servers and of zkdash's way to them. In the end, everything works again."""
     everyone = range(1, setup.voters + setup.observers + 1)
-    faults = _vary(dice, {"kill": 5, "freeze": 2, "cut": 1.5, "stall": 0.7, "roll": 0.5})
     fault_count = dice.choice((1, 1, 2) if setup.has_kafka else (1, 2, 3, 3, 5, 6))
     is_hectic = fault_count > 3
-    extents = _vary(dice, {"one": 0.2 if is_hectic else setup.voters / 2, "some": 1, "most": 1.5})
-    recoveries = _vary(dice, {"all": 12 if is_hectic else 2, "one by one": 3, "none": 2})
+    rarely = 0.05 if is_hectic else 1
+    faults = _vary(dice, {"kill": 5, "freeze": 2, "cut": 1.5, "stall": 0.7 * rarely, "roll": 0.5 * rarely})
+    extents = _vary(dice, {"one": setup.voters / 2 * rarely**2, "some": rarely**2, "most": 1.5})
+    recoveries = _vary(dice, {"all": 2, "one by one": 3 * rarely, "none": 2 * rarely**2})
     down_times_s = dice.sample(_SHORT_FAULTS_S if is_hectic else _FAULTS_S, 3)
     calm_times_s = dice.sample(_CALM_S, 3)
-    planned_share = dice.choice((0, 0, 0.2, 0.7))
+    planned_share = dice.choice((0, 0, 0.2, 0.7 * rarely))
 
     at = WARM_UP_S + dice.uniform(5, 20)
     failed: list[int] = []

@@ -72,7 +72,10 @@ class ApplicationDesk:
         self.apps.open_reads = lambda _container: _Server(self.znodes, self.denied)
         self.rules = ApplicationRules(bus, clusters, self.apps, engine)
         self.rules.background = tuple
-        engine.load(FiringRule("prod", one.rule, one.subject, one.severity, one.at) for one in self._list_firing())
+        engine.load(
+            FiringRule("prod", one.rule, one.subject, one.severity, one.at, one.reason_phrases)
+            for one in self._list_firing()
+        )
 
         await self.memory.start()
         await self.rules.start()

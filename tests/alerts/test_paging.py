@@ -162,6 +162,12 @@ def test_people_hear_of_a_short_relapse_while_flapping_and_hooks_do_not(route, k
     assert [kind for second, kind in story.at(500).kinds if second >= 400] == kinds
 
 
+@pytest.mark.parametrize(("down_s", "page_count"), [(15, 3), (25, 4)])
+def test_relapse_while_flapping_must_last_as_long_as_the_route_asks(down_s, page_count):
+    story = repeat_outage(Story(pager().route(for_s=20.0)), down_s=30, up_s=20, until_s=150)
+    assert len(list_times(story.at(400).lose("a").at(400 + down_s).regain("a").at(500))) == page_count
+
+
 async def test_relapse_wakes_nobody_unless_the_incident_was_closed_at_the_pager(store):
     inbox = pager()
     async with alerting(store, Clock(), inbox.route()) as services:

@@ -252,7 +252,10 @@ def _find_wrong_closings(level: Level, truth: Truth) -> Iterator[Finding]:
         spell = level.certain.find(page.closed_at)
         is_replaced = level.has_open_incident(page.closed_at + 1) or any(at < page.closed_at for at in truth.removals)
         was_delayed = page.closed_at in truth.undeliverable.widen(after=2)
-        is_early = spell and spell.start < page.closed_at - 30 and page.closed_at < spell.end - 3
+        is_known = spell and (
+            spell.start < page.at or (Spans([spell]) - level.blocked).within(0, page.closed_at).at_least(30)
+        )
+        is_early = is_known and page.closed_at < spell.end - 3
         if is_early and not (page.is_closed_by_person or is_replaced or was_delayed):
             yield Finding("closed-early", page.closed_at, f"{page} was closed while the cluster was out {spell}")
 

@@ -10,7 +10,7 @@ from zkdash.alerts.causes import IncidentGroup, get_cause_name, group_by_cause, 
 from zkdash.alerts.deliveries import OPEN_STATES, Notification, NotificationState
 from zkdash.alerts.episodes import Episode
 from zkdash.alerts.incidents import ClusterLookup, Incident
-from zkdash.alerts.muting import PlanningContext
+from zkdash.alerts.muting import DAMPED, PlanningContext
 from zkdash.alerts.planner import IncidentNotification, get_group_wait_ms, predict_sending_times, route_matches_incident
 from zkdash.alerts.processing import AlertSettings
 from zkdash.alerts.queries import DeliveryProgress
@@ -267,7 +267,7 @@ def _find_waiting_notifications(
     waiting = []
     for incident_id, incident_notifications in notifications.items():
         for notification in incident_notifications:
-            is_waiting = notification.state is NotificationState.WAITING and not notification.muted
+            is_waiting = notification.state is NotificationState.WAITING and notification.muted in ("", DAMPED)
             if is_waiting and notification.route == route.name:
                 waiting.append(IncidentNotification(notification, incidents_by_id[incident_id]))
     return waiting

@@ -131,8 +131,9 @@ class Incident:
 
     def is_about_time_before(self, at: int) -> bool:
         """Return whether it only counts what had happened by a time (UTC ms)."""
-        is_old = self.began_at <= at + _FIRES_WITHIN_MS and self.last_seen_at <= at + _UPDATED_WITHIN_MS
-        return self.looks_back and is_old
+        if not self.looks_back:
+            return False
+        return self.began_at <= at + _FIRES_WITHIN_MS and self.last_seen_at <= at + _UPDATED_WITHIN_MS
 
     @property
     def has_impact(self) -> bool:

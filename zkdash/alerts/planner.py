@@ -460,8 +460,10 @@ def _decide_follow_up(
     if route.escalate_after_s is not None and notification.told_at is not None:
         escalate_at = notification.told_at + round(route.escalate_after_s * 1000)
 
-    if candidate.has_come_back and _hears_of_relapse(route, notification):
-        kind = DeliveryKind.ESCALATION if notification.escalation else DeliveryKind.FLAPPING
+    if candidate.has_come_back and (kind := _choose_kind_for_relapse(route, notification)):
+        due_at = incident.last_seen_at + round(route.for_s * 1000)
+        if route.for_s and now < due_at and not notification.escalation:
+            return candidate.postpone_until(due_at, "it hasn't lasted long enough yet")
         return replace(candidate.with_notification(next_at=now), kind_to_send=kind)
     if candidate.has_worsened and not candidate.has_come_back:
         return replace(candidate.with_notification(next_at=now), kind_to_send=DeliveryKind.FIRING)
@@ -494,11 +496,13 @@ def _decide_follow_up(
     return candidate.with_notification(next_at=min(repeat_at, escalate_at))
 
 
-def _hears_of_relapse(route: AlertConfig, notification: Notification) -> bool:
+def _choose_kind_for_relapse(route: AlertConfig, notification: Notification) -> DeliveryKind | None:
     """A hook only runs again if the relapse lasts. A route that it was escalated to waits for the next escalation."""
     if notification.escalation:
-        return notification.since > (notification.last_told_at or 0)
-    return not is_hook(route)
+        return DeliveryKind.ESCALATION if notification.since > (notification.last_told_at or 0) else None
+    if is_hook(route):
+        return None
+    return DeliveryKind.FIRING if wakes_people(route) else DeliveryKind.FLAPPING
 
 
 def _decide_resolved_notice(candidate: Candidate, route: AlertConfig, *, mute: Mute | None, now: int) -> Candidate:

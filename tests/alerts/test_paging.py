@@ -196,6 +196,21 @@ async def test_new_page_while_flapping_clears_the_acknowledgement_and_escalates(
         assert len(boss.pages) == 1
 
 
+@pytest.mark.parametrize("is_pager", [False, True])
+async def test_escalated_relapse_that_lasts_is_no_recovery(store, is_pager):
+    boss = Inbox("boss", acknowledges=is_pager)
+    routes = (Inbox().route(escalate_after_s=10.0, escalate_to="boss"), boss.route("boss", on=frozenset({"none"})))
+    async with alerting(store, Clock(), *routes) as services:
+        await have_outages(services, 3, down_s=5, up_s=70)
+        await services.observe(lost("a"))
+        for _ in range(12):
+            await services.wait(5)
+
+    assert boss.open_clusters == {"a"}
+    assert not [title for title in boss.titles if title.startswith("Resolved")]
+    assert len(boss.pages) == (1 if is_pager else 2)
+
+
 # What must not add or lose a page
 
 

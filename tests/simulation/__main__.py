@@ -96,6 +96,7 @@ def shrink(story: Story, rule: str, left_out: Collection[int]) -> list[int]:
             fewer = left_out.union(kept[index : index + size])
             if any(finding.rule == rule for finding in judge(play_in_child(story.without(fewer)))):
                 left_out = fewer
+                print(f"  {len(story.steps) - len(left_out)} of {len(story.steps)} steps are left", flush=True)
         size //= 2
     return sorted(left_out)
 
@@ -127,7 +128,7 @@ def play_and_report(options: argparse.Namespace) -> int:
         failures = [finding for finding in findings if options.known or finding.rule not in SEED_BY_KNOWN_FAULT]
         left_out = options.without
         if failures and options.shrink:
-            print(f"seed {seed}: {failures[0].rule}; shrinking", flush=True)
+            print(f"seed {seed}: {failures[0].rule}; shrinking, which takes a few minutes", flush=True)
             left_out = shrink(invent(seed), failures[0].rule, left_out)
             outcome = play_in_child(invent(seed).without(left_out))
             failures = [finding for finding in judge(outcome) if finding.rule == failures[0].rule]

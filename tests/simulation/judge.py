@@ -22,6 +22,7 @@ def judge(outcome: Outcome) -> list[Finding]:
     truth = Truth(outcome)
     findings = {*outcome.errors, *judge_paging(outcome, truth), *judge_record(outcome, truth)}
     findings |= {*_judge_hook(outcome, truth), *_judge_statuses(outcome, truth)}
+    findings = {finding._replace(at=min(finding.at, outcome.ended_at)) for finding in findings}
     return sorted(findings, key=lambda finding: (finding.at, finding))
 
 

@@ -20,7 +20,7 @@ class Span(NamedTuple):
         return self.end - self.start
 
     def __str__(self) -> str:
-        return f"from {self.start:.0f} to {self.end:.0f} s"
+        return f"from {self.start:.0f} s on" if self.end == math.inf else f"from {self.start:.0f} to {self.end:.0f} s"
 
 
 class Spans:

@@ -66,3 +66,9 @@ def test_pager_that_wants_proof_gets_one_page_at_once_and_none_for_an_election()
     (page,) = outcome.pages
     assert page.at < 43 < 50 <= outcome.hook[0].at
     assert page.closed_at < outcome.ended_at
+
+
+def test_short_outages_that_only_proof_shows_reach_no_other_route():
+    outcome = play_and_judge(write(*("kill 1 2", 4, "start 1 2", 12) * 4, pager_wants_proof=True))
+    assert len(outcome.pages) == 3
+    assert (outcome.chat, outcome.hook, outcome.alertmanager) == ([], [], [])

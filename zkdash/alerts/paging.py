@@ -208,7 +208,7 @@ class Paging:
         if any(other.incident.is_open and candidate.incident.key in other.keys for other in in_thread):
             done = candidate.postpone_until(NEVER, "a relapse continues it")  # whose end will close the thread
             return done.with_notification(state=NotificationState.DONE)
-        return candidate.postpone_until(until, "it may come back")
+        return _hold(candidate, until, "it may come back")
 
     def _find_episode_of_thread(self, candidate: Candidate) -> Episode | None:
         if candidate.incident.firing_level is None:

@@ -222,6 +222,7 @@ async def _save_tracker_changes(
     notifications = await _match_routes_again(connection, worsened, settings, now=now)
     for incident in created:
         notifications.extend(_build_first_notifications(incident, settings, now=now))
+    notifications += await _pass_on_escalations(connection, recurred, created, planned=notifications, now=now)
 
     await save(
         connection,
@@ -248,6 +249,35 @@ def _is_stored(incident: Incident) -> bool:
 def _build_first_notifications(incident: Incident, settings: AlertSettings, *, now: int) -> list[Notification]:
     routes = [route for route in settings.routes if route_matches_incident(route, incident, settings.cluster_lookup)]
     return [_new_notification(route, incident, since=min(incident.opened_at, now)) for route in routes]
+
+
+async def _pass_on_escalations(
+    connection: Connection,
+    replaced: Collection[Incident],
+    created: Iterable[Incident],
+    *,
+    planned: Iterable[Notification],
+    now: int,
+) -> list[Notification]:
+    """Escalate an incident that replaces a flapping one like that, whose end would otherwise pass for a recovery."""
+    successor_by_key = {incident.key: incident for incident in created if incident.follows_flapping}
+    successor_by_id = {each.id: successor_by_key[each.key] for each in replaced if each.key in successor_by_key}
+    if not successor_by_id:
+        return []
+
+    planned_pairs = {(notification.route, notification.incident_id) for notification in planned}
+    escalations = []
+    for row in await incident_rows.find_notifications(connection, list(successor_by_id)):
+        earlier = from_row(Notification, row)
+        successor = successor_by_id[earlier.incident_id]
+        was_escalated = earlier.escalation and earlier.state is NotificationState.NOTIFIED
+        if was_escalated and (earlier.route, successor.id) not in planned_pairs:
+            escalations.append(
+                Notification(
+                    0, earlier.route, successor.id, NotificationState.WAITING, since=now, next_at=now, escalation=True
+                )
+            )
+    return escalations
 
 
 async def _insert_new_incidents(

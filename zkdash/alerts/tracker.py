@@ -42,6 +42,8 @@ _CLEARLY_LONGER_OUTAGE_MS = 10_000
 _MAX_DAMPED_OUTAGE_MS = 60_000
 _MIN_FLAPPING_LOSS_MS = 2_000
 """An outage lasts longer than a session timeout. A shorter loss is due to a pause of zkdash, so it isn't flapping."""
+_PROBE_LAG_MS = 4_000
+"""A rule's delay begins with a regular probe, and ends with one. So it fires up to this much later than it could."""
 _FIRST_CONNECTION_MS = 10_000
 """How long a cluster may take to connect at a new address, before the trouble at its old one counts."""
 _ZONE_CHECK_INTERVAL_MS = 2_000
@@ -408,12 +410,13 @@ class IncidentTracker:
     def _stop_firing(self, condition: Condition, incident: Incident, event: Event, result: RuleResult) -> None:
         is_flapping = incident.is_flapping
         is_brief_loss = condition.rule == LOST and event.at - condition.since < _MIN_FLAPPING_LOSS_MS
+        only_fired_early = event.at < (incident.usual_at or 0) + _PROBE_LAG_MS
         is_planned = all(map(self._is_in_maintenance, self._cluster_lookup.affected_clusters(incident)))
         if result.is_unwatched or is_planned:  # nobody will see it become stable, or nobody expects that
             is_flapping = False
             incident = replace(incident, flapping_since=None)
             condition = replace(condition, changes=())
-        elif is_brief_loss:  # neither its start nor its end counts towards flapping
+        elif is_brief_loss or only_fired_early:  # neither its start nor its end counts towards flapping
             condition = replace(condition, changes=condition.changes[:-1])
         else:
             condition = self._add_change_time(condition, event.at)

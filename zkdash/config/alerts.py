@@ -317,8 +317,8 @@ class AlertingConfig:
     flap_changes: int = option(
         "flap_changes", "6", partial(values.whole_number, low=2, high=100, what="the number of changes")
     )
-    """An alert that fires or resolves this many times within flap_within is flapping. After half as many pages in a day,
-    relapses page less often."""
+    """An alert that fires or resolves this many times within flap_within is flapping. After half as many pages in a
+    day, relapses page less often."""
     flap_within_s: float = option("flap_within", "10m", partial(values.seconds, low=1, high=_DAY_S))
     """See flap_changes."""
     flap_calm_s: float = option("flap_calm", "10m", partial(values.seconds, low=1, high=_DAY_S))

@@ -6,10 +6,12 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 
 from zkdash.access.policies import MEMBER, ReaderPolicy
+from zkdash.alerts.candidates import NEVER
 from zkdash.alerts.causes import IncidentGroup
 from zkdash.alerts.current import ExpectedNotification
 from zkdash.alerts.deliveries import Delivery, DeliveryKind, DeliveryState, Notification, NotificationState
 from zkdash.alerts.incidents import Incident
+from zkdash.alerts.muting import DAMPED
 from zkdash.alerts.queries import DeliveryProgress
 from zkdash.alerts.silences import Matchers, Silence, SilenceDraft, find_silences_of_incident
 from zkdash.common.clock import now_ms
@@ -67,6 +69,11 @@ def describe_notification(
         is_closed = is_unwatched or notification.state is NotificationState.DROPPED
         text = _UNWATCHED_TEXT if is_closed else _SENT_TEXTS[DeliveryKind.RESOLVED]
         return NotificationLine(route, text.format(route), sent_at or notification.resolved_told_at)
+    if not is_open and notification.state is NotificationState.NOTIFIED and notification.muted == DAMPED:
+        if notification.next_at >= NEVER:
+            return NotificationLine(route, f"The incident at {route} stays open, because the problem has come back")
+        text = f"Unless the problem comes back, {route} gets the resolution at about"
+        return NotificationLine(route, text, notification.next_at, ahead=True)
     if notification.last_told_at is not None:
         return _describe_sent(notification, notification.last_told_at, sent_at)
 
@@ -129,9 +136,17 @@ def describe_group_notifications(
     """
     line_by_route: dict[str, NotificationLine] = {}
     notified_routes: set[str] = set()
+    held_routes = {
+        notification.route
+        for incident in incidents
+        for notification in notifications_by_incident.get(incident.id, ())
+        if incident.is_open and notification.muted == DAMPED
+    }
     for incident in incidents:
         for notification in notifications_by_incident.get(incident.id, ()):
             route = notification.route
+            if route in held_routes and not incident.is_open:
+                continue  # it has heard of the outage, but not of what is left of it
             is_first_sent = notification.last_told_at is not None and route not in notified_routes
             if is_first_sent:
                 notified_routes.add(route)

@@ -179,6 +179,23 @@ async def test_relapse_wakes_nobody_unless_the_incident_was_closed_at_the_pager(
         assert len(inbox.pages) == 4
 
 
+@pytest.mark.parametrize(("up_s", "down_s"), [(20, 25), (20, 300), (45, 25), (100, 25), (100, 300)])
+async def test_nothing_is_resolved_during_a_relapse_and_one_incident_stays_open_afterwards(store, up_s, down_s):
+    inbox = pager()
+    async with alerting(store, Clock(), inbox.route()) as services:
+        await have_outages(services, 3, up_s=up_s)
+        message_count = len(inbox.messages)
+        await services.observe(lost("a"))
+        for _ in range(5):
+            await services.wait(down_s / 5)
+        assert "resolved" not in [message["data"]["kind"] for message in inbox.messages[message_count:]]
+
+        await services.observe(connected("a"))
+        assert len(inbox.open_alerts) == 1
+        await services.wait(20 * MINUTE)
+        assert not inbox.open_alerts
+
+
 async def test_new_page_while_flapping_clears_the_acknowledgement_and_escalates(store):
     inbox, boss = pager(), pager("boss")
     routes = (inbox.route(escalate_after_s=25.0, escalate_to="boss"), boss.route("boss", on=frozenset({"none"})))
@@ -188,7 +205,7 @@ async def test_new_page_while_flapping_clears_the_acknowledgement_and_escalates(
         await services.wait(4 * MINUTE)
 
         await services.observe(lost("a"))
-        assert (len(inbox.pages), len(inbox.open_alerts), len(inbox.ringing)) == (4, 1, 1)
+        assert (len(inbox.pages), len(inbox.ringing)) == (4, 1)
         assert not (await services.events.live_store.read(find_open))[0]["acknowledged_at"]
         await services.wait(20)
         assert not boss.pages
@@ -224,7 +241,7 @@ async def test_next_process_keeps_the_episode(store, alongside):
         await services.observe(lost("a"))
         assert len(inbox.pages) == 3
         await services.wait(45)
-        assert (len(inbox.pages), len(inbox.open_alerts)) == (4, 1)
+        assert len(inbox.pages) == 4
 
 
 async def test_episode_goes_on_while_the_database_cannot_be_written(store):

@@ -82,6 +82,7 @@ ROWS: dict[str, list[dict[str, object]]] = {
             "level": 3,
             "state": "ended",
             "thread": "msg_6f1d0c4b7a9e4d52b3c8e0a17f25d946.0",
+            "former_thread": "",
             "page_times": json.dumps([NOW - 900_000, NOW - 600_000]),
             "began_at": NOW - 600_000,
             "ended_at": NOW - 540_000,

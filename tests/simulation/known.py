@@ -5,9 +5,11 @@ the line, and every story is held to that rule.
 """
 
 SEED_BY_KNOWN_FAULT = {
-    "list-and-month-differ": 2,
-    "maintenance-rewritten": 21,
-    "outage-misdated": 5,
-    "overrun-unmentioned": 21,
-    "servers-blamed": 2,
+    "list-and-month-differ": 2005,
+    "maintenance-rewritten": 2005,
+    "outage-misdated": 2005,
+    "overrun-unmentioned": 2039,
+    "past-alerts-lost": 2064,
+    "records-overlap": 2034,
+    "servers-blamed": 2039,
 }

@@ -17,6 +17,7 @@ _SETTLING_S = 360
 _CLOSING_S = 40
 _FLAP_CALM_S = 300
 _BARE_ELECTION_S = 1
+_NOTICING_EXPIRY_S = 25
 _DATING_S = 10
 """How exactly zkdash knows when something began or ended."""
 _PATTERN_BY_LEVEL = {
@@ -107,7 +108,7 @@ def _list_levels(outcome: Outcome, truth: Truth) -> list[Level]:
     facts = truth.facts
     outages = truth.unreachable.bridge(ELECTION_S).at_least(ELECTION_S)
     blind = truth.stopped | outages
-    out = create("out", certain=truth.out, spells=truth.unreachable, deadline_s=30, earliest_s=0)
+    out = create("out", certain=truth.out, spells=truth.unreachable - truth.respites, deadline_s=30, earliest_s=0)
     stalled = create(
         "stalled",
         certain=facts["stalled"] - truth.cut,
@@ -233,7 +234,8 @@ def _judge_time_of_page(page: Page, spell: Span, level: Level, truth: Truth) -> 
             has_failed_since = level.name == "exposed" and any(
                 ended_at < failure.start < page.at for server in truth.failures for failure in server
             )
-            if ended_at and not has_failed_since and page.at < ended_at + _SETTLING_S - _DATING_S:
+            has_restarted = truth.stopped.within(ended_at, ended_at + 70)  # before the server's alert has fired
+            if ended_at and not has_failed_since and not has_restarted and page.at < ended_at + _SETTLING_S - _DATING_S:
                 yield Finding("page-for-improvement", page.at, f"{page} is only what is left of {worse_page}")
 
     patience_s = level.get_patience_s(page.at - 0.001)
@@ -250,13 +252,14 @@ def _judge_time_of_page(page: Page, spell: Span, level: Level, truth: Truth) -> 
 def _find_wrong_closings(level: Level, truth: Truth) -> Iterator[Finding]:
     for page in level.pages:
         spell = level.certain.find(page.closed_at)
-        is_replaced = level.has_open_incident(page.closed_at + 1) or any(at < page.closed_at for at in truth.removals)
+        is_replaced = any(at < page.closed_at for at in truth.removals)
         was_delayed = page.closed_at in truth.undeliverable.widen(after=2)
         is_known = spell and (
             spell.start < page.at or (Spans([spell]) - level.blocked).within(0, page.closed_at).at_least(30)
         )
         is_early = is_known and page.closed_at < spell.end - 3
-        if is_early and not (page.is_closed_by_person or is_replaced or was_delayed):
+        has_fallen = truth.respites.within(page.at - 30, page.closed_at)
+        if is_early and not has_fallen and not (page.is_closed_by_person or is_replaced or was_delayed):
             yield Finding("closed-early", page.closed_at, f"{page} was closed while the cluster was out {spell}")
 
         for calm in (~level.spells).within(page.at, page.closed_at) & truth.story:
@@ -273,8 +276,10 @@ def _find_wrong_closings(level: Level, truth: Truth) -> Iterator[Finding]:
 def _judge_sessions(outcome: Outcome, truth: Truth) -> Iterator[Finding]:
     pages = [page for page in outcome.pages if classify(page) == "sessions"]
     expiries = [expiry.start for expiry in truth.facts["expiring"]]
+    retaggings = [at for at, text in outcome.diary if text.startswith("retag")]
+    excused = truth.planned - Spans((at - _NOTICING_EXPIRY_S, at) for at in retaggings)
     for page in pages:
-        if not any(at < page.at and at not in truth.planned for at in expiries):
+        if not any(at < page.at and at not in excused for at in expiries):
             yield Finding("page-after-maintenance", page.at, f"{page}, although they expired during maintenance")
 
     disturbed = truth.unreachable | truth.muted | truth.undeliverable

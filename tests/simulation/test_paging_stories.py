@@ -50,7 +50,7 @@ def test_outage_after_flapping_and_a_rename_pages_only_if_it_was_calm_for_long_e
     outage = ("kill 1 2", 20, "start 1 2", 20)
     outcome = play_and_judge(write(*outage * 3, "rename 1", *outage, 100, *outage))
     assert [page.at > 280 for page in outcome.pages] == [False, False, False, True]
-    assert outcome.pages[2].closed_at == pytest.approx(outcome.pages[3].at, abs=1)
+    assert outcome.pages[3].at + 5 < outcome.pages[2].closed_at < outcome.ended_at < outcome.pages[3].closed_at
     assert len(outcome.alertmanager) == 4
     assert [message.type for message in outcome.chat if message.at > 280] == ["incidents.flapping"]
     assert not [message for message in outcome.hook if message.at > 150]

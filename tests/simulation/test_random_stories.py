@@ -8,7 +8,12 @@ from tests.simulation.player import play, play_and_judge
 from tests.simulation.stories import invent, write
 
 
-@pytest.mark.parametrize("seed", [pytest.param(seed, marks=pytest.mark.main_way) for seed in (1, 2)] + [*range(3, 15)])
+FIRST_SEEDS = [pytest.param(seed, marks=pytest.mark.main_way) for seed in (2021, 2004)]
+MORE_SEEDS = [2003, 2007, 2009, 2013, 2031, 2037, 2066, 2078, 2096, 2107, 2120, 2122]
+"""Between them, they have relapses, leftovers, five servers, a Kafka, maintenance, renames and a full disk."""
+
+
+@pytest.mark.parametrize("seed", FIRST_SEEDS + MORE_SEEDS)
 def test_story_breaks_no_rule(seed):
     print(f'again: make simulate ARGS="--seed {seed} --stories 1 --shrink"')  # noqa: T201 - shown if it fails
     play_and_judge(invent(seed))

@@ -12,6 +12,8 @@ ELECTION_S = 5
 """A shorter interruption is harmless."""
 NOTICE_RECOVERY_S = 15
 """zkdash may miss a shorter recovery."""
+_SYNC_LIMIT_S = 10
+"""For so long, a leader goes on accepting known sessions after its followers have frozen."""
 
 
 class Truth:
@@ -30,6 +32,9 @@ class Truth:
         self.unreachable = self.down | self.cut
         """zkdash can't tell a cut from an outage while it lasts, so it pages for both."""
         self.out = (self.down - facts["stalled"]) | self.cut
+        still_led = facts["stalled"] | Spans((start, start + _SYNC_LIMIT_S) for start, _end in self.frozen)
+        self.respites = Spans((end, end + 0.01) for _start, end in self.cut if end in still_led)
+        """When a cut ends while writes hang, zkdash gets its session back: the level falls from out to stalled."""
         self.muted = self._for_all_paths("muted")
         self.planned = self._for_all_paths("planned")
         self.removals = [span.end for path in self.paths for span in facts[f"watched {path}"] & self.story]

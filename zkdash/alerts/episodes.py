@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 
 from zkdash.common.spans import DAY_MS, MINUTE_MS
 from zkdash.rules.rule import Level
-from zkdash.store.rows import Row
+from zkdash.store.rows import Row, to_row, to_row_without_id
 
 _MAX_DOUBLINGS = 5
 
@@ -27,7 +27,8 @@ class Episode:
     """One level of one cause, as far as a route has heard of it.
 
     `cluster` is any path of the ensemble. `began_at` is when the level last came, and `ended_at` when it last went.
-    `thread` is that of the last page. `id` is 0 until it's stored.
+    `thread` is that of the last page. `former_thread` was still open then, and stays so until the level is over: its
+    end would look like a recovery. `id` is 0 until it's stored.
     """
 
     route: str
@@ -37,6 +38,7 @@ class Episode:
     id: int = 0
     state: EpisodeState = EpisodeState.ENDED
     thread: str = ""
+    former_thread: str = ""
     page_times: tuple[int, ...] = ()
     began_at: int = 0
     ended_at: int = 0
@@ -58,9 +60,8 @@ class Episode:
         return [at for at in self.page_times if 0 <= now - at < DAY_MS]
 
     def to_row(self) -> Row:
-        row = {name: getattr(self, name) for name in ("route", "cluster", "cause", "thread", "began_at", "ended_at")}
-        row |= {"level": int(self.level), "state": self.state.value, "page_times": json.dumps(self.page_times)}
-        return row | {"id": self.id} if self.id else row
+        row = to_row(self) if self.id else to_row_without_id(self)
+        return {**row, "level": int(self.level), "state": self.state.value, "page_times": json.dumps(self.page_times)}
 
 
 def parse_episodes(rows: Iterable[Row]) -> list[Episode]:

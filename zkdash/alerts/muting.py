@@ -94,6 +94,7 @@ def find_mute(route: AlertConfig, incident: Incident, context: PlanningContext) 
         return Mute(INHIBITED, reason, until=now + _LOSS_POLL_INTERVAL_MS)
 
     active_silences = [silence for silence in context.silences if silence.is_active(now)]
+    active_silences.sort(key=lambda silence: not silence.is_maintenance)  # it also matters after its end
     if silences := find_silences_of_incident(active_silences, incident, context.cluster_lookup):
         return _build_silence_mute(silences, now)
 

@@ -47,6 +47,8 @@ class Paging:
         }
         self._changed_keys: set[_Key] = set()
         self._notified_by_thread: dict[str, list[Candidate]] = {}
+        self.threads_to_close: dict[str, Incident] = {}
+        """The former threads that no alert is left in, each with an incident to resolve it with."""
 
     @property
     def changed_episodes(self) -> list[Episode]:
@@ -55,6 +57,10 @@ class Paging:
     @property
     def episodes(self) -> list[Episode]:
         return list(self._episodes.values())
+
+    @property
+    def _closes_threads(self) -> bool:
+        return is_pager(self._route) and self._route.notifies_resolved
 
     # What the route knows
 
@@ -73,8 +79,20 @@ class Paging:
         for key, episode in self._episodes.items():
             has_ended = episode.is_active and not self._goes_on(episode, firing_by_key[key])
             if has_ended or episode.ended_at > self._now:  # or the clock was set back
-                self._set(key, replace(episode, state=EpisodeState.ENDED, ended_at=self._now))
+                self._close_former_thread(episode)
+                self._set(key, replace(episode, state=EpisodeState.ENDED, ended_at=self._now, former_thread=""))
         return candidates
+
+    def _close_former_thread(self, episode: Episode) -> None:
+        in_thread = self._notified_by_thread[episode.thread]
+        if not episode.former_thread or not in_thread or self._notified_by_thread[episode.former_thread]:
+            return
+        incident = in_thread[0].incident
+        if incident.is_open:  # it's flapping
+            incident = replace(
+                incident, flapping_since=None, resolved_at=self._now, resolved_event_id=incident.opened_event_id
+            )
+        self.threads_to_close[episode.former_thread] = incident
 
     def _update_known_level(self, candidate: Candidate) -> Candidate:
         level = candidate.incident.level
@@ -107,8 +125,9 @@ class Paging:
             return new.opened_at <= episode.began_at
         return new.opened_at < (old.resolved_at or old.last_seen_at)
 
-    def note_messages(self, candidates: Iterable[Candidate]) -> None:
+    def note_messages(self, candidates: Sequence[Candidate]) -> None:
         """Remember what has just been sent."""
+        notified_ids = {candidate.notification.id for candidate in candidates if candidate.is_notified}
         for candidate in candidates:
             level = candidate.incident.firing_level
             if not level or candidate.kind_to_send not in FIRST_MESSAGE_KINDS:
@@ -119,6 +138,11 @@ class Paging:
             if candidate.is_page and episode.state is EpisodeState.PAGED:
                 self._set(key, replace(episode, thread=candidate.notification.thread))
             elif candidate.is_page:
+                was_open = any(
+                    each.notification.id in notified_ids for each in self._notified_by_thread[episode.thread]
+                )
+                if was_open and key.cause == CauseGroup.OUTAGE and level > Level.EXPOSED and self._closes_threads:
+                    episode = replace(episode, former_thread=episode.thread)
                 self._set(key, episode.with_page(candidate.notification.thread, self._now))
             elif candidate.thread_to_join and not episode.is_active:
                 self._set(key, replace(episode, state=EpisodeState.RELAPSED, began_at=self._now))
@@ -200,6 +224,9 @@ class Paging:
         if episode is None or candidate.incident.is_unwatched or not wakes_people(self._route):
             return candidate
 
+        if candidate.notification.thread == episode.former_thread:
+            return _hold(candidate, NEVER, "it has come back")
+
         in_thread = self._notified_by_thread[episode.thread]
         is_kept_open = any(other.incident.is_open for other in in_thread)
         until = NEVER if episode.is_active else self._find_time_of_page(episode)
@@ -211,10 +238,11 @@ class Paging:
         return _hold(candidate, until, "it may come back")
 
     def _find_episode_of_thread(self, candidate: Candidate) -> Episode | None:
-        if candidate.incident.firing_level is None:
+        thread = candidate.notification.thread
+        if not thread or candidate.incident.firing_level is None:
             return None
         episodes = (self._find_episode(self._get_key(candidate.incident, level)) for level in reversed(Level))
-        return next((each for each in episodes if each.thread and each.thread == candidate.notification.thread), None)
+        return next((each for each in episodes if thread in (each.thread, each.former_thread)), None)
 
     # Rules 3 and 6: what is left over
 

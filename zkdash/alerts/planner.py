@@ -214,6 +214,12 @@ def plan_messages(
             break
 
     plan.rate_limits = RouteRateLimits(firing=firing_limit, resolved=resolved_limit)
+    for thread, incident in paging.threads_to_close.items():
+        plan.messages.append(
+            PlannedMessage(
+                new_message_id(), DeliveryKind.RESOLVED, (incident,), threads={incident.id: thread}, recurred_ids=set()
+            )
+        )
     plan.episodes = paging.episodes
     plan.changed_episodes = paging.changed_episodes
     for candidate in candidates:

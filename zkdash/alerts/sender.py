@@ -259,10 +259,8 @@ class Sender:
         last_sent = extract_last_sent_incidents(rows, route.name)
         moved = [sent for sent in last_sent if thread_by_id.get(sent["id"]) not in (None, thread_of(sent))]
         if moved:
-            ongoing_threads = await self._store.read(
-                incident_rows.find_ongoing_threads, [route.name], only_unacknowledged=False
-            )
-            moved = [sent for sent in moved if thread_of(sent) not in ongoing_threads]
+            threads_in_use = await self._store.read(incident_rows.find_threads_in_use, route.name)
+            moved = [sent for sent in moved if thread_of(sent) not in threads_in_use]
         return PagerThreads(spared=await self._find_threads_to_spare(delivery, route, rows), left_behind=moved)
 
     async def _find_threads_to_spare(

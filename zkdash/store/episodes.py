@@ -10,7 +10,7 @@ from zkdash.store.queries import delete_first, fetch, update_rows
 from zkdash.store.rows import Row
 from zkdash.store.schema import Connection, episodes
 
-_FORGOTTEN = {"state": "ended", "thread": "", "page_times": "[]", "began_at": 0, "ended_at": 0}
+_FORGOTTEN = {"state": "ended", "thread": "", "former_thread": "", "page_times": "[]", "began_at": 0, "ended_at": 0}
 """Live rows are only deleted by retention, because a copy in memory wouldn't notice that."""
 
 

@@ -480,6 +480,16 @@ async def find_ongoing_threads(
     )
 
 
+async def find_threads_in_use(connection: Connection, route: str) -> set[str]:
+    """Return the threads of a route that a later message will close."""
+    is_notified = IS_OPEN_NOTIFICATION & (notifications.c.state == "told") & (notifications.c.route == route)
+    query = union(
+        select(notifications.c.thread).where(is_notified),
+        select(episodes.c.former_thread).where(episodes.c.route == route),
+    )
+    return set(await connection.scalars(query))
+
+
 async def find_threads_about(
     connection: Connection,
     route: str,

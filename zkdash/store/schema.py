@@ -327,7 +327,7 @@ episodes = _table_with_ids(
     Column("route", Text, nullable=False, index=True),
     *_columns(Text, "cluster", "cause"),
     Column("level", Integer, nullable=False),
-    *_columns(Text, "state", "thread"),
+    *_columns(Text, "state", "thread", "former_thread"),
     Column("page_times", Text, nullable=False),  # JSON
     *_columns(BigInteger, "began_at", "ended_at"),
 )

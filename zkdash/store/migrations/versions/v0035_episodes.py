@@ -14,7 +14,7 @@ def upgrade() -> None:
         sa.Column("id", sa.BigInteger().with_variant(sa.Integer(), "sqlite"), primary_key=True),
         *(sa.Column(name, sa.Text(), nullable=False) for name in ("route", "cluster", "cause")),
         sa.Column("level", sa.Integer(), nullable=False),
-        *(sa.Column(name, sa.Text(), nullable=False) for name in ("state", "thread", "page_times")),
+        *(sa.Column(name, sa.Text(), nullable=False) for name in ("state", "thread", "former_thread", "page_times")),
         *(sa.Column(name, sa.BigInteger(), nullable=False) for name in ("began_at", "ended_at")),
         sqlite_autoincrement=True,
     )

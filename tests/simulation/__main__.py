@@ -17,7 +17,7 @@ from pathlib import Path
 from tests.simulation import network
 from tests.simulation.clock import VirtualClock
 from tests.simulation.judge import judge
-from tests.simulation.known import SEED_BY_KNOWN_FAULT
+from tests.simulation.known import STORY_BY_KNOWN_FAULT
 from tests.simulation.outcome import Finding, Outcome
 from tests.simulation.stories import Story, invent
 
@@ -125,7 +125,7 @@ def play_and_report(options: argparse.Namespace) -> int:
     for seed, outcome in zip(seeds, outcomes, strict=True):
         findings = judge(outcome)
         story_count_by_rule.update({finding.rule for finding in findings})
-        failures = [finding for finding in findings if options.known or finding.rule not in SEED_BY_KNOWN_FAULT]
+        failures = [finding for finding in findings if options.known or finding.rule not in STORY_BY_KNOWN_FAULT]
         left_out = options.without
         if failures and options.shrink:
             print(f"seed {seed}: {failures[0].rule}; shrinking, which takes a few minutes", flush=True)
@@ -143,7 +143,7 @@ def play_and_report(options: argparse.Namespace) -> int:
             failed_seeds.append(seed)
 
     for rule, count in story_count_by_rule.most_common():
-        print(f"{rule}: in {count} of {len(seeds)}{' (known)' if rule in SEED_BY_KNOWN_FAULT else ''}")
+        print(f"{rule}: in {count} of {len(seeds)}{' (known)' if rule in STORY_BY_KNOWN_FAULT else ''}")
     cpu_s = sum(os.times()[:4])
     print(f"{len(seeds) - len(failed_seeds)} passed, {len(failed_seeds)} failed")
     print(f"{cpu_s / len(seeds):.1f} s of CPU for each story")

@@ -10,7 +10,7 @@ from functools import cache
 from pathlib import Path
 
 from tests.simulation.judge import judge
-from tests.simulation.known import SEED_BY_KNOWN_FAULT
+from tests.simulation.known import STORY_BY_KNOWN_FAULT
 from tests.simulation.outcome import Outcome
 from tests.simulation.stories import Story
 from zkdash.demo import python_environment
@@ -46,6 +46,6 @@ def play(story: Story) -> Outcome:
 def play_and_judge(story: Story) -> Outcome:
     """Fail if it breaks any rule, other than by a known fault."""
     outcome = play(story)
-    findings = [finding for finding in judge(outcome) if finding.rule not in SEED_BY_KNOWN_FAULT]
+    findings = [finding for finding in judge(outcome) if finding.rule not in STORY_BY_KNOWN_FAULT]
     assert not findings, outcome.tell(findings)
     return outcome

@@ -74,7 +74,7 @@ def _compare_causes(records: list[dict], truth: Truth) -> Iterator[Finding]:
         has_failure = any(failures.within(span.start - _EDGE_S, span.end) for failures in truth.failures)
         if not down and not has_failure and record["fault"] not in _NOT_THE_SERVERS:
             yield Finding("servers-blamed", span.end, f'"{cause}", but only zkdash was cut off {span}')
-        if down.at_least(30) and not truth.frozen.within(*span) and "elected a leader" in cause:
+        if truth.down.at_least(30).within(*span) and not truth.frozen.within(*span) and "elected a leader" in cause:
             yield Finding("outage-called-election", span.end, f'"{cause}", but there was no quorum {span}')
 
 

@@ -22,10 +22,10 @@ from typing import Any
 import sqlalchemy as sa
 from sqlalchemy.dialects import sqlite
 
+from zkdash.alerts.candidates import NEVER
 from zkdash.alerts.deliveries import DeliveryKind
 from zkdash.alerts.incidents import ClusterLookup, Incident
 from zkdash.alerts.message import MessageContext, build_message
-from zkdash.alerts.candidates import NEVER
 from zkdash.common.clock import now_ms
 from zkdash.common.spans import DAY_MS, HOUR_MS, MINUTE_MS
 from zkdash.history import blocks, rollups

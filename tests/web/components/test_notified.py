@@ -23,7 +23,6 @@ from zkdash.common.events import Severity
 from zkdash.web.components.notified import (
     AlertSummary,
     NotificationLine,
-    describe_group_notifications,
     describe_notification,
     redact_alert_summary,
     summarize_alerts,
@@ -116,11 +115,3 @@ def test_resolved_alert_says_when_its_pager_gets_the_resolution() -> None:
     held = Notification(1, "pager", 1, NotificationState.NOTIFIED, 0, 900, muted="damped", told_at=5, last_told_at=5)
     line = describe_notification(held, None, is_open=False)
     assert (line.text, line.at) == ("Unless the problem comes back, pager gets the resolution at about", 900)
-
-
-def test_alert_that_is_left_over_does_not_pass_for_notified_with_its_outage() -> None:
-    outage = replace(CRITICAL, resolved_at=50)
-    sent = Notification(1, "pager", outage.id, NotificationState.DONE, 0, 0, told_at=5, last_told_at=5)
-    held = Notification(2, "pager", WARNING.id, NotificationState.WAITING, 0, 900, "it was left over", "damped")
-    (line,) = describe_group_notifications([outage, WARNING], {outage.id: [sent], WARNING.id: [held]}, {})
-    assert line.text == "pager hasn't been notified yet: it was left over"

@@ -136,17 +136,9 @@ def describe_group_notifications(
     """
     line_by_route: dict[str, NotificationLine] = {}
     notified_routes: set[str] = set()
-    held_routes = {
-        notification.route
-        for incident in incidents
-        for notification in notifications_by_incident.get(incident.id, ())
-        if incident.is_open and notification.muted == DAMPED
-    }
     for incident in incidents:
         for notification in notifications_by_incident.get(incident.id, ()):
             route = notification.route
-            if route in held_routes and not incident.is_open:
-                continue  # it has heard of the outage, but not of what is left of it
             is_first_sent = notification.last_told_at is not None and route not in notified_routes
             if is_first_sent:
                 notified_routes.add(route)

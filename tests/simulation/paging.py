@@ -9,13 +9,14 @@ from dataclasses import dataclass, field
 
 from tests.simulation.outcome import Finding, Outcome, Page
 from tests.simulation.spans import Span, Spans
-from tests.simulation.truth import ELECTION_S, Truth
+from tests.simulation.truth import ELECTION_S, NOTICE_RECOVERY_S, Truth
 
 _FREE_PAGES = 3
 _LASTING_S = 180
 _SETTLING_S = 360
 _CLOSING_S = 40
 _FLAP_CALM_S = 300
+_APP_EVERY_S = 65
 _BARE_ELECTION_S = 1
 _NOTICING_EXPIRY_S = 25
 _DATING_S = 10
@@ -45,6 +46,8 @@ class Level:
     """The spells, joined where zkdash may have missed a recovery."""
     deadline_s: float
     earliest_s: float
+    notice_s: float
+    """How long zkdash may take to notice a recovery."""
     blind: Spans
     muted: Spans
     worse: list[Level] = field(default_factory=list)
@@ -91,13 +94,25 @@ def judge_paging(outcome: Outcome, truth: Truth) -> Iterator[Finding]:
 
 
 def _list_levels(outcome: Outcome, truth: Truth) -> list[Level]:
-    def create(name, *, certain, spells, deadline_s, earliest_s, blind=truth.stopped, muted=truth.muted, worse=()):
+    def create(
+        name,
+        *,
+        certain,
+        spells,
+        deadline_s,
+        earliest_s,
+        blind=truth.stopped,
+        muted=truth.muted,
+        worse=(),
+        notice_s=NOTICE_RECOVERY_S,
+    ):
         return Level(
             name,
             pages=[page for page in outcome.pages if classify(page) == name],
             certain=certain & truth.story,
             spells=spells,
-            joined=truth.join_unnoticed(spells, blind),
+            joined=truth.join_unnoticed(spells, blind, notice_s),
+            notice_s=notice_s,
             deadline_s=deadline_s,
             earliest_s=earliest_s,
             blind=blind,
@@ -135,6 +150,7 @@ def _list_levels(outcome: Outcome, truth: Truth) -> list[Level]:
         certain=facts["kafka partly"] & watched,
         spells=facts["kafka partly"] | facts["kafka out"],
         worse=[kafka_out],
+        notice_s=_APP_EVERY_S,
         **application,
     )
     return [out, stalled, exposed, kafka_out, kafka_partly]
@@ -215,7 +231,7 @@ def _explains(spell: Span, page: Page, level: Level, truth: Truth) -> bool:
     if is_harmless or page.at < max(spell.start, whole.start + level.earliest_s):
         return False
 
-    noticed_until = truth.delay(spell.end, 20, level.blind)
+    noticed_until = truth.delay(spell.end, level.notice_s + 5, level.blind)
     return page.at <= noticed_until and bool(Spans([(spell.start, page.at + 0.1)]) - level.muted)
 
 

@@ -109,7 +109,8 @@ def _evaluate_application(status: ApplicationStatus, *, rule: str, settings: Rul
             ),
             advice="the application page",
             level=_find_level(status, worst) if rule == "app-unavailable" else None,
-            keeps_summary_current=rule == "app-unavailable",
+            # If the application is read in parts, the summary changes with each of them.
+            keeps_summary_current=rule == "app-unavailable" and status.coverage.part_count == 1,
             at=_find_time_of_evidence(status, problems),
             began_at=min((problem.since for problem in problems if problem.since), default=0),
             postponed_to=status.standing.replacing_at if status.standing and rule == "app-member-missing" else 0,

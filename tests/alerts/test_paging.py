@@ -119,8 +119,9 @@ def test_alert_that_improves_while_held_is_only_sent_as_a_warning(on, severities
 # Maintenance
 
 
-def test_what_happened_only_within_maintenance_is_never_sent():
-    story = Story(silences=(MAINTENANCE,)).regain("a").at(90).see(EXPIRIES)
+@pytest.mark.parametrize("route", [to(), to(on=frozenset({"sessions-lost"}))], ids=["default", "names the rule"])
+def test_what_happened_only_within_maintenance_is_never_sent(route):
+    story = Story(route, silences=(MAINTENANCE,)).regain("a").at(90).see(EXPIRIES)
     assert story.at(390).see(replace(EXPIRIES, cause=Cause.RESOLVED)).at(1000).told == []
 
 

@@ -248,10 +248,10 @@ class Paging:
 
     def _hold_if_left_over(self, candidate: Candidate) -> Candidate | None:
         incident = candidate.incident
-        if incident.rule in self._route.on:
-            return None
         if self._now < (until := self._find_end_of_maintenance(candidate) + SETTLING_MS):
             return _hold(candidate, until, "it was left over from maintenance")
+        if incident.rule in self._route.on:
+            return None
         if self._now < (until := self._find_end_of_outage(incident) + SETTLING_MS):
             return _hold(candidate, until, "it was left over from an outage")
         return None

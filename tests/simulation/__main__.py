@@ -62,7 +62,9 @@ def play_in_child(story: Story) -> Outcome:
         with os.fdopen(reader, "rb") as pipe:
             data = pipe.read()
         os.waitpid(child, 0)
-    return pickle.loads(data) if data else Outcome(story.setup, errors=[Finding("error", 0, "zkdash has crashed")])  # noqa: S301
+    if not data:
+        return Outcome(story.setup, errors=[Finding("error", 0, "zkdash has crashed")])
+    return pickle.loads(data)  # noqa: S301 - from our own child
 
 
 def _play_and_exit(story: Story, folder: Path, writer: int) -> None:

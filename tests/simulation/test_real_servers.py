@@ -11,8 +11,9 @@ from tests.support.deadlines import slowness
 
 STORIES = {
     "killed": write("kill 1 3", 25, "start 1", 35, "start 3", 25),
-    "frozen": write("freeze 1 2", 40, "start 1 2", 30, words=("srvr",)),
+    "frozen": write("freeze 1 2", 40, "kill 1 2", 15, "start 1 2", 30, words=("srvr",)),
 }
+"""No server thaws: a real one then takes between 1 and 12 s to join a quorum, which decides the outage's name."""
 
 
 def list_pages(outcome):
@@ -38,8 +39,9 @@ async def test_story_has_the_same_pages_and_records_on_real_servers(name, tmp_pa
     assert list_pages(real) == list_pages(simulated), stories
     assert name_causes(real) == name_causes(simulated), stories
 
-    starting_s = 10 * slowness()  # scripted servers start at once
     (real_outage,), (simulated_outage,) = list_outages(real), list_outages(simulated)
-    assert real_outage["span"].start == pytest.approx(simulated_outage["span"].start, abs=4 * slowness())
-    assert real_outage["span"].end == pytest.approx(simulated_outage["span"].end, abs=starting_s)
-    assert real.pages[0].at == pytest.approx(simulated.pages[0].at, abs=starting_s)
+    (real_truth,), (simulated_truth,) = real.facts["down"], simulated.facts["down"]
+    real_errors_s = [recorded - true for recorded, true in zip(real_outage["span"], real_truth, strict=True)]
+    errors_s = [recorded - true for recorded, true in zip(simulated_outage["span"], simulated_truth, strict=True)]
+    assert real_errors_s == pytest.approx(errors_s, abs=4 * slowness()), stories
+    assert real.pages[0].at == pytest.approx(simulated.pages[0].at, abs=10 * slowness())

@@ -80,11 +80,12 @@ class World:
 
         async with aiohttp.ClientSession() as self._http, asyncio.TaskGroup() as self._tasks:
             watching = self._tasks.create_task(self._watch_status())
+            delay_s = 0.0  # real servers take their time to start, and the rest of the story waits
             for step in self._story.steps:
-                await asyncio.sleep(step.at - self.now())
+                await asyncio.sleep(step.at + delay_s - self.now())
                 if hasattr(self._servers, step.action):
                     self._say(str(step))
-                    await getattr(self._servers, step.action)(*step.arguments)
+                    delay_s += await getattr(self._servers, step.action)(*step.arguments) or 0
                 else:
                     self._tasks.create_task(self._act(step))
             async with self._people:

@@ -48,6 +48,8 @@ def is_back(*, rate, gap_s=30, growth, reads=0, read_growth=0, connections=5, **
         pytest.param({"rate": 5000, "growth": 12_000}, False, id="frozen, and busy again before the next probe"),
         pytest.param({"rate": 1, "growth": 3000, "connections": 1000}, False, id="frozen, then sessions expire"),
         pytest.param({"rate": 30, "growth": 300}, False, id="frozen for most of the time"),
+        pytest.param({"rate": 20, "growth": 900, "gap_s": 67}, False, id="frozen for a third of the time"),
+        pytest.param({"rate": 20, "growth": 68_000, "gap_s": 3600}, True, id="a little less busy for an hour"),
         pytest.param({"rate": 0, "growth": 2}, False, id="idle"),
         pytest.param({"rate": 30, "growth": 900, "epoch": 5 << 32}, False, id="election"),
         pytest.param({"rate": 30, "growth": 900, "read_growth": -3500}, False, id="restart"),
@@ -65,6 +67,35 @@ def test_uptime_rules_out_an_election_if_the_response_has_no_zxid(uptime_s, kept
     assert find_last_change([*before, timeout(16), from_mntr]).kept_serving is kept_serving
 
 
+@pytest.mark.parametrize(
+    ("role", "packets", "back", "kept_running"),
+    [
+        pytest.param(ServerRole.STANDALONE, 100, {"uptime_ms": 500_000}, True, id="uptime"),
+        pytest.param(ServerRole.STANDALONE, 100, {"uptime_ms": 20_000}, False, id="restarted meanwhile"),
+        pytest.param(ServerRole.STANDALONE, 90_000, {}, True, id="too many requests for a new process"),
+        pytest.param(ServerRole.STANDALONE, 100, {}, False, id="a new process may have as many"),
+        pytest.param(ServerRole.STANDALONE, 90_000, {"metrics": {"packets_received": 7}}, False, id="counter is reset"),
+        pytest.param(ServerRole.LEADER, 100, {}, True, id="same epoch"),
+        pytest.param(ServerRole.LEADER, 100, {"zxid": 5 << 32}, False, id="elected again"),
+    ],
+)
+def test_what_proves_that_an_idle_server_never_stopped(role, packets, back, kept_running):
+    *before, after = (replace(response(at, transactions=0, packets=packets + at), role=role) for at in (0, 2, 10, 50))
+    assert find_last_change([*before, timeout(16), replace(after, **back)]).kept_running is kept_running
+
+
+def test_uptime_of_the_next_full_probe_is_reported_once():
+    back = response(50, transactions=0, packets=9)
+    full = replace(back, at=55_000, uptime_ms=500_000, full=True)
+    assert find_last_change([timeout(16), timeout(40), back, full]).kept_running
+    assert find_last_change([timeout(16), back, full, replace(full, at=70_000, uptime_ms=515_000)]) is None
+
+
+def test_recovery_is_dated_by_the_response_although_its_round_waited_for_a_frozen_server():
+    back = replace(response(14, transactions=0, packets=0), waited_ms=2000)
+    assert find_last_change([timeout(10), back]).since == 11_000
+
+
 def test_nothing_is_proven_without_knowing_what_is_usual():
     first = response(0, transactions=0, packets=0)
     samples = [first, replace(first, at=2000), timeout(6), response(40, transactions=900, packets=900)]
@@ -72,7 +103,8 @@ def test_nothing_is_proven_without_knowing_what_is_usual():
 
 
 @pytest.mark.parametrize(
-    ("failure", "since_ms"), [(timeout(16), 12_000), (timeout(12, took_s=0), 12_000), (timeout(74), 70_000)]
+    ("failure", "since_ms"),
+    [(timeout(16), 12_000), (timeout(12, took_s=0), 12_000), (timeout(74), 70_000), (timeout(18), 12_000)],
 )
 def test_failure_is_dated_by_the_first_request_without_a_response(failure, since_ms):
     last = response(10, transactions=0, packets=0)

@@ -73,6 +73,18 @@ APPLICATION_HISTORY = asdict(
 )
 
 ROWS: dict[str, list[dict[str, object]]] = {
+    "cluster_versions": [
+        {
+            "name": "retired",
+            "since": NOW - 900_000,
+            "until": NOW - 600_000,
+            "cluster": "retired",
+            "label": "Retired",
+            "ensemble": "zk1.example.com:2181 1",
+            "tags": json.dumps([["env", "prod"]]),
+            "former_names": "[]",
+        }
+    ],
     "episodes": [
         {
             "id": 1,

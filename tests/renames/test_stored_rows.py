@@ -71,7 +71,7 @@ async def count_rows(store, cluster):
 def test_every_table_with_clusters_is_renamed():
     """If this fails, handle the new table in zkdash/store/renames.py."""
     with_own_rules = {schema.conditions, schema.probed_servers, schema.recorder_gaps, schema.watch_periods}
-    with_own_rules.add(schema.episodes)
+    with_own_rules |= {schema.episodes, schema.cluster_versions}
     handled = {*with_own_rules, *SMALL_TABLES, *(key.table for key in KEYS_OF_LARGE_TABLES)}
     assert set(TABLES_WITH_CLUSTER) - handled == {schema.audit}  # which stays as it was written
 

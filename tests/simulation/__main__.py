@@ -17,7 +17,6 @@ from pathlib import Path
 from tests.simulation import network
 from tests.simulation.clock import VirtualClock
 from tests.simulation.judge import judge
-from tests.simulation.known import STORY_BY_KNOWN_FAULT
 from tests.simulation.outcome import Finding, Outcome
 from tests.simulation.stories import Story, invent
 
@@ -31,7 +30,6 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--stories", type=int, default=10, help="how many, with consecutive seeds (default: 10)")
     parser.add_argument("--without", type=int, nargs="+", default=[], metavar="STEP", help="leave out these steps")
     parser.add_argument("--shrink", action="store_true", help="leave out the steps that a failure doesn't need")
-    parser.add_argument("--known", action="store_true", help="let known faults fail, too")
     parser.add_argument("--tell", action="store_true", help="also print the stories that are right")
     parser.add_argument("--jobs", type=int, default=os.cpu_count(), help="how many stories play at the same time")
     parser.add_argument("--pickled", action="store_true", help=argparse.SUPPRESS)  # see player.py
@@ -125,9 +123,8 @@ def play_and_report(options: argparse.Namespace) -> int:
 
     outcomes = play_all((invent(seed).without(options.without) for seed in seeds), options.jobs)
     for seed, outcome in zip(seeds, outcomes, strict=True):
-        findings = judge(outcome)
-        story_count_by_rule.update({finding.rule for finding in findings})
-        failures = [finding for finding in findings if options.known or finding.rule not in STORY_BY_KNOWN_FAULT]
+        failures = judge(outcome)
+        story_count_by_rule.update({finding.rule for finding in failures})
         left_out = options.without
         if failures and options.shrink:
             print(f"seed {seed}: {failures[0].rule}; shrinking, which takes a few minutes", flush=True)
@@ -136,24 +133,22 @@ def play_and_report(options: argparse.Namespace) -> int:
             failures = [finding for finding in judge(outcome) if finding.rule == failures[0].rule]
 
         if failures or options.tell:
-            print(
-                f"\nseed {seed}: {outcome.tell(failures)}\n{write_command(seed, left_out, options.known)}\n", flush=True
-            )
+            print(f"\nseed {seed}: {outcome.tell(failures)}\n{write_command(seed, left_out)}\n", flush=True)
         else:
-            print(f"seed {seed}: right" + (", but for known faults" if findings else ""), flush=True)
+            print(f"seed {seed}: right", flush=True)
         if failures:
             failed_seeds.append(seed)
 
     for rule, count in story_count_by_rule.most_common():
-        print(f"{rule}: in {count} of {len(seeds)}{' (known)' if rule in STORY_BY_KNOWN_FAULT else ''}")
+        print(f"{rule}: in {count} of {len(seeds)}")
     cpu_s = sum(os.times()[:4])
     print(f"{len(seeds) - len(failed_seeds)} passed, {len(failed_seeds)} failed")
     print(f"{cpu_s / len(seeds):.1f} s of CPU for each story")
     return 1 if failed_seeds else 0
 
 
-def write_command(seed: int, left_out: Collection[int], includes_known: bool) -> str:
-    arguments = f"--seed {seed} --stories 1{' --known' if includes_known else ''}"
+def write_command(seed: int, left_out: Collection[int]) -> str:
+    arguments = f"--seed {seed} --stories 1"
     if left_out:
         return f'again: make simulate ARGS="{arguments} --without {" ".join(map(str, left_out))}"'
     return f'again: make simulate ARGS="{arguments}"; add --shrink for a shorter story'

@@ -18,7 +18,7 @@ _CLOSING_S = 40
 _FLAP_CALM_S = 300
 _APP_EVERY_S = 65
 _BARE_ELECTION_S = 1
-_NOTICING_EXPIRY_S = 25
+_READING_COUNTERS_S = 20
 _DATING_S = 10
 """How exactly zkdash knows when something began or ended."""
 _PATTERN_BY_LEVEL = {
@@ -292,8 +292,9 @@ def _find_wrong_closings(level: Level, truth: Truth) -> Iterator[Finding]:
 def _judge_sessions(outcome: Outcome, truth: Truth) -> Iterator[Finding]:
     pages = [page for page in outcome.pages if classify(page) == "sessions"]
     expiries = [expiry.start for expiry in truth.facts["expiring"]]
-    retaggings = [at for at, text in outcome.diary if text.startswith("retag")]
-    excused = truth.planned - Spans((at - _NOTICING_EXPIRY_S, at) for at in retaggings)
+    absences = [absence for spans in (*truth.failures, truth.cut, truth.stopped) for absence in spans]
+    unread = Spans((start - _READING_COUNTERS_S, start) for start, end in absences if end not in truth.planned)
+    excused = truth.planned - unread
     for page in pages:
         if not any(at < page.at and at not in excused for at in expiries):
             yield Finding("page-after-maintenance", page.at, f"{page}, although they expired during maintenance")

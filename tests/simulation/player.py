@@ -10,7 +10,6 @@ from functools import cache
 from pathlib import Path
 
 from tests.simulation.judge import judge
-from tests.simulation.known import STORY_BY_KNOWN_FAULT
 from tests.simulation.outcome import Outcome
 from tests.simulation.stories import Story
 from zkdash.demo import python_environment
@@ -44,8 +43,8 @@ def play(story: Story) -> Outcome:
 
 
 def play_and_judge(story: Story) -> Outcome:
-    """Fail if it breaks any rule, other than by a known fault."""
+    """Fail if it breaks any rule."""
     outcome = play(story)
-    findings = [finding for finding in judge(outcome) if finding.rule not in STORY_BY_KNOWN_FAULT]
+    findings = judge(outcome)
     assert not findings, outcome.tell(findings)
     return outcome

@@ -13,7 +13,10 @@ _EDGE_S = 3
 _GRACE_S = 5
 """How far a planned outage may reach beyond its maintenance."""
 _MUST_RECORD_S = 12
+_CONNECTING_S = 10
+"""After its start, zkdash doesn't count a cluster as monitored until it has connected or timed out."""
 _REVIEWED_AFTER_S = 70
+_OUTAGE_RULES = ("lost", "no-answer", "never-connected", "no-leader", "sync-timeout", "commit-timeout")
 _NOT_THE_SERVERS = ("link", "unreachable", "zkdash", "unknown")
 
 
@@ -22,7 +25,7 @@ def judge_record(outcome: Outcome, truth: Truth) -> Iterator[Finding]:
         records = [record for record in past.records if record["impact"] != "app-unavailable"]
         yield from _compare_times(records, truth, path)
         yield from _compare_causes(records, truth)
-        yield from _add_up(records, past)
+        yield from _add_up(records, past, truth, path)
     for upkeep in outcome.upkeeps:
         yield from _compare_pasts(upkeep, truth)
     yield from _judge_overruns(outcome, truth)
@@ -52,22 +55,29 @@ def _compare_times(records: list[dict], truth: Truth, path: int) -> Iterator[Fin
             yield Finding("outage-invented", span.end, f"the record has downtime {span}, when all was well")
 
     slack_s = _EDGE_S + _GRACE_S
-    for span in (_select(records, "planned") & real) - planned.widen(slack_s, slack_s) - downtime:
+    for span in (_select(records, "planned") - truth.stopped) - planned.widen(slack_s, slack_s) - downtime:
         yield Finding("maintenance-rewritten", span.end, f"the outage {span} counts as planned, but wasn't")
     for span in (downtime & planned).at_least(slack_s):
         yield Finding("maintenance-rewritten", span.end, f"the outage {span} was planned, but counts as downtime")
 
+    for span in (record["span"] for record in records if record["span"].length < 0):
+        yield Finding("outage-misdated", span.start, f"a record lasts {span}")
     for earlier, later in pairwise(record["span"] for record in records if record["kind"] != "disconnect"):
         if later.start < earlier.end - 0.1:
             yield Finding("records-overlap", later.start, f"one record lasts {earlier}, another {later}")
 
 
 def _compare_causes(records: list[dict], truth: Truth) -> Iterator[Finding]:
+    uninterrupted = _select(records, "downtime", "planned", "own-fault")
     for record in records:
         span, cause = record["span"], record["cause"]
+        span = uninterrupted.find(span.start) or span  # the parts on both sides of a maintenance's edge have one cause
         down = truth.down.within(span.start - _EDGE_S, span.end)
-        if record["kind"] == "own-fault" and "kept serving" in cause and down.at_least(_MUST_RECORD_S):
+        denies_outage = record["kind"] == "own-fault" and record["fault"] == "link"
+        if denies_outage and down.at_least(max(_MUST_RECORD_S, record["span"].length / 8)).within(*record["span"]):
             yield Finding("outage-denied", span.end, f'"{cause}", but clients couldn\'t write {next(iter(down))}')
+        if "never stopped" in cause and down and not truth.frozen.within(*span) and not truth.stalled.within(*span):
+            yield Finding("outage-denied", span.end, f'"{cause}", but it was down {next(iter(down))}')
         if record["kind"] != "downtime":
             continue
 
@@ -78,31 +88,45 @@ def _compare_causes(records: list[dict], truth: Truth) -> Iterator[Finding]:
             yield Finding("outage-called-election", span.end, f'"{cause}", but there was no quorum {span}')
 
 
-def _add_up(records: list[dict], past: Past) -> Iterator[Finding]:
+def _add_up(records: list[dict], past: Past, truth: Truth, path: int) -> Iterator[Finding]:
     uptime = past.uptime
     total_s = sum(uptime[part] for part in ("up", "down", "maintenance", "not_monitored"))
     if abs(total_s - uptime["span"].length) > 1:
         yield Finding("uptime-sum", past.at, f"the parts of {uptime['span'].length:.0f} s add up to {total_s:.0f} s")
 
-    listed_s = _select(records, "downtime").within(*uptime["span"]).length
-    if abs(listed_s - uptime["down"]) > _EDGE_S:
+    downtime = _select(records, "downtime")
+    unmonitored_s = sum(record["not_monitored"] for record in records if record["kind"] == "downtime")
+    listed_s = downtime.within(*uptime["span"]).length - unmonitored_s
+    if abs(listed_s - uptime["down"]) > 1:
         text = f"the list has {listed_s:.0f} s of downtime, the month {uptime['down']:.0f} s"
         yield Finding("list-and-month-differ", past.at, text)
+
+    watched = truth.story - truth.stopped - _select(records, "own-fault")
+    planned = ((truth.facts[f"planned {path}"] | _select(records, "planned")) & watched) - downtime
+    connecting = truth.stopped.widen(after=_CONNECTING_S) & (truth.unreachable | truth.frozen).widen(
+        after=_CONNECTING_S
+    )
+    planned_s = planned.length
+    if not (planned - connecting).length - _EDGE_S <= uptime["maintenance"] <= planned_s + _EDGE_S:
+        text = f"{planned_s:.0f} s were planned, but the month has {uptime['maintenance']:.0f} s of maintenance"
+        yield Finding("maintenance-rewritten", past.at, text)
 
 
 def _compare_pasts(upkeep: Upkeep, truth: Truth) -> Iterator[Finding]:
     before, after = upkeep.before, upkeep.after
+    uninterrupted = _select(before.records, "downtime", "planned", "own-fault")
     after_by_id = {record["id"]: record for record in after.records}
     for record in before.records:
         later = after_by_id.get(record["id"], {})
-        is_final = record["span"].end < before.at - _REVIEWED_AFTER_S
-        if is_final and any(later.get(name) != record[name] for name in ("kind", "span", "fault")):
+        is_final = (uninterrupted.find(record["span"].start) or record["span"]).end < before.at - _REVIEWED_AFTER_S
+        if is_final and any(
+            later.get(name) != record[name] for name in ("kind", "span", "title", "fault", "cause", "not_monitored")
+        ):
             yield Finding("past-changed", before.at, f"{upkeep.step} has changed the record {record['span']}")
 
-    past_ids = {alert["id"] for alert in before.alerts if alert["resolved_at"]}
-    lost_count = len(past_ids - {alert["id"] for alert in after.alerts})
+    lost_count = len(_list_past_alerts(before) - _list_past_alerts(after))
     if lost_count or after.expiry_count < before.expiry_count:
-        text = f"{upkeep.step} has removed {lost_count} alerts, and {before.expiry_count - after.expiry_count} expiries"
+        text = f"{upkeep.step} has changed {lost_count} alerts, or removed expired sessions"
         yield Finding("past-alerts-lost", before.at, text)
 
     is_under_review = truth.unreachable.within(before.at - _REVIEWED_AFTER_S, after.at)
@@ -112,9 +136,15 @@ def _compare_pasts(upkeep: Upkeep, truth: Truth) -> Iterator[Finding]:
             yield Finding("maintenance-rewritten", before.at, f"{upkeep.step} has changed {part} by {change_s:.0f} s")
 
 
+def _list_past_alerts(past: Past) -> set[tuple[int, int]]:
+    """Return the id of each, and how many clusters it was about: their names may change."""
+    return {(alert["id"], len(alert["clusters"])) for alert in past.alerts if alert["resolved_at"]}
+
+
 def _judge_overruns(outcome: Outcome, truth: Truth) -> Iterator[Finding]:
     for outage in truth.down & truth.story:
         messages = [message for message in outcome.chat if outage.start < message.at < outage.end + 20]
+        messages = [each for each in messages if any(one["rule"] in _OUTAGE_RULES for one in each.data["incidents"])]
         is_overrun = truth.planned.within(*outage).length > 20 and outage.start in truth.planned
         if is_overrun and messages and not any("maintenance" in message.data["text"].lower() for message in messages):
             text = f"the outage {outage} began as maintenance, but no message says so"

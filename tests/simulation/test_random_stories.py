@@ -8,7 +8,7 @@ from tests.simulation.player import play, play_and_judge
 from tests.simulation.stories import invent, write
 
 FIRST_SEEDS = [pytest.param(seed, marks=pytest.mark.main_way) for seed in (2021, 2004)]
-MORE_SEEDS = [2003, 2007, 2009, 2013, 2031, 2037, 2066, 2078, 2096, 2107, 2120, 2122]
+MORE_SEEDS = [2003, 2005, 2009, 2013, 2031, 2037, 2039, 2078, 2096, 2107, 2120, 2122]
 """Between them, they have relapses, leftovers, five servers, a Kafka, maintenance, renames and a full disk."""
 
 

@@ -24,6 +24,7 @@ class Truth:
         self.paths = range(1, setup.paths + 1)
         self.wants_proof = setup.pager_wants_proof
         self.down = facts["down"]
+        self.stalled = facts["stalled"]
         self.cut = facts["cut"]
         self.stopped = facts["stopped"]
         self.failures = [facts[f"server {number} failed"] for number in range(1, setup.voters + 1)]

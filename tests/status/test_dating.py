@@ -21,9 +21,10 @@ TOO_FEW_UP, NO_LEADER = QuorumFinding.TOO_FEW_UP, QuorumFinding.NO_LEADER
 UNPROVEN = QuorumFinding.TOO_FEW_RESPONDING
 
 
-def probe(at_s, since_s, quorum=QuorumFinding.NONE, *, epoch=4, kept_serving=False, **states):
+def probe(at_s, since_s, quorum=QuorumFinding.NONE, *, epoch=4, kept_serving=False, kept_running=False, **states):
     """Return the changes of one round. Their earlier states are filled in later."""
     facts = {"since_s": since_s, "quorum": quorum, "epoch": epoch, "kept_serving": kept_serving}
+    facts["kept_running"] = kept_running
     return [change(at_s, server, None, state, **facts) for server, state in states.items()]
 
 
@@ -81,7 +82,8 @@ FROZEN_LEADER = [
 ]
 AFTER_FROZEN_LEADER = "The ensemble elected a leader after its leader zk2 didn't respond (frozen or unreachable)."
 ALL_SILENT = probe(4, 0, UNPROVEN, zk1=SILENT, zk2=SILENT, zk3=SILENT)
-CUT_OFF = "zkdash was cut off from the servers, but they kept serving other clients."
+ALL_REFUSING = probe(1, 0, TOO_FEW_UP, zk1=DOWN, zk2=DOWN, zk3=DOWN)
+CUT_OFF = "zkdash was cut off from the servers, but they served other clients at about their usual rate."
 CASES = {
     "followers freeze": (
         [*disconnect(4, 4.1), *loss(11, 33)],
@@ -161,6 +163,31 @@ CASES = {
         [*probe(1, 0, TOO_FEW_UP, zk1=DOWN, zk2=DOWN, zk3=DOWN), *probe(31, 30, kept_serving=True, **LEADING)],
         ("Not monitored", "link", 0, 30, CUT_OFF),
     ),
+    "closed tunnel to an idle ensemble": (
+        loss(0, 32),
+        [*ALL_REFUSING, *probe(31, 30, **LEADING), *probe(40, None, kept_running=True, zk1=FOLLOWER)],
+        ("Unreachable", "link", 0, 30, "zkdash couldn't connect, but the ensemble never stopped."),
+    ),
+    "closed tunnel, and then all servers are restarted": (
+        loss(0, 32),
+        [
+            *ALL_REFUSING,
+            *probe(21, 20, kept_running=True, **LEADING),
+            *probe(23, 22, TOO_FEW_UP, zk1=DOWN, zk2=DOWN, zk3=DOWN),
+            *probe(31, 30, epoch=5, **LEADING),
+        ],
+        ("No quorum", "ensemble", 0, 30, "zk1, the leader zk2 and zk3 stopped."),
+    ),
+    "all frozen, so their uptime is unbroken": (
+        loss(6, 32),
+        [*ALL_SILENT, *probe(31, 30, kept_running=True, **LEADING)],
+        ("Unreachable", "unreachable", 0, 30, "zkdash lost contact with all 3 servers."),
+    ),
+    "write check waits for zkdash's session": (
+        [*disconnect(10, 14), *stall(1, 17)],
+        FROZEN_LEADER,
+        ("Writes stalled", "election", 0, 11, AFTER_FROZEN_LEADER),
+    ),
     "cut together with a minority": (
         loss(10, 32),
         [
@@ -219,6 +246,20 @@ async def test_earlier_disconnect_is_kept(tmp_path, store_url):
     async with running_site(tmp_path, store_url=store_url) as site:
         records = await record(site, [*disconnect(-10, -9), *events], changes)
         assert [(one.title, *times) for one, *times in records] == [("Disconnect", -10, -9), ("Unreachable", 0, 31)]
+
+
+async def test_relapse_that_probes_take_for_the_first_failure_starts_with_itself(tmp_path, store_url):
+    async with running_site(tmp_path, store_url=store_url) as site:
+        changes = [*ALL_REFUSING, *probe(59, 58, epoch=5, **LEADING)]
+        records = await record(site, [*loss(0, 25), *loss(28, 60)], changes)
+        assert [times for _, *times in records] == [[0, 25], [28, 58]]
+
+
+async def test_disconnect_right_after_an_outage_is_not_dated_by_that(tmp_path):
+    events, changes, _ = CASES["followers freeze"]
+    async with running_site(tmp_path) as site:
+        records = await record(site, [*events, *disconnect(34, 34.1)], changes)
+        assert [(one.title, *times) for one, *times in records] == [("Unreachable", 0, 31), ("Disconnect", 34, 34)]
 
 
 async def test_frozen_leader_during_maintenance_is_planned(tmp_path):

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import csv
+import json
 import re
 from dataclasses import replace
 
@@ -126,6 +128,19 @@ async def test_old_outage_is_not_called_ongoing_while_its_end_is_being_derived(s
         assert "ongoing" not in text
         assert "Some outages may be missing" in text
     assert "Uptime isn't known yet" in text
+
+
+async def test_figures_that_are_not_known_yet_are_not_zero(site, monkeypatch):
+    await site.platform.outages.wait_until_current()
+    await site.platform.outage_recorder.stop()
+    monkeypatch.setattr(site.platform.outage_recorder, "is_far_behind", True)
+
+    month = json.loads(await site.text("/api/v1/uptime"))
+    assert (month["incomplete"], month["down"], month["clusters"][0]["outage_count"]) == (True, None, None)
+    rows = list(csv.DictReader((await site.text("/api/v1/uptime?format=csv")).splitlines()))
+    assert {row[name] for row in rows for name in ("down", "up", "not_monitored", "outage_count")} == {""}
+    availability = json.loads(await site.text(f"/api/v1/clusters/{FLAPPING_CLUSTER}/availability"))
+    assert {value for window in availability["windows"] for value in window["uptime"].values()} == {None}
 
 
 async def test_outages_at_former_addresses_are_on_the_axis_but_not_in_the_availability(site):

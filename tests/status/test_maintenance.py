@@ -79,6 +79,16 @@ CASES = {
         [planned(5, 80)],
         ["planned 10-80", "application 80-90", "up 25, down 0, neither 75"],
     ),
+    "rule that dates it back to before its start": (
+        {
+            21: fires("sync-timeout"),
+            30: fires("no-leader", since=5),
+            60: resolves("no-leader"),
+            61: resolves("sync-timeout"),
+        },
+        [planned(20, 80)],
+        ["downtime 5-20", "planned 20-61", "up 25, down 15, neither 60"],
+    ),
     "rule that fires after its end, about a time before": (
         LOSS | {48: fires("server-down"), 50: fires("no-leader", since=9), 60: NEW_SESSION, 61: resolves("no-leader")},
         [planned(5, 40)],

@@ -12,7 +12,7 @@ from zkdash.common.tags import ClusterIdentity
 from zkdash.features.sharing.status_maintenance import MaintenanceState, _build_entry
 from zkdash.status.maintenance import find_next_maintenance, list_current_maintenance, list_maintenance
 from zkdash.status.uptime import Period
-from zkdash.timeline.renames import RenameLog
+from zkdash.timeline.cluster_log import DatedIdentity
 
 PROD = ClusterIdentity("prod", "prod")
 
@@ -55,7 +55,7 @@ def test_maintenance_without_an_end_recurs():
 
 
 def test_only_the_time_before_the_end_is_maintenance(stopped):
-    occurrences = list_maintenance([stopped], [PROD], at(0), at(9), RenameLog())["prod"]
+    occurrences = list_maintenance([stopped], {"prod": [DatedIdentity(PROD)]}, at(0), at(9))["prod"]
     assert [each.period for each in occurrences] == [Period(at(0, 2), at(0, 4)), Period(at(1, 2), at(1, 3))]
 
 

@@ -1,10 +1,14 @@
 """How the records of several clusters are counted."""
 
+from dataclasses import replace
+
 import pytest
 
+from tests.support.builders.cluster_logs import always_together
 from zkdash.status.outage_counts import count_records
 from zkdash.status.uptime import Period
 from zkdash.store.outages import OutageKind
+from zkdash.timeline.cluster_log import ClusterLog
 
 CASES = {
     "two paths at once": ({"a": [(0, 9)], "b": [(2, 12)]}, 1),
@@ -17,13 +21,20 @@ CASES = {
 
 def count(times_by_cluster, kind):
     periods = {name: {kind: [Period(*each) for each in times]} for name, times in times_by_cluster.items()}
-    return count_records(periods, lambda name: ("a", "b") if name in ("a", "b") else (name,))
+    return count_records(periods, always_together("a", "b"))
 
 
 @pytest.mark.parametrize("case", CASES)
 def test_what_paths_of_an_ensemble_had_at_once_counts_once(case):
     times, expected = CASES[case]
     assert count(times, OutageKind.DOWNTIME) == {OutageKind.DOWNTIME: expected}
+
+
+def test_path_that_moves_away_has_shared_only_the_earlier_outages():
+    a, b = always_together("a", "b").versions
+    log = ClusterLog([a, replace(b, until=15), replace(b, since=15, ensemble="another")])
+    twice = {OutageKind.DOWNTIME: [Period(0, 9), Period(20, 29)]}
+    assert count_records({"a": twice, "b": twice}, log) == {OutageKind.DOWNTIME: 3}
 
 
 def test_each_path_has_applications_of_its_own():

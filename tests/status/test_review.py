@@ -61,7 +61,9 @@ async def test_loss_that_other_zones_did_not_confirm_is_no_outage(monkeypatch, l
     observations = suspended("a", STARTED_AT), lost("a", STARTED_AT + 10_000), connected("a", ENDED_AT)
     evidence = Evidence(tuple(map(event, observations)), was_blind=False, now=ENDED_AT)
     monkeypatch.setattr(review, "read_own_evidence", AsyncMock(return_value=evidence))
+    monkeypatch.setattr(review, "measure_unmonitored_ms", AsyncMock(return_value=0))
     sources = AsyncMock(config=SimpleNamespace(alerting=SimpleNamespace(lost_from=lost_from)))
+    sources.store.read.return_value = []
     during_outage = IncidentFilter(("a",), rules=CLUSTER_IS_GONE, since=STARTED_AT, until=ENDED_AT + 1)
     sources.alerts.incidents.side_effect = lambda wanted, *_, **__: alerts if wanted == during_outage else []
     sources.blind_periods.find_start.side_effect = lambda at: at

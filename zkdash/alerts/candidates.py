@@ -23,8 +23,6 @@ class Candidate:
     """The keys that an earlier incident about the same problem may have had: any path may be the first to notice it."""
     outage_thread: str = ""
     """The thread that a loss opens, unless it joins another."""
-    muted_by_maintenance_at: int | None = None
-    """When the last maintenance began to mute the incident. Its cluster may have other tags by now."""
     kind_to_send: DeliveryKind | None = None
     """The kind of message to send, None for none."""
     due_at: int = 0

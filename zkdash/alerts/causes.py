@@ -50,7 +50,7 @@ def get_group_key(incident: Incident, cluster_lookup: ClusterLookup) -> str:
     """
     cluster = incident.cluster
     if not is_about_data(incident.rule):
-        sibling_clusters = cluster_lookup.clusters_on_same_ensemble(cluster)
+        sibling_clusters = cluster_lookup.list_paths(incident)
         cluster = sibling_clusters[0] if sibling_clusters else cluster
     return f"{cluster}/{get_cause_name(incident.rule, incident.subject)}"
 

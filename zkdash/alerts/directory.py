@@ -11,7 +11,7 @@ from zkdash.config import Config
 from zkdash.config.clusters import ClusterConfig, group_by_ensemble
 from zkdash.ensemble.failures import describe_quorum_loss, name_proven_outage
 from zkdash.ensemble.service import EnsembleService
-from zkdash.timeline.renames import RenameLog
+from zkdash.timeline.service import EventService
 from zkdash.zookeeper.facts import Clusters
 
 
@@ -32,13 +32,13 @@ class ClusterDirectory:
         clusters: Clusters,
         ensemble: EnsembleService,
         zones: Zones,
-        renames: RenameLog,
+        events: EventService,
     ) -> None:
         self._config = config
         self._clusters = clusters
         self._ensemble = ensemble
         self._zones = zones
-        self._renames = renames
+        self._events = events
 
     def build_lookup(self) -> ClusterLookup:
         return ClusterLookup(
@@ -46,7 +46,7 @@ class ClusterDirectory:
             clusters_on_same_ensemble=self._list_clusters_on_same_ensemble,
             tags=lambda cluster: config.tags if (config := self._find_cluster_config(cluster)) else (),
             former_names=lambda cluster: config.former_names if (config := self._find_cluster_config(cluster)) else (),
-            earlier_names=lambda cluster: [each.former_name for each in self._renames.list_renames_of(cluster)],
+            earlier_names=self._list_earlier_names,
             is_starting=self._is_starting,
             is_connected=self._is_connected,
             has_single_server=self._has_single_server,
@@ -55,7 +55,11 @@ class ClusterDirectory:
             help_lines=self._build_owner_and_runbook_lines,
             quorum_loss=lambda cluster: describe_quorum_loss(self._ensemble.latest(cluster)),
             proven_outage=lambda cluster: name_proven_outage(self._ensemble.latest(cluster)),
+            log=lambda: self._events.cluster_log,
         )
+
+    def _list_earlier_names(self, cluster_name: str) -> list[str]:
+        return [rename.former_name for rename in self._events.renames.list_renames_of(cluster_name)]
 
     def _find_cluster_config(self, cluster_name: str) -> ClusterConfig | None:
         cluster = self._clusters.get(cluster_name)

@@ -32,7 +32,7 @@ from zkdash.alerts.processing import (
     read_planning_input,
 )
 from zkdash.alerts.reconciliation import KnownRoutes, Reconciliation
-from zkdash.alerts.silences import sync_configured_silences
+from zkdash.alerts.silences import Silence, sync_configured_silences
 from zkdash.common import crashpoints, priority
 from zkdash.common.tasks import Later
 from zkdash.config.alerts import AlertConfig
@@ -368,6 +368,9 @@ class Dispatcher:
             clusters={path for cluster in clusters for path in lookup.clusters_on_same_ensemble(cluster)},
             routes={routed.route.name for routed in messages},
             incident_ids={incident.id for routed in messages for incident in routed.message.incidents},
+            maintenance_since=min(
+                (incident.began_at for routed in messages for incident in routed.message.incidents), default=now
+            ),
         )
 
         settings = self.settings
@@ -387,6 +390,7 @@ class Dispatcher:
             cluster_lookup=replace(lookup, outage_during_loss=outage_by_loss_id.get),
             public_url=settings.public_url,
             own_problem=own_problem,
+            maintenance=[Silence.from_row(row) for row in rows.maintenance],
             last_reported=index_last_reported(rows.last_deliveries),
             describe_cluster_status=ClusterStatuses(
                 settings.describe_status, open_incidents, lookup

@@ -14,6 +14,7 @@ from zkdash.common.words import listed
 from zkdash.ensemble.failures import ProvenOutage, QuorumLoss
 from zkdash.rules.catalog import get_impact, incident_types, is_about_data
 from zkdash.rules.rule import Impact, Level, read_level
+from zkdash.timeline.cluster_log import ClusterLog, DatedIdentity
 from zkdash.timeline.events import read_proven_outage
 from zkdash.timeline.wording import drop_advice, find_condition_start
 
@@ -136,6 +137,11 @@ class Incident:
         return self.began_at <= at + _FIRES_WITHIN_MS and self.last_seen_at <= at + _UPDATED_WITHIN_MS
 
     @property
+    def is_shared(self) -> bool:
+        """Whether it's about all paths of its ensemble."""
+        return self.all_paths or not is_about_one_cluster(self.rule)
+
+    @property
     def has_impact(self) -> bool:
         return self.impact is not Impact.NONE
 
@@ -211,7 +217,7 @@ def is_about_one_cluster(rule: str) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class ClusterLookup:
-    """What alerts need to know about clusters. Each field but the last is a function of a cluster's name."""
+    """What alerts need to know about clusters. Each field but the last three is a function of a cluster's name."""
 
     label: Callable[[str], str] = str
     clusters_on_same_ensemble: Callable[[str], Sequence[str]] = lambda cluster: (cluster,)
@@ -237,16 +243,33 @@ class ClusterLookup:
     """The name of its current outage, if probes confirm one."""
     outage_during_loss: Callable[[int], ProvenOutage | None] = lambda _incident_id: None
     """The outage that probes confirmed during a resolved incident of CLUSTER_IS_GONE. Only messages know it."""
+    log: Callable[[], ClusterLog] = ClusterLog
+    is_for_history: bool = False
+    """Whether a resolved incident keeps the clusters of its time. Notifications follow today's configuration."""
 
     def identify(self, cluster: str) -> ClusterIdentity:
         """Return what the selectors of routes and silences ask about. It doesn't say whose tags are trusted."""
         return ClusterIdentity(cluster, self.label(cluster), self.tags(cluster), self.former_names(cluster))
 
+    def list_identities(self, cluster: str) -> Sequence[DatedIdentity]:
+        """Like `identify`, but for each time."""
+        return self.log().list_identities(cluster) or [DatedIdentity(self.identify(cluster))]
+
+    def list_paths(self, incident: Incident) -> Sequence[str]:
+        """Return all clusters on the ensemble of an incident, whether it affects them or not."""
+        if incident.resolved_at is None or not self.is_for_history:
+            return self.clusters_on_same_ensemble(incident.cluster)
+        return self.list_paths_during(incident.cluster, incident.opened_at, incident.resolved_at)
+
+    def list_paths_during(self, cluster: str, since: int, until: int) -> Sequence[str]:
+        """Like `clusters_on_same_ensemble`, for a period (UTC ms)."""
+        present = self.clusters_on_same_ensemble(cluster)
+        past = self.log().list_neighbours(cluster, since, until)
+        return present if set(past) == set(present) else past
+
     def affected_clusters(self, incident: Incident) -> Sequence[str]:
         """Return the clusters that an incident affects. A problem with servers affects all paths to them."""
-        if is_about_one_cluster(incident.rule) and not incident.all_paths:
-            return (incident.cluster,)
-        return self.clusters_on_same_ensemble(incident.cluster)
+        return self.list_paths(incident) if incident.is_shared else (incident.cluster,)
 
     def describe_affected(self, incident: Incident) -> str:
         """Return what is affected, as a singular noun: "Orders (orders)", "the ensemble of billing and search"."""

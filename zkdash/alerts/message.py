@@ -8,6 +8,7 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Mapping, Sequence, Set
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import Any
 
 from zkdash.alerts.causes import IncidentGroup, get_group_key, group_by_cause
@@ -27,6 +28,7 @@ from zkdash.alerts.incidents import (
     Incident,
 )
 from zkdash.alerts.paragraphs import MessageWriter, Problem
+from zkdash.alerts.silences import MAINTENANCE_GRACE_MS, Silence, list_ends_of_coverage
 from zkdash.alerts.wording import describe_impact, find_advice, format_events, format_headline
 from zkdash.common.clock import format_iso_time
 from zkdash.common.events import State
@@ -74,6 +76,8 @@ class MessageContext:
     """The resolved incidents whose problem has already come back."""
     worsened_ids: Set[int] = frozenset()
     """The incidents that the route has heard of before, when they weren't as bad."""
+    maintenance: Sequence[Silence] = ()
+    """The planned maintenance since the incidents began."""
     is_for_alertmanager: bool = False
     describe_cluster_status: Callable[[Incident], StatusFields | None] = lambda _incident: None
     """Returns the status of an incident's cluster."""
@@ -90,7 +94,7 @@ def build_message(
     incidents = [_to_reported_incident(incident, kind, context.cluster_lookup) for incident in incidents]
     groups = group_by_cause(incidents, unfiltered_lookup)
     groups.sort(key=lambda group: (group.rank.severity, group.rank.is_not_a_loss, group.rank.impact))
-    problems = [_build_problem(group, context) for group in groups]
+    problems = [_build_problem(group, context, now) for group in groups]
 
     list_path = "/alerts/history" if kind is DeliveryKind.RESOLVED else "/alerts"
     writer = MessageWriter(
@@ -243,7 +247,7 @@ def _to_reported_incident(incident: Incident, kind: DeliveryKind, cluster_lookup
     return replace(incident, resolved_at=None, resolved_event_id=None, resolved_why="", firing=True)
 
 
-def _build_problem(group: IncidentGroup, context: MessageContext) -> Problem:
+def _build_problem(group: IncidentGroup, context: MessageContext, now: int) -> Problem:
     group = _lead_with_newest_failure(group)
     incident_id = group.first.id
     return Problem(
@@ -252,7 +256,18 @@ def _build_problem(group: IncidentGroup, context: MessageContext) -> Problem:
         history=context.histories.get(incident_id, []),
         has_recurred=incident_id in context.recurred_ids,
         url=_build_url(context.public_url, f"/alerts/incidents/{incident_id}"),
+        maintenance_until=_find_last_moment_in_maintenance(group.first, context, now),
     )
+
+
+def _find_last_moment_in_maintenance(incident: Incident, context: MessageContext, now: int) -> int | None:
+    """Return None unless it's an outage or began in maintenance: a warning may outlast one every night."""
+    silences = [silence for silence in context.maintenance if silence.matchers.matches_every_problem]
+    list_ends = partial(list_ends_of_coverage, silences, incident, context.cluster_lookup, incident.began_at)
+    until = incident.resolved_at or now
+    if not incident.has_impact and not list_ends(min(incident.began_at + MAINTENANCE_GRACE_MS, until)):
+        return None
+    return next(iter(list_ends(until)), None)
 
 
 def _lead_with_newest_failure(group: IncidentGroup) -> IncidentGroup:

@@ -17,7 +17,7 @@ from zkdash.alerts.episodes import Episode, EpisodeState
 from zkdash.alerts.incidents import STATE_RULES, Incident
 from zkdash.alerts.muting import DAMPED, PlanningContext
 from zkdash.alerts.notifiers import is_pager, wakes_people
-from zkdash.alerts.silences import SETTLING_MS, find_silences_of_incident
+from zkdash.alerts.silences import SETTLING_MS, list_ends_of_coverage
 from zkdash.common.events import Severity
 from zkdash.common.spans import MINUTE_MS
 from zkdash.config.alerts import AlertConfig
@@ -259,16 +259,13 @@ class Paging:
     def _find_end_of_maintenance(self, candidate: Candidate) -> int:
         """Return when the maintenance ended in which everything happened that an alert counts; 0 if there is none."""
         incident = candidate.incident
-        end_by_silence = {}
-        for silence in self._context.recent_maintenance if incident.looks_back else ():
-            ended_at = silence.find_last_end(self._now - SETTLING_MS, self._now)
-            if ended_at is not None and incident.is_about_time_before(ended_at):
-                end_by_silence[silence] = ended_at
-        silences = find_silences_of_incident(end_by_silence, incident, self._context.cluster_lookup)
-        if silences:
-            return min(end_by_silence[silence] for silence in silences)
-        muted_at = candidate.muted_by_maintenance_at or 0
-        return muted_at if incident.is_about_time_before(muted_at) else 0
+        if not incident.looks_back:
+            return 0
+        silences = [each for each in self._context.recent_maintenance if each.matchers.matches_problem(incident)]
+        ends = list_ends_of_coverage(
+            silences, incident, self._context.cluster_lookup, self._now - SETTLING_MS, self._now
+        )
+        return next(filter(incident.is_about_time_before, ends), 0)
 
     def _find_end_of_outage(self, incident: Incident) -> int:
         """Return when the outage ended that has left an alert behind; 0 unless the route has heard of one."""

@@ -23,6 +23,7 @@ from zkdash.alerts.incidents import (
     ClusterLookup,
     Incident,
 )
+from zkdash.alerts.silences import MAINTENANCE_GRACE_MS
 from zkdash.common.clock import format_duration, format_iso_time
 from zkdash.common.events import Cause, Severity, explain
 from zkdash.common.words import as_sentence, count
@@ -74,6 +75,8 @@ class Problem:
     url: str | None
     has_worsened: bool = False
     """Whether the route has heard of it before, when it wasn't as bad."""
+    maintenance_until: int | None = None
+    """The last moment (UTC ms) of the problem that was in planned maintenance."""
 
     @property
     def incident(self) -> Incident:
@@ -308,16 +311,29 @@ class MessageWriter:
         if incident.is_open:
             sentences = self._describe_observation(incident, is_one_of_several=is_one_of_several)
             sentences.append(_describe_worsening(problem))
+            sentences.append(self._describe_maintenance(problem))
             sentences.append(self._describe_zone_disagreement(incident))
             sentences.append(_describe_related_incidents(problem))
             sentences.append(wording.describe_preceding_changes(problem.group, problem.history))
         elif incident.is_unwatched:
             sentences = [_explain_resolution(incident)]
         else:
-            sentences = [_explain_resolution(incident), _describe_related_incidents(problem)]
+            sentences = [self._describe_maintenance(problem), _explain_resolution(incident)]
+            sentences.append(_describe_related_incidents(problem))
             if problem.has_recurred:
                 sentences.append("The problem has since recurred.")
         return [sentence for sentence in sentences if sentence]
+
+    def _describe_maintenance(self, problem: Problem) -> str:
+        """Explain why a message comes long after the start, and why the record has less downtime than it says."""
+        until, resolved_at = problem.maintenance_until, problem.incident.resolved_at
+        if until is None or (resolved_at is None and until >= self.now):
+            return ""
+        if resolved_at is None:
+            return f"It has outlasted planned maintenance, which ended at {format_iso_time(until)}."
+        if resolved_at - until <= MAINTENANCE_GRACE_MS:
+            return "It ended during planned maintenance."
+        return f"It outlasted planned maintenance by {format_duration(resolved_at - until)}."
 
     def _describe_observation(self, incident: Incident, *, is_one_of_several: bool) -> list[str]:
         if not incident.firing:

@@ -126,7 +126,6 @@ class IncidentNotification:
     incident: Incident
     connected_at: int | None = None
     """For a loss that has no thread yet: when (UTC ms) the cluster last connected before it, according to the log."""
-    muted_by_maintenance_at: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -182,7 +181,6 @@ def plan_messages(
             _get_incident_to_report(pair),
             keys=_list_keys(pair.incident, context.cluster_lookup),
             outage_thread=_name_outage_thread(pair),
-            muted_by_maintenance_at=pair.muted_by_maintenance_at,
         )
         for pair in open_notifications
     ]
@@ -327,7 +325,6 @@ def _decide_next_step(
         incident,
         keys=previous.keys,
         outage_thread=previous.outage_thread,
-        muted_by_maintenance_at=previous.muted_by_maintenance_at,
     )
     mute = find_mute(route, incident, context)
     if mute is not None and incident.is_open:

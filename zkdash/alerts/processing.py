@@ -109,7 +109,6 @@ async def read_planning_input(
             from_row(Notification, notification_row),
             from_row(Incident, incident_row),
             connected_at=notification_row["connected_at"],
-            muted_by_maintenance_at=notification_row["muted_by_maintenance_at"],
         )
         notifications_by_route.setdefault(pair.notification.route, []).append(pair)
 

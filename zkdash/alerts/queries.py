@@ -93,6 +93,7 @@ class AlertQueries:
             filters,
             limit,
             clusters_on_same_ensemble=self.names.clusters_on_same_ensemble,
+            find_shared_rows=self.names.log().find_shared_rows,
             single_cluster_rules=[rule for rule in incident_types() if is_about_one_cluster(rule)],
             open_first=open_first,
         )

@@ -85,7 +85,8 @@ class AlertService(AlertQueries, Service):
         self._bus = bus
         self._config = config
         self._clusters = clusters
-        self._directory = ClusterDirectory(config, clusters, ensemble, zones, events.renames)
+        self._directory = ClusterDirectory(config, clusters, ensemble, zones, events)
+        self._names = replace(self._directory.build_lookup(), is_for_history=True)
         self._replicas_differ = replicas_differ
         self._is_watched = is_watched
         self._describe_status = describe_status
@@ -272,7 +273,7 @@ class AlertService(AlertQueries, Service):
     @property
     def names(self) -> ClusterLookup:
         """The clusters' names, and which clusters belong to the same ensemble."""
-        return self.settings.cluster_lookup
+        return self._names
 
     @property
     def settings(self) -> AlertSettings:

@@ -15,8 +15,10 @@ from zkdash.common.tags import ClusterIdentity
 from zkdash.config.alerts import SilenceConfig
 from zkdash.config.windows import Windows, add_missing_zones, parse_windows
 from zkdash.store import silences as silence_rows
+from zkdash.store.periods import FOREVER
 from zkdash.store.rows import Row, from_row, to_row_without_id
 from zkdash.store.schema import Connection
+from zkdash.timeline.cluster_log import DatedIdentity
 
 MAX_TEXT_LENGTH = 500
 MAX_PATTERNS = 100
@@ -156,6 +158,24 @@ class Silence:
         end = min(at for at in (until, self.ends_at, self.ended_at) if at is not None)
         periods = self.windows.list_open_times(start, end) if self.windows else [(start, end)]
         return max((period_end for period_start, period_end in periods if period_start < period_end), default=None)
+
+    def list_parts(self, identities: Iterable[DatedIdentity]) -> list[Silence]:
+        """Return the silence for each time in which it has covered a cluster, whose tags or name may have changed."""
+        start = max(self.starts_at, self.created_at)
+        end = min(self.ends_at or FOREVER, self.ended_at or FOREVER)
+        start = min(start, end - 1)  # it may have been cancelled before it began
+
+        times: list[tuple[int, int]] = []
+        for identity, since, until in identities:
+            if since < end and start < until and self.matchers.covers(identity):
+                continues = bool(times) and times[-1][1] == since
+                times.append((times.pop()[0] if continues else since, until))
+
+        parts = []
+        for since, until in times:
+            part = replace(self, starts_at=since) if since > start else self
+            parts.append(replace(part, ended_at=until) if until < end else part)
+        return parts
 
 
 async def create_silence(connection: Connection, draft: SilenceDraft, now: int, *, name: str = "") -> Silence:
@@ -329,6 +349,25 @@ def find_silences_of_incident(
     """Return those of the silences that mute an incident together; none unless they cover all of its clusters."""
     matching = [silence for silence in silences if silence.matchers.matches_problem(incident)]
     return find_silences_of_clusters(matching, cluster_lookup.affected_clusters(incident), cluster_lookup)
+
+
+def list_ends_of_coverage(
+    silences: Sequence[Silence], incident: Incident, cluster_lookup: ClusterLookup, since: int, until: int
+) -> list[int]:
+    """Return the moments of a period (UTC ms) until which silences covered all clusters of an incident, latest first.
+
+    `until` is among them if they still did then.
+    """
+    parts_per_cluster = []
+    for cluster in cluster_lookup.affected_clusters(incident) if silences else ():
+        identities = cluster_lookup.list_identities(cluster)
+        parts_per_cluster.append([part for silence in silences for part in silence.list_parts(identities)])
+
+    def was_covered_until(end: int) -> bool:
+        return all(any(part.find_last_end(end - 1, end) for part in parts) for parts in parts_per_cluster)
+
+    ends = {part.find_last_end(since, until) for parts in parts_per_cluster for part in parts}
+    return sorted(filter(was_covered_until, filter(None, ends)), reverse=True)
 
 
 def find_silences_of_clusters(

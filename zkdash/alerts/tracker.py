@@ -27,7 +27,6 @@ from zkdash.alerts.incidents import (
     ClusterLookup,
     Incident,
     IncidentKey,
-    is_about_one_cluster,
     list_equivalent_rules,
 )
 from zkdash.common.events import Cause, EventKind, Severity, State
@@ -575,7 +574,7 @@ class IncidentTracker:
         self._remember_if_shared(incident)
 
     def _remember_if_shared(self, incident: Incident) -> None:
-        if incident.all_paths or not is_about_one_cluster(incident.rule):
+        if incident.is_shared:
             self._clusters_with_shared_incident[incident.rule, incident.subject].add(incident.cluster)
 
 

@@ -8,16 +8,21 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from zkdash.ensemble.samples import Sample
+from zkdash.ensemble.samples import Sample, ServerRole
 
 _BASELINE_MS = 30_000
 _MIN_BASELINE_MS = 4_000
 _MIN_GAP_MS = 10_000
 """In a shorter gap, what happened between a thaw and the next probe could pass for the usual activity."""
+_MAX_MISSING_MS = 10_000
+_MAX_MISSING_SHARE = 0.1
+"""With the line above: how much of a gap's usual activity may be missing. More may have been a freeze."""
 _MAX_UNSEEN_SPEEDUP = 1.5
 _BURST_PER_CONNECTION = 10
 _MIN_BURST = 50
 """With the line above: how much a counter may grow in the moment of a thaw. Other servers' sessions count, too."""
+_NEW_PROCESS_MARGIN = 10
+"""A restarted server hasn't received this many times the usual requests, even if all clients reload their caches."""
 
 
 class Activity(NamedTuple):
@@ -43,13 +48,13 @@ def advance_activity(activity: Activity | None, sample: Sample) -> Activity | No
 
 
 def has_kept_serving(activity: Activity, sample: Sample) -> bool:
-    """Return whether transactions or requests went on, at half their usual rate or more, since the last response."""
+    """Return whether transactions or requests went on, at about their usual rate, since the last response."""
     oldest, _, last, latest = activity
     gap_ms = sample.at - latest.at
     if last.at - oldest.at < _MIN_BASELINE_MS or gap_ms < _MIN_GAP_MS or not _is_comparable(last, sample):
         return False
 
-    burst = _MIN_BURST + _BURST_PER_CONNECTION * last.metrics.get("num_alive_connections", 0)
+    busy_ms = gap_ms - max(_MAX_MISSING_MS, _MAX_MISSING_SHARE * gap_ms)
     for read_counter, last_reading in ((_read_zxid, latest), (_read_packets, last)):
         first, before, after = map(read_counter, (oldest, last_reading, sample))
         if first is None or before is None or after is None:
@@ -57,9 +62,29 @@ def has_kept_serving(activity: Activity, sample: Sample) -> bool:
         usual_rate = (before - first) / (last_reading.at - oldest.at)
         # Up to the last response, the counter may have grown unseen, also faster than usual.
         unseen_growth = _MAX_UNSEEN_SPEEDUP * usual_rate * (latest.at - last_reading.at)
-        if after - before > unseen_growth + usual_rate * gap_ms / 2 + burst:
+        is_more_than_a_thaw = after - before > unseen_growth + usual_rate * gap_ms / 2 + _estimate_burst(last)
+        if is_more_than_a_thaw and after - before >= usual_rate * (busy_ms + latest.at - last_reading.at):
             return True
     return False
+
+
+def has_counted_on(activity: Activity, sample: Sample) -> bool:
+    """Return whether a server's process is the same as at its last response, without knowing its uptime."""
+    oldest, _, last, _ = activity
+    if not _is_comparable(last, sample):
+        return False
+    if sample.role is ServerRole.LEADER and sample.epoch is not None:
+        return True  # an epoch has one leader
+
+    first, before = _read_packets(oldest), _read_packets(last)
+    if first is None or before is None or last.at - oldest.at < _MIN_BASELINE_MS:
+        return False
+    usual_growth = (before - first) / (last.at - oldest.at) * (sample.at - last.at)
+    return before > _NEW_PROCESS_MARGIN * (usual_growth + _estimate_burst(last))
+
+
+def _estimate_burst(sample: Sample) -> float:
+    return _MIN_BURST + _BURST_PER_CONNECTION * sample.metrics.get("num_alive_connections", 0)
 
 
 def _read_zxid(sample: Sample) -> float | None:

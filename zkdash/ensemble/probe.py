@@ -235,11 +235,11 @@ class Probe:
                 self.has_ever_accepted_connection = True
             return self._record_timeout()
 
+        answered_at = future.answered_at if isinstance(future, RawSocketAnswer) else None
         try:
             answer = future.result()
             if isinstance(answer, Sample):
                 return answer  # a task has already parsed and recorded it
-            answered_at = future.answered_at if isinstance(future, RawSocketAnswer) else None
             stats = _require_stats(parse_srvr(validate_answer("srvr", answer)))
             return self._record_success(WORD_SRVR, stats, answered_at)
         except CommandError as failure:
@@ -247,7 +247,7 @@ class Probe:
             self._refused_commands.add(WORD_SRVR, failure)
             if self._can_try_other_request(failure):
                 return None  # the caller continues with `probe_with_fallbacks`
-            return self._record_failure(failure)
+            return self._record_failure(failure, answered_at)
 
     async def probe_with_fallbacks(self, timeout_s: float) -> Sample:
         """Repeat the cheap probe with other commands after the first one has failed."""
@@ -574,11 +574,12 @@ class Probe:
             uptime_ms=stats.uptime_ms,
             metrics=_exclude_probe_connection(stats, transport),
             took_ms=((answered_at or time.monotonic()) - self._cheap_probe_started_at) * 1000,
+            waited_ms=_measure_wait_ms(answered_at),
         )
         self._quiet_samples.note_cheap_sample(sample)
         return sample
 
-    def _record_failure(self, failure: CommandError) -> Sample:
+    def _record_failure(self, failure: CommandError, answered_at: float | None = None) -> Sample:
         self._quiet_samples = QuietSamples()
         self._was_serving_last_time = False
         self._does_admin_answer = False
@@ -599,7 +600,12 @@ class Probe:
             role=ServerRole.LOOKING if is_looking_for_leader else ServerRole.UNKNOWN,
             refusal=to_command_failure(self.target, Command.SRVR, [failure]),
             took_ms=(time.monotonic() - self._cheap_probe_started_at) * 1000,
+            waited_ms=_measure_wait_ms(answered_at),
         )
+
+
+def _measure_wait_ms(answered_at: float | None) -> int:
+    return round((time.monotonic() - answered_at) * 1000) if answered_at else 0
 
 
 def _has_connected(request: asyncio.Future[Any]) -> bool:

@@ -85,6 +85,7 @@ class Sample:
     was received. `full` marks samples of a full round, which contain all metrics, under AdminServer's names without a
     prefix, and the load of top-level znodes in `paths`. `version` looks like "3.8.4", "" if unknown. `zxid` is that of
     the last transaction, unsigned, None if unknown. A sample that `is_quiet` has no metrics (quiet_probe.py).
+    `waited_ms` is how long an answer has waited for the slower servers of its round, so `at` is later by that much.
     """
 
     cluster: str
@@ -102,6 +103,7 @@ class Sample:
     full: bool = False
     paths: Mapping[str, PathLoad] = field(default_factory=dict, repr=False, compare=False)
     is_quiet: bool = False
+    waited_ms: int = field(default=0, compare=False)
 
     @property
     def never_reached(self) -> bool:

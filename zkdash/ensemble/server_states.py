@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from itertools import pairwise
 from typing import TYPE_CHECKING
 
-from zkdash.ensemble.activity import Activity, advance_activity, has_kept_serving
+from zkdash.ensemble.activity import Activity, advance_activity, has_counted_on, has_kept_serving
 from zkdash.ensemble.samples import ServerRole, can_show_restarts, has_restarted
 from zkdash.zookeeper.admin import FailureReason
 
@@ -17,6 +17,8 @@ if TYPE_CHECKING:
 
 _MAX_BACKDATING_MS = 1_500
 """A recovery is dated halfway between two probes. If probes are rare, that would only be a guess."""
+_SLOW_ROUND_MS = range(2_500, 5_500)
+"""Frozen servers delay the next round. Then the silence of another one is dated halfway between two probes, too."""
 
 
 class ServerState(enum.StrEnum):
@@ -57,6 +59,9 @@ class ServerState(enum.StrEnum):
         return not self.serves and not is_unknown
 
 
+_OUT_OF_REACH = (ServerState.SILENT, ServerState.DOWN, ServerState.CLOSING, ServerState.NOT_REACHABLE)
+
+
 class QuorumFinding(enum.StrEnum):
     """What the votes found to be wrong with an ensemble or a standalone server."""
 
@@ -83,6 +88,8 @@ class ServerStatus:
     probed_at: int | None = None
     """The time (UTC ms) of the last cheap probe."""
     activity: Activity | None = None
+    absent_since: int | None = None
+    """When its last absence was first seen (UTC ms), until it's known whether its process has lasted through that."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,6 +113,8 @@ class ServerStateChange:
     quorum: QuorumFinding = QuorumFinding.NOT_RECORDED
     kept_serving: bool = False
     """Whether it turned out to have served other clients while zkdash couldn't reach it."""
+    kept_running: bool = False
+    """Whether it turned out never to have stopped while connections to it were failing. It may have been frozen."""
 
     @property
     def began_at(self) -> int:
@@ -114,9 +123,10 @@ class ServerStateChange:
 
 def to_server_status(sample: Sample) -> ServerStatus:
     """Convert a sample to a server status."""
-    probed_at = None if sample.full else sample.at
+    probed_at = None if sample.full else sample.at - sample.waited_ms
     if not sample.ok:
-        return ServerStatus(to_server_state(sample), probed_at=probed_at)
+        state = to_server_state(sample)
+        return ServerStatus(state, probed_at=probed_at, absent_since=sample.at if state in _OUT_OF_REACH else None)
     restart_baseline = sample if can_show_restarts(sample) and not sample.is_quiet else None
     return ServerStatus(to_server_state(sample), restart_baseline, sample.epoch, sample.version, probed_at)
 
@@ -126,11 +136,14 @@ def advance_server_status(
 ) -> tuple[ServerStatus, ServerStateChange | None]:
     """Update a server's status with a new sample. Return the new status, and the state change, if any."""
     current = to_server_status(sample)
-    is_restart = False
+    is_restart = kept_running = False
     if previous is not None:
         is_restart = current.restart_baseline is not None and has_restarted(previous.restart_baseline, sample)
         current = _fill_in_missing_values(current, previous, sample)
-        if not is_restart and not _has_changed(previous, current):
+        kept_running = _has_kept_running(previous, sample)
+        if kept_running or sample.uptime_ms is not None:
+            current = replace(current, absent_since=None)
+        if not is_restart and not kept_running and not _has_changed(previous, current):
             return current, None  # there is no change to record
 
     change = ServerStateChange(
@@ -145,6 +158,7 @@ def advance_server_status(
         why="" if sample.ok or sample.refusal is None else sample.refusal.reason,
         since=None if previous is None else _estimate_start(previous, sample),
         kept_serving=previous is not None and _was_only_out_of_reach(previous, sample),
+        kept_running=kept_running,
     )
     return current, change
 
@@ -152,9 +166,23 @@ def advance_server_status(
 def _estimate_start(previous: ServerStatus, sample: Sample) -> int | None:
     if previous.probed_at is None or sample.full:
         return None
-    if not sample.ok:  # no failure is claimed for a time before the first request that it affected
-        return min(max(sample.at - round(sample.took_ms), previous.probed_at), sample.at)
-    return min(max((previous.probed_at + sample.at) // 2, sample.at - _MAX_BACKDATING_MS), sample.at)
+    if sample.ok:
+        answered_at = sample.at - sample.waited_ms
+        return min(max((previous.probed_at + answered_at) // 2, answered_at - _MAX_BACKDATING_MS), answered_at)
+
+    asked_at = min(max(sample.at - round(sample.took_ms), previous.probed_at), sample.at)
+    was_asked_late = to_server_state(sample) is ServerState.SILENT and asked_at - previous.probed_at in _SLOW_ROUND_MS
+    return (previous.probed_at + asked_at) // 2 if was_asked_late else asked_at
+
+
+def _has_kept_running(previous: ServerStatus, sample: Sample) -> bool:
+    """An unbroken uptime proves it, and so does a counter. Each election resets both, and changes the epoch."""
+    if previous.absent_since is None or not sample.ok or sample.role is ServerRole.LOAD_BALANCER:
+        return False
+    if sample.uptime_ms is not None:
+        return sample.uptime_ms > sample.at - previous.absent_since
+    is_first_response = previous.state in _OUT_OF_REACH
+    return is_first_response and previous.activity is not None and has_counted_on(previous.activity, sample)
 
 
 def _was_only_out_of_reach(previous: ServerStatus, sample: Sample) -> bool:
@@ -166,6 +194,9 @@ def _fill_in_missing_values(current: ServerStatus, previous: ServerStatus, sampl
     activity = previous.activity
     if sample.ok and not sample.full:  # a full sample repeats the zxid of the cheap one
         activity = advance_activity(activity if previous.state is current.state else None, sample)
+    absent_since = current.absent_since
+    if sample.ok or (absent_since and previous.state in _OUT_OF_REACH):
+        absent_since = previous.absent_since or absent_since
     return ServerStatus(
         state=current.state,
         restart_baseline=current.restart_baseline or previous.restart_baseline,
@@ -173,6 +204,7 @@ def _fill_in_missing_values(current: ServerStatus, previous: ServerStatus, sampl
         version=current.version or previous.version,
         probed_at=current.probed_at or previous.probed_at,
         activity=activity,
+        absent_since=absent_since,
     )
 
 

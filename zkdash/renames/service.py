@@ -30,6 +30,7 @@ from zkdash.renames.names import KnownName, find_new_names, may_take_over, sugge
 from zkdash.renames.notices import read_notices
 from zkdash.renames.past import PastMover
 from zkdash.renames.reuse import Addresses, Removals, find_reused_names, note_removed_clusters, remove_from_silences
+from zkdash.renames.versions import VersionKeeper
 from zkdash.rules.engine import FiringRule, RuleEngine
 from zkdash.status.recorder import OutageRecorder
 from zkdash.store import Store
@@ -80,6 +81,7 @@ class RenameService(Service):
         self._names_with_rule_states: set[str] = set()
         """The new names that got the states of their rules from memory, until their rename has begun."""
         self._removals = Removals()
+        self._versions = VersionKeeper(platform.events, platform.store)
         self._noted_addresses: Addresses | None = None
         self._names_to_unsilence: dict[str, int] = {}
         """The reused names that stored silences may still have, with the time of their removal."""
@@ -89,9 +91,13 @@ class RenameService(Service):
         platform.events.before_writing.append(self._begin_pending)
 
     def subscribers(self) -> Iterable[Subscriber]:
-        yield CLUSTERS_CHANGED.subscriber(self._bus, self._on_change)
+        yield CLUSTERS_CHANGED.subscriber(self._bus, self._on_clusters_changed)
         yield ACCESS_CHANGED.subscriber(self._bus, self._on_change)  # which the active replica relays after a rename
         yield SILENCE_CHANGED.subscriber(self._bus, self._on_change)
+
+    def _on_clusters_changed(self, _message: str) -> None:
+        self._note_versions()
+        self._worker.wake()
 
     def _on_change(self, _message: str) -> None:
         self._worker.wake()
@@ -125,6 +131,10 @@ class RenameService(Service):
         self._log.stored = [from_row(Rename, row) for row in stored.renames]
         self._known = {row["name"]: from_row(KnownName, row) for row in stored.names}
         pass_names_to_discovery(self._platform.config, self._known.values())
+        self._versions.adopt(stored.versions)
+
+    def _note_versions(self) -> None:
+        self._versions.follow(self._platform.clusters, self._platform.config, self._new_names, self._known, now_ms())
 
     # A new configuration, or another active replica
 
@@ -159,6 +169,7 @@ class RenameService(Service):
                 if self._reuses_moving_name(self._platform.config):
                     await self._finish_renames()
                 self._rename_in_memory(self._platform.config)
+                self._note_versions()
                 self._queue_renames(stored.former_names_with_events)
                 await self._begin_pending()
         except StoreUnavailable as error:
@@ -295,6 +306,7 @@ class RenameService(Service):
             async with self._lock:
                 if not self._may_finish:
                     return STORE_RETRY_DELAY_S
+                await self._save_versions()
                 await self._finish_renames()
                 addresses = self._collect_addresses()
                 if addresses != self._noted_addresses and self._platform.config.kubernetes.is_known:
@@ -312,6 +324,7 @@ class RenameService(Service):
         stored = await self._read_names()
         if not self._is_active:  # else it knows better by now
             self._adopt(stored)
+            self._note_versions()
             if self._log.stored != previous:
                 self._announce_moved_history()
 
@@ -346,6 +359,11 @@ class RenameService(Service):
     def _announce_moved_history(self) -> None:
         self._bus.publish(HISTORY_MOVED)
         self._bus.publish(CLUSTERS_CHANGED)
+
+    async def _save_versions(self) -> None:
+        config = self._platform.config.store
+        kept_days = max(config.keep_events_days, config.keep_deliveries_days)  # an alert stays with its deliveries
+        await self._versions.save(forget_before=now_ms() - kept_days * DAY_MS)
 
     async def _save_known_names(self) -> None:
         config = self._platform.config

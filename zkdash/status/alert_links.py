@@ -19,7 +19,7 @@ from zkdash.status.rows import outage_from_row
 from zkdash.status.uptime import Period, merge_periods
 from zkdash.store import incidents as incident_rows
 from zkdash.store import outage_alerts as link_rows
-from zkdash.store.periods import ClusterPeriod
+from zkdash.store.periods import FOREVER, ClusterPeriod
 from zkdash.store.rows import from_row
 from zkdash.store.schema import Connection
 from zkdash.timeline.wording import is_momentary
@@ -30,7 +30,6 @@ _DATING_MARGIN_MS = MINUTE_MS
 """How far a review may move the start or the end of a record away from an alert, which still stays linked."""
 _LONGEST_DELAY_MS = HOUR_MS
 """How long after a record its alerts are looked for. A rule with a duration fires later than its condition began."""
-_NEVER = 2**62
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,7 +85,7 @@ async def derive_links(connection: Connection, lookup: ClusterLookup, last_alert
 
 def _choose_alerts(record: Outage, time_by_alert_id: Mapping[int, Period], linked_ids: Collection[int]) -> set[int]:
     """Return the alerts of a record, from those with its cluster and cause."""
-    start, end = record.started_at, record.end_as_of(_NEVER)
+    start, end = record.started_at, record.end_as_of(FOREVER)
     alert_ids = set()
     for alert_id, time in time_by_alert_id.items():
         margin_ms = _DATING_MARGIN_MS if alert_id in linked_ids else 0
@@ -99,7 +98,7 @@ def _find_time(alert: Incident) -> Period:
     """Return when the problem of an alert may have existed."""
     if is_momentary(alert.rule):  # a restart or an election is noticed afterwards, and its alert stays open for minutes
         return Period(alert.opened_at - JOIN_WINDOW_MS, alert.opened_at)
-    return Period(alert.began_at, _NEVER if alert.resolved_at is None else alert.resolved_at)
+    return Period(alert.began_at, FOREVER if alert.resolved_at is None else alert.resolved_at)
 
 
 def _list_alert_times(alerts: Iterable[Incident], lookup: ClusterLookup) -> list[ClusterPeriod]:
@@ -115,7 +114,7 @@ async def _read_candidates(
 ) -> Mapping[tuple[str, str], Mapping[int, Period]]:
     """Return the alerts around these records: (cluster, cause) -> id -> time."""
     times = [
-        ClusterPeriod(each.cluster, each.started_at - _DATING_MARGIN_MS, each.end_as_of(_NEVER) + _LONGEST_DELAY_MS)
+        ClusterPeriod(each.cluster, each.started_at - _DATING_MARGIN_MS, each.end_as_of(FOREVER) + _LONGEST_DELAY_MS)
         for each in records
     ]
     candidates: dict[tuple[str, str], dict[int, Period]] = defaultdict(dict)
@@ -131,7 +130,7 @@ def extend_to_ensembles(wanted: Iterable[ClusterPeriod], lookup: ClusterLookup) 
     """Return where the alerts of these periods can be: those about servers are stored for any one path to them."""
     periods_by_ensemble = defaultdict(list)
     for each in wanted:
-        ensemble = tuple(lookup.clusters_on_same_ensemble(each.cluster))
+        ensemble = tuple(lookup.list_paths_during(*each))
         periods_by_ensemble[ensemble].append(Period(each.since, each.until))
 
     periods: list[ClusterPeriod] = []

@@ -26,7 +26,9 @@ def date_outage(outage: Outage, story: Story, evidence: Evidence) -> Outage:
 
     ended_at = outage.ended_at
     if ended_at is not None and story.recovery is not None and not (outage.is_continued or outage.is_unwatched):
-        recovered_at = _find_end(story.recovery, evidence)
+        recovered_at = (
+            ended_at if _has_stall_persisted(ended_at, story, evidence) else _find_end(story.recovery, evidence)
+        )
         if ended_at - MAX_RECONNECT_DELAY_MS <= recovered_at <= outage.started_at and outage.is_continuation:
             return replace(outage, impact=Impact.NONE)  # only zkdash's reconnect came after the maintenance
         if max(started_at, ended_at - MAX_RECONNECT_DELAY_MS) < recovered_at:
@@ -46,6 +48,15 @@ def _find_start(failure: ServerStateChange, evidence: Evidence) -> int:
     return min([failure.since, *disconnects])
 
 
+def _has_stall_persisted(resolved_at: int, story: Story, evidence: Evidence) -> bool:
+    """A write check that passes soon after zkdash's reconnect may only have waited for that.
+
+    After a lost quorum, the session of another path, which runs the checks for both, may need much longer.
+    """
+    delay_ms = MAX_RECONNECT_DELAY_MS if story.whose is FaultLocation.ENSEMBLE else FAILURE_DETECTION_MS
+    return resolved_at > evidence.until + delay_ms
+
+
 def _find_end(recovery: ServerStateChange, evidence: Evidence) -> int:
     """Return when the servers were back or, if writes were stalled for longer, when a check succeeded."""
     if recovery.since is None:
@@ -55,7 +66,7 @@ def _find_end(recovery: ServerStateChange, evidence: Evidence) -> int:
         for event in evidence.rule_events
         if event.cause is Cause.RESOLVED
         and get_impact(event.rule, Severity.CRITICAL) is Impact.NO_WRITES
-        and evidence.start <= event.at <= evidence.until + MAX_RECONNECT_DELAY_MS
+        and evidence.start <= event.at <= evidence.until
     ]
     return max([recovery.since, *checks_passed_at])
 

@@ -52,9 +52,9 @@ async def read_maintenance(
     sources: Sources, clusters: Collection[str], since: int, until: int
 ) -> dict[str, list[Maintenance]]:
     """Return the planned maintenance of each cluster that overlaps a window (UTC ms)."""
-    identities = list(map(sources.alerts.names.identify, clusters))
     silences = await sources.alerts.find_maintenance_since(since)
-    return list_maintenance(silences, identities, since, until, sources.events.renames)
+    identities = {cluster: sources.alerts.names.list_identities(cluster) for cluster in clusters}
+    return list_maintenance(silences, identities, since, until)
 
 
 async def add_other_clusters(sources: Sources, evidence: Evidence) -> Evidence:

@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
-from dataclasses import dataclass, replace
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from functools import cache, partial
 
 from zkdash.alerts.silences import Silence
-from zkdash.common.selector_edits import has_lost_by_rename
 from zkdash.common.spans import DAY_MS
-from zkdash.common.tags import ClusterIdentity
 from zkdash.status.uptime import Period, merge_periods
-from zkdash.timeline.renames import RenameLog
+from zkdash.timeline.cluster_log import DatedIdentity
 
 _LONGEST_WINDOW_MS = 7 * DAY_MS
 
@@ -27,43 +26,16 @@ class Maintenance:
 
 
 def list_maintenance(
-    silences: Iterable[Silence], clusters: Collection[ClusterIdentity], since: int, until: int, renames: RenameLog
+    silences: Iterable[Silence], identities: Mapping[str, Sequence[DatedIdentity]], since: int, until: int
 ) -> dict[str, list[Maintenance]]:
-    """Return the occurrences that overlap a window, for each of the clusters."""
-    maintenance_by_cluster: dict[str, list[Maintenance]] = {cluster.name: [] for cluster in clusters}
+    """Return the occurrences that overlap a window, for each cluster as far as they covered it at their time."""
+    list_occurrences_once = cache(partial(list_occurrences, since=since, until=until))
+    maintenance_by_cluster: dict[str, list[Maintenance]] = {cluster: [] for cluster in identities}
     for silence in silences:
-        if not silence.is_maintenance:
-            continue
-        for applied, covered in group_by_coverage(silence, clusters, renames).items():
-            occurrences = list_occurrences(applied, since, until)
-            for cluster in covered:
-                maintenance_by_cluster[cluster.name] += occurrences
+        for cluster, dated in identities.items() if silence.is_maintenance else ():
+            for part in silence.list_parts(dated):
+                maintenance_by_cluster[cluster] += list_occurrences_once(part)
     return maintenance_by_cluster
-
-
-def group_by_coverage(
-    silence: Silence, clusters: Iterable[ClusterIdentity], renames: RenameLog
-) -> dict[Silence, list[ClusterIdentity]]:
-    """Return a silence with its clusters. For those that a rename took out of its patterns, it has ended then."""
-    groups: dict[Silence, list[ClusterIdentity]] = {}
-    renamed_since = {rename.name for rename in renames.stored if rename.at > silence.created_at}
-    for cluster in clusters:
-        if silence.matchers.covers(cluster):
-            groups.setdefault(silence, []).append(cluster)
-        elif cluster.name in renamed_since and (applied := _find_part_before_rename(silence, cluster, renames)):
-            groups.setdefault(applied, []).append(cluster)
-    return groups
-
-
-def _find_part_before_rename(silence: Silence, cluster: ClusterIdentity, renames: RenameLog) -> Silence | None:
-    for rename in renames.list_renames_of(cluster.name):
-        if rename.upgraded_at is not None:
-            break  # version 1.4 has rewritten the silence, so it no longer tells about the former name
-        had_begun = max(silence.starts_at, silence.created_at) < rename.at
-        if had_begun and has_lost_by_rename(silence.matchers.selector, cluster, rename.former_name):
-            was_over = any(at is not None and at <= rename.at for at in (silence.ends_at, silence.ended_at))
-            return silence if was_over else replace(silence, ended_at=rename.at)
-    return None
 
 
 def list_current_maintenance(silences: Iterable[Silence], now: int) -> tuple[Maintenance, ...]:

@@ -2,36 +2,41 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
 
 from zkdash.status.uptime import Period
 from zkdash.store.outages import OutageKind
+from zkdash.timeline.cluster_log import ClusterLog
 
 PeriodsByKind = Mapping[OutageKind, Sequence[Period]]
 """The times of one cluster's records."""
-OnSameEnsemble = Callable[[str], Sequence[str]]
 
 
-def count_records(
-    periods_by_cluster: Mapping[str, PeriodsByKind], on_same_ensemble: OnSameEnsemble
-) -> dict[OutageKind, int]:
+def count_records(periods_by_cluster: Mapping[str, PeriodsByKind], log: ClusterLog) -> dict[OutageKind, int]:
     """Return the number of each kind that occurs, in the order of OutageKind."""
     counts = dict.fromkeys(OutageKind, 0)
-    for paths in group_by_ensemble(periods_by_cluster, on_same_ensemble):
-        for kind in OutageKind:
-            periods_of_paths = [periods_by_cluster[path].get(kind, ()) for path in paths]
-            if len(paths) == 1 or kind is OutageKind.APPLICATION:  # each path has applications of its own
+    for kind in OutageKind:
+        of_kind = {cluster: periods[kind] for cluster, periods in periods_by_cluster.items() if kind in periods}
+        for periods_of_paths in group_by_ensemble(of_kind, log):
+            if len(periods_of_paths) == 1 or kind is OutageKind.APPLICATION:  # each path has applications of its own
                 counts[kind] += sum(map(len, periods_of_paths))
             else:
                 counts[kind] += _count_simultaneous_once(periods_of_paths)
     return {kind: number for kind, number in counts.items() if number}
 
 
-def group_by_ensemble(clusters: Iterable[str], on_same_ensemble: OnSameEnsemble) -> list[list[str]]:
-    paths_by_ensemble: dict[str, list[str]] = {}
-    for cluster in clusters:
-        paths_by_ensemble.setdefault(on_same_ensemble(cluster)[0], []).append(cluster)
-    return list(paths_by_ensemble.values())
+def group_by_ensemble(
+    periods_by_cluster: Mapping[str, Sequence[Period]], log: ClusterLog
+) -> list[list[Sequence[Period]]]:
+    """Return for each ensemble the periods of each path that began while it was there."""
+    groups: dict[str, list[Sequence[Period]]] = defaultdict(list)
+    for cluster, periods in periods_by_cluster.items():
+        homes = log.list_homes(cluster)
+        for home in homes:
+            there = periods if len(homes) == 1 else [each for each in periods if home.since <= each.start < home.until]
+            groups[home.ensemble].append(there)
+    return list(groups.values())
 
 
 def _count_simultaneous_once(periods_of_paths: Sequence[Sequence[Period]]) -> int:

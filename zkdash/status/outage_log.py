@@ -10,16 +10,15 @@ from zkdash.alerts.incidents import LOST, Incident
 from zkdash.common.events import Cause, EventKind
 from zkdash.common.priority import in_slices
 from zkdash.common.spans import DAY_MS
-from zkdash.status.blindness import was_blind_at
 from zkdash.status.evidence import MAX_RECONNECT_DELAY_MS
 from zkdash.status.evidence_reader import Sources, read_maintenance, read_outage_transitions
 from zkdash.status.maintenance import Maintenance, list_excused_periods
 from zkdash.status.marks import Marking, read_marking
+from zkdash.status.monitoring import read_watching, was_proven_afterwards
 from zkdash.status.outages import Outage
 from zkdash.status.recorder import OutageRecorder
 from zkdash.status.review import SETTLING_TIME_MS, review_cause
 from zkdash.status.rows import outage_from_row, repeats_from_row, tracked_from_row
-from zkdash.status.story import FaultLocation
 from zkdash.status.uptime import Period, PeriodIndex, UptimeHistory, intersect_periods, subtract_periods
 from zkdash.store import outage_alerts as link_rows
 from zkdash.store import outages as outage_rows
@@ -226,16 +225,11 @@ class OutageLog:
         """
         await self._recorder.wait_for_recorded_events()
         if self._recorder.is_far_behind:
-            return dict.fromkeys(clusters, UptimeHistory())
-        async with self._store.connect() as connection:
-            times = _group_by_cluster(await outage_rows.find_periods(connection, clusters, since, until))
-            watch_rows = await outage_rows.find_watch_periods(connection, clusters, since, until)
-            run_ids = {row["run_id"] for row in watch_rows if row["ended_at"] is None}
-            run_rows = await outage_rows.find_runs(connection, run_ids)
+            return dict.fromkeys(clusters, UptimeHistory(is_known=False))
+        times = _group_by_cluster(await self._store.read(outage_rows.find_periods, clusters, since, until))
+        watching = await read_watching(self._sources, clusters, since, until)
         blind = await self._sources.blind_periods.read(since)
 
-        end_by_run = {row["id"]: self._sources.events.find_end_of_run(row) for row in run_rows}
-        watches = _group_by_cluster(watch_rows)
         now = self._now()
         deleted = Period(0, now - self._sources.config.store.keep_events_days * DAY_MS)  # its outages are gone
         downtimes = {}
@@ -249,14 +243,13 @@ class OutageLog:
             gaps = [deleted, *subtract_periods(blind, proven[cluster])]
             for own_fault in map(Period, *_parse_starts_and_ends(times[cluster], "own_fault", now)):
                 gaps += subtract_periods([own_fault], downtimes[cluster].list_pieces(own_fault))
-            monitored = subtract_periods(_to_watched_periods(watches[cluster], end_by_run), gaps)
-            changes = [row["started_at"] for row in watches[cluster] if row["has_new_addresses"]]
+            monitored = subtract_periods(watching[cluster].periods, gaps)
             planned = list(map(Period, *_parse_starts_and_ends(times[cluster], "planned", now)))
             maintenance = [*list_excused_periods(announced[cluster]), *planned]
             histories[cluster] = UptimeHistory(
                 monitored,
                 downtimes[cluster],
-                new_addresses_at=max(changes, default=0),
+                new_addresses_at=watching[cluster].new_addresses_at,
                 maintenance=_index_maintenance(maintenance, monitored, downtimes[cluster]),
             )
         return histories
@@ -264,7 +257,7 @@ class OutageLog:
     async def _find_proven_afterwards(
         self, downtimes_by_cluster: Mapping[str, PeriodIndex], blind: Sequence[Period], now: int
     ) -> Mapping[str, list[Period]]:
-        """Return the outages in which zkdash only believed that it was offline, while the whole site was down."""
+        """Return the outages that count although zkdash believed that it was offline."""
         suspects = []
         async for cluster, downtimes in in_slices(downtimes_by_cluster.items()):
             suspects += [
@@ -275,7 +268,7 @@ class OutageLog:
         if not suspects:
             return proven
         for outage in await self.find_during(suspects):
-            if outage.is_downtime and outage.fault is FaultLocation.ENSEMBLE and was_blind_at(blind, outage.started_at):
+            if was_proven_afterwards(outage, blind):
                 proven[outage.cluster].append(Period(outage.started_at, outage.end_as_of(now)))
         return proven
 
@@ -292,17 +285,6 @@ def _group_by_cluster(rows: Sequence[Row]) -> Mapping[str, list[Row]]:
     for row in rows:
         rows_by_cluster[row["cluster"]].append(row)
     return rows_by_cluster
-
-
-def _to_watched_periods(watch_rows: Sequence[Row], end_by_run: Mapping[int, int]) -> list[Period]:
-    periods: list[Period] = []
-    for row in watch_rows:
-        if row["has_new_addresses"]:
-            periods.clear()  # they may belong to another ensemble
-        if not row["is_connecting"]:
-            end = row["ended_at"] or end_by_run.get(row["run_id"], row["started_at"])
-            periods.append(Period(row["started_at"], end))
-    return periods
 
 
 def _parse_starts_and_ends(rows: Iterable[Row], kind: str, now: int) -> tuple[list[int], list[int]]:

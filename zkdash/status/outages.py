@@ -20,6 +20,7 @@ _TITLE_BY_IMPACT = {
 _KIND_BY_IMPACT = {Impact.DATA_LOST: OutageKind.DATA_LOSS, Impact.APP_UNAVAILABLE: OutageKind.APPLICATION}
 _TITLE_BY_FAULT = {FaultLocation.ENSEMBLE: "Down", FaultLocation.ELECTION: "No leader"}
 """For records without a name."""
+_MIN_VISIBLE_GAP_MS = 1_000
 UNREACHABLE = "unreachable"
 """The name of an outage that the votes didn't prove."""
 
@@ -62,6 +63,8 @@ class Outage:
     """Whether it continues another record, because maintenance began or ended at `started_at`."""
     is_continued: bool = False
     """Whether another record continues it from `ended_at`."""
+    unmonitored_ms: int = 0
+    """How much of it zkdash was stopped or offline. The uptime counts that as neither up nor down."""
     mark: OutageMark = OutageMark.NONE
 
     @property
@@ -72,6 +75,11 @@ class Outage:
     @property
     def is_ongoing(self) -> bool:
         return self.ended_at is None
+
+    @property
+    def has_monitoring_gap(self) -> bool:
+        """Whether its duration differs visibly from what it takes off the uptime."""
+        return self.unmonitored_ms >= _MIN_VISIBLE_GAP_MS
 
     @property
     def is_disconnect(self) -> bool:

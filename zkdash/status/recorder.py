@@ -311,16 +311,7 @@ class OutageRecorder(Service):
                 if not await outage_rows.save_next_progress(connection, to_row(progress)):
                     return True
                 for row, outage in zip(rows, reviewed, strict=True):
-                    values = {"review_at": plan_next_review(outage, now)}
-                    if outage != outage_from_row(row):
-                        values |= outage_to_row(outage) | {"revision": progress.revision}
-                    await outage_rows.update_if_unchanged(connection, row, values)
-                    if outage.started_at < row["started_at"] and not outage.is_own_fault:
-                        backdated = ClusterPeriod(outage.cluster, outage.started_at, row["started_at"])
-                        await outage_rows.delete_disconnects_inside(connection, backdated)
-                        await outage_rows.join_interrupted_records(
-                            connection, outage.cluster, progress.revision, id=outage.id
-                        )
+                    await _save_review(connection, row, outage, progress.revision, now)
             await self._announce(progress)
         return len(rows) == _REVIEWS_PER_STEP
 
@@ -333,6 +324,21 @@ class OutageRecorder(Service):
         except Exception:  # it would stay due, and keep all others from being reviewed
             L.exception("Failed to determine the cause of an outage.", struct_data={"outage": row["id"]})
             return outage_from_row(row)
+
+
+async def _save_review(connection: Connection, row: Row, outage: Outage, revision: int, now: int) -> None:
+    unreviewed = outage_from_row(row)
+    values = {"review_at": plan_next_review(outage, now)}
+    if outage != unreviewed:
+        values |= outage_to_row(outage) | {"revision": revision}
+    await outage_rows.update_if_unchanged(connection, row, values)
+
+    if outage.started_at < unreviewed.started_at and not outage.is_own_fault:
+        backdated = ClusterPeriod(outage.cluster, outage.started_at, unreviewed.started_at)
+        await outage_rows.delete_disconnects_inside(connection, backdated)
+        await outage_rows.join_interrupted_records(connection, outage.cluster, revision, id=outage.id)
+    if outage.is_continuation and (outage.fault, outage.is_own_fault) != (unreviewed.fault, unreviewed.is_own_fault):
+        await outage_rows.review_earlier_parts(connection, row, now)
 
 
 async def _save_changes(connection: Connection, tracker: OutageTracker, progress: _Progress, now: int) -> bool:

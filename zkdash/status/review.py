@@ -13,14 +13,20 @@ from zkdash.status.dating import date_outage
 from zkdash.status.evidence import FAILURE_DETECTION_MS, RESTART_DETECTION_MS, SILENCE_DETECTION_MS, Evidence
 from zkdash.status.evidence_reader import Sources, add_other_clusters, read_maintenance, read_own_evidence
 from zkdash.status.maintenance import list_excused_periods
+from zkdash.status.monitoring import measure_unmonitored_ms
 from zkdash.status.outages import UNREACHABLE, Outage
+from zkdash.status.rows import outage_from_row
 from zkdash.status.story import FaultLocation, Story, explain_outage, list_past_failures
 from zkdash.status.tracker import TrackedOutage
+from zkdash.store import outages as outage_rows
 from zkdash.store.incidents import IncidentFilter
+from zkdash.store.outages import OutageFilter, OutageKind
+from zkdash.store.periods import FOREVER
 
 SETTLING_TIME_MS = MINUTE_MS
 """How long after an outage probes may still change its explanation."""
 _MIN_INTERVAL_MS = 2_000
+_MAX_OVERLAPPING = 20
 NETWORK_FAULTS = (FaultLocation.UNREACHABLE, FaultLocation.ZKDASH)
 
 
@@ -38,6 +44,42 @@ def plan_next_review(outage: Outage, now: int) -> int | None:
 
 async def review_cause(sources: Sources, tracked: TrackedOutage, now: int) -> Outage:
     """Return the outage with what the evidence shows. Raises StoreUnavailable."""
+    outage = await _apply_evidence(sources, tracked, now)
+    if outage.is_disconnect:
+        return outage
+    outage = await _keep_clear_of_previous(sources, outage, tracked.outage)
+    return replace(outage, unmonitored_ms=await measure_unmonitored_ms(sources, outage, now))
+
+
+async def _keep_clear_of_previous(sources: Sources, outage: Outage, unreviewed: Outage) -> Outage:
+    """Return a record that doesn't reach into the one before it.
+
+    Soon after a recovery, or if probes have missed that, the evidence still has the failure that began the earlier one.
+    """
+    previous = None if outage.is_continuation else await _find_overlapped(sources, outage)
+    if previous is None or previous.ended_at is None:
+        return outage
+    if previous.is_unwatched:  # it's the same failure, and the recorder joins the two if it can
+        return replace(outage, started_at=min(previous.ended_at, outage.end_as_of(FOREVER)))
+    if unreviewed.is_disconnect:
+        return unreviewed
+
+    started_at = min(max(previous.ended_at, unreviewed.started_at), unreviewed.end_as_of(FOREVER))
+    ended_at = outage.ended_at if outage.end_as_of(FOREVER) > started_at else unreviewed.ended_at
+    return replace(outage, started_at=started_at, ended_at=ended_at)
+
+
+async def _find_overlapped(sources: Sources, outage: Outage) -> Outage | None:
+    """Return the last earlier record with the same cause that hadn't ended at this one's start."""
+    kinds = [kind for kind in OutageKind if kind is not OutageKind.DISCONNECT]
+    filters = OutageFilter([outage.cluster], outage.started_at + 1, outage.ended_at, before=outage.id, kinds=kinds)
+    for other in map(outage_from_row, await sources.store.read(outage_rows.find, filters, _MAX_OVERLAPPING)):
+        if other.cause_name == outage.cause_name and FaultLocation.CREDENTIALS not in (other.fault, outage.fault):
+            return other
+    return None
+
+
+async def _apply_evidence(sources: Sources, tracked: TrackedOutage, now: int) -> Outage:
     outage = tracked.outage
     if tracked.cause_name != CauseGroup.OUTAGE:
         return outage  # the states of the servers don't explain it
@@ -82,6 +124,8 @@ async def review_cause(sources: Sources, tracked: TrackedOutage, now: int) -> Ou
 
 def _choose_name(outage: Outage, story: Story) -> str:
     """Keep the first name that the votes have proven: a restart of zkdash, or of a server, doesn't rename an outage."""
+    if story.whose is FaultLocation.LINK and story.failure is not None:
+        return UNREACHABLE  # the servers have refuted the votes
     is_proven = outage.name not in ("", UNREACHABLE)
     return outage.name if is_proven else story.proven_outage or UNREACHABLE
 

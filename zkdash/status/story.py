@@ -5,8 +5,8 @@ questions are asked in turn, and the first yes locates the fault:
 
 1. Did the servers reject zkdash's credentials? Or was zkdash offline or paused, and nothing proves a failure?
 2. Did no probe reach any server? Then nothing more can be said.
-3. Did the servers that were out of reach turn out to have served other clients meanwhile?
-4. Were all servers silent at the same moment? Unless they turn out to have failed, it may have been the network.
+3. Did the servers that were out of reach turn out to have served other clients, or never to have stopped?
+4. Were all servers out of reach at the same moment? Unless they turn out to have failed, it may have been the network.
 5. Did the only server of a standalone ZooKeeper fail?
 6. Did the votes find too few servers for a quorum?
 7. Was there an election, or a time without a leader?
@@ -157,7 +157,8 @@ def _locate_fault(evidence: Evidence, servers: Sequence[ServerDuringOutage], sna
     if any(event.cause is Cause.AUTH_FAILED for event in evidence.session_events):
         return Fault(FaultLocation.CREDENTIALS, "The servers denied access to zkdash.", _quote_session_errors(evidence))
 
-    is_failure_proven = tally_outage(servers).is_failure_proven
+    blockage = _find_blockage(evidence, servers, snapshots)
+    is_failure_proven = blockage is None and tally_outage(servers).is_failure_proven
     if evidence.was_blind and not is_failure_proven:
         verb = "seems" if evidence.is_ongoing else "seemed"
         return Fault(
@@ -169,7 +170,7 @@ def _locate_fault(evidence: Evidence, servers: Sequence[ServerDuringOutage], sna
         sentence = f"The servers' status is unknown because {reason}."
         return Fault(FaultLocation.UNKNOWN, sentence, _quote_session_errors(evidence))
 
-    if cut := _find_cut(evidence, snapshots):
+    if cut := _find_cut(evidence, snapshots) or blockage:
         return cut
     silence = next((snapshot for snapshot in snapshots if _are_all_silent(snapshot, servers)), None)
     if silence is not None and not is_failure_proven:
@@ -202,11 +203,14 @@ def _date_fault(fault: Fault, evidence: Evidence, trouble: Snapshot) -> Fault:
     """Add the last failure that led to a snapshot, and the last change with which the servers were serving again."""
     failures = list_failures(evidence.changes, trouble.absent_voters, trouble.at)
     states = dict(trouble.states)
-    recovery = None
+    recovery = elected = None
     for change in evidence.changes:
         if change.server in states and trouble.at < change.at <= evidence.until + FAILURE_DETECTION_MS:
             states[change.server] = change.now
-            recovery = (recovery or change) if is_service_proven(states) else None
+            if change.was is ServerState.NOT_SERVING and change.now is ServerState.LEADER:
+                elected = change.server  # it only begins to serve once a quorum follows it
+            is_serving = is_service_proven(states) or (elected is not None and states[elected] is ServerState.LEADER)
+            recovery = (recovery or change) if is_serving else None
     return replace(fault, failure=failures[-1] if failures else None, recovery=recovery)
 
 
@@ -228,14 +232,46 @@ def _find_cut(evidence: Evidence, snapshots: Sequence[Snapshot]) -> Fault | None
     if not witnesses or first_responses[witnesses[0]].at < evidence.until - MAX_RECONNECT_DELAY_MS:
         return None  # or something else kept the session away afterwards
 
-    sentence = "zkdash was cut off from the servers, but they kept serving other clients."
+    sentence = "zkdash was cut off from the servers, but they served other clients at about their usual rate."
     reason = f"Transactions or requests on {listed(witnesses)} went on meanwhile, and there was no election."
     return _date_fault(Fault(FaultLocation.LINK, sentence, [reason], were_others_served=True), evidence, trouble)
 
 
+def _find_blockage(
+    evidence: Evidence, servers: Sequence[ServerDuringOutage], snapshots: Sequence[Snapshot]
+) -> Fault | None:
+    """Return the fault if connections were refused or closed, but the servers turned out never to have stopped."""
+    trouble = find_worst_snapshot(snapshots)
+    if trouble is None or evidence.is_ongoing or any(server.restarted for server in servers):
+        return None
+    if _find_elections(evidence, servers, until=evidence.until + FAILURE_DETECTION_MS).signs:
+        return None
+
+    witnesses = []
+    for server in servers:
+        changes = [
+            each for each in evidence.changes if each.server == server.server and each.at > evidence.probes_since
+        ]
+        returns = [each for each in changes if each.was in ABSENT_STATES and each.now.serves]
+        was_absent_once = sum(each.at <= evidence.until + FAILURE_DETECTION_MS for each in returns) <= 1
+        has_proof = any(each.kept_running and each.at <= evidence.until + RESTART_DETECTION_MS for each in changes)
+        was_refusing = ServerState.DOWN in server.during or ServerState.CLOSING in server.during
+        if server.server in trouble.absent_voters and was_refusing and was_absent_once and has_proof:
+            witnesses.append(server.server)
+    if not witnesses:
+        return None
+
+    subject = "the server" if len(servers) == 1 else "the ensemble"
+    sentence = f"zkdash couldn't connect, but {subject} never stopped. Possible cause: a tunnel, proxy or firewall."
+    reason = f"The uptime or the counters of {listed(witnesses)} show no restart and no election."
+    return _date_fault(Fault(FaultLocation.LINK, sentence, [reason]), evidence, trouble)
+
+
 def _are_all_silent(snapshot: Snapshot, servers: Sequence[ServerDuringOutage]) -> bool:
     """If several servers close their connections at once, that may be a relay in front of them, too."""
-    unclear = (ServerState.SILENT, ServerState.CLOSING) if len(servers) > 1 else (ServerState.SILENT,)
+    unclear = {ServerState.SILENT, ServerState.NOT_REACHABLE}  # so are those that have failed before zkdash's start
+    if len(servers) > 1:
+        unclear.add(ServerState.CLOSING)
     return all(snapshot.states.get(server.server) in unclear for server in servers if server.was_reached)
 
 

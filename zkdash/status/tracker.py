@@ -133,10 +133,11 @@ class OutageTracker:
         if tracked.unseen_since is not None and self._is_first_check(tracked.outage.cluster, now):
             known_until = min(known_until, tracked.unseen_since)
 
-        for period in maintenance:
-            if period.end <= tracked.outage.started_at or period.start > known_until:
-                continue
+        during = [each for each in maintenance if each.end > tracked.outage.started_at and each.start <= known_until]
+        for period in during:
             if period.start - tracked.outage.started_at > MAINTENANCE_GRACE_MS:
+                if period is during[0]:  # it may have been dated back since it was found to be planned
+                    tracked.outage = replace(tracked.outage, is_planned=False)
                 tracked = self._continue_at(tracked, period.start)
             if not tracked.outage.is_planned:
                 tracked.outage = replace(tracked.outage, is_planned=True)

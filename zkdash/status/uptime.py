@@ -73,6 +73,7 @@ class Uptime:
     outage_count: int
     maintenance_ms: int = 0
     """The part of the monitored time that counts as neither up nor down."""
+    is_known: bool = True
 
     @property
     def up_ms(self) -> int:
@@ -113,6 +114,8 @@ class UptimeHistory:
     """Outages that ended until then don't count, because they may be those of another ensemble."""
     maintenance: PeriodIndex = field(default_factory=PeriodIndex)
     """It lies within the monitored time, and overlaps no downtime."""
+    is_known: bool = True
+    """Otherwise it's empty, because the records are still being derived."""
 
     def compute_uptime_by_window(self, now: int) -> dict[str, Uptime]:
         return {name: self.compute_uptime(now - window_ms, now) for name, window_ms in WINDOWS_MS.items()}
@@ -128,6 +131,7 @@ class UptimeHistory:
             down_ms=sum(self.outages.sum_ms(period.start, period.end) for period in monitored),
             outage_count=self._count_outages(since, until),
             maintenance_ms=self.maintenance.sum_ms(since, until),
+            is_known=self.is_known,
         )
 
     def _count_outages(self, since: int, until: int) -> int:

@@ -23,6 +23,7 @@ from sqlalchemy import (
 from sqlalchemy.sql import ColumnElement, CompoundSelect, Select
 
 from zkdash.common.spans import DAY_MS
+from zkdash.store.periods import SharedRows, is_shared
 from zkdash.store.queries import (
     Upsert,
     delete_first,
@@ -38,6 +39,7 @@ from zkdash.store.queries import (
 )
 from zkdash.store.rows import Row
 from zkdash.store.schema import Connection, attempts, deliveries, delivery_incidents, events, incidents, notifications
+from zkdash.store.silences import select_maintenance_since
 
 # A literal instead of a parameter, so that the query planner can use the partial index.
 _WAS_SENT = deliveries.c.state + "" == "sent"
@@ -114,6 +116,7 @@ class MessageBackground:
     histories: list[list[Row]]
     open_incidents: list[Row]
     last_deliveries: list[Row]
+    maintenance: list[Row]
 
 
 async def read_message_background(
@@ -125,11 +128,12 @@ async def read_message_background(
     clusters: Collection[str],
     routes: Collection[str],
     incident_ids: Collection[int],
+    maintenance_since: int,
 ) -> MessageBackground:
     """Read the events with these ids, and for each (cluster, event id) in `histories_before`, those before it.
 
     The same request reads the open incidents of the `clusters`, and the last delivery to each of the `routes` about
-    each of the `incident_ids`, oldest first.
+    each of the `incident_ids`, oldest first, and the planned maintenance since a time (UTC ms).
     """
     history_queries = [
         select(events)
@@ -139,12 +143,13 @@ async def read_message_background(
         for cluster, event_id in histories_before
     ]
     open_query = select(incidents).where(incidents.c.resolved_at.is_(None), incidents.c.cluster.in_(clusters))
-    (last_delivery,), event_rows, open_rows, delivery_rows, *histories = await execute_batch(
+    (last_delivery,), event_rows, open_rows, delivery_rows, maintenance_rows, *histories = await execute_batch(
         connection,
         _SELECT_LAST_NUMBER,
         select(events).where(events.c.id.in_(event_ids)),
         open_query,
         _select_last_payloads(routes, incident_ids),
+        select_maintenance_since(maintenance_since),
         *history_queries,
     )
     return MessageBackground(
@@ -153,6 +158,7 @@ async def read_message_background(
         histories=histories,
         open_incidents=open_rows,
         last_deliveries=delivery_rows,
+        maintenance=maintenance_rows,
     )
 
 
@@ -403,12 +409,14 @@ class VisibleTo:
 
     `entire` are the clusters for which they may also see every other cluster on the same ensemble. Of the other
     clusters, they see only the deliveries to `notified_routes`, because the rest went to those of hidden clusters.
+    The same goes for the incidents that were `shared_with_hidden` clusters at their time.
     """
 
     clusters: tuple[str, ...]
     routes: tuple[str, ...]
     entire: tuple[str, ...]
     notified_routes: tuple[str, ...]
+    shared_with_hidden: Sequence[SharedRows] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -451,11 +459,17 @@ def _is_visible_to(visible: VisibleTo) -> ColumnElement[bool]:
     links = select(delivery_incidents.c.delivery_id).where(delivery_incidents.c.delivery_id == deliveries.c.id)
     has_incidents = links.exists()
 
-    to_own_route = or_(deliveries.c.cluster.in_(visible.entire), deliveries.c.route.in_(visible.notified_routes))
+    was_shared = is_shared(visible.shared_with_hidden, start=incidents.c.opened_at, end=incidents.c.resolved_at)
+    is_unshared = ~links.join(incidents, incidents.c.id == delivery_incidents.c.incident_id).where(was_shared).exists()
+
+    is_of_entire_ensemble = deliveries.c.cluster.in_(visible.entire) & is_unshared
+    to_own_route = or_(is_of_entire_ensemble, deliveries.c.route.in_(visible.notified_routes))
     about_one_cluster = and_(
         deliveries.c.cluster.in_(visible.clusters), to_own_route, _is_only_about_clusters(visible.clusters)
     )
-    about_several_clusters = and_(deliveries.c.cluster == "", has_incidents, _is_only_about_clusters(visible.entire))
+    about_several_clusters = and_(
+        deliveries.c.cluster == "", has_incidents, _is_only_about_clusters(visible.entire), is_unshared
+    )
     test_message = and_(deliveries.c.kind == "test", deliveries.c.route.in_(visible.routes), ~has_incidents)
     return or_(about_one_cluster, about_several_clusters, test_message)
 

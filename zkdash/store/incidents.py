@@ -30,7 +30,7 @@ from zkdash.store.deliveries import (
     drop_pending,
     select_incident_ids_since,
 )
-from zkdash.store.periods import ClusterPeriod, find_overlapping
+from zkdash.store.periods import ClusterPeriod, SharedRows, find_overlapping, is_shared
 from zkdash.store.queries import (
     Upsert,
     delete_first,
@@ -51,9 +51,7 @@ from zkdash.store.schema import (
     episodes,
     events,
     incidents,
-    mutes,
     notifications,
-    silences,
 )
 from zkdash.store.silences import select_maintenance_since, select_not_ended
 
@@ -85,13 +83,6 @@ _CONNECTED_BEFORE_INCIDENT_AT = (
     .order_by(events.c.id.desc())
     .limit(1)
     .scalar_subquery()
-)
-_MUTED_BY_MAINTENANCE_AT = (
-    select(func.max(mutes.c.at))
-    .join(silences, silences.c.id == mutes.c.silence_id)
-    .where(mutes.c.incident_id == incidents.c.id, silences.c.is_maintenance)
-    .scalar_subquery()
-    .label("muted_by_maintenance_at")
 )
 _MAKE_NOTIFICATIONS_DUE = (
     update(notifications)
@@ -194,8 +185,7 @@ async def read_planning_rows(
     """
     is_unsent_loss = incidents.c.rule.in_(loss_rules) & (notifications.c.thread == "")
     connected_at = case((is_unsent_loss, _CONNECTED_BEFORE_INCIDENT_AT)).label("connected_at")
-    select_notifications = _SELECT_NOTIFICATIONS_WITH_INCIDENTS.add_columns(connected_at, _MUTED_BY_MAINTENANCE_AT)
-    select_notifications = select_notifications.where(IS_OPEN_NOTIFICATION)
+    select_notifications = _SELECT_NOTIFICATIONS_WITH_INCIDENTS.add_columns(connected_at).where(IS_OPEN_NOTIFICATION)
     select_episodes = select(episodes).where(episodes.c.route.in_(routes))
     if only_due:
         due_routes = select(notifications.c.route).where(IS_OPEN_NOTIFICATION, notifications.c.next_at <= now)
@@ -276,12 +266,14 @@ async def find_page(
     limit: int,
     *,
     clusters_on_same_ensemble: Callable[[str], Collection[str]],
+    find_shared_rows: Callable[[Collection[str]], Sequence[SharedRows]],
     single_cluster_rules: Collection[str],
     open_first: bool,
 ) -> list[Row]:
     """Return the incidents that match the filter, newest first. With `open_first`, open ones come before resolved ones.
 
     Clusters on the same ensemble share incidents, but those of `single_cluster_rules` only if all were lost together.
+    An open incident goes by today's ensembles, and a resolved one by those of its time.
     """
 
     def affects_any(clusters: Collection[str]) -> ColumnElement[bool]:
@@ -291,10 +283,13 @@ async def find_page(
         sibling_clusters.difference_update(clusters)
 
         is_own = incidents.c.cluster.in_(clusters)
-        if not sibling_clusters:
+        shared_rows = find_shared_rows(clusters)
+        if not sibling_clusters and not shared_rows:
             return is_own
-        is_shared = incidents.c.rule.not_in(single_cluster_rules) | incidents.c.all_paths
-        return is_own | (incidents.c.cluster.in_(sibling_clusters) & is_shared)
+        is_about_servers = incidents.c.rule.not_in(single_cluster_rules) | incidents.c.all_paths
+        is_of_sibling = IS_OPEN & incidents.c.cluster.in_(sibling_clusters)
+        was_of_sibling = ~IS_OPEN & is_shared(shared_rows, start=incidents.c.opened_at, end=incidents.c.resolved_at)
+        return is_own | (is_about_servers & (is_of_sibling | was_of_sibling))
 
     query = select(incidents)
     if filters.rules:

@@ -327,6 +327,12 @@ async def delete_disconnects_inside(connection: Connection, period: ClusterPerio
     )
 
 
+async def review_earlier_parts(connection: Connection, row: Row, at: int) -> None:
+    """Have the records reviewed again that this one continues."""
+    is_part = and_(outages.c.event_id == row["event_id"], outages.c.cluster == row["cluster"], outages.c.is_continued)
+    await connection.execute(update(outages).where(is_part, outages.c.id < row["id"]).values(review_at=at))
+
+
 async def join_interrupted_records(connection: Connection, name: str, revision: int, **later_values: object) -> None:
     """Where watching a name ended in an outage, and a later record covers the rest, keep only that one, extended.
 
@@ -346,7 +352,8 @@ async def join_interrupted_records(connection: Connection, name: str, revision: 
         later.c.id > former.c.id,
         later.c.started_at <= former.c.ended_at + _MAX_INTERRUPTION_MS,
         or_(later.c.ended_at.is_(None), later.c.ended_at >= former.c.ended_at),
-        *(former.c[column] == later.c[column] for column in ("impact", "is_own_fault", "is_planned", "subject")),
+        (former.c.impact == later.c.impact) | ((former.c.impact == "no-writes") & (later.c.impact == "unavailable")),
+        *(former.c[column] == later.c[column] for column in ("is_own_fault", "is_planned", "subject")),
     )
     for former_id, former_start, later_id, later_start in (await connection.execute(pairs)).all():
         extension = {"started_at": min(former_start, later_start), "revision": revision}

@@ -1,15 +1,18 @@
-"""Find the rows that overlap any of many periods, each of which belongs to one cluster."""
+"""Find rows by their cluster and their time."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
-from sqlalchemy import BigInteger, Column, ColumnElement, Text, cast, literal_column, select
+from sqlalchemy import BigInteger, Column, ColumnElement, Text, and_, cast, false, literal_column, or_, select
 
 from zkdash.store.queries import ItemAt, fetch, find_ids_for_each, is_among, split_by_end, to_table
 from zkdash.store.rows import Row
 from zkdash.store.schema import Connection
+
+FOREVER = 2**62
+"""Later than any time (UTC ms)."""
 
 
 class ClusterPeriod(NamedTuple):
@@ -18,6 +21,28 @@ class ClusterPeriod(NamedTuple):
     cluster: str
     since: int
     until: int
+
+
+class SharedRows(NamedTuple):
+    """The rows of some clusters that began in [began_since, began_until), and hadn't ended before `ended_since`."""
+
+    clusters: Sequence[str]
+    began_since: int
+    began_until: int
+    ended_since: int
+
+
+def is_shared(shared: Iterable[SharedRows], *, start: Column[int], end: Column[int]) -> ColumnElement[bool]:
+    """Return an SQL condition for the table with these two columns. Rows without an end still last."""
+    alternatives = []
+    for each in shared:
+        conditions: list[ColumnElement[bool]] = [start.table.c.cluster.in_(each.clusters)]
+        if (each.began_since, each.began_until) != (0, FOREVER):
+            conditions += [start >= each.began_since, start < each.began_until]
+        if each.ended_since:
+            conditions.append(end.is_(None) | (end >= each.ended_since))
+        alternatives.append(and_(*conditions))
+    return or_(false(), *alternatives)
 
 
 async def find_overlapping(

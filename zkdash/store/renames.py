@@ -15,6 +15,7 @@ from zkdash.store.rows import Row
 from zkdash.store.schema import (
     Connection,
     cluster_names,
+    cluster_versions,
     conditions,
     events,
     incidents,
@@ -46,10 +47,11 @@ _NEWEST_EVENT_COUNT = 200
 
 
 class StoredNames(NamedTuple):
-    """All renames in order, and all `cluster_names`. Versions up to 1.3 stored no names, but events."""
+    """All renames in order, all `cluster_names` and `cluster_versions`. zkdash 1.3 stored no names, but events."""
 
     renames: list[Row]
     names: list[Row]
+    versions: list[Row]
     former_names_with_events: set[str]
 
 
@@ -59,16 +61,21 @@ async def find_all(connection: Connection) -> list[Row]:
 
 async def read_names(connection: Connection, former_names: Collection[str]) -> StoredNames:
     with_events = select(events.c.cluster).where(events.c.id.in_(select_last_event_ids(former_names, by_time=False)))
-    rename_rows, names, last_events = await execute_batch(
-        connection, select(renames), select(cluster_names), with_events
+    rename_rows, names, versions, last_events = await execute_batch(
+        connection, select(renames), select(cluster_names), select(cluster_versions), with_events
     )
     rename_rows.sort(key=lambda row: row["number"])
-    return StoredNames(rename_rows, names, {row["cluster"] for row in last_events})
+    return StoredNames(rename_rows, names, versions, {row["cluster"] for row in last_events})
 
 
 async def save_names(connection: Connection, rows: Sequence[Row], deleted_names: Collection[str]) -> None:
     await save(connection, Upsert(cluster_names, rows))
     await connection.execute(delete(cluster_names).where(cluster_names.c.name.in_(deleted_names)))
+
+
+async def save_versions(connection: Connection, rows: Sequence[Row], forget_before: int) -> None:
+    await save(connection, Upsert(cluster_versions, rows))
+    await connection.execute(delete(cluster_versions).where(cluster_versions.c.until < forget_before))
 
 
 async def finish(connection: Connection, number: int, former_name: str) -> None:

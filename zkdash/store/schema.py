@@ -162,6 +162,16 @@ cluster_names = Table(
     Column("added_at", BigInteger, nullable=False),
     Column("removed_at", BigInteger),
 )
+# See zkdash.timeline.cluster_log.ClusterVersion.
+cluster_versions = Table(
+    "cluster_versions",
+    metadata,
+    Column("name", Text, primary_key=True),  # at the time
+    Column("since", BigInteger, primary_key=True, autoincrement=False),
+    Column("until", BigInteger),
+    *_columns(Text, "cluster", "label", "ensemble"),
+    *_columns(Text, "tags", "former_names"),  # JSON
+)
 # See zkdash.timeline.renames.Rename.
 renames = Table(
     "renames",
@@ -241,6 +251,7 @@ outages = _table_with_ids(
     *(Column(name, Text, nullable=False, server_default="") for name in ("mark", "mark_reason", "marked_by")),
     Column("marked_at", BigInteger),
     Column("linked_revision", BigInteger, nullable=False, server_default="0"),  # at which its alerts were looked up
+    Column("unmonitored_ms", BigInteger, nullable=False, server_default="0"),
     Index("ix_outages_uptime", "cluster", "ended_at", "started_at", "impact", "is_own_fault", "is_planned", "mark"),
     Index(None, "cluster", "id"),
     Index(None, "event_id"),
@@ -408,6 +419,7 @@ server_changes = _table_with_ids(
     Column("since", BigInteger),
     Column("quorum", Text, nullable=False, server_default=""),
     Column("kept_serving", Boolean, nullable=False, server_default=sa.false()),
+    Column("kept_running", Boolean, nullable=False, server_default=sa.false()),
     Index(None, "cluster", "server", "at"),
     Index(None, "cluster", "at"),
 )

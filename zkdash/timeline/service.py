@@ -36,6 +36,7 @@ from zkdash.store.rows import Row, from_row, to_row
 from zkdash.store.schema import Connection, events, runs
 from zkdash.store.topics import HISTORY_TROUBLE
 from zkdash.store.workers import BatchWriter
+from zkdash.timeline.cluster_log import ClusterLog
 from zkdash.timeline.events import (
     MAX_SIGN_OF_LIFE_AGE_MS,
     Event,
@@ -105,6 +106,7 @@ class EventService(Service):
         self.before_writing: list[Callable[[], Awaitable[None]]] = []
         """Awaited before each transaction, so that what they write comes before its events."""
         self.renames = RenameLog()
+        self.cluster_log = ClusterLog()
         self.live_store = FallbackStore(store, lease_error=lease_error, now=now, later=later)
         self.live_store.on_switched.append(self._on_store_switched)
         self.live_store.on_abandoned.append(self._forget_unpublished_events)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import datetime
 
+from tests.support.builders.cluster_logs import always_together
 from zkdash.common.events import Severity
 from zkdash.common.spans import MINUTE_MS
 from zkdash.features.overview.night import summarize_night
@@ -30,7 +31,7 @@ def test_night_counts_outages_of_the_last_24_hours() -> None:
         )
 
     def summarize(*records: Outage) -> tuple[str, int | None]:
-        night = summarize_night(records, lambda _name: ("a", "other path"), now)
+        night = summarize_night(records, always_together("a", "other path"), now)
         return ", ".join(night.phrases), night.longest_ms
 
     records = (
@@ -50,6 +51,6 @@ def test_night_counts_outages_of_the_last_24_hours() -> None:
     assert summarize(planned, denied) == ("1 planned outage", 60 * MINUTE_MS)
     assert summarize(planned, outage("a", now - MINUTE_MS, 1)) == ("1 outage, 1 planned outage", MINUTE_MS)
 
-    night = summarize_night([outage("a", since + 900, 1)], lambda _name: ("a",), now)
+    night = summarize_night([outage("a", since + 900, 1)], always_together("a"), now)
     starts_of_monitoring = (None, since - 1, since + 500, now)
     assert [night.get_known_since(start) - since for start in starts_of_monitoring] == [0, 0, 500, 900]

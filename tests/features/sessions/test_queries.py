@@ -24,7 +24,7 @@ async def add_losses(store: Store, cluster: str, number: int) -> list[int]:
 
 
 async def find_ids(store: Store, cluster: str) -> list[int]:
-    return sorted(row["id"] for row in await store.read(queries.find_losses, [cluster], limit=100))
+    return sorted(row["id"] for row in await store.read(queries.find_losses, cluster, limit=100))
 
 
 async def test_clusters_with_the_most_losses_lose_their_oldest(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:

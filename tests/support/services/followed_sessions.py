@@ -59,7 +59,7 @@ class Ensemble:
         await until(lambda: len(followed.tasks) == 1, what="losses to be explained")
 
     async def losses(self) -> list[Row]:
-        return await self.store.read(queries.find_losses, ["prod"], limit=100)
+        return await self.store.read(queries.find_losses, "prod", limit=100)
 
 
 @asynccontextmanager

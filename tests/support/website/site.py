@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from pathlib import Path
@@ -35,6 +35,8 @@ from zkdash.features.sessions.service import SessionService
 from zkdash.platform import Platform
 from zkdash.replicas.service import ReplicaService
 from zkdash.store import Store
+from zkdash.store.periods import FOREVER
+from zkdash.timeline.cluster_log import ClusterLog
 from zkdash.zookeeper.container import ClusterContainer
 from zkdash.zookeeper.states import NOT_CHECKED, Connected, Dropped, Signal, Started
 from zkdash.zookeeper.topics import CLUSTERS_CHANGED
@@ -87,8 +89,18 @@ class Clusters:
     def __init__(self) -> None:
         self.all: dict[str, Cluster] = {}
         self.moments: dict[str, Any] = {}
-        self.paths: list[str] = []
-        """The clusters that are paths of one ensemble."""
+        self._paths: list[str] = []
+        self.on_paths_set: Callable[[], None] = lambda: None
+
+    @property
+    def paths(self) -> list[str]:
+        """The clusters that are paths of one ensemble. Those that are watched count as if they had always been."""
+        return self._paths
+
+    @paths.setter
+    def paths(self, names: list[str]) -> None:
+        self._paths = names
+        self.on_paths_set()
 
     def __iter__(self) -> Iterator[Cluster]:
         return iter(list(self.all.values()))
@@ -110,7 +122,7 @@ class Clusters:
         cluster.config, cluster.name, cluster.label = config, config.name, config.label or config.name
 
     def on_same_ensemble(self, name: str) -> list[str]:
-        return self.paths if name in self.paths else [name]
+        return [path for path in self.paths if path in self.all or path == name] if name in self.paths else [name]
 
     def count_sessions_on_ensemble(self, name: str) -> int:
         return 0
@@ -123,6 +135,16 @@ class Site:
         self.platform = platform
         self.bus = platform.bus
         self.client = client
+        platform.clusters.on_paths_set = self._rewrite_past_ensembles
+
+    def _rewrite_past_ensembles(self) -> None:
+        versions = []
+        for version in self.platform.events.cluster_log.versions:
+            servers = version.ensemble.partition(" ")[0]
+            is_path = version.cluster in self.platform.clusters.paths
+            ensemble = f"{servers} {'shared' if is_path else version.cluster}"
+            versions.append(replace(version, ensemble=ensemble) if version.until == FOREVER else version)
+        self.platform.events.cluster_log = ClusterLog(versions)
 
     def find(self, key: AppKey[T]) -> T:
         """Return what a feature provides under an AppKey."""

@@ -683,7 +683,7 @@ async def _read_incident_details(request: web.Request) -> IncidentDetails:
     notifications = [
         NotificationJson.from_object(notification)
         for notification in by_incident[incident.id]
-        if alerts.reader.sees_route(notification.route, [incident.cluster])
+        if alerts.reader.sees_route(notification.route, [incident])
     ]
     return IncidentDetails(_incident_to_json(alerts, incident), notifications=notifications)
 

@@ -325,7 +325,7 @@ def _build_row(visible: Visible, group: IncidentGroup, data: _NotificationData |
     is_row_silenced, silence = _assess_silencing(visible, group, data)
     escalation = None
     if data is not None and first.is_open:
-        escalation = _find_visible_escalation(alerts, group, data, clusters)
+        escalation = _find_visible_escalation(alerts, group, data)
 
     lost_at_once_text = _describe_simultaneous_losses(alerts, group)
     head = first if lost_at_once_text else _choose_head(group)
@@ -334,7 +334,7 @@ def _build_row(visible: Visible, group: IncidentGroup, data: _NotificationData |
         head=head,
         title=_name_losses(alerts, group) if lost_at_once_text else name_incident(head, alerts.names_of_clusters),
         clusters=clusters,
-        notified=None if data is None else _describe_notifications(alerts, group, data, clusters),
+        notified=None if data is None else _describe_notifications(alerts, group, data),
         escalation=escalation,
         needs_acknowledgement=first.is_open and needs_acknowledgement(group, visible.unfiltered),
         to_acknowledge=list_alerts_to_acknowledge(group, visible.unfiltered),
@@ -397,20 +397,21 @@ def _find_muting_silence(group: IncidentGroup, data: _NotificationData) -> Silen
 
 
 def _describe_notifications(
-    alerts: VisibleAlerts, group: IncidentGroup, data: _NotificationData, clusters: Sequence[str]
+    alerts: VisibleAlerts, group: IncidentGroup, data: _NotificationData
 ) -> tuple[NotificationLine, ...]:
     expected = alerts.list_expected_notifications(group) if group.first.is_open else ()
     lines = describe_group_notifications(group.incidents, data.notifications, data.progress, expected)
-    return hide_routes_of_other_clusters(lines, clusters, alerts.reader)
+    return hide_routes_of_other_clusters(lines, group.incidents, alerts.reader)
 
 
 def _find_visible_escalation(
-    alerts: VisibleAlerts, group: IncidentGroup, data: _NotificationData, clusters: Sequence[str]
+    alerts: VisibleAlerts, group: IncidentGroup, data: _NotificationData
 ) -> NotificationLine | None:
     open_group = IncidentGroup(tuple(incident for incident in group.incidents if incident.is_open))
     route_by_name = {route.name: route for route in alerts.routes()}
     escalation = find_next_escalation(open_group, data.notifications, route_by_name, now_ms())
-    return escalation if escalation is not None and alerts.reader.sees_route(escalation.route, clusters) else None
+    is_visible = escalation is not None and alerts.reader.sees_route(escalation.route, group.incidents)
+    return escalation if is_visible else None
 
 
 def _has_common_reason(group: IncidentGroup) -> bool:

@@ -62,7 +62,7 @@ async def show_availability(request: web.Request) -> web.Response:
         new_addresses_at=history.new_addresses_at if history.new_addresses_at > uptime.since else None,
         outages=outages,
         unlisted_count=max(sum(counts.values()) - MAX_LISTED_OUTAGES, 0),
-        is_incomplete=visible.outages.is_incomplete,
+        is_incomplete=visible.outages.is_incomplete or not history.is_known,
     )
 
 

@@ -23,6 +23,8 @@ from zkdash.web.core.visibility import require_cluster, visible_to
 class UptimeJson(Fields, source=Uptime):
     """The uptime that pages show, computed from the records in /api/v1/outages.
 
+    While zkdash is still deriving those from its events, all figures are null.
+
     ratio: The share of the monitored time outside maintenance without downtime, 0 to 1; null if there is no such time.
     up: Seconds without downtime or maintenance.
     down: Seconds with an outage of ZooKeeper itself. Data loss and problems of applications aren't downtime.
@@ -31,10 +33,11 @@ class UptimeJson(Fields, source=Uptime):
     outage_count: The number of outages of ZooKeeper itself in the window.
     """
 
-    up: float
-    down: float
-    maintenance: float
-    not_monitored: float
+    up: float | None
+    down: float | None
+    maintenance: float | None
+    not_monitored: float | None
+    outage_count: int | None
 
 
 class OutageJson(Fields, source=Interruption):
@@ -99,10 +102,18 @@ async def get_availability(request: web.Request) -> AvailabilityJson:
     async for name, uptime in in_slices(uptime_by_window.items()):
         session = compute_session_availability(lanes[cluster.name], uptime.since, now, startup_grace_ms)
         windows.append(_to_window_json(name, session, uptime))
-    return AvailabilityJson(cluster=cluster.name, incomplete=visible.outages.is_incomplete, windows=windows)
+    is_incomplete = visible.outages.is_incomplete or not all(each.is_known for each in uptime_by_window.values())
+    return AvailabilityJson(cluster=cluster.name, incomplete=is_incomplete, windows=windows)
 
 
 def _to_window_json(window: str, session: SessionAvailability, uptime: Uptime) -> WindowJson:
+    figures = {
+        "up": uptime.up_ms / 1000,
+        "down": uptime.down_ms / 1000,
+        "maintenance": uptime.maintenance_ms / 1000,
+        "not_monitored": uptime.not_monitored_ms / 1000,
+        "outage_count": uptime.outage_count,
+    }
     return WindowJson.from_object(
         session,
         window=window,
@@ -112,11 +123,5 @@ def _to_window_json(window: str, session: SessionAvailability, uptime: Uptime) -
         unknown=session.unknown_ms / 1000,
         outages_total=len(session.interruptions) + session.unlisted_count,
         outages=session.interruptions[:MAX_LISTED_OUTAGES],
-        uptime=UptimeJson.from_object(
-            uptime,
-            up=uptime.up_ms / 1000,
-            down=uptime.down_ms / 1000,
-            maintenance=uptime.maintenance_ms / 1000,
-            not_monitored=uptime.not_monitored_ms / 1000,
-        ),
+        uptime=UptimeJson.from_object(uptime, **(figures if uptime.is_known else dict.fromkeys(figures))),
     )

@@ -103,6 +103,8 @@ async def _read_previous_outages(visible: Visible, cluster: str, *, before: int)
         return None
     since, until = before - LOOKBACK_MS, before - 1
     uptime = (await visible.outages.read_uptime([cluster], since))[cluster].compute_uptime(since, until)
+    if not uptime.is_known:
+        return None
     downtime = OutageFilter([cluster], since=since, until=until, kinds=(OutageKind.DOWNTIME,))
     newest = await visible.outages.find(downtime, limit=1)
     return PreviousOutages(uptime.outage_count, latest=next(iter(newest), None), monitored_ms=uptime.monitored_ms)

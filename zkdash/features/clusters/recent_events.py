@@ -37,7 +37,7 @@ async def render_recent_events(
 
     entries = [
         *(entry for entry in list_entries(events[::-1], changes, since) if entry.at and entry.at >= since),
-        *_describe_notifications(visible, cluster, alerts),
+        *_describe_notifications(visible, alerts),
         *list_acknowledgements(without_notes),
         *describe_outages(outages),
     ]
@@ -60,14 +60,15 @@ def describe_outages(outages: Iterable[Outage]) -> Iterator[Entry]:
             )
 
 
-def _describe_notifications(visible: Visible, cluster: str, alerts: ClusterAlerts) -> Iterator[Entry]:
+def _describe_notifications(visible: Visible, alerts: ClusterAlerts) -> Iterator[Entry]:
     """Yield an entry for each message about open incidents. One message may be about several."""
+    incidents = [incident for group in alerts.groups for incident in group.incidents]
     described_messages: set[tuple[str, int]] = set()
     for notification in alerts.notifications:
         progress = alerts.progress.get((notification.incident_id, notification.route))
         if progress is None or progress.first_sent_at is None:
             continue
-        if not visible.reader.sees_route(notification.route, [cluster]):
+        if not visible.reader.sees_route(notification.route, incidents):
             continue
 
         message = (notification.route, progress.first_sent_at)  # one message may be about several incidents

@@ -294,7 +294,7 @@ async def _find_clients(
     label_by_cluster = {cluster.name: cluster.label for cluster in current_cluster_first if cluster.may_see_clients()}
     search_result = FoundClients(clients=(), unlisted=list(label_by_cluster))
     if CLIENT_FINDER in request.app:
-        search_result = await request.app[CLIENT_FINDER](list(label_by_cluster), address)
+        search_result = await request.app[CLIENT_FINDER](visible_to(request).reader, list(label_by_cluster), address)
 
     hits = [
         _to_client_hit(client, label_by_cluster[client.cluster]) for client in search_result.clients[:MAX_HITS_PER_KIND]

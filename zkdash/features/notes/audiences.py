@@ -129,12 +129,16 @@ def scope_public_note(dashboard: Dashboard, note: PublicNote, alert: Incident) -
     else:
         affected = dashboard.alerts.names.affected_clusters(alert)
         clusters = _narrow_to_author(dashboard, note, affected, Role.OPERATOR)
-        # Only clusters with a status page had the form.
-        clusters = [cluster for cluster in clusters if find_status_pages(dashboard, cluster)] or clusters
+        clusters = [cluster for cluster in clusters if _may_have_had_status_page(dashboard, cluster)] or clusters
         pages = list(dashboard.config.sharing.statuses)
         for cluster in clusters:
             pages = [page for page in find_status_pages(dashboard, cluster) if page in pages]
     return ScopedNote(note, clusters, pages if may_be_on_status_pages(alert) else ())
+
+
+def _may_have_had_status_page(dashboard: Dashboard, cluster: str) -> bool:
+    """Only such clusters had the form for public notes."""
+    return dashboard.clusters.get(cluster) is None or bool(find_status_pages(dashboard, cluster))
 
 
 def scope_internal_note(

@@ -176,6 +176,6 @@ class RecentHistory:
     def render_night_outages(self, viewer: Permissions) -> Markup:
         """Render the number of outages in the last 24 hours, with a link to them."""
         records = [record for name in self._cards.get_visible_names(viewer) for record in self._records.get(name, ())]
-        night = summarize_night(records, self._dashboard.clusters.on_same_ensemble, now_ms())
+        night = summarize_night(records, self._dashboard.events.cluster_log, now_ms())
         known_since = night.get_known_since(self.get_recent_watch_start(now_ms()))
         return fragment("overview/_night.html", night=night, known_since=known_since)

@@ -6,10 +6,11 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from zkdash.common.spans import DAY_MS
-from zkdash.status.outage_counts import OnSameEnsemble, count_records
+from zkdash.status.outage_counts import count_records
 from zkdash.status.outages import Outage
 from zkdash.status.uptime import Period
 from zkdash.store.outages import OUTAGE_KINDS, OutageKind
+from zkdash.timeline.cluster_log import ClusterLog
 from zkdash.web.components.outage_kinds import count_kind
 
 HEADLINE_KINDS = (*OUTAGE_KINDS, OutageKind.PLANNED)
@@ -44,7 +45,7 @@ class Night:
         return max((outage.duration_ms(self.since) for outage in self.outages), default=None)
 
 
-def summarize_night(records: Iterable[Outage], on_same_ensemble: OnSameEnsemble, now: int) -> Night:
+def summarize_night(records: Iterable[Outage], log: ClusterLog, now: int) -> Night:
     """Summarise the records of the last 24 hours. What paths of one ensemble had at the same time counts once."""
     since = now - DAY_MS
     recent = [record for record in records if record.end_as_of(now) >= since]
@@ -55,7 +56,7 @@ def summarize_night(records: Iterable[Outage], on_same_ensemble: OnSameEnsemble,
         if record.kind in HEADLINE_KINDS or record.is_disconnect:
             periods = periods_by_cluster.setdefault(record.cluster, {}).setdefault(record.kind, [])
             periods.append(Period(record.started_at, record.end_as_of(now)))
-    counts = count_records(periods_by_cluster, on_same_ensemble)
+    counts = count_records(periods_by_cluster, log)
 
     worst_kind = next((kind for kind in HEADLINE_KINDS if kind in counts), None)
     return Night(

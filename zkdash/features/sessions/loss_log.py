@@ -127,7 +127,7 @@ class LossLog:
         if newest_at is None:
             return {}
         since = min(newest_at, self._rule_engine.log.now()) - 2 * SESSION_RETENTION_MS
-        rows = await self._store.read(queries.find_losses, [cluster], since=since, limit=MAX_LOADED_LOSSES)
+        rows = await self._store.read(queries.find_losses, cluster, since=since, limit=MAX_LOADED_LOSSES)
         return {row["id"]: dict(row) for row in rows}
 
     async def _gather_facts(self, ensemble: TrackedEnsemble, now: int) -> LossFacts:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
@@ -61,9 +60,9 @@ class Loss:
     finding: Finding = Finding.NONE
 
 
-async def read_stored_losses(store: Store, clusters: Collection[str], limit: int, **filters: Any) -> list[Loss]:
+async def read_stored_losses(store: Store, cluster: str, limit: int, **filters: Any) -> list[Loss]:
     """Return the latest losses. For `filters` see `queries.find_losses`. Raises StoreUnavailable."""
-    return [_to_loss(row) for row in await store.read(queries.find_losses, clusters, limit=limit, **filters)]
+    return [_to_loss(row) for row in await store.read(queries.find_losses, cluster, limit=limit, **filters)]
 
 
 def _to_loss(row: Row) -> Loss:

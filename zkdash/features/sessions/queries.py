@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections import Counter
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from functools import partial
 
 import sqlalchemy as sa
@@ -15,6 +15,7 @@ from zkdash.common.log import get_logger
 from zkdash.common.priority import give_way
 from zkdash.common.tasks import pause_after_work
 from zkdash.store.errors import StoreUnavailable
+from zkdash.store.periods import SharedRows, is_shared
 from zkdash.store.queries import delete_first, fetch, insert_one, update_row
 from zkdash.store.rows import Row
 from zkdash.store.schema import Connection, losses
@@ -25,6 +26,7 @@ MAX_TOTAL_BYTES = 256 << 20
 ROW_OVERHEAD_BYTES = 100
 """About how much a row needs besides its texts: for numbers and indexes."""
 ROWS_MEASURED_AT_ONCE = 2_000
+_MAX_LOSSES_OF_CLIENT = 1_000
 NEW_LOSS_ID = 0
 """Stands for the id of a loss that isn't stored yet."""
 NOT_ANNOUNCED = ""
@@ -46,8 +48,10 @@ async def delete_losses(connection: Connection, loss_ids: Collection[int]) -> No
 
 async def find_losses(
     connection: Connection,
-    clusters: Collection[str],
+    cluster: str,
     *,
+    shared: Sequence[SharedRows] = (),
+    began_since: int = 0,
     client: str = "",
     since: int = 0,
     until: int | None = None,
@@ -55,9 +59,16 @@ async def find_losses(
     kinds: Collection[str] | None = None,
     limit: int,
 ) -> list[Row]:
-    """Return the losses in [since, until) (UTC ms), newest first, optionally only those of a client."""
+    """Return the losses in [since, until) (UTC ms), newest first, optionally only those of a client.
+
+    They are those of a cluster, and those that it has `shared` with others.
+    """
     # `first` and `last` are when the first and the last session of a loss expired.
-    conditions: list[sa.ColumnElement[bool]] = [losses.c.cluster.in_(clusters)]
+    conditions: list[sa.ColumnElement[bool]] = [
+        (losses.c.cluster == cluster) | is_shared(shared, start=losses.c.first, end=losses.c.last)
+    ]
+    if began_since:
+        conditions.append(losses.c.first >= began_since)
     if since:
         conditions.append(losses.c.last >= since)
     if client:
@@ -77,9 +88,10 @@ async def find_time_of_last_loss(connection: Connection, cluster: str) -> int | 
     return last_at
 
 
-async def find_clusters_of_client(connection: Connection, client: str) -> set[str]:
-    """Return the clusters in which a client has lost a session."""
-    return set(await connection.scalars(select(losses.c.cluster).where(_has_client(client)).distinct()))
+async def find_times_of_client(connection: Connection, client: str) -> list[Row]:
+    """Return the `cluster`, `first` and `last` of the latest losses of a client."""
+    query = select(*losses.c["cluster", "first", "last"]).where(_has_client(client))
+    return await fetch(connection, query.order_by(losses.c.id.desc()).limit(_MAX_LOSSES_OF_CLIENT))
 
 
 def _has_client(client: str) -> sa.ColumnElement[bool]:

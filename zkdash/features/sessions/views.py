@@ -18,6 +18,7 @@ from zkdash.features.sessions.service import SessionService
 from zkdash.features.sessions.verdict import Finding, LossKind
 from zkdash.web.components.applications import list_owner_roles
 from zkdash.web.core import ZKDASH
+from zkdash.web.core.visibility import visible_to
 from zkdash.znodes.reader import ClusterReader
 
 SESSIONS: web.AppKey[SessionService] = web.AppKey("sessions")
@@ -81,10 +82,14 @@ def get_visibility(request: web.Request, cluster: ClusterReader) -> SessionVisib
     if visibility.checked_since is None:
         return visibility
 
-    # Older losses have been deleted.
+    # Older losses have been deleted, or aren't this cluster's, or may be those of a hidden one.
     end_of_today = (now_ms() // DAY_MS + 1) * DAY_MS
     kept_since = end_of_today - request.app[ZKDASH].config.store.keep_events_days * DAY_MS
-    return replace(visibility, checked_since=max(visibility.checked_since, kept_since))
+    visible = visible_to(request)
+    since = max(visibility.checked_since, kept_since, visible.events.find_arrival(cluster.name))
+    if cluster.may_see_clients():
+        since = max(since, min(visible.reader.find_start_of_visible_clients(cluster.name), now_ms()))
+    return replace(visibility, checked_since=since)
 
 
 async def read_checks(request: web.Request, cluster: ClusterReader) -> list[CheckResult]:
@@ -104,10 +109,8 @@ async def summarize_harmless_sessions(
     request: web.Request, cluster: ClusterReader, client: str = ""
 ) -> HarmlessSessions | None:
     """Sum up the latest sessions that did no harm, optionally only those of a client. Raises StoreUnavailable."""
-    dashboard = request.app[ZKDASH]
-    clusters = dashboard.clusters.on_same_ensemble(cluster.name)
-    stored_losses = await losses.read_stored_losses(
-        dashboard.store, clusters, MAX_HARMLESS_ROWS, client=client, kinds=[LossKind.NOT_CLOSED.value]
+    stored_losses = await _read_visible_losses(
+        request, cluster, MAX_HARMLESS_ROWS, client=client, kinds=[LossKind.NOT_CLOSED.value]
     )
     if not stored_losses:
         return None
@@ -139,8 +142,17 @@ async def read_losses(request: web.Request, cluster: ClusterReader, limit: int, 
         roles = list_owner_roles(applications, paths)
         return replace(session, paths=paths, name=", ".join(roles) or None)
 
-    clusters = dashboard.clusters.on_same_ensemble(cluster.name)
-    stored_losses = await losses.read_stored_losses(dashboard.store, clusters, limit, kinds=HARMFUL_KINDS, **filters)
+    stored_losses = await _read_visible_losses(request, cluster, limit, kinds=HARMFUL_KINDS, **filters)
     return [
         replace(loss, sessions=tuple(map(add_client_name_and_relative_paths, loss.sessions))) for loss in stored_losses
     ]
+
+
+async def _read_visible_losses(request: web.Request, cluster: ClusterReader, limit: int, **filters: Any) -> list[Loss]:
+    """A loss is stored for only one of the clusters that shared their servers at its time."""
+    dashboard = request.app[ZKDASH]
+    shared = dashboard.events.cluster_log.find_shared_rows([cluster.name])
+    since = visible_to(request).reader.find_start_of_visible_clients(cluster.name)
+    return await losses.read_stored_losses(
+        dashboard.store, cluster.name, limit, shared=shared, began_since=since, **filters
+    )

@@ -19,11 +19,11 @@ from zkdash.common.priority import in_slices
 from zkdash.config.web import StatusConfig
 from zkdash.features.notes.audiences import ScopedNote, read_public_notes
 from zkdash.features.notes.model import Note
-from zkdash.features.sharing.status_maintenance import PublicMaintenance, list_planned_periods
 from zkdash.features.sharing.status_records import StatusRecords
 from zkdash.rules.catalog import is_about_data
 from zkdash.rules.rule import Impact
 from zkdash.status.audiences import DISRUPTIONS, is_public_alert, may_be_on_status_pages
+from zkdash.status.maintenance import Maintenance, list_excused_periods
 from zkdash.status.outages import Outage
 from zkdash.status.story import FaultLocation
 from zkdash.status.uptime import Period
@@ -143,14 +143,14 @@ async def read_public_incidents(
     config: StatusConfig,
     records: StatusRecords,
     label_by_cluster: Mapping[str, str],
-    maintenance: Sequence[PublicMaintenance],
+    maintenance: Mapping[str, Sequence[Maintenance]],
     now: int,
 ) -> tuple[PublicIncident, ...]:
     """Return the entries of these clusters: ongoing ones, then the newest. Raises StoreUnavailable."""
     alerts = list(filter(may_be_on_status_pages, (*records.recent_alerts, *records.further_alerts)))
     notes_by_id = await read_public_notes(dashboard, {alert.id for alert in alerts})
     recent = {(alert.id, alert.cluster) for alert in records.recent_alerts}
-    list_planned = cache(lambda cluster: list_planned_periods(maintenance, cluster))
+    list_planned = cache(lambda cluster: list_excused_periods(maintenance[cluster]))
 
     entries = []
     listed_ids: set[int] = set()

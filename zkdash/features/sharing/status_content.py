@@ -190,10 +190,11 @@ async def build_status_page(dashboard: Dashboard, config: StatusConfig, permissi
     maintenance = await read_public_maintenance(dashboard, label_by_cluster, since, now)
 
     incidents: tuple[PublicIncident, ...] = ()
-    is_incomplete = dashboard.outages.is_incomplete
+    is_incomplete = dashboard.outages.is_incomplete or not all(each.is_known for each in histories.values())
     if clusters:  # to a filter, none means all
         records = await read_status_records(dashboard, clusters, since)
-        incidents = await read_public_incidents(dashboard, config, records, label_by_cluster, maintenance, now)
+        planned = await dashboard.outages.read_maintenance(clusters, since, now)
+        incidents = await read_public_incidents(dashboard, config, records, label_by_cluster, planned, now)
         is_incomplete |= records.are_alerts_missing
 
     services = []

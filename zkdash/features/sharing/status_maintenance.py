@@ -6,23 +6,23 @@ A silence is one entry, however many services it covers and however often it rec
 from __future__ import annotations
 
 import enum
-from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, replace
 
 from zkdash.alerts.silences import Silence
 from zkdash.common.priority import in_slices
 from zkdash.common.spans import DAY_MS
 from zkdash.common.tags import ClusterIdentity
 from zkdash.common.words import listed
-from zkdash.status.maintenance import group_by_coverage, list_occurrences
-from zkdash.status.uptime import Period, merge_periods
+from zkdash.status.maintenance import list_occurrences
+from zkdash.status.uptime import Period
+from zkdash.store.periods import FOREVER
 from zkdash.web.core import Dashboard
 
 RECURRING_NOTICE_MS = 7 * DAY_MS
 """How long before its next occurrence recurring maintenance is upcoming."""
 MAX_FINISHED = 50
 _MAX_NAMED_SERVICES = 5
-_NEVER = 2**62
 
 
 class MaintenanceState(enum.StrEnum):
@@ -73,7 +73,7 @@ class PublicMaintenance:
     def has_end(self) -> bool:
         """Whether it's known when `period` ends. Occurrences without a gap between them are one."""
         is_endless_window = bool(self.window) and self.period.end > self.now + 2 * RECURRING_NOTICE_MS - DAY_MS
-        return self.period.end != _NEVER and not is_endless_window
+        return self.period.end != FOREVER and not is_endless_window
 
     @property
     def has_next(self) -> bool:
@@ -95,18 +95,25 @@ async def read_public_maintenance(
     dashboard: Dashboard, label_by_cluster: Mapping[str, str], since: int, now: int
 ) -> list[PublicMaintenance]:
     """Return the maintenance of these clusters that wasn't over at `since`. Raises StoreUnavailable."""
-    clusters = list(map(dashboard.alerts.names.identify, label_by_cluster))
+    lookup = dashboard.alerts.names
+    identities = {lookup.identify(cluster): lookup.list_identities(cluster) for cluster in label_by_cluster}
     entries = []
     async for silence in in_slices(await dashboard.alerts.find_maintenance_since(since)):
-        for applied, covered in group_by_coverage(silence, clusters, dashboard.events.renames).items():
-            entries.append(_build_entry(applied, covered, len(clusters), since, now))
+        parts = [(cluster, part) for cluster, dated in identities.items() for part in silence.list_parts(dated)]
+        if not parts:
+            continue
+        # If tags change meanwhile, it lasts while it covers any of the page's clusters.
+        last = max((part for _, part in parts), key=lambda part: part.ended_at or FOREVER)
+        applied = replace(last, starts_at=min(part.starts_at for _, part in parts))
+        covered = [cluster for cluster, part in parts if applied.is_over(now) or not part.is_over(now)]
+        entries.append(_build_entry(applied, covered, len(identities), since, now))
     return entries
 
 
 def _build_entry(
     silence: Silence, clusters: Sequence[ClusterIdentity], service_count: int, since: int, now: int
 ) -> PublicMaintenance:
-    until = now + RECURRING_NOTICE_MS if silence.window else _NEVER
+    until = now + RECURRING_NOTICE_MS if silence.window else FOREVER
     label_by_cluster = {cluster.name: cluster.label for cluster in clusters}
     occurrences = list_occurrences(silence, since, until)
     periods = [each.period for each in occurrences if each.period.start <= now]
@@ -129,17 +136,7 @@ def _build_entry(
     )
 
 
-def list_planned_periods(maintenance: Iterable[PublicMaintenance], cluster: str) -> list[Period]:
-    """Return when the whole cluster was in maintenance."""
-    whole = (each for each in maintenance if each.is_of_whole_cluster and cluster in each.clusters)
-    return merge_periods(period for each in whole for period in each.periods)
-
-
 def choose_listed(maintenance: Sequence[PublicMaintenance]) -> list[PublicMaintenance]:
     """Return all that isn't over and the latest of the rest, each with the latest change first."""
-    # One that has ended early for a renamed cluster has two entries.
-    longest_by_id = {each.id: each for each in sorted(maintenance, key=lambda each: each.ends_at or _NEVER)}
-    ordered = sorted(
-        (each for each in maintenance if each is longest_by_id[each.id]), key=lambda each: each.updated_at, reverse=True
-    )
+    ordered = sorted(maintenance, key=lambda each: each.updated_at, reverse=True)
     return [each for each in ordered if not each.is_over] + [each for each in ordered if each.is_over][:MAX_FINISHED]

@@ -121,6 +121,6 @@ def _find_first(alerts: Iterable[Incident]) -> Incident:
 def _copy_for_services(
     dashboard: Dashboard, alerts: Iterable[Incident], clusters: Collection[str]
 ) -> Iterator[Incident]:
-    lookup = ClusterLookup(clusters_on_same_ensemble=dashboard.clusters.on_same_ensemble)
+    lookup = dashboard.alerts.names
     for alert in alerts:
         yield from (replace(alert, cluster=name) for name in lookup.affected_clusters(alert) if name in clusters)

@@ -99,7 +99,7 @@ async def read_outages_of_period(
         records_by_cluster=records_by_cluster,
         rows=rows,
         counts=counts,
-        totals=count_records(periods_by_cluster, visible.unfiltered.clusters.on_same_ensemble),
+        totals=count_records(periods_by_cluster, visible.unfiltered.events.cluster_log),
         is_truncated=sum(count_by_cluster.total() for count_by_cluster in counts.values()) > len(records),
         is_incomplete=visible.outages.is_incomplete,
     )

@@ -62,6 +62,11 @@ class OutageRow:
         return REMARK_BY_KIND.get(self.first.kind, "") if self.title == self.first.title else ""
 
     @property
+    def gap_text(self) -> str:
+        """Why it takes less off the uptime than it lasted: "40 s not monitored"."""
+        return f"{format_duration(self.first.unmonitored_ms)} not monitored" if self.first.has_monitoring_gap else ""
+
+    @property
     def symbol(self) -> str:
         return SYMBOL_BY_KIND[self.first.kind]
 

@@ -52,6 +52,8 @@ class OutageRecord(Fields, source=Outage):
     started_at: When it started.
     ended_at: When it ended; null while it's ongoing.
     unwatched: Whether zkdash stopped monitoring at `ended_at`, so that it may have lasted longer.
+    not_monitored: Seconds between its start and its end in which zkdash was stopped or offline. They aren't downtime
+        in the uptime. 0 in the records of versions up to 1.4.
     fault: Where the fault was, like `whose` in an event's outage report.
     cause: The cause in a sentence or two.
     reasons: The evidence for it, in sentences.
@@ -61,6 +63,7 @@ class OutageRecord(Fields, source=Outage):
     kind: RecordKind
     lowers_uptime: bool
     unwatched: bool
+    not_monitored: float
 
 
 class OutageMarkJson(Fields, source=Marking):
@@ -223,5 +226,9 @@ async def _read_details(request: web.Request) -> OutageDetails:
 
 def _to_json(outage: Outage) -> OutageRecord:
     return OutageRecord.from_object(
-        outage, kind=RecordKind.of(outage.kind), lowers_uptime=outage.is_downtime, unwatched=outage.is_unwatched
+        outage,
+        kind=RecordKind.of(outage.kind),
+        lowers_uptime=outage.is_downtime,
+        unwatched=outage.is_unwatched,
+        not_monitored=outage.unmonitored_ms / 1000,
     )

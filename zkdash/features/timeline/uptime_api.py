@@ -53,6 +53,8 @@ class MonthParameters(Fields):
 class ClusterMonthJson(Fields):
     """A cluster's uptime in a month. `up`, `down`, `maintenance` and `not_monitored` add up to `since` to `until`.
 
+    While zkdash is still deriving outages from its events, all figures are null, and empty in CSV.
+
     cluster: The cluster's name.
     label: Its display name.
     percent: `ratio` in percent, rounded down to three decimals, so that 100 means no downtime.
@@ -78,17 +80,17 @@ class ClusterMonthJson(Fields):
     label: str
     percent: float | None
     ratio: float | None
-    outage_count: int
-    down: float
-    longest_outage: float
-    maintenance: float
-    up: float
-    not_monitored: float
-    data_loss_count: int
-    application_problem_count: int
-    planned_count: int
-    not_an_outage_count: int
-    earlier_outage_count: int
+    outage_count: int | None
+    down: float | None
+    longest_outage: float | None
+    maintenance: float | None
+    up: float | None
+    not_monitored: float | None
+    data_loss_count: int | None
+    application_problem_count: int | None
+    planned_count: int | None
+    not_an_outage_count: int | None
+    earlier_outage_count: int | None
     since: Time
     until: Time
     late_start: LateStart | None
@@ -102,7 +104,8 @@ class MonthlyUptime(Fields):
     since: Its start, or the oldest time of it that retention has kept.
     until: Its end, or now.
     cut_by_retention: Whether the records of its start, or of all of it, are no longer kept.
-    incomplete: Whether outages may be missing, because zkdash is still deriving them or can't save them.
+    incomplete: Whether outages may be missing, because zkdash is still deriving them or can't save them. While it's
+        deriving them, `outage_count` and `down` are null.
     ratio: The uptime of all listed clusters together, 0 to 1; null if none has one.
     outage_count: The number of outages. What paths of one ensemble had at the same time counts once.
     down: Seconds of downtime. Time in which several paths of one ensemble were down counts once.
@@ -116,8 +119,8 @@ class MonthlyUptime(Fields):
     cut_by_retention: bool
     incomplete: bool
     ratio: float | None
-    outage_count: int
-    down: float
+    outage_count: int | None
+    down: float | None
     clusters: list[ClusterMonthJson]
 
 
@@ -155,8 +158,8 @@ async def get_monthly_uptime(request: web.Request) -> MonthlyUptime | web.Respon
         cut_by_retention=report.is_cut_by_retention,
         incomplete=report.is_incomplete,
         ratio=report.ratio,
-        outage_count=report.counts.get(OutageKind.DOWNTIME, 0),
-        down=report.down_ms / 1000,
+        outage_count=report.counts.get(OutageKind.DOWNTIME, 0) if report.is_known else None,
+        down=report.down_ms / 1000 if report.is_known else None,
         clusters=[_to_json(row) async for row in in_slices(report.rows)],
     )
 
@@ -175,22 +178,25 @@ async def _to_download(report: UptimeReport) -> web.Response:
 
 def _to_json(row: ClusterMonth) -> ClusterMonthJson:
     uptime = row.uptime
+    figures = {
+        "outage_count": row.count(OutageKind.DOWNTIME),
+        "down": uptime.down_ms / 1000,
+        "longest_outage": row.longest_outage_ms / 1000,
+        "maintenance": uptime.maintenance_ms / 1000,
+        "up": uptime.up_ms / 1000,
+        "not_monitored": uptime.not_monitored_ms / 1000,
+        "data_loss_count": row.count(OutageKind.DATA_LOSS),
+        "application_problem_count": row.count(OutageKind.APPLICATION),
+        "planned_count": row.count(OutageKind.PLANNED),
+        "not_an_outage_count": row.count(OutageKind.NOT_AN_OUTAGE),
+        "earlier_outage_count": row.earlier_outage_count,
+    }
     return ClusterMonthJson.from_object(
         cluster=row.name,
         label=row.label,
         percent=_compute_percent(uptime),
         ratio=uptime.ratio,
-        outage_count=row.count(OutageKind.DOWNTIME),
-        down=uptime.down_ms / 1000,
-        longest_outage=row.longest_outage_ms / 1000,
-        maintenance=uptime.maintenance_ms / 1000,
-        up=uptime.up_ms / 1000,
-        not_monitored=uptime.not_monitored_ms / 1000,
-        data_loss_count=row.count(OutageKind.DATA_LOSS),
-        application_problem_count=row.count(OutageKind.APPLICATION),
-        planned_count=row.count(OutageKind.PLANNED),
-        not_an_outage_count=row.count(OutageKind.NOT_AN_OUTAGE),
-        earlier_outage_count=row.earlier_outage_count,
+        **(figures if uptime.is_known else dict.fromkeys(figures)),
         since=uptime.since,
         until=uptime.until,
         late_start=row.late_start,

@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 import enum
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from itertools import chain
 
 from zkdash.common.priority import in_slices
 from zkdash.common.spans import DAY_MS
 from zkdash.features.timeline.months import Month
-from zkdash.status.outage_counts import OnSameEnsemble, PeriodsByKind, count_records, group_by_ensemble
+from zkdash.status.outage_counts import PeriodsByKind, count_records, group_by_ensemble
 from zkdash.status.uptime import Period, PeriodIndex, Uptime, UptimeHistory, intersect_periods
 from zkdash.store.outages import OutageFilter, OutageKind
+from zkdash.timeline.cluster_log import ClusterLog
 from zkdash.web.components.uptime_bars import REPORTED_KINDS
 from zkdash.web.core.visibility import Visible
 
@@ -56,6 +59,10 @@ class UptimeReport:
     down_ms: int
     """Like in `counts`, what paths of one ensemble had at the same time counts once."""
     is_incomplete: bool
+
+    @property
+    def is_known(self) -> bool:
+        return all(row.uptime.is_known for row in self.rows)
 
     @property
     def is_cut_by_retention(self) -> bool:
@@ -108,15 +115,15 @@ async def read_report(visible: Visible, clusters: Sequence[str], month: Month, n
             )
         )
 
-    on_same_ensemble = visible.unfiltered.clusters.on_same_ensemble
+    log = visible.unfiltered.events.cluster_log
     return UptimeReport(
         month=month,
         period=period,
         retention_days=retention_days,
         rows=sorted(rows, key=_rank_worst_first),
-        counts=count_records({row.name: row.records for row in rows}, on_same_ensemble),
-        down_ms=_sum_downtime(rows, period, on_same_ensemble),
-        is_incomplete=visible.outages.is_incomplete,
+        counts=count_records({row.name: row.records for row in rows}, log),
+        down_ms=_sum_downtime(rows, period, log),
+        is_incomplete=visible.outages.is_incomplete or not all(history.is_known for history in histories.values()),
     )
 
 
@@ -164,16 +171,15 @@ def _rank_worst_first(row: ClusterMonth) -> tuple[bool, float, int, int, str]:
     return ratio is None, ratio or 0, -data_losses, -row.count(OutageKind.APPLICATION), row.label.casefold()
 
 
-def _sum_downtime(rows: Sequence[ClusterMonth], period: Period, on_same_ensemble: OnSameEnsemble) -> int:
-    row_by_name = {row.name: row for row in rows}
+def _sum_downtime(rows: Sequence[ClusterMonth], period: Period, log: ClusterLog) -> int:
     total_ms = 0
-    for paths in group_by_ensemble(row_by_name, on_same_ensemble):
-        if len(paths) == 1:
-            total_ms += row_by_name[paths[0]].uptime.down_ms
-            continue
-        downtimes = []
-        for path in paths:
-            row = row_by_name[path]
-            downtimes += intersect_periods(row.records[OutageKind.DOWNTIME], row.history.monitored)
-        total_ms += PeriodIndex.of(downtimes).sum_ms(period.start, period.end)
+    downtimes = {}
+    path_counts = Counter(home.ensemble for row in rows for home in log.list_homes(row.name))
+    for row in rows:
+        if all(path_counts[home.ensemble] == 1 for home in log.list_homes(row.name)):
+            total_ms += row.uptime.down_ms
+        else:
+            downtimes[row.name] = intersect_periods(row.records[OutageKind.DOWNTIME], row.history.monitored)
+    for periods_of_paths in group_by_ensemble(downtimes, log):
+        total_ms += PeriodIndex.of(list(chain.from_iterable(periods_of_paths))).sum_ms(period.start, period.end)
     return total_ms

@@ -80,9 +80,8 @@ async def read_notification_history(
     entries = list_deliveries(deliveries)
 
     lines = await _describe_other_routes(alerts, incidents, group, deliveries)
-    clusters = {incident.cluster for incident in incidents}
     for line in lines:
-        if alerts.reader.sees_route(line.route, clusters):
+        if alerts.reader.sees_route(line.route, incidents):
             entries.append(_to_entry(line, url_for_route(line.route)))
 
     first_sent_at = min((delivery.sent_at for delivery in deliveries if delivery.sent_at), default=None)

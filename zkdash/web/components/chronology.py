@@ -161,7 +161,7 @@ def _are_one_fact(change: ServerStateChange, next_change: ServerStateChange) -> 
 def _is_news(change: ServerStateChange) -> bool:
     if change.was is None:
         return not change.now.serves
-    return change.was is not change.now or change.restarted or change.now is ServerState.LEADER
+    return change.was is not change.now or change.restarted or change.kept_running or change.now is ServerState.LEADER
 
 
 def _describe_change(change: ServerStateChange, still_leads: bool | None) -> Entry:
@@ -174,6 +174,9 @@ def _describe_change(change: ServerStateChange, still_leads: bool | None) -> Ent
     elif change.kept_serving:
         words = "is reachable again"
         details.append("It had kept serving other clients")
+    elif change.kept_running:
+        words = "had never stopped" if change.was is change.now else "is responding again"
+        details.append("Its uptime is unbroken" if change.was is change.now else "It had never stopped")
     elif still_leads is not None:
         words = "is back up"
         details.append("Still the leader" if still_leads else "Another server is the leader now")

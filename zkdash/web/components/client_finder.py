@@ -8,6 +8,8 @@ from typing import Protocol
 
 from aiohttp import web
 
+from zkdash.web.core.reader import Reader
+
 
 @dataclass(frozen=True, slots=True)
 class FoundClient:
@@ -27,7 +29,7 @@ class FoundClients:
 
 
 class ClientFinder(Protocol):
-    async def __call__(self, clusters: Sequence[str], part_of_address: str) -> FoundClients:
+    async def __call__(self, reader: Reader, clusters: Sequence[str], part_of_address: str) -> FoundClients:
         """Return the matching clients of these clusters, without asking any server."""
 
 

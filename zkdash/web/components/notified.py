@@ -157,10 +157,10 @@ def describe_group_notifications(
 
 
 def hide_routes_of_other_clusters(
-    lines: tuple[NotificationLine, ...], clusters: Collection[str], reader: Reader
+    lines: tuple[NotificationLine, ...], incidents: Collection[Incident], reader: Reader
 ) -> tuple[NotificationLine, ...]:
-    """Return those lines about incidents of these clusters whose routes the reader may see."""
-    visible_lines = tuple(line for line in lines if reader.sees_route(line.route, clusters))
+    """Return those lines about these incidents whose routes the reader may see."""
+    visible_lines = tuple(line for line in lines if reader.sees_route(line.route, incidents))
     if lines and not visible_lines and reader.policy.receivers:  # without a line, pages say that nobody is notified
         return (ONLY_HIDDEN_ROUTES,)
     return visible_lines
@@ -289,12 +289,12 @@ def redact_alert_summary(alerts: AlertSummary, reader: Reader) -> AlertSummary:
     silence = _without_hidden_reason(alerts.silence, reader)
     partial_silence = _without_hidden_reason(alerts.partial_silence, reader)
 
-    clusters = {incident.cluster for incident in alerts.incidents}
-    sees_next = alerts.next is not None and reader.sees_route(alerts.next.route, clusters)
+    incidents = list(alerts.incidents)
+    sees_next = alerts.next is not None and reader.sees_route(alerts.next.route, incidents)
     return replace(
         alerts,
         groups=groups,
-        notified=hide_routes_of_other_clusters(alerts.notified, clusters, reader),
+        notified=hide_routes_of_other_clusters(alerts.notified, incidents, reader),
         next=alerts.next if sees_next else None,
         silence=silence,
         partial_silence=partial_silence,

@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from itertools import product
 
 from zkdash.access.permissions import Permissions, has_address, may_read_text, names_denied_znode
-from zkdash.alerts.incidents import ClusterLookup, Incident
+from zkdash.alerts.incidents import Incident
 from zkdash.alerts.planner import route_matches_cluster
 from zkdash.alerts.silences import Silence
 from zkdash.common.events import Cause
@@ -19,6 +19,7 @@ from zkdash.common.selectors import ALL, Reading, get_selector
 from zkdash.common.sentences import Sentence, to_full_text
 from zkdash.config.rules import ZNODE_RULE
 from zkdash.rules.catalog import is_about_data
+from zkdash.store.periods import FOREVER
 from zkdash.timeline.events import SESSIONS_SUBJECT, Event
 from zkdash.timeline.wording import drop_advice
 from zkdash.web.core import Dashboard
@@ -68,6 +69,7 @@ class Reader:
     def __init__(self, dashboard: Dashboard, permissions: Permissions) -> None:
         self._clusters = dashboard.clusters
         self._dashboard = dashboard
+        self._log = dashboard.events.cluster_log
         self._permissions = permissions
         self.policy = permissions.policy
 
@@ -75,19 +77,27 @@ class Reader:
         """Return whether they can see the clients and sessions of a cluster."""
         return self._permissions.sees_clients((cluster, *self._clusters.on_same_ensemble(cluster)))
 
-    def sees_route(self, route: str, clusters: Iterable[str]) -> bool:
-        """Return whether they may know that incidents of these clusters go to a route.
+    def find_start_of_visible_clients(self, cluster: str) -> int:
+        """Return since when (UTC ms) a cluster has shared its servers with none whose clients they can't see."""
+        return self._log.find_last_time_with(cluster, lambda other: not self._permissions.sees_clients([other]))
+
+    def sees_route(self, route: str, incidents: Collection[Incident]) -> bool:
+        """Return whether they may know that these incidents go to a route.
 
         Clusters on the same servers share incidents, so the route may be that of a hidden one.
         """
         if not self.policy.receivers:
             return False
+        if self._permissions.sees_every_cluster:
+            return True
 
-        affected: set[str] = set()
-        for cluster in clusters:
-            affected.update(self._clusters.on_same_ensemble(cluster))
+        affected = set().union(*map(self._list_past_and_present_paths, incidents))
         visible = set(filter(self._permissions.sees_cluster, affected))
         return visible == affected or route in find_routes_of_clusters(self._dashboard, visible)
+
+    def _list_past_and_present_paths(self, incident: Incident) -> set[str]:
+        past = self._log.list_neighbours(incident.cluster, incident.opened_at, incident.resolved_at or FOREVER)
+        return {*past, *self._clusters.on_same_ensemble(incident.cluster)}
 
     # What zkdash wrote
 
@@ -167,7 +177,11 @@ class Reader:
         if fixed is None:
             return None
         if fixed.is_shared:
-            return None if self.sees_clients(record.cluster) else fixed
+            at = record.at if isinstance(record, Event) else record.opened_at
+            sees_clients = (
+                self.sees_clients(record.cluster) and self.find_start_of_visible_clients(record.cluster) <= at
+            )
+            return None if sees_clients else fixed
         return None if self._permissions.sees_whole(record.cluster) else fixed
 
     # What people wrote
@@ -186,9 +200,8 @@ class Reader:
 
     def may_read_note(self, incident: Incident, note: str) -> bool:
         """Return whether they may read what somebody wrote about an incident."""
-        return self.may_read_text(
-            note, ClusterLookup(clusters_on_same_ensemble=self._clusters.on_same_ensemble).affected_clusters(incident)
-        )
+        paths = self._list_past_and_present_paths(incident) if incident.is_shared else [incident.cluster]
+        return self.may_read_text(note, sorted(paths))
 
     def may_read_text(self, text: str, patterns: Collection[str] = ()) -> bool:
         """Return whether they may read what somebody wrote about the clusters with these patterns (none: all)."""

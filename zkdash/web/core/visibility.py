@@ -31,6 +31,7 @@ from zkdash.status.uptime import UptimeHistory
 from zkdash.store.deliveries import DeliveryFilter, VisibleTo
 from zkdash.store.incidents import IncidentFilter
 from zkdash.store.outages import OutageFilter
+from zkdash.store.periods import FOREVER
 from zkdash.timeline.events import Event, LaneSegment
 from zkdash.web.core import ZKDASH, Dashboard
 from zkdash.web.core.permissions import cluster_not_found, current_person, get_permissions, get_route
@@ -159,6 +160,10 @@ class VisibleEvents:
             return None if self._sees_every_cluster else self._clusters.names()
         return [name for name in requested if self._clusters.sees(name)]
 
+    def find_arrival(self, cluster: str) -> int:
+        """Like `ClusterLog.find_arrival`."""
+        return self._unfiltered.cluster_log.find_arrival(cluster) if self._clusters.sees(cluster) else 0
+
     async def get(self, event_id: int) -> Event | None:
         """Return an event without hidden names, or None if there is none with this id in a visible cluster."""
         event = await self._unfiltered.get(event_id)
@@ -233,6 +238,13 @@ class VisibleOutages:
     ) -> dict[str, UptimeHistory]:
         histories = await self._unfiltered.read_uptime(list(filter(self._clusters.sees, clusters)), since, until)
         return {name: histories.get(name, UptimeHistory()) for name in clusters}
+
+    def list_paths(self, outage: Outage) -> list[str]:
+        """Return the visible clusters that were on the servers of an outage."""
+        paths = self._alerts.names_of_clusters.list_paths_during(
+            outage.cluster, outage.started_at, outage.end_as_of(FOREVER)
+        )
+        return list(filter(self._clusters.sees, paths))
 
     async def find_alerts(self, outage: Outage) -> list[Incident]:
         """Return the alerts that belong to an outage, newest first."""
@@ -514,7 +526,10 @@ class VisibleAlerts:
         if self._sees_every_cluster:
             return None
 
-        names = self._clusters.names()
+        log = self._dashboard.events.cluster_log
+        neighbours = log.list_all_neighbours(self._clusters.names())
+        hidden = {name for name in neighbours if not self._clusters.sees(name)}
+        names = [*self._clusters.names(), *sorted(neighbours - hidden)]
         routes = [route.name for route in self.routes()]
         with_whole_ensemble = [
             name for name in names if set(names).issuperset(self.names_of_clusters.clusters_on_same_ensemble(name))
@@ -524,6 +539,7 @@ class VisibleAlerts:
             routes=tuple(routes),
             entire=tuple(with_whole_ensemble),
             notified_routes=tuple(find_routes_of_clusters(self._dashboard, names)),
+            shared_with_hidden=log.find_shared_rows(hidden),
         )
 
 

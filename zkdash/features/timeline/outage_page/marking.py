@@ -53,7 +53,7 @@ async def read_marking(request: web.Request, outage: Outage) -> Marking | None:
 
 async def find_on_other_paths(visible: Visible, outage: Outage) -> list[Outage]:
     """Return the visible records of the same outage that can be marked with it. Raises StoreUnavailable."""
-    paths = [name for name in visible.clusters.clusters_on_same_ensemble(outage.cluster) if name != outage.cluster]
+    paths = [name for name in visible.outages.list_paths(outage) if name != outage.cluster]
     if not paths or find_reason_against_marking(outage):
         return []
     filters = OutageFilter(paths, since=outage.started_at, until=outage.ended_at, kinds=MEASURED_KINDS)

@@ -70,10 +70,10 @@ async def _find_parts(visible: Visible, outage: Outage) -> list[Outage]:
 
 async def vouch_for_time(visible: Visible, cluster: str, since: int, until: int) -> str:
     """Say that nothing happened in a period, as far as it was monitored and is stored. Raises StoreUnavailable."""
-    if visible.outages.is_incomplete:
+    history = (await visible.outages.read_uptime([cluster], since))[cluster]
+    if visible.outages.is_incomplete or not history.is_known:
         return "Currently unknown."
-    history_by_cluster = await visible.outages.read_uptime([cluster], since)
-    monitored_ms = history_by_cluster[cluster].compute_uptime(since, until).monitored_ms
+    monitored_ms = history.compute_uptime(since, until).monitored_ms
     return (
         f"None in the previous {format_duration(monitored_ms)} of monitoring."
         if monitored_ms

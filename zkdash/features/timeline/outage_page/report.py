@@ -179,7 +179,7 @@ def _list_applications(
     clusters = [outage.cluster] if outage.kind in MEASURED_KINDS else []
     is_about_application = outage.impact is Impact.APP_UNAVAILABLE
     if clusters and related is not None and not is_about_application:
-        paths = visible.clusters.clusters_on_same_ensemble(outage.cluster)
+        paths = visible.outages.list_paths(outage)
         clusters += [other.cluster for other in related.simultaneous if other.cluster in paths]
 
     failed_subjects = {alert.subject for alert in alerts if alert.rule == outage.rule}

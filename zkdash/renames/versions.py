@@ -1,0 +1,70 @@
+"""Keep the log of how each cluster was configured, in memory and in the store."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import replace
+
+from zkdash.config import Config
+from zkdash.config.clusters import ClusterConfig, group_by_ensemble
+from zkdash.store import Store
+from zkdash.store import renames as queries
+from zkdash.store.rows import Row
+from zkdash.timeline.cluster_log import ClusterLog, ClusterVersion, advance_versions
+from zkdash.timeline.service import EventService
+from zkdash.zookeeper.facts import Clusters
+
+
+class VersionKeeper:
+    """A change counts at once, also while the database is away. Only the active replica saves it."""
+
+    def __init__(self, events: EventService, store: Store) -> None:
+        self._events = events
+        self._store = store
+        self._saved: set[ClusterVersion] = set()
+
+    def adopt(self, rows: Iterable[Row]) -> None:
+        self._saved = set(map(ClusterVersion.from_row, rows))
+        self._use(self._saved)
+
+    def follow(
+        self, clusters: Clusters, config: Config, new_names: Mapping[str, str], known_names: Collection[str], now: int
+    ) -> None:
+        """Note how the clusters are configured now. `new_names` are by former name."""
+        ensembles = _list_ensembles(clusters, config)
+        versions = self._events.cluster_log.versions
+        former_names = {name: former for former, name in new_names.items() if former in known_names}
+        if former_names and not versions:  # they are being renamed along with an upgrade
+            earlier = [[_undo_rename(path, former_names) for path in paths] for paths in ensembles]
+            versions = advance_versions((), earlier, now, new_names={})
+
+        may_have = config.kubernetes.may_have
+        self._use(advance_versions(versions, ensembles, now, new_names=new_names, may_be_discovered=may_have))
+
+    async def save(self, forget_before: int) -> None:
+        """Save the changes, and delete the versions that ended before a time (UTC ms). Raises StoreUnavailable."""
+        kept = {version for version in self._events.cluster_log.versions if version.until >= forget_before}
+        if kept != self._saved:
+            self._use(kept)
+            rows = [version.to_row() for version in kept - self._saved]
+            await self._store.write(queries.save_versions, rows, forget_before)
+            self._saved = kept
+
+    def _use(self, versions: Iterable[ClusterVersion]) -> None:
+        versions = set(versions)
+        if versions != set(self._events.cluster_log.versions):
+            self._events.cluster_log = ClusterLog(versions)
+
+
+def _list_ensembles(clusters: Clusters, config: Config) -> list[list[ClusterConfig]]:
+    config_by_name = {cluster.name: cluster.config for cluster in clusters}
+    paths_by_name = {name: clusters.on_same_ensemble(name) for name in config_by_name}
+    if not config_by_name:  # they aren't watched yet
+        config_by_name = {cluster.name: cluster for cluster in config.clusters}
+        paths_by_name |= group_by_ensemble(config.clusters)
+    return [[config_by_name[path] for path in paths] for name, paths in paths_by_name.items() if name == paths[0]]
+
+
+def _undo_rename(cluster: ClusterConfig, former_names: Mapping[str, str]) -> ClusterConfig:
+    name = former_names.get(cluster.name)
+    return cluster if name is None else replace(cluster, name=name, former_names=())

@@ -1,0 +1,213 @@
+"""How each cluster was configured at each time, so that the past isn't read through today's names, tags and servers.
+
+Pure. Times are UTC ms. `zkdash.renames` keeps it up to date.
+"""
+
+from __future__ import annotations
+
+import json
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Any, NamedTuple
+
+from zkdash.common.tags import ClusterIdentity
+from zkdash.config.clusters import ClusterConfig
+from zkdash.store.periods import FOREVER, SharedRows
+from zkdash.store.rows import Row
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterVersion:
+    """A cluster as it was configured from `since` to `until`. Unlike `identity`, `cluster` has its present name."""
+
+    cluster: str
+    identity: ClusterIdentity
+    ensemble: str
+    """The same for all clusters that were paths of one ensemble at the time."""
+    since: int
+    until: int = FOREVER
+
+    @classmethod
+    def from_row(cls, row: Row) -> ClusterVersion:
+        tags = tuple((key, value) for key, value in json.loads(row["tags"]))
+        identity = ClusterIdentity(row["name"], row["label"], tags, tuple(json.loads(row["former_names"])))
+        return cls(row["cluster"], identity, row["ensemble"], row["since"], row["until"] or FOREVER)
+
+    def to_row(self) -> dict[str, Any]:
+        return {
+            "name": self.identity.name,
+            "since": self.since,
+            "until": None if self.until == FOREVER else self.until,
+            "cluster": self.cluster,
+            "label": self.identity.label,
+            "tags": json.dumps(self.identity.tags),
+            "former_names": json.dumps(self.identity.former_names),
+            "ensemble": self.ensemble,
+        }
+
+
+class DatedIdentity(NamedTuple):
+    identity: ClusterIdentity
+    since: int = 0
+    until: int = FOREVER
+
+
+class Stay(NamedTuple):
+    """A time in which a cluster was a path of an ensemble."""
+
+    cluster: str
+    ensemble: str
+    since: int
+    until: int
+
+
+class ClusterLog:
+    """The versions of all clusters. For the time before the oldest one, each cluster's first version stands in."""
+
+    def __init__(self, versions: Iterable[ClusterVersion] = ()) -> None:
+        self.versions = sorted(versions, key=lambda version: (version.until, version.since, version.cluster))
+        versions_by_cluster = defaultdict(list)
+        for version in self.versions:
+            versions_by_cluster[version.cluster].append(version)
+
+        began_at = min((version.since for version in self.versions), default=0)
+        self._identities: dict[str, list[DatedIdentity]] = {}
+        self._homes: dict[str, list[Stay]] = {}
+        """Which ensemble a cluster's rows are about, without gaps: some are dated before or after it was watched."""
+        self._stays: dict[str, list[Stay]] = defaultdict(list)
+        """By ensemble."""
+        for cluster, own in sorted(versions_by_cluster.items()):
+            edges = [0, *(version.until for version in own[:-1]), FOREVER]
+            periods = list(zip(own, edges, edges[1:], strict=False))
+            self._identities[cluster] = [DatedIdentity(_add_later_names(each, own), *time) for each, *time in periods]
+            self._homes[cluster] = _join(Stay(cluster, each.ensemble, *time) for each, *time in periods)
+
+            stays = [Stay(cluster, each.ensemble, each.since, each.until) for each in own]
+            for stay in _join([Stay(cluster, own[0].ensemble, 0, began_at), *stays]):
+                self._stays[stay.ensemble].append(stay)
+
+    def list_identities(self, cluster: str) -> Sequence[DatedIdentity]:
+        """Return what selectors found in a cluster, in order and for all times; nothing if it's unknown."""
+        return self._identities.get(cluster, ())
+
+    def list_homes(self, cluster: str) -> Sequence[Stay]:
+        """Return which ensemble a cluster's rows are about, in order and for all times."""
+        return self._homes.get(cluster) or [Stay(cluster, cluster, 0, FOREVER)]
+
+    def list_neighbours(self, cluster: str, since: int, until: int) -> list[str]:
+        """Return a cluster, and the other paths of the ensemble that it was on when a period began, by name."""
+        names = {cluster}
+        for home in self._homes.get(cluster, ()):
+            if home.since <= since < home.until:
+                stays = self._stays[home.ensemble]
+                names.update(stay.cluster for stay in stays if stay.since <= until and since < stay.until)
+        return sorted(names)
+
+    def list_all_neighbours(self, clusters: Collection[str]) -> set[str]:
+        """Return the other clusters that have rows which are also about one of these."""
+        return {name for shared in self.find_shared_rows(clusters) for name in shared.clusters}
+
+    def find_shared_rows(self, clusters: Collection[str]) -> list[SharedRows]:
+        """Return which rows of other clusters are also about one of these, if they are about servers."""
+        wanted = set(clusters)
+        names_by_times: dict[tuple[int, int, int], set[str]] = defaultdict(set)
+        for ensemble in {home.ensemble for cluster in wanted for home in self._homes.get(cluster, ())}:
+            stays = self._stays[ensemble]
+            visits = {(stay.since, stay.until) for stay in stays if stay.cluster in wanted}
+            others = {stay.cluster for stay in stays} - wanted
+            homes = [home for other in others for home in self._homes[other] if home.ensemble == ensemble]
+            for since, until in _merge(visits):
+                for home in homes:
+                    if home.since < until:
+                        names_by_times[home.since, min(home.until, until), since].add(home.cluster)
+        return [SharedRows(sorted(names), *times) for times, names in names_by_times.items()]
+
+    def find_last_time_with(self, cluster: str, is_sought: Callable[[str], bool]) -> int:
+        """Return until when a cluster has shared its servers with any of the sought ones; 0 if it never has."""
+        ends = [0]
+        for ensemble in {home.ensemble for home in self._homes.get(cluster, ())}:
+            stays = self._stays[ensemble]
+            for own in (stay for stay in stays if stay.cluster == cluster):
+                together = (stay for stay in stays if stay.since < own.until and own.since < stay.until)
+                ends += [min(stay.until, own.until) for stay in together if is_sought(stay.cluster)]
+        return max(ends)
+
+    def find_arrival(self, cluster: str) -> int:
+        """Return since when a cluster has been on its last ensemble; 0 if that's unknown."""
+        homes = self._homes.get(cluster)
+        stays = self._stays[homes[-1].ensemble] if homes else ()
+        return max((stay.since for stay in stays if stay.cluster == cluster), default=0)
+
+
+def advance_versions(
+    versions: Sequence[ClusterVersion],
+    ensembles: Iterable[Sequence[ClusterConfig]],
+    now: int,
+    *,
+    new_names: Mapping[str, str],
+    may_be_discovered: Callable[[str], bool] = lambda _cluster: False,
+) -> list[ClusterVersion]:
+    """Return the versions once exactly the paths of these ensembles are watched. `new_names` are by former name."""
+    versions = [
+        replace(each, cluster=new_names[each.cluster]) if each.cluster in new_names else each for each in versions
+    ]
+    last_change_at = max((each.since if each.until == FOREVER else each.until for each in versions), default=0)
+    now = max(now, last_change_at + 1)  # the clock may have been set back
+    added = {version.cluster: version for version in _build_versions(ensembles, versions, now)}
+
+    watched = set(added)
+    advanced = []
+    for version in versions:
+        new = added.get(version.cluster)
+        if version.until != FOREVER or (version.cluster not in watched and may_be_discovered(version.cluster)):
+            advanced.append(version)
+        elif new is not None and (new.identity, new.ensemble) == (version.identity, version.ensemble):
+            advanced.append(version)
+            del added[version.cluster]
+        else:
+            advanced.append(replace(version, until=now))
+    return [*advanced, *added.values()]
+
+
+def _build_versions(
+    ensembles: Iterable[Sequence[ClusterConfig]], earlier: Sequence[ClusterVersion], now: int
+) -> Iterator[ClusterVersion]:
+    """An ensemble keeps its name with its servers. Paths that probe the same ones in different ways are separate."""
+    last_names = {version.cluster: version.ensemble for version in earlier if version.until == FOREVER}
+    taken = set()
+    for paths in ensembles:
+        servers = ",".join(f"{host}:{port}" for host, port in sorted(paths[0].servers))
+        names = (last_names.get(path.name, "") for path in paths)
+        kept = (name for name in names if name.partition(" ")[0] == servers and name not in taken)
+        name = next(kept, f"{servers} {paths[0].name} {now}")
+        taken.add(name)
+        yield from (ClusterVersion(path.name, path.identity._replace(is_trusted=True), name, now) for path in paths)
+
+
+def _add_later_names(version: ClusterVersion, of_cluster: Sequence[ClusterVersion]) -> ClusterIdentity:
+    """Wherever a stored selector spells out a name, a rename replaces it."""
+    later_names = [each.identity.name for each in of_cluster if each.since > version.since]
+    names = dict.fromkeys((*version.identity.former_names, *later_names, version.cluster))
+    return version.identity._replace(former_names=tuple(name for name in names if name != version.identity.name))
+
+
+def _join(stays: Iterable[Stay]) -> list[Stay]:
+    """Join the stays of one cluster where a change has left it on its ensemble."""
+    joined: list[Stay] = []
+    for stay in stays:
+        if joined and joined[-1].ensemble == stay.ensemble and stay.since <= joined[-1].until:
+            joined[-1] = joined[-1]._replace(since=min(joined[-1].since, stay.since), until=stay.until)
+        else:
+            joined.append(stay)
+    return joined
+
+
+def _merge(periods: Iterable[tuple[int, int]]) -> list[tuple[int, int]]:
+    merged: list[tuple[int, int]] = []
+    for since, until in sorted(periods):
+        if merged and since <= merged[-1][1]:
+            merged[-1] = (merged[-1][0], max(merged[-1][1], until))
+        else:
+            merged.append((since, until))
+    return merged

@@ -21,6 +21,11 @@ def timeout(at_s, *, took_s=4):
     return Sample("a", "zk1", at_s * 1000, False, refusal=refusal, took_ms=took_s * 1000)
 
 
+def refusal(at_s):
+    failure = CommandFailure("zk1", Command.SRVR, FailureReason.HUNG_UP, "closed the connection")
+    return Sample("a", "zk1", at_s * 1000, False, refusal=failure)
+
+
 def find_last_change(samples):
     status = change = None
     for sample in samples:
@@ -81,14 +86,15 @@ def test_uptime_rules_out_an_election_if_the_response_has_no_zxid(uptime_s, kept
 )
 def test_what_proves_that_an_idle_server_never_stopped(role, packets, back, kept_running):
     *before, after = (replace(response(at, transactions=0, packets=packets + at), role=role) for at in (0, 2, 10, 50))
-    assert find_last_change([*before, timeout(16), replace(after, **back)]).kept_running is kept_running
+    assert find_last_change([*before, refusal(16), replace(after, **back)]).kept_running is kept_running
+    assert not find_last_change([*before, timeout(16), replace(after, **back)]).kept_running
 
 
 def test_uptime_of_the_next_full_probe_is_reported_once():
     back = response(50, transactions=0, packets=9)
     full = replace(back, at=55_000, uptime_ms=500_000, full=True)
-    assert find_last_change([timeout(16), timeout(40), back, full]).kept_running
-    assert find_last_change([timeout(16), back, full, replace(full, at=70_000, uptime_ms=515_000)]) is None
+    assert find_last_change([refusal(16), timeout(40), back, full]).kept_running
+    assert find_last_change([refusal(16), back, full, replace(full, at=70_000, uptime_ms=515_000)]) is None
 
 
 def test_recovery_is_dated_by_the_response_although_its_round_waited_for_a_frozen_server():

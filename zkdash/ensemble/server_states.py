@@ -59,7 +59,8 @@ class ServerState(enum.StrEnum):
         return not self.serves and not is_unknown
 
 
-_OUT_OF_REACH = (ServerState.SILENT, ServerState.DOWN, ServerState.CLOSING, ServerState.NOT_REACHABLE)
+_SEEMS_STOPPED = (ServerState.DOWN, ServerState.CLOSING, ServerState.NOT_REACHABLE)
+"""A tunnel, a proxy or a firewall can cause these, too."""
 
 
 class QuorumFinding(enum.StrEnum):
@@ -88,8 +89,8 @@ class ServerStatus:
     probed_at: int | None = None
     """The time (UTC ms) of the last cheap probe."""
     activity: Activity | None = None
-    absent_since: int | None = None
-    """When its last absence was first seen (UTC ms), until it's known whether its process has lasted through that."""
+    seemed_stopped_at: int | None = None
+    """When it first seemed to have stopped (UTC ms), until its uptime has shown whether it had."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,7 +115,7 @@ class ServerStateChange:
     kept_serving: bool = False
     """Whether it turned out to have served other clients while zkdash couldn't reach it."""
     kept_running: bool = False
-    """Whether it turned out never to have stopped while connections to it were failing. It may have been frozen."""
+    """Whether it turned out never to have stopped while connections were refused or closed. It may have been frozen."""
 
     @property
     def began_at(self) -> int:
@@ -126,7 +127,9 @@ def to_server_status(sample: Sample) -> ServerStatus:
     probed_at = None if sample.full else sample.at - sample.waited_ms
     if not sample.ok:
         state = to_server_state(sample)
-        return ServerStatus(state, probed_at=probed_at, absent_since=sample.at if state in _OUT_OF_REACH else None)
+        return ServerStatus(
+            state, probed_at=probed_at, seemed_stopped_at=sample.at if state in _SEEMS_STOPPED else None
+        )
     restart_baseline = sample if can_show_restarts(sample) and not sample.is_quiet else None
     return ServerStatus(to_server_state(sample), restart_baseline, sample.epoch, sample.version, probed_at)
 
@@ -142,7 +145,7 @@ def advance_server_status(
         current = _fill_in_missing_values(current, previous, sample)
         kept_running = _has_kept_running(previous, sample)
         if kept_running or sample.uptime_ms is not None:
-            current = replace(current, absent_since=None)
+            current = replace(current, seemed_stopped_at=None)
         if not is_restart and not kept_running and not _has_changed(previous, current):
             return current, None  # there is no change to record
 
@@ -177,11 +180,11 @@ def _estimate_start(previous: ServerStatus, sample: Sample) -> int | None:
 
 def _has_kept_running(previous: ServerStatus, sample: Sample) -> bool:
     """An unbroken uptime proves it, and so does a counter. Each election resets both, and changes the epoch."""
-    if previous.absent_since is None or not sample.ok or sample.role is ServerRole.LOAD_BALANCER:
+    if previous.seemed_stopped_at is None or not sample.ok or sample.role is ServerRole.LOAD_BALANCER:
         return False
     if sample.uptime_ms is not None:
-        return sample.uptime_ms > sample.at - previous.absent_since
-    is_first_response = previous.state in _OUT_OF_REACH
+        return sample.uptime_ms > sample.at - previous.seemed_stopped_at
+    is_first_response = previous.state in _SEEMS_STOPPED
     return is_first_response and previous.activity is not None and has_counted_on(previous.activity, sample)
 
 
@@ -194,9 +197,6 @@ def _fill_in_missing_values(current: ServerStatus, previous: ServerStatus, sampl
     activity = previous.activity
     if sample.ok and not sample.full:  # a full sample repeats the zxid of the cheap one
         activity = advance_activity(activity if previous.state is current.state else None, sample)
-    absent_since = current.absent_since
-    if sample.ok or (absent_since and previous.state in _OUT_OF_REACH):
-        absent_since = previous.absent_since or absent_since
     return ServerStatus(
         state=current.state,
         restart_baseline=current.restart_baseline or previous.restart_baseline,
@@ -204,7 +204,7 @@ def _fill_in_missing_values(current: ServerStatus, previous: ServerStatus, sampl
         version=current.version or previous.version,
         probed_at=current.probed_at or previous.probed_at,
         activity=activity,
-        absent_since=absent_since,
+        seemed_stopped_at=previous.seemed_stopped_at or current.seemed_stopped_at,
     )
 
 

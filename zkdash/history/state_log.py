@@ -137,7 +137,7 @@ class ServerStateLog(Service):
         self._watched_since = {}
         self._recorded_at = {}
         self._statuses = {
-            key: replace(status, restart_baseline=None, probed_at=None, activity=None, absent_since=None)
+            key: replace(status, restart_baseline=None, probed_at=None, activity=None, seemed_stopped_at=None)
             for key, status in self._statuses.items()
         }
 

@@ -264,7 +264,8 @@ def _find_blockage(
     subject = "the server" if len(servers) == 1 else "the ensemble"
     sentence = f"zkdash couldn't connect, but {subject} never stopped. Possible cause: a tunnel, proxy or firewall."
     reason = f"The uptime or the counters of {listed(witnesses)} show no restart and no election."
-    return _date_fault(Fault(FaultLocation.LINK, sentence, [reason]), evidence, trouble)
+    reasons = [reason, "That doesn't rule out a freeze, so zkdash can't tell whether other clients were served."]
+    return _date_fault(Fault(FaultLocation.LINK, sentence, reasons), evidence, trouble)
 
 
 def _are_all_silent(snapshot: Snapshot, servers: Sequence[ServerDuringOutage]) -> bool:

@@ -6,6 +6,7 @@ Pure. Times are UTC ms. `zkdash.renames` keeps it up to date.
 from __future__ import annotations
 
 import json
+from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -87,6 +88,13 @@ class ClusterLog:
             for stay in _join([Stay(cluster, own[0].ensemble, 0, began_at), *stays]):
                 self._stays[stay.ensemble].append(stay)
 
+        self._edges = {
+            ensemble: sorted({at for stay in stays for at in (stay.since, stay.until)})
+            for ensemble, stays in self._stays.items()
+        }
+        self._paths_by_edges: dict[tuple[str, int, int], Sequence[str]] = {}
+        """Each alert on a page asks for these, and an ensemble may have a thousand."""
+
     def list_identities(self, cluster: str) -> Sequence[DatedIdentity]:
         """Return what selectors found in a cluster, in order and for all times; nothing if it's unknown."""
         return self._identities.get(cluster, ())
@@ -95,14 +103,18 @@ class ClusterLog:
         """Return which ensemble a cluster's rows are about, in order and for all times."""
         return self._homes.get(cluster) or [Stay(cluster, cluster, 0, FOREVER)]
 
-    def list_neighbours(self, cluster: str, since: int, until: int) -> list[str]:
+    def list_neighbours(self, cluster: str, since: int, until: int) -> Sequence[str]:
         """Return a cluster, and the other paths of the ensemble that it was on when a period began, by name."""
-        names = {cluster}
-        for home in self._homes.get(cluster, ()):
-            if home.since <= since < home.until:
-                stays = self._stays[home.ensemble]
-                names.update(stay.cluster for stay in stays if stay.since <= until and since < stay.until)
-        return sorted(names)
+        ensemble = next(home.ensemble for home in reversed(self.list_homes(cluster)) if home.since <= max(since, 0))
+        edges = self._edges.get(ensemble, ())
+        key = (ensemble, bisect_right(edges, since), bisect_right(edges, until))
+        if key not in self._paths_by_edges:
+            stays = self._stays.get(ensemble, ())
+            self._paths_by_edges[key] = sorted(
+                {each.cluster for each in stays if each.since <= until and since < each.until}
+            )
+        paths = self._paths_by_edges[key]
+        return paths if cluster in paths else sorted([cluster, *paths])
 
     def list_all_neighbours(self, clusters: Collection[str]) -> set[str]:
         """Return the other clusters that have rows which are also about one of these."""

@@ -175,7 +175,7 @@ def _describe_change(change: ServerStateChange, still_leads: bool | None) -> Ent
         words = "is reachable again"
         details.append("It had kept serving other clients")
     elif change.kept_running:
-        words = "had never stopped" if change.was is change.now else "is responding again"
+        words = "had never stopped" if change.was is change.now else "is reachable again"
         details.append("Its uptime is unbroken" if change.was is change.now else "It had never stopped")
     elif still_leads is not None:
         words = "is back up"

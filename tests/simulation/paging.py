@@ -327,7 +327,8 @@ def _judge_other_receivers(page: Page, outcome: Outcome, truth: Truth) -> Iterat
         return
     if page.at in truth.undeliverable.widen(before=6, after=6) or any(at < page.at for at in truth.removals):
         return
-    if not any(abs(alert.at - page.at) < 6 for alert in outcome.alertmanager):
+    sooner_s = _SETTLING_S if truth.wants_proof else 0  # only the pager holds what a very short outage leaves behind
+    if not any(page.at - sooner_s - 6 < alert.at < page.at + 6 for alert in outcome.alertmanager):
         yield Finding("missed-at-alertmanager", page.at, f"Alertmanager got no new alert for {page}")
 
     news = [message for message in outcome.chat if message.data["kind"] != "resolved"]

@@ -184,8 +184,9 @@ def _has_kept_running(previous: ServerStatus, sample: Sample) -> bool:
         return False
     if sample.uptime_ms is not None:
         return sample.uptime_ms > sample.at - previous.seemed_stopped_at
-    is_first_response = previous.state in _SEEMS_STOPPED
-    return is_first_response and previous.activity is not None and has_counted_on(previous.activity, sample)
+    if previous.state not in _SEEMS_STOPPED or previous.activity is None:
+        return False
+    return has_counted_on(previous.activity, sample) or has_kept_serving(previous.activity, sample)
 
 
 def _was_only_out_of_reach(previous: ServerStatus, sample: Sample) -> bool:

@@ -249,9 +249,7 @@ def _find_blockage(
 
     witnesses = []
     for server in servers:
-        changes = [
-            each for each in evidence.changes if each.server == server.server and each.at > evidence.probes_since
-        ]
+        changes = [each for each in evidence.changes if each.server == server.server and each.at > evidence.start]
         returns = [each for each in changes if each.was in ABSENT_STATES and each.now.serves]
         was_absent_once = sum(each.at <= evidence.until + FAILURE_DETECTION_MS for each in returns) <= 1
         has_proof = any(each.kept_running and each.at <= evidence.until + RESTART_DETECTION_MS for each in changes)

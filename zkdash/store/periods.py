@@ -13,6 +13,7 @@ from zkdash.store.schema import Connection
 
 FOREVER = 2**62
 """Later than any time (UTC ms)."""
+_ALTERNATIVES_PER_GROUP = 100
 
 
 class ClusterPeriod(NamedTuple):
@@ -34,7 +35,7 @@ class SharedRows(NamedTuple):
 
 def is_shared(shared: Iterable[SharedRows], *, start: Column[int], end: Column[int]) -> ColumnElement[bool]:
     """Return an SQL condition for the table with these two columns. Rows without an end still last."""
-    alternatives = []
+    alternatives: list[ColumnElement[bool]] = []
     for each in shared:
         conditions: list[ColumnElement[bool]] = [start.table.c.cluster.in_(each.clusters)]
         if (each.began_since, each.began_until) != (0, FOREVER):
@@ -42,6 +43,10 @@ def is_shared(shared: Iterable[SharedRows], *, start: Column[int], end: Column[i
         if each.ended_since:
             conditions.append(end.is_(None) | (end >= each.ended_since))
         alternatives.append(and_(*conditions))
+    # SQLite nests each OR in the one before it, and allows 1,000 levels.
+    while len(alternatives) > _ALTERNATIVES_PER_GROUP:
+        group, alternatives = alternatives[:_ALTERNATIVES_PER_GROUP], alternatives[_ALTERNATIVES_PER_GROUP:]
+        alternatives.append(or_(*group).is_(True))
     return or_(false(), *alternatives)
 
 

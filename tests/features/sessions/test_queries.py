@@ -10,6 +10,7 @@ import pytest
 from zkdash.features.sessions import queries
 from zkdash.features.sessions.service import SessionService
 from zkdash.store import Store
+from zkdash.store.periods import SharedRows
 
 NOW = 1_700_000_000_000
 LOSS_BYTES = 10_000
@@ -44,3 +45,10 @@ async def test_clusters_with_the_most_losses_lose_their_oldest(store: Store, mon
     assert await find_ids(store, "quiet") == quiet
     assert await find_ids(store, "noisy") == noisy[-4:]
     assert await find_ids(store, "busy") == busy[-4:]
+
+
+async def test_losses_are_found_among_those_of_thousands_of_former_neighbours(store: Store) -> None:
+    ids = await add_losses(store, "neighbour-7", 1)
+    await add_losses(store, "neighbour-8", 1)
+    shared = [SharedRows([f"neighbour-{number}"], 0, NOW + 8 - number, 0) for number in range(2_000)]
+    assert [row["id"] for row in await store.read(queries.find_losses, "own", shared=shared, limit=9)] == ids

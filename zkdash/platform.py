@@ -109,10 +109,12 @@ class Platform:
         """Return whether any cluster is watched, and zkdash trusts what it sees enough to alert on it."""
         return bool(self.clusters.names()) and not self.alerts.hold_reason
 
-    def _count_own_sessions(self, cluster: str) -> int:
-        """Count the sessions that all replicas keep open on a cluster's servers."""
+    def _count_own_sessions(self, cluster: str, at: int) -> int:
+        """Count the sessions that all replicas kept open on a cluster's servers at a time (UTC ms)."""
         replica_count = sum(cluster in replica.watched_clusters for replica in self.replicas.peers.running_replicas)
-        return self.clusters.count_sessions_on_ensemble(cluster) * max(replica_count, 1)
+        paths_then = self.events.cluster_log.list_neighbours(cluster, at, at)
+        removed_path_count = len(paths_then) - len(self.clusters.on_same_ensemble(cluster))
+        return (self.clusters.count_sessions_on_ensemble(cluster) + removed_path_count) * max(replica_count, 1)
 
     def _build_storage(self) -> None:
         """Build the store, and the services that write to it."""

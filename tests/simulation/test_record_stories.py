@@ -37,7 +37,7 @@ def test_overrun_is_in_the_page_and_in_the_recovery():
     outcome = play_and_judge(write("maintain 30", 2, "kill 1", 68, "start 1", 10, voters=1))
     (page,) = outcome.pages
     assert "It has outlasted planned maintenance, which ended at " in page.text
-    assert "It outlasted planned maintenance by 4" in outcome.hook[-1].data["text"]
+    assert "It outlasted planned maintenance by about 4" in outcome.hook[-1].data["text"]
     assert list_records(outcome)[-1]["span"].length == pytest.approx(40, abs=2)
 
 

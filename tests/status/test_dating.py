@@ -188,6 +188,15 @@ CASES = {
         FROZEN_LEADER,
         ("Writes stalled", "election", 0, 11, AFTER_FROZEN_LEADER),
     ),
+    "all died while zkdash was stopped": (
+        loss(0, 34),
+        [
+            *probe(1, None, **dict.fromkeys(LEADING, ServerState.NOT_REACHABLE)),
+            *probe(31, 30, NO_LEADER, **dict.fromkeys(LEADING, LOOKING)),
+            *probe(33, 32, epoch=5, **LEADING),
+        ],
+        ("Unreachable", "ensemble", 0, 32, "All servers were out of reach from zkdash's start on, and had no leader"),
+    ),
     "cut together with a minority": (
         loss(10, 32),
         [

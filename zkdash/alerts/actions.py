@@ -8,9 +8,10 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
+from functools import partial
 from urllib.parse import quote
 
-from zkdash.alerts.causes import is_covered_by_acknowledging
+from zkdash.alerts.causes import is_covered_by_acknowledging, may_share_note
 from zkdash.alerts.deliveries import (
     WEEKLY_ID_PREFIX,
     Delivery,
@@ -69,6 +70,7 @@ async def set_acknowledgement(
         raise AlertNotShown("Nothing was acknowledged, because this alert has become more severe. Review it first.")
 
     ids_to_change = {incident_id}
+    ids_without_note = set()
     for other in filter(includes, await _find_incidents_to_acknowledge_with(connection, incident, cluster_lookup)):
         if acknowledgement is None:
             would_change = other.is_acknowledged
@@ -77,13 +79,17 @@ async def set_acknowledgement(
             would_change = not was_acknowledged_separately
         if would_change and any(may_operate(cluster) for cluster in cluster_lookup.affected_clusters(other)):
             ids_to_change.add(other.id)
+            if not may_share_note(incident, other, cluster_lookup):
+                ids_without_note.add(other.id)
 
     if acknowledgement is None:
         rows = await incident_rows.set_acknowledgement(connection, ids_to_change, at=None, by="", note="")
     else:
-        rows = await incident_rows.set_acknowledgement(
-            connection, ids_to_change, at=acknowledgement.at, by=acknowledgement.by, note=acknowledgement.note
+        acknowledge = partial(
+            incident_rows.set_acknowledgement, connection, at=acknowledgement.at, by=acknowledgement.by
         )
+        rows = await acknowledge(ids_to_change - ids_without_note, note=acknowledgement.note)
+        rows += await acknowledge(ids_without_note, note="") if ids_without_note else []
     await incident_rows.make_notifications_due(connection, ids_to_change)
 
     rows.sort(key=lambda row: (row["id"] != incident_id, row["id"]))

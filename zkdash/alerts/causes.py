@@ -93,6 +93,11 @@ def is_consequence_of(incident: Incident, other: Incident, cluster_lookup: Clust
     return not has_another_subject or other.rule in CLUSTER_IS_GONE
 
 
+def may_share_note(source: Incident, target: Incident, cluster_lookup: ClusterLookup) -> bool:
+    """Return whether all who may read a note on the target may read it on the source, which has the same cause."""
+    return set(cluster_lookup.affected_clusters(target)).issuperset(cluster_lookup.affected_clusters(source))
+
+
 def inherit_acknowledgement(incident: Incident, others: Iterable[Incident], cluster_lookup: ClusterLookup) -> Incident:
     """Return a new incident, acknowledged if it only follows from another one that somebody has acknowledged."""
     for other in others:
@@ -101,7 +106,7 @@ def inherit_acknowledgement(incident: Incident, others: Iterable[Incident], clus
                 incident,
                 acknowledged_at=other.acknowledged_at,
                 acknowledged_by=other.acknowledged_by,
-                acknowledged_note=other.acknowledged_note,
+                acknowledged_note=other.acknowledged_note if may_share_note(other, incident, cluster_lookup) else "",
             )
     return incident
 

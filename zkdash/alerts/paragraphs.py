@@ -333,7 +333,7 @@ class MessageWriter:
             return f"It has outlasted planned maintenance, which ended at {format_iso_time(until)}."
         if resolved_at - until <= MAINTENANCE_GRACE_MS:
             return "It ended during planned maintenance."
-        return f"It outlasted planned maintenance by {format_duration(resolved_at - until)}."
+        return f"It outlasted planned maintenance by about {format_duration(resolved_at - until)}."
 
     def _describe_observation(self, incident: Incident, *, is_one_of_several: bool) -> list[str]:
         if not incident.firing:

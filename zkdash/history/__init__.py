@@ -48,7 +48,7 @@ class HistoryService(Service):
         store: Store,
         config: SamplesConfig,
         *,
-        count_own_sessions: Callable[[str], int] = lambda _cluster: 0,
+        count_own_sessions: Callable[[str, int], int] = lambda _cluster, _at: 0,
         now: Callable[[], int] = now_ms,
         later: Later = later,
         free: Callable[[], int | None] | None = None,

@@ -175,6 +175,9 @@ def _locate_fault(evidence: Evidence, servers: Sequence[ServerDuringOutage], sna
     silence = next((snapshot for snapshot in snapshots if _are_all_silent(snapshot, servers)), None)
     if silence is not None and not is_failure_proven:
         return _date_fault(_blame_network(evidence, servers), evidence, silence)
+    is_failure_unseen = all(ABSENT_STATES.isdisjoint(server.during) for server in servers)
+    if silence is not None and is_failure_unseen and not evidence.is_ongoing:
+        return _date_fault(_describe_failure_before_start(evidence, servers), evidence, silence)
 
     first = servers[0]
     is_standalone = len(servers) == 1 and MEMBER_STATES.isdisjoint(first.during)
@@ -312,6 +315,16 @@ def _compare_with_other_clusters(evidence: Evidence) -> str:
 
 
 # The ensemble
+
+
+def _describe_failure_before_start(evidence: Evidence, servers: Sequence[ServerDuringOutage]) -> Fault:
+    """Explain an outage that zkdash only saw the end of: an election then is its recovery, and not its cause."""
+    if len(servers) == 1:
+        sentence = f"{servers[0].server} was out of reach from zkdash's start on, and wasn't serving when it responded."
+    else:
+        sentence = "All servers were out of reach from zkdash's start on, and had no leader when they responded."
+    elections = _find_elections(evidence, servers, until=evidence.until + FAILURE_DETECTION_MS)
+    return Fault(FaultLocation.ENSEMBLE, sentence, elections.signs)
 
 
 def _find_ensemble_fault(
@@ -533,7 +546,8 @@ def _admit_unknown_fault(
 
 
 def _quote_session_errors(evidence: Evidence) -> list[str]:
-    errors = dict.fromkeys(event.reason.rstrip(".") for event in evidence.session_events if event.reason)
+    failures = (event for event in evidence.session_events if event.cause is not Cause.STARTING)  # it names addresses
+    errors = dict.fromkeys(event.reason.rstrip(".") for event in failures if event.reason)
     return [f"Connection error: {error}." for error in errors]
 
 

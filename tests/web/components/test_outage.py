@@ -75,7 +75,7 @@ def history_with(own_sessions: int = 0, **metrics: dict[str, list[Any]]) -> Hist
         for server, values in servers.items()
     }
     read_series = AsyncMock(return_value=SimpleNamespace(series=series, step_ms=10_000))
-    return cast(HistoryService, SimpleNamespace(series=read_series, count_own_sessions=lambda _: own_sessions))
+    return cast(HistoryService, SimpleNamespace(series=read_series, count_own_sessions=lambda *_: own_sessions))
 
 
 async def test_impact_is_the_most_that_the_servers_reported_at_once() -> None:

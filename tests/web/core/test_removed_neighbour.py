@@ -96,9 +96,31 @@ async def test_reader_of_solr_keeps_the_alert_but_sees_nothing_of_the_neighbour(
         assert not re.search(SECRETS, await read(site, ("solr",), url)), url
 
 
+async def test_note_on_a_shared_alert_is_not_copied_to_one_of_solr_alone(tmp_path):
+    async with running_site(tmp_path, "zqkafka", "solr") as site:
+        site.platform.clusters.paths = ["zqkafka", "solr"]
+        await report_rule(site, "zqkafka", "no-leader")
+        site["solr"].drop()
+        site["solr"].time_out()
+        await site.settled()
+        shared, *own = sorted(await site.platform.alerts.incidents(), key=lambda alert: alert.id)
+        await site.platform.alerts.actions.acknowledge(shared.id, "kim", "zq is on it")
+
+        site.platform.access = Door(site.platform.access)
+        alerts = json.loads(await read(site, ("solr",), "/api/v1/incidents"))["incidents"]
+        assert own
+        assert {(alert["acknowledged_by"], alert["acknowledged_note"] or "") for alert in alerts} == {("kim", "")}
+
+
 async def test_reader_of_solr_sees_all_that_happens_afterwards(site):
     await lose_session(site, "solr")
     assert len(json.loads(await read(site, ("solr",), "/api/v1/clusters/solr/losses"))["losses"]) == 1
+
+
+async def test_session_of_the_removed_path_is_not_taken_for_a_client_of_its_time(site):
+    (outage,) = await site.platform.outages.find(OutageFilter(["solr"]), 2)
+    count = site.platform.history.count_own_sessions
+    assert count("solr", outage.started_at) == count("solr", now_ms()) + 1
 
 
 async def test_path_that_is_added_later_has_no_past(site):

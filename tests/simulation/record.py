@@ -37,7 +37,9 @@ def _select(records: list[dict], *kinds: str) -> Spans:
 
 def _compare_times(records: list[dict], truth: Truth, path: int) -> Iterator[Finding]:
     planned = truth.facts[f"planned {path}"]
-    unseen = (truth.stopped | truth.cut).widen(after=15)
+    away = truth.stopped | truth.cut
+    stalls_without_session = [stall for stall in truth.stalled if away.within(*stall)]
+    unseen = (away | Spans((stall.end, stall.end + 0.01) for stall in stalls_without_session)).widen(after=15)
     downtime = _select(records, "downtime")
     recorded = _select(records, "downtime", "planned")
     real = (truth.down & truth.story) - unseen

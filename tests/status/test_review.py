@@ -68,7 +68,7 @@ async def test_loss_that_other_zones_did_not_confirm_is_no_outage(monkeypatch, l
     sources.alerts.incidents.side_effect = lambda wanted, *_, **__: alerts if wanted == during_outage else []
     sources.blind_periods.find_start.side_effect = lambda at: at
 
-    outage = await review.review_cause(sources, TrackedOutage(make_outage(ended_at=ENDED_AT), set(), 1), ENDED_AT)
+    outage, _ = await review.review_cause(sources, TrackedOutage(make_outage(ended_at=ENDED_AT), set(), 1), ENDED_AT)
 
     assert outage.is_own_fault is is_own_fault
     assert outage.started_at == STARTED_AT

@@ -57,12 +57,12 @@ class VersionKeeper:
 
 
 def _list_ensembles(clusters: Clusters, config: Config) -> list[list[ClusterConfig]]:
-    config_by_name = {cluster.name: cluster.config for cluster in clusters}
-    paths_by_name = {name: clusters.on_same_ensemble(name) for name in config_by_name}
-    if not config_by_name:  # they aren't watched yet
-        config_by_name = {cluster.name: cluster for cluster in config.clusters}
-        paths_by_name |= group_by_ensemble(config.clusters)
-    return [[config_by_name[path] for path in paths] for name, paths in paths_by_name.items() if name == paths[0]]
+    watched = [cluster.config for cluster in clusters]
+    find_paths = clusters.on_same_ensemble if watched else group_by_ensemble(config.clusters).__getitem__
+    ensembles: dict[str, list[ClusterConfig]] = {}
+    for cluster in watched or config.clusters:  # at the start, they aren't watched yet
+        ensembles.setdefault(find_paths(cluster.name)[0], []).append(cluster)
+    return list(ensembles.values())
 
 
 def _undo_rename(cluster: ClusterConfig, former_names: Mapping[str, str]) -> ClusterConfig:

@@ -62,7 +62,7 @@ class OutageLog:
         now = self._now()
         is_review_overdue = row["review_at"] is not None and now - row["review_at"] > SETTLING_TIME_MS
         if is_review_overdue:  # after an upgrade, thousands wait for theirs
-            return await review_cause(self._sources, tracked_from_row(row), now)
+            return (await review_cause(self._sources, tracked_from_row(row), now)).outage
         return outage_from_row(row)
 
     async def read_marking(self, outage_id: int) -> Marking | None:

@@ -24,7 +24,7 @@ from zkdash.status.evidence_reader import Sources, read_maintenance
 from zkdash.status.maintenance import list_excused_periods
 from zkdash.status.marks import Marking, save_marking
 from zkdash.status.outages import Outage
-from zkdash.status.review import plan_next_review, review_cause
+from zkdash.status.review import Review, plan_next_review, review_cause
 from zkdash.status.rows import outage_from_row, outage_to_row, tracked_from_row, tracked_to_row
 from zkdash.status.topics import OUTAGES_CHANGED
 from zkdash.status.tracker import OutageTracker, TrackingContext, WatchPeriod
@@ -310,12 +310,12 @@ class OutageRecorder(Service):
                 progress = replace(progress, revision=progress.revision + 1)
                 if not await outage_rows.save_next_progress(connection, to_row(progress)):
                     return True
-                for row, outage in zip(rows, reviewed, strict=True):
-                    await _save_review(connection, row, outage, progress.revision, now)
+                for row, review in zip(rows, reviewed, strict=True):
+                    await _save_review(connection, row, review, progress.revision, now)
             await self._announce(progress)
         return len(rows) == _REVIEWS_PER_STEP
 
-    async def _review(self, row: Row, now: int) -> Outage:
+    async def _review(self, row: Row, now: int) -> Review:
         await give_way()
         try:
             return await review_cause(self._sources, tracked_from_row(row), now)
@@ -323,17 +323,17 @@ class OutageRecorder(Service):
             raise
         except Exception:  # it would stay due, and keep all others from being reviewed
             L.exception("Failed to determine the cause of an outage.", struct_data={"outage": row["id"]})
-            return outage_from_row(row)
+            return Review(outage_from_row(row))
 
 
-async def _save_review(connection: Connection, row: Row, outage: Outage, revision: int, now: int) -> None:
-    unreviewed = outage_from_row(row)
+async def _save_review(connection: Connection, row: Row, review: Review, revision: int, now: int) -> None:
+    outage, unreviewed = review.outage, outage_from_row(row)
     values = {"review_at": plan_next_review(outage, now)}
     if outage != unreviewed:
         values |= outage_to_row(outage) | {"revision": revision}
     await outage_rows.update_if_unchanged(connection, row, values)
 
-    if outage.started_at < unreviewed.started_at and not outage.is_own_fault:
+    if review.began_earlier and not outage.is_own_fault:
         backdated = ClusterPeriod(outage.cluster, outage.started_at, unreviewed.started_at)
         await outage_rows.delete_disconnects_inside(connection, backdated)
         await outage_rows.join_interrupted_records(connection, outage.cluster, revision, id=outage.id)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from typing import NamedTuple
 
 from zkdash.alerts.incidents import CLUSTER_IS_GONE
 from zkdash.alerts.silences import MAINTENANCE_GRACE_MS
@@ -30,6 +31,12 @@ _MAX_OVERLAPPING = 20
 NETWORK_FAULTS = (FaultLocation.UNREACHABLE, FaultLocation.ZKDASH)
 
 
+class Review(NamedTuple):
+    outage: Outage
+    began_earlier: bool = False
+    """Whether the failure is older than the record was, even if an earlier record already has that time."""
+
+
 def plan_next_review(outage: Outage, now: int) -> int | None:
     """Return when to look at the evidence again (UTC ms); None if it's complete."""
     age_ms = abs(now - (outage.ended_at or outage.started_at))
@@ -42,13 +49,14 @@ def plan_next_review(outage: Outage, now: int) -> int | None:
     return now + min(max(age_ms // 4, _MIN_INTERVAL_MS), MINUTE_MS)
 
 
-async def review_cause(sources: Sources, tracked: TrackedOutage, now: int) -> Outage:
-    """Return the outage with what the evidence shows. Raises StoreUnavailable."""
+async def review_cause(sources: Sources, tracked: TrackedOutage, now: int) -> Review:
+    """Return what the evidence shows. Raises StoreUnavailable."""
     outage = await _apply_evidence(sources, tracked, now)
-    if outage.is_disconnect:
-        return outage
-    outage = await _keep_clear_of_previous(sources, outage, tracked.outage)
-    return replace(outage, unmonitored_ms=await measure_unmonitored_ms(sources, outage, now))
+    began_earlier = outage.started_at < tracked.outage.started_at
+    if not outage.is_disconnect:
+        outage = await _keep_clear_of_previous(sources, outage, tracked.outage)
+        outage = replace(outage, unmonitored_ms=await measure_unmonitored_ms(sources, outage, now))
+    return Review(outage, began_earlier)
 
 
 async def _keep_clear_of_previous(sources: Sources, outage: Outage, unreviewed: Outage) -> Outage:

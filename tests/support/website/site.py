@@ -117,12 +117,16 @@ class Clusters:
     def get(self, name: str) -> Cluster | None:
         return self.all.get(name) or self.moments.get(name)
 
+    def remove(self, name: str) -> None:
+        del self.all[name]
+        self._paths = [path for path in self._paths if path != name]
+
     def rename(self, former_name: str, config: ClusterConfig) -> None:
         cluster = self.all[config.name] = self.all.pop(former_name)
         cluster.config, cluster.name, cluster.label = config, config.name, config.label or config.name
 
     def on_same_ensemble(self, name: str) -> list[str]:
-        return [path for path in self.paths if path in self.all or path == name] if name in self.paths else [name]
+        return self.paths if name in self.paths else [name]
 
     def count_sessions_on_ensemble(self, name: str) -> int:
         return 0
@@ -170,7 +174,7 @@ class Site:
 
     def remove(self, name: str) -> None:
         """Stop watching a cluster, as a reload does."""
-        del self.platform.clusters.all[name]
+        self.platform.clusters.remove(name)
         self.bus.publish(CLUSTERS_CHANGED)
 
     async def recorded(self, count: int) -> None:

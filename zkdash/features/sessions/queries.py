@@ -64,9 +64,10 @@ async def find_losses(
     They are those of a cluster, and those that it has `shared` with others.
     """
     # `first` and `last` are when the first and the last session of a loss expired.
-    conditions: list[sa.ColumnElement[bool]] = [
-        (losses.c.cluster == cluster) | is_shared(shared, start=losses.c.first, end=losses.c.last)
-    ]
+    clusters = {cluster}.union(*(each.clusters for each in shared))
+    conditions: list[sa.ColumnElement[bool]] = [losses.c.cluster.in_(sorted(clusters))]  # for its index
+    if shared:
+        conditions.append((losses.c.cluster == cluster) | is_shared(shared, start=losses.c.first, end=losses.c.last))
     if began_since:
         conditions.append(losses.c.first >= began_since)
     if since:

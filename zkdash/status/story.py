@@ -263,7 +263,9 @@ def _find_blockage(
         return None
 
     subject = "the server" if len(servers) == 1 else "the ensemble"
-    sentence = f"zkdash couldn't connect, but {subject} never stopped. Possible cause: a tunnel, proxy or firewall."
+    was_closing = any(ServerState.CLOSING in server.during for server in servers)
+    suspects = "a tunnel, a proxy or the connection limit" if was_closing else "a tunnel, proxy or firewall"
+    sentence = f"zkdash couldn't connect, but {subject} never stopped. Possible cause: {suspects}."
     reason = f"The uptime or the counters of {listed(witnesses)} show no restart and no election."
     reasons = [reason, "That doesn't rule out a freeze, so zkdash can't tell whether other clients were served."]
     return _date_fault(Fault(FaultLocation.LINK, sentence, reasons), evidence, trouble)

@@ -6,10 +6,12 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
+from tests.support.builders.cluster_logs import always_together
 from zkdash.features.timeline.months import Month
 from zkdash.features.timeline.uptime_report import UptimeReport, _build_row, _sum_downtime
 from zkdash.status.uptime import Period, PeriodIndex, UptimeHistory
 from zkdash.store.outages import OutageKind
+from zkdash.timeline.cluster_log import ClusterLog
 
 WHOLE = Period(0, 1000)
 
@@ -41,9 +43,9 @@ def test_rows_weigh_as_much_as_their_counted_time():
 
 
 def test_downtime_of_separate_ensembles_adds_up():
-    assert _sum_downtime([PLAIN, MAINTAINED, WITH_GAP], WHOLE, lambda name: [name]) == 100 + 100 + 200
+    assert _sum_downtime([PLAIN, MAINTAINED, WITH_GAP], WHOLE, ClusterLog()) == 100 + 100 + 200
 
 
 def test_paths_of_one_ensemble_count_their_monitored_downtime_once():
     rows = [PLAIN, MAINTAINED, WITH_GAP]
-    assert _sum_downtime(rows, WHOLE, lambda _name: [each.name for each in rows]) == (250 - 100) + (900 - 800)
+    assert _sum_downtime(rows, WHOLE, always_together(*(each.name for each in rows))) == (250 - 100) + (900 - 800)

@@ -261,7 +261,9 @@ async def test_log_continues_a_state_when_a_reload_replaces_the_cluster(store: S
     log = ServerStateLog(bus, store, bus.late("clusters"), bus.late("ensemble"), now=lambda: now)
 
     def reload(container: object) -> None:
-        bus.clusters = SimpleNamespace(names=lambda: ["prod"], get=lambda name: container)
+        bus.clusters = SimpleNamespace(
+            names=lambda: ["prod"], get=lambda name: container, on_same_ensemble=lambda name: [name]
+        )
         bus.PubSub.publish("Clusters.changed!")
 
     await log.start()

@@ -84,7 +84,8 @@ def _compare_causes(records: list[dict], truth: Truth) -> Iterator[Finding]:
             continue
 
         has_failure = any(failures.within(span.start - _EDGE_S, span.end) for failures in truth.failures)
-        if not down and not has_failure and record["fault"] not in _NOT_THE_SERVERS:
+        has_evidence = truth.reports_uptime or not truth.stopped.within(*span)  # a restart forgets the counters
+        if not down and not has_failure and has_evidence and record["fault"] not in _NOT_THE_SERVERS:
             yield Finding("servers-blamed", span.end, f'"{cause}", but only zkdash was cut off {span}')
         if truth.down.at_least(30).within(*span) and not truth.frozen.within(*span) and "elected a leader" in cause:
             yield Finding("outage-called-election", span.end, f'"{cause}", but there was no quorum {span}')
@@ -145,7 +146,8 @@ def _list_past_alerts(past: Past) -> set[tuple[int, int]]:
 
 def _judge_overruns(outcome: Outcome, truth: Truth) -> Iterator[Finding]:
     for outage in truth.down & truth.story:
-        messages = [message for message in outcome.chat if outage.start < message.at < outage.end + 20]
+        until = min([outage.end + 20, *(later.start for later in truth.unreachable if later.start > outage.end)])
+        messages = [message for message in outcome.chat if outage.start < message.at < until]
         messages = [each for each in messages if any(one["rule"] in _OUTAGE_RULES for one in each.data["incidents"])]
         is_overrun = truth.planned.within(*outage).length > 20 and outage.start in truth.planned
         if is_overrun and messages and not any("maintenance" in message.data["text"].lower() for message in messages):

@@ -65,6 +65,13 @@ def test_stall_that_becomes_an_outage_while_zkdash_restarts_is_one_record():
     assert describe(outcome) == [("downtime", "Unreachable", "ensemble")]
 
 
+@pytest.mark.parametrize("upkeep", ["rename 1", "remove 1"])
+def test_upkeep_of_the_first_path_as_servers_freeze_does_not_delay_the_record(upkeep):
+    outcome = play_and_judge(write("freeze 1 2", 0.5, upkeep, 25, "start 1 2", 15, paths=2, words=("srvr",)))
+    (record,) = list_records(outcome, path=2)
+    assert record["span"].length == pytest.approx(26, abs=3)
+
+
 def test_server_that_was_restarted_behind_a_closed_tunnel_is_blamed():
     steps = ("cut refuse", 5, "kill 1", 20, "start 1", 15, "mend", 30)
     assert describe(play_and_judge(write(*steps, voters=1))) == [("downtime", "Down", "ensemble")]

@@ -23,6 +23,7 @@ class Truth:
         self.story = Spans([(0, outcome.ended_at)])
         self.paths = range(1, setup.paths + 1)
         self.wants_proof = setup.pager_wants_proof
+        self.reports_uptime = "mntr" in setup.words
         self.down = facts["down"]
         self.stalled = facts["stalled"]
         self.cut = facts["cut"]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
@@ -77,6 +77,7 @@ class ServerStateLog(Service):
         """By server and the first cluster on its ensemble."""
         self._probed_servers: dict[str, frozenset[str]] = {}
         self._cluster_by_name: dict[str, object] = {}
+        self._first_path_by_name: dict[str, str] = {}
         self._watched_since: dict[str, int] = {}
         """The time (UTC ms) when continuous monitoring of each cluster began. Earlier states are recorded again."""
         self._recorded_at: dict[tuple[str, str], int] = {}
@@ -180,6 +181,8 @@ class ServerStateLog(Service):
         previous_cluster_by_name = self._cluster_by_name
         self._cluster_by_name = {name: self._clusters.get(name) for name in self._clusters.names()}
 
+        self._follow_first_paths(previous_cluster_by_name)
+
         watched_since = {}
         for name, cluster in self._cluster_by_name.items():
             is_unchanged = previous_cluster_by_name.get(name) is cluster
@@ -189,6 +192,22 @@ class ServerStateLog(Service):
         for removed in self._probed_servers.keys() - self._cluster_by_name.keys():
             del self._probed_servers[removed]
         self._forget_servers(lambda cluster, _server: cluster not in self._cluster_by_name)
+
+    def _follow_first_paths(self, previous_cluster_by_name: Mapping[str, object]) -> None:
+        """Keep what is known about an ensemble's servers when its first path is renamed, removed or displaced."""
+        previous_first_by_id = {
+            id(each): self._first_path_by_name[name] for name, each in previous_cluster_by_name.items()
+        }
+        self._first_path_by_name = {name: self._clusters.on_same_ensemble(name)[0] for name in self._cluster_by_name}
+        successors = {
+            previous_first_by_id[id(cluster)]: self._first_path_by_name[name]
+            for name, cluster in self._cluster_by_name.items()
+            if id(cluster) in previous_first_by_id
+        }
+        self._statuses = {(successors.get(path, path), server): each for (path, server), each in self._statuses.items()}
+        self._recorded_at = {
+            (successors.get(path, path), server): at for (path, server), at in self._recorded_at.items()
+        }
 
     def _forget_servers(self, is_gone: Callable[[str, str], bool]) -> None:
         for cluster, server in list(self._statuses):

@@ -57,7 +57,7 @@ def _judge_statuses(outcome: Outcome, truth: Truth) -> Iterator[Finding]:
         planned = truth.facts[f"planned {path}"]
         says = f"{status['level']}, {status['problem']}"
         claims_outage = status["impact"] in ("unavailable", "no-writes")
-        if has_been(planned, at) and status["level"] != "maintenance":
+        if has_been(planned, at + 1) and status["level"] != "maintenance":
             yield Finding("wrong-status", at, f"the status is {says} during maintenance")
         if planned.within(at - 2, at):
             continue

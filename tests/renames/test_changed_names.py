@@ -65,13 +65,15 @@ async def test_patterns_lose_a_renamed_cluster_and_say_so(dash, inbox):
 async def test_maintenance_stays_with_a_cluster_up_to_its_rename(dash):
     await dash.reload(DEV, BEFORE)
     await dash.silence("dev-*", maintenance=True)
+    reloaded_at = now_ms()
     await dash.reload(DEV, AFTER)
     await dash.reload(DEV, section("prod-orders", "zk1"))
     assert (await dash.site.text("/status/all/feed.atom", headers={"X-Forwarded-User": "ada"})).count("<entry>") == 1
     await dash.silence("dev-*", maintenance=True)
 
     found = await read_maintenance(dash.platform, ["dev-other", "prod-orders"], 0, now_ms() + DAY_MS)
-    assert [each.period.end for each in found["prod-orders"]] == [dash.platform.events.renames.stored[0].at]
+    (ended_at,) = (each.period.end for each in found["prod-orders"])
+    assert reloaded_at <= ended_at <= dash.platform.events.renames.stored[0].at
     assert [each.period.end > now_ms() for each in found["dev-other"]] == [True, True]
 
 

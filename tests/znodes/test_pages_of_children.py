@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from zkdash.znodes.pages import ListingCache, Version, find_page_after
+from zkdash.znodes.pages import ListingCache, Version, find_page_after, sort_naturally
 
 TWENTY = tuple(f"n{number:02}" for number in range(20))
 V1 = Version(pzxid=1, cversion=1)
@@ -101,3 +101,16 @@ def test_sequential_znodes_on_one_page_are_sorted_by_number() -> None:
     assert find_page_after(locks).names == (locks[1], locks[2], locks[0])
     assert find_page_after(locks, limit=2).names == locks[:2]
     assert find_page_after(("a-0000000002", "b")).names == ("a-0000000002", "b")
+
+
+@given(st.sets(st.text("a012", min_size=1, max_size=4)), st.integers(1, 5))
+def test_pages_in_natural_order_leave_out_no_name(names: set[str], limit: int) -> None:
+    ordered = sort_naturally(sorted(names))
+    seen: list[str] = []
+    after: str | None = ""
+    while after is not None:
+        page = find_page_after(ordered, after, limit)
+        seen += page.names
+        after = page.next
+    assert seen == list(ordered)
+    assert set(seen) == names

@@ -22,15 +22,24 @@ def name_servers_on_shared_hosts(status: EnsembleStatus | None) -> Mapping[str, 
     """Return "server.1 (127.0.0.1:2181)" for each member that shares its host with another, if its ID is known."""
     if status is None:
         return {}
+    return {name: f"server.{server_id} ({name})" for name, server_id in _find_ids_on_shared_hosts(status).items()}
 
+
+def name_servers_briefly(status: EnsembleStatus) -> Mapping[str, str]:
+    """Return the name of each server for narrow places: "zk1", or "server.1"."""
+    with_ids = {name: f"server.{server_id}" for name, server_id in _find_ids_on_shared_hosts(status).items()}
+    return {**shorten_server_names(status.servers), **with_ids}
+
+
+def _find_ids_on_shared_hosts(status: EnsembleStatus) -> dict[str, int]:
     server_count_by_host = Counter(server.host for server in status.servers)
-    names = {}
+    ids = {}
     for server in status.servers:
         is_member = not server.balanced and not server.other_ensemble
         server_id = _find_id(server, status)
         if is_member and server_id is not None and server_count_by_host[server.host] > 1:
-            names[server.name] = f"server.{server_id} ({server.name})"
-    return names
+            ids[server.name] = server_id
+    return ids
 
 
 def _find_id(server: Server, status: EnsembleStatus) -> int | None:

@@ -25,6 +25,7 @@ from zkdash.znodes.pages import (
     find_page_after,
     find_page_around,
     find_page_at,
+    sort_naturally,
 )
 from zkdash.znodes.patterns import BadPattern
 from zkdash.znodes.reader import ClusterReader
@@ -98,7 +99,9 @@ class ChildrenLister(Service):
         Raises NoNodeError, NoAuthError, ClusterUnavailable.
         """
         if query.sort is Sort.NAME and not query.filter:
-            page, _ = await self.reader.page(cluster, path, query.after, limit, known_stat=known_stat)
+            page, _ = await self.reader.page(
+                cluster, path, query.after, limit, known_stat=known_stat, by_code_point=query.by_code_point
+            )
             return ChildrenPage(page)
 
         names, stat = await self.reader.read_names(cluster, path, known_stat)
@@ -124,10 +127,11 @@ class ChildrenLister(Service):
     ) -> ChildrenPage:
         """Return the requested page of `names`, which are sorted by name. They stay so if they can't be sorted now."""
         sort = query.sort
-        if sort is Sort.NAME:
-            return ChildrenPage(find_page_after(names, query.after, limit))
-        if sort is Sort.NAME_DOWN:
-            return ChildrenPage(find_page_at(names[::-1], query.skip, limit))
+        if not sort.needs_stats:
+            by_name = names if query.by_code_point else sort_naturally(names)
+            if sort.is_descending:
+                return ChildrenPage(find_page_at(by_name[::-1], query.skip, limit))
+            return ChildrenPage(find_page_after(by_name, query.after, limit))
 
         page_by_name = find_page_at(names, query.skip, limit)
         if len(names) > MAX_CHILDREN_SORTED_BY_STAT:
@@ -276,6 +280,8 @@ class ChildrenReader:
         limit: int = PAGE_SIZE,
         prefix: str = "",
         known_stat: ZnodeStat | None = None,
+        *,
+        by_code_point: bool = False,
     ) -> tuple[Page, ZnodeStat]:
         """Return a page of a znode's children like `find_page_after`, and its stat.
 
@@ -287,7 +293,7 @@ class ChildrenReader:
             if not (after or prefix):
                 return await children.select_first_page(limit), stat
             children = await children.wait_until_sorted()
-        return find_page_after(children, after, limit, prefix), stat
+        return find_page_after(children if by_code_point else sort_naturally(children), after, limit, prefix), stat
 
     async def stop(self) -> None:
         """Cancel all sorting."""
@@ -348,7 +354,7 @@ class ChildrenReader:
             names, _ = await self.read_names(cluster, path)
         except NoAuthError:
             return TreeLevel(path, find_page_after((child_name,)), is_readable=False)
-        return TreeLevel(path, find_page_around(names, child_name))
+        return TreeLevel(path, find_page_around(sort_naturally(names), child_name))
 
     async def find_existing_ancestor(self, cluster: ClusterReader, path: str) -> str:
         """Return the lowest existing ancestor of a missing znode, with about log2(depth) requests."""

@@ -66,7 +66,7 @@ def build_search_commands(search: Search, connection_strings: Sequence[str]) -> 
     """Return commands that find the same znodes in `connection_strings`, each given as a connection string with the
     root path.
 
-    zkCli.sh can only search names. Neither command searches compressed data.
+    zkCli.sh can only search names. Neither command searches compressed data, or decodes URLs in names.
     """
     list_command = f'zkCli.sh -server "$servers" ls -R {shlex.quote(search.root)}'
     if pattern := _to_grep_expression(search):

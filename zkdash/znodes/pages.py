@@ -6,11 +6,13 @@ import enum
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Hashable, Sequence
 from dataclasses import dataclass
+from functools import lru_cache
 from time import monotonic
 
 from cachetools import TTLCache
 from kazoo.protocol.states import ZnodeStat
 
+from zkdash.common.natural_order import to_natural_key
 from zkdash.znodes import patterns
 from zkdash.znodes.stat import decoded_url
 
@@ -18,6 +20,8 @@ PAGE_SIZE = 200
 FIRST_PAGE = ""
 """The name after which the first page starts."""
 LAST_CODE_POINT = "\U0010ffff"
+MAX_NATURALLY_SORTED = 2000
+"""Sorting so many names by their numbers takes a few milliseconds."""
 
 
 class Sort(enum.StrEnum):
@@ -79,7 +83,8 @@ class Match(enum.StrEnum):
 class ChildrenQuery:
     """Which children to list: those whose names match `filter`, sorted by `sort`.
 
-    The page starts after the name `after` if sorted by name, otherwise after the first `skip`.
+    The page starts after the name `after` if sorted by name, otherwise after the first `skip`. The API sorts
+    names `by_code_point`, and pages naturally.
     """
 
     filter: str = ""
@@ -87,6 +92,7 @@ class ChildrenQuery:
     sort: Sort = Sort.NAME
     after: str = ""
     skip: int = 0
+    by_code_point: bool = False
 
 
 def compile_filter(query: ChildrenQuery) -> Callable[[str], bool]:
@@ -126,7 +132,7 @@ def find_page_at(names: Sequence[str], skip: int, limit: int = PAGE_SIZE) -> Pag
 
 @dataclass(frozen=True, slots=True)
 class Page:
-    """A page of children, sorted by name (by code point), or by number if all are sequential and fit on one page.
+    """A page of children, sorted by name, or by number if all are sequential and fit on one page.
 
     `start` is the number of matching children before `names[0]`. `matching` and `total` are the numbers of matching and
     of all children. `next` is the name after which the next page starts, None on the last page. `previous` is the same
@@ -146,6 +152,31 @@ class Page:
         return self.start + len(self.names)
 
 
+class _NaturalNames(tuple[str, ...]):
+    """Names in natural order. All other sorted names are in the order of their code points."""
+
+
+def sort_naturally(names: Sequence[str]) -> Sequence[str]:
+    """Return sorted names in the order for people, in which 2 comes before 10. Very many stay as they are."""
+    return names if len(names) > MAX_NATURALLY_SORTED else _sort_few_naturally(tuple(names))
+
+
+@lru_cache(maxsize=16)
+def _sort_few_naturally(names: tuple[str, ...]) -> _NaturalNames:
+    return _NaturalNames(sorted(names, key=_to_sort_key))
+
+
+def _to_sort_key(name: str) -> tuple[str, str]:
+    return to_natural_key(name), name
+
+
+def count_names_before(names: Sequence[str], name: str) -> int:
+    """Return the place that a name has among sorted names, or would have."""
+    if isinstance(names, _NaturalNames):
+        return bisect_left(names, _to_sort_key(name), key=_to_sort_key)
+    return bisect_left(names, name)
+
+
 def sort_by_sequence(names: tuple[str, ...]) -> tuple[str, ...]:
     """Sort sequential znodes by their number. If any name isn't sequential, the order stays the same.
 
@@ -162,11 +193,18 @@ def find_page_after(names: Sequence[str], after: str = "", limit: int = PAGE_SIZ
 
     The child `after` may have been deleted.
     """
-    matches_start = bisect_left(names, prefix)
+    total = len(names)
+    if prefix and isinstance(names, _NaturalNames):  # in this order, other names may stand between the matches
+        names = _NaturalNames(name for name in names if name.startswith(prefix))
+        prefix = ""
+    matches_start = bisect_left(names, prefix) if prefix else 0
     matches_end = bisect_right(names, prefix + LAST_CODE_POINT, matches_start) if prefix else len(names)
     match_count = matches_end - matches_start
 
-    page_start = bisect_right(names, after, matches_start, matches_end) if after else matches_start
+    index = count_names_before(names, after) if after else 0
+    if after in names[index : index + 1]:
+        index += 1
+    page_start = min(max(index, matches_start), matches_end)
     page_end = min(page_start + limit, matches_end)
     page_names = tuple(names[page_start:page_end])
     is_only_page = len(page_names) == match_count
@@ -184,7 +222,7 @@ def find_page_after(names: Sequence[str], after: str = "", limit: int = PAGE_SIZ
         names=page_names,
         start=page_start - matches_start,
         matching=match_count,
-        total=len(names),
+        total=total,
         next=page_names[-1] if page_names and page_end < matches_end else None,
         previous=previous_after,
     )
@@ -192,7 +230,7 @@ def find_page_after(names: Sequence[str], after: str = "", limit: int = PAGE_SIZ
 
 def find_page_around(names: Sequence[str], name: str, limit: int = PAGE_SIZE) -> Page:
     """Return the page that contains `name`, or would contain it if it existed."""
-    page_start = bisect_left(names, name) // limit * limit
+    page_start = count_names_before(names, name) // limit * limit
     after = names[page_start - 1] if page_start else ""
     return find_page_after(names, after, limit)
 

@@ -18,7 +18,7 @@ from zkdash.znodes.formats.registry import may_be_packed, unpack_layers
 from zkdash.znodes.jobs import ClusterCrawl, CompressedCandidate, CrawlJob, ResultFile
 from zkdash.znodes.patterns import BadPattern, MatchMode, compile_data_finder, compile_name_matcher
 from zkdash.znodes.reader import ClusterReader
-from zkdash.znodes.stat import hex_id
+from zkdash.znodes.stat import decoded_url, hex_id
 from zkdash.zookeeper import InvalidPath, paths
 from zkdash.zookeeper.crawl import Batch
 from zkdash.zookeeper.protocol import UNSIGNED_64
@@ -157,7 +157,10 @@ class Matcher:
         if self._matches_name is None:
             return list(range(len(znode_paths)))
         names = znode_paths if self._matches_whole_path else [path.rpartition("/")[2] for path in znode_paths]
-        return [index for index, name in enumerate(names) if self._matches_name(name)]
+        matches = self._matches_name
+        return [
+            index for index, name in enumerate(names) if matches(name) or ("%" in name and matches(_decode_urls(name)))
+        ]
 
     def match_stored(self, value: bytes | None, stat: ZnodeStat) -> dict[str, Any] | None:
         """Match a znode's data and stat, without decompressing. Returns the details of the match, or None."""
@@ -218,6 +221,11 @@ class Matcher:
             "modified": stat.mtime,
             "owner": hex_id(stat.ephemeralOwner) if stat.ephemeralOwner else None,
         }
+
+
+def _decode_urls(path: str) -> str:
+    """Return a name or a path as the tree shows it."""
+    return "/".join(decoded_url(name) or name for name in path.split("/"))
 
 
 def build_excerpt(value: bytes, start: int, end: int) -> dict[str, str]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import re
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -47,17 +48,17 @@ async def own_site(tmp_path: Path) -> AsyncIterator[Site]:
         yield running
 
 
-def test_best_match_comes_first_and_every_word_must_match() -> None:
+async def test_best_match_comes_first_and_every_word_must_match() -> None:
     hits = [Hit("a prod", "1"), Hit("reproduce", "2"), Hit("prod", "3"), Hit("production", "4"), Hit("other", "5")]
-    assert [hit.href for hit in select_best_hits("prod", hits, 9)] == ["3", "4", "1", "2"]
-    assert [hit.href for hit in select_best_hits("PROD a", hits, 9)] == ["1"]
-    assert [hit.href for hit in select_best_hits("", hits, 2)] == ["1", "2"]
-    assert select_best_hits("nothing", hits, 9) == ()
+    assert [hit.href for hit in await select_best_hits("prod", hits, 9)] == ["3", "4", "1", "2"]
+    assert [hit.href for hit in await select_best_hits("PROD a", hits, 9)] == ["1"]
+    assert [hit.href for hit in await select_best_hits("", hits, 2)] == ["1", "2"]
+    assert await select_best_hits("nothing", hits, 9) == ()
 
 
 @given(st.text(max_size=40))
 def test_search_box_accepts_any_text(typed: str) -> None:
-    assert len(select_best_hits(typed, [Hit("a", "/a")], 3)) <= 1
+    assert len(asyncio.run(select_best_hits(typed, [Hit("a", "/a")], 3))) <= 1
     parse_typed_path(typed)
     parse_typed_address(typed)
 
@@ -235,3 +236,15 @@ async def test_components_are_not_shown_unless_that_is_configured(site: Site) ->
 )
 async def test_sections_of_the_manual_are_found_by_everyday_words(site, words, section):
     assert f'href="/help/{section}"' in await site.text(f"/go?q={words}")
+
+
+@READS
+async def test_text_can_be_searched_in_the_data_of_znodes(site: Site) -> None:
+    assert "/search?data=db7.example" in Page(await site.text("/go?q=db7.example", headers=OF_THE_BOX)).links
+
+
+@READS
+@pytest.mark.parametrize("typed", ["team+views", "share+links", "saved+views"])
+async def test_one_entry_leads_to_all_kinds_of_views(site: Site, typed: str) -> None:
+    links = Page(await site.text(f"/go?q={typed}", headers=OF_THE_BOX)).links
+    assert [link for link in links if link in ("/shares", "/views")] == ["/shares"]

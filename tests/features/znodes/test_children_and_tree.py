@@ -162,3 +162,15 @@ def test_next_page_includes_changes_since_the_previous_one(zkdash: ZkDashProcess
     finally:
         client.delete(f"{ROOT}/many/n100b")
     assert "201–400 of 450" in zkdash.get(href).text
+
+
+def test_pages_list_numbers_by_value_and_the_api_by_code_point(zkdash: ZkDashProcess, client: KazooClient) -> None:
+    for number in range(11):
+        client.create(f"{ROOT}/partitions/{number}", makepath=True)
+
+    tree, _, table = page(zkdash, "/partitions", query="?tab=children").text.partition('<tbody class="children')
+
+    for part in (tree, table):
+        assert list(dict.fromkeys(re.findall(r'/znodes/partitions/(\d+)"', part))) == [str(each) for each in range(11)]
+    children = zkdash.api("/clusters/up/children/partitions")["children"]
+    assert [child["name"] for child in children][:4] == ["0", "1", "10", "2"]

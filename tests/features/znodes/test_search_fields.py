@@ -175,3 +175,9 @@ def test_progress_of_many_clusters_is_folded_above_the_results(clusters: int, fo
         assert "Clusters: 1 failed, 59 waiting" in text
         assert text.index("No server answers.") < text.index(">c0<")
     job.close()
+
+
+@pytest.mark.parametrize("typed", ["dubbo://10.0.0.1", "dubbo%3A%2F%2F", "shop/dubbo://10"])
+def test_encoded_name_is_found_as_it_is_shown_and_as_it_is_stored(typed: str) -> None:
+    paths = ["/shop/dubbo%3A%2F%2F10.0.0.1%3A20880%2FCart", "/shop/100%"]
+    assert Matcher(Search(name=typed), NOW).select_by_name(paths) == [0]

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from zkdash.apps.application import application_type
 from zkdash.apps.model import MAX_LISTED_NAMES, MemberGroup, Membership, Model, Problem, Reading, Rule, Znodes
 from zkdash.common.events import Severity
+from zkdash.common.natural_order import to_natural_key
 from zkdash.common.words import count, listed
 from zkdash.zookeeper import paths
 
@@ -79,7 +80,8 @@ def _read_resource(znodes: Znodes, name: str) -> Resource:
     if view.fields("simpleFields").number("BUCKET_SIZE"):
         znodes.note(view_path, "its partitions are in buckets, which zkdash doesn't read")
     settings = ideal_state.fields("simpleFields")
-    partitions = sorted({*ideal_state.fields("mapFields"), *ideal_state.fields("listFields"), *external_view})
+    names = {*ideal_state.fields("mapFields"), *ideal_state.fields("listFields"), *external_view}
+    partitions = sorted(sorted(names), key=to_natural_key)
     required_replicas = settings.number("REPLICAS") if settings.text("REPLICAS").isdigit() else None
 
     under_replicated = []

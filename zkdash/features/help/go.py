@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import enum
+import heapq
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
@@ -18,6 +19,7 @@ from zkdash.apps.application import ApplicationStatus
 from zkdash.common.events import Severity, State
 from zkdash.common.invisible import escape_invisible
 from zkdash.common.moments import is_moment
+from zkdash.common.priority import in_slices
 from zkdash.common.tags import format_tags
 from zkdash.features.help.manual import ManualPage, load_manual_pages
 from zkdash.features.help.pages import GLOSSARY, GlossaryEntry
@@ -80,7 +82,9 @@ async def show_results(request: web.Request) -> web.Response:
             replace(_to_cluster_hit(viewer, cluster), href=url_for_same_page(cluster.name, switch_from_url))
             for cluster in visible_clusters
         )
-        hits_by_kind = {"Clusters": select_best_hits(typed_text, same_page_in_each_cluster, MAX_SWITCHER_CLUSTERS)}
+        hits_by_kind = {
+            "Clusters": await select_best_hits(typed_text, same_page_in_each_cluster, MAX_SWITCHER_CLUSTERS)
+        }
     else:
         hits_by_kind = await _search_all_kinds(request, visible_clusters, current_cluster, typed_text)
     hits_by_kind = {title: hits for title, hits in hits_by_kind.items() if hits}
@@ -104,8 +108,8 @@ async def _search_all_kinds(
     viewer = visible_to(request)
     dashboard = viewer.unfiltered
 
-    def select_best(hits: Iterable[Hit], limit: int = MAX_HITS_PER_KIND) -> tuple[Hit, ...]:
-        return select_best_hits(typed_text, (hit for hit in hits if urls.may_open(hit.href)), limit)
+    async def select_best(hits: Iterable[Hit], limit: int = MAX_HITS_PER_KIND) -> tuple[Hit, ...]:
+        return await select_best_hits(typed_text, (hit for hit in hits if urls.may_open(hit.href)), limit)
 
     current_page = _read_current_page_url(request)
     can_share = await _can_share_page(request, current_page)
@@ -115,26 +119,27 @@ async def _search_all_kinds(
     page_hits = _list_page_hits(request, visible_clusters, current_cluster, typed_text)
 
     hits_by_kind = {
-        "Clusters": select_best(_to_cluster_hit(viewer, cluster) for cluster in visible_clusters),
+        "Clusters": await select_best(_to_cluster_hit(viewer, cluster) for cluster in visible_clusters),
         "Alerts": await _find_incidents(viewer, typed_text, is_open=True),
     }
     if not typed_text:
         return hits_by_kind | {
-            "Actions": select_best(action_hits),
-            "Pages": select_best(page_hits, limit=MAX_PAGES_BEFORE_TYPING),
+            "Actions": await select_best(action_hits),
+            "Pages": await select_best(page_hits, limit=MAX_PAGES_BEFORE_TYPING),
         }
 
+    znode_hits = await _find_znodes(request, visible_clusters, current_cluster, typed_text)
     return hits_by_kind | {
-        "Znodes": await _find_znodes(request, visible_clusters, current_cluster, typed_text),
-        "In applications": select_best(await _find_application_parts(dashboard, visible_clusters, typed_text)),
-        "Servers": select_best(_list_server_hits(dashboard, visible_clusters)),
+        "Znodes": znode_hits,
+        "In applications": await select_best(await _find_application_parts(dashboard, visible_clusters, typed_text)),
+        "Servers": await select_best(_list_server_hits(dashboard, visible_clusters)),
         "Clients": await _find_clients(request, visible_clusters, current_cluster, typed_text),
-        "Actions": select_best(action_hits),
-        "Pages": select_best(page_hits),
+        "Actions": await select_best(action_hits),
+        "Pages": await select_best(page_hits),
         "Resolved alerts": await _find_incidents(viewer, typed_text, is_open=False),
-        "Glossary": select_best(map(_to_glossary_hit, GLOSSARY), limit=MAX_GLOSSARY_HITS),
-        "Manual": select_best(_list_manual_hits(await asyncio.to_thread(load_manual_pages))),
-        "Search": _offer_full_search(typed_text, current_cluster),
+        "Glossary": await select_best(map(_to_glossary_hit, GLOSSARY), limit=MAX_GLOSSARY_HITS),
+        "Manual": await select_best(_list_manual_hits(await asyncio.to_thread(load_manual_pages))),
+        "Search": () if znode_hits else _offer_full_search(typed_text, current_cluster),
     }
 
 
@@ -166,7 +171,7 @@ async def _find_application_parts(
     """Return the topics, collections, tables and locks that may match, as far as the visitor can see them."""
     words = typed_text.casefold().split()
     lazy_hit_lists = []
-    for cluster in visible_clusters:
+    async for cluster in in_slices(visible_clusters):
         for status in visible_applications(dashboard.apps.latest(cluster.name), cluster).statuses:
             lazy_hit_lists.append(_match_application_parts(cluster, status, words))
 
@@ -214,7 +219,7 @@ async def _find_incidents(viewer: Visible, typed_text: str, *, is_open: bool) ->
         )
         for incident in incidents
     ]
-    return select_best_hits(typed_text, hits, MAX_HITS_PER_KIND)
+    return await select_best_hits(typed_text, hits, MAX_HITS_PER_KIND)
 
 
 async def _find_znodes(
@@ -291,7 +296,9 @@ async def _find_clients(
         return ()
 
     current_cluster_first = sorted(visible_clusters, key=lambda cluster: cluster is not current_cluster)
-    label_by_cluster = {cluster.name: cluster.label for cluster in current_cluster_first if cluster.may_see_clients()}
+    label_by_cluster = {
+        cluster.name: cluster.label async for cluster in in_slices(current_cluster_first) if cluster.may_see_clients()
+    }
     search_result = FoundClients(clients=(), unlisted=list(label_by_cluster))
     if CLIENT_FINDER in request.app:
         search_result = await request.app[CLIENT_FINDER](visible_to(request).reader, list(label_by_cluster), address)
@@ -325,17 +332,22 @@ def _list_page_hits(
     request: web.Request, visible_clusters: list[ClusterReader], current_cluster: ClusterReader | None, typed_text: str
 ) -> Iterator[Hit]:
     for item in (*menus.list_main_pages(), *menus.list_other_pages(current_person(request))):
-        yield Hit(item.text, urls.url_for(item.href), keywords=item.search_terms, shortcut=item.shortcut)
+        if not item.is_only_shortcut:
+            yield Hit(item.text, urls.url_for(item.href), keywords=item.search_terms, shortcut=item.shortcut)
     for item in menus.list_status_pages(current_person(request), request.app[ZKDASH].config.sharing.statuses):
         yield Hit(item.text, urls.url_for(item.href), "status page", keywords="status page uptime")
     if not typed_text:
         return
+    items = menus.list_items(menus.Menu.CLUSTER)
     for cluster in visible_clusters:
         rank = 0 if cluster is current_cluster else OTHER_CLUSTER_RANK
-        for item in menus.list_cluster_pages(cluster.name, with_clients=cluster.may_see_clients()):
+        sees_clients = cluster.may_see_clients()
+        for item in items:
+            if item.shows_clients and not sees_clients:
+                continue
             yield Hit(
                 f"{cluster.label}: {item.text}",
-                item.href,
+                menus.url_for_cluster_page(item, cluster.name),
                 keywords=f"{cluster.name} {item.text} {item.search_terms}",
                 shortcut=item.shortcut if cluster is current_cluster else "",
                 rank=rank,
@@ -396,6 +408,7 @@ def _list_action_hits(
             yield acknowledge_hit
         if typed_text or current_cluster:
             yield _offer_to_silence(cluster, rank)
+            yield _offer_to_plan_maintenance(cluster, rank)
 
 
 def _offer_to_acknowledge(viewer: Visible, cluster: ClusterReader, rank: int) -> Hit | None:
@@ -408,7 +421,12 @@ def _offer_to_acknowledge(viewer: Visible, cluster: ClusterReader, rank: int) ->
 
 def _offer_to_silence(cluster: ClusterReader, rank: int) -> Hit:
     href = urls.with_query(urls.url_for("/alerts/silences/new"), {"clusters": cluster.name})
-    return Hit(f"Silence {cluster.label}", href, keywords=f"{cluster.name} mute maintenance", rank=rank)
+    return Hit(f"Silence {cluster.label}", href, keywords=f"{cluster.name} mute", rank=rank)
+
+
+def _offer_to_plan_maintenance(cluster: ClusterReader, rank: int) -> Hit:
+    href = urls.with_query(urls.url_for("/alerts/maintenance/new"), {"clusters": cluster.name})
+    return Hit(f"Plan maintenance of {cluster.label}", href, keywords=cluster.name, rank=rank)
 
 
 def _to_glossary_hit(entry: GlossaryEntry) -> Hit:
@@ -426,13 +444,16 @@ def _list_manual_hits(pages: Mapping[str, ManualPage]) -> Iterator[Hit]:
 
 
 def _offer_full_search(typed_text: str, current_cluster: ClusterReader | None) -> tuple[Hit, ...]:
-    """Return a link to the full search of znodes, which takes longer."""
-    if parse_typed_path(typed_text) or not urls.may_open(urls.url_for("/search")):
+    """Return links to the full search of znodes, which takes longer."""
+    if typed_text.startswith("/") or not urls.may_open(urls.url_for("/search")):
         return ()
-    href = urls.with_query(
-        urls.url_for("/search"), {"name": typed_text, "cluster": current_cluster.name if current_cluster else None}
-    )
-    return (Hit(f"Search znodes for “{typed_text}”", href, "reads the whole tree"),)
+
+    def offer(field: str, noun: str) -> Hit:
+        query = {field: typed_text, "cluster": current_cluster.name if current_cluster else None}
+        href = urls.with_query(urls.url_for("/search"), query)
+        return Hit(f"Search znode {noun} for “{typed_text}”", href, "reads the whole tree")
+
+    return offer("name", "names"), offer("data", "data")
 
 
 @dataclass(frozen=True, slots=True)
@@ -460,29 +481,30 @@ class MatchQuality(enum.IntEnum):
     NO_MATCH = 4
 
 
-def select_best_hits(typed_text: str, hits: Iterable[Hit], limit: int) -> tuple[Hit, ...]:
+async def select_best_hits(typed_text: str, hits: Iterable[Hit], limit: int) -> tuple[Hit, ...]:
     """Return the results that contain every typed word, best first; all of them without a query."""
     words = typed_text.casefold().split()
     ranked_hits = []
-    for hit in hits:
+    async for hit in in_slices(hits):
         worst_match = max((_rank_word(word, hit) for word in words), default=MatchQuality.EXACT)
         if worst_match is not MatchQuality.NO_MATCH:
-            ranked_hits.append(replace(hit, rank=worst_match * RANKS_PER_MATCH_QUALITY + hit.rank))
-    return tuple(sorted(ranked_hits, key=lambda hit: hit.rank)[:limit])
+            ranked_hits.append((worst_match * RANKS_PER_MATCH_QUALITY + hit.rank, hit))
+    best = heapq.nsmallest(limit, ranked_hits, key=lambda ranked: ranked[0])
+    return tuple(replace(hit, rank=rank) for rank, hit in best)
 
 
 def _rank_word(word: str, hit: Hit) -> MatchQuality:
     text = hit.text.casefold()
     keywords = hit.keywords.casefold()
+    if word not in text and word not in keywords:
+        return MatchQuality.NO_MATCH
     if text == word:
         return MatchQuality.EXACT
     if text.startswith(word):
         return MatchQuality.START_OF_TEXT
     if any(part.startswith(word) for part in WORD_SEPARATORS.split(f"{text} {keywords}")):
         return MatchQuality.START_OF_WORD
-    if word in text or word in keywords:
-        return MatchQuality.ANYWHERE
-    return MatchQuality.NO_MATCH
+    return MatchQuality.ANYWHERE
 
 
 def parse_typed_path(typed_text: str) -> tuple[str, str] | None:

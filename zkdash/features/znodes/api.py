@@ -248,6 +248,7 @@ async def _read_sorted_children(
     request: web.Request, cluster: ClusterReader, path: str, children_query: ChildrenQuery, limit: int
 ) -> ChildrenPage:
     """Return the requested page of children, fully sorted. Raises 400 for an impossible order or filter."""
+    children_query = replace(children_query, by_code_point=True)
     listing = await request.app[CHILDREN_LISTER].page(cluster, path, children_query, limit)
     while listing.progress is not None and not has_disconnected(request):  # they are still being sorted
         listing = await request.app[CHILDREN_LISTER].page(cluster, path, children_query, limit)

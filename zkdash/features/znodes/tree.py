@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from bisect import bisect_left
 from collections.abc import AsyncGenerator
 from dataclasses import dataclass, replace
 from functools import partial
@@ -21,7 +20,7 @@ from zkdash.web.core.query import Query
 from zkdash.web.core.rendering import fragment, render
 from zkdash.web.core.visibility import require_cluster, visible_to
 from zkdash.znodes.children import ChildrenReader, TreeLevel, add_summaries
-from zkdash.znodes.pages import find_page_after
+from zkdash.znodes.pages import count_names_before, find_page_after, sort_naturally
 from zkdash.znodes.reader import ClusterReader
 from zkdash.zookeeper import ClusterUnavailable, ReplyTooLarge, paths
 
@@ -126,8 +125,9 @@ async def read_branch(reader: ChildrenReader, cluster: ClusterReader, branch: Op
     if stat.numChildren > MAX_LIVE_CHILDREN:
         return None
 
-    names, _ = await reader.read_names(cluster, branch.path)
-    first_index = bisect_left(names, branch.first_name)
+    sorted_names, _ = await reader.read_names(cluster, branch.path)
+    names = sort_naturally(sorted_names)
+    first_index = count_names_before(names, branch.first_name)
     name_before_first = names[first_index - 1] if first_index else ""
     page = find_page_after(names, name_before_first, limit=branch.max_rows)
     page_of_usual_size = find_page_after(names, name_before_first)

@@ -342,3 +342,20 @@ async def test_one_message_a_week_lists_what_breaks_in_all_clusters(tmp_path: Pa
                 assert "a: " in await site.text(path)
                 site.platform.access.person = person(Role.VIEWER, ("b",))
                 assert "a: " not in await site.text(path)
+
+
+async def test_last_forecast_stays_with_its_age_while_the_servers_are_down(tmp_path: Path) -> None:
+    async with running_site(tmp_path, "a", "b") as site:
+        watch(site, "a", 3.0)
+        assert "Last checked" not in await site.text("/next")
+
+        site.platform.ensemble.told(*(replace(serving(name, cluster="a"), role=None, metrics={}) for name in SERVERS))
+        site.platform.ensemble.judged("a", Verdict(Health.NO_QUORUM, "down", down=SERVERS), full_samples={})
+
+        for url in ("/next", "/clusters/a/next"):
+            page = Page(await site.text(url))
+            assert page.attribute("data-forecast") == ["certificate"], url
+            assert "Last checked" in page.text, url
+
+        watch(site, "a", 300.0)
+        assert "Last checked" not in await site.text("/next")

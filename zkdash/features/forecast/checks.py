@@ -107,7 +107,7 @@ class Forecast:
 
     `at` (UTC ms) is when, None if it isn't a matter of time. If it isn't `dated`, there is less than a week of history,
     so it only holds at today's rate. `setting` belongs to what prevents it. `path` is the znode that breaks, if any,
-    and `version` the release that is at fault.
+    and `version` the release that is at fault. `as_of` is when it was made, if it can't be made again now.
     """
 
     check: str
@@ -119,6 +119,7 @@ class Forecast:
     path: str = ""
     version: str = ""
     usage: Usage | None = None
+    as_of: int | None = None
 
     @property
     def fix(self) -> str:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from aiohttp import web
 from markupsafe import Markup
@@ -20,7 +20,7 @@ from zkdash.features.forecast.checks import Forecast
 from zkdash.features.forecast.coverage import ALL_FORECASTS_CHECK, hide_znode_checks, mark_findings
 from zkdash.features.forecast.failures import FailureImpact, group_servers_by_host, predict_failure
 from zkdash.features.forecast.risks import Category, Risk, Urgency, describe_forecast, describe_release, rank_risks
-from zkdash.features.forecast.service import MAX_FORECAST_AGE_MS, ForecastService, merge_by_ensemble
+from zkdash.features.forecast.service import MAX_FORECAST_AGE_MS, ForecastService, LastForecast, merge_by_ensemble
 from zkdash.features.versions.pages import RELEASES, group_clusters_by_release
 from zkdash.web.components.checks import read_all_checks, summarize_coverage
 from zkdash.web.core import REQUEST_COUNTS, SERVER_QUERIES, ZKDASH
@@ -65,10 +65,12 @@ async def show_all_risks(request: web.Request) -> web.Response:
             checks_by_cluster[name] = [*other_checks, *_get_checks_if_readable(request, cluster, forecasts_by_cluster)]
 
     clusters_by_release = await group_clusters_by_release(request, cluster_by_name.values())
-    risks = _list_risks(request, clusters_by_release, forecasts_by_cluster or {})
+    last_forecasts = _find_last_forecasts(request, cluster_by_name.values())
+    risks = _list_risks(request, clusters_by_release, forecasts_by_cluster or {}, last_forecasts)
     return render(
         request,
         "forecast/page.html",
+        last_forecasts=last_forecasts,
         filter_text=filter_text,
         category=category,
         count_by_category={one: sum(risk.category is one for risk in risks) for one in Category},
@@ -87,13 +89,32 @@ async def show_all_risks(request: web.Request) -> web.Response:
     )
 
 
+def _find_last_forecasts(request: web.Request, clusters: Iterable[ClusterReader]) -> dict[str, LastForecast]:
+    """Return what the user may see of the earlier forecasts of those clusters that have a server down."""
+    last_by_cluster = {}
+    for cluster in clusters:
+        if last := request.app[FORECASTS].find_last_forecast(cluster.name):
+            visible = [forecast for forecast in last.forecasts if _may_see_forecast(cluster, forecast)]
+            last_by_cluster[cluster.name] = replace(last, forecasts=visible)
+    return last_by_cluster
+
+
 def _list_risks(
     request: web.Request,
     clusters_by_release: Mapping[ReleaseStatus, list[str]],
     forecasts_by_cluster: Mapping[str, Sequence[Forecast]],
+    last_forecasts: Mapping[str, LastForecast],
 ) -> list[Risk]:
     """Return the forecasts and the risky versions of these clusters, the most urgent first."""
     now = now_ms()
+    clusters_by_release = {release: list(names) for release, names in clusters_by_release.items()}
+    forecasts_by_cluster = dict(forecasts_by_cluster)
+    for name, last in last_forecasts.items():
+        if not any(name in names for names in clusters_by_release.values()):
+            for version in last.versions:
+                clusters_by_release.setdefault(request.app[RELEASES]().get_status(version), []).append(name)
+        forecasts_by_cluster[name] = [*forecasts_by_cluster.get(name, ()), *last.forecasts]
+
     clusters_on_same_ensemble = visible_to(request).alerts.names_of_clusters.clusters_on_same_ensemble
 
     risks = []
@@ -122,10 +143,13 @@ def _count_due(risks: Iterable[Risk]) -> int:
 async def render_section(request: web.Request, cluster: ClusterReader) -> Markup:
     """Render the risks on a cluster's summary."""
     forecasts_by_cluster = await read_visible_forecasts(request, [cluster.name], max_age_ms=HOUR_MS)
+    clusters_by_release = await group_clusters_by_release(request, [cluster])
+    last_forecasts = _find_last_forecasts(request, [cluster])
     return fragment(
         "forecast/_section.html",
         cluster=cluster,
-        risks=_list_risks(request, await group_clusters_by_release(request, [cluster]), forecasts_by_cluster),
+        risks=_list_risks(request, clusters_by_release, forecasts_by_cluster, last_forecasts),
+        last_forecast=last_forecasts.get(cluster.name),
         has_data=cluster.name in forecasts_by_cluster,
     )
 
@@ -196,11 +220,13 @@ async def show_cluster_risks(request: web.Request) -> web.Response:
     await request.app[FORECASTS].read_certificate_expiries(cluster.name)  # so that the forecasts include them
     forecasts_by_cluster = await read_or_none(request.app[ZKDASH], read_visible_forecasts(request, [cluster.name]))
     clusters_by_release = await group_clusters_by_release(request, [cluster])
-    risks = _list_risks(request, clusters_by_release, forecasts_by_cluster or {})
+    last_forecasts = _find_last_forecasts(request, [cluster])
+    risks = _list_risks(request, clusters_by_release, forecasts_by_cluster or {}, last_forecasts)
 
     return render(
         request,
         "forecast/cluster.html",
+        last_forecast=last_forecasts.get(cluster.name),
         cluster=cluster,
         is_history_readable=forecasts_by_cluster is not None,
         has_data=bool(forecasts_by_cluster),

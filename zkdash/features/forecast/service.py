@@ -6,7 +6,7 @@ import asyncio
 import time
 from collections import defaultdict
 from collections.abc import Callable, Collection, Hashable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 
 from zkdash.common.bus import Bus, Subscriber, Topic
@@ -91,6 +91,15 @@ class _ElectionPortAnswer:
         return now - self.asked_at > CERTIFICATE_TTL_MS
 
 
+@dataclass(frozen=True, slots=True)
+class LastForecast:
+    """What was forecast at a time (UTC ms) before a server went down, and the versions that the servers ran."""
+
+    at: int
+    forecasts: Sequence[Forecast]
+    versions: Collection[str]
+
+
 @dataclass(slots=True)
 class _ClusterState:
     """What is known about one cluster, and its latest forecasts. Times are UTC ms."""
@@ -107,6 +116,7 @@ class _ClusterState:
     forecasts: tuple[Forecast, ...] | None = None
     """None if no data from any server."""
     checks: tuple[CheckResult, ...] = ()
+    last_forecast: LastForecast | None = None
     forecasts_for_alerts: Sequence[Forecast] | None = None
     """The latest forecasts, without those that name a path if notifications may not name any."""
     predicted_at_by_check: dict[str, int] = field(default_factory=dict)
@@ -122,6 +132,14 @@ class _ClusterState:
         self.sources_fingerprint = fingerprint_sources(status)
         self.forecasts = forecasts
         self.checks = carry_over_since(checks, self.checks, self.computed_at)
+        if forecasts is not None and (self.last_forecast is None or not _has_missing_servers(status)):
+            versions = {sample.version for sample in status.full_samples.values() if sample.ok and sample.version}
+            self.last_forecast = LastForecast(self.computed_at, forecasts, versions)
+
+
+def _has_missing_servers(status: EnsembleStatus) -> bool:
+    verdict = status.verdict
+    return bool(verdict.down or verdict.silent or verdict.closing or verdict.looking) or not verdict.serving
 
 
 class ForecastService(Service):
@@ -219,6 +237,16 @@ class ForecastService(Service):
 
     def _get_status(self, cluster: str) -> EnsembleStatus:
         return self._ensemble.latest(cluster) or EnsembleStatus(cluster)
+
+    def find_last_forecast(self, cluster: str) -> LastForecast | None:
+        """Return what is missing from a cluster's forecasts while a server is down; None if none is, or ever was up."""
+        state = self._state_by_cluster[cluster]
+        last = state.last_forecast
+        if last is None or (state.forecasts is not None and not _has_missing_servers(self._get_status(cluster))):
+            return None
+        current = {(each.check, each.path) for each in state.forecasts or ()}
+        missing = [replace(each, as_of=last.at) for each in last.forecasts if (each.check, each.path) not in current]
+        return replace(last, forecasts=missing)
 
     def get_checks(self, cluster: str) -> Sequence[CheckResult]:
         """Return the results of the checks behind the latest forecasts, also of those about hidden znodes."""

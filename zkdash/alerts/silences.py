@@ -26,6 +26,7 @@ MAINTENANCE_GRACE_MS = 5_000
 """How far a planned outage may reach beyond its maintenance. Probes and reconnects take about that long."""
 SETTLING_MS = 6 * 60_000
 """How long what a maintenance or an outage leaves behind waits before it's sent. It's longer than rules look back."""
+_CHANGED_BY_ANOTHER_USER = "silence {} was just changed by another user; check it and try again"
 _MAX_PATTERN_LENGTH = 200
 _TEN_YEARS_MS = 10 * 366 * 86_400_000
 
@@ -120,6 +121,8 @@ class Silence:
     """Whether it's planned maintenance: see `status/maintenance.py`."""
     public_message: str = ""
     """What status pages and team views say about the maintenance. Unlike the reason, anybody may read it."""
+    changed_at: int | None = None
+    """When it was last edited or extended."""
 
     @classmethod
     def from_row(cls, row: Row) -> Silence:
@@ -139,6 +142,10 @@ class Silence:
     def is_over(self, now: int) -> bool:
         """Return whether the silence has ended for good."""
         return self.ended_at is not None or (self.ends_at is not None and self.ends_at <= now)
+
+    def has_begun(self, now: int) -> bool:
+        """Return whether the silence has been active by this time."""
+        return self.find_last_end(0, now + 1) is not None
 
     def is_active(self, now: int) -> bool:
         """Return whether the silence is active at this time."""
@@ -206,7 +213,7 @@ async def create_silence(connection: Connection, draft: SilenceDraft, now: int, 
         is_maintenance=draft.is_maintenance,
         public_message=draft.public_message,
     )
-    row = {**to_row_without_id(silence), "matchers": json.dumps(asdict(silence.matchers))}
+    row = {**to_row_without_id(silence), "matchers": _to_json(silence.matchers)}
     return replace(silence, id=await silence_rows.add(connection, row))
 
 
@@ -215,21 +222,62 @@ async def extend_silence(connection: Connection, silence_id: int, duration_ms: i
     if duration_ms <= 0:
         raise ValueError("the duration must be positive")
 
-    rows = await silence_rows.find_by_id(connection, silence_id)
-    silence = Silence.from_row(rows[0]) if rows else None
-    if silence is None or silence.is_over(now):
-        raise LookupError(f"silence {silence_id} has already ended; create a new one")
-    if silence.source is SilenceSource.CONFIG:  # the next reload would end it, because it differs from its section
-        raise LookupError(f"silence {silence_id} is defined in the configuration; change its end there")
+    silence = await _find_changeable(connection, silence_id, now)
     if silence.ends_at is None:
         raise LookupError(f"silence {silence_id} has no end")
 
     new_end = silence.ends_at + duration_ms
     validate_times(silence.starts_at, new_end, now)
-    row = await silence_rows.move_end(connection, silence_id, old_end=silence.ends_at, new_end=new_end)
+    return await _change(connection, silence, now, ends_at=new_end)
+
+
+async def edit_silence(
+    connection: Connection, silence_id: int, draft: SilenceDraft, now: int, *, seen_changed_at: int | None
+) -> Silence:
+    """Make a silence like a draft from now on, and return it. Raises ValueError, and LookupError if it can't be edited.
+
+    What it has covered stays as it was. So if the draft covers other clusters or times, a silence that has begun ends,
+    and a new one follows it.
+    """
+    silence = await _find_changeable(connection, silence_id, now)
+    if silence.changed_at != seen_changed_at:
+        raise LookupError(_CHANGED_BY_ANOTHER_USER.format(silence_id))
+
+    starts_at = max(draft.starts_at or now, now)
+    validate_draft(draft, starts_at, now)
+    texts = {"reason": clean_line(draft.reason, description="a reason"), "public_message": draft.public_message}
+    if not silence.has_begun(now):
+        coverage = {"matchers": _to_json(draft.matchers), "window": draft.window, "starts_at": starts_at}
+        return await _change(connection, silence, now, ends_at=draft.ends_at, **coverage, **texts)
+
+    is_postponed = silence.find_last_end(now, starts_at) is not None
+    if (draft.matchers, draft.window) == (silence.matchers, silence.window) and not is_postponed:
+        return await _change(connection, silence, now, ends_at=draft.ends_at, **texts)
+
+    await _change(connection, silence, now, ended_at=now, ended_by=draft.author)
+    return await create_silence(connection, replace(draft, starts_at=starts_at), now)
+
+
+async def _find_changeable(connection: Connection, silence_id: int, now: int) -> Silence:
+    rows = await silence_rows.find_by_id(connection, silence_id)
+    silence = Silence.from_row(rows[0]) if rows else None
+    if silence is None or silence.is_over(now):
+        raise LookupError(f"silence {silence_id} has already ended; create a new one")
+    if silence.source is SilenceSource.CONFIG:  # the next reload would end it, because it differs from its section
+        raise LookupError(f"silence {silence_id} is defined in the configuration; change it there")
+    return silence
+
+
+async def _change(connection: Connection, silence: Silence, now: int, **values: object) -> Silence:
+    changed_at = max(now, (silence.changed_at or 0) + 1)  # it also tells versions apart
+    row = await silence_rows.change(connection, silence.id, silence.changed_at, {**values, "changed_at": changed_at})
     if row is None:
-        raise LookupError(f"silence {silence_id} was just changed by another user; check its end and try again")
+        raise LookupError(_CHANGED_BY_ANOTHER_USER.format(silence.id))
     return Silence.from_row(row)
+
+
+def _to_json(matchers: Matchers) -> str:
+    return json.dumps(asdict(matchers))
 
 
 def clean_line(text: str, description: str) -> str:

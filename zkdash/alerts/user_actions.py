@@ -16,7 +16,7 @@ from zkdash.alerts.delivery_stats import DeliveryStats
 from zkdash.alerts.dispatcher import Dispatcher
 from zkdash.alerts.incidents import Incident
 from zkdash.alerts.message import build_announcement
-from zkdash.alerts.silences import Silence, SilenceDraft, clean_line, create_silence, extend_silence
+from zkdash.alerts.silences import Silence, SilenceDraft, clean_line, create_silence, edit_silence, extend_silence
 from zkdash.common.log import NOTICE, get_logger
 from zkdash.store import Store
 from zkdash.store import silences as silence_rows
@@ -111,6 +111,14 @@ class AlertActions:
     async def extend_silence(self, silence_id: int, duration_ms: int) -> Silence:
         """Postpone the end of a silence. Raises ValueError, and LookupError if this silence can't be extended."""
         silence = await self._live_store.write(extend_silence, silence_id, duration_ms, self._now())
+        self._on_silences_changed()
+        return silence
+
+    async def edit_silence(self, seen: Silence, draft: SilenceDraft) -> Silence:
+        """Change a silence from now on. Raises ValueError, and LookupError unless it's still as it was `seen`."""
+        silence = await self._live_store.write(
+            edit_silence, seen.id, draft, self._now(), seen_changed_at=seen.changed_at
+        )
         self._on_silences_changed()
         return silence
 

@@ -355,6 +355,7 @@ silences = _table_with_ids(
     Column("ended_by", Text, nullable=False),
     Column("is_maintenance", Boolean, nullable=False, server_default=sa.false()),
     Column("public_message", Text, nullable=False, server_default=""),
+    Column("changed_at", BigInteger),
     Index(None, "ended_at", "ends_at"),
     Index(None, "source", "ended_at"),
 )

@@ -35,10 +35,10 @@ async def end(connection: Connection, silence_id: int, *, at: int, by: str) -> R
     return rows[0] if rows else None
 
 
-async def move_end(connection: Connection, silence_id: int, *, old_end: int, new_end: int) -> Row | None:
-    """Change the end of a silence and return it, or None if it has been ended or changed in the meantime."""
-    is_unchanged = (silences.c.id == silence_id) & silences.c.ended_at.is_(None) & (silences.c.ends_at == old_end)
-    rows = await update_rows(connection, silences, is_unchanged, ends_at=new_end)
+async def change(connection: Connection, silence_id: int, last_changed_at: int | None, values: Row) -> Row | None:
+    """Change a silence and return it, or None if it has been ended or changed in the meantime."""
+    is_unchanged = silences.c.ended_at.is_(None) & silences.c.changed_at.is_not_distinct_from(last_changed_at)
+    rows = await update_rows(connection, silences, silences.c.id == silence_id, is_unchanged, **values)
     return rows[0] if rows else None
 
 

@@ -85,9 +85,9 @@ async def test_silenced_alerts_stay_unacknowledged(site, path):
 
 async def test_cluster_whose_alerts_are_all_silenced_is_not_listed_as_unacknowledged(site):
     await report_rule(site, "a", "server-down")
-    assert "Unacknowledged" in await site.text("/")
+    assert ">Acknowledge<" in await site.text("/")
     await silence_rules(site, "server-down")
-    assert "Unacknowledged" not in await site.text("/")
+    assert ">Acknowledge<" not in await site.text("/")
 
 
 async def test_overview_names_each_cause_that_its_button_acknowledges(site):

@@ -117,8 +117,8 @@ async def test_extension_does_not_overwrite_that_of_another_replica(shared_site:
     silence = await add_silence(shared_site)
     await shared_site.platform.alerts.actions.extend_silence(silence.id, DAY_MS)
 
-    outdated = {"old_end": silence.ends_at, "new_end": silence.ends_at + HOUR_MS}
-    assert await shared_site.platform.store.write(silence_rows.move_end, silence.id, **outdated) is None
+    outdated = silence.changed_at, {"ends_at": silence.ends_at + HOUR_MS}
+    assert await shared_site.platform.store.write(silence_rows.change, silence.id, *outdated) is None
     assert await read_end(shared_site, silence) == silence.ends_at + DAY_MS
 
 

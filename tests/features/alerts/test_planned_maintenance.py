@@ -19,7 +19,7 @@ from tests.support.website.trouble import report_rule
 from tests.support.website.visitors import browser
 from zkdash.access.audit import AuditFilter
 from zkdash.alerts.silences import Matchers, SilenceDraft, sync_configured_silences
-from zkdash.common.clock import now_ms
+from zkdash.common.clock import format_iso_time, now_ms
 from zkdash.common.events import Cause
 from zkdash.common.spans import DAY_MS, HOUR_MS
 from zkdash.config.access import GrantConfig
@@ -28,6 +28,7 @@ from zkdash.config.web import SharingConfig, StatusConfig
 MESSAGE = "Orders <b>may</b> be delayed."
 FORM = {"clusters": "orders", "lasts": "2h", "reason": "secret plan"}
 BODY = {"matchers": {"clusters": ["orders"]}, "lasts": "2h", "reason": "secret plan", "by": "ada"}
+TOMORROW = format_iso_time(now_ms() + DAY_MS)[:16]
 GRANTS = (
     GrantConfig("admins", role="admin", users=("root",)),
     GrantConfig("orders", role="operator", users=("ada", "bob"), clusters=("orders",)),
@@ -107,13 +108,12 @@ async def test_api_names_the_invalid_field(site, fields, wrong):
     assert await site.platform.alerts.silences() == []
 
 
-async def test_form_keeps_a_public_message_that_lacks_its_checkbox(site):
+async def test_released_form_refuses_a_public_message_without_maintenance(site):
     response = await site.client.post("/alerts/silences", data=FORM | {"public_message": MESSAGE}, headers=OURS)
 
     text = Page(await response.text()).text
     assert response.status == 400
     assert "Only planned maintenance has a public message" in text
-    assert MESSAGE in text
     assert await site.platform.alerts.silences() == []
 
 
@@ -137,19 +137,20 @@ async def test_hint_names_only_what_the_user_may_know(site_with_users):
     site = site_with_users
     pages = (StatusConfig("shop", ("ord*",), "Acme Shop"), StatusConfig("money", ("billing",), "Money"))
     site.platform.config = replace(site.platform.config, sharing=SharingConfig(statuses=pages))
-    preview = "/alerts/silences/preview?maintenance=yes&clusters="
+    preview = f"/alerts/maintenance/preview?end={TOMORROW}&clusters="
 
     async with browser(site, "root") as root, browser(site, "ada") as ada, browser(site, "eve") as eve:
         await share_team_view(ada, "orders", name="Support")
         await share_team_view(root, pattern="*", name="Board")
         await share_team_view(root, "billing", name="Accounts")
 
-        expected = "Appears on the status page Acme Shop and in the team view Support and 1 other. It doesn't count"
+        expected = "Appears on the status page Acme Shop and in the team view Support and 1 other."
         assert expected in (await read(ada, f"{preview}orders")).replace(" .", ".")
-        assert "Support" in await read(ada, "/alerts/silences/new?clusters=orders", headers={"HX-Request": "true"})
+        assert "Support" in await read(ada, "/alerts/maintenance/new?clusters=orders")
         assert "team views Support and Board" in await read(root, f"{preview}orders")
-        for session, clusters in ((ada, "billing"), (ada, "*"), (eve, "orders")):
-            assert "Appears" not in await read(session, preview + clusters)
+        for clusters in ("billing", "*"):
+            assert "Appears" not in await read(ada, preview + clusters)
+        assert (await eve.get(f"{preview}orders")).status == 403
 
         refused = await ada.post(
             "/api/v1/silences",
@@ -160,25 +161,25 @@ async def test_hint_names_only_what_the_user_may_know(site_with_users):
 
 
 async def test_hint_says_what_is_not_excused(site):
-    preview = "/alerts/silences/preview?maintenance=yes&clusters=orders"
-    assert "doesn't count against uptime" in await read(site.client, preview)
-    assert "aren't included" not in await read(site.client, preview)
+    preview = f"/alerts/maintenance/preview?end={TOMORROW}&clusters=orders"
+    assert "won't count against uptime" in await read(site.client, preview)
+    assert "Also on these servers: billing" not in await read(site.client, preview)
     assert "excuses no outage" in await read(site.client, f"{preview}&subjects=zk1:2181")
 
     site.platform.clusters.paths = ["orders", "billing"]
-    assert "aren't included" in await read(site.client, preview)
-    assert "aren't included" not in await read(site.client, f"{preview},billing")
+    assert "Also on these servers: billing" in await read(site.client, preview)
+    assert "Also on these servers: billing" not in await read(site.client, f"{preview},billing")
 
 
 async def test_it_works_while_the_database_is_away(site):
     await site.settled()
     with away(site.platform.store):
         await lose(site, "orders")
-        dialog = await read(site.client, "/alerts/silences/new?clusters=orders", headers={"HX-Request": "true"})
+        form = await read(site.client, "/alerts/maintenance/new?clusters=orders")
         await site.client.post("/api/v1/silences", json=BODY | {"maintenance": True, "public_message": MESSAGE})
         await until(lambda: site.platform.status.get("orders").level == "maintenance")
 
-        assert "in any team view" in dialog
+        assert "in any team view" in form
         assert MESSAGE in await read(site.client, "/clusters/orders")
 
 
@@ -193,7 +194,7 @@ async def test_cluster_that_is_off_as_planned_needs_no_attention(site):
 
     overview = await read(site.client, "/")
     assert "1 in maintenance, 1 healthy" in overview
-    assert "In maintenance 1" in overview
+    assert "Maintenance until" in overview
     assert MESSAGE in await read(site.client, "/?view=wall&state=maintenance")
     assert "No matches" in await read(site.client, "/?view=wall&state=lost")
     verdict = await read_part(site, "/clusters/orders", "verdict", "section")
@@ -217,7 +218,7 @@ async def test_partial_maintenance_is_shown_but_changes_no_level(site):
         assert "Partial maintenance until" in await read(site.client, url)
 
 
-async def test_many_clusters_in_one_maintenance_share_a_row(site):
+async def test_many_clusters_in_one_maintenance_share_a_card(site):
     add_connected(site, *(f"web-{number}" for number in range(12)))
     await plan(site, "web-*")
 
@@ -256,9 +257,9 @@ async def test_open_page_learns_of_upcoming_maintenance(site, page):
 async def test_data_loss_goes_by_its_own_name_also_during_maintenance(site):
     await report_rule(site, "orders", "data-lost")
     for _ in ("before", "during"):
-        row = await read_part(site, "/", "cluster-orders", "article")
+        row = await read_part(site, "/", "failure-orders", "article")
         page = await read(site.client, "/clusters/orders")
-        assert row.startswith("data loss")
+        assert row.startswith("Data loss")
         assert "1 critical, 1 healthy" in page
         assert not re.search(r"\b(down|unavailable)\b", f"{row} {page}", re.IGNORECASE)
         await plan(site, "orders")

@@ -23,7 +23,7 @@ from zkdash.common.spans import parse_spans_ms
 from zkdash.common.words import capitalise
 from zkdash.config.windows import add_missing_zones
 from zkdash.features.alerts.incident_lists import read_rows_by_cause, render_rows
-from zkdash.features.alerts.maintenance_hint import render_maintenance_hint
+from zkdash.features.alerts.maintenance_times import to_time_fields
 from zkdash.features.alerts.silence_schedule import (
     DEFAULT_DURATION,
     EXTENSION_CHOICES,
@@ -45,7 +45,7 @@ from zkdash.web.core.permissions import get_permissions, require_person, safe_re
 from zkdash.web.core.query import Query, check_for_unknown_parameters, find_by_id
 from zkdash.web.core.rendering import fragment, is_partial, render
 from zkdash.web.core.selectors import read_selector_field
-from zkdash.web.core.urls import url_for_silence
+from zkdash.web.core.urls import url_for, url_for_silence, with_query
 from zkdash.web.core.visibility import visible_to
 
 _MAX_ENDED_LISTED = 50
@@ -59,7 +59,7 @@ _DIALOG_DURATIONS_MS = parse_spans_ms("30m", "2h")
 _MAX_LIST_LENGTH = 2000
 JSON_FIELDS = ("matchers", "starts_at", "lasts", "ends_at", "window", "reason", "by", *_MAINTENANCE_FIELDS)
 MAX_PATTERN_LENGTH = 200
-_UNWRITABLE_DATABASE = (
+UNWRITABLE_DATABASE = (
     "Can't write to the database. Try again when it's back. Until then, mute notifications at the receiver."
 )
 
@@ -112,9 +112,12 @@ async def show_form(request: web.Request) -> web.Response:
     """GET /alerts/silences/new?clusters=&rules=&…: the form, filled in from the URL; for htmx, a small dialog."""
     form = _read_form_from_url(request)
     form.typed["by"] = form.typed["by"] or forms.read_remembered_name(request)
+    form.typed["clusters"] = _keep_operated(request, form.typed["clusters"])
     with suppress(ValueError):  # the preview shows the error
         # A link means the same for everybody who opens it.
         form.typed["window"] = add_missing_zones(form.typed["window"], form.typed["zone"] or "UTC")
+    if form.is_maintenance:
+        raise web.HTTPFound(_url_of_maintenance_form(form))
     if not is_partial(request):
         return await _render_form(request, form)
 
@@ -128,8 +131,28 @@ async def show_form(request: web.Request) -> web.Response:
         more=str(request.rel_url),
         ends={name: now_ms() + duration_ms for name, duration_ms in _DIALOG_DURATIONS_MS.items()},
         preview=form.describe_matches(request),
-        maintenance_hint=await render_maintenance_hint(request, form.parse_matchers()),
     )
+
+
+def _keep_operated(request: web.Request, text: str) -> str:
+    """Return a list of visible clusters without those that the user doesn't operate, if that leaves any.
+
+    The link on a failure's card is the same for all who see its clusters.
+    """
+    names = text.split(", ")
+    operated = list(filter(get_permissions(request).can_operate, names))
+    is_list_of_names = all(visible_to(request).clusters.get(name) is not None for name in names)
+    return ", ".join(operated) if is_list_of_names and operated else text
+
+
+def _url_of_maintenance_form(form: SilenceForm) -> str:
+    """Return where a link leads that fills in this form as a maintenance. Invalid times are left out."""
+    fields = {name: form.typed[name] for name in (*MATCHER_FIELDS, "public_message", "reason")}
+    problems: dict[str, str] = {}
+    schedule = parse_form_schedule(form.typed, problems)
+    if any(form.typed[name] for name in SCHEDULE_FIELDS) and not problems:
+        fields |= to_time_fields(schedule, now_ms())
+    return with_query(url_for("/alerts/maintenance/new"), fields)
 
 
 def _read_form_from_url(request: web.Request) -> SilenceForm:
@@ -177,7 +200,7 @@ async def create_silence(request: web.Request) -> web.Response:
         form.problems["form"] = f"{capitalise(str(error))}."
         return await _render_form(request, form)
     except StoreUnavailable as error:
-        form.problems["form"] = f"{_UNWRITABLE_DATABASE} {describe_store_error(request, error)}"
+        form.problems["form"] = f"{UNWRITABLE_DATABASE} {describe_store_error(request, error)}"
         return await _render_form(request, form, error_status=503)
     await audit_silence(request, "silence-create", silence, by)
 
@@ -193,8 +216,6 @@ async def show_preview(request: web.Request) -> web.Response:
 
 async def _render_preview(request: web.Request, form: SilenceForm) -> Markup:
     matches = escape(form.describe_matches(request))
-    if form.is_maintenance and not form.has_unreadable_clusters:
-        matches += await render_maintenance_hint(request, form.parse_matchers())
     if not any(form.typed[name] for name in SCHEDULE_FIELDS):
         return matches
 
@@ -247,7 +268,10 @@ async def end_silence(request: web.Request) -> web.Response:
         await audit_silence(request, "silence-end", ended, by)
         return url_for_silence(silence.id)
 
-    return await submit_action(request, end_now, "ended")
+    if not silence.is_maintenance:
+        return await submit_action(request, end_now, "ended")
+    has_begun = silence.has_begun(now_ms())
+    return await submit_action(request, end_now, "maintenance-ended" if has_begun else "maintenance-deleted")
 
 
 async def audit_silence(request: web.Request, action: str, silence: Silence, by: str) -> None:
@@ -290,19 +314,22 @@ class SilenceForm:
     def to_draft(self, by: str) -> SilenceDraft | None:
         """Return the silence described by the form, or None if there are errors."""
         matchers = self.parse_matchers()
-        if matchers.is_empty and not any(name in self.problems for name in MATCHER_FIELDS):
-            self.problems["clusters"] = "Choose what to silence. * matches every cluster."
-
-        self.is_everything = all(set(getattr(matchers, name)) <= {"*"} for name in MATCHER_FIELDS)
-        if self.is_everything and not matchers.is_empty and self.typed["everything"] != "yes":
-            self.problems["everything"] = "This silences all alerts. Select the checkbox to confirm."
-
+        self.check_matchers(matchers)
         if self.typed["maintenance"] not in ("yes", "no", ""):
             self.problems["maintenance"] = "maintenance must be yes or no."
 
         schedule = parse_form_schedule(self.typed, self.problems)
         fields = {**self.typed, "maintenance": self.is_maintenance}
         return parse_draft(fields, matchers, schedule, by=by, source=SilenceSource.PAGE, problems=self.problems)
+
+    def check_matchers(self, matchers: Matchers) -> None:
+        """Add an error if there are no filters, or if they match everything and the user hasn't confirmed that."""
+        if matchers.is_empty and not any(name in self.problems for name in MATCHER_FIELDS):
+            self.problems["clusters"] = "Choose what to silence. * matches every cluster."
+
+        self.is_everything = all(set(getattr(matchers, name)) <= {"*"} for name in MATCHER_FIELDS)
+        if self.is_everything and not matchers.is_empty and self.typed["everything"] != "yes":
+            self.problems["everything"] = "This silences all alerts. Select the checkbox to confirm."
 
     def describe_matches(self, request: web.Request) -> str:
         """Describe the current matches of the entered filters in a sentence, or return "" without filters."""
@@ -329,9 +356,13 @@ class SilenceForm:
 
 async def save_draft(request: web.Request, draft: SilenceDraft) -> Silence:
     """Create a silence that somebody has entered. Raises ValueError with a readable message."""
+    return await request.app[ZKDASH].alerts.actions.add_silence(make_lasting(request, draft))
+
+
+def make_lasting(request: web.Request, draft: SilenceDraft) -> SilenceDraft:
+    """Return a draft whose clusters are the same once a former name is gone."""
     clusters = exclude_present_names(draft.matchers.clusters, visible_to(request).clusters.identities())
-    lasting = replace(draft, matchers=replace(draft.matchers, clusters=clusters))
-    return await request.app[ZKDASH].alerts.actions.add_silence(lasting)
+    return replace(draft, matchers=replace(draft.matchers, clusters=clusters))
 
 
 def parse_draft(

@@ -4,10 +4,21 @@ from __future__ import annotations
 
 import asyncio
 
+from zkdash.access.permissions import RequiredRole
 from zkdash.alerts.topics import ALERTS_CHANGED, DELIVERY_CHANGED, HEARTBEAT_CHANGED, INCIDENT_CHANGED, SILENCE_CHANGED
 from zkdash.context import App
 from zkdash.ensemble.topics import VERDICT_CHANGED
-from zkdash.features.alerts import api, deliveries, incident_lists, incidents, receivers, routes, rule_list, silences
+from zkdash.features.alerts import (
+    api,
+    deliveries,
+    incident_lists,
+    incidents,
+    maintenance,
+    receivers,
+    routes,
+    rule_list,
+    silences,
+)
 from zkdash.features.alerts.routes import PREVIEW_LOCK
 from zkdash.features.timeline.outage_page.pages import OUTAGE_UPDATES
 from zkdash.timeline.topics import EVENT_RECORDED
@@ -49,6 +60,13 @@ def setup(app: App) -> None:
     site.add_action("/alerts/silences/{id}/extend", silences.extend_silence)
     site.add_action("/alerts/silences/{id}/end", silences.end_silence)
 
+    site.add_action("/alerts/maintenance", maintenance.create_maintenance)
+    site.add_page("/alerts/maintenance/new", maintenance.show_new, RequiredRole.OPERATOR)
+    site.add_resource("/alerts/maintenance/preview", maintenance.show_preview, RequiredRole.OPERATOR)
+    site.add_page("/alerts/maintenance/{id}", maintenance.show_edit, RequiredRole.OPERATOR)
+    site.add_action("/alerts/maintenance/{id}", maintenance.edit_maintenance)
+    site.add_resource("/alerts/maintenance/{id}/preview", maintenance.show_preview, RequiredRole.OPERATOR)
+
     site.add_page("/alerts/routes/{route}", routes.show_route, live=_LIVE_UPDATES)
     site.add_action("/alerts/routes/{route}/test", routes.send_test)
     site.add_parameters_without_names("severity")
@@ -87,7 +105,14 @@ def setup(app: App) -> None:
             text="New silence",
             href="/alerts/silences/new",
             shortcut="g n",
-            search_terms="maintenance mute",
+            search_terms="mute",
+            is_for_operators=True,
+        ),
+        MenuItem(
+            key="maintenance-new",
+            text="Plan maintenance",
+            href="/alerts/maintenance/new",
+            search_terms="downtime window schedule",
             is_for_operators=True,
         ),
     )

@@ -26,6 +26,8 @@ def setup(app: App) -> None:
             shortcut="c r",
             search_terms=keywords,
             order=9,
+            icon="refresh-cw",
+            hint="Shows which server to restart next.",
             parent_key=menus.MAINTENANCE,
         ),
     )

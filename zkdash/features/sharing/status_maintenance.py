@@ -46,6 +46,8 @@ class PublicMaintenance:
     """When it recurs; empty if it doesn't."""
     is_of_whole_cluster: bool
     announced_at: int
+    changed_at: int
+    """When it was last edited, or else announced."""
     starts_at: int
     ends_at: int | None
     """When it ends or has ended for good."""
@@ -88,7 +90,8 @@ class PublicMaintenance:
         """When its entry in the feed last changed. That of recurring maintenance doesn't with each occurrence."""
         if self.ends_at is not None and self.is_over:
             return self.ends_at
-        return self.starts_at if self.starts_at <= self.now and not self.window else self.announced_at
+        has_started = self.starts_at <= self.now and not self.window
+        return max(self.starts_at, self.changed_at) if has_started else self.changed_at
 
 
 async def read_public_maintenance(
@@ -129,6 +132,7 @@ def _build_entry(
         window=silence.window_with_zones,
         is_of_whole_cluster=silence.matchers.matches_every_problem,
         announced_at=silence.created_at,
+        changed_at=silence.changed_at or silence.created_at,
         starts_at=max(silence.starts_at, silence.created_at),
         ends_at=min((at for at in (silence.ends_at, silence.ended_at) if at is not None), default=None),
         periods=periods,

@@ -1,0 +1,223 @@
+"""The form that plans and edits a maintenance. An edit never changes the past."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import UTC, datetime
+
+import pytest
+
+from tests.support.website.html import Page
+from tests.support.website.people import Door, person
+from tests.support.website.signed import OURS
+from tests.support.website.site import running_site
+from zkdash.access.audit import AuditFilter
+from zkdash.access.permissions import Role
+from zkdash.alerts.silences import Matchers, SilenceDraft, create_silence
+from zkdash.common.clock import format_iso_time, now_ms
+from zkdash.common.spans import DAY_MS, HOUR_MS, MINUTE_MS
+from zkdash.config.web import SharingConfig, StatusConfig
+
+NOW = now_ms() // MINUTE_MS * MINUTE_MS
+TOMORROW = NOW + DAY_MS
+
+
+@pytest.fixture
+async def site(tmp_path):
+    async with running_site(tmp_path, "orders", "billing") as running:
+        yield running
+
+
+def clock(at):
+    return format_iso_time(at)[:16]
+
+
+FORM = {
+    "clusters": "orders",
+    "zone": "UTC",
+    "start": clock(TOMORROW),
+    "end": clock(TOMORROW + HOUR_MS),
+    "public_message": "New disks.",
+    "reason": "upgrade",
+    "by": "ada",
+}
+
+
+async def plan(site, status=200, **fields):
+    async with site.client.post("/alerts/maintenance", data=FORM | fields, headers=OURS) as response:
+        text = Page(await response.text()).text
+    assert response.status == status, text
+    return text
+
+
+async def plan_yesterday(site, **fields):
+    began = NOW - DAY_MS
+    draft = SilenceDraft(Matchers(("orders",)), "upgrade", "ada", began, TOMORROW, is_maintenance=True)
+    return await site.platform.store.write(create_silence, replace(draft, **fields), began)
+
+
+async def open_form(site, silence):
+    """Return what a browser would send if nothing were changed."""
+    html = await site.text(f"/alerts/maintenance/{silence.id}")
+    fields = {}
+    for tag, attributes in Page(html.partition("<main")[2].partition("</main")[0]).tags:
+        is_unchecked = attributes.get("type") in ("radio", "checkbox") and "checked" not in attributes
+        if tag == "input" and "name" in attributes and not is_unchecked:
+            fields[attributes["name"]] = attributes.get("value") or ""
+    return fields | {"public_message": silence.public_message, "by": "bob"}
+
+
+async def save(site, silence, form, status=200):
+    async with site.client.post(f"/alerts/maintenance/{silence.id}", data=form, headers=OURS) as response:
+        text = Page(await response.text()).text
+    assert response.status == status, text
+    return text
+
+
+async def edit(site, silence, **fields):
+    """Returns all silences, newest first."""
+    await save(site, silence, await open_form(site, silence) | fields)
+    return await site.platform.alerts.silences()
+
+
+@pytest.mark.main_way
+async def test_maintenance_is_planned_moved_and_corrected_with_an_audit_entry(site):
+    await plan(site)
+    (planned,) = await site.platform.alerts.silences()
+    assert (planned.is_maintenance, planned.starts_at, planned.ends_at) == (True, TOMORROW, TOMORROW + HOUR_MS)
+
+    later = TOMORROW + DAY_MS
+    (moved,) = await edit(site, planned, start=clock(later), end=clock(later + HOUR_MS), public_message="New cables.")
+
+    assert (moved.id, moved.starts_at, moved.ends_at) == (planned.id, later, later + HOUR_MS)
+    assert "New cables." in await site.text("/")
+    edited, created = await site.platform.audit.entries(AuditFilter(), 10)
+    assert (edited.action, created.action) == ("silence-edit", "silence-create")
+    assert edited.details["public_message"] == "New disks. → New cables."
+    assert edited.details["start"] == f"{format_iso_time(TOMORROW)} → {format_iso_time(later)}"
+
+
+async def test_times_are_read_in_the_zone_of_the_form(site):
+    year = datetime.now(UTC).year + 1
+    await plan(site, zone="Asia/Tokyo", start=f"{year}-07-01T09:00", end=f"{year}-07-01T10:30")
+
+    (planned,) = await site.platform.alerts.silences()
+    assert (clock(planned.starts_at), clock(planned.ends_at)) == (f"{year}-07-01T00:00", f"{year}-07-01T01:30")
+
+
+async def test_weekly_maintenance_keeps_the_time_of_its_zone(site):
+    day = clock(TOMORROW + DAY_MS)[:10]
+    await plan(site, zone="Asia/Tokyo", start=f"{day}T03:00", end=f"{day}T04:00", repeat="weekly", weekdays="sun")
+
+    (planned,) = await site.platform.alerts.silences()
+    assert (planned.window, planned.ends_at) == ("Sun 03:00-04:00 Asia/Tokyo", None)
+
+
+@pytest.mark.parametrize(
+    ("fields", "problem"),
+    [
+        ({"end": clock(TOMORROW - HOUR_MS)}, "after"),
+        ({"end": ""}, "Enter a date and a time"),
+        ({"zone": "Mars/Olympus"}, "Unknown time zone"),
+        ({"zone": "Europe/Prague", "start": "2034-03-26T02:30", "end": "2034-03-26T05:00"}, "02:30 doesn't exist"),
+        ({"zone": "Europe/Prague", "start": "2034-10-29T02:30", "end": "2034-10-29T05:00"}, "02:30 occurs twice"),
+        ({"repeat": "daily", "end": clock(TOMORROW + DAY_MS)}, "shorter than a day"),
+    ],
+)
+async def test_impossible_or_ambiguous_times_get_a_message_and_lose_nothing(site, fields, problem):
+    text = await plan(site, status=400, **fields)
+
+    assert problem in text
+    assert "New disks." in text
+    assert await site.platform.alerts.silences() == []
+
+
+async def test_start_in_the_past_excuses_nothing_that_has_happened(site):
+    await plan(site, start=clock(NOW - DAY_MS))
+    (begun,) = await site.platform.alerts.silences()
+    assert begun.starts_at >= NOW
+
+    await plan(site)
+    planned, _ = await site.platform.alerts.silences()
+    await edit(site, planned, start=clock(NOW - DAY_MS))
+    assert (await site.platform.alerts.silence(planned.id)).starts_at >= NOW
+
+
+async def test_maintenance_in_progress_keeps_its_start_when_its_end_moves(site):
+    begun = await plan_yesterday(site)
+
+    (moved,) = await edit(site, begun, start=clock(NOW - 2 * DAY_MS), end=clock(TOMORROW + HOUR_MS))
+
+    assert (moved.id, moved.starts_at, moved.ends_at) == (begun.id, begun.starts_at, TOMORROW + HOUR_MS)
+    await save(site, moved, await open_form(site, moved) | {"end": clock(NOW - HOUR_MS)}, status=400)
+
+
+async def test_cluster_that_is_added_later_is_not_excused_for_the_past(site):
+    begun = await plan_yesterday(site)
+
+    successor, ended = await edit(site, begun, clusters="orders, billing")
+
+    assert (ended.matchers, ended.starts_at) == (begun.matchers, begun.starts_at)
+    assert successor.matchers.clusters == ("orders", "billing")
+    assert successor.starts_at == ended.ended_at >= NOW
+
+
+async def test_past_occurrences_keep_their_times_when_a_recurring_maintenance_moves(site):
+    nightly = await plan_yesterday(site, window="02:00-03:00 UTC", ends_at=None)
+    assert [each.id for each in await edit(site, nightly, public_message="Backups.")] == [nightly.id]
+
+    day = clock(TOMORROW + DAY_MS)[:10]
+    successor, ended = await edit(site, nightly, start=f"{day}T04:00", end=f"{day}T05:00")
+
+    assert (ended.window, successor.window) == ("02:00-03:00 UTC", "04:00-05:00 UTC")
+    assert successor.starts_at >= ended.ended_at >= NOW
+
+
+async def test_edit_does_not_overwrite_that_of_somebody_else_unasked(site):
+    begun = await plan_yesterday(site)
+    outdated = await open_form(site, begun)
+    await edit(site, begun, public_message="Theirs.")
+
+    assert "Mine." in await save(site, begun, outdated | {"public_message": "Mine."}, status=409)
+    assert (await site.platform.alerts.silence(begun.id)).public_message == "Theirs."
+
+
+async def test_feed_reports_a_corrected_message_as_an_update(site):
+    pages = (StatusConfig("shop", ("orders",), "Acme Shop"),)
+    site.platform.config = replace(site.platform.config, sharing=SharingConfig(statuses=pages))
+    begun = await plan_yesterday(site)
+
+    (edited,) = await edit(site, begun, public_message="New cables.")
+
+    entry = (await site.text("/status/shop/feed.atom")).partition("<entry>")[2]
+    assert "New cables." in entry
+    assert f"<updated>{format_iso_time(edited.changed_at)[:19]}" in entry
+
+
+async def test_only_operators_of_all_its_clusters_can_edit_it(site):
+    own, shared = await plan_yesterday(site), await plan_yesterday(site, matchers=Matchers(("orders", "billing")))
+    form = await open_form(site, own)
+    site.platform.access = door = Door(site.platform.access)
+    door.person = person(Role.OPERATOR, clusters=("orders",))
+
+    await save(site, own, form | {"clusters": "billing"}, status=400)
+    async with site.client.post(f"/alerts/maintenance/{shared.id}", data=form, headers=OURS) as response:
+        assert response.status in (403, 404)
+    door.person = person(Role.VIEWER)
+    await save(site, own, form, status=403)
+
+    assert await site.platform.alerts.silences() == [shared, own]
+
+
+async def test_what_has_ended_or_is_no_maintenance_cannot_be_edited(site):
+    plain, ended = await plan_yesterday(site, is_maintenance=False), await plan_yesterday(site)
+    await site.platform.alerts.actions.end_silence(ended.id, "ada")
+
+    await site.text(f"/alerts/maintenance/{plain.id}", 404)
+    assert "has ended" in await site.text(f"/alerts/maintenance/{ended.id}", 409)
+
+
+async def test_released_link_opens_the_form_with_its_fields(site):
+    async with site.client.get("/alerts/silences/new?clusters=orders&maintenance=yes&reason=disks") as response:
+        assert response.url.path == "/alerts/maintenance/new"
+        assert {"orders", "disks"} <= set(Page(await response.text()).attribute("value"))

@@ -27,7 +27,7 @@ async def describe_stranded_access(config: Config) -> str:
     ended = " and ".join(
         count(number, noun) for number, noun in ((tokens, "API token"), (links, "share link")) if number
     )
-    advice = "An admin can reassign tokens on Users, and take over links on Share links"
+    advice = "An admin can reassign tokens on Users, and take over links on Views"
     if config.access.sign_in == "none":
         advice = "Create new links, or change it back"
     return f"sign_in = {config.access.sign_in} ends {ended} that another sign-in method created. {advice}"

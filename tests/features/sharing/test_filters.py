@@ -48,7 +48,7 @@ async def test_live_link_shows_a_cluster_only_while_it_matches(site: Site) -> No
 async def test_counts_events_and_notes_follow_the_filter(shared_site: Site, kind: str) -> None:
     html = await shared_site.text(await share_as_of_1_3(shared_site, "/?q=acme", kind))
 
-    assert "Acknowledged 1" in Page(html).text
+    assert html.count("Acknowledged by") == 1
     assert "<strong>acme</strong>" in html
     assert "restarting it" in html
     assert "rival" not in html
@@ -120,7 +120,7 @@ async def test_shared_incident_names_only_the_routes_of_matching_clusters(tmp_pa
                     assert "zqout" not in await site.text(await share_as_of_1_3(site, f"{url}acme", "fixed"))
                     await date_back_links(site)
                 html = await site.text(link)
-                assert "Notified ops" in Page(html).text, url
+                assert "Notified ops" in " ".join(Page(html).text.split()), url
                 assert "zqout" not in html, url
                 assert "and 1 more" not in html, url
             assert "zqout" not in await site.text(await share_as_of_1_3(site, "/timeline?q=acme&view=outages"))

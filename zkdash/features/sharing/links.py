@@ -14,7 +14,8 @@ from zkdash.access.permissions import Person, Role
 from zkdash.access.sharing import LinkChanged, ShareLink
 from zkdash.access.topics import ACCESS_CHANGED
 from zkdash.common.clock import now_ms
-from zkdash.common.spans import format_spans, parse_spans_ms
+from zkdash.common.parsing import parse_duration_ms
+from zkdash.common.spans import MINUTE_MS, format_spans, parse_spans_ms
 from zkdash.config.values import is_loopback
 from zkdash.features.sharing.entrance import audit_link
 from zkdash.features.sharing.link_states import LinkState, LinkStatus, find_link_states
@@ -35,6 +36,7 @@ from zkdash.web.core.visibility import visible_to
 
 ONLY_FOR_OWNER = "Only its owner can change this link, because it has their permissions. An admin can take it over."
 LIFETIMES_MS = parse_spans_ms("1h", "1d", "7d", "30d", "90d")
+_MINUTES_BY_UNIT = {"d": 24 * 60, "h": 60, "m": 1}
 STATUS_ORDER = {LinkStatus.BROKEN: -2, LinkStatus.EXPIRING: -1, LinkStatus.EXPIRED: 1, LinkStatus.REVOKED: 1}
 """Links that need attention come first, and those that have ended last."""
 
@@ -127,16 +129,17 @@ def changing_link(request: web.Request) -> Iterator[None]:
 
 def list_lifetimes(request: web.Request) -> dict[str, str]:
     """Return the labels of the lifetimes that the configuration allows, by their values in forms."""
-    max_lifetime_ms = request.app[ZKDASH].config.sharing.longest_s * 1000
-    allowed = [lifetime for lifetime, lifetime_ms in LIFETIMES_MS.items() if lifetime_ms <= max_lifetime_ms]
+    longest_minutes = int(request.app[ZKDASH].config.sharing.longest_s // 60)
+    allowed = [name for name, lifetime_ms in LIFETIMES_MS.items() if lifetime_ms <= longest_minutes * MINUTE_MS]
     if not allowed:
         return {"1h": "the maximum"}
-    return format_spans(allowed)
+    unit = next(unit for unit, minutes in _MINUTES_BY_UNIT.items() if longest_minutes % minutes == 0)
+    return format_spans([*allowed, f"{longest_minutes // _MINUTES_BY_UNIT[unit]}{unit}"])
 
 
 def get_lifetime_ms(request: web.Request, lifetime: str) -> int:
     """Return the length of one of `list_lifetimes`."""
-    return min(LIFETIMES_MS[lifetime], round(request.app[ZKDASH].config.sharing.longest_s * 1000))
+    return min(parse_duration_ms(lifetime), round(request.app[ZKDASH].config.sharing.longest_s * 1000))
 
 
 def _list_extensions(request: web.Request, share: ShareLink) -> list[str]:

@@ -85,7 +85,10 @@ class ShareForm:
 
 
 async def show_form(request: web.Request) -> web.Response:
-    """GET /shares/new?of=&lasts=&unapplied= (text in the page's filters that its URL doesn't have)"""
+    """GET /shares/new?of=&lasts=&unapplied= (text in the page's filters that its URL doesn't have)
+
+    A lifetime that isn't offered, such as `longest`, becomes the longest one.
+    """
     forbid_api_token_callers(request)
     query = Query(request, ("of", "lasts", "unapplied"))
     lifetimes = list_lifetimes(request)

@@ -36,6 +36,7 @@ SHARED_STYLESHEETS = (
             "outage",
             "run",
             "timeline",
+            "znode-parts",
             "tree",
             "uptime",
             "usage",

@@ -56,12 +56,21 @@ def setup(app: App) -> None:
     site.add_resource("/status/{page}/feed.atom", status.show_feed, RequiredRole.NOTHING)
 
     menus.add(
-        Menu.OTHERS,
-        MenuItem(key="views", text="Saved views", href="/views", shortcut="g v", search_terms="filters named pinned"),
+        Menu.MAIN,
+        MenuItem(
+            key="shares",
+            text="Views",
+            href="/shares",
+            shortcut="g l",
+            search_terms="team views share links shared read-only saved views filters named pinned",
+            order=6,
+            icon="layers",
+            text_as_first_tab="Team views and links",
+        ),
     )
     menus.add(
         Menu.OTHERS,
         MenuItem(
-            key="shares", text="Share links", href="/shares", shortcut="g l", search_terms="shared read-only links"
+            key="views", text="Saved views", href="/views", shortcut="g v", parent_key="shares", is_only_shortcut=True
         ),
     )

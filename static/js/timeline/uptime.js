@@ -1,5 +1,5 @@
 // A month's uptime: puts the month and the reader's time zone into the URL, so that a link shows the same figures.
-import { getZoneName } from "../lib/zone.js";
+import { getZoneName, offerZones } from "../lib/zone.js";
 
 function spellOutUrl() {
   const { month } = document.getElementById("month").dataset;
@@ -15,9 +15,5 @@ function spellOutUrl() {
   history.replaceState(history.state, "", url);
 }
 
-document.addEventListener("focusin", ({ target }) => {
-  if (target.list?.id !== "zones" || target.list.options.length) return;
-  const names = new Set([getZoneName(), "UTC", ...Intl.supportedValuesOf("timeZone")]);
-  target.list.append(...[...names].map((name) => new Option(name)));
-});
+document.addEventListener("focusin", offerZones);
 spellOutUrl();

@@ -13,6 +13,7 @@ from yarl import URL
 
 from tests.support.builders.changes import change, record
 from tests.support.network.http import OUR_FORM
+from tests.support.until import until
 from tests.support.website.people import Door, grant, may
 from tests.support.website.site import Site, config_of, message, message_with, running_site
 from tests.support.website.trouble import (
@@ -83,10 +84,14 @@ def to_rows(*outages: Outage) -> list[OutageRow]:
     return group_into_rows(outages, clusters, cluster_count=len(NAMES), repeats_within_ms=HOUR_MS)
 
 
+def summarize(row: OutageRow) -> str:
+    return f"{row.headline}, {row.duration_text}"
+
+
 def test_outages_at_once_and_repeated_ones_are_one_row_each() -> None:
     at_once = [outage(name, 0, 3) for name in NAMES[:3]]
     repeated = [outage("d-eu", minute) for minute in (100, 110, 120, 130)]
-    assert [row.headline for row in to_rows(*at_once, *repeated, outage("d-eu", 500, 17))] == [
+    assert [summarize(row) for row in to_rows(*at_once, *repeated, outage("d-eu", 500, 17))] == [
         "d-eu: unreachable, 17 min",
         "d-eu: 4 outages, 4 min total",
         "3 clusters in us: unreachable, 3 min",
@@ -111,7 +116,7 @@ def test_trouble_of_an_application_has_its_name_and_rows_of_its_own() -> None:
 
     at_once = [outage("a-us", 0, 3), outage("b-us", 0, 3), of_kafka(outage("c-us", 0, 3))]
     repeated = [of_kafka(outage("d-eu", minute)) for minute in (100, 110, 120, 130)]
-    assert sorted(row.headline for row in to_rows(*at_once, *repeated)) == [
+    assert sorted(summarize(row) for row in to_rows(*at_once, *repeated)) == [
         "a-us: unreachable, 3 min",
         "b-us: unreachable, 3 min",
         "c-us: Kafka problem, 3 min",
@@ -169,7 +174,7 @@ async def test_each_kind_has_its_own_name_and_only_downtime_is_red(site: Site) -
     page = await site.text("/timeline")
 
     assert ">1 outage · 2 data losses · 1 application problem · 1 planned<" in page
-    assert "Unreachable (planned)." in page
+    assert "ongoing, planned" in page
     assert 'lanes__note--maintenance">maintenance now<' in page
     for name, state in {"b-us": "application-problem", "c-us": "maintenance", "d-eu": "data-loss"}.items():
         assert list_bars(page, name) - {"unknown", "connecting"} == {"connected", state}
@@ -205,7 +210,7 @@ async def test_released_link_selects_the_outage_of_its_transition(site: Site) ->
     await report_rule(site, "a-us", "sync-timeout")
     await disconnect_briefly(site, "a-us")
     await report_rule(site, "d-eu", "sync-timeout")
-    assert "a-us: writes stalled, ongoing" in await site.text(f"/timeline?outage={STARTED + 2}")
+    assert "a-us: writes stalled<" in await site.text(f"/timeline?outage={STARTED + 2}")
 
 
 async def test_paths_whose_outages_began_with_one_event_can_each_be_selected(
@@ -238,7 +243,7 @@ async def test_outage_arrives_with_its_explanation_and_calm_clusters_are_folded(
     async with await site.listen("/timeline") as viewer:
         assert "6 clusters with no outages" in await message(viewer)
         await lose(site, *NAMES[:3])
-        await message_with(viewer, "3 clusters in us: unreachable, ongoing")
+        await message_with(viewer, "3 clusters in us: unreachable<")
     await site.settled()
     page = await site.text("/timeline?range=30d")
     assert re.findall(r'<summary class="lanes__row"><span class="lanes__name">([^<]+)', page) == [
@@ -336,3 +341,39 @@ async def test_earlier_share_link_still_lists_events_and_a_new_one_shows_the_out
     assert f'value="{address}"' in unescape(await site.text("/shares/new?of=/timeline"))
     assert 'id="explanation"' in await shared(site, address)
     assert spell_out_defaults("/alerts") == "/alerts"
+
+
+async def test_failure_across_the_edge_of_a_maintenance_is_one_row_and_counts_once(site: Site) -> None:
+    silence = await start_maintenance(site, "a-us")
+    await lose(site, "a-us")
+    await until(lambda: count_records(site, 1))
+    await site.platform.alerts.actions.end_silence(silence.id, "ada")
+    await until(lambda: count_records(site, 2))
+
+    for url in ("/timeline", "/timeline?cluster=a-us"):
+        page = await site.text(url)
+        assert page.count('class="episode__link"') == 1
+        assert 'id="outage-totals">1 outage<' in page
+        assert "unplanned" in page.partition('id="explanation-lasted"')[2].partition("</p>")[0]
+    assert ">1 outage</a>" in await site.text("/")
+
+    site["a-us"].connect(2)
+    await site.settled()
+    await lose(site, "a-us")
+    assert 'id="outage-totals">2 outages<' in await site.text("/timeline")
+
+
+async def count_records(site: Site, number: int) -> bool:
+    async with site.client.get("/api/v1/outages?kind=downtime&kind=planned") as response:
+        return len((await response.json())["outages"]) == number
+
+
+async def test_states_of_the_session_arrive_in_the_pane(site: Site) -> None:
+    await lose(site, "a-us")
+
+    async with await site.listen("/timeline") as viewer:
+        assert re.findall(r'course__state">(\w+)', await message(viewer))[-2:] == ["SUSPENDED", "LOST"]
+        site["a-us"].connect(2)
+        pane = await message_with(viewer, "New session")
+
+    assert re.findall(r'course__state">(\w+)', pane)[-3:] == ["SUSPENDED", "LOST", "CONNECTED"]

@@ -138,8 +138,8 @@ async def test_every_page_has_the_same_words_and_the_first_failure(site: Site) -
     for url in (OUTAGE, "/clusters/orders", "/timeline?range=1h"):
         text = Page(await site.text(url)).text.replace(" · ", " ")
         assert "zk3:2181 elected leader" in text, url
-        assert "Session CONNECTED New session on zk1:2181" in text, url
-    assert "zk2:2181 is down Connection refused" in text  # 80 s before the outage
+        assert re.search(r"CONNECTED\s+New session on zk1:2181", text), url
+    assert "zk2:2181 is down" in text  # 80 s before the outage
 
 
 async def test_figure_reaches_from_the_first_failure_to_the_reconnect(site: Site) -> None:

@@ -123,7 +123,7 @@ async def test_worst_cluster_comes_first_and_days_link_to_their_outages(site):
     ]
     days = await read_days(site, "b")
     assert list(days) == ["Oct 3: Outage for 30 min", "Oct 20: Maintenance for 2 h", "Oct 27: Outage for 10 min"]
-    assert re.findall(r"b: down, (\d+) min", await site.text(days["Oct 27: Outage for 10 min"])) == ["10"]
+    assert re.search(r"Down\s+10 min", Page(await site.text(days["Oct 27: Outage for 10 min"])).text)
     count_url = re.search(r'"Outages"><a href="([^"]+)', await site.text(f"/timeline/uptime?{OCTOBER}"))[1]
     assert ">2 outages · 1 planned<" in await site.text(unescape(count_url))
 

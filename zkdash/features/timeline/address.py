@@ -40,15 +40,6 @@ class View(enum.StrEnum):
     EVENTS = "events"
 
 
-VIEW_WORDS = {
-    View.OUTAGES: "Outages",
-    View.ELECTIONS: "Elections",
-    View.SESSIONS: "Expired sessions",
-    View.CHANGES: "Changes",
-    View.EVENTS: "All events",
-}
-
-
 @dataclass(frozen=True, slots=True)
 class TimelineAddress:
     """The parameters in the timeline's URL. `filters` has the period, the clusters, the states and the page.
@@ -63,9 +54,9 @@ class TimelineAddress:
     outage: int | None = None
     outage_cluster: str = ""
 
-    def parameters(self, view: View | None = None, outage: Outage | None = None, **changes: Any) -> dict[str, object]:
+    def parameters(self, view: str = "", outage: Outage | None = None, **changes: Any) -> dict[str, object]:
         """Return the query parameters for another view, outage or time. Paging starts again unless it's given."""
-        view = view or self.view
+        view = View(view or self.view)
         changes.setdefault("before", None)
         filters = replace(self.filters, **changes)
         if view is not View.EVENTS:
@@ -130,7 +121,7 @@ def parse_address(query: MultiMapping[str], *, is_shared: bool = False) -> tuple
     is_about_events = bool(filters.states) or filters.before is not None or filters.range in LEGACY_EVENT_RANGES
     view = View.EVENTS if is_legacy_link or is_about_events else View.OUTAGES
     requested_view = query.get("view")
-    if requested_view in VIEW_WORDS:
+    if requested_view and requested_view in tuple(View):
         view = View(requested_view)
     elif requested_view:
         problems["view"] = f"Unknown view {requested_view!r}. Allowed: {', '.join(View)}."

@@ -4,18 +4,19 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from zkdash.common.priority import give_way
 from zkdash.common.spans import HOUR_MS
 from zkdash.features.timeline.address import TimelineAddress
-from zkdash.features.timeline.outage_page.recording import read_steps
 from zkdash.features.timeline.outage_rows import OutageRow, group_into_rows
-from zkdash.status.outage_counts import count_records
+from zkdash.features.timeline.outage_steps import Step, read_steps
+from zkdash.status.outage_counts import PeriodsByKind, count_records
+from zkdash.status.outage_parts import JoinedOutage, join_parts
 from zkdash.status.outages import Outage
+from zkdash.status.uptime import Period
 from zkdash.store.outages import OutageFilter, OutageKind
-from zkdash.web.components.alert_history import Entry
 from zkdash.web.components.outage_kinds import describe_counts
 from zkdash.web.core.visibility import Visible
 
@@ -46,10 +47,6 @@ class OutagesOfPeriod:
     def totals_text(self) -> str:
         return describe_counts(self.totals)
 
-    @property
-    def has_shared_records(self) -> bool:
-        return any(self.totals[kind] < counts.total() for kind, counts in self.counts.items())
-
 
 @dataclass(frozen=True, slots=True)
 class OutageList:
@@ -61,7 +58,7 @@ class OutageList:
     rows: Sequence[OutageRow] = ()
     before: int | None = None
     selected: OutageRow | None = None
-    steps: Sequence[Entry] = ()
+    steps: Sequence[Step] = ()
 
 
 async def read_outages_of_period(
@@ -70,10 +67,7 @@ async def read_outages_of_period(
     """Return the records that overlap a period (UTC ms). Raises StoreUnavailable."""
     filters = OutageFilter(clusters, since=since, until=until, kinds=tuple(OutageKind))
     periods_by_cluster = await visible.outages.read_periods(filters)
-    counts: dict[OutageKind, Counter[str]] = {}
-    for cluster, periods_by_kind in periods_by_cluster.items():
-        for kind, periods in periods_by_kind.items():
-            counts.setdefault(kind, Counter())[cluster] = len(periods)
+    counts = _count_by_kind(periods_by_cluster)
 
     records = []
     cut_ids: set[int] = set()
@@ -87,9 +81,11 @@ async def read_outages_of_period(
         records_by_cluster.setdefault(record.cluster, []).append(record)
 
     await give_way()
+    failures = join_parts(records)
+    failure_periods = _join_periods(periods_by_cluster, failures, until)
     rows = await asyncio.to_thread(
         group_into_rows,
-        records,
+        failures,
         {name: visible.clusters.identify(name) for name in records_by_cluster},
         cluster_count=len(visible.clusters.names()),
         repeats_within_ms=min((until - since) // REPEAT_WINDOWS_PER_PERIOD, HOUR_MS) if len(clusters) > 1 else 0,
@@ -98,11 +94,36 @@ async def read_outages_of_period(
     return OutagesOfPeriod(
         records_by_cluster=records_by_cluster,
         rows=rows,
-        counts=counts,
-        totals=count_records(periods_by_cluster, visible.unfiltered.events.cluster_log),
+        counts=_count_by_kind(failure_periods),
+        totals=count_records(failure_periods, visible.unfiltered.events.cluster_log),
         is_truncated=sum(count_by_cluster.total() for count_by_cluster in counts.values()) > len(records),
         is_incomplete=visible.outages.is_incomplete,
     )
+
+
+def _count_by_kind(periods_by_cluster: Mapping[str, PeriodsByKind]) -> dict[OutageKind, Counter[str]]:
+    counts: dict[OutageKind, Counter[str]] = {}
+    for cluster, periods_by_kind in periods_by_cluster.items():
+        for kind, periods in periods_by_kind.items():
+            counts.setdefault(kind, Counter())[cluster] = len(periods)
+    return counts
+
+
+def _join_periods(
+    periods_by_cluster: Mapping[str, PeriodsByKind], failures: Iterable[Outage], until: int
+) -> dict[str, PeriodsByKind]:
+    """Return the periods with one for each joined failure, in the place of those of its parts."""
+    joined = dict(periods_by_cluster)
+    for failure in failures:
+        if isinstance(failure, JoinedOutage):
+            by_kind = {kind: list(periods) for kind, periods in joined[failure.cluster].items()}
+            for part in failure.parts:
+                periods = by_kind.get(part.kind, [])
+                if same := next((each for each in periods if each.start == part.started_at), None):
+                    periods.remove(same)
+            by_kind.setdefault(failure.kind, []).append(Period(failure.started_at, failure.end_as_of(until)))
+            joined[failure.cluster] = {kind: periods for kind, periods in by_kind.items() if periods}
+    return joined
 
 
 async def _read_newest(visible: Visible, filters: OutageFilter, count_by_cluster: Mapping[str, int]) -> list[Outage]:
@@ -159,4 +180,4 @@ async def _find_selected_row(visible: Visible, rows: Sequence[OutageRow], addres
     record = None if event is None else await visible.outages.find_of_event(event)
     if record is None:
         return None
-    return next((row for row in rows if any(outage.id == record.id for outage in row.outages)), None)
+    return next((row for row in rows if any(record.id in outage.ids for outage in row.outages)), None)

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from zkdash.common.clock import format_duration
 from zkdash.common.tags import ClusterIdentity
 from zkdash.common.words import count, first_sentence, listed
+from zkdash.status.outage_parts import JoinedOutage
 from zkdash.status.outages import Outage
 from zkdash.status.story import FaultLocation
 from zkdash.store.outages import OutageKind
@@ -65,6 +66,13 @@ class OutageRow:
     def gap_text(self) -> str:
         """Why it takes less off the uptime than it lasted: "40 s not monitored"."""
         return f"{format_duration(self.first.unmonitored_ms)} not monitored" if self.first.has_monitoring_gap else ""
+
+    @property
+    def unplanned_parts(self) -> list[Outage]:
+        """What counts as an outage of a failure that reached across an edge of maintenance; else nothing."""
+        if not isinstance(self.first, JoinedOutage) or self.is_repeated:
+            return []
+        return self.first.unplanned_parts
 
     @property
     def symbol(self) -> str:
@@ -135,12 +143,10 @@ class OutageRow:
 
     @property
     def headline(self) -> str:
-        """The row as a heading: "16 clusters in US: unreachable, 3 min"."""
+        """The row as a heading: "16 clusters in US: unreachable"."""
         subject = f"{len(self.outages)} clusters{self.location_suffix}" if self.has_many_clusters else self.name
         title = self.title if self.first.application_title else self.title.lower()
-        if self.remark:
-            title += f" ({self.remark})"
-        return f"{subject}: {title}, {self.duration_text}"
+        return f"{subject}: {title}"
 
     def split(self, limit: int) -> list[OutageRow]:
         """Return a row for each of its first records."""
@@ -175,8 +181,12 @@ def group_into_rows(
         for singles in singles_by_cluster.values():
             groups += _fold_repeats(singles, repeats_within_ms)
 
-    rows = [OutageRow(tuple(group), cluster_by_name, may_lack_older=group[0].id in cut_ids) for group in groups]
+    rows = [OutageRow(tuple(group), cluster_by_name, may_lack_older=_is_cut(group[0], cut_ids)) for group in groups]
     return sorted(rows, key=lambda row: (row.first.event_id, row.id), reverse=True)
+
+
+def _is_cut(outage: Outage, cut_ids: Collection[int]) -> bool:
+    return any(record_id in cut_ids for record_id in outage.ids)
 
 
 def _group_simultaneous(

@@ -7,7 +7,7 @@ from markupsafe import Markup
 
 from zkdash.common.events import State
 from zkdash.common.priority import give_way, in_slices
-from zkdash.features.timeline.address import VIEW_WORDS, TimelineAddress, parse_address
+from zkdash.features.timeline.address import TimelineAddress, parse_address
 from zkdash.features.timeline.views import TIMELINE, RenderedLanes, TimelineView, find_matching_clusters
 from zkdash.web.components.page_filter import parse_page_filter
 from zkdash.web.core.permissions import is_for_share_link
@@ -16,10 +16,8 @@ from zkdash.web.core.time_range import RANGE_WORDS, keep_range_in_tabs
 from zkdash.web.core.urls import url_for_cluster
 from zkdash.web.core.visibility import Visible, visible_to
 
-MAX_STEPS_SHOWN = 10
-"""How many events are listed beside the list of outages."""
 MAX_OUTAGES_SHOWN = 100
-"""How many outages of a row are listed there."""
+"""How many outages of a row are listed beside the list."""
 
 
 async def show_timeline(request: web.Request) -> web.Response:
@@ -51,7 +49,6 @@ async def show_timeline(request: web.Request) -> web.Response:
         has_content=has_content,
         typed_times={key: request.query.get(key, "") for key in ("from", "to")},
         ranges=RANGE_WORDS,
-        view_words=VIEW_WORDS,
         names=[*watched_names, *unwatched_names],
         cluster=cluster,
         cluster_menu=keep_range_in_tabs(address.filters),
@@ -61,7 +58,6 @@ async def show_timeline(request: web.Request) -> web.Response:
         lanes=lanes,
         lane_rows=lane_rows,
         is_shared=is_for_share_link(request),
-        max_steps=MAX_STEPS_SHOWN,
         max_outages=MAX_OUTAGES_SHOWN,
     )
 

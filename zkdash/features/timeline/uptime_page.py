@@ -11,7 +11,7 @@ from markupsafe import Markup
 from zkdash.common.clock import now_ms
 from zkdash.common.priority import give_way, in_slices
 from zkdash.common.words import count
-from zkdash.features.timeline.address import DEFAULT_TIMELINE_RANGE, VIEW_WORDS, TimelineAddress, parse_address
+from zkdash.features.timeline.address import DEFAULT_TIMELINE_RANGE, TimelineAddress, parse_address
 from zkdash.features.timeline.months import parse_month
 from zkdash.features.timeline.uptime_report import ClusterMonth, LateStart, UptimeReport, read_report
 from zkdash.features.timeline.views import find_matching_clusters
@@ -64,7 +64,6 @@ async def show_uptime(request: web.Request) -> web.Response:
         page_filter=parse_page_filter(address.search, visible, is_for_link=is_for_share_link(request)),
         parameters=parameters,
         names=list(dict.fromkeys([*visible.clusters.names(), *address.filters.clusters])),
-        view_words=VIEW_WORDS,
         month=month,
         problems=problems,
         report=report,

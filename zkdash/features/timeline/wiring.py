@@ -86,6 +86,5 @@ def setup(app: App) -> None:
             shortcut="c t",
             search_terms="events",
             order=6,
-            text_as_first_tab="Events",
         ),
     )

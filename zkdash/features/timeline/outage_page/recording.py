@@ -5,18 +5,15 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from zkdash.common.events import EventKind, State
+from zkdash.common.events import State
 from zkdash.common.spans import MINUTE_MS
 from zkdash.ensemble.server_states import ServerStateChange
 from zkdash.rules.rule import CauseGroup
 from zkdash.status.outages import Outage
 from zkdash.status.uptime import Period
-from zkdash.store.deliveries import DeliveryFilter
 from zkdash.store.rows import from_row
 from zkdash.store.server_history import find_newest_state_changes
 from zkdash.timeline.events import Event, LaneSegment
-from zkdash.web.components.alert_history import Entry, list_acknowledgements, list_deliveries, sort_by_time
-from zkdash.web.components.chronology import list_entries
 from zkdash.web.core.visibility import Visible
 
 MAX_ROWS = 500
@@ -29,8 +26,6 @@ MAX_LEAD_UP_MS = 30 * MINUTE_MS
 """How long before an outage its figure may begin. With more, the outage itself would be too narrow to see."""
 _ENDING_MS = 2 * MAX_MARGIN_MS
 _MAX_EVENTS_UNTIL_RECONNECT = 30
-_MAX_EVENTS_OF_STEPS = 200
-_MAX_DELIVERIES_OF_STEPS = 30
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,33 +117,3 @@ async def _read_as_far_as_fits(visible: Visible, cluster: str, period: Period) -
         changes=changes,
         session=lanes[cluster],
     )
-
-
-async def read_steps(visible: Visible, outage: Outage, now: int) -> list[Entry]:
-    """Return the short chronology beside the list of outages, oldest first. Raises StoreUnavailable."""
-    window = await read_narrow_window(visible, outage, now)
-    events = await visible.events.find(
-        clusters=[outage.cluster], since=window.start, until=window.end + 1, by_time=True, limit=_MAX_EVENTS_OF_STEPS
-    )
-    changes = await visible.unfiltered.server_states.between(outage.cluster, window.start, window.end, MAX_ROWS)
-    steps = list_entries([event for event in events if _is_step(event, outage)], changes, window.start)
-
-    alerts = await visible.outages.find_alerts(outage)
-    main_alert = min(alerts, key=lambda alert: (alert.rule != outage.rule, alert.severity.rank), default=None)
-    if main_alert is not None:
-        filters = DeliveryFilter(incidents=[main_alert.id])
-        responses = list_deliveries(await visible.alerts.deliveries(filters, _MAX_DELIVERIES_OF_STEPS))
-        responses += list_acknowledgements([main_alert])
-        # An alert that flaps has earlier outages, too.
-        steps += [entry for entry in responses if entry.at and entry.at >= window.start]
-    return sort_by_time(steps)
-
-
-def _is_step(event: Event, outage: Outage) -> bool:
-    """Return whether an event is one of zkdash's session or of the outage's rule. Each application has its own."""
-    if event.id < outage.event_id and event.at < outage.started_at:
-        return False
-    if event.kind in (EventKind.STATE, EventKind.NOTICE):
-        return True
-    subjects = (outage.subject, outage.subject.partition(" ")[0])  # the reader may not see its path
-    return event.rule == outage.rule and (not outage.application_title or event.subject in subjects)

@@ -1,0 +1,141 @@
+"""The short chronology beside the list of outages, along the states of zkdash's session. Times are UTC ms."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from itertools import pairwise
+
+from zkdash.common.events import CAUSE_WORDS, Cause, EventKind, State
+from zkdash.common.words import capitalise
+from zkdash.features.timeline.outage_page.recording import MAX_ROWS, read_narrow_window
+from zkdash.status.outage_parts import JoinedOutage
+from zkdash.status.outages import Outage
+from zkdash.status.uptime import Period
+from zkdash.store.deliveries import DeliveryFilter
+from zkdash.timeline.events import Event
+from zkdash.web.components.alert_history import Entry, EntryKind, list_acknowledgements, list_deliveries, sort_by_time
+from zkdash.web.components.chronology import list_entries
+from zkdash.web.core.visibility import Visible
+
+MAX_STEPS_AT_EACH_END = 12
+_MAX_EVENTS = 200
+_MAX_DELIVERIES = 30
+_MONITORING_CAUSES = (Cause.STARTING, Cause.STOPPED)
+
+
+@dataclass(frozen=True, slots=True)
+class Step:
+    """An entry, and the session's state from then on; None if that's unknown."""
+
+    entry: Entry
+    state: State | None
+    is_transition: bool = False
+    lasted_ms: int | None = None
+    """How long the state lasted that began with it."""
+    is_current: bool = False
+    """Whether that state still lasts."""
+
+
+async def read_steps(visible: Visible, outage: Outage, now: int) -> list[Step]:
+    """Return the steps of an outage, oldest first. Raises StoreUnavailable."""
+    window = await read_narrow_window(visible, outage, now)
+    found = await visible.events.find(
+        clusters=[outage.cluster], since=window.start, until=window.end + 1, by_time=True, limit=_MAX_EVENTS
+    )
+    if len(found) == _MAX_EVENTS:
+        window = Period(window.start, found[-1].at)
+    events = [event for event in found if _is_step(event, outage)]
+    changes = await visible.unfiltered.server_states.between(outage.cluster, window.start, window.end, MAX_ROWS)
+    entries = [
+        *list_entries(events, changes, window.start),
+        *_describe_edges_of_maintenance(outage),
+        *await _read_responses(visible, outage, window.start),
+    ]
+
+    transitions = [event for event in events if event.kind is EventKind.STATE]
+    first_state = transitions[0].from_state if transitions else await _read_unchanged_state(visible, outage, now)
+    cluster = visible.clusters.get(outage.cluster)
+    current_since = cluster.status.since if cluster is not None and outage.is_ongoing else None
+    steps = list(_follow_session(sort_by_time(entries), transitions, first_state, current_since))
+    if first_state is not None:
+        text = "Before the outage" if transitions else "Throughout"
+        steps.insert(0, Step(Entry(at=None, kind=EntryKind.SESSION, text=text), first_state, is_transition=True))
+    return _shorten(steps)
+
+
+def _is_step(event: Event, outage: Outage) -> bool:
+    """Return whether an event is one of zkdash's session or of the outage's rule. Each application has its own."""
+    if event.id < outage.event_id and event.at < outage.started_at:
+        return False
+    if event.kind in (EventKind.STATE, EventKind.NOTICE):
+        return True
+    subjects = (outage.subject, outage.subject.partition(" ")[0])  # the reader may not see its path
+    return event.rule == outage.rule and (not outage.application_title or event.subject in subjects)
+
+
+def _describe_edges_of_maintenance(outage: Outage) -> Iterator[Entry]:
+    for part in outage.parts[1:] if isinstance(outage, JoinedOutage) else ():
+        text = "Maintenance began" if part.is_planned else "Maintenance ended"
+        yield Entry(at=part.started_at, kind=EntryKind.ALERTS, icon="wrench", text=text, symbol="maintenance")
+
+
+async def _read_responses(visible: Visible, outage: Outage, since: int) -> list[Entry]:
+    """Return the notifications and acknowledgements of an outage's main alert."""
+    alerts = await visible.outages.find_alerts(outage)
+    main_alert = min(alerts, key=lambda alert: (alert.rule != outage.rule, alert.severity.rank), default=None)
+    if main_alert is None:
+        return []
+    deliveries = await visible.alerts.deliveries(DeliveryFilter(incidents=[main_alert.id]), _MAX_DELIVERIES)
+    responses = list_deliveries(deliveries) + list_acknowledgements([main_alert])
+    return [entry for entry in responses if entry.at and entry.at >= since]  # one that flaps has earlier outages, too
+
+
+async def _read_unchanged_state(visible: Visible, outage: Outage, now: int) -> State | None:
+    """Return the state of the session during an outage without a transition, such as that of an application."""
+    lanes = await visible.events.lanes([outage.cluster], outage.started_at, outage.end_as_of(now))
+    states = {segment.state for segment in lanes[outage.cluster]}
+    return states.pop() if len(states) == 1 else None
+
+
+def _follow_session(
+    entries: Sequence[Entry], transitions: Sequence[Event], state: State | None, current_since: int | None
+) -> Iterator[Step]:
+    transition_by_id = {event.id: event for event in transitions}
+    lasted_by_id = {
+        event.id: later.lasted_ms for event, later in pairwise(transitions) if later.from_state is event.to_state
+    }
+    for entry in entries:
+        event = transition_by_id.get(entry.event_id or 0)
+        if event is None:
+            yield Step(replace(entry, detail="") if entry.kind is EntryKind.SERVERS else entry, state)
+        elif event.cause in _MONITORING_CAUSES:
+            state = None
+            yield Step(entry, state)
+        else:
+            state = event.to_state
+            yield Step(
+                entry=replace(entry, text=_describe_briefly(event, entry)),
+                state=state,
+                is_transition=True,
+                lasted_ms=lasted_by_id.get(event.id),
+                is_current=event is transitions[-1] and event.at == current_since,
+            )
+
+
+def _describe_briefly(transition: Event, entry: Entry) -> str:
+    if transition.cause is Cause.SESSION_TIMEOUT:
+        return "Session timeout reached"
+    if transition.to_state is not State.LOST and entry.detail:
+        return entry.detail
+    return capitalise(CAUSE_WORDS[transition.cause])
+
+
+def _shorten(steps: Sequence[Step]) -> list[Step]:
+    """Return the first and the last steps. Of those between them, transitions stay unless they are many, too."""
+    head, middle = steps[:MAX_STEPS_AT_EACH_END], steps[MAX_STEPS_AT_EACH_END:-MAX_STEPS_AT_EACH_END]
+    kept = [step for step in middle if step.is_transition][:MAX_STEPS_AT_EACH_END]
+    if len(kept) == len(middle):
+        return list(steps)
+    gap = Entry(at=None, kind=EntryKind.NOTES, text=f"{len(middle) - len(kept):,} more in the report")
+    return [*head, *kept, Step(gap, state=None), *steps[-MAX_STEPS_AT_EACH_END:]]

@@ -68,6 +68,8 @@ PAGES = (
     "/alerts/silences",
     "/alerts/silences/new",
     "/alerts/silences/SILENCE",
+    "/alerts/maintenance/new",
+    "/alerts/maintenance/SILENCE",
     "/alerts/routes/on-call",
     "/notes/public/1",
     "/views",
@@ -142,6 +144,7 @@ def ids(url: str) -> dict[str, str]:
 
     lost = [event for event in of(f"/events?cluster={LOST}")["events"] if event["cause"] == "session-timeout"]
     silence = {"reason": "a new kernel", "by": "ada", "lasts": "1h", "matchers": {"clusters": ["lab"]}}
+    silence |= {"maintenance": True}
     headers = OURS | {"Content-Type": "application/json"}
     made = request(port, "POST", "/api/v1/silences", headers=headers, body=json.dumps(silence).encode())
     request(port, "POST", "/alerts/incidents/1/note", headers=OUR_FORM, body=b"text=We+are+on+it")

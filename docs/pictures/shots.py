@@ -149,6 +149,7 @@ SHOTS = {
     "silences": Shot("/alerts/silences"),
     "silence": Shot("/alerts/silences/SILENCE"),
     "silence-new": Shot(f"/alerts/silences/new?clusters={LOST}"),
+    "maintenance-new": Shot(f"/alerts/maintenance/new?clusters={LOST}"),
     "route": Shot("/alerts/routes/on-call"),
     "route-tested": Shot("/alerts/routes/on-call", do=send_a_test),
     "views": Shot("/views?of=/alerts"),

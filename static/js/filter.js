@@ -1,12 +1,13 @@
 // form[data-filters]: hides rows that don't match, as the server does without JavaScript. In its field, Enter opens the
-// first row, and the down arrow moves to it. The arrows then move between the rows.
+// first row, and the down arrow moves to it. The arrows then move between the rows. [data-repeats-rows] is filtered like
+// a row, but doesn't count as one.
 // form[data-takes-selectors]: only the server reads selectors. It leaves out the rows that they don't match, and says
 // in [data-words] which words remain to be filtered by here. A click on a tag in the list adds it to the filter.
 import { hasModifier, opensElsewhere, setText } from "./lib/dom.js";
 import { changeLiveQuery } from "./live.js";
 
 const FORM = "form[data-filters]";
-const VISIBLE_ROW = "[data-find]:not([hidden])";
+const VISIBLE_ROW = "[data-find]:not([hidden], [data-repeats-rows])";
 // Every selector has one of these.
 const MAY_BE_SELECTOR = /[=~(*]/;
 const TYPING_DEBOUNCE_MS = 200;
@@ -22,7 +23,7 @@ function applyFilter() {
   const list = document.getElementById(form.dataset.filters);
   const words = readWords(form);
   hideOtherRows(list, words);
-  showCounts(form, list, words.length > 0);
+  announceCount(form, list, words.length > 0);
   for (const link of document.querySelectorAll("a[data-keeps-filter]")) link.href = addFilterToUrl(link.href, form);
 }
 
@@ -43,12 +44,7 @@ function hideOtherRows(list, words) {
   for (const group of list.querySelectorAll("[data-group]")) group.hidden = !group.querySelector(VISIBLE_ROW);
 }
 
-function showCounts(form, list, isFiltered) {
-  for (const label of list.querySelectorAll("[data-shown]")) {
-    const count = label.closest("section").querySelectorAll(VISIBLE_ROW).length;
-    label.textContent = isFiltered ? `${count} of ` : "";
-  }
-
+function announceCount(form, list, isFiltered) {
   const total = list.querySelectorAll(VISIBLE_ROW).length;
   const result = total ? `${total} found` : "No matches";
   setText(form.querySelector("[data-found]"), isFiltered || findSelectorNote() ? result : "");
@@ -56,7 +52,7 @@ function showCounts(form, list, isFiltered) {
 
 function findRowLinks(form) {
   const links = document.getElementById(form.dataset.filters).querySelectorAll("[data-step]");
-  return [...links].filter((link) => link.offsetParent);
+  return [...links].filter((link) => link.offsetParent && !link.closest("[data-repeats-rows]"));
 }
 
 function moveFocus(event) {

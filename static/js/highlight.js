@@ -1,8 +1,8 @@
 // [data-state]: briefly highlights a row when its state changes, and a problem when it appears.
 import { highlight } from "./lib/motion.js";
 
-const ROWS = ".cluster, .fleet__row, .server, .facts";
-const findProblems = () => [...document.querySelectorAll("article.cluster[id]")];
+const ROWS = ".fleet__row, .server, .facts";
+const findProblems = () => [...document.querySelectorAll("article.trouble[id]")];
 let problemIds = findProblems().map(({ id }) => id);
 
 function highlightChangedRows(mutations) {

@@ -1,9 +1,10 @@
 // Time fields in forms are in the reader's zone and sent in UTC. input[data-zone] sends the name of the zone, for
 // values such as "until 8:00". [data-zone-name] shows that name, and [data-utc] is shown while fields are in UTC.
+// Fields with [data-wall-clock] are in a zone that their form names.
 import { setText } from "./lib/dom.js";
 import { getZone, getZoneName } from "./lib/zone.js";
 
-const FIELDS = "input[type=datetime-local]";
+const FIELDS = "input[type=datetime-local]:not([data-wall-clock])";
 const zonesByField = new WeakMap();
 
 function toFieldValue(at) {

@@ -40,6 +40,7 @@ INK = "getComputedStyle(document.body).color"
 def known(site: ZkDashProcess) -> dict[str, str]:
     """Return the values of the placeholders in URLs."""
     silence = {"reason": "a new kernel", "by": "ada", "lasts": "1h", "matchers": {"clusters": ["nothing-*"]}}
+    silence |= {"maintenance": True}
     headers = {"Sec-Fetch-Site": "same-origin", "Content-Type": "application/json"}
     made = request(site.port, "POST", "/api/v1/silences", headers=headers, body=json.dumps(silence).encode())
     request(site.port, "POST", "/alerts/incidents/1/note", headers=OUR_FORM, body=b"text=We+are+on+it")

@@ -40,22 +40,21 @@ def many(zookeeper: ZooKeeperServer, tmp_path_factory: pytest.TempPathFactory) -
 
 def test_typing_filters_immediately_and_updates_the_url(many: ZkDashProcess, page: Page) -> None:
     page.goto(many.url("/"))
-    expect(page.locator("#cluster-ads-prod .state__word")).to_have_text("never connected")
+    expect(page.locator("#failure-ads-prod h2")).to_contain_text("Never connected")
     page.keyboard.press("/")
     page.keyboard.type("maps q")
     expect(page.locator(".fleet__row:visible")).to_have_count(1)
-    expect(page.locator("#cluster-ads-prod")).to_be_hidden()
-    expect(page.locator("#healthy-title")).to_have_text("Connected 1 of 15, health unknown")
+    expect(page.locator("#failure-ads-prod")).to_be_hidden()
     expect(page).to_have_url(re.compile(r"\?q=maps\+q$"))
     page.get_by_role("link", name="Latency").click()
     expect(page).to_have_url(re.compile(r"\?sort=-latency&q=maps\+q$"))
     page.reload()
     expect(page.locator(".fleet__row:visible")).to_have_count(1)
     page.get_by_role("searchbox").fill("")
-    expect(page.locator("#healthy-title")).to_have_text("Connected 15, health unknown")
+    expect(page.locator(".fleet__row:visible")).to_have_count(16)
     page.get_by_text("Unavailable 1").click()
-    expect(page.locator(".fleet__row:visible")).to_have_count(0)
-    expect(page.locator("#cluster-ads-prod")).to_be_visible()
+    expect(page.locator(".fleet__row:visible")).to_have_count(1)
+    expect(page.locator("#failure-ads-prod")).to_be_visible()
     expect(page).to_have_url(re.compile(r"&state=lost$"))
 
 
@@ -84,4 +83,4 @@ def test_a_phone_shows_the_problem_below_one_bar(many: ZkDashProcess, open_page:
     page.evaluate(STOP_CLOCKS)
     expect(page.locator("#live")).to_have_attribute("data-state", "live")  # otherwise, the bar may have a second line
     assert page.evaluate(BARS) < 70
-    expect(page.locator("#cluster-ads-prod")).to_be_in_viewport()
+    expect(page.locator("#failure-ads-prod")).to_be_in_viewport()

@@ -84,7 +84,7 @@ async def test_keys_silence_acknowledge_and_copy_the_selected_row(async_browser:
         await lose(site, "b")
         await open_live(page, site, "/")
         await page.keyboard.press("j")
-        await expect(page.locator("#cluster-b .cluster__name a")).to_be_focused()
+        await expect(page.locator("#failure-b .trouble__clusters a")).to_be_focused()
         await page.evaluate("delete Navigator.prototype.clipboard")  # as on a site without HTTPS
         await page.keyboard.press("y")
         await expect(page.locator("#announcer")).to_have_text("Link copied")
@@ -93,14 +93,14 @@ async def test_keys_silence_acknowledge_and_copy_the_selected_row(async_browser:
         await expect(dialog.get_by_label("Reason")).to_be_focused()
         await page.keyboard.press("Escape")
         await expect(dialog).to_be_hidden()
-        await page.locator("#cluster-b .cluster__name a").focus()
+        await page.locator("#failure-b .trouble__clusters a").focus()
         await page.keyboard.press("a")
         await expect(page.locator("#done")).to_contain_text("Alert acknowledged: b.")
         await expect(page.locator("#done")).to_be_focused()
         await page.keyboard.press("Tab")
         await expect(page.locator("#done").get_by_role("button", name="Undo")).to_be_focused()
-        await expect(page.locator("#cluster-b")).to_contain_text("Acknowledged at")
-        await page.locator("#cluster-b .cluster__name a").focus()
+        await expect(page.locator("#failure-b")).to_contain_text("Acknowledged at")
+        await page.locator("#failure-b .trouble__clusters a").focus()
         await page.keyboard.press("Enter")
         await page.wait_for_url("**/clusters/b")  # until it has loaded, the link opens a page instead of the dialog
         await page.get_by_role("link", name="Silence…").click()
@@ -174,20 +174,20 @@ async def test_ages_go_on_counting_while_zkdash_does_not_answer(async_browser: B
         await expect(age).to_have_text(re.compile("^5 h"))
 
 
-async def test_a_lost_cluster_moves_no_row_under_the_pointer(async_browser: Browser, tmp_path: Path) -> None:
+async def test_a_lost_cluster_moves_no_card_under_the_pointer(async_browser: Browser, tmp_path: Path) -> None:
     async with site_with_page(async_browser, tmp_path, "a", "b", "c") as (site, page):
         for name in "abc":
-            site[name].drop()
+            site[name].drop(f"no route to {name}")
         await open_live(page, site, "/")
-        await page.locator("#cluster-a").hover()
+        await page.locator("#failure-a").hover()
         site["c"].time_out()
         again = page.get_by_text("changed: re-sort")
         await expect(again).to_be_visible()
-        await expect(page.locator("#cluster-c")).to_have_attribute("data-display-state", "lost")
-        rows = page.locator("#clusters > article")
-        assert await rows.evaluate_all(ROWS) == ["cluster-a", "cluster-b", "cluster-c"]
+        await expect(page.locator("#failure-c")).to_contain_text("Unreachable")
+        rows = page.locator("#failures > article")
+        assert await rows.evaluate_all(ROWS) == ["failure-a", "failure-b", "failure-c"]
         await page.mouse.move(1, 1)
-        await expect(rows.first).to_have_id("cluster-c")
+        await expect(rows.first).to_have_id("failure-c")
         await expect(again).to_be_hidden()
 
 
@@ -230,7 +230,7 @@ async def test_column_headings_stay_visible_while_scrolling(forty_clusters: Site
 
     await page.locator(".fleet__row").last.scroll_into_view_if_needed()
 
-    heading = page.locator("#healthy thead").get_by_text("Latency")
+    heading = page.locator("#fleet thead").get_by_text("Latency")
     await expect(heading).to_be_in_viewport()
     assert await heading.evaluate(IS_UNCOVERED)
 
@@ -249,9 +249,9 @@ async def test_arrows_lead_from_the_filter_through_its_matches(forty_clusters: S
     await page.get_by_role("searchbox").press_sequentially("prod")
 
     await page.keyboard.press("ArrowDown")
-    await expect(page.locator("#cluster-ads-prod .cluster__name a")).to_be_focused()
+    await expect(page.locator("#cluster-ads-prod .fleet__name a")).to_be_focused()
     await page.keyboard.press("ArrowDown")
-    await expect(page.locator("#cluster-maps-prod .cluster__name a")).to_be_focused()
+    await expect(page.locator("#cluster-maps-prod .fleet__name a")).to_be_focused()
 
     await page.keyboard.press("ArrowUp")
     await page.keyboard.press("ArrowUp")

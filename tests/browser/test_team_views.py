@@ -270,7 +270,11 @@ def test_revoked_view_ends_while_it_is_open(dash, open_page):
 
     owner.goto(dash.url("/shares"))
     owner.get_by_role("button", name="Actions for Former team").click()
-    owner.get_by_role("button", name="Revoke").click()
+    owner.get_by_role("button", name="Revoke…").click()
+    owner.get_by_role("alertdialog").get_by_role("button", name="Cancel").click()
+    assert page.request.get(url).ok
+    owner.get_by_role("button", name="Revoke…").click()
+    owner.get_by_role("alertdialog").get_by_role("button", name="Revoke link").click()
 
     expect(page.get_by_text("This link has expired or was revoked")).to_be_visible()
 
@@ -293,6 +297,8 @@ def test_open_view_follows_an_edit_and_ends_with_a_new_url(dash, open_page):
 
     owner.get_by_role("button", name="Actions for Lasting team").click()
     owner.get_by_role("button", name="New URL").click()
+    expect(owner.get_by_role("alertdialog")).to_contain_text("The old URL stops working")
+    owner.get_by_role("button", name="Replace URL").click()
     new_url = owner.get_by_role("dialog").locator("#link").input_value()
     expect(page.get_by_text("This link has expired or was revoked")).to_be_visible()
     page.goto(new_url)

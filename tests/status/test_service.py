@@ -58,7 +58,7 @@ async def test_status_is_published_once(site: Site) -> None:
         site.bus.publish(HOLD_CHANGED)
     assert published == ["a"]
     overview = await site.text("/")
-    assert 'class="cluster cluster--unknown" id="cluster-a"' in overview
+    assert 'class="trouble trouble--unknown" id="failure-a"' in overview
     assert "1 unknown, 1 healthy" in overview
 
 
@@ -95,7 +95,7 @@ async def test_outage_without_a_lost_session_is_linked_after_its_end(site: Site)
     record(site, "commit-timeout", Cause.FIRING)
     link = f'href="/timeline/outages/{await wait_for_outage_id(site)}"'
     record(site, "commit-timeout", Cause.RESOLVED)
-    await message_with(overview, f"{link}>1 outage</a> for")
+    await message_with(overview, f"{link}>1 outage</a>")
     await message_with(summary, "Recovered after", link)
     assert "Writes stalled for" in await site.text("/clusters/a")
 

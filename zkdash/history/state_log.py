@@ -20,6 +20,7 @@ from zkdash.ensemble.service import EnsembleService
 from zkdash.ensemble.topics import SERVERS_SAMPLED
 from zkdash.ensemble.verdict import Health
 from zkdash.history.rows import to_storable_name
+from zkdash.history.topics import SERVER_STATES_RECORDED
 from zkdash.store import Store, events, server_history
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.rows import from_row, to_row, to_storable_text
@@ -235,6 +236,8 @@ class ServerStateLog(Service):
             changes = _to_changes(entries, [from_row(ServerStateChange, row) for row in rows])
             if changes:
                 await server_history.add_state_changes(connection, [_change_to_row(change) for change in changes])
+        if changes:
+            self._bus.publish(SERVER_STATES_RECORDED, {change.cluster for change in changes})
 
 
 def _to_changes(

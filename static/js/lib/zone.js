@@ -19,6 +19,13 @@ export function getZoneName() {
   return currentZone === "utc" ? "UTC" : Intl.DateTimeFormat().resolvedOptions().timeZone;
 }
 
+/** Fill the list #zones when a field that uses it gets the focus. */
+export function offerZones({ target }) {
+  if (target.list?.id !== "zones" || target.list.options.length) return;
+  const names = new Set([getZoneName(), "UTC", ...Intl.supportedValuesOf("timeZone")]);
+  target.list.append(...[...names].map((name) => new Option(name)));
+}
+
 export function chooseZone(zone) {
   try {
     localStorage.setItem(STORAGE_KEY, zone);

@@ -408,9 +408,9 @@ async def test_outage_of_the_connection_starts_when_it_broke(tmp_path: Path) -> 
         site["a"].drop()
         site.platform.ensemble.judged("a", Verdict(Health.UNKNOWN, ""))
         broke = datetime.fromtimestamp(site["a"].status.since / 1000, UTC).isoformat(timespec="milliseconds")[:23]
-        for path, where in (("/clusters/a", "verdict__for"), ("/", "cluster__since")):
+        for path, where in (("/clusters/a", "verdict__for"), ("/", "trouble__title")):
             text = await site.text(path)
-            assert re.search(rf'{where}[^>]*>.{{0,60}}<time datetime="{broke}', text), path
+            assert text.partition(where)[2].partition('<time datetime="')[2].startswith(broke), path
 
 
 async def test_a_silenced_cluster_says_so_in_the_sidebar_and_on_the_overview(site: Site) -> None:
@@ -552,7 +552,7 @@ async def test_the_impact_stays_with_the_outage_and_after_the_recovery(site: Sit
     await site.settled()
     site.platform.ensemble.judged("a", NO_QUORUM, full_samples={})
     assert "there were 36 connections" in await site.text("/clusters/a")
-    row = await becomes(site, lambda text: "</a> before the outage." in text, "/")
+    row = await becomes(site, lambda text: "</a> before the outage." in text, "/?view=wall")
     assert row.index("cluster__cause") < row.index("cluster__affected") < row.index("</a> before the outage.")
     recover(site)
     text = await becomes(site, lambda text: "Recovered after" in text)

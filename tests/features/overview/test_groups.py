@@ -72,7 +72,7 @@ def test_only_groups_that_help_to_find_a_cluster_are_offered(labels: list[str], 
 def test_group_heading_shows_common_prefix() -> None:
     labels = tuple(map(cluster, (*SIXTY, "lonely")))
     found = group_clusters(labels, Grouping((0,)))
-    assert found[0] == ("Ads", [label for label in SIXTY if label.startswith("Ads")])
+    assert found[0] == ("Ads", sorted(label for label in SIXTY if label.startswith("Ads")))
     assert all(Grouping((0,)).split_off_group(label) == ("Ads", label.removeprefix("Ads ")) for label in found[0][1])
     assert ("lonely", ["lonely"]) in found
     assert Grouping((0,)).split_off_group("lonely") == ("lonely", "lonely")
@@ -129,4 +129,4 @@ def test_what_clusters_have_in_common_is_only_guessed_without_tags() -> None:
 def test_upper_case_does_not_divide_a_region() -> None:
     assert describe_what_is_common([cluster("Kafka, AP"), cluster("hdfs ap"), cluster("Solr-Ap")]) == "in AP"
     clusters = (cluster("Kafka AP"), cluster("hdfs ap"), cluster("Solr EU"))
-    assert [(title, len(found)) for title, found in group_clusters(clusters, Grouping((1,)))] == [("AP", 2), ("EU", 1)]
+    assert [(title, len(found)) for title, found in group_clusters(clusters, Grouping((1,)))] == [("ap", 2), ("EU", 1)]

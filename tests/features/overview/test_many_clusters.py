@@ -1,4 +1,4 @@
-"""The overview of many clusters: a row for each one with problems, and a compact line for each of the others."""
+"""The overview of many clusters: a card for each failure, and a row for each cluster."""
 
 from __future__ import annotations
 
@@ -16,6 +16,7 @@ from tests.support.fakes.ensembles import serving
 from tests.support.servers.replay import tree
 from tests.support.until import until
 from tests.support.website.html import Page
+from tests.support.website.overview import list_cards, list_rows, read_card
 from tests.support.website.site import READS, Site, message, running_site
 from zkdash.access.permissions import Grant, Permissions, Role
 from zkdash.apps.application import ClusterApplications
@@ -53,25 +54,21 @@ def shared_site(site_of_file: Site) -> Site:
     return site_of_file
 
 
-def rows(text: str) -> list[str]:
+def tiles(text: str) -> list[str]:
     return re.findall(r'<article (?!hidden)[^>]*id="(?:cluster|together)-([^"]+)"', text)
 
 
-def healthy(text: str) -> list[str]:
-    return re.findall(r'<tr (?!hidden)[^>]*id="cluster-([^"]+)"', text)
-
-
-async def test_only_what_needs_attention_has_a_row_production_first(site: Site) -> None:
+async def test_only_what_needs_attention_has_a_card_production_first(site: Site) -> None:
     page = await site.text("/")
-    assert rows(page) == []
+    assert list_cards(page) == []
     assert "No clusters need attention." in await site.text("/?view=wall")
-    assert healthy(page) == sorted(STAGES)
+    assert list_rows(page) == sorted(STAGES)
     assert re.findall(r'rowgroup">([^<]+)', page) == ["ads", "maps", "search", "video"]
     site["ads-dev"].drop()
     site["ads-dev"].time_out()
     site["maps-dev"].drop()
     site["video-prod"].drop()
-    assert rows(await site.text("/")) == ["ads-dev", "video-prod", "maps-dev"]
+    assert list_cards(await site.text("/")) == ["ads-dev", "video-prod", "maps-dev"]
 
 
 async def test_rail_says_how_many_more_clusters_need_attention(site: Site) -> None:
@@ -98,11 +95,10 @@ async def test_sidebar_lists_problems_and_pinned_clusters(shared_site: Site) -> 
 async def test_filters_can_be_set_in_the_url(site: Site) -> None:
     site["maps-qa"].drop()
     page = await site.text("/?q=MAPS+qa")
-    assert (rows(page), healthy(page)) == (["maps-qa"], [])
-    assert "<span data-shown>3 of </span>15" in await site.text("/?q=maps")
-    assert rows(await site.text("/?q=ads")) == []
-    assert rows(await site.text("/?state=degraded")) == ["maps-qa"]
-    assert healthy(await site.text("/?state=fine&q=maps")) == ["maps-dev", "maps-prod", "maps-test"]
+    assert (list_cards(page), list_rows(page)) == (["maps-qa"], ["maps-qa"])
+    assert list_cards(await site.text("/?q=ads")) == []
+    assert list_cards(await site.text("/?state=degraded")) == ["maps-qa"]
+    assert list_rows(await site.text("/?state=fine&q=maps")) == ["maps-dev", "maps-prod", "maps-test"]
     for query in ("state=odd", "group=size", "sort=size", "sort=-"):
         await site.text(f"/?{query}", 400)
 
@@ -113,30 +109,30 @@ async def test_a_grouping_is_remembered(shared_site: Site) -> None:
     assert re.findall(r'rowgroup">([^<]+)', await shared_site.text("/")) == ["dev", "prod", "qa", "test"]
 
 
-async def test_clusters_that_are_lost_together_have_one_row(site: Site) -> None:
+async def test_clusters_that_are_lost_together_have_one_card(site: Site) -> None:
     for name in ("ads-prod", "maps-prod", "video-prod", "maps-dev"):
         site[name].drop()
         site[name].time_out()
     page = await site.text("/")
-    assert rows(page) == ["ads-prod", "maps-dev"]
+    assert list_cards(page) == ["ads-prod", "maps-dev"]
     assert "3 clusters at once, all in prod" in page
 
 
-async def test_clusters_on_the_same_servers_have_one_row_that_names_them(site: Site) -> None:
+async def test_clusters_on_the_same_servers_have_one_card_that_names_them(site: Site) -> None:
     site.platform.clusters.paths = names = ["ads-dev", "ads-prod", "ads-qa", "maps-prod"]
     for name in names:
         site.platform.ensemble.told(serving("zk1:2181", cluster=name))
         site[name].drop()
-    for state in ("disconnected", "unreachable"):
+    for state in ("Disconnected", "Unreachable"):
         page = await site.text("/")
-        assert rows(page) == ["ads-prod"]
-        assert re.search(rf'__word">{state}<.*?4 clusters on zk1', page, re.DOTALL)
+        assert list_cards(page) == ["ads-dev"]
+        assert re.match(f"{state} for .*4 clusters", read_card(page, "ads-dev"))
         assert "Possible common cause" not in page
         for name in names:
             site[name].time_out()
 
 
-async def test_clusters_with_the_same_problem_have_one_row(site: Site) -> None:
+async def test_clusters_with_the_same_problem_have_one_card(site: Site) -> None:
     alerts = site.find(BOARD).cards.alerts
     reasons = dict.fromkeys(("ads-dev", "maps-dev", "video-dev"), "zk2 writes slowly.") | {"ads-qa": "zk3 is slow."}
     for name, reason in reasons.items():
@@ -144,9 +140,9 @@ async def test_clusters_with_the_same_problem_have_one_row(site: Site) -> None:
         site.platform.events.record(Observation(name, now_ms(), EventKind.RULE, Cause.FIRING, **slow))
     await until(lambda: all(alerts.get(name).needs_acknowledgement for name in reasons))
     page = await site.text("/?q=video")
-    assert rows(page) == ["ads-dev"]
+    assert list_cards(page) == ["ads-dev"]
     assert 'name="clusters" value="ads-dev,maps-dev,video-dev"' in page
-    assert rows(await site.text("/?view=wall")) == ["ads-dev", "ads-qa"]
+    assert tiles(await site.text("/?view=wall")) == ["ads-dev", "ads-qa"]
 
 
 async def test_rail_lists_red_clusters_first_even_if_they_can_wait(site: Site) -> None:
@@ -175,12 +171,12 @@ async def test_rows_without_a_change_stay_the_same_so_that_they_are_not_sent_aga
     await until(stays, what="the same rows")
 
 
-async def test_if_nearly_everything_is_lost_at_once_one_row_suggests_the_own_network(site: Site) -> None:
+async def test_if_nearly_everything_is_lost_at_once_one_card_suggests_the_own_network(site: Site) -> None:
     for name in STAGES:
         site[name].drop()
         site[name].time_out()
     page = await site.text("/")
-    assert len(rows(page)) == 1
+    assert len(list_cards(page)) == 1
     assert "Check zkdash&#39;s own network first." in page or "Check zkdash's own network first." in page
 
 
@@ -189,11 +185,11 @@ async def test_open_page_is_updated(site: Site) -> None:
     site["maps-qa"].drop()
     text = ""
     async with asyncio.timeout(patience_s()):
-        while 'id="cluster-maps-qa"' not in text or "cluster--suspended" not in text:
+        while 'id="failure-maps-qa"' not in text or "trouble--suspended" not in text:
             text += await socket.receive_str()
     site["maps-qa"].connect()
     async with asyncio.timeout(patience_s()):
-        while not re.search(r'<hx-partial id="clusters" [^>]*><div [^>]*></div></hx-partial>', text):
+        while not re.search(r'<hx-partial id="failures" [^>]*><div [^>]*></div></hx-partial>', text):
             text += await socket.receive_str()
     await socket.close()
 
@@ -204,7 +200,7 @@ async def test_alerts_of_several_clusters_can_be_acknowledged_together(site: Sit
         site[name].drop()
         site[name].time_out()
     await until(lambda: alerts.get("ads-prod").needs_acknowledgement and alerts.get("maps-prod").needs_acknowledgement)
-    assert 'href="/alerts/silences/new?clusters=ads-prod">Silence<' in await site.text("/")
+    assert 'href="/alerts/silences/new?clusters=ads-prod">Silence…<' in await site.text("/")
     form = {"clusters": "ads-prod,maps-prod", "by": "ada"}
     answer: Any = await site.client.post("/acknowledge", data=form, headers=OURS)
     assert "Alert acknowledged: ads-prod and maps-prod." in await answer.text()
@@ -231,9 +227,9 @@ async def test_applications_are_found_and_their_problems_shown(site: Site) -> No
     at = site["maps-qa"].status.since + 1
     slow = {"rule": "fsync", "subject": "zk2:2181", "severity": Severity.WARNING, "reason": "zk2:2181 writes slowly."}
     site.platform.events.record(Observation("maps-qa", at, EventKind.RULE, Cause.FIRING, **slow))  # type: ignore[arg-type]  # as named
-    await until(lambda: board.cards.alerts.get("maps-qa").needs_acknowledgement)  # which gives the cluster a row
+    await until(lambda: board.cards.alerts.get("maps-qa").needs_acknowledgement)  # which gives the cluster a card
     page = await site.text("/?q=Kafka")
-    assert (rows(page), healthy(page)) == (["maps-qa"], [])
+    assert (list_cards(page), list_rows(page)) == (["maps-qa"], ["maps-qa"])
     assert summarize_problems(statuses[0])[:20] in page
     part = Permissions(frozenset({Grant("part", Role.VIEWER, paths=("/other",))}))
     assert "maps-qa" in board.content.render_content(part)
@@ -247,12 +243,12 @@ async def test_open_incident_of_connected_cluster_needs_attention(site: Site) ->
     site.platform.events.record(Observation("ads-dev", at, EventKind.RULE, Cause.FIRING, **slow))  # type: ignore[arg-type]  # as named
     await until(lambda: alerts.get("ads-dev").needs_acknowledgement)
     page = await site.text("/")
-    assert rows(page) == ["ads-dev"]
-    assert "warning alert" in page
+    assert list_cards(page) == ["ads-dev"]
+    assert "Warning alert" in page
     assert 'data-summary="1 warning, ' in page
     assert 'data-display-state="suspended"' in page
     for state in ("warning", "degraded", "at-risk"):  # saved links use the last two
-        assert rows(await site.text(f"/?state={state}")) == ["ads-dev"]
+        assert list_cards(await site.text(f"/?state={state}")) == ["ads-dev"]
     assert "zk2:2181 writes slowly." in page
 
 
@@ -273,7 +269,7 @@ async def test_flapping_incident_without_its_condition_is_not_an_alert(site: Sit
         return "is flapping, but not firing right now" in await site.text("/")
 
     await until(is_shown)
-    assert "warning alert" not in await site.text("/")
+    assert "Warning alert" not in await site.text("/")
 
 
 async def test_table_is_sorted_by_the_url_and_unknown_numbers_come_last(site: Site) -> None:
@@ -282,9 +278,9 @@ async def test_table_is_sorted_by_the_url_and_unknown_numbers_come_last(site: Si
             at = 1_800_000_000_000 - 1000 * age_s
             sample = serving("zk1:2181", at=at, cluster=name, avg_latency=latency, packets_received=received)
             site.platform.ensemble.told(sample)
-    assert healthy(await site.text("/?sort=latency"))[:3] == ["video-dev", "ads-qa", "maps-qa"]
+    assert list_rows(await site.text("/?sort=latency"))[:3] == ["video-dev", "ads-qa", "maps-qa"]
     page = await site.text("/?sort=-latency&q=qa")
-    assert healthy(page)[:2] == ["maps-qa", "ads-qa"]
+    assert list_rows(page)[:2] == ["maps-qa", "ads-qa"]
     assert 'aria-sort="descending"><a href="/?q=qa&amp;sort=latency"' in page
     known, unknown = (page.partition(f'id="cluster-{name}"')[2].partition("</tr>")[0] for name in ("ads-qa", "ads-dev"))
     assert "<span>50</span>" in known
@@ -302,10 +298,10 @@ async def test_wall_begins_with_the_worst_problem_even_if_somebody_is_on_it(site
     await alerts.actions.acknowledge(alerts.current.get("maps-prod").groups[0].first.id, "Ada")
 
     async def is_second_on_the_overview() -> bool:
-        return rows(await site.text("/")) == ["ads-prod", "maps-prod"]
+        return list_cards(await site.text("/")) == ["ads-prod", "maps-prod"]
 
     await until(is_second_on_the_overview)
-    assert rows(await site.text("/?view=wall")) == ["maps-prod", "ads-prod"]
+    assert tiles(await site.text("/?view=wall")) == ["maps-prod", "ads-prod"]
 
 
 async def test_a_minute_of_60_busy_clusters_needs_less_than_300_kb(tmp_path: Path) -> None:
@@ -342,4 +338,5 @@ async def test_a_minute_of_60_busy_clusters_needs_less_than_300_kb(tmp_path: Pat
 async def test_filter_finds_a_state_by_its_released_and_its_current_name(shared_site: Site, query: str) -> None:
     tags = Page(await shared_site.text(f"/?{query}")).tags
 
-    assert [tag["id"] for _, tag in tags if "data-find" in tag and "hidden" not in tag] == ["cluster-maps-prod"]
+    shown = [tag["id"] for _, tag in tags if "data-find" in tag and "hidden" not in tag]
+    assert shown == ["failure-maps-prod", "cluster-maps-prod"]

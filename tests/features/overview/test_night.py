@@ -30,9 +30,8 @@ def test_night_counts_outages_of_the_last_24_hours() -> None:
             ended_at=end,
         )
 
-    def summarize(*records: Outage) -> tuple[str, int | None]:
-        night = summarize_night(records, always_together("a", "other path"), now)
-        return ", ".join(night.phrases), night.longest_ms
+    def summarize(*records: Outage) -> str:
+        return summarize_night(records, always_together("a", "other path"), now).phrase
 
     records = (
         outage("a", since - 91 * MINUTE_MS, 90),
@@ -43,13 +42,12 @@ def test_night_counts_outages_of_the_last_24_hours() -> None:
         outage("a", since + 20 * MINUTE_MS, 1, "suspended"),
         replace(outage("a", since + 30 * MINUTE_MS, 50), is_own_fault=True),
     )
-    others = "2 application problems, 1 disconnect"
-    assert summarize(*records) == (f"1 outage, {others}", 17 * MINUTE_MS)
-    assert summarize(*records, replace(outage("a", now - 5, 0), ended_at=None)) == (f"2 outages, {others}", None)
+    assert summarize(*records) == "1 outage"
+    assert summarize(*records, replace(outage("a", now - 5, 0), ended_at=None)) == "2 outages"
     planned = replace(outage("a", since, 60), is_planned=True)
     denied = replace(outage("a", since + 70 * MINUTE_MS, 90), mark=OutageMark.NOT_AN_OUTAGE)
-    assert summarize(planned, denied) == ("1 planned outage", 60 * MINUTE_MS)
-    assert summarize(planned, outage("a", now - MINUTE_MS, 1)) == ("1 outage, 1 planned outage", MINUTE_MS)
+    assert summarize(planned, denied) == "1 planned outage"
+    assert summarize(planned, outage("a", now - MINUTE_MS, 1)) == "1 outage"
 
     night = summarize_night([outage("a", since + 900, 1)], always_together("a"), now)
     starts_of_monitoring = (None, since - 1, since + 500, now)

@@ -18,6 +18,7 @@ from tests.support.builders.observations import connected, lost
 from tests.support.servers.replay import tree
 from tests.support.servers.trees import Tree
 from tests.support.until import until
+from tests.support.website.overview import find_card, list_cards, list_rows, read_card
 from tests.support.website.signed import GRANTS, LOOPBACK
 from tests.support.website.site import READS, Site, config_of, message, message_with, running_site
 from tests.support.website.watching import watched
@@ -31,6 +32,8 @@ from zkdash.config.rules import RulesConfig, default_rule_settings
 from zkdash.config.web import WebConfig
 from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict
 from zkdash.features.overview.board import BOARD
+from zkdash.features.overview.cards import Section
+from zkdash.features.overview.groups import Grouping
 from zkdash.features.overview.table import DEFAULT_ORDER
 from zkdash.rules.firing import PendingRule
 from zkdash.web.components.applications import summarize_problems
@@ -45,9 +48,6 @@ from zkdash.zookeeper import container
 from zkdash.zookeeper.admin import Command, CommandFailure, FailureReason
 from zkdash.zookeeper.handshake import EXPECTS_TLS
 from zkdash.zookeeper.states import AuthFailed, Unreachable
-
-ORDER = re.compile(r'<(?:article|tr) [^>]*id="cluster-([^"]+)"')
-
 
 EVERYTHING = Permissions(frozenset({Grant("all", Role.ADMIN)}))
 
@@ -66,20 +66,21 @@ async def empty_site(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[
 
 
 def card(text: str, name: str) -> str:
-    """Return the part of a page that shows this cluster."""
+    """Return a cluster's row, or its tile on the wall."""
     found = re.search(rf'<(article|tr) [^>]*id="cluster-{re.escape(name)}".*?</\1>', text, re.DOTALL)
     assert found, text
     return found[0]
 
 
 @pytest.mark.main_way
-async def test_clusters_are_sorted_by_state_and_name(site: Site) -> None:
-    assert ORDER.findall(await site.text("/")) == ["a", "b", "c"]
+async def test_failures_are_sorted_by_state_and_rows_by_name(site: Site) -> None:
+    assert list_cards(await site.text("/")) == []
     site["c"].drop()
-    assert ORDER.findall(await site.text("/")) == ["c", "a", "b"]
+    assert list_cards(await site.text("/")) == ["c"]
     site["b"].drop()
     site["b"].time_out()
-    assert ORDER.findall(await site.text("/")) == ["b", "c", "a"]
+    assert list_cards(await site.text("/")) == ["b", "c"]
+    assert list_rows(await site.text("/")) == ["a", "b", "c"]
 
 
 async def test_long_names_in_the_sidebar_and_in_the_timeline_keep_their_last_part(tmp_path: Path) -> None:
@@ -103,11 +104,11 @@ async def test_recent_events_are_sorted_by_time(site: Site) -> None:
     assert await until(recorded) == ["First", "Second"]
 
 
-async def test_parts_are_ordered_by_who_has_to_act(tmp_path: Path) -> None:
-    async with running_site(tmp_path, "a-prod", "b-test", "c-prod", "slow-prod", "fine") as site:
+async def test_failures_are_ordered_by_who_has_to_act(tmp_path: Path) -> None:
+    async with running_site(tmp_path, "a-prod", "b-test", "c", "slow-prod", "fine") as site:
         site.platform.ensemble.judged("slow-prod", Verdict(Health.AT_RISK, "2 of 3 serving", serving=2))
         site.add(config_of("a-new-prod"))
-        for name in ("a-prod", "b-test", "c-prod"):
+        for name in ("a-prod", "b-test", "c"):
             site[name].drop()
             site[name].time_out()
         site["a-new-prod"].time_out()
@@ -116,29 +117,27 @@ async def test_parts_are_ordered_by_who_has_to_act(tmp_path: Path) -> None:
         await site.platform.alerts.actions.acknowledge(
             site.platform.alerts.current.get("a-prod").groups[0].first.id, "Ada"
         )
-        expected = ["a-new-prod", "c-prod", "b-test", "a-prod", "slow-prod", "fine"]
+        expected = ["a-new-prod", "c", "b-test", "a-prod", "slow-prod"]
 
         async def ordered() -> bool:
-            return ORDER.findall(await site.text("/")) == expected
+            return list_cards(await site.text("/")) == expected
 
         await until(ordered, what="the acknowledged one after the others")
-        titles = re.findall(r'class="part"[^>]*>([^<]+) <', await site.text("/"))
-        assert titles == ["Unacknowledged", "Acknowledged", "Low priority"]
 
 
 async def test_silenced_cluster_that_is_down_is_not_of_low_priority(site):
-    site["a"].drop()
-    site["a"].time_out()
+    site["b"].drop()
+    site["b"].time_out()
     await site.settled()
-    assert re.search(r'>Unacknowledged <span class="part__size">1 cluster<', await site.text("/"))
 
-    draft = SilenceDraft(Matchers(clusters=("a",)), reason="work", author="ada", ends_at=now_ms() + 3_600_000)
+    draft = SilenceDraft(Matchers(clusters=("b",)), reason="work", author="ada", ends_at=now_ms() + 3_600_000)
     await site.platform.alerts.actions.add_silence(draft)
 
-    async def is_only_section():
-        return re.findall(r'class="part"[^>]*>([^<]+) <', await site.text("/")) == ["Silenced"]
+    async def is_silenced():
+        return "Silenced until" in read_card(await site.text("/"), "b")
 
-    await until(is_only_section, what="the section of silenced clusters")
+    await until(is_silenced, what="the silence")
+    assert "trouble--down" in find_card(await site.text("/"), "b")
 
 
 async def test_cluster_that_was_never_connected_cannot_wait_and_is_lost_if_it_served_before(site: Site) -> None:
@@ -147,13 +146,13 @@ async def test_cluster_that_was_never_connected_cannot_wait_and_is_lost_if_it_se
     await site.settled()
     assert site.platform.alerts.current.get("new").groups
     page = await site.text("/")
-    assert ">Unacknowledged <" in page
-    assert 'state__word">never connected<' in card(page, "new")
+    assert 'button--main"' in find_card(page, "new")
+    assert read_card(page, "new").startswith("Never connected")
     site["new"].has_worked = True
     site.bus.PubSub.publish("Cluster.reason!", site["new"])
 
     async def is_lost() -> bool:
-        return 'state__word">unreachable<' in card(await site.text("/"), "new")
+        return read_card(await site.text("/"), "new").startswith("Unreachable")
 
     await until(is_lost, what="a cluster that served before")
 
@@ -164,16 +163,17 @@ async def test_cluster_cannot_wait_if_it_will_have_a_critical_incident(site: Sit
         Verdict(Health.AT_RISK, "2 of 3 serving, no fault tolerance left", serving=2),
     )
 
-    async def part_is(title: str) -> bool:
-        return f">{title} <" in await site.text("/")
+    async def is_first(name: str) -> bool:
+        return list_cards(await site.text("/"))[:1] == [name]
 
     site.platform.ensemble.judged("a", at_risk)
-    await until(lambda: part_is("Low priority"), what="a cluster without an expected incident")
+    site.platform.ensemble.judged("b", at_risk)
+    await until(lambda: is_first("a"), what="a cluster without an expected incident")
     coming = PendingRule("server-down", "zk3:2181", Severity.CRITICAL, now_ms() + 3_600_000)
-    alerts.current.set_pending_rules("a", "RuleService", (coming,))
-    await until(lambda: part_is("Unacknowledged"), what="a cluster about which somebody will be notified")
-    alerts.current.set_pending_rules("a", "RuleService", (replace(coming, severity=Severity.WARNING),))
-    await until(lambda: part_is("Low priority"), what="a cluster that only gets a warning")
+    alerts.current.set_pending_rules("b", "RuleService", (coming,))
+    await until(lambda: is_first("b"), what="a cluster about which somebody will be notified")
+    alerts.current.set_pending_rules("b", "RuleService", (replace(coming, severity=Severity.WARNING),))
+    await until(lambda: is_first("a"), what="a cluster that only gets a warning")
 
 
 async def test_somebody_is_on_an_acknowledged_cluster_until_another_critical_incident_opens(site: Site) -> None:
@@ -191,7 +191,7 @@ async def test_somebody_is_on_an_acknowledged_cluster_until_another_critical_inc
     assert alerts.current.get("a").is_about_to_worsen
     page = await site.text("/")
     assert "Acknowledged by Ada" in page
-    assert ">Acknowledged <" in page
+    assert site.find(BOARD).cards["a"].section is Section.SOMEBODY_ON_IT
 
 
 async def test_summary_is_on_the_page_in_the_title_and_in_the_icon(site: Site) -> None:
@@ -206,13 +206,12 @@ async def test_summary_is_on_the_page_in_the_title_and_in_the_icon(site: Site) -
     assert await site.text("/favicon.svg?state=../secret") == await site.text("/favicon.svg")
 
 
-async def test_a_row_says_the_state_and_why(site: Site) -> None:
+async def test_a_card_says_the_state_and_why(site: Site) -> None:
     site["a"].drop("connection reset by zk1.example:2181")
-    row = card(await site.text("/"), "a")
-    assert 'data-state="SUSPENDED"' in row
-    assert '<span class="state__word">disconnected</span>' in row
-    assert "Disconnected: connection reset by zk1.example:2181." in row
-    assert '<time datetime="' in row
+    page = await site.text("/")
+    assert 'data-state="SUSPENDED"' in card(page, "a")
+    assert read_card(page, "a").startswith("Disconnected for ")
+    assert "connection reset by zk1.example:2181." in read_card(page, "a")
 
 
 async def test_clusters_on_the_same_servers_count_once(site: Site) -> None:
@@ -240,7 +239,7 @@ async def test_a_calm_overview_counts_the_outages_of_the_last_24_hours(site: Sit
     async def shown() -> bool:
         night = re.search(r'id="night">(.*?)</p>', await site.text("/"), re.DOTALL)
         text = re.sub(r"<[^>]+>", "", night[1]) if night else ""
-        return text.startswith("2 outages, longest 10 min, since 20")
+        return text.startswith("2 outages since 20")
 
     await until(shown, what="the outages of the night")
     (link,) = re.findall(r'href="([^"]+)">2 outages', await site.text("/"))
@@ -258,18 +257,18 @@ async def test_a_cluster_is_not_called_fine_beside_an_application_with_a_problem
     site.platform.config = replace(site.platform.config, rules=RulesConfig(default_rule_settings(), {}))
     site.bus.PubSub.publish("Applications.changed!", "a")
     page = await site.text("/")
-    assert "cluster--lost" in card(page, "a"), "before its rule fires"
+    assert "trouble--lost" in find_card(page, "a"), "before its rule fires"
     assert "glyph--lost" in page.partition('id="side-a"')[2].partition("</li>")[0]
     assert "/favicon.svg?state=lost" in page
     assert 'headline__count--lost" title="1 critical"' in page
     assert "warning" not in page.partition('id="headline"')[2].partition("</a>")[0]
     for state, is_found in (("critical", True), ("degraded", True), ("warning", False), ("lost", False)):
-        row = re.search(r'<article[^>]*id="cluster-a"[^>]*>', await site.text(f"/?state={state}"))
+        row = re.search(r'<article[^>]*id="failure-a"[^>]*>', await site.text(f"/?state={state}"))
         assert (" hidden" not in row[0]) == is_found, state
     verdict = re.search(r'verdict--lost".*?"verdict__sentence">(.*?)</p>', await site.text("/clusters/a"), re.DOTALL)
     assert verdict
     assert f">Kafka</a>: {summarize_problems(kafka)[:20]}" in verdict[1]
-    assert "ZooKeeper itself is healthy." in card(await site.text("/"), "a")
+    assert "ZooKeeper itself is healthy." in read_card(await site.text("/"), "a")
     degraded = Verdict(Health.DEGRADED, "4 of 5 serving", quorum=True, serving=4, servers=5, may_fail=1, down=("e",))
     site.platform.ensemble.judged("a", degraded)
     text = (await site.text("/clusters/a")).partition("verdict__sentence")[2]
@@ -327,7 +326,7 @@ async def test_port_of_another_server_is_questioned_instead_of_the_network(site:
     site.add(config_of("new"))
     site["new"].signal(Unreachable("zk1:8080: an HTTP server is listening on this port", Diagnosis.NOT_ZOOKEEPER))
     site["new"].time_out()
-    found = card(await site.text("/"), "new")
+    found = find_card(await site.text("/"), "new")
     assert "Check the port." in found
     assert "nc -vz" not in found
     assert "Check the port." in await site.text("/clusters/new")
@@ -342,17 +341,18 @@ async def test_first_connection_attempt_is_not_a_loss_until_the_session_timeout(
     page = await site.text("/")
     assert 'data-state="LOST" data-display-state="connecting"' in page
     assert 'data-summary="1 connecting, 3 healthy"' in page
-    assert re.findall(r'class="part"[^>]*>([^<]+) <', page) == ["Connecting"]
+    assert ">Connecting</span>" in card(page, "new")
+    assert list_cards(page) == []
     site["new"].time_out()
     page = await site.text("/")
     assert 'data-state="LOST" data-display-state="lost"' in page
     assert 'data-summary="1 unavailable, 3 healthy"' in page
-    assert "zkdash couldn&#39;t connect" in card(page, "new")
+    assert "zkdash couldn't connect" in read_card(page, "new")
 
 
 async def test_rejected_credentials_are_reported(site: Site) -> None:
     site["a"].signal(AuthFailed("authentication failed"))
-    assert "Access denied: authentication failed." in card(await site.text("/"), "a")
+    assert "Access denied: authentication failed." in read_card(await site.text("/"), "a")
 
 
 async def test_labels_and_reasons_are_shown_as_text(site: Site) -> None:
@@ -396,7 +396,7 @@ async def test_loss_is_dated_from_the_start_of_its_outage(site: Site) -> None:
     assert format_iso_time(site["a"].status.since) != began
 
     async def is_shown() -> bool:
-        return f'datetime="{began}" data-as="for"' in card(await site.text("/"), "a")
+        return f'datetime="{began}" data-as="for"' in find_card(await site.text("/"), "a")
 
     await until(is_shown, what="since when it hasn't answered")
 
@@ -473,7 +473,7 @@ async def test_rendering_many_cards_does_not_block_other_requests(tmp_path: Path
         for number in range(35):
             site[f"c{number}"].drop()
         await board.stop()  # else it renders rows by itself, and outdates those that were just rendered
-        missing = partial(board.content.list_unrendered_names, OPERATOR_OF_ALL, DEFAULT_ORDER)
+        missing = partial(board.content.list_unrendered_names, OPERATOR_OF_ALL, Grouping(), DEFAULT_ORDER)
         assert len(missing()) == 35
         turns: list[int] = []
 
@@ -567,7 +567,7 @@ async def test_a_configured_path_that_does_not_exist_is_named(
         path = f"{tree.root}/nosuch"
 
         async def missing() -> bool:
-            return "path not found" in card(await site.text("/"), "typo")
+            return "Path not found" in read_card(await site.text("/"), "typo")
 
         await until(missing, what="the overview to name the path")
         assert site.platform.clusters.get("typo").status.state is State.CONNECTED

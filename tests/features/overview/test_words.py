@@ -11,6 +11,7 @@ import pytest
 
 from tests.support.fakes.ensembles import HEALTHY, serving
 from tests.support.until import until
+from tests.support.website.html import Page
 from tests.support.website.site import Site, message, message_with, running_site
 from zkdash.common.clock import format_iso_time, now_ms
 from zkdash.common.events import Cause, EventKind, Observation, Severity
@@ -34,18 +35,17 @@ def part(page: str, id: str, end: str) -> str:
     return page.partition(f'id="{id}"')[2].partition(end)[0]
 
 
-async def title_of_table(site: Site) -> str:
-    return re.sub(r"<[^>]+>|>", "", part(await site.text("/"), "healthy-title", "</h2>"))
+async def read_summary(site: Site) -> str:
+    return re.search(r'data-summary="([^"]+)', await site.text("/"))[1]
 
 
 async def test_cluster_is_only_called_healthy_if_probes_show_it(site: Site) -> None:
-    assert await title_of_table(site) == "Connected 2, health unknown"
     probe(site, "a")
     probe(site, "b")
-    assert await title_of_table(site) == "Healthy 2"
+    assert await read_summary(site) == "2 healthy"
 
     probe(site, "b", Verdict(Health.UNKNOWN, "no server reports its status"))
-    assert await title_of_table(site) == "Connected 2, health unknown for 1"
+    assert await read_summary(site) == "1 unknown, 1 healthy"
     page = await site.text("/?state=unknown")
     assert re.findall(r'<tr (?!hidden)[^>]*id="cluster-(\w)"', page) == ["b"]
     assert 'data-summary="1 unknown, 1 healthy"' in page
@@ -54,7 +54,7 @@ async def test_cluster_is_only_called_healthy_if_probes_show_it(site: Site) -> N
     assert "glyph--unknown" in part(await site.text("/clusters/b"), "verdict", "</p>")
 
     site.platform.ensemble.judged("b", NOT_PROBED)
-    assert await title_of_table(site) == "Connected 2, health unknown for 1"
+    assert "healthy" not in Page(part(await site.text("/"), "cluster-b", "</th>").partition(">")[2]).text.lower()
     assert "not probed" in part(await site.text("/"), "cluster-b", "</tr>")
 
 
@@ -114,6 +114,6 @@ async def test_event_has_the_same_words_on_every_page(site: Site) -> None:
     lists = {"/": "recent", "/clusters/a": "alerts", "/clusters/a/charts": "marks", "/timeline?view=events": "events"}
     for path, id in lists.items():
         listed = part(await site.text(path), id, "</section>")
-        ending = "<" if path == "/clusters/a" else "."  # rows of a chronology have no full stop
+        ending = "<" if path in ("/", "/clusters/a") else "."  # rows of a chronology have no full stop
         assert f"zk2 writes slowly{ending}" in listed, path
         assert "its disk" not in listed, path

@@ -65,6 +65,8 @@ PLAIN_PAGES = {
     "silences": "/alerts/silences",
     "silence": "/alerts/silences/SILENCE",
     "new silence": "/alerts/silences/new?clusters=prod",
+    "new maintenance": "/alerts/maintenance/new?clusters=prod",
+    "maintenance": "/alerts/maintenance/SILENCE",
     "route of alerts": "/alerts/routes/nobody?for=1h",
     "saved views": "/views?of=/alerts",
     "shares": "/shares",

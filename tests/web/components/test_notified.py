@@ -33,16 +33,16 @@ from zkdash.web.core.rendering import environment
 CRITICAL, WARNING, INFO = (incident(number, 0, severity) for number, severity in enumerate(Severity, 1))
 
 
-def test_acknowledge_button_covers_the_remaining_incidents() -> None:
+def test_cluster_is_only_called_acknowledged_if_no_incident_remains() -> None:
     text = '{% from "components/attention.html" import in_short %}'
-    text += '{{ in_short(attention, attention.waiting_groups, ["prod"], "prod") }}'
+    text += "{{ in_short(attention) }}"
     template = environment().from_string(text)
     done = IncidentGroup((replace(CRITICAL, acknowledged_at=1, acknowledged_by="Ada"),))
     waiting = IncidentGroup((replace(WARNING, rule="fsync"),))
     left = template.render(attention=AlertSummary((done, waiting)))
-    assert ("Acknowledged by" in left, "Unacknowledged: " in left, "<button" in left) == (False, True, True)
+    assert "Acknowledged by" not in left
     none_left = template.render(attention=AlertSummary((done,)))
-    assert ("Acknowledged by Ada at" in none_left, "<button" in none_left) == (True, False)
+    assert "Acknowledged by Ada at" in none_left
 
 
 def test_a_route_counts_as_notified_only_after_its_receiver_has_accepted_the_message() -> None:

@@ -24,7 +24,7 @@ async def test_pages_show_the_present_state_and_say_what_is_missing(site: Site) 
     await site.settled()
     assert site.platform.alerts.current.get("prod").groups
     with away(site.platform.store):
-        assert 'class="state state--lost"' in await site.text("/")
+        assert "trouble--lost" in await site.text("/")
         for path in ("/clusters/prod", "/timeline", "/alerts"):
             text = await site.text(path)
             assert "The database can" in text, path

@@ -71,7 +71,7 @@ async def test_pages_offer_no_actions_to_viewers(site: Site, role: Role) -> None
     site.platform.access.person = someone(role)
     text = await site.text("/alerts/silences")
     assert f'<body data-role="{role.word}">' in text
-    assert '<a class="button bar__end" data-acts href="/alerts/silences/new">' in text
+    assert '<a class="button" data-acts href="/alerts/silences/new">' in text
     assert '[data-role="viewer"] [data-acts]{display:none}' in get_assets().files["css/all.css"].body.decode()
 
 
@@ -79,7 +79,7 @@ async def test_pages_offer_no_actions_to_viewers(site: Site, role: Role) -> None
 async def test_buttons_are_hidden_for_clusters_without_operator_role(site: Site) -> None:
     site.platform.access.person = person = mixed("prod", "hidden")
     assert '<link rel="stylesheet" href="/acts.css">' in await site.text("/alerts")
-    assert await site.text("/acts.css") == '[data-acts-on]:not([data-acts-on="prod"]) { display: none; }\n'
+    assert await site.text("/acts.css") == '[data-acts-on]:not([data-acts-on~="prod"]) { display: none; }\n'
     assert (can_operate(person, "prod"), can_operate(person, "hidden"), can_operate(None, "prod")) == (
         True,
         False,
@@ -92,7 +92,7 @@ async def test_buttons_are_hidden_for_clusters_without_operator_role(site: Site)
 
 def test_cluster_names_are_escaped_in_the_stylesheet() -> None:
     permissions = Permissions(frozenset({Grant("one", Role.OPERATOR, clusters=("*",))}))
-    hostile = '[data-acts-on]:not([data-acts-on="a\\22 \\5d \\20 \\7b \\7d "]) { display: none; }\n'
+    hostile = '[data-acts-on]:not([data-acts-on~="a\\22 \\5d \\20 \\7b \\7d "]) { display: none; }\n'
     assert hostile == build_actions_stylesheet(permissions, ['a"] {}'])
     assert build_actions_stylesheet(Permissions(), ["a"]) == "[data-acts-on] { display: none; }\n"
 

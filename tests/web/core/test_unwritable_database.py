@@ -175,7 +175,7 @@ async def test_share_links_open_and_their_visits_are_saved_later(site: Site) -> 
         async with site.client.ws_connect(f"{protected}/live") as viewer:
             site["prod"].drop()
             site["prod"].time_out()
-            await message_with(viewer, "state--lost")
+            await message_with(viewer, "trouble--lost")
         await until(lambda: site.platform.events.trouble)
         assert "Recent events are missing" in await site.text(live)
 

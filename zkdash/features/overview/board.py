@@ -21,15 +21,17 @@ from zkdash.common.tasks import Version, Work
 from zkdash.config.releases import Releases
 from zkdash.ensemble.samples import Sample, is_quiet_round
 from zkdash.ensemble.topics import OFFLINE_CHANGED, SERVERS_SAMPLED, VERDICT_CHANGED
+from zkdash.features.notes.model import NOTES_CHANGED
 from zkdash.features.overview.cards import Cards
 from zkdash.features.overview.content import Content
 from zkdash.features.overview.frame import FrameRenderer
 from zkdash.features.overview.getting_started import GettingStarted
 from zkdash.features.overview.history import RecentHistory
 from zkdash.features.overview.meter import SPARKLINE_MINUTES
-from zkdash.features.overview.problem_rows import ProblemRows
+from zkdash.features.overview.public_notes import PublicNotes
 from zkdash.features.overview.recent_events import RecentEvents
 from zkdash.features.overview.table_rows import TableRows
+from zkdash.history.topics import SERVER_STATES_RECORDED
 from zkdash.replicas.topics import REPLICAS_CHANGED
 from zkdash.status.topics import OUTAGES_CHANGED, STATUS_CHANGED
 from zkdash.store.errors import StoreUnavailable
@@ -68,9 +70,9 @@ class Board(SitePart):
         self.history = RecentHistory(dashboard, self.cards, self._announce_change)
         self.table_rows = TableRows(dashboard, self.cards, self.history, releases)
         self.getting_started = GettingStarted(dashboard, self.cards)
-        self._recent_events = RecentEvents(dashboard, self.cards)
-        problem_rows = ProblemRows(dashboard, self.cards, self.history)
-        self.content = Content(dashboard, self.cards, self.history, problem_rows, self.table_rows, self._recent_events)
+        self._recent_events = RecentEvents(dashboard, self.cards, self._announce_change)
+        self._notes = PublicNotes(dashboard, self.cards, self._refresh_cluster)
+        self.content = Content(dashboard, self.cards, self.history, self._notes, self.table_rows, self._recent_events)
         self._failing_routes: tuple[str, ...] = ()
         self._zone_disagreements: Mapping[str, str] = {}
         self.change_counter = Version()
@@ -83,6 +85,13 @@ class Board(SitePart):
             L.warning("Failed to read recent events.", struct_data={"error": str(error)})
         await super().start()
         self._on_clusters_changed(CLUSTERS_CHANGED.name)
+        self._notes.reader.start()
+        self._recent_events.reader.start()
+
+    async def stop(self) -> None:
+        await super().stop()
+        await self._notes.reader.cancel()
+        await self._recent_events.reader.cancel()
 
     def background(self) -> Iterable[Work]:
         return self.history.keep_lanes_current, self._load_sparkline_history_later, self._refresh_rows_every_minute
@@ -103,6 +112,8 @@ class Board(SitePart):
         yield DELIVERY_CHANGED.subscriber(self._bus, self._on_delivery_changed)
         yield VERDICT_CHANGED.subscriber(self._bus, self._on_cluster_changed)
         yield SERVERS_SAMPLED.subscriber(self._bus, self._on_servers_sampled)
+        yield SERVER_STATES_RECORDED.subscriber(self._bus, self._on_server_states_recorded)
+        yield NOTES_CHANGED.subscriber(self._bus, self._on_notes_changed)
         yield APPLICATIONS_CHANGED.subscriber(self._bus, self._on_cluster_changed)
 
     async def read_history(self) -> None:
@@ -142,6 +153,13 @@ class Board(SitePart):
         self._recent_events.add(event)
         self._announce_change()
         self.history.schedule_lane_read(event.cluster)
+        self._recent_events.schedule_read([event.cluster])  # another replica may have recorded it
+
+    def _on_server_states_recorded(self, _message: str, names: Collection[str]) -> None:
+        self._recent_events.schedule_read(names)
+
+    def _on_notes_changed(self, _message: str) -> None:
+        self._notes.reader.wake()
 
     async def _on_history_moved(self, _message: str) -> None:
         with suppress(StoreUnavailable):
@@ -157,10 +175,13 @@ class Board(SitePart):
         self.cards.reset(clusters)
         self.table_rows.reset()
         self.history.reset()
+        self._recent_events.reset()
+        self._notes.reader.wake()
         self._announce_change()
 
     def _on_alerts_changed(self, _message: str, names: Collection[str]) -> None:
         self.cards.alerts.forget(names)
+        self._notes.reader.wake()
         for name in names:
             self._refresh_cluster(name)
 
@@ -216,6 +237,8 @@ class Board(SitePart):
         """Forget every row once a minute, because lanes and numbers change without a message."""
         while True:
             await asyncio.sleep(ROW_MAX_AGE_S)
+            self._recent_events.forget_markup()
+            self._recent_events.schedule_read(self.cards)
             async for name in in_slices(list(self.cards)):
                 self._record_numbers_and_refresh(name)
 

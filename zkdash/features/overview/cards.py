@@ -44,7 +44,7 @@ MAX_UNGROUPED_CLUSTERS = 12
 
 
 class Section(enum.IntEnum):
-    """The sections of the overview, in their order."""
+    """How much a cluster needs somebody. The overview's failures are in this order."""
 
     NOBODY_ON_IT = 0
     SOMEBODY_ON_IT = 1
@@ -54,24 +54,9 @@ class Section(enum.IntEnum):
     MAINTENANCE = 5
     HEALTHY = 6
 
-    @property
-    def title(self) -> str:
-        return SECTION_TITLES[self]
-
-
-SECTION_TITLES = {
-    Section.NOBODY_ON_IT: "Unacknowledged",
-    Section.SOMEBODY_ON_IT: "Acknowledged",
-    Section.CAN_WAIT: "Low priority",
-    Section.SILENCED: "Silenced",
-    Section.CONNECTING: "Connecting",
-    Section.MAINTENANCE: "In maintenance",
-    Section.HEALTHY: "Healthy",
-}
-
 
 class Element(NamedTuple):
-    """A row, tile or title, with the id by which live updates replace it."""
+    """A failure, tile or cell, with the id by which live updates replace it."""
 
     id: str
     html: Markup
@@ -79,15 +64,11 @@ class Element(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class TableRow:
-    """A row in the table of clusters without a problem.
-
-    It only `is_healthy` if probes have shown that.
-    """
+    """A cluster's row in the table."""
 
     id: str
     sort_key: str
     html: Markup
-    is_healthy: bool
 
 
 @dataclass(eq=False)
@@ -99,10 +80,17 @@ class Card:
     section: Section
     had_problem: bool
     """Whether it has needed attention. If not, it's only healthy since zkdash began to watch it."""
-    row_cache: dict[Permissions, Markup] = field(default_factory=dict)
-    """The row for each kind of reader. See `Cards.simplify_permissions`."""
+    tile_cache: dict[Permissions, Markup] = field(default_factory=dict)
+    """The wall's tile for each kind of reader. See `Cards.simplify_permissions`."""
+    failure_cache: dict[tuple[Permissions, tuple[Card, ...]], Markup] = field(default_factory=dict)
+    """The failures in which it's the first cluster, by reader and by all their clusters."""
     cell_cache: dict[tuple[str, Grouping], Markup] = field(default_factory=dict)
-    table_row_cache: dict[tuple[SortOrder, Permissions], TableRow] = field(default_factory=dict)
+    table_row_cache: dict[tuple[SortOrder, str, Permissions], TableRow] = field(default_factory=dict)
+    """By order, the key of the tag that groups the table, and kind of reader."""
+
+    def forget_lane(self) -> None:
+        self.tile_cache.clear()
+        self.table_row_cache.clear()
 
     @property
     def label(self) -> str:
@@ -284,7 +272,6 @@ def list_distinct_titles(applications: Iterable[ApplicationStatus]) -> list[str]
 
 
 def _choose_section(condition: ClusterCondition, alerts: AlertSummary) -> Section:
-    """Return the section of the overview where a cluster belongs."""
     if condition.level is Level.CONNECTING:
         return Section.CONNECTING
     if condition.level is Level.MAINTENANCE:

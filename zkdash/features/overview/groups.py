@@ -10,6 +10,7 @@ from functools import lru_cache
 from itertools import combinations
 from typing import NamedTuple, TypeAlias
 
+from zkdash.common.natural_order import to_natural_key
 from zkdash.common.tags import KEY, ClusterIdentity
 from zkdash.web.components.labels import MAX_LABEL_PARTS, split_label
 
@@ -198,9 +199,12 @@ def _compute_average_group_size(labels: Sequence[str], grouping: Grouping) -> fl
 
 @lru_cache(MAX_CACHE_ENTRIES)
 def group_clusters(clusters: Clusters, grouping: Grouping) -> list[Group]:
-    """Return the groups in alphabetical order, but production first. The clusters that belong to none come last."""
+    """Return the groups in alphabetical order, but production first. The clusters that belong to none come last.
+
+    Within a group, clusters are sorted by their labels, like the rows of the table.
+    """
     groups: dict[str, Group] = {}
-    for cluster in clusters:
+    for cluster in sorted(clusters, key=lambda each: f"{to_natural_key(each.label.casefold())} {each.name}"):
         title = grouping.find_group(cluster)
         key = title if grouping.tag_key else title.casefold()  # to selectors, eu and EU are different values
         groups.setdefault(key, Group(title, cluster_names=[])).cluster_names.append(cluster.name)

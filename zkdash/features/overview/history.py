@@ -133,16 +133,14 @@ class RecentHistory:
         self._maintenance = {name: list_excused_periods(each) for name, each in found.items() if each}
         for name in self._cards:
             if self._maintenance.get(name) != previous.get(name):
-                self._cards[name].row_cache.clear()
-                self._cards[name].table_row_cache.clear()
+                self._cards[name].forget_lane()
 
     def _set_lanes(self, lanes: dict[str, tuple[LaneSegment, ...]], records: Iterable[Outage]) -> None:
         """Update the recorded states and outages of these clusters, and render their rows again."""
         for name in self._cards.keys() & lanes.keys():
             self._lane_segments[name] = lanes[name]
             self._records[name] = []
-            self._cards[name].row_cache.clear()
-            self._cards[name].table_row_cache.clear()
+            self._cards[name].forget_lane()
         for record in records:
             if record.cluster in self._cards:
                 self._records[record.cluster].append(record)

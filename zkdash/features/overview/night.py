@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from zkdash.common.spans import DAY_MS
 from zkdash.status.outage_counts import count_records
+from zkdash.status.outage_parts import join_parts
 from zkdash.status.outages import Outage
 from zkdash.status.uptime import Period
 from zkdash.store.outages import OUTAGE_KINDS, OutageKind
@@ -14,54 +15,42 @@ from zkdash.timeline.cluster_log import ClusterLog
 from zkdash.web.components.outage_kinds import count_kind
 
 HEADLINE_KINDS = (*OUTAGE_KINDS, OutageKind.PLANNED)
-"""The worst comes first. Disconnects are only mentioned after one of these."""
+"""The worst comes first."""
 
 
 @dataclass(frozen=True, slots=True)
 class Night:
-    """How many records of each kind there are `since` a time (UTC ms). `outages` are those of the worst kind."""
+    """The `outages` of the worst kind that there has been `since` a time (UTC ms), oldest first."""
 
     since: int
-    outages: Sequence[Outage]
-    counts: Mapping[OutageKind, int]
-    first_record_at: int | None
+    outages: Sequence[Outage] = ()
+    number: int = 0
+    """What paths of one ensemble had at the same time counts once."""
 
     @property
-    def phrases(self) -> list[str]:
-        """Such as "2 outages", "1 planned outage" and "1 disconnect"."""
-        return [count_kind(number, kind) for kind, number in self.counts.items()]
+    def phrase(self) -> str:
+        """Such as "2 outages" or "1 planned outage"."""
+        return count_kind(self.number, self.outages[0].kind)
 
     def get_known_since(self, monitored_since: int | None) -> int:
         """Return `since`, or when monitoring began if that was later, but never a time after one of the records."""
         if monitored_since is None:
             return self.since
-        return max(self.since, min(monitored_since, self.first_record_at or monitored_since))
-
-    @property
-    def longest_ms(self) -> int | None:
-        """None if an outage hasn't been seen to end."""
-        if any(outage.is_ongoing or outage.is_unwatched for outage in self.outages):
-            return None
-        return max((outage.duration_ms(self.since) for outage in self.outages), default=None)
+        first_start = self.outages[0].started_at if self.outages else monitored_since
+        return max(self.since, min(monitored_since, first_start))
 
 
 def summarize_night(records: Iterable[Outage], log: ClusterLog, now: int) -> Night:
-    """Summarise the records of the last 24 hours. What paths of one ensemble had at the same time counts once."""
     since = now - DAY_MS
-    recent = [record for record in records if record.end_as_of(now) >= since]
-    recent.sort(key=lambda record: record.started_at)
+    recent = [record for record in join_parts(records) if record.end_as_of(now) >= since]
+    kinds = {record.kind for record in recent}
+    worst_kind = next((kind for kind in HEADLINE_KINDS if kind in kinds), None)
+    if worst_kind is None:
+        return Night(since)
 
+    outages = sorted((record for record in recent if record.kind is worst_kind), key=lambda each: each.started_at)
     periods_by_cluster: dict[str, dict[OutageKind, list[Period]]] = {}
-    for record in recent:
-        if record.kind in HEADLINE_KINDS or record.is_disconnect:
-            periods = periods_by_cluster.setdefault(record.cluster, {}).setdefault(record.kind, [])
-            periods.append(Period(record.started_at, record.end_as_of(now)))
-    counts = count_records(periods_by_cluster, log)
-
-    worst_kind = next((kind for kind in HEADLINE_KINDS if kind in counts), None)
-    return Night(
-        since=since,
-        outages=[record for record in recent if record.kind is worst_kind],
-        counts=counts,
-        first_record_at=recent[0].started_at if recent else None,
-    )
+    for outage in outages:
+        periods = periods_by_cluster.setdefault(outage.cluster, {worst_kind: []})[worst_kind]
+        periods.append(Period(outage.started_at, outage.end_as_of(now)))
+    return Night(since, outages, count_records(periods_by_cluster, log)[worst_kind])

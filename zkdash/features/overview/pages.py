@@ -20,7 +20,7 @@ from zkdash.common.tags import check_tags
 from zkdash.features.overview.board import BOARD, Board
 from zkdash.features.overview.cards import ANY_STATE
 from zkdash.features.overview.frame import GROUP_COOKIE
-from zkdash.features.overview.groups import Grouping, parse_grouping
+from zkdash.features.overview.groups import Grouping, offer_groupings, parse_grouping
 from zkdash.features.overview.table import COLUMN_TITLES, DEFAULT_ORDER, SortOrder, parse_order
 from zkdash.web.components.notified import AlertSummary
 from zkdash.web.components.open_alerts import build_acknowledgement_filter
@@ -62,8 +62,6 @@ STATE_LABELS = {
     "fine": "Healthy",
 }
 """The states to filter by, as in URLs."""
-RARE_STATES = ("critical", "unknown", "maintenance")
-"""The states that are only offered while a cluster has them."""
 FORMER_STATES = ("degraded",)
 """The states that only saved links filter by."""
 RENAMED_STATES = {"at-risk": "degraded"}
@@ -89,7 +87,6 @@ async def show_overview(request: web.Request) -> web.Response:
     order = _read_order(request)
     _redirect_if_needed(request, viewer)
     if request.query.get("view") == "wall" and not is_for_share_link(request):  # its snapshot is the overview
-        await board.content.render_uncached_rows(viewer, order)
         return _render_wall(request, viewer)
 
     grouping, state = _read_grouping_and_state(request)
@@ -97,7 +94,7 @@ async def show_overview(request: web.Request) -> web.Response:
     if is_cacheable:
         return await _respond_from_cache(request, viewer, grouping)
 
-    await board.content.render_uncached_rows(viewer, order)
+    await board.content.render_uncached_rows(viewer, grouping, order)
     variables = _build_template_variables(
         request, viewer, grouping, filter_text=request.query.get("q", ""), state_filter=state, order=order
     )
@@ -192,7 +189,7 @@ async def _respond_from_cache(request: web.Request, viewer: Permissions, groupin
     board, cache = request.app[BOARD], request.app[PAGE_CACHE]
     body = cache.get((key, board.change_counter.number))
     if body is None:
-        await board.content.render_uncached_rows(viewer)
+        await board.content.render_uncached_rows(viewer, grouping)
         html = render_page(request, "overview/page.html", **_build_template_variables(request, viewer, grouping))
         body = cache[key, board.change_counter.number] = compress(html.encode(), encoding)
 
@@ -299,18 +296,21 @@ def _build_template_variables(
     if board.getting_started.is_newly_installed and not _shows_getting_started(request, viewer):
         live_query["start"] = "hidden"
 
+    identities = board.cards.list_identities(viewer)
+    has_many_clusters = board.cards.has_many_clusters(viewer)
     return {
         "content": content,
+        "offered_groupings": offer_groupings(identities, are_many=has_many_clusters) if order == DEFAULT_ORDER else {},
+        "chosen_grouping": board.cards.group_visible(viewer, grouping)[0],
         "night_outages": board.history.render_night_outages(viewer),
         "sort": order.query_value,
         "live_page": with_query("/", live_query),
-        "has_many_clusters": board.cards.has_many_clusters(viewer),
-        "has_tags": any(cluster.tags for cluster in board.cards.list_identities(viewer)),
+        "has_many_clusters": has_many_clusters,
+        "has_tags": any(cluster.tags for cluster in identities),
         "rail_grouping": grouping,
         "page_filter": page_filter,
         "cluster_counts": board.cards.count_by_state(viewer),
         "state_labels": STATE_LABELS,
-        "rare_states": RARE_STATES,
         "former_states": FORMER_STATES,
         "filter_text": filter_text,
         "limited_clusters": board.getting_started.list_with_disabled_commands(viewer) if shows_getting_started else [],
@@ -335,20 +335,14 @@ def _hide_unmatched(content: Markup, filter_terms: Sequence[str]) -> Markup:
     """Hide the clusters that don't match all terms; static/js/filter.js does the same while the user types."""
     if not filter_terms or is_live_update():
         return content
-    matching_table_rows = 0
 
     def hide_unless_matching(opening_tag: re.Match[str]) -> str:
-        nonlocal matching_table_rows
         filter_text = Markup(opening_tag["filter_text"]).unescape()  # noqa: S704 - only read
-        if not all(term in filter_text for term in filter_terms):
-            return f"{opening_tag['tag']} hidden{opening_tag['attributes']}"
-
-        if opening_tag["tag"] == "tr":
-            matching_table_rows += 1
-        return opening_tag.group()
+        if all(term in filter_text for term in filter_terms):
+            return opening_tag.group()
+        return f"{opening_tag['tag']} hidden{opening_tag['attributes']}"
 
     html = FILTERABLE_TAG.sub(hide_unless_matching, str(content))
-    html = html.replace("<span data-shown></span>", f"<span data-shown>{matching_table_rows} of </span>", 1)
     return Markup(html)  # noqa: S704 - only attributes without text are added
 
 

@@ -1,67 +1,144 @@
-"""The overview's recent activity."""
+"""The overview's recent activity: the chronologies of a few clusters in one list."""
 
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Container
+from collections.abc import Callable, Collection, Iterable, Sequence
+from dataclasses import dataclass
 
+from cachetools import LRUCache
 from markupsafe import Markup
 
 from zkdash.access.permissions import Permissions
+from zkdash.common.clock import now_ms
 from zkdash.common.events import Cause
-from zkdash.ensemble.names import add_server_ids, name_servers_on_shared_hosts
-from zkdash.features.overview.cards import Cards
+from zkdash.common.spans import DAY_MS
+from zkdash.common.tasks import later
+from zkdash.ensemble.names import name_servers_on_shared_hosts
+from zkdash.ensemble.server_states import ServerStateChange
+from zkdash.features.overview.cards import MAX_UNGROUPED_CLUSTERS, Cards
+from zkdash.features.overview.groups import MAX_CACHE_ENTRIES
+from zkdash.store.workers import MAX_WAIT_S, Worker
 from zkdash.timeline.events import Event
-from zkdash.timeline.wording import describe_event, is_worth_listing
+from zkdash.web.components.alert_history import Entry
+from zkdash.web.components.chronology import SAME_FACT_MS, list_entries
 from zkdash.web.core import Dashboard
-from zkdash.web.core.elements import live_part
 from zkdash.web.core.reader import Reader
-from zkdash.web.core.rendering import cache_markup, fragment
-from zkdash.web.core.words import choose_event_symbol
+from zkdash.web.core.rendering import fragment
 
-MAX_RECENT_EVENTS = 8
+MAX_LINES = 8
 MAX_CACHED_EVENTS = 200
+MIN_READ_INTERVAL_S = 0.5
+
+
+@dataclass(frozen=True, slots=True)
+class Line:
+    """Something that happened, with the clusters on the same servers that it happened to."""
+
+    entry: Entry
+    at: int
+    clusters: list[str]
 
 
 class RecentEvents:
-    """The latest events, which are kept in memory."""
+    """The latest events and changes of servers. They are kept in memory, so that the overview never waits for them."""
 
-    def __init__(self, dashboard: Dashboard, cards: Cards) -> None:
+    def __init__(self, dashboard: Dashboard, cards: Cards, announce_change: Callable[[], None]) -> None:
         self._dashboard = dashboard
         self._cards = cards
+        self._announce_change = announce_change
         self._recent_events: deque[Event] = deque(maxlen=MAX_CACHED_EVENTS)
-        self._render_row = cache_markup(MAX_CACHED_EVENTS, _render_row)
+        self._changes_by_cluster: dict[str, Sequence[ServerStateChange]] = {}
+        """In a large fleet, only those of clusters whose activity somebody has looked at."""
+        self._outdated_clusters: set[str] = set()
+        self._html_cache: LRUCache[tuple[Permissions, frozenset[str]], Markup] = LRUCache(MAX_CACHE_ENTRIES)
+        self.reader = Worker("read the recent activity", self._read_changes, later, min_interval_s=MIN_READ_INTERVAL_S)
 
     async def load(self) -> None:
         stored = await self._dashboard.events.find(limit=MAX_CACHED_EVENTS)
         newer = [event for event in self._recent_events if not stored or event.id > stored[0].id]
         self._recent_events = deque([*newer, *stored][:MAX_CACHED_EVENTS], maxlen=MAX_CACHED_EVENTS)
+        self._html_cache.clear()
 
     def add(self, event: Event) -> None:
         self._recent_events.appendleft(event)
+        self._html_cache.clear()
 
-    def render(self, viewer: Permissions, names: Container[str]) -> Markup:
-        """Render the latest events of these visible clusters."""
+    def reset(self) -> None:
+        """Forget the clusters that no longer have a card."""
+        self._changes_by_cluster = {
+            name: each for name, each in self._changes_by_cluster.items() if name in self._cards
+        }
+        self._html_cache.clear()
+        if len(self._cards) <= MAX_UNGROUPED_CLUSTERS:
+            self._follow(self._cards)
+
+    def schedule_read(self, names: Iterable[str]) -> None:
+        """Read the changes of these clusters' servers again, as far as anybody looks at them."""
+        if followed_names := self._changes_by_cluster.keys() & names:
+            self._outdated_clusters |= followed_names
+            self.reader.wake()
+
+    def _follow(self, names: Iterable[str]) -> None:
+        new_names = [name for name in names if name not in self._changes_by_cluster]
+        self._changes_by_cluster |= dict.fromkeys(new_names, ())
+        self.schedule_read(new_names)
+
+    async def _read_changes(self) -> float:
+        for name in list(self._outdated_clusters):
+            self._outdated_clusters.discard(name)
+            now = now_ms()
+            try:
+                newest = await self._dashboard.server_states.newest_between(name, now - DAY_MS, now)
+            except Exception:
+                self._outdated_clusters.add(name)
+                raise
+            if self._changes_by_cluster.get(name, newest.changes) != newest.changes:
+                self._changes_by_cluster[name] = newest.changes
+                self._html_cache.clear()
+                self._announce_change()
+        return MAX_WAIT_S
+
+    def forget_markup(self) -> None:
+        self._html_cache.clear()
+
+    def render(self, viewer: Permissions, names: Collection[str]) -> Markup:
+        """Render the latest activity of these visible clusters."""
+        key = (viewer, frozenset(names))
+        if key not in self._html_cache:
+            self._follow(names)
+            self._html_cache[key] = fragment(
+                "overview/_recent.html",
+                lines=self._list_lines(Reader(self._dashboard, viewer), names),
+                label=lambda name: self._cards[name].label,
+                server_ids=lambda name: name_servers_on_shared_hosts(self._dashboard.ensemble.latest(name)),
+            )
+        return self._html_cache[key]
+
+    def _list_lines(self, reader: Reader, names: Iterable[str]) -> list[Line]:
+        """Return the newest lines. What several paths of an ensemble had at the same time has one."""
+        singles = [line for name in sorted(names) for line in self._list_lines_of_cluster(reader, name)]
+        singles.sort(key=lambda line: line.at, reverse=True)
+
+        lines: list[Line] = []
+        latest_by_fact: dict[tuple[str, str], Line] = {}
+        for single in singles:
+            (name,) = single.clusters
+            fact = (self._cards.list_names_on_ensemble(name)[0], single.entry.text)
+            same = latest_by_fact.get(fact)
+            if same is not None and same.at - single.at <= SAME_FACT_MS and name not in same.clusters:
+                same.clusters.append(name)
+            else:
+                latest_by_fact[fact] = single
+                lines.append(single)
+        return lines[:MAX_LINES]
+
+    def _list_lines_of_cluster(self, reader: Reader, name: str) -> list[Line]:
+        since = now_ms() - DAY_MS
         events = [
-            event
-            for event in self._recent_events
-            if event.cluster in names and event.cause is not Cause.STOPPED and is_worth_listing(event)
+            reader.redact_event(event)
+            for event in reversed(self._recent_events)
+            if event.cluster == name and event.cause is not Cause.STOPPED
         ]
-        events.sort(key=lambda event: event.at, reverse=True)
-
-        reader = Reader(self._dashboard, viewer)
-        rows = [self._render_recent_event(reader.redact_event(event)) for event in events[:MAX_RECENT_EVENTS]]
-        return Markup("\n").join(rows)
-
-    def _render_recent_event(self, event: Event) -> Markup:
-        card = self._cards.get(event.cluster)
-        server_names = name_servers_on_shared_hosts(self._dashboard.ensemble.latest(event.cluster))
-        description = add_server_ids(describe_event(event), server_names)
-        return live_part(
-            f"recent-{event.id}", self._render_row(event, card.label if card else event.cluster, description)
-        )
-
-
-def _render_row(event: Event, label: str, description: str) -> Markup:
-    symbol = choose_event_symbol(event)
-    return fragment("overview/_recent.html", event=event, label=label, symbol=symbol, description=description)
+        entries = list_entries(events, self._changes_by_cluster[name], since)
+        return [Line(entry, entry.at, [name]) for entry in entries[-MAX_LINES:] if entry.at and entry.at >= since]

@@ -1,10 +1,10 @@
-"""The columns of the table of healthy clusters, and the order of its rows."""
+"""The columns of the table of clusters, and the order of its rows."""
 
 from __future__ import annotations
 
-import re
 from dataclasses import dataclass
 
+from zkdash.common.natural_order import to_natural_key
 from zkdash.web.components.numbers import Numbers
 
 COLUMN_TITLES = {
@@ -22,7 +22,6 @@ DESCENDING_FIRST_COLUMNS = ("servers", "latency", "requests", "connections", "zn
 """The columns that the first click sorts in descending order."""
 COLUMNS_HIDDEN_IN_SHARE_LINKS = ("requests", "znodes", "version")
 """The columns that share links leave out."""
-DIGITS = re.compile(r"[0-9]+")
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,14 +51,14 @@ class SortOrder:
     def build_sort_key(self, name: str, label: str, applications: str, server_count: int, numbers: Numbers) -> str:
         """Return the text by which a row is sorted, also in the browser. Unknown values come last either way."""
         text_by_column = {
-            "cluster": label.casefold(),
+            "cluster": to_natural_key(label.casefold()),
             "applications": applications.casefold(),
             "servers": _pad_number(server_count or None),
             "latency": _pad_number(numbers.latency_ms),
             "requests": _pad_number(numbers.requests_per_s),
             "connections": _pad_number(numbers.connections),
             "znodes": _pad_number(numbers.znodes),
-            "version": min((_pad_version(version) for version in numbers.versions), default=""),
+            "version": min(map(to_natural_key, numbers.versions), default=""),
         }
         text = text_by_column[self.column]
         known_prefix, unknown_prefix = ("1", "0") if self.is_descending else ("0", "1")
@@ -80,7 +79,3 @@ def parse_order(text: str) -> SortOrder | None:
 
 def _pad_number(value: float | None) -> str:
     return "" if value is None else f"{value:016.3f}"
-
-
-def _pad_version(version: str) -> str:
-    return DIGITS.sub(lambda digits: digits[0].zfill(4), version)

@@ -1,12 +1,12 @@
-"""The overview's table rows, for clusters without a problem."""
+"""The overview's table rows."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable
 from functools import lru_cache
 
 from zkdash.access.permissions import Permissions
-from zkdash.apps.application import ApplicationStatus, keep_with_problems
+from zkdash.apps.application import keep_with_problems
 from zkdash.common.clock import now_ms
 from zkdash.config.releases import Releases
 from zkdash.ensemble.verdict import Health
@@ -14,10 +14,10 @@ from zkdash.features.overview.cards import Card, Cards, TableRow
 from zkdash.features.overview.history import RecentHistory
 from zkdash.features.overview.meter import ClusterMeter
 from zkdash.features.overview.table import COLUMNS_HIDDEN_IN_SHARE_LINKS, SortOrder
-from zkdash.status.model import Level
 from zkdash.status.wording import explain_zookeeper
 from zkdash.web.components.applications import summarize_problems
 from zkdash.web.components.cluster_status import list_server_marks
+from zkdash.web.components.numbers import Numbers
 from zkdash.web.components.sparkline import to_trend_path
 from zkdash.web.core import Dashboard
 from zkdash.web.core.rendering import fragment
@@ -37,8 +37,6 @@ class TableRows:
         self._history = history
         self._releases = releases
         self.meters: dict[str, ClusterMeter] = {}
-        self._application_summary_cache: dict[tuple[str, str], str] = {}
-        """The summaries of applications by cluster and title. Like numbers, they change only once a minute."""
 
     def reset(self) -> None:
         """Keep a meter for each cluster that has a card."""
@@ -48,22 +46,21 @@ class TableRows:
         """Take a cluster's numbers at the end of a minute."""
         if name in self.meters:
             self.meters[name].record_minute(self._dashboard.ensemble.latest(name))
-            for title in self._cards.list_application_titles(self._cards[name], sees_all_paths=True):
-                self._application_summary_cache.pop((name, title), None)
 
-    def get_table_row(self, name: str, order: SortOrder, viewer: Permissions) -> TableRow:
-        """Return a healthy cluster's row."""
+    def get_table_row(self, name: str, order: SortOrder, group_tag: str, viewer: Permissions) -> TableRow:
+        """Return a cluster's row. It leaves out the tag with the key `group_tag`, which is the title above it."""
         card = self._cards[name]
-        permissions = self._cards.simplify_permissions(name, viewer)
-        if (order, permissions) not in card.table_row_cache:
-            card.table_row_cache[order, permissions] = self._render_table_row(card, order, permissions)
-        return card.table_row_cache[order, permissions]
+        key = (order, group_tag, self._cards.simplify_permissions(name, viewer))
+        if key not in card.table_row_cache:
+            card.table_row_cache[key] = self._render_table_row(card, *key)
+        return card.table_row_cache[key]
 
-    def _render_table_row(self, card: Card, order: SortOrder, viewer: Permissions) -> TableRow:
+    def _render_table_row(self, card: Card, order: SortOrder, group_tag: str, viewer: Permissions) -> TableRow:
         name = card.cluster.name
         condition = card.condition
         meter = self.meters[name]
-        health = condition.ensemble.verdict.health
+        # The meter's numbers may be from before an outage.
+        numbers = Numbers(versions=meter.numbers.versions) if condition.is_lost else meter.numbers
 
         sees_all_paths = viewer.sees_whole(name)
         applications = self._cards.list_applications(card, sees_all_paths)
@@ -80,7 +77,7 @@ class TableRows:
             label=card.label,
             applications=" ".join(application_titles),
             server_count=len(server_marks),
-            numbers=meter.numbers,
+            numbers=numbers,
         )
 
         html = fragment(
@@ -92,37 +89,23 @@ class TableRows:
             columns_hidden_in_share_links=COLUMNS_HIDDEN_IN_SHARE_LINKS,
             filter_text=self._cards.build_filter_text(card, sees_all_paths),
             application_titles=application_titles,
-            application_summary=self._summarize_only_application(name, applications),
+            tags=[(key, value) for key, value in card.cluster.config.tags if key != group_tag],
             application_problems=application_problems,
             reason="".join(explain_zookeeper(condition)),
-            is_unknown=condition.level is Level.UNKNOWN,
-            is_probed=health is not Health.NOT_PROBED,
+            is_probed=condition.ensemble.verdict.health is not Health.NOT_PROBED,
             zone_disagreement=self._dashboard.replicas.zones.disagreements.get(name, ""),
             alerts=self._cards.get_redacted_alerts(name, viewer),
-            maintenance=condition.maintenance,
+            condition=condition,
             marks=server_marks,
-            numbers=meter.numbers,
+            numbers=numbers,
             sees_clients=_sees_clients(viewer, self._cards.list_names_on_ensemble(name)),
             upgrade_advice=self._find_upgrade_advice(meter.numbers.versions),
             requests_svg_path=to_trend_path(request_rates),
             lane=self._history.render_lane(card.cluster, now_ms()),
         )
-        return TableRow(id=f"cluster-{name}", sort_key=sort_key, html=html, is_healthy=health is Health.HEALTHY)
+        return TableRow(id=f"cluster-{name}", sort_key=sort_key, html=html)
 
     def _find_upgrade_advice(self, versions: Iterable[str]) -> str:
         """Return the release to which a cluster should be upgraded; empty if none of its versions is known as old."""
         upgrades = (self._releases().get_status(version).upgrade for version in versions)
         return next(filter(None, upgrades), "")
-
-    def _summarize_only_application(self, name: str, applications: Sequence[ApplicationStatus]) -> str:
-        """Return the summary of a cluster's only application; empty if there are more, or if it needs a time."""
-        if len(applications) != 1:
-            return ""
-        (status,) = applications
-        if status.model is None:
-            return ""
-
-        needs_a_timestamp = status.model.since or status.outdated
-        if needs_a_timestamp:
-            return ""
-        return self._application_summary_cache.setdefault((name, status.application.type.title), status.summary)

@@ -26,7 +26,8 @@ MAX_TOTAL_BYTES = 256 << 20
 ROW_OVERHEAD_BYTES = 100
 """About how much a row needs besides its texts: for numbers and indexes."""
 ROWS_MEASURED_AT_ONCE = 2_000
-_MAX_LOSSES_OF_CLIENT = 1_000
+_MAX_LOSSES_OF_CLIENT = 100
+"""In each cluster. It may have shared its servers with different ones at different times."""
 NEW_LOSS_ID = 0
 """Stands for the id of a loss that isn't stored yet."""
 NOT_ANNOUNCED = ""
@@ -90,9 +91,11 @@ async def find_time_of_last_loss(connection: Connection, cluster: str) -> int | 
 
 
 async def find_times_of_client(connection: Connection, client: str) -> list[Row]:
-    """Return the `cluster`, `first` and `last` of the latest losses of a client."""
-    query = select(*losses.c["cluster", "first", "last"]).where(_has_client(client))
-    return await fetch(connection, query.order_by(losses.c.id.desc()).limit(_MAX_LOSSES_OF_CLIENT))
+    """Return the `cluster`, `first` and `last` of a client's latest losses in each cluster, newest first."""
+    place = sa.func.row_number().over(partition_by=losses.c.cluster, order_by=losses.c.id.desc()).label("place")
+    found = select(*losses.c["id", "cluster", "first", "last"], place).where(_has_client(client)).subquery()
+    latest = select(*found.c["cluster", "first", "last"]).where(found.c.place <= _MAX_LOSSES_OF_CLIENT)
+    return await fetch(connection, latest.order_by(found.c.id.desc()))
 
 
 def _has_client(client: str) -> sa.ColumnElement[bool]:

@@ -12,7 +12,7 @@ from zkdash.alerts.causes import get_cause_name
 from zkdash.alerts.incidents import Incident
 from zkdash.apps.application import ApplicationStatus, keep_with_problems
 from zkdash.common.events import Cause, Diagnosis
-from zkdash.ensemble.names import name_servers
+from zkdash.ensemble.names import name_servers, name_servers_briefly
 from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict
 from zkdash.rules.rule import CauseGroup
 from zkdash.status.model import ClusterCondition
@@ -94,6 +94,13 @@ class ServerMark:
 
     look: str
     description: str
+    brief_name: str = ""
+    state: str = ""
+    """A word or two to follow its name: "refusing connections"."""
+
+    @property
+    def has_failed(self) -> bool:
+        return self.look in ("lost", "suspended")
 
 
 def list_server_marks(ensemble: EnsembleStatus | None) -> list[ServerMark]:
@@ -101,20 +108,24 @@ def list_server_marks(ensemble: EnsembleStatus | None) -> list[ServerMark]:
     if ensemble is None or ensemble.verdict.health is Health.NOT_PROBED:
         return []
 
-    names = name_servers(ensemble)
+    names, brief_names = name_servers(ensemble), name_servers_briefly(ensemble)
     members = [server.name for server in ensemble.servers if server.name not in ensemble.verdict.foreign]
-    return [_choose_server_mark(server, names[server], ensemble.verdict) for server in members]
+    return [_choose_server_mark(each, names[each], brief_names[each], ensemble.verdict) for each in members]
 
 
-def _choose_server_mark(server: str, short_name: str, verdict: Verdict) -> ServerMark:
+def _choose_server_mark(server: str, name: str, brief_name: str, verdict: Verdict) -> ServerMark:
     if server == verdict.leader:
-        return ServerMark("leader", f"{short_name} is the leader")
+        return ServerMark("leader", f"{name} is the leader", brief_name, "leader")
     if server in verdict.down:
-        return ServerMark("lost", f"{short_name} is down")
+        return ServerMark("lost", f"{name} is down", brief_name, "refusing connections")
     if server in verdict.silent:
-        return ServerMark("lost", f"{short_name} isn't responding")
-    if server in (*verdict.looking, *verdict.closing, *verdict.out_of_quorum):
-        return ServerMark("suspended", f"{short_name} isn't serving")
+        return ServerMark("lost", f"{name} isn't responding", brief_name, "not responding")
+    if server in verdict.closing:
+        return ServerMark("suspended", f"{name} is closing connections", brief_name, "closing connections")
+    if server in verdict.looking:
+        return ServerMark("suspended", f"{name} isn't serving", brief_name, "not serving")
+    if server in verdict.out_of_quorum:
+        return ServerMark("suspended", f"{name} is out of quorum", brief_name, "out of quorum")
     if server in (*verdict.followers, *verdict.observers, *verdict.standalone, *verdict.balanced):
-        return ServerMark("connected", f"{short_name} is serving")
-    return ServerMark("unknown", f"{short_name}: status unknown")
+        return ServerMark("connected", f"{name} is serving", brief_name, "serving")
+    return ServerMark("unknown", f"{name}: status unknown", brief_name, "unknown")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from zkdash.access.policies import MEMBER, ReaderPolicy
 from zkdash.alerts.candidates import NEVER
@@ -41,7 +41,8 @@ NO_MATCHING_ROUTE = "Not notified: no matching route"
 class NotificationLine:
     """A text about a notification, shown with the time `at` (UTC ms).
 
-    `bad` means that it needs attention, `ahead` that it hasn't been sent yet.
+    `bad` means that it needs attention, `ahead` that it hasn't been sent yet. If it `is_plain`, it only says that the
+    route was notified.
     """
 
     route: str
@@ -49,6 +50,7 @@ class NotificationLine:
     at: int | None = None
     bad: bool = False
     ahead: bool = False
+    is_plain: bool = field(default=False, compare=False)
 
 
 ONLY_HIDDEN_ROUTES = NotificationLine("", "No matching route that you can see")
@@ -94,7 +96,8 @@ def _describe_sent(notification: Notification, notified_at: int, sent_at: int | 
         kind = DeliveryKind.REPEAT
     else:
         kind = DeliveryKind.FIRING
-    return NotificationLine(route, _SENT_TEXTS[kind].format(route), sent_at or notified_at)
+    text = _SENT_TEXTS[kind].format(route)
+    return NotificationLine(route, text, sent_at or notified_at, is_plain=kind is DeliveryKind.FIRING)
 
 
 def _describe_undelivered(

@@ -26,8 +26,10 @@ def operates_only_some_clusters(person: Person | None) -> bool:
 
 
 def build_actions_stylesheet(permissions: Permissions, clusters: Iterable[str]) -> str:
-    """Return a stylesheet that hides the actions on clusters that the user doesn't operate."""
-    operated_selectors = [f'[data-acts-on="{_escape_css(name)}"]' for name in clusters if permissions.can_operate(name)]
+    """Return a stylesheet that hides an action unless the user operates one of its clusters."""
+    operated_selectors = [
+        f'[data-acts-on~="{_escape_css(name)}"]' for name in clusters if permissions.can_operate(name)
+    ]
     selector = "[data-acts-on]"
     if operated_selectors:
         selector += f":not({', '.join(operated_selectors)})"

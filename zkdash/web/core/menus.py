@@ -40,13 +40,17 @@ class MenuItem:
     search_terms: str = ""
     order: int = 0
     icon: str = "file"
-    """Its icon in the rail."""
+    """Its icon in the rail, or in a cluster's menu "Maintenance"."""
+    hint: str = ""
+    """The sentence below it in that menu."""
     parent_key: str = ""
     """The key of the tab or the entry of the rail that it belongs to, if it isn't one itself."""
     text_as_first_tab: str = ""
     """If the pages under it are shown as a row of tabs, what it's called as the first of them."""
     is_for_operators: bool = False
     """Whether viewers can't use it, so that their menus leave it out."""
+    is_only_shortcut: bool = False
+    """Whether "Go to" leaves it out, because another entry leads to it."""
     shows_clients: bool = False
     """Whether it's left out for people who may not see the cluster's clients."""
 
@@ -129,9 +133,12 @@ def list_rail_parts(page: str) -> list[MenuItem]:
 
 def list_cluster_pages(name: str, *, with_clients: bool = True) -> tuple[MenuItem, ...]:
     """Return the pages of a cluster. Their URLs include base_path."""
-    quoted_name = quote(name, safe="")
     items = [item for item in list_items(Menu.CLUSTER) if with_clients or not item.shows_clients]
-    return tuple(replace(item, href=url_for(item.href.replace("{name}", quoted_name))) for item in items)
+    return tuple(replace(item, href=url_for_cluster_page(item, name)) for item in items)
+
+
+def url_for_cluster_page(item: MenuItem, name: str) -> str:
+    return url_for(item.href.replace("{name}", quote(name, safe="")))
 
 
 def build_cluster_menu(

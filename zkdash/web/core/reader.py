@@ -93,7 +93,7 @@ class Reader:
 
         affected = set().union(*map(self._list_past_and_present_paths, incidents))
         visible = set(filter(self._permissions.sees_cluster, affected))
-        return visible == affected or route in find_routes_of_clusters(self._dashboard, visible)
+        return (bool(affected) and visible == affected) or route in find_routes_of_clusters(self._dashboard, visible)
 
     def _list_past_and_present_paths(self, incident: Incident) -> set[str]:
         past = self._log.list_neighbours(incident.cluster, incident.opened_at, incident.resolved_at or FOREVER)

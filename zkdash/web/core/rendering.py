@@ -33,6 +33,7 @@ from zkdash.web.core import (
     LIVE,
     MOMENT_NOTES,
     RAIL_VIEWS,
+    SHARE_LINKS,
     SHARE_MODES,
     ZKDASH,
     formatting,
@@ -43,6 +44,7 @@ from zkdash.web.core import (
 from zkdash.web.core.actions import can_operate, operates_only_some_clusters
 from zkdash.web.core.assets import find_assets_root, get_assets
 from zkdash.web.core.elements import is_live_update, live_part
+from zkdash.web.core.maintenance_menu import find_menu_maintenance
 from zkdash.web.core.permissions import current_person, get_policy, get_route
 from zkdash.web.core.query import IGNORED_PARAMETERS
 from zkdash.web.core.team_view import current_team_view
@@ -313,6 +315,7 @@ def _build_common_context(request: web.Request) -> dict[str, Any]:
         "acts_on": partial(can_operate, person),
         "label": visible_to(request).clusters.label,
         "server_ids": lambda cluster: name_servers_on_shared_hosts(request.app[ZKDASH].ensemble.latest(cluster)),
+        "menu_maintenance": partial(find_menu_maintenance, visible_to(request)),
         "board": request.app[FRAME_RENDERER],
         "viewer": get_permissions_key(request),
         "policy": get_policy(request),
@@ -323,6 +326,7 @@ def _build_common_context(request: web.Request) -> dict[str, Any]:
         "demo_panel": request.get(DEMO_PANEL, ""),
         "missing_groups": request.app[ZKDASH].access.missing_groups if person and person.is_admin else None,
         "now": now_ms(),
+        "has_old_links": SHARE_LINKS in request.app and request.app[SHARE_LINKS].has_old_live_pages,
         "has_file": bool(request.app[ZKDASH].config.files),
         "here": page_url,
         "live_page": page_url if is_live else "",

@@ -107,6 +107,11 @@ def url_for_silence(silence_id: int) -> str:
     return url_for(f"/alerts/silences/{silence_id}")
 
 
+def url_for_maintenance(silence_id: int) -> str:
+    """Return the URL of the form that edits a maintenance."""
+    return url_for(f"/alerts/maintenance/{silence_id}")
+
+
 def url_for_route(name: str) -> str:
     """Return the URL of an alert route's page."""
     return url_for(f"/alerts/routes/{quote(name, safe='')}")

@@ -248,7 +248,7 @@ class VisibleOutages:
 
     async def find_alerts(self, outage: Outage) -> list[Incident]:
         """Return the alerts that belong to an outage, newest first."""
-        ids = sorted(await self._unfiltered.find_alert_ids([outage.id]))
+        ids = sorted(await self._unfiltered.find_alert_ids(outage.ids))
         return await self._alerts.find_incidents_by_ids(outage.cluster, ids[-MAX_ALERTS_OF_OUTAGE:])
 
     def _limit_to_visible(self, filters: OutageFilter) -> OutageFilter:
@@ -500,6 +500,11 @@ class VisibleAlerts:
         silences = await self._keep_visible_silences(await self._alerts.find_last_ended_silences(now, read_limit))
         return silences[:limit]
 
+    def to_visible_silence(self, silence: Silence) -> Silence | None:
+        if self._sees_every_cluster or self._may_read_selector(silence, self._clusters.identities()):
+            return self.reader.redact_silence(silence)
+        return None
+
     async def _keep_visible_silences(self, all_silences: Iterable[Silence]) -> list[Silence]:
         silences = [self.reader.redact_silence(silence) async for silence in in_slices(all_silences)]
         if self._sees_every_cluster:
@@ -517,7 +522,7 @@ class VisibleAlerts:
     async def silence(self, silence_id: int) -> Silence | None:
         """Return a silence."""
         silence = await self._alerts.silence(silence_id)
-        return next(iter(await self._keep_visible_silences([silence] if silence else [])), None)
+        return None if silence is None else self.to_visible_silence(silence)
 
     def _keep_visible_incidents(self, incidents: list[Incident]) -> list[Incident]:
         return [incident for incident in map(self.to_visible_incident, incidents) if incident is not None]

@@ -1,0 +1,114 @@
+"""One failure is one card on the overview, and each reader gets only their own part of it."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import replace
+
+import pytest
+
+from tests.support.fakes.ensembles import serving
+from tests.support.until import until
+from tests.support.website.fleet import lose
+from tests.support.website.overview import find_card, list_cards, list_rows, read_card
+from tests.support.website.people import Door, may, person
+from tests.support.website.signed import OURS
+from tests.support.website.site import message, message_with, running_site
+from tests.support.website.trouble import publish_note
+from zkdash.access.permissions import Grant, Role
+from zkdash.config.web import SharingConfig, StatusConfig
+from zkdash.ensemble.verdict import Health, Verdict
+
+PATHS = [f"path-{number}" for number in range(1, 8)]
+
+
+@pytest.fixture
+async def site(tmp_path):
+    async with running_site(tmp_path, *PATHS, "path-10", "other") as running:
+        running.platform.clusters.paths = PATHS
+        for name in PATHS:
+            running.platform.ensemble.told(serving("zk1:2181", cluster=name))
+        yield running
+
+
+def find_alert(site, name):
+    return site.platform.alerts.current.get(name).groups[0].first
+
+
+@pytest.mark.main_way
+async def test_seven_paths_of_a_dead_server_have_one_card(site):
+    await lose(site, *PATHS)
+    await site.settled()
+
+    html = await site.text("/")
+
+    assert list_cards(html) == ["path-1"]
+    assert "7 clusters on zk1" in read_card(html, "path-1")
+    assert re.findall(r'href="/clusters/([\w-]+)"', find_card(html, "path-1")) == PATHS
+    await site.text(re.search(r'href="([^"]+)">Open outage report', html)[1])
+
+
+async def test_rows_have_the_order_of_the_sidebar_also_during_a_failure(site):
+    await lose(site, "path-3")
+
+    html = await site.text("/")
+
+    assert list_rows(html) == re.findall(r'<li id="side-([^"]+)"', html) == ["other", *PATHS, "path-10"]
+
+
+async def test_reader_sees_and_counts_only_their_own_clusters(site):
+    await lose(site, *PATHS)
+    await site.settled()
+    assert "7 clusters" in read_card(await site.text("/"), "path-1")
+    site.platform.access = door = Door(site.platform.access)
+    door.person = person(Role.OPERATOR, clusters=("path-2", "path-3"))
+
+    html = await site.text("/")
+
+    assert "2 clusters on zk1" in read_card(html, "path-2")
+    assert set(re.findall(r"path-[1-7]", html)) == {"path-2", "path-3"}
+
+
+async def test_operator_acknowledges_only_their_own_of_the_clusters_on_a_card(site):
+    site.platform.clusters.paths = []
+    await lose(site, *PATHS)
+    await site.settled()
+    site.platform.access = door = Door(site.platform.access)
+    door.person = may(Grant("own", Role.OPERATOR, clusters=("path-2", "path-3")), Grant("all", Role.VIEWER))
+
+    html = await site.text("/")
+
+    assert list_cards(html) == ["path-1"]
+    form = dict(re.findall(r'type="hidden" name="(\w+)" value="([^"]*)"', find_card(html, "path-1")))
+    await site.client.post("/acknowledge", data=form, headers=OURS)
+    await site.settled()
+    assert [name for name in PATHS if find_alert(site, name).is_acknowledged] == ["path-2", "path-3"]
+
+
+async def test_at_risk_looks_different_from_down(site):
+    site.platform.ensemble.judged("other", Verdict(Health.AT_RISK, "2 of 3 serving", serving=2, servers=3, may_fail=0))
+    await lose(site, "path-10")
+
+    html = await site.text("/")
+
+    assert re.findall(r'<article class="([^"]+)', html) == [
+        "trouble trouble--lost trouble--down",
+        "trouble trouble--suspended",
+    ]
+    assert read_card(html, "other").startswith("At risk for")
+
+
+async def test_open_card_gets_the_public_note(site):
+    pages = (StatusConfig("shop", ("other",), "Acme Shop"),)
+    site.platform.config = replace(site.platform.config, sharing=SharingConfig(statuses=pages))
+    await lose(site, "other")
+
+    async with await site.listen("/") as viewer:
+        await message(viewer)
+        await publish_note(site, find_alert(site, "other").id, "We're on <it>.")
+        await message_with(viewer, "Public note", "on &lt;it&gt;.")
+
+    async def is_shown():
+        return "“We're on <it>.”" in read_card(await site.text("/"), "other")
+
+    await until(is_shown)

@@ -131,7 +131,7 @@ SHOTS = {
     "compare": Shot("/compare"),
     "compared": Shot("/compare?left=orders-kafka:/brokers/topics/orders&right=orders-kafka:/brokers/topics/payments"),
     "timeline": Shot("/timeline?range=6h"),
-    "timeline-picked": Shot("/timeline?range=6h", do=open_pick),
+    "history-picked": Shot("/alerts/history", do=open_pick),
     "timeline-bad": Shot("/timeline?range=own&from=yesterday"),
     "timeline-empty": Shot("/timeline?range=15m&state=SUSPENDED&cluster=shipping"),
     "event": Shot("/timeline/events/LOST_EVENT"),

@@ -172,5 +172,5 @@ def test_pages_list_numbers_by_value_and_the_api_by_code_point(zkdash: ZkDashPro
 
     for part in (tree, table):
         assert list(dict.fromkeys(re.findall(r'/znodes/partitions/(\d+)"', part))) == [str(each) for each in range(11)]
-    children = zkdash.api("/clusters/up/children/partitions")["children"]
+    children = zkdash.api("/clusters/up/znodes?path=/partitions")["children"]
     assert [child["name"] for child in children][:4] == ["0", "1", "10", "2"]

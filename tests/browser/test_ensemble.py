@@ -74,15 +74,16 @@ def test_metrics_of_a_server_are_filtered_while_typing(
     assert violations(same_page, last_look=True) == {}
 
 
-def test_keyboard_leads_from_a_chart_to_a_table_of_its_numbers_and_back(watched: ZkDashProcess, page: Page) -> None:
+def test_keyboard_leads_from_a_chart_to_a_table_of_its_numbers(watched: ZkDashProcess, page: Page) -> None:
     has_a_history(watched)
     page.goto(watched.url("/clusters/orders/charts?range=15m&metric=znode_count"))
     chart = page.locator("#chart-znode_count")
     expect(chart).to_have_attribute("data-state", "drawn")
     expect(chart.locator("canvas")).to_be_visible()
     shown = chart.locator(".chart__value").first.inner_text()
-    tab_to(page, "Tables")
-    page.keyboard.press("Enter")
+    tab_to(page, "Charts")  # the tab
+    tab_to(page, "Charts")
+    page.keyboard.press("ArrowRight")
     expect(page).to_have_url(re.compile("as=tables"))
     table = page.locator("#tables-znode_count").get_by_role("region", name="Znodes values")
     expect(table).to_be_in_viewport()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from datetime import UTC, datetime, timedelta
 
 from playwright.sync_api import Locator, Page, expect
 
@@ -59,29 +60,41 @@ def test_six_tabs_and_a_menu_lead_to_the_pages_of_a_cluster(site: ZkDashProcess,
 
     page.wait_for_load_state()  # a script opens the dialog
     page.get_by_role("button", name="Maintenance").click()
-    expect(page.locator("#maintenance").get_by_role("link")).to_have_text(
-        ["Silence alerts…", "Plan maintenance…", "Rolling restart"]
+    expect(page.locator("#maintenance").get_by_role("link")).to_contain_text(
+        ["Plan maintenance…", "Silence alerts only…", "Rolling restart"]
     )
     assert violations(page, "#maintenance") == {}
-    page.get_by_role("link", name="Silence alerts").click()
+    page.get_by_role("link", name="Silence alerts only").click()
     expect(page.get_by_role("dialog", name="Silence Production")).to_be_visible()
 
 
-def test_maintenance_menu_plans_maintenance_and_has_no_one_click_silence(zkdash: MakeProcess, page: Page) -> None:
+def test_maintenance_is_planned_and_moved_from_the_menu_in_local_time(zkdash: MakeProcess, page: Page) -> None:
     dash = zkdash(config=f"[zookeeper:prod]\nservers = 127.0.0.1:{free_port()}\nprobe = no\n").start()
+    page.context.new_cdp_session(page).send("Emulation.setTimezoneOverride", {"timezoneId": "Asia/Tokyo"})
     page.goto(dash.url("/clusters/prod/charts"))
     page.get_by_role("button", name="Maintenance").click()
     expect(page.locator("#maintenance").get_by_role("button")).to_have_count(0)
     page.get_by_role("link", name="Plan maintenance").click()
-    page.get_by_label("Reason (required)").fill("New kernel")
-    page.get_by_role("button", name="2 h", exact=True).click()
-    expect(page.locator("#done")).to_contain_text("ilence")
+    expect(page.get_by_label("Time zone").first).to_have_value("Asia/Tokyo")
+    day = f"{datetime.now(UTC) + timedelta(days=2):%Y-%m-%d}"
+    page.get_by_label("Start", exact=True).fill(f"{day}T10:00")
+    page.get_by_label("End", exact=True).fill(f"{day}T11:30")
+    page.locator("#field-reason").fill("New kernel")
+    expect(page.get_by_text("Silences 1 cluster for 1 h 30 min")).to_be_visible()
+    page.get_by_role("button", name="Plan maintenance").click()
+    expect(page.locator("#done")).to_contain_text("aintenance")
+
+    page.goto(dash.url("/clusters/prod"))
+    page.get_by_role("button", name="Maintenance").click()
+    page.get_by_role("link", name="Edit upcoming maintenance").click()
+    expect(page.get_by_label("Start", exact=True)).to_have_value(f"{day}T10:00")
+    page.get_by_label("End", exact=True).fill(f"{day}T12:00")
+    page.get_by_role("button", name="Save changes").click()
+    expect(page.locator("#done")).to_contain_text("aintenance")
+
     (silence,) = dash.api("/silences")["silences"]
-    assert (silence["matchers"]["clusters"], silence["reason"], silence["maintenance"]) == (
-        ["prod"],
-        "New kernel",
-        True,
-    )
+    assert (silence["matchers"]["clusters"], silence["maintenance"]) == (["prod"], True)
+    assert (silence["starts_at"][:16], silence["ends_at"][:16]) == (f"{day}T01:00", f"{day}T03:00")
 
 
 def test_typed_filter_applies_when_the_focus_leaves_its_form(site: ZkDashProcess, page: Page) -> None:
@@ -111,7 +124,7 @@ def test_phone_has_one_bar_one_row_of_tabs_and_a_drawer(site: ZkDashProcess, ope
     main_pages = page.get_by_role("navigation", name="Main").get_by_role("link")
     expect(main_pages).to_have_count(0)
     page.get_by_role("button", name="Menu").click()
-    expect(main_pages).to_have_count(5)
+    expect(main_pages).to_have_count(6)
     assert min(box["height"] for box in boxes_of(main_pages)) >= THUMB_PX
     assert violations(page, "#drawer") == {}
     page.get_by_role("button", name="Help").click()

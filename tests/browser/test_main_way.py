@@ -28,7 +28,7 @@ def test_server_dies_and_returns_while_the_overview_is_open(
 
         own_server.kill()
         expect(cluster).to_have_attribute("data-state", "LOST")
-        expect(cluster).to_contain_text(re.compile("down|unreachable"))
+        expect(cluster).to_contain_text(re.compile("Down|Unreachable"))
         dash.wait_for(lambda: "cluster.lost" in sink.types("prod"), 0, "the hook")
 
         own_server.start()

@@ -75,7 +75,7 @@ def test_cluster_states_stay_distinguishable_with_forced_colours(site: ZkDashPro
     same_page.emulate_media(forced_colors="active")
     try:
         same_page.goto(site.url("/"))
-        shots = [same_page.locator(f"#cluster-{name} .state .glyph").screenshot() for name in ("gone", "prod")]
+        shots = [same_page.locator(f"#cluster-{name} .fleet__name .glyph").screenshot() for name in ("gone", "prod")]
         assert shots[0] != shots[1]
         assert same_page.locator("#cluster-gone .fleet__word").inner_text() == "Never connected"
     finally:

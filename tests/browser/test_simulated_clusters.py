@@ -256,3 +256,22 @@ async def test_arrows_lead_from_the_filter_through_its_matches(forty_clusters: S
     await page.keyboard.press("ArrowUp")
     await page.keyboard.press("ArrowUp")
     await expect(page.get_by_role("searchbox")).to_be_focused()
+
+
+async def test_first_screen_says_what_is_wrong_with_50_of_300_clusters(async_browser: Browser, tmp_path: Path) -> None:
+    names = [f"cluster{number}" for number in range(300)]
+    async with site_with_page(async_browser, tmp_path, *names) as (site, page):
+        for name in names[:49]:
+            site[name].drop()
+        await lose(site, "cluster299")
+        await page.set_viewport_size({"width": 1440, "height": 900})
+        await open_live(page, site, "/")
+
+        cards = page.locator("#failures > article:visible")
+        await expect(page.locator("#failure-counts")).to_have_text("50 failures: 1 unreachable, 49 disconnected")
+        await expect(cards.first).to_contain_text("cluster299")
+        await expect(cards).to_have_count(8)
+        await expect(cards.last).to_be_in_viewport()
+
+        await page.get_by_text("Show all").click()
+        await expect(cards).to_have_count(50)

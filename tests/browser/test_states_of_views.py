@@ -439,6 +439,16 @@ VIEWS = {
         lost=("/alerts/silences/SILENCE", "a new kernel"),
         error=("/alerts/silences/999999", "Silence not found."),
     ),
+    "/alerts/maintenance/new": plain(
+        "/alerts/maintenance/new",
+        first=("/alerts/maintenance/new?clusters=prod", "No matching clusters"),
+        error=("/alerts/maintenance/new?clusters=prod&zone=Mars", "Unknown time zone"),
+    ),
+    "/alerts/maintenance/{id}": plain(
+        "/alerts/maintenance/SILENCE",
+        first=("/alerts/maintenance/1", "Silence not found."),
+        error=("/alerts/maintenance/SILENCE", "This silence isn't a planned maintenance."),
+    ),
     "/alerts/routes/{route}": plain(
         "/alerts/routes/nobody",
         first=("/alerts/routes/nobody", "Receiver not found"),

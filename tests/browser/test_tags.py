@@ -43,14 +43,14 @@ def test_tags_group_and_filter_and_changes_apply_at_once(
 
         page.locator("#cluster-kafka-a").get_by_role("link", name="env=prod").click()
         expect(rows).to_have_text(["solr-a", "kafka-a"])
-        page.locator("#cluster-kafka-a").get_by_role("link", name="team=pay").press("Enter")
+        titles.get_by_role("link", name="team=pay").press("Enter")
         expect(field).to_have_value("env=prod, team=pay")
         expect(rows).to_have_text(["kafka-a"])
 
         dash.configure(to_config(TAGS | {"solr-a": "env=prod, team=pay", "solr-b": "env=staging"}))
         dash.sighup()
         expect(rows).to_have_text(["kafka-a", "solr-a"])
-        expect(page.locator("#cluster-solr-a .tags")).to_have_text("env=prod team=pay")
+        expect(page.locator("#cluster-solr-a .tags")).to_have_text("env=prod")
         expect(page.locator(".side__title")).to_have_text(["team=pay", "Other"])
 
         field.fill("kafka env=")

@@ -23,7 +23,8 @@ def test_timeline_is_filtered_in_place_and_zoomed_by_dragging_and_by_keys(site: 
     expect(page.locator(".episode").first).to_have_attribute("data-local", "Ongoing")
     page.locator(".episode__link").first.click()
     expect(page).to_have_url(re.compile(r"outage=\d+"))
-    expect(page.locator("#explanation")).to_contain_text(re.compile("gone: (down|unreachable), ongoing"))
+    expect(page.locator("#explanation")).to_contain_text(re.compile("gone: (down|unreachable)"))
+    expect(page.locator("#explanation-lasted")).to_contain_text("ongoing")
 
     words = page.get_by_label("Filter clusters")
     words.fill("prod")

@@ -357,5 +357,8 @@ async def test_last_forecast_stays_with_its_age_while_the_servers_are_down(tmp_p
             assert page.attribute("data-forecast") == ["certificate"], url
             assert "Last checked" in page.text, url
 
+        async def is_current() -> bool:
+            return "Last checked" not in await site.text("/next")
+
         watch(site, "a", 300.0)
-        assert "Last checked" not in await site.text("/next")
+        await until(is_current)

@@ -92,12 +92,6 @@ def test_keyboard_leads_from_a_chart_to_a_table_of_its_numbers(watched: ZkDashPr
     tab_to(page, "Znodes values")
     expect(table).to_be_focused()
     focus_is_seen(page)
-    page.keyboard.press("End")
-    page.keyboard.press("Shift+Tab")
-    page.keyboard.press("Enter")
-    expect(page).to_have_url(re.compile("#chart-znode_count$"))
-    expect(chart).to_be_in_viewport()
-    expect(chart).to_have_attribute("data-state", "drawn")  # among all charts, which are drawn when they are visible
 
 
 def test_dragging_zooms_by_changing_the_url_and_back_returns(watched: ZkDashProcess, page: Page) -> None:

@@ -26,6 +26,15 @@ def count_records(periods_by_cluster: Mapping[str, PeriodsByKind], log: ClusterL
     return {kind: number for kind, number in counts.items() if number}
 
 
+def drop_planned_parts(records: PeriodsByKind) -> PeriodsByKind:
+    """Leave out the planned parts of outages that crossed an edge of maintenance, so that each counts once."""
+    if OutageKind.PLANNED not in records:
+        return records
+    edges = {at for outage in records.get(OutageKind.DOWNTIME, ()) for at in (outage.start, outage.end)}
+    planned = [each for each in records[OutageKind.PLANNED] if each.start not in edges and each.end not in edges]
+    return {**records, OutageKind.PLANNED: planned}
+
+
 def group_by_ensemble(
     periods_by_cluster: Mapping[str, Sequence[Period]], log: ClusterLog
 ) -> list[list[Sequence[Period]]]:

@@ -33,10 +33,14 @@ function moveEnd({ start, end }) {
   lastStart = readClock(start);
 }
 
+/** Several weekdays stay as they were chosen. */
 function chooseWeekdayOfStart(form) {
-  if (form.querySelector("[name=weekdays]:checked")) return;
+  const chosen = form.querySelectorAll("[name=weekdays]:checked");
+  if (chosen.length > 1 || form.elements.repeat?.value !== "weekly") return;
   const weekday = form.querySelector(`[name=weekdays][value=${WEEKDAYS[new Date(readClock(form.elements.start)).getUTCDay()]}]`);
-  if (weekday) weekday.checked = true;
+  if (!weekday) return;
+  for (const other of chosen) other.checked = false;
+  weekday.checked = true;
 }
 
 function setStartToNow({ start, zone }) {
@@ -51,7 +55,7 @@ function setStartToNow({ start, zone }) {
 document.addEventListener("input", ({ target }) => {
   if (target.form !== findForm()) return;
   if (target.name === "start") moveEnd(target.form.elements);
-  if (target.name === "repeat" && target.value === "weekly") chooseWeekdayOfStart(target.form);
+  if (["start", "repeat"].includes(target.name)) chooseWeekdayOfStart(target.form);
 });
 document.addEventListener("click", ({ target }) => {
   if (target.matches("[data-sets-now]")) setStartToNow(findForm().elements);

@@ -90,7 +90,8 @@ async def test_maintenance_is_planned_moved_and_corrected_with_an_audit_entry(si
     (moved,) = await edit(site, planned, start=clock(later), end=clock(later + HOUR_MS), public_message="New cables.")
 
     assert (moved.id, moved.starts_at, moved.ends_at) == (planned.id, later, later + HOUR_MS)
-    assert "New cables." in await site.text("/")
+    await site.settled()
+    assert "New cables." in await site.text("/?q=")
     edited, created = await site.platform.audit.entries(AuditFilter(), 10)
     assert (edited.action, created.action) == ("silence-edit", "silence-create")
     assert edited.details["public_message"] == "New disks. → New cables."
@@ -117,6 +118,8 @@ async def test_weekly_maintenance_keeps_the_time_of_its_zone(site):
     ("fields", "problem"),
     [
         ({"end": clock(TOMORROW - HOUR_MS)}, "after"),
+        ({"start": clock(NOW - DAY_MS), "end": clock(NOW - HOUR_MS)}, "The end is in the past."),
+        ({"clusters": "odrers"}, "No cluster matches."),
         ({"end": ""}, "Enter a date and a time"),
         ({"zone": "Mars/Olympus"}, "Unknown time zone"),
         ({"zone": "Europe/Prague", "start": "2034-03-26T02:30", "end": "2034-03-26T05:00"}, "02:30 doesn't exist"),
@@ -124,7 +127,7 @@ async def test_weekly_maintenance_keeps_the_time_of_its_zone(site):
         ({"repeat": "daily", "end": clock(TOMORROW + DAY_MS)}, "shorter than a day"),
     ],
 )
-async def test_impossible_or_ambiguous_times_get_a_message_and_lose_nothing(site, fields, problem):
+async def test_impossible_or_ambiguous_fields_get_a_message_and_lose_nothing(site, fields, problem):
     text = await plan(site, status=400, **fields)
 
     assert problem in text
@@ -171,6 +174,16 @@ async def test_past_occurrences_keep_their_times_when_a_recurring_maintenance_mo
 
     assert (ended.window, successor.window) == ("02:00-03:00 UTC", "04:00-05:00 UTC")
     assert successor.starts_at >= ended.ended_at >= NOW
+
+
+async def test_weekly_maintenance_cannot_be_moved_to_a_day_on_which_it_would_not_occur(site):
+    weekly = await plan_yesterday(site, window="Sun 02:00-03:00 UTC", ends_at=None)
+    tuesday = await open_form(site, weekly) | {"start": "2034-01-03T02:00", "end": "2034-01-03T03:00"}
+
+    assert "The start is on a Tuesday." in await save(site, weekly, tuesday, status=400)
+
+    await save(site, weekly, tuesday | {"weekdays": "tue"})
+    assert (await site.platform.alerts.silences())[0].window == "Tue 02:00-03:00 UTC"
 
 
 async def test_edit_does_not_overwrite_that_of_somebody_else_unasked(site):

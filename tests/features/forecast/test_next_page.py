@@ -361,4 +361,5 @@ async def test_last_forecast_stays_with_its_age_while_the_servers_are_down(tmp_p
             return "Last checked" not in await site.text("/next")
 
         watch(site, "a", 300.0)
+        site.platform.ensemble.judged("a", replace(WELL, serving=3))
         await until(is_current)

@@ -356,6 +356,8 @@ async def test_failure_across_the_edge_of_a_maintenance_is_one_row_and_counts_on
         assert 'id="outage-totals">1 outage<' in page
         assert "unplanned" in page.partition('id="explanation-lasted"')[2].partition("</p>")[0]
     assert ">1 outage</a>" in await site.text("/")
+    for url in ("/timeline/uptime", "/clusters/a-us/availability"):
+        assert "1 planned" not in await site.text(url), url
 
     site["a-us"].connect(2)
     await site.settled()

@@ -185,6 +185,8 @@ async def _parse_draft(request: web.Request, form: MaintenanceForm, by: str) -> 
     matchers = form.parse_matchers()
     if refusal := find_reason_against_silencing(get_permissions(request), matchers.clusters):
         form.problems.setdefault("clusters", refusal)
+    if not any(map(matchers.covers, visible_to(request).clusters.identities())):
+        form.problems.setdefault("clusters", "No cluster matches. Check the spelling.")
     schedule = await form.parse_schedule() or Schedule(None, None, "")
     fields = {**form.typed, "maintenance": True}
     return parse_draft(fields, matchers, schedule, by=by, source=SilenceSource.PAGE, problems=form.problems)

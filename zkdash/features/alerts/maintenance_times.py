@@ -86,6 +86,8 @@ def parse_time_fields(
     """
     try:
         schedule = _Parser(typed, now, before or Schedule(None, None, "")).parse()
+        if schedule.ends_at is not None and schedule.ends_at <= now:
+            raise _InvalidField("end", "The end is in the past.")
         validate_times(schedule.starts_at or now, schedule.ends_at, now)
     except _InvalidField as error:
         problems[error.name] = error.message
@@ -148,7 +150,12 @@ class _Parser:
         chosen = self._typed["weekdays"].split(",") if self._typed["weekdays"] else [DAYS[start.weekday()]]
         if not set(chosen) <= set(DAYS):
             raise _InvalidField("weekdays", f"Choose among {', '.join(DAYS)}.")
+        if self._before.window and DAYS[start.weekday()] not in chosen and self._keeps_weekdays(chosen):
+            raise _InvalidField("start", f"The start is on a {start:%A}. Choose that weekday, or another start.")
         return f"{','.join(day.capitalize() for day in DAYS if day in chosen)} {times}"
+
+    def _keeps_weekdays(self, chosen: Iterable[str]) -> bool:
+        return parse_windows(self._before.window).parts[0].days == set(map(DAYS.index, chosen))
 
     def _read_time(self, name: str, stored: int | None) -> int:
         clock = self._read_clock(name)
@@ -158,9 +165,9 @@ class _Parser:
         first, second = (round(clock.replace(tzinfo=self._zone, fold=fold).timestamp() * 1000) for fold in (0, 1))
         if first == second or _are_past((first, second), self._now):
             return first
-        what = "occurs twice" if first < second else "doesn't exist"
+        what, advice = ("occurs twice", "Enter it in UTC") if first < second else ("doesn't exist", "Choose another")
         raise _InvalidField(
-            name, f"{clock:%H:%M} {what} on that day in {self._zone.key}, because the clocks change. Enter it in UTC."
+            name, f"{clock:%H:%M} {what} on that day in {self._zone.key}, because the clocks change. {advice}."
         )
 
     def _read_clock(self, name: str) -> datetime:

@@ -8,7 +8,7 @@ from dataclasses import replace
 from aiohttp import web
 
 from zkdash.common.clock import now_ms
-from zkdash.status.outage_counts import PeriodsByKind
+from zkdash.status.outage_counts import PeriodsByKind, drop_planned_parts
 from zkdash.status.uptime import LONGEST_WINDOW_MS, WINDOW_WORDS, WINDOWS_MS, Uptime, UptimeHistory
 from zkdash.store.outages import OutageFilter, OutageKind
 from zkdash.web.components.outage_kinds import REMARK_BY_KIND, SYMBOL_BY_KIND, describe_counts
@@ -43,7 +43,7 @@ async def show_availability(request: web.Request) -> web.Response:
     outages = await visible.outages.find(filters, MAX_LISTED_OUTAGES)
     records_by_cluster = await visible.outages.read_periods(replace(filters, since=now - LONGEST_WINDOW_MS))
     records = records_by_cluster.get(cluster.name, {})
-    counts = _count_records(records, uptime.since)
+    counts = _count_records(drop_planned_parts(records), uptime.since)
     return render(
         request,
         "clusters/availability.html",

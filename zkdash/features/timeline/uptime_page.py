@@ -15,6 +15,7 @@ from zkdash.features.timeline.address import DEFAULT_TIMELINE_RANGE, TimelineAdd
 from zkdash.features.timeline.months import parse_month
 from zkdash.features.timeline.uptime_report import ClusterMonth, LateStart, UptimeReport, read_report
 from zkdash.features.timeline.views import find_matching_clusters
+from zkdash.status.outage_counts import drop_planned_parts
 from zkdash.store.outages import OutageKind
 from zkdash.web.components.outage_kinds import count_kind, describe_counts
 from zkdash.web.components.page_filter import narrow_by_tag, parse_page_filter
@@ -103,7 +104,8 @@ async def _render_rows(visible: Visible, report: UptimeReport, url_with_tag: Cal
 def _describe_other_records(row: ClusterMonth) -> str:
     """Say what happened that isn't downtime: "1 data loss · 2 planned outages"."""
     other_kinds = [kind for kind in REPORTED_KINDS if kind is not OutageKind.DOWNTIME]
-    phrases = [count_kind(row.count(kind), kind) for kind in other_kinds if row.count(kind)]
+    records = drop_planned_parts(row.records)
+    phrases = [count_kind(len(records[kind]), kind) for kind in other_kinds if records.get(kind)]
     if row.earlier_outage_count:
         phrases.append(f"{count(row.earlier_outage_count, 'outage')} at earlier addresses")
     return " · ".join(phrases)

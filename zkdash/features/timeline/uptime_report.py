@@ -11,7 +11,7 @@ from itertools import chain
 from zkdash.common.priority import in_slices
 from zkdash.common.spans import DAY_MS
 from zkdash.features.timeline.months import Month
-from zkdash.status.outage_counts import PeriodsByKind, count_records, group_by_ensemble
+from zkdash.status.outage_counts import PeriodsByKind, count_records, drop_planned_parts, group_by_ensemble
 from zkdash.status.uptime import Period, PeriodIndex, Uptime, UptimeHistory, intersect_periods
 from zkdash.store.outages import OutageFilter, OutageKind
 from zkdash.timeline.cluster_log import ClusterLog
@@ -121,7 +121,7 @@ async def read_report(visible: Visible, clusters: Sequence[str], month: Month, n
         period=period,
         retention_days=retention_days,
         rows=sorted(rows, key=_rank_worst_first),
-        counts=count_records({row.name: row.records for row in rows}, log),
+        counts=count_records({row.name: drop_planned_parts(row.records) for row in rows}, log),
         down_ms=_sum_downtime(rows, period, log),
         is_incomplete=visible.outages.is_incomplete or not all(history.is_known for history in histories.values()),
     )

@@ -176,7 +176,7 @@ def assert_ends_without_a_trace(demo: tuple[subprocess.Popen[bytes], Path, Path]
 def assert_first_page_is_complete(port: int) -> None:
     overview = request(port, "GET", "/").text
     assert 'aria-label="unknown"' not in overview
-    assert [text for text in ("Kafka", "SolrCloud", "planned outage", "Team view") if text not in overview] == []
+    assert [text for text in ("Kafka", "SolrCloud", "</a> in 24 h", "Team view") if text not in overview] == []
 
 
 def assert_sample_history_is_explained(port: int) -> None:

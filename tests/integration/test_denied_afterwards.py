@@ -173,7 +173,7 @@ async def shows_marker(session: ClientSession, url: str) -> bool:
 
 async def list_ids(root: ClientSession, path: str) -> list[str]:
     """Return the ids of records that a route with {id} can show, from their list in the API."""
-    kind = path.partition("/{id}")[0].rpartition("/")[2]
+    kind = path.partition("/{id}")[0].rpartition("/")[2].replace("maintenance", "silences")
     async with root.get(f"/api/v1/{kind}?{QUERIES.get(f'/api/v1/{kind}', '')}") as response:
         records = (await response.json())[kind]
 

@@ -78,7 +78,7 @@ ABOUT_CLIENTS = dict.fromkeys(
 )
 OUTAGE_PAGES = ("/timeline/outages/{outage}", "/timeline/events/{event}", "/alerts/incidents/{loss}")
 STORY_PAGE = "/timeline/events/{event}/story"
-WITH_PUBLIC_NOTES = dict.fromkeys(("/clusters/shop", *OUTAGE_PAGES), "public")
+WITH_PUBLIC_NOTES = dict.fromkeys(("/", "/clusters/shop", *OUTAGE_PAGES), "public")
 ON_OUTAGE_PAGES = dict.fromkeys((*OUTAGE_PAGES, STORY_PAGE), "advice")
 SHOWN_BY_1_3 = {
     **ABOUT_CLIENTS,
@@ -102,7 +102,10 @@ SHOWN_BY_1_2 = SHOWN_BY_1_3 | {
     "/alerts/incidents/{loss}": "remarks receivers owners advice",
 }
 EXPECTED = {
-    CURRENT_EDITION: (ABOUT_CLIENTS | WITH_PUBLIC_NOTES | {STORY_PAGE: "public"}, WITH_PUBLIC_NOTES),
+    CURRENT_EDITION: (
+        ABOUT_CLIENTS | WITH_PUBLIC_NOTES | {STORY_PAGE: "public", "/?view=wall": "public"},
+        WITH_PUBLIC_NOTES,
+    ),
     SECOND_EDITION: (SHOWN_BY_1_3, {}),
     FIRST_EDITION: (SHOWN_BY_1_2, {}),
 }
@@ -188,6 +191,11 @@ async def test_every_page_through_every_kind_of_link(site, edition):
     assert URLS.keys() == SHAREABLE_PAGES.keys()
     async with browser(site, "root") as root, browser(site) as reader:
         values = await cause_trouble(site, root)
+
+        async def has_overview_read_the_note():
+            return "zqpublic" in await read(root, "/")
+
+        await until(has_overview_read_the_note)
         url_by_page = {page: page.format(**values) for pages in URLS.values() for page in pages}
         seen_by_root = "".join([await read(root, url) for url in url_by_page.values()])
         assert list_shown(seen_by_root) == " ".join(MARKERS)

@@ -98,7 +98,7 @@ async def write_notes(site, root):
 
 async def list_ids(root, path):
     """Return ids for a route. Lists show all records, so only one of each cluster and family gets its own page."""
-    kind = path.partition("/{id}")[0].rpartition("/")[2]
+    kind = path.partition("/{id}")[0].rpartition("/")[2].replace("maintenance", "silences")
     async with root.get(f"/api/v1/{kind}" + ("?limit=500" if kind in ("events", "incidents") else "")) as response:
         records = (await response.json())[kind] if response.ok else []
 

@@ -164,7 +164,7 @@ async def test_lane_of_a_removed_cluster_has_no_link(site):
     page = await site.text("/timeline?cluster=gone")
 
     assert '<span class="lanes__name">gone</span>' in page
-    assert ">Clusters: gone<" in page
+    assert 'title="gone"><span>gone</span>' in page
 
 
 async def test_api_pages_through_outages_without_a_gap(site):

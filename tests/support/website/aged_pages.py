@@ -29,6 +29,7 @@ async def list_default_urls(get_json: Callable[[str], Awaitable[Any]], server: s
     """Return a URL for each route that can be read, about the flapping cluster and the newest thing of each kind."""
     newest_ids = {noun: (await get_json(url))[noun][0]["id"] for noun, url in LISTS_BY_NOUN.items()}
     newest_ids |= {"public": 1, "internal": 1}  # the API lists no notes
+    newest_ids["maintenance"] = newest_ids["silences"]
     values = {"name": FLAPPING_CLUSTER, "server": server, "route": FAILING_ROUTE, "address": "10.0.0.7"}
 
     urls = {}

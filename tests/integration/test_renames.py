@@ -127,7 +127,7 @@ def test_cluster_is_renamed_again_and_again_during_one_outage(zkdash, configure,
     assert [(each["id"], each["cluster"], each["acknowledged_by"]) for each in list_losses(dash)] == [
         (loss["id"], "d", "ada")
     ]
-    (outage,) = dash.api("/outages")["outages"]
+    outage = wait_for_single_outage(dash)
     assert outage["cluster"] == "d"
     assert outage["ended_at"] is not None
     assert list_feed_ids(dash) == feed_ids

@@ -26,13 +26,30 @@ def count_records(periods_by_cluster: Mapping[str, PeriodsByKind], log: ClusterL
     return {kind: number for kind, number in counts.items() if number}
 
 
-def drop_planned_parts(records: PeriodsByKind) -> PeriodsByKind:
-    """Leave out the planned parts of outages that crossed an edge of maintenance, so that each counts once."""
+def keep_one_for_each_failure(records: PeriodsByKind) -> PeriodsByKind:
+    """Of a failure that crossed edges of maintenance, keep only the first part that wasn't planned."""
     if OutageKind.PLANNED not in records:
         return records
-    edges = {at for outage in records.get(OutageKind.DOWNTIME, ()) for at in (outage.start, outage.end)}
+    ends = {period.end for period in _list_unplanned(records)}
+    resumed_at = {planned.end for planned in records[OutageKind.PLANNED] if planned.start in ends}
+    kept = {}
+    for kind, periods in drop_planned_parts(records).items():
+        if first_parts := [period for period in periods if period.start not in resumed_at]:
+            kept[kind] = first_parts
+    return kept
+
+
+def drop_planned_parts(records: PeriodsByKind) -> PeriodsByKind:
+    """Leave out the planned parts of failures that crossed an edge of maintenance."""
+    if OutageKind.PLANNED not in records:
+        return records
+    edges = {at for period in _list_unplanned(records) for at in (period.start, period.end)}
     planned = [each for each in records[OutageKind.PLANNED] if each.start not in edges and each.end not in edges]
     return {**records, OutageKind.PLANNED: planned}
+
+
+def _list_unplanned(records: PeriodsByKind) -> list[Period]:
+    return [period for kind, periods in records.items() if kind is not OutageKind.PLANNED for period in periods]
 
 
 def group_by_ensemble(

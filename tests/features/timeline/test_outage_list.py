@@ -34,9 +34,12 @@ from zkdash.features.timeline import outage_list, queries
 from zkdash.features.timeline.address import parse_address, spell_out_defaults
 from zkdash.features.timeline.outage_rows import OutageRow, group_into_rows
 from zkdash.rules.rule import Impact
+from zkdash.status.outage_counts import keep_one_for_each_failure
 from zkdash.status.outage_log import OutageLog
 from zkdash.status.outages import Outage
+from zkdash.status.uptime import Period
 from zkdash.store import Store, server_history
+from zkdash.store.outages import OutageKind
 from zkdash.store.rows import to_row
 from zkdash.web.components.lanes import LaneSpan, merge_lanes
 
@@ -379,3 +382,19 @@ async def test_states_of_the_session_arrive_in_the_pane(site: Site) -> None:
         pane = await message_with(viewer, "New session")
 
     assert re.findall(r'course__state">(\w+)', pane)[-3:] == ["SUSPENDED", "LOST", "CONNECTED"]
+
+
+@pytest.mark.parametrize(
+    ("down", "planned", "counts"),
+    [
+        ([(2, 3)], [(1, 2)], {"DOWNTIME": 1}),
+        ([(1, 2), (3, 4), (5, 6)], [(2, 3), (4, 5)], {"DOWNTIME": 1}),
+        ([(1, 2), (6, 7)], [(3, 4)], {"DOWNTIME": 2, "PLANNED": 1}),
+        ([(1, 2), (5, 6)], [(2, 3), (4, 5)], {"DOWNTIME": 2}),
+    ],
+    ids=["overrun", "across two maintenances", "separate", "recovered during the maintenance"],
+)
+def test_parts_of_one_failure_count_once_and_separate_failures_each(down, planned, counts):
+    records = {OutageKind.DOWNTIME: [Period(*at) for at in down], OutageKind.PLANNED: [Period(*at) for at in planned]}
+
+    assert {kind.name: len(periods) for kind, periods in keep_one_for_each_failure(records).items()} == counts

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from zkdash.common.priority import give_way
@@ -12,10 +12,9 @@ from zkdash.common.spans import HOUR_MS
 from zkdash.features.timeline.address import TimelineAddress
 from zkdash.features.timeline.outage_rows import OutageRow, group_into_rows
 from zkdash.features.timeline.outage_steps import Step, read_steps
-from zkdash.status.outage_counts import PeriodsByKind, count_records
-from zkdash.status.outage_parts import JoinedOutage, join_parts
+from zkdash.status.outage_counts import PeriodsByKind, count_records, keep_one_for_each_failure
+from zkdash.status.outage_parts import join_parts
 from zkdash.status.outages import Outage
-from zkdash.status.uptime import Period
 from zkdash.store.outages import OutageFilter, OutageKind
 from zkdash.web.components.outage_kinds import describe_counts
 from zkdash.web.core.visibility import Visible
@@ -81,11 +80,10 @@ async def read_outages_of_period(
         records_by_cluster.setdefault(record.cluster, []).append(record)
 
     await give_way()
-    failures = join_parts(records)
-    failure_periods = _join_periods(periods_by_cluster, failures, until)
+    failure_periods = {name: keep_one_for_each_failure(periods) for name, periods in periods_by_cluster.items()}
     rows = await asyncio.to_thread(
         group_into_rows,
-        failures,
+        join_parts(records),
         {name: visible.clusters.identify(name) for name in records_by_cluster},
         cluster_count=len(visible.clusters.names()),
         repeats_within_ms=min((until - since) // REPEAT_WINDOWS_PER_PERIOD, HOUR_MS) if len(clusters) > 1 else 0,
@@ -107,23 +105,6 @@ def _count_by_kind(periods_by_cluster: Mapping[str, PeriodsByKind]) -> dict[Outa
         for kind, periods in periods_by_kind.items():
             counts.setdefault(kind, Counter())[cluster] = len(periods)
     return counts
-
-
-def _join_periods(
-    periods_by_cluster: Mapping[str, PeriodsByKind], failures: Iterable[Outage], until: int
-) -> dict[str, PeriodsByKind]:
-    """Return the periods with one for each joined failure, in the place of those of its parts."""
-    joined = dict(periods_by_cluster)
-    for failure in failures:
-        if isinstance(failure, JoinedOutage):
-            by_kind = {kind: list(periods) for kind, periods in joined[failure.cluster].items()}
-            for part in failure.parts:
-                periods = by_kind.get(part.kind, [])
-                if same := next((each for each in periods if each.start == part.started_at), None):
-                    periods.remove(same)
-            by_kind.setdefault(failure.kind, []).append(Period(failure.started_at, failure.end_as_of(until)))
-            joined[failure.cluster] = {kind: periods for kind, periods in by_kind.items() if periods}
-    return joined
 
 
 async def _read_newest(visible: Visible, filters: OutageFilter, count_by_cluster: Mapping[str, int]) -> list[Outage]:

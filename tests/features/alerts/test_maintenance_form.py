@@ -7,15 +7,19 @@ from datetime import UTC, datetime
 
 import pytest
 
+from tests.support.until import until
+from tests.support.website.fleet import lose
 from tests.support.website.html import Page
 from tests.support.website.people import Door, person
 from tests.support.website.signed import OURS
 from tests.support.website.site import running_site
+from tests.support.website.trouble import start_maintenance
 from zkdash.access.audit import AuditFilter
 from zkdash.access.permissions import Role
 from zkdash.alerts.silences import Matchers, SilenceDraft, create_silence
 from zkdash.common.clock import format_iso_time, now_ms
 from zkdash.common.spans import DAY_MS, HOUR_MS, MINUTE_MS
+from zkdash.config.alerts import AlertConfig
 from zkdash.config.web import SharingConfig, StatusConfig
 
 NOW = now_ms() // MINUTE_MS * MINUTE_MS
@@ -165,6 +169,29 @@ async def test_cluster_that_is_added_later_is_not_excused_for_the_past(site):
     assert successor.starts_at == ended.ended_at >= NOW
 
 
+async def test_edit_during_the_planned_downtime_notifies_nobody_but_dropping_the_cluster_does(tmp_path):
+    async with running_site(tmp_path, "orders", "billing", routes=(AlertConfig("ops", "webhook"),)) as site:
+        begun = await start_maintenance(site, "orders")
+        await lose(site, "orders")
+
+        successor, _ = await edit(site, begun, clusters="orders, billing")
+        await site.settled()
+
+        assert site.platform.status.get("orders").level == "maintenance"
+        assert await site.platform.alerts.deliveries() == []
+        assert (await (await site.client.get("/api/v1/outages?kind=downtime")).json())["outages"] == []
+
+        await edit(site, successor, clusters="billing")
+        await until(site.platform.alerts.deliveries, what="the notification")
+
+
+async def test_maintenance_can_still_be_extended_with_one_click(site):
+    begun = await start_maintenance(site, "orders")
+
+    for url in ("/alerts/silences", f"/alerts/silences/{begun.id}"):
+        assert f"/alerts/silences/{begun.id}/extend" in Page(await site.text(url)).attribute("action")
+
+
 async def test_past_occurrences_keep_their_times_when_a_recurring_maintenance_moves(site):
     nightly = await plan_yesterday(site, window="02:00-03:00 UTC", ends_at=None)
     assert [each.id for each in await edit(site, nightly, public_message="Backups.")] == [nightly.id]
@@ -231,6 +258,6 @@ async def test_what_has_ended_or_is_no_maintenance_cannot_be_edited(site):
 
 
 async def test_released_link_opens_the_form_with_its_fields(site):
-    async with site.client.get("/alerts/silences/new?clusters=orders&maintenance=yes&reason=disks") as response:
+    async with site.client.get("/alerts/silences/new?clusters=orders&maintenance=yes&reason=disks&by=zoe") as response:
         assert response.url.path == "/alerts/maintenance/new"
-        assert {"orders", "disks"} <= set(Page(await response.text()).attribute("value"))
+        assert {"orders", "disks", "zoe"} <= set(Page(await response.text()).attribute("value"))

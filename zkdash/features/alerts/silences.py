@@ -147,7 +147,7 @@ def _keep_operated(request: web.Request, text: str) -> str:
 
 def _url_of_maintenance_form(form: SilenceForm) -> str:
     """Return where a link leads that fills in this form as a maintenance. Invalid times are left out."""
-    fields = {name: form.typed[name] for name in (*MATCHER_FIELDS, "public_message", "reason")}
+    fields = {name: form.typed[name] for name in (*MATCHER_FIELDS, "public_message", "reason", "by")}
     problems: dict[str, str] = {}
     schedule = parse_form_schedule(form.typed, problems)
     if any(form.typed[name] for name in SCHEDULE_FIELDS) and not problems:

@@ -43,7 +43,9 @@ async def test_page_has_a_row_per_window_and_the_outages_of_the_selected_one(sit
     assert "Outages, last 24 h" in page.text
     assert "24 h · data since " in page.text
     assert "uptime since " in page.text
-    assert "90 d" not in page.text.rpartition("Downtime")[2]
+    below_the_bar = page.text.partition("Rolling restart")[2]  # its menu mentions downtime, too
+    assert "Downtime" in below_the_bar
+    assert "90 d" not in below_the_bar.partition("Downtime")[2]
     assert '<th scope="row"><a href="/timeline/outages/' in await site.text("/clusters/a/availability?window=24h")
     assert any("/timeline/outages/" in link for link in page.links)
 

@@ -39,10 +39,16 @@ async def read_summary(site: Site) -> str:
     return re.search(r'data-summary="([^"]+)', await site.text("/"))[1]
 
 
+async def read_row(site: Site, name: str) -> list[str]:
+    return Page(part(await site.text("/"), f"cluster-{name}", "</th>").partition(">")[2]).text.split()
+
+
 async def test_cluster_is_only_called_healthy_if_probes_show_it(site: Site) -> None:
+    assert await read_row(site, "a") == ["a", "connected"]
     probe(site, "a")
     probe(site, "b")
     assert await read_summary(site) == "2 healthy"
+    assert await read_row(site, "a") == ["a", "healthy"]
 
     probe(site, "b", Verdict(Health.UNKNOWN, "no server reports its status"))
     assert await read_summary(site) == "1 unknown, 1 healthy"
@@ -54,7 +60,7 @@ async def test_cluster_is_only_called_healthy_if_probes_show_it(site: Site) -> N
     assert "glyph--unknown" in part(await site.text("/clusters/b"), "verdict", "</p>")
 
     site.platform.ensemble.judged("b", NOT_PROBED)
-    assert "healthy" not in Page(part(await site.text("/"), "cluster-b", "</th>").partition(">")[2]).text.lower()
+    assert await read_row(site, "b") == ["b", "connected"]
     assert "not probed" in part(await site.text("/"), "cluster-b", "</tr>")
 
 

@@ -1,0 +1,64 @@
+"""Outgoing TLS: which certificate authorities zkdash trusts, and how it verifies servers."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import ssl
+from pathlib import Path
+
+CA_FILE_VARIABLE = "SSL_CERT_FILE"
+_CA_DIRECTORY_VARIABLE = "SSL_CERT_DIR"
+_https_context_by_ca_file: dict[str | None, ssl.SSLContext] = {}
+
+
+def create_client_context(ca: Path | str | None = None, *, verify: bool = True) -> ssl.SSLContext:
+    """Return a context that verifies chains, dates and host names. It reads files, so don't call it in the event loop.
+
+    It trusts only `ca`, a PEM file or its text. Without one, it trusts the system's authorities and those in
+    SSL_CERT_FILE. Raises ValueError if `ca` is unusable.
+    """
+    # Python's default context depends on its version. From 3.13 on, it accepts an intermediate authority as the end of
+    # a chain, which this one does too, and refuses authorities without keyUsage, which `openssl req -x509` leaves out.
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.verify_flags = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN
+    if not verify:
+        context.check_hostname = False
+        context.verify_mode = ssl.CERT_NONE
+
+    if ca is not None:
+        _load_authorities(context, ca)
+    elif verify:
+        _load_default_authorities(context)
+    return context
+
+
+async def get_https_context() -> ssl.SSLContext:
+    """Return the context for HTTPS without a `ca`. It's loaded once and shared, so don't change it."""
+    ca_file = os.environ.get(CA_FILE_VARIABLE)
+    if ca_file not in _https_context_by_ca_file:
+        context = await asyncio.to_thread(create_client_context)
+        context.set_alpn_protocols(["http/1.1"])  # as in aiohttp's own context
+        _https_context_by_ca_file[ca_file] = context
+    return _https_context_by_ca_file[ca_file]
+
+
+def _load_authorities(context: ssl.SSLContext, ca: Path | str) -> None:
+    try:
+        if isinstance(ca, Path):
+            context.load_verify_locations(cafile=ca)
+        else:
+            context.load_verify_locations(cadata=ca)
+    except (OSError, ValueError, TypeError):  # TypeError: the text isn't ASCII
+        raise ValueError("this is not a PEM file of certificates") from None
+
+
+def _load_default_authorities(context: ssl.SSLContext) -> None:
+    context.load_default_certs()
+
+    # OpenSSL reads SSL_CERT_FILE instead of the system's file, and some systems have their authorities nowhere else.
+    # Whoever sets both variables has replaced them on purpose.
+    if CA_FILE_VARIABLE in os.environ and _CA_DIRECTORY_VARIABLE not in os.environ:
+        with contextlib.suppress(OSError):  # other systems only have the directory
+            context.load_verify_locations(ssl.get_default_verify_paths().openssl_cafile)

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 from kazoo.exceptions import NoAuthError, NoNodeError, UnimplementedError
-from kazoo.protocol.serialization import GetChildren, GetData
+from kazoo.protocol.serialization import GetACL, GetChildren, GetData
 
 from tests.support.deadlines import patience_s
 from tests.support.servers.reading import reading
@@ -75,14 +77,45 @@ async def test_bulk_reads_are_the_same_without_multiread(tree: Tree) -> None:
             results = []
             for _ in range(2):
                 reads = BulkReads(container)
-                answers = [
-                    await read(("/a", "/a/ä", "/none", secret)) for read in (reads.data, reads.children, reads.acls)
-                ]
+                paths = ("/a", "/a/ä", "/none", secret)
+                answers = [await reads.data(paths), await reads.children(paths), *await reads.data_and_acls(paths)]
                 results.append([[type(one) if isinstance(one, Exception) else one for one in each] for each in answers])
                 container.ZooKeeper.Client.features.note_unimplemented()
             assert results[0] == results[1]
             assert [value for value, _ in results[0][0][:2]] == [b"value", None]
             assert results[0][1][:3] == [["ä"], [], NoNodeError]
+
+
+@pytest.mark.parametrize("multi_read", [True, False])
+@pytest.mark.parametrize(("interval_s", "most_pending"), [(1e6, 64), (0.0, 192)], ids=["near", "distant"])
+async def test_pending_requests_of_all_exports_are_limited_by_distance(
+    tree: Tree, monkeypatch: pytest.MonkeyPatch, interval_s: float, most_pending: int, multi_read: bool
+) -> None:
+    monkeypatch.setattr("zkdash.zookeeper.bulk_reads.GROUP_INTERVAL_S", interval_s)
+    paths = ["/none" if number % 7 else "/" for number in range(500)]
+    config = ClusterConfig("c", (("127.0.0.1", tree.server.client_port),), path=tree.root)
+    async with temporary_container(config, patience_s()) as container:
+        container.read_timeout_s = patience_s()
+        client = container.ZooKeeper.Client
+        if not multi_read:
+            client.features.note_unimplemented()
+        pending_counts = []
+        call = client._call
+
+        def call_and_count(*arguments: object) -> None:
+            call(*arguments)
+            pending_counts.append(sum(request.type in (GetData.type, GetACL.type) for request, _, _ in client._pending))
+
+        async def read() -> None:
+            reads = BulkReads(container)
+            await reads.data(["/"])
+            for answers in await reads.data_and_acls(paths):
+                assert ["/none" if isinstance(answer, NoNodeError) else "/" for answer in answers] == paths
+
+        monkeypatch.setattr(client, "_call", call_and_count)
+        await asyncio.gather(read(), read())
+
+    assert max(pending_counts) == most_pending
 
 
 @pytest.mark.usefixtures("modern")

@@ -67,8 +67,9 @@ class Fake:
     async def wait_until_connected(self, wait_s: float) -> bool:
         return wait_s > 0
 
-    async def acls(self, of: Sequence[str]) -> list[list[ACL] | Exception]:
-        return [[make_acl("world", "anyone", read=True), make_digest_acl("ada", "x", all=True)] for _ in of]
+    async def data_and_acls(self, of: Sequence[str]) -> tuple[list[Any], list[list[ACL]]]:
+        acls = [make_acl("world", "anyone", read=True), make_digest_acl("ada", "x", all=True)]
+        return await self.data(of), [acls for _ in of]
 
 
 def stat(children: int) -> ZnodeStat:

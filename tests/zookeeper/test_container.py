@@ -27,6 +27,7 @@ from zkdash.zookeeper import ClusterUnavailable, InvalidPath, InvalidReply, Writ
 from zkdash.zookeeper import container as module
 from zkdash.zookeeper.container import ClusterContainer
 from zkdash.zookeeper.read_only_client import LoopResult
+from zkdash.zookeeper.reply_timeout import ReplyTimedOut
 from zkdash.zookeeper.states import CheckStatus, Connected, Dropped, Signal, Unreachable, WriteStatus
 from zkdash.zookeeper.topics import REASON_CHANGED, STATE_TOPICS, WRITES_CHECKED
 
@@ -467,6 +468,21 @@ async def test_read_without_a_response_times_out(watch) -> None:
 
     with pytest.raises(ClusterUnavailable, match="no response within"):
         await watcher.container.data("/")
+
+
+@pytest.mark.parametrize(
+    ("cause", "ago_ms"), [(ReplyTimedOut("no response", 1.8), 1800), (ConnectionLoss, 0), (InvalidReply("cut off"), 0)]
+)
+async def test_failed_read_is_not_dated_back_to_the_start_of_the_session(watch, cause, ago_ms) -> None:
+    watcher = watch()
+    watcher.client.get_async = AsyncMock(side_effect=cause)
+    await watcher.send(CONNECTED)
+    watcher.clock.advance(3600)
+
+    with pytest.raises(ClusterUnavailable) as unavailable:
+        await watcher.container.data("/")
+
+    assert unavailable.value.since == watcher.clock.at - ago_ms
 
 
 @pytest.mark.parametrize(("cause", "error"), [(ConnectionLoss, ClusterUnavailable), (BadArgumentsError, InvalidPath)])

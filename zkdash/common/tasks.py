@@ -66,18 +66,16 @@ async def pause_after_work(began: float, times: float, at_least_s: float = 0.0, 
 
 
 @contextlib.asynccontextmanager
-async def timeout_while(
-    counts: Callable[[], bool], seconds: float, look_s: float, at_most_s: float | None = None
-) -> AsyncIterator[None]:
+async def timeout_while(counts: Callable[[], bool], seconds: float, look_s: float) -> AsyncIterator[None]:
     """Like `asyncio.timeout`, but only count the time while `counts()` is true, which is checked every `look_s`.
 
     Time in which zkdash itself was frozen or overloaded doesn't count either. Raises TimeoutError after `seconds` of
-    counted time, and always after `at_most_s`.
+    counted time.
     """
     loop = asyncio.get_running_loop()
     checks_left = math.ceil(seconds / look_s)
     timer: asyncio.TimerHandle
-    async with asyncio.timeout(at_most_s) as limit:
+    async with asyncio.timeout(None) as limit:
 
         def count_down() -> None:
             nonlocal checks_left, timer
@@ -85,7 +83,7 @@ async def timeout_while(
                 checks_left -= 1
             if checks_left > 0:
                 timer = loop.call_later(look_s, count_down)
-            elif not limit.expired():
+            else:
                 limit.reschedule(loop.time())
 
         timer = loop.call_later(look_s, count_down)

@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator, Iterable
 from dataclasses import dataclass, replace
 from typing import Any
 
-from kazoo.exceptions import NoAuthError, NoNodeError
+from kazoo.exceptions import NoNodeError
 from kazoo.protocol.states import ZnodeStat
 from kazoo.security import ACL
 
@@ -23,7 +23,7 @@ from zkdash.znodes.patterns import MatchMode, compile_name_matcher
 from zkdash.znodes.reader import ClusterReader
 from zkdash.znodes.stat import SEQUENTIAL, compute_next_sequence_number, is_ephemeral
 from zkdash.znodes.walk import DENIED, TreeWalk, WalkedZnode
-from zkdash.zookeeper import ClusterUnavailable, ReplyTooLarge
+from zkdash.zookeeper import ClusterUnavailable
 from zkdash.zookeeper.crawl import CrawlProgress
 
 MAX_SAMPLED_NAMES = 1000
@@ -146,9 +146,8 @@ def _describe_acls(acls: Iterable[ACL]) -> list[str]:
 
 async def _has_sequential_child(cluster: ClusterReader, path: str) -> bool:
     """Return True also if the children can't be listed, so that no difference is hidden."""
-    try:
-        names, _ = await cluster.children(path)
-    except (NoNodeError, NoAuthError, ReplyTooLarge):
+    (names,) = await cluster.bulk(beside_crawls=True, patient=True).children([path])
+    if isinstance(names, Exception):
         return True
     return any(SEQUENTIAL.search(name) for name in names[:MAX_SAMPLED_NAMES])
 

@@ -84,9 +84,9 @@ async def _read_batches_across_outages(
         try:
             async for batch in walk.read_batches():
                 yield batch
-        except ClusterUnavailable:
+        except ClusterUnavailable as error:
             has_started = walk.seen > 0
-            if not has_started or not await reads.wait_until_connected(wait_s):
+            if not has_started or error.timed_out or not await reads.wait_until_connected(wait_s):
                 raise
         else:
             return

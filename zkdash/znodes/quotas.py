@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass, replace
 
-from zkdash.znodes.reader import ClusterReader, DataAnswer
+from zkdash.znodes.reader import ClusterReader
 from zkdash.zookeeper import paths
-from zkdash.zookeeper.bulk_reads import BulkReads
+from zkdash.zookeeper.bulk_reads import BulkReads, DataAnswer
 
 QUOTA_ROOT = "/zookeeper/quota"
 FIELD = re.compile(r"(\w+)=(-?\d{1,19})(?!\d)", re.ASCII)
@@ -88,7 +88,7 @@ async def read_quotas(cluster: ClusterReader, path: str) -> tuple[Quota, ...] | 
     for subtree in subtrees:
         folder = QUOTA_ROOT if subtree == "/" else QUOTA_ROOT + subtree
         quota_paths += [f"{folder}/zookeeper_limits", f"{folder}/zookeeper_stats"]
-    answers = await BulkReads(cluster._cluster).data(quota_paths)
+    answers = await BulkReads(cluster._cluster, beside_crawls=True).data(quota_paths)
     values = [_get_value_or_empty(answer) for answer in answers]
 
     quotas = []

@@ -10,7 +10,7 @@ import contextlib
 from collections.abc import AsyncGenerator, Hashable, Iterable, Sequence
 from dataclasses import replace
 from functools import cached_property
-from typing import TYPE_CHECKING, Protocol, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Protocol, TypeVar
 
 from kazoo.exceptions import NoAuthError, NoNodeError
 from kazoo.protocol.states import ZnodeStat
@@ -21,7 +21,7 @@ from zkdash.znodes.masking.cache import MASKING_CACHE, run_on_masking_thread
 from zkdash.znodes.masking.rules import MaskingRules, compile_rules
 from zkdash.zookeeper import ClusterUnavailable, paths
 from zkdash.zookeeper.addresses import server_name
-from zkdash.zookeeper.bulk_reads import BulkReads, StatsOfPaths, read_stats
+from zkdash.zookeeper.bulk_reads import AclAnswer, BulkReads, DataAnswer, StatsOfPaths, read_stats
 from zkdash.zookeeper.container import watch
 from zkdash.zookeeper.crawl import Batch, CrawlStopped, crawl
 from zkdash.zookeeper.facts import ClusterFacts
@@ -44,7 +44,6 @@ MIN_BYTES_FOR_THREAD = 16 * 1024
 MAX_CHECKED_ON_LOOP_BYTES = 512 * 1024
 """Checking this much data for possible secrets takes well below a millisecond."""
 T = TypeVar("T")
-DataAnswer: TypeAlias = tuple[bytes | None, ZnodeStat] | Exception
 
 
 class ZnodeFilter(Protocol):
@@ -165,7 +164,7 @@ class ClusterReader:
         """
         await self._raise_if_hidden(path)
         if not self.may_see(path):
-            if await self._cluster.stat(path) is None:
+            if not await self.exists(path):
                 raise NoNodeError
             return None, NAME_ONLY_STAT
         stored_value, stat = await self._cluster.data(path)
@@ -179,13 +178,25 @@ class ClusterReader:
         names = self._select_listed_names(path, names)
         return names, self._hide_size(stat._replace(numChildren=len(names)))
 
+    async def exists(self, path: str) -> bool:
+        """Return whether a visible znode exists, even one that zkdash may not read."""
+        try:
+            return await self._cluster.stat(path) is not None and self.may_list(path)
+        except NoAuthError:  # from 3.8.4 and 3.9.2 on, a stat needs the permission to read
+            return self.may_list(path)
+
     async def stat(self, path: str) -> ZnodeStat | None:
         """Return a znode's stat, or None if it doesn't exist.
 
         The size of the data is left out if secrets are masked, because it depends on what is masked. If only the name
         is visible, it's like NAME_ONLY_STAT, and only `children` has the number of children.
         """
-        stat = await self._cluster.stat(path)
+        try:
+            stat = await self._cluster.stat(path)
+        except NoAuthError:
+            if self.may_list(path):
+                raise
+            return None
         if stat is None or not self.may_list(path):
             return None
         if not self.may_see(path):
@@ -211,15 +222,15 @@ class ClusterReader:
 
         The server also counts znodes that zkdash may not read.
         """
-        if await self.stat(path) is None:
+        if not await self.exists(path):
             raise NoNodeError
         return await self.bulk().count_subtree(path)
 
-    def bulk(self, *, beside_crawls: bool = False) -> BulkReads:
+    def bulk(self, *, beside_crawls: bool = False, patient: bool = False) -> BulkReads:
         """Return an object that reads many znodes at once. Unless it may read `beside_crawls`, it waits for them."""
         if self._sees_all_unmasked:
-            return BulkReads(self._cluster, beside_crawls=beside_crawls)
-        return VisibleBulkReads(self, self._cluster, beside_crawls=beside_crawls)
+            return BulkReads(self._cluster, beside_crawls=beside_crawls, patient=patient)
+        return VisibleBulkReads(self, self._cluster, beside_crawls=beside_crawls, patient=patient)
 
     async def stats(self, znode_paths: Sequence[str]) -> StatsOfPaths:
         """Like `read_stats`, without hidden znodes, and with secrets masked."""
@@ -340,7 +351,7 @@ class ClusterReader:
     async def _raise_if_hidden(self, path: str) -> None:
         """Raise NoNodeError for a hidden znode, taking as long as for a missing one."""
         if not self._sees_all and not self.may_list(path):
-            await self._cluster.stat(path)
+            await self.exists(path)
             raise NoNodeError
 
     async def _with_visible_child_count(self, path: str, stat: ZnodeStat) -> ZnodeStat:
@@ -358,7 +369,7 @@ class ClusterReader:
         if not parents:
             return {}
 
-        answers = await self.bulk(beside_crawls=True).children(parents)
+        answers = await self.bulk(beside_crawls=True, patient=True).children(parents)
         return {
             path: len(names) if isinstance(names, list) else 0 for path, names in zip(parents, answers, strict=True)
         }
@@ -381,8 +392,10 @@ def with_masked_size(stat: ZnodeStat, masked_value: bytes | None) -> ZnodeStat:
 class VisibleBulkReads(BulkReads):
     """Reads many znodes at once, without hidden ones, and with secrets masked."""
 
-    def __init__(self, reader: ClusterReader, container: ClusterContainer, *, beside_crawls: bool) -> None:
-        super().__init__(container, beside_crawls=beside_crawls)
+    def __init__(
+        self, reader: ClusterReader, container: ClusterContainer, *, beside_crawls: bool, patient: bool
+    ) -> None:
+        super().__init__(container, beside_crawls=beside_crawls, patient=patient)
         self._reader = reader
         self._sees_all = reader.may_see_all()
 
@@ -400,7 +413,14 @@ class VisibleBulkReads(BulkReads):
         ]
 
     async def data(self, znode_paths: Sequence[str]) -> Sequence[DataAnswer]:
-        answers = self._report_hidden_as_missing(znode_paths, await super().data(znode_paths))
+        return await self._to_visible_data(znode_paths, await super().data(znode_paths))
+
+    async def data_and_acls(self, znode_paths: Sequence[str]) -> tuple[Sequence[DataAnswer], Sequence[AclAnswer]]:
+        data, acls = await super().data_and_acls(znode_paths)
+        return await self._to_visible_data(znode_paths, data), self._to_visible_acls(znode_paths, acls)
+
+    async def _to_visible_data(self, znode_paths: Sequence[str], data: Sequence[DataAnswer]) -> list[DataAnswer]:
+        answers = self._report_hidden_as_missing(znode_paths, data)
         if not self._sees_all:
             answers = [
                 answer if self._may_see_answer(path, answer) else (None, NAME_ONLY_STAT)
@@ -427,14 +447,23 @@ class VisibleBulkReads(BulkReads):
             answers[index] = masked_value, with_masked_size(stat, masked_value)
 
     async def _count_visible_children_in_place(self, znode_paths: Sequence[str], answers: list[DataAnswer]) -> None:
-        for index, answer in enumerate(answers):
-            if isinstance(answer, tuple):
-                value, stat = answer
-                if stat is not NAME_ONLY_STAT:
-                    answers[index] = value, await self._reader._with_visible_child_count(znode_paths[index], stat)
+        parents = {
+            index: answer
+            for index, answer in enumerate(answers)
+            if isinstance(answer, tuple)
+            and answer[1] is not NAME_ONLY_STAT
+            and self._reader.hides_a_child(znode_paths[index])
+        }
+        if not parents:
+            return
 
-    async def acls(self, znode_paths: Sequence[str]) -> Sequence[list[ACL] | Exception]:
-        answers = self._report_hidden_as_missing(znode_paths, await super().acls(znode_paths))
+        reads = self._reader.bulk(beside_crawls=True, patient=True)
+        children = await reads.children([znode_paths[index] for index in parents])
+        for (index, (value, stat)), names in zip(parents.items(), children, strict=True):
+            answers[index] = names if isinstance(names, Exception) else (value, stat._replace(numChildren=len(names)))
+
+    def _to_visible_acls(self, znode_paths: Sequence[str], acls: Sequence[AclAnswer]) -> list[AclAnswer]:
+        answers = self._report_hidden_as_missing(znode_paths, acls)
         return [
             answer if self._may_see_answer(path, answer) else NoAuthError()
             for path, answer in zip(znode_paths, answers, strict=True)

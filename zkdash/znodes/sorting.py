@@ -18,8 +18,9 @@ from typing import Any, TypeVar
 from zkdash.common.clock import now_ms
 from zkdash.common.tasks import cancel
 from zkdash.znodes.pages import SORT_KEY_BY_COLUMN, ListingCache, Page, Sort, Version, sort_by_sequence
-from zkdash.znodes.reader import ClusterReader, DataAnswer
+from zkdash.znodes.reader import ClusterReader
 from zkdash.zookeeper import paths
+from zkdash.zookeeper.bulk_reads import DataAnswer
 
 T = TypeVar("T")
 ITEMS_PER_STEP = 10_000

@@ -186,7 +186,14 @@ class TreeWalk:
             await self._read_data(lacking_data)
 
     async def _read_data(self, entries: list[_Entry]) -> None:
-        answers = await self._reads.data([entry.znode.path for entry in entries])
+        znode_paths = [entry.znode.path for entry in entries]
+        if self._needs_acls:
+            answers, acl_answers = await self._reads.data_and_acls(znode_paths)
+            for entry, acls in zip(entries, acl_answers, strict=True):
+                entry.znode.acls = None if isinstance(acls, Exception) else acls
+        else:
+            answers = await self._reads.data(znode_paths)
+
         for entry, answer in zip(entries, answers, strict=True):
             entry.is_ready = True
             if isinstance(answer, Exception):
@@ -199,14 +206,6 @@ class TreeWalk:
                 entry.znode.read_error = ACCESS_DENIED
             if not entry.znode.stat.numChildren:
                 entry.child_names = []
-
-        if self._needs_acls:
-            await self._read_acls([entry for entry in entries if entry.znode.stat is not None])
-
-    async def _read_acls(self, entries: list[_Entry]) -> None:
-        answers = await self._reads.acls([entry.znode.path for entry in entries])
-        for entry, acls in zip(entries, answers, strict=True):
-            entry.znode.acls = None if isinstance(acls, Exception) else acls
 
     async def _read_children(self, entries: list[_Entry]) -> None:
         answers = await self._reads.children([entry.znode.path for entry in entries])

@@ -40,7 +40,8 @@ _PROBLEM_BY_STATE = {
 class ClusterUnavailable(Exception):
     """The cluster isn't connected, or doesn't answer.
 
-    `since` is the time (UTC ms) when it entered `state`. `starting` is true during the first attempt to connect.
+    `since` is the time (UTC ms) when it entered `state`, or if that is CONNECTED, when the read stalled or failed.
+    `starting` is true during the first attempt to connect, and `timed_out` if zkdash has given up waiting for a reply.
     The message names the cluster by `label`, if given.
     """
 
@@ -52,6 +53,7 @@ class ClusterUnavailable(Exception):
         reason: str,
         *,
         starting: bool = False,
+        timed_out: bool = False,
         label: str = "",
         diagnosis: Diagnosis | None = None,
     ) -> None:
@@ -64,6 +66,7 @@ class ClusterUnavailable(Exception):
         self.diagnosis = diagnosis
         self.reason = reason
         self.starting = starting
+        self.timed_out = timed_out
 
 
 class InvalidPath(ValueError):

@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+import math
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
+from functools import partial
+from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
 from kazoo.exceptions import NoAuthError, NoNodeError, UnimplementedError, ZookeeperError
 from kazoo.protocol.serialization import GetChildren, GetData, write_string
@@ -23,6 +26,9 @@ if TYPE_CHECKING:
     from zkdash.zookeeper.container import ClusterContainer
     from zkdash.zookeeper.read_only_client import LoopResult
 
+T = TypeVar("T")
+DataAnswer: TypeAlias = tuple[bytes | None, ZnodeStat] | Exception
+AclAnswer: TypeAlias = list[ACL] | Exception
 INITIAL_BATCH_SIZE = 8
 MAX_BATCH_SIZE = 512
 TARGET_REPLY_BYTES = 256 * 1024
@@ -35,19 +41,30 @@ SINGLE_ZNODE_ERRORS = (NoNodeError, NoAuthError, ReplyTooLarge)
 SAMPLE_SIZE = 10
 """The number of znodes to read first, to decide whether the others can be read with their data."""
 MAX_STATS_REPLY_BYTES = 1024 * 1024
+MAX_PENDING_GROUPS = 3
+"""How many groups of MAX_PIPELINED_REQUESTS may be on their way to a distant server and back. Even if it stalls, they
+stay far below its globalOutstandingLimit (1,000 by default), at which it throttles all clients.
+"""
+GROUP_INTERVAL_S = 0.01
+"""The time between such groups, in which the server can finish one before the next arrives."""
 
 
 class BulkReads:
     """Reads many znodes of one cluster. Each result is an answer, or the exception for its path.
 
     The methods that read raise ClusterUnavailable, and InvalidPath for invalid paths.
+
+    The first read fails quickly if the server is silent. Later ones wait through stalls, because work would be lost.
+    With `patient`, the first one does too: for reads in the middle of other work.
     """
 
-    def __init__(self, container: ClusterContainer, *, beside_crawls: bool = False) -> None:
+    def __init__(self, container: ClusterContainer, *, beside_crawls: bool = False, patient: bool = False) -> None:
         self.cluster = container.name
         self.size = INITIAL_BATCH_SIZE
         self._may_run_during_crawl = beside_crawls
         """Whether these reads may run during a crawl. Only set it for a few reads that somebody is waiting for."""
+        self._is_patient = patient
+        self._shortest_wait_s = math.inf
         self._cluster_container = container
         self._client = container.ZooKeeper.Client
 
@@ -59,9 +76,7 @@ class BulkReads:
         if not (await self._client.features.get()).all_children_number:
             return None
         try:
-            descendant_count: int = await self._cluster_container._await_reply(
-                self._client.ask(GetAllChildrenNumber(server_path))
-            )
+            descendant_count: int = await self._ask(lambda: self._client.ask(GetAllChildrenNumber(server_path)))
         except ZookeeperError:
             return None
         return descendant_count + 1  # with the znode itself
@@ -76,34 +91,35 @@ class BulkReads:
 
     async def children(self, paths: Sequence[str]) -> Sequence[list[str] | Exception]:
         """Return the names of the children of each path, unordered."""
-        return await self._read_with_rate_limit(
-            [GetChildren(self._cluster_container._to_server_path(path), watcher=None) for path in paths]
-        )
+        operations = self._to_operations(GetChildren, paths)
+        async with self._take_turn(len(paths)):
+            return await self._read_in_batches(operations)
 
-    async def data(self, paths: Sequence[str]) -> Sequence[tuple[bytes | None, ZnodeStat] | Exception]:
+    async def data(self, paths: Sequence[str]) -> Sequence[DataAnswer]:
         """Return the value and stat of each path."""
-        return await self._read_with_rate_limit(
-            [GetData(self._cluster_container._to_server_path(path), watcher=None) for path in paths]
-        )
+        operations = self._to_operations(GetData, paths)
+        async with self._take_turn(len(paths)):
+            return await self._read_in_batches(operations)
 
-    async def acls(self, paths: Sequence[str]) -> Sequence[list[ACL] | Exception]:
-        """Return the ACL of each path."""
-        results: list[list[ACL] | Exception] = []
-        for start in range(0, len(paths), MAX_PIPELINED_REQUESTS):
-            server_paths = [
-                self._cluster_container._to_server_path(path) for path in paths[start : start + MAX_PIPELINED_REQUESTS]
-            ]
-            results += await self._cluster_container._await_reply(
-                _await_acls([self._client.get_acls_async(path) for path in server_paths])
-            )
-        return results
+    async def data_and_acls(self, paths: Sequence[str]) -> tuple[Sequence[DataAnswer], Sequence[AclAnswer]]:
+        """Return the value and stat of each path, and the ACL of each path."""
+        operations = self._to_operations(GetData, paths)
+        read_data = partial(self._read_in_batches, operations)
+        read_acls = partial(self._read_in_groups, operations, self._read_acls)
+        async with self._take_turn(len(paths)):
+            if not (await self._client.features.get()).multi_read:
+                return await read_data(), await read_acls()  # each of them sends as many requests as are allowed
+            data, acls = await _run_together(read_data(), read_acls())
+            return data, acls
 
-    async def _read_with_rate_limit(self, operations: list[Any]) -> list[Any]:
+    def _to_operations(self, request_type: Any, paths: Sequence[str]) -> list[Any]:
+        return [request_type(self._cluster_container._to_server_path(path), watcher=None) for path in paths]
+
+    @contextlib.asynccontextmanager
+    async def _take_turn(self, znode_count: int) -> AsyncIterator[None]:
         async with contextlib.nullcontext() if self._may_run_during_crawl else self._client.crawls.turn:
-            await self._client.crawls.pace(len(operations), MAX_ZNODES_PER_S)
-            results = await self._read_in_batches(operations)
-        self._adjust_batch_size(results)
-        return results
+            await self._client.crawls.pace(znode_count, MAX_ZNODES_PER_S)
+            yield
 
     async def _read_in_batches(self, operations: list[Any]) -> list[Any]:
         results: list[Any] = []
@@ -112,10 +128,46 @@ class BulkReads:
                 batch_size = len(take_paths_for_one_request([operation.path for operation in operations]))
                 results += await self._read_batch(operations[:batch_size], self._send_multi_read)
                 operations = operations[batch_size:]
-            return results
-        for start in range(0, len(operations), MAX_PIPELINED_REQUESTS):
-            results += await self._read_batch(operations[start : start + MAX_PIPELINED_REQUESTS], self._send_pipelined)
+        else:
+            results = await self._read_in_groups(operations, partial(self._read_batch, send=self._send_pipelined))
+        self._adjust_batch_size(results)
         return results
+
+    async def _read_in_groups(
+        self, operations: list[Any], read_group: Callable[[list[Any]], Awaitable[list[Any]]]
+    ) -> list[Any]:
+        """Read what takes a request for each znode. If the server is distant, several groups are on their way."""
+        is_distant = MAX_PENDING_GROUPS * GROUP_INTERVAL_S <= self._shortest_wait_s < math.inf
+        results: list[Any] = [None] * len(operations)
+        starts = iter(range(0, len(operations), MAX_PIPELINED_REQUESTS))
+        send_at = -math.inf
+
+        async def read_next_groups() -> None:
+            nonlocal send_at
+            for start in starts:
+                if is_distant:
+                    send_at = max(send_at + GROUP_INTERVAL_S, time.monotonic())
+                    await asyncio.sleep(send_at - time.monotonic())
+                group = slice(start, start + MAX_PIPELINED_REQUESTS)
+                results[group] = await read_group(operations[group])
+
+        await _run_together(*(read_next_groups() for _ in range(MAX_PENDING_GROUPS if is_distant else 1)))
+        return results
+
+    async def _read_acls(self, operations: list[Any]) -> list[AclAnswer]:
+        return await self._ask(
+            lambda: _await_acls([self._client.get_acls_async(operation.path) for operation in operations])
+        )
+
+    async def _ask(self, send: Callable[[], Awaitable[T]]) -> T:
+        """Send requests, and wait for their replies."""
+        if not self._cluster_container.is_connected():
+            raise self._cluster_container._unavailable_error()  # kazoo would wait for the next connection
+        sent_at = time.monotonic()
+        reply = await self._cluster_container._await_reply(send(), patient=self._is_patient)
+        self._shortest_wait_s = min(self._shortest_wait_s, time.monotonic() - sent_at)
+        self._is_patient = True
+        return reply
 
     def _send_multi_read(self, operations: Sequence[Any]) -> Awaitable[RawReply]:
         return self._client.ask(RawRead(MultiRead.type, MultiRead(operations).serialize()))
@@ -129,7 +181,7 @@ class BulkReads:
         self, operations: list[Any], send: Callable[[Sequence[Any]], Awaitable[RawReply]]
     ) -> list[Any]:
         try:
-            frame, offset = await self._cluster_container._await_reply(send(operations))
+            frame, offset = await self._ask(lambda: send(operations))
             return await self._cluster_container._parse_reply(
                 MultiRead.deserialize, frame, offset, MAX_PARSED_ON_LOOP_BYTES
             )
@@ -157,8 +209,18 @@ class BulkReads:
         self.size = max(1, min(MAX_BATCH_SIZE, 2 * self.size, fitting_count))
 
 
-async def _await_acls(requests: Sequence[LoopResult]) -> list[list[ACL] | Exception]:
-    results: list[list[ACL] | Exception] = []
+async def _run_together(*reads: Awaitable[T]) -> list[T]:
+    """Like `asyncio.gather`, but an error cancels the other reads."""
+    tasks = [asyncio.ensure_future(read) for read in reads]
+    try:
+        return await asyncio.gather(*tasks)
+    finally:
+        for task in tasks:
+            task.cancel()
+
+
+async def _await_acls(requests: Sequence[LoopResult]) -> list[AclAnswer]:
+    results: list[AclAnswer] = []
     for request in requests:
         try:
             acl, _stat = await request
@@ -192,7 +254,11 @@ async def read_stats(container: ClusterContainer, paths: Sequence[str]) -> Stats
     requests = [(path, client.exists_async(container._to_server_path(path))) for path in unread_paths]
     stats = {}
     for path, request in requests:
-        stat = await container._await_reply(request)
+        try:
+            stat = await container._await_reply(request)
+        except NoAuthError as error:
+            answers[path] = error
+            continue
         if stat is not None:
             stats[path] = stat
 

@@ -21,7 +21,6 @@ from zkdash.common.clock import next_tick, now_ms
 from zkdash.common.events import NO_ANSWER_S, Cause, Observation, State
 from zkdash.common.log import NOTICE, get_logger
 from zkdash.common.priority import TimeSlicedQueue
-from zkdash.common.tasks import timeout_while
 from zkdash.config.clusters import ClusterConfig, create_tls_context
 from zkdash.config.container import read_container_config
 from zkdash.zookeeper import ClusterUnavailable, InvalidPath, InvalidReply, WriteRefused, paths, protocol
@@ -30,6 +29,7 @@ from zkdash.zookeeper.admin import Members
 from zkdash.zookeeper.asab_types import KazooWrapper, ZooKeeperContainer, ZooKeeperService
 from zkdash.zookeeper.features import Features
 from zkdash.zookeeper.read_only_client import LoopResult, ReadOnlyClient
+from zkdash.zookeeper.reply_timeout import ReplyTimedOut, wait_for_reply
 from zkdash.zookeeper.states import (
     NOT_CHECKED,
     ClusterStatus,
@@ -52,10 +52,7 @@ from zkdash.zookeeper.write_checks import COMMIT_SESSION_TIMEOUT_S, CheckSession
 L = get_logger(__name__)
 T = TypeVar("T")
 READ_DEADLINE_S = 1.8
-"""The timeout of a read. It ensures that pages load within two seconds even if the cluster doesn't respond."""
-LONG_REPLY_TIMEOUT_S = 20.0
-"""The timeout while a long reply is being received, such as a million children from a busy server."""
-LONG_REPLY_POLL_INTERVAL_S = 0.2
+"""How long a server may be silent during a read. Pages then load within two seconds even if it's frozen."""
 PATH_CHECK_INTERVAL_S = 15.0
 """How often to check that the configured path exists."""
 PAUSE_CHECK_INTERVAL_S = 5.0
@@ -340,10 +337,11 @@ class ClusterContainer(ZooKeeperContainer):
         self.ZooKeeper.Client.exists_async(self.config.path).rawlink(self._on_path_checked)
 
     def _on_path_checked(self, answer: LoopResult) -> None:
-        if answer.exception is not None:
+        is_refused = isinstance(answer.exception, kazoo.exceptions.NoAuthError)
+        if answer.exception is not None and not is_refused:
             return  # the connection broke
 
-        is_missing = answer.value is None
+        is_missing = answer.value is None and not is_refused
         if is_missing != self._is_path_missing:
             self._is_path_missing = is_missing
             self.bus.publish(REASON_CHANGED, self)
@@ -467,23 +465,16 @@ class ClusterContainer(ZooKeeperContainer):
             raise self._unavailable_error()
         return server_path
 
-    async def _await_reply(self, reply: Awaitable[T]) -> T:
-        """Wait for the answer. The timeout is extended while a long answer is being received.
+    async def _await_reply(self, reply: Awaitable[T], *, patient: bool = False) -> T:
+        """Wait for the answer until the server has been silent for `read_timeout_s`, or if `patient`, through stalls.
 
         Raises ClusterUnavailable, kazoo's NoNodeError and NoAuthError, and InvalidPath for a path that the server
         rejects.
         """
-        timeout_s = self.read_timeout_s
         try:
-            async with timeout_while(
-                lambda: not self.connection.is_receiving_long_reply(),
-                timeout_s,
-                LONG_REPLY_POLL_INTERVAL_S,
-                at_most_s=LONG_REPLY_TIMEOUT_S,
-            ):
-                return await reply
-        except TimeoutError:
-            raise self._unavailable_error(f"no response within {timeout_s:.1f} s") from None
+            return await wait_for_reply(self.connection, reply, None if patient else self.read_timeout_s)
+        except ReplyTimedOut as error:
+            raise self._unavailable_error(str(error), stalled_s=error.duration_s) from None
         except (*CONNECTION_ERRORS, kazoo.exceptions.OperationTimeoutError):
             raise self._unavailable_error() from None
         except InvalidReply as error:
@@ -503,14 +494,16 @@ class ClusterContainer(ZooKeeperContainer):
             self.connection.drop_after_invalid_reply(str(error))
             raise self._unavailable_error(f"the server sent an invalid reply: {error}") from None
 
-    def _unavailable_error(self, reason: str = "") -> ClusterUnavailable:
+    def _unavailable_error(self, reason: str = "", *, stalled_s: float | None = None) -> ClusterUnavailable:
         status = self.status
+        failing_since = now_ms() - round(1000 * (stalled_s or 0))
         return ClusterUnavailable(
             cluster=self.name,
             state=status.state,
-            since=status.since,
+            since=failing_since if status.state is State.CONNECTED else status.since,
             reason=reason or status.reason,
             starting=status.cause is Cause.STARTING,
+            timed_out=stalled_s is not None,
             label=self.label,
         )
 

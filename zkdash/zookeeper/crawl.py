@@ -39,6 +39,7 @@ from zkdash.zookeeper.protocol import (
     RawReply,
     pack_operation_header,
 )
+from zkdash.zookeeper.reply_timeout import ReplyTimedOut, wait_for_reply
 
 if TYPE_CHECKING:
     from zkdash.zookeeper.container import ClusterContainer
@@ -187,8 +188,9 @@ class _Crawl:
             self._max_operations = MAX_PIPELINED_REQUESTS
         if features.all_children_number and self._client.connected:
             try:
-                self._total_count = 1 + await self._client.ask(GetAllChildrenNumber(server_root))
-            except CONNECTION_ERRORS as error:
+                reply = self._client.ask(GetAllChildrenNumber(server_root))
+                self._total_count = 1 + await wait_for_reply(self._client.connection, reply)
+            except (*CONNECTION_ERRORS, ReplyTimedOut) as error:
                 raise self._to_crawl_stopped(error) from None
             except (ZookeeperError, InvalidReply):
                 self._total_count = None  # the first reply will contain the error
@@ -207,7 +209,7 @@ class _Crawl:
             except BaseException as error:
                 self._put_back(next_request)
                 self._put_back(current_request)
-                if isinstance(error, (*CONNECTION_ERRORS, InvalidReply)):
+                if isinstance(error, (*CONNECTION_ERRORS, InvalidReply, ReplyTimedOut)):
                     raise self._to_crawl_stopped(error) from None
                 raise
 
@@ -253,7 +255,7 @@ class _Crawl:
 
     async def _receive_reply(self, batches: list[ReadBatch], pending_reply: Any) -> CrawlReply:
         try:
-            frame, offset = await pending_reply
+            frame, offset = await wait_for_reply(self._client.connection, pending_reply)
         except ReplyTooLarge as error:
             return self._frontier.handle_too_large_reply(batches, error)
         await asyncio.sleep(0)  # let other tasks run first

@@ -7,20 +7,19 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any
 
+from kazoo.protocol.connection import PING_XID, WATCH_XID
+
 from zkdash.zookeeper.protocol import INT
 
 MAX_FRAME_BYTES = 64 * 1024 * 1024
 """Longer replies are skipped. jute.maxbuffer is 1 MiB by default; a list of a million children takes about 30 MiB."""
-
-LONG_FRAME_BYTES = 1024 * 1024
-STALL_TIMEOUT_S = 0.5
-"""A long frame without new data for this time no longer counts as being received."""
 
 MAX_FRAMES_PER_TURN = 64
 LENGTH_BYTES = INT.size
 """Each frame begins with its length."""
 REPLY_HEADER_BYTES = 16
 """The number of bytes of a reply that are needed to identify its request."""
+EVENT_AND_PING_XIDS = (INT.pack(WATCH_XID), INT.pack(PING_XID))
 
 
 class NotAFrame(ValueError):
@@ -52,10 +51,11 @@ class Frames(asyncio.Protocol):
         self._buffered_bytes = 0
         self._needed_bytes = LENGTH_BYTES
         self._bytes_to_skip = 0
-        self._last_data_at = 0.0
         self._is_continuation_scheduled = False
         self._error: BaseException | None = None
         self.closed = self._loop.create_future()
+        self.reply_bytes = 0
+        """How many bytes have arrived, also of an incomplete frame, without watch events and replies to pings."""
 
     async def read(self) -> bytes:
         """Return the next frame.
@@ -101,10 +101,6 @@ class Frames(asyncio.Protocol):
         if self._transport is not None:
             self._transport.abort()
 
-    def is_receiving_long_frame(self) -> bool:
-        is_long = max(self._needed_bytes, self._bytes_to_skip) > LONG_FRAME_BYTES
-        return is_long and self._loop.time() - self._last_data_at < STALL_TIMEOUT_S
-
     def get_peer_endpoint(self) -> tuple[str, int] | None:
         """Return the server's address (ip, port), or None if there is no connection or it's a private socket."""
         peername = None if self._transport is None else self._transport.get_extra_info("peername")
@@ -128,7 +124,7 @@ class Frames(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         self._on_data_received()
-        self._last_data_at = self._loop.time()
+        self.reply_bytes += len(data)
         if self._bytes_to_skip:
             skipped_bytes = min(self._bytes_to_skip, len(data))
             self._bytes_to_skip -= skipped_bytes
@@ -179,6 +175,8 @@ class Frames(asyncio.Protocol):
 
         end = offset + self._needed_bytes
         frame = data[offset + LENGTH_BYTES : end]
+        if frame.startswith(EVENT_AND_PING_XIDS):
+            self.reply_bytes -= self._needed_bytes
         if self._on_frame is not None:
             self._on_frame(frame)
         else:

@@ -131,7 +131,7 @@ class ClusterService(ZooKeeperService):
 
 TEMPORARY_CONNECT_TIMEOUT_S = 15.0
 TEMPORARY_READ_TIMEOUT_S = 5.0
-"""The timeout of a read through a temporary connection. It's longer than for pages, which must load quickly."""
+"""How long a server may be silent on a temporary connection. It's longer than for pages, which must load quickly."""
 
 
 @contextlib.asynccontextmanager

@@ -6,8 +6,8 @@ PAGE_TIMEOUTS = (
     "zkdash.znodes.children.STATS_S",
     "zkdash.znodes.sorting.AT_ONCE_S",
     "zkdash.zookeeper.admin.commands.COMMAND_TIMEOUT_S",
-    "zkdash.zookeeper.container.LONG_REPLY_TIMEOUT_S",
     "zkdash.zookeeper.container.READ_DEADLINE_S",
+    "zkdash.zookeeper.reply_timeout.SLOW_REPLY_TIMEOUT_S",
 )
 """After these, a page shows an error or less data."""
 NEVER_S = 86_400.0

@@ -415,7 +415,7 @@ class ProblemJson(Fields, optional=("cluster", "state", "since", "reference", "e
     detail: What is wrong, and what to do about it.
     instance: The path of the requested URL.
     cluster: The cluster that zkdash isn't connected to.
-    since: When `state` started.
+    since: When `state` started. If that is CONNECTED, when the read stalled or failed.
     reference: For an internal error: search zkdash's log for this text.
     errors: For an invalid request: the invalid fields.
     """

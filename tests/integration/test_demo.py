@@ -96,8 +96,8 @@ def test_demo_runs_until_ctrl_c_and_cleans_up(demo: tuple[subprocess.Popen[bytes
 
     press(port, "follower", until="The other two servers still have a quorum")
     follower = re.search(r"(server\.\d) of Orders prod is stopped", page(port, "/demo"))[1]
-    is_refusing = re.compile(rf"{follower} \(127\.0\.0\.1:\d+\) is refusing connections")
-    block_until(lambda: is_refusing.search(page(port, "/")), "the overview to name the server by its ID")
+    block_until(lambda: f"{follower} refusing connections" in page(port, "/"), "a chip with the server's ID")
+    assert re.search(rf'title="{follower} \(127\.0\.0\.1:\d+\) is down"', request(port, "GET", "/").text)
     assert f"{follower} (127.0.0.1:" in page(port, "/clusters/orders/charts")
     assert "server." not in request(port, "GET", "/api/v1/clusters/orders/ensemble").json()["sentence"]
     wait_until(lambda: "hook received" in output.read_text(), 30 + patience_s(), "the warning, which waits for 30 s")

@@ -46,7 +46,7 @@ function assessFeed(feed) {
       return { state: "gone", text: `no response from zkdash since ${formatClock(new Date(lastMessageAt()))}` };
     }
     if (feed.isAnswered && feed.hasFailed && feed.ageMs < MAX_POLLED_AGE_MS) {
-      return { state: "polling", text: "not live: polling every 5 s" };
+      return { state: "polling", text: "not live: polling every 5 s", hint: "Check that your proxy forwards WebSockets." };
     }
   }
 
@@ -70,13 +70,13 @@ function findWorstStatus() {
 }
 
 function updateMark() {
-  const { state, text } = findWorstStatus();
+  const { state, text, hint } = findWorstStatus();
   const frozen = describeFrozenContent();
   const showsFrozenText = frozen !== null && ["live", "off"].includes(state);
 
   setText(document.getElementById("live-text"), showsFrozenText ? frozen.text : text);
   mark.toggleAttribute("data-frame-only", frozen !== null);
-  mark.title = frozen?.title ?? "";
+  mark.title = hint ?? frozen?.title ?? "";
   if (state !== shownState) changeState(state, text);
 }
 

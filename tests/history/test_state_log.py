@@ -15,13 +15,13 @@ from tests.support.until import until
 from zkdash.common import clock
 from zkdash.common.events import Cause, EventKind, Observation, State
 from zkdash.config.clusters import ClusterConfig
+from zkdash.ensemble.connection_advice import find_connection_step
 from zkdash.ensemble.samples import Sample, Server, ServerRole
 from zkdash.ensemble.server_states import ServerState, ServerStateChange, ServerStatus, advance_server_status
 from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.history.state_log import ServerStateLog
 from zkdash.store import Store
 from zkdash.timeline.service import EventService
-from zkdash.web.components.cluster_status import render_connection_advice
 from zkdash.zookeeper.admin import Command, CommandFailure, FailureReason
 
 T0 = 1_750_000_000_000
@@ -207,7 +207,7 @@ async def test_an_address_that_worked_before_a_restart_of_zkdash_is_not_question
     bus.PubSub.publish("ZooKeeperContainer.notice!", container)
     await until(lambda: bus.heard["Cluster.reason!"])
     assert container.has_worked is known
-    assert ("Check the address:" in render_connection_advice(container)) is not known
+    assert (find_connection_step(container, None) is None) is known
 
 
 async def test_a_clock_that_is_set_forward_is_no_restart(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -19,6 +19,7 @@ from tests.support.servers.trees import Tree
 from tests.support.until import block_until
 from tests.support.website.html import Page
 from tests.support.website.site import running_site
+from zkdash.common.system import is_in_container
 from zkdash.config.clusters import ClusterConfig
 from zkdash.config.web import WebConfig
 from zkdash.demo import free_port
@@ -50,7 +51,9 @@ def test_failed_connection_says_what_to_check() -> None:
     done = run_zkdash("add", f"prod=127.0.0.1:{port}")
     assert done.returncode == 1
     assert "Connection failed: " in done.stdout
-    assert f"nc -vz 127.0.0.1 {port}" in done.stdout
+    assert ("the container itself" if is_in_container() else f"nc -vz 127.0.0.1 {port}") in done.stdout
+    assert "sasl" not in done.stdout
+    assert "/help/troubleshooting#connecting" in done.stdout
     assert f"[zookeeper:prod]\nservers = 127.0.0.1:{port}\n" in done.stdout
 
 

@@ -24,6 +24,7 @@ from tests.support.servers.reading import reading
 from tests.support.servers.zookeeper import Ensemble, ZooKeeperServer
 from tests.support.services.probes import QUICK, Container, watched
 from tests.support.until import until
+from zkdash.common.events import Diagnosis
 from zkdash.config.clusters import ClusterConfig
 from zkdash.demo import free_port
 from zkdash.ensemble.server_states import ServerState, to_server_status
@@ -196,7 +197,7 @@ async def test_a_server_with_too_many_connections_says_which_setting_to_raise(
         await asyncio.to_thread(connections.enter_context, kazoo_client(server.address))
     async with reading(server.address, signals=signals, connected=False):
         await until(lambda: signals)
-    assert signals[0] == Unreachable(f"{server.address}: {CLOSES_EVERYTHING_REASON}")
+    assert signals[0] == Unreachable(f"{server.address}: {CLOSES_EVERYTHING_REASON}", Diagnosis.CLOSES_CONNECTIONS)
     assert "raise maxClientCnxns" in CLOSES_EVERYTHING_REASON
 
 

@@ -121,7 +121,10 @@ def test_rotated_digest_changes_permissions_without_a_change_of_state(
 
     file.write_text("ada:second")
     dash.wait_for(lambda: "readable-now" in dash.get("/clusters/prod/znodes/second").text, 15, "the new password")
-    assert "readable-now" not in dash.get("/clusters/prod/znodes/first").text
+    refused = dash.get("/clusters/prod/znodes/first").text
+    assert "readable-now" not in refused
+    assert "move them to the sasl option" in refused
+    assert 'href="/help/troubleshooting#credentials"' in refused
     assert dash.causes("prod") == ["starting", "connected"]
 
 
@@ -230,6 +233,7 @@ key = {certificates / "client.key"}
         f"{section('untrusted', secure, 'other.pem')}"
         f"{section('encrypted', server.address, 'ca.pem')}"
         f"[zookeeper:plain]\nservers = {secure}\n"
+        f"[zookeeper:anonymous]\nservers = {secure}\ntls = yes\nca = {certificates / 'ca.pem'}\n"
     )
     dash = ZkDashProcess(tmp_path_factory.mktemp("zkdash"), config).start()
     try:
@@ -253,6 +257,13 @@ def test_tls_with_a_client_certificate_works(tls_dash: ZkDashProcess) -> None:
 def test_server_with_untrusted_certificate_is_refused(tls_dash: ZkDashProcess) -> None:
     advice = "TLS failed: the server's certificate is signed by an unknown authority: set ca"
     wait_advice(tls_dash, "untrusted", advice)
+    tls_dash.wait_for(lambda: "Set ca to a PEM file" in tls_dash.get("/clusters/untrusted").text, 10, "the next step")
+
+
+def test_missing_client_certificate_is_named(tls_dash: ZkDashProcess) -> None:
+    tls_dash.wait_for(lambda: "client certificate" in tls_dash.cluster("anonymous")["reason"], 20, "the reason")
+    tls_dash.wait_for(lambda: "troubleshooting#tls" in tls_dash.get("/clusters/anonymous").text, 20, "the next step")
+    assert "raise maxClientCnxns" not in tls_dash.log
 
 
 def test_a_certificate_that_expires_soon_is_an_incident(

@@ -28,7 +28,7 @@ from zkdash.zookeeper import BlockingCall, WriteRefused, addresses, connection, 
 from zkdash.zookeeper.addresses import Address
 from zkdash.zookeeper.admin import four_letter
 from zkdash.zookeeper.connection import summarize_failures
-from zkdash.zookeeper.handshake import describe_tls_error
+from zkdash.zookeeper.handshake import describe_tls_error, diagnose_tls_error
 from zkdash.zookeeper.protocol import OWN_MS
 from zkdash.zookeeper.read_only_client import ReadOnlyClient
 from zkdash.zookeeper.states import AuthFailed, Connected, Dropped, Expired, Signal, SwitchedServer, Unreachable
@@ -127,7 +127,7 @@ async def test_silent_server_delays_only_its_own_attempt() -> None:
 
     async with scripted_server(tarpit) as server, watching(server.port, session_timeout_s=2.0) as (_, signals):
         await until(seen(signals, Unreachable))
-        assert signals[0] == Unreachable(f"127.0.0.1:{server.port}: no response within 2.0 s")
+        assert signals[0] == Unreachable(f"127.0.0.1:{server.port}: no response within 2.0 s", Diagnosis.NO_RESPONSE)
 
 
 @pytest.mark.parametrize("ips", [("127.0.0.1", "::1"), ("::1", "127.0.0.1")])
@@ -156,7 +156,7 @@ async def test_closed_port_is_named_in_the_reason() -> None:
         port = reserved.getsockname()[1]
         async with watching(port) as (_, signals):
             await until(seen(signals, Unreachable))
-    assert signals[0] == Unreachable(f"127.0.0.1:{port}: connection refused")
+    assert signals[0] == Unreachable(f"127.0.0.1:{port}: connection refused", Diagnosis.REFUSED)
 
 
 @pytest.mark.slow
@@ -243,7 +243,9 @@ async def test_a_relay_that_speaks_tls_but_whose_server_is_down_is_recognised(
         watching(port, tls=tls) as (_, signals),
     ):
         await until(seen(signals, Unreachable))
-        assert signals[0] == Unreachable(f"127.0.0.1:{port}: {connection.CLOSES_EVERYTHING_REASON}")
+        assert signals[0] == Unreachable(
+            f"127.0.0.1:{port}: {connection.CLOSES_EVERYTHING_WITH_TLS_REASON}", Diagnosis.CLOSES_CONNECTIONS
+        )
 
 
 @pytest.mark.long
@@ -305,19 +307,20 @@ async def test_unexpected_error_does_not_end_the_attempts_to_connect(monkeypatch
 
 
 @pytest.mark.parametrize(
-    ("error", "reason"),
+    ("error", "reason", "diagnosis"),
     [
-        (10, "the server's certificate has expired"),
-        (62, "the server's certificate is for another name (Hostname mismatch)"),
-        (20, "the server's certificate is signed by an unknown authority: set ca"),
-        (23, "the server's certificate was rejected: certificate revoked"),
+        (10, "the server's certificate has expired", Diagnosis.CERTIFICATE_DATES),
+        (62, "the server's certificate is for another name (Hostname mismatch)", Diagnosis.WRONG_CERTIFICATE_NAME),
+        (20, "the server's certificate is signed by an unknown authority: set ca", Diagnosis.UNKNOWN_CA),
+        (23, "the server's certificate was rejected: certificate revoked", Diagnosis.TLS_FAILED),
     ],
 )
-def test_a_refused_certificate_has_a_reason(error: int, reason: str) -> None:
+def test_a_refused_certificate_has_a_reason(error: int, reason: str, diagnosis: Diagnosis) -> None:
     words = {62: "Hostname mismatch.", 23: "certificate revoked"}
     refused = ssl.SSLCertVerificationError(1, "certificate verify failed")
     refused.verify_code, refused.verify_message = error, words.get(error, "")
     assert describe_tls_error(refused) == reason
+    assert diagnose_tls_error(refused) is diagnosis
 
 
 @pytest.mark.slow

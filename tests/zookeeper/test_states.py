@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from zkdash.common.events import Cause, EventKind, Observation, State
+from zkdash.common.events import Cause, Diagnosis, EventKind, Observation, State
 from zkdash.zookeeper.states import (
     AuthFailed,
     Connected,
@@ -230,7 +230,7 @@ def test_moving_the_session_is_an_outage_only_if_it_fails() -> None:
     assert told(Started(), UP, SwitchedServer(), Unreachable("refused")) == [STARTING, CONNECTED, SUSPENDED]
 
 
-DIAGNOSIS = object()
+DIAGNOSIS = Diagnosis.NOT_SERVING
 DISCONNECT = (Started(), UP, Unreachable("refused", DIAGNOSIS))
 
 
@@ -254,7 +254,8 @@ def test_observation_names_the_session_and_only_its_own_reason(signals, reason, 
 
     last = observations[-1]
     assert last.reason == status.reason == reason
-    assert last.diagnosis is status.diagnosis is diagnosis
+    assert last.diagnosis is diagnosis
+    assert status.diagnosis is (Diagnosis.ACCESS_DENIED if reason == "wrong password" else diagnosis)
     assert last.session_id == UP.session_id
     assert last.server == UP.server
 
@@ -266,3 +267,11 @@ def test_replaced_session_is_lost_with_its_own_id_and_a_reason():
     assert loss.session_id == 1
     assert connection.session_id == 2
     assert connection.server == "zk2:2181"
+
+
+@pytest.mark.parametrize("diagnosis", Diagnosis)
+def test_events_only_have_diagnoses_that_released_versions_can_read(diagnosis):
+    status, observations = run(Started(), Unreachable("failed", diagnosis), TimeoutPassed())
+
+    assert status.diagnosis is diagnosis
+    assert observations[-1].diagnosis in (None, "tls mismatch", "not zookeeper", "not serving")

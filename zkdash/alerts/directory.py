@@ -9,7 +9,8 @@ from zkdash.alerts.incidents import ClusterLookup
 from zkdash.common.events import Cause
 from zkdash.config import Config
 from zkdash.config.clusters import ClusterConfig, group_by_ensemble
-from zkdash.ensemble.failures import describe_quorum_loss, name_proven_outage
+from zkdash.ensemble.connection_advice import find_connection_step
+from zkdash.ensemble.failures import FirstStep, describe_quorum_loss, name_proven_outage
 from zkdash.ensemble.service import EnsembleService
 from zkdash.timeline.service import EventService
 from zkdash.zookeeper.facts import Clusters
@@ -54,6 +55,7 @@ class ClusterDirectory:
             describe_zone_disagreement=self._zones.describe_disagreement,
             help_lines=self._build_owner_and_runbook_lines,
             quorum_loss=lambda cluster: describe_quorum_loss(self._ensemble.latest(cluster)),
+            connection_step=self._find_connection_step,
             proven_outage=lambda cluster: name_proven_outage(self._ensemble.latest(cluster)),
             log=lambda: self._events.cluster_log,
         )
@@ -99,6 +101,10 @@ class ClusterDirectory:
     def _is_connected(self, cluster_name: str) -> bool:
         cluster = self._clusters.get(cluster_name)
         return cluster is not None and cluster.is_connected()
+
+    def _find_connection_step(self, cluster_name: str) -> FirstStep | None:
+        cluster = self._clusters.get(cluster_name)
+        return None if cluster is None else find_connection_step(cluster, self._ensemble.latest(cluster_name))
 
     def _has_single_server(self, cluster_name: str) -> bool:
         status = self._ensemble.latest(cluster_name)

@@ -11,7 +11,7 @@ from zkdash.common.events import Cause, Severity
 from zkdash.common.sentences import Sentence
 from zkdash.common.tags import ClusterIdentity, Tags
 from zkdash.common.words import listed
-from zkdash.ensemble.failures import ProvenOutage, QuorumLoss
+from zkdash.ensemble.failures import FirstStep, ProvenOutage, QuorumLoss
 from zkdash.rules.catalog import get_impact, incident_types, is_about_data
 from zkdash.rules.rule import Impact, Level, read_level
 from zkdash.timeline.cluster_log import ClusterLog, DatedIdentity
@@ -239,6 +239,8 @@ class ClusterLookup:
     """Lines that name its owner and its runbook."""
     quorum_loss: Callable[[str], QuorumLoss | None] = lambda _cluster: None
     """What probes know now, if it has no quorum."""
+    connection_step: Callable[[str], FirstStep | None] = lambda _cluster: None
+    """What to do, if settings keep zkdash from connecting now."""
     proven_outage: Callable[[str], ProvenOutage | None] = lambda _cluster: None
     """The name of its current outage, if probes confirm one."""
     outage_during_loss: Callable[[int], ProvenOutage | None] = lambda _incident_id: None

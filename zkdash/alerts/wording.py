@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from zkdash.alerts.causes import IncidentGroup
-from zkdash.alerts.incidents import LOST, NO_ANSWER, ClusterLookup, Incident
+from zkdash.alerts.incidents import CLUSTER_IS_GONE, LOST, NO_ANSWER, ClusterLookup, Incident
 from zkdash.common.clock import format_iso_time
 from zkdash.common.events import CAUSE_WORDS, Cause, EventKind, explain
 from zkdash.ensemble.failures import ProvenOutage, QuorumLoss
@@ -85,6 +85,9 @@ def format_advice_as_instruction(incident: Incident, cluster_lookup: ClusterLook
     loss = find_quorum_loss(incident, cluster_lookup)
     if loss is not None:
         return loss.advice
+    lacks_session = incident.is_open and incident.rule in CLUSTER_IS_GONE
+    if lacks_session and (step := cluster_lookup.connection_step(incident.cluster)):
+        return step.text
 
     advice_for_rule = _find_advice_for_rule(incident, cluster_lookup)
     if advice_for_rule:

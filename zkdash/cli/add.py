@@ -41,6 +41,8 @@ def run(options: argparse.Namespace) -> int:
     connection_test = asyncio.run(try_cluster(cluster))
     for line in (*connection_test.found, *connection_test.problems):
         say(line)
+    if connection_test.help_path:
+        say(f"See {connection_test.help_path} in zkdash's manual.")
 
     section_text = format_config_section(cluster, options.label)
     say(f"\n{section_text}")

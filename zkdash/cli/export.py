@@ -24,6 +24,7 @@ from zkdash.config import Config
 from zkdash.config.alerts import parse_time
 from zkdash.config.clusters import ClusterConfig
 from zkdash.config.masking import MaskingConfig
+from zkdash.ensemble.connection_advice import advise_on_refused_znode
 from zkdash.features.recorder.restore import describe_unrecorded_children, to_exported_znodes
 from zkdash.features.recorder.service import RecordedChanges
 from zkdash.store import Store
@@ -94,7 +95,7 @@ def run(options: argparse.Namespace) -> int:
     except NoNodeError:
         raise StartError(f"{path} doesn't exist") from None
     except NoAuthError:
-        raise StartError(f"the ACL of {path} doesn't let zkdash read it") from None
+        raise StartError(f"the ACL of {path} doesn't let zkdash read it. {advise_on_refused_znode(cluster)}") from None
     except (ClusterUnavailable, InvalidPath) as error:
         raise StartError(f"{error}") from None
     return 0

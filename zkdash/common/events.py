@@ -107,6 +107,20 @@ class Diagnosis(enum.StrEnum):
     TLS_MISMATCH = "tls mismatch"
     NOT_ZOOKEEPER = "not zookeeper"
     NOT_SERVING = "not serving"
+    ACCESS_DENIED = "access denied"
+    UNKNOWN_CA = "unknown ca"
+    WRONG_CERTIFICATE_NAME = "wrong certificate name"
+    CERTIFICATE_DATES = "certificate dates"
+    CLIENT_CERTIFICATE = "client certificate"
+    TLS_FAILED = "tls failed"
+    CLOSES_CONNECTIONS = "closes connections"
+    NAME_NOT_FOUND = "name not found"
+    NO_RESPONSE = "no response"
+    REFUSED = "refused"
+
+
+RECORDED_DIAGNOSES = (Diagnosis.TLS_MISMATCH, Diagnosis.NOT_ZOOKEEPER, Diagnosis.NOT_SERVING)
+"""Events have only these: during an upgrade, replicas of earlier versions couldn't read any other."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,7 +9,7 @@ import resource
 import signal
 import socket
 from collections.abc import Callable
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 
 PR_SET_PDEATHSIG = 1
@@ -58,6 +58,13 @@ def read_resident_bytes() -> int:
         _total_pages, resident_pages, *_ = Path("/proc/self/statm").read_text().split()
         return int(resident_pages) * os.sysconf("SC_PAGE_SIZE")
     return 0
+
+
+@cache
+def is_in_container() -> bool:
+    """Return whether Docker, Podman or Kubernetes runs this process."""
+    has_marker_file = any(Path(name).exists() for name in ("/.dockerenv", "/run/.containerenv"))
+    return has_marker_file or "KUBERNETES_SERVICE_HOST" in os.environ
 
 
 def build_end_with_parent() -> Callable[[], object] | None:

@@ -11,6 +11,13 @@ from kazoo.exceptions import KazooException, NoAuthError, NoNodeError
 from zkdash.common.events import Diagnosis
 from zkdash.config.clusters import ClusterConfig
 from zkdash.config.grammar import write_item
+from zkdash.ensemble.connection_advice import (
+    CONNECTING_HELP,
+    CREDENTIALS_HELP,
+    SERVERS_HELP,
+    advise_on_connecting,
+    advise_on_refused_znode,
+)
 from zkdash.ensemble.prober import EnsembleProber
 from zkdash.ensemble.samples import Sample
 from zkdash.ensemble.verdict import EnsembleStatus
@@ -30,13 +37,14 @@ PROBE_INTERVAL_S = 0.5
 class ConnectionTest:
     """The result of a trial. `problems` are sentences that say what doesn't work and how to solve it.
 
-    `status` is None if zkdash couldn't connect.
+    `status` is None if zkdash couldn't connect. `help_path` is the manual's section about the first problem.
     """
 
     config: ClusterConfig
     found: tuple[str, ...] = ()
     problems: tuple[str, ...] = ()
     status: EnsembleStatus | None = None
+    help_path: str = ""
 
     @property
     def connected(self) -> bool:
@@ -54,15 +62,23 @@ async def try_cluster(config: ClusterConfig) -> ConnectionTest:
             path_test = await _try_reading_path(config, container)
             status = await _probe_until_complete(container)
     except ClusterUnavailable as error:
-        reason = (error.reason or "no server responded").rstrip(".")
-        return ConnectionTest(config, problems=(f"Connection failed: {reason}.", _advise_on_connecting(config, error)))
+        return _describe_failed_connection(config, error)
 
+    advice_on_commands = _advise_on_refused_commands(status)
     return ConnectionTest(
         config,
         found=(connected_sentence, *path_test.found, *_describe_servers(status)),
-        problems=(*path_test.problems, *_advise_on_refused_commands(status)),
+        problems=(*path_test.problems, *advice_on_commands),
         status=status,
+        help_path=path_test.help_path or (SERVERS_HELP if advice_on_commands else ""),
     )
+
+
+def _describe_failed_connection(config: ClusterConfig, error: ClusterUnavailable) -> ConnectionTest:
+    reason = (error.reason or "no server responded").rstrip(".")
+    step = advise_on_connecting(config, error.diagnosis if error.reason else Diagnosis.NO_RESPONSE)
+    advice = f"{step.text} To test the port, run: {step.command}" if step.command else step.text
+    return ConnectionTest(config, problems=(f"Connection failed: {reason}.", advice), help_path=step.help_path)
 
 
 async def _try_reading_path(config: ClusterConfig, container: ClusterContainer) -> ConnectionTest:
@@ -71,24 +87,14 @@ async def _try_reading_path(config: ClusterConfig, container: ClusterContainer) 
     except NoNodeError:
         problem = f"{config.path} doesn't exist in this cluster. zkdash never creates it: check the path."
     except NoAuthError:
-        problem = f"The ACL of {config.path} doesn't allow zkdash to read it: set auth or sasl."
+        problem = f"The ACL of {config.path} doesn't allow zkdash to read it. {advise_on_refused_znode(config)}"
+        return ConnectionTest(config, problems=(problem,), help_path=CREDENTIALS_HELP)
     except (KazooException, ClusterUnavailable, OSError) as error:
         problem = f"{config.path} can't be read: {error or type(error).__name__}."
     else:
         finding = f"{config.path} has {len(children):,} {'child' if len(children) == 1 else 'children'}."
         return ConnectionTest(config, found=(finding,))
-    return ConnectionTest(config, problems=(problem,))
-
-
-def _advise_on_connecting(config: ClusterConfig, error: ClusterUnavailable) -> str:
-    if error.diagnosis is Diagnosis.NOT_ZOOKEEPER:
-        return "This isn't ZooKeeper. Use ZooKeeper's client port, usually 2181."
-
-    host, port = config.servers[0]
-    return (
-        f"To check the network from this machine, run: nc -vz {host} {port}. "
-        f"If {server_name(host, port)} expects TLS or authentication, set the tls, auth or sasl option."
-    )
+    return ConnectionTest(config, problems=(problem,), help_path=CONNECTING_HELP)
 
 
 async def _probe_until_complete(container: ClusterContainer) -> EnsembleStatus:

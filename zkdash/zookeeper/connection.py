@@ -62,6 +62,11 @@ CLOSES_EVERYTHING_REASON = (
     "is closing every new connection: it has too many from this host (raise maxClientCnxns), "
     "or it's a proxy in front of a server that is down"
 )
+CLOSES_EVERYTHING_WITH_TLS_REASON = (
+    "is closing every new connection: it requires a client certificate that it trusts, has too many connections from "
+    "this host, or is a proxy in front of a server that is down"
+)
+"""A server that rejects a client may hang up before its TLS alert can be read."""
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -276,7 +281,9 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
                 if isinstance(error, TimeoutError) and lookup_timeout_s < MAX_ATTEMPT_TIMEOUT_S:
                     queue.append((host, port, MAX_ATTEMPT_TIMEOUT_S))
                 else:
-                    failures[server_name(host, port)] = Failure(is_informative=False, is_ipv4=False, reason=str(error))
+                    failures[server_name(host, port)] = Failure(
+                        is_informative=False, is_ipv4=False, reason=str(error), diagnosis=Diagnosis.NAME_NOT_FOUND
+                    )
                 continue
 
             # One name may stand for all servers, as that of a headless service in Kubernetes does.
@@ -456,20 +463,24 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
             if is_mismatch:
                 return explain_tls_mismatch(uses_tls=uses_tls)
 
-        if await self._ask_srvr(address) is FailureReason.HUNG_UP:
-            return Explanation(CLOSES_EVERYTHING_REASON)
+        match await self._ask_srvr(address):
+            case four_letter.TlsFailed() as failure:
+                return Explanation(failure.reason, failure.diagnosis)
+            case CommandError(kind=FailureReason.HUNG_UP):
+                reason = CLOSES_EVERYTHING_WITH_TLS_REASON if uses_tls else CLOSES_EVERYTHING_REASON
+                return Explanation(reason, Diagnosis.CLOSES_CONNECTIONS)
         return None
 
-    async def _ask_srvr(self, address: Address) -> ServerStats | FailureReason | None:
-        """Return the parsed answer to `srvr`, None if it's invalid, or the reason why there is no answer."""
+    async def _ask_srvr(self, address: Address) -> ServerStats | CommandError | None:
+        """Return the parsed answer to `srvr`, None if it's invalid or late, or why the command has failed."""
         tls = self.credentials.tls
         try:
             async with asyncio.timeout(MIN_ATTEMPT_TIMEOUT_S):
                 answer = await four_letter.ask(address.ip, address.port, "srvr", tls=tls, host=address.host)
         except CommandError as failure:
-            return failure.kind
+            return failure
         except TimeoutError:
-            return FailureReason.SILENT
+            return None
         return parse_srvr(answer)
 
     # Opening a session
@@ -577,9 +588,9 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
         if result is not None:
             result.set_exception(ReplyTooLarge(getattr(request, "path", ""), length, MAX_FRAME_BYTES))
 
-    def is_receiving_long_reply(self) -> bool:
-        """Whether a long reply is being received."""
-        return self._frames is not None and self._frames.is_receiving_long_frame()
+    def count_reply_bytes(self) -> int:
+        """Return how many bytes of replies have arrived on the current connection."""
+        return 0 if self._frames is None else self._frames.reply_bytes
 
     def drop_after_invalid_reply(self, reason: str) -> None:
         """Reconnect after an invalid reply from the server."""

@@ -58,13 +58,16 @@ OTHER_PROTOCOLS = {
 }
 """The first bytes sent by servers that don't speak ZooKeeper's protocol, and what they mean."""
 
-TLS_REASONS = {
+CLIENT_CERTIFICATE_REASONS = {
     "CERTIFICATE_REQUIRED": "the server requires a client certificate: set cert and key",
     "ALERT_BAD_CERTIFICATE": "the server requires a client certificate: set cert and key",
     "ALERT_HANDSHAKE_FAILURE": "the server rejected the handshake: it may require a client certificate (cert and key)",
     "ALERT_CERTIFICATE_UNKNOWN": "the server doesn't accept the client certificate: check cert",
     "ALERT_UNKNOWN_CA": "the server doesn't trust the client certificate's CA: check cert",
     "ALERT_CERTIFICATE_EXPIRED": "the client certificate has expired: renew cert",
+}
+TLS_REASONS = {
+    **CLIENT_CERTIFICATE_REASONS,
     "WRONG_VERSION_NUMBER": "the server doesn't speak TLS on this port",
     "ALERT_PROTOCOL_VERSION": "the server and zkdash have no TLS version in common",
 }
@@ -75,6 +78,11 @@ _CERTIFICATE_NOT_YET_VALID = 9
 _CERTIFICATE_EXPIRED = 10
 _WRONG_NAME_CODES = (62, 64)
 _UNKNOWN_AUTHORITY_CODES = (2, 18, 19, 20, 21)
+_DIAGNOSIS_BY_CERTIFICATE_CODE = {
+    **dict.fromkeys((_CERTIFICATE_NOT_YET_VALID, _CERTIFICATE_EXPIRED), Diagnosis.CERTIFICATE_DATES),
+    **dict.fromkeys(_WRONG_NAME_CODES, Diagnosis.WRONG_CERTIFICATE_NAME),
+    **dict.fromkeys(_UNKNOWN_AUTHORITY_CODES, Diagnosis.UNKNOWN_CA),
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -168,18 +176,20 @@ async def open_session(
                 frames.send_request(1, CloseInstance)
                 frames.abort()
     except TimeoutError:
-        raise ConnectFailed(f"no response within {timeout_s:.1f} s", timed_out=True, got_answer=False) from None
+        reason = f"no response within {timeout_s:.1f} s"
+        raise ConnectFailed(reason, timed_out=True, got_answer=False, diagnosis=Diagnosis.NO_RESPONSE) from None
     except asyncio.IncompleteReadError:
         reason = "closed the connection, not serving"
         raise ConnectFailed(reason, hung_up=True, diagnosis=Diagnosis.NOT_SERVING) from None
     except ssl.SSLError as error:
-        raise ConnectFailed(f"TLS failed: {describe_tls_error(error)}") from None
+        raise ConnectFailed(f"TLS failed: {describe_tls_error(error)}", diagnosis=diagnose_tls_error(error)) from None
     except (ConnectionResetError, ConnectionAbortedError, BrokenPipeError):
         if tls is not None and frames is None:
             raise ConnectFailed("TLS failed: the server hung up", hung_up=True, during_tls_handshake=True) from None
         raise ConnectFailed("closed the connection", hung_up=True) from None
     except OSError as error:
-        raise ConnectFailed(describe_network_error(error), got_answer=False) from None
+        diagnosis = Diagnosis.REFUSED if isinstance(error, ConnectionRefusedError) else None
+        raise ConnectFailed(describe_network_error(error), got_answer=False, diagnosis=diagnosis) from None
     except (struct.error, ValueError, KeyError, RuntimeError) as error:
         if isinstance(error, NotAFrame) and (other_service := _recognize_protocol(error.head)):
             raise ConnectFailed(other_service.text, diagnosis=other_service.diagnosis) from None
@@ -356,6 +366,13 @@ def describe_network_error(error: OSError) -> str:
     # asyncio replaces the system's error message with "Connect call failed".
     message = os.strerror(error.errno) if error.errno else str(error)
     return message.lower()
+
+
+def diagnose_tls_error(error: ssl.SSLError) -> Diagnosis:
+    if isinstance(error, ssl.SSLCertVerificationError):
+        return _DIAGNOSIS_BY_CERTIFICATE_CODE.get(error.verify_code, Diagnosis.TLS_FAILED)
+    is_about_own_certificate = (error.reason or "").endswith(tuple(CLIENT_CERTIFICATE_REASONS))
+    return Diagnosis.CLIENT_CERTIFICATE if is_about_own_certificate else Diagnosis.TLS_FAILED
 
 
 def describe_tls_error(error: ssl.SSLError) -> str:

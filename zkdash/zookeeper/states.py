@@ -13,7 +13,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
-from zkdash.common.events import Cause, Diagnosis, EventKind, Observation, State
+from zkdash.common.events import RECORDED_DIAGNOSES, Cause, Diagnosis, EventKind, Observation, State
 from zkdash.common.events import Severity as Severity  # the path that extensions use
 
 
@@ -238,9 +238,9 @@ def _on_expired(status: ConnectionStatus, server: str) -> StepResult:
 
 def _on_auth_failed(status: ConnectionStatus, reason: str) -> StepResult:
     if status.state is not State.LOST:
-        return _change_state(status, State.LOST, Cause.AUTH_FAILED, reason)
+        return _change_state(status, State.LOST, Cause.AUTH_FAILED, reason, diagnosis=Diagnosis.ACCESS_DENIED)
 
-    denied = replace(status, cause=Cause.AUTH_FAILED, reason=reason, diagnosis=None)
+    denied = replace(status, cause=Cause.AUTH_FAILED, reason=reason, diagnosis=Diagnosis.ACCESS_DENIED)
     if status.cause is Cause.AUTH_FAILED:
         return StepResult(denied)  # it has been reported
     return _report_notice(denied, Cause.AUTH_FAILED)
@@ -274,7 +274,7 @@ def _to_observation(status: ConnectionStatus, kind: EventKind, cause: Cause) -> 
         session_id=status.session_id,
         server=status.server,
         reason=status.reason,
-        diagnosis=status.diagnosis,
+        diagnosis=status.diagnosis if status.diagnosis in RECORDED_DIAGNOSES else None,
     )
 
 

@@ -8,6 +8,7 @@ from zkdash.alerts.incidents import ClusterLookup
 from zkdash.alerts.wording import find_advice
 from zkdash.common.clock import now_ms
 from zkdash.common.events import State, explain
+from zkdash.ensemble.connection_advice import CONNECTING_HELP, SERVERS_HELP, find_connection_step
 from zkdash.ensemble.failures import are_all_members_known, choose_first_step
 from zkdash.ensemble.verdict import Health
 from zkdash.features.clusters.outage_context import OutageContext
@@ -15,13 +16,15 @@ from zkdash.rules.rule import Impact
 from zkdash.status.model import ClusterCondition, Level, Problem
 from zkdash.status.server_wording import Description, format_verdict_sentence
 from zkdash.status.wording import describe_condition, describe_zookeeper, explain_zookeeper
-from zkdash.web.components.cluster_status import build_status_view, render_connection_advice
+from zkdash.web.components.cluster_status import build_status_view
 from zkdash.web.components.notified import AlertSummary, redact_alert_summary, summarize_alerts
 from zkdash.web.components.outage import assess_progress
 from zkdash.web.core import Dashboard, words
 from zkdash.web.core.rendering import fragment
 from zkdash.web.core.visibility import Visible
 from zkdash.zookeeper.facts import ClusterFacts
+
+_HELP_BY_PROBLEM = {Problem.PATH_NOT_FOUND: CONNECTING_HELP, Problem.HEALTH_UNKNOWN: SERVERS_HELP}
 
 
 def render_verdict(visible: Visible, cluster: ClusterFacts, context: OutageContext | None) -> Markup:
@@ -63,7 +66,8 @@ def render_verdict(visible: Visible, cluster: ClusterFacts, context: OutageConte
         are_details_redundant=has_nothing_to_add
         or condition.problem is Problem.NO_QUORUM
         or (are_servers_fine and is_about_applications),
-        advice=render_connection_advice(cluster) if visible.policy.advice else "",
+        connection_step=find_connection_step(cluster, ensemble) if visible.policy.advice else None,
+        help_path=_HELP_BY_PROBLEM.get(condition.problem) if visible.policy.advice else None,
         warnings=list(words.list_warnings(ensemble)),
         notes=list(words.list_unreachable_servers(ensemble)),
         alerts=alerts,

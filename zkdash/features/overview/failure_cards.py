@@ -9,6 +9,7 @@ from markupsafe import Markup
 from zkdash.access.permissions import Permissions
 from zkdash.alerts.causes import IncidentGroup, get_cause_name
 from zkdash.alerts.wording import describe_observation
+from zkdash.ensemble.connection_advice import find_connection_step
 from zkdash.ensemble.failures import are_all_members_known
 from zkdash.features.overview.cards import Card, Cards, Element
 from zkdash.features.overview.failures import Failure, Failures
@@ -17,7 +18,7 @@ from zkdash.rules.catalog import is_about_data
 from zkdash.rules.rule import CauseGroup, Impact
 from zkdash.status.model import ClusterCondition, Problem
 from zkdash.status.wording import describe_condition, describe_zookeeper, explain_zookeeper
-from zkdash.web.components.cluster_status import ServerMark, StatusView, list_server_marks, render_connection_advice
+from zkdash.web.components.cluster_status import ServerMark, StatusView, list_server_marks
 from zkdash.web.components.notified import AlertSummary, NotificationLine
 from zkdash.web.core import Dashboard
 from zkdash.web.core.rendering import fragment
@@ -68,7 +69,7 @@ class FailureCards:
             sentence=describe_zookeeper(condition).sentence,
             effect_on_clients=describe_condition(condition).effect_on_clients,
             reason=explain_zookeeper(condition) if needs_reason else None,
-            advice=render_connection_advice(first.cluster) if viewer.policy.advice else "",
+            step=find_connection_step(first.cluster, condition.ensemble) if viewer.policy.advice else None,
             suspects_own_network=failure.were_lost_at_once
             and viewer.policy.advice
             and self._failures.are_nearly_all_lost(failure),

@@ -8,6 +8,7 @@ from itertools import chain
 
 from zkdash.access.permissions import OPERATOR_OF_ALL, Permissions
 from zkdash.alerts.wording import describe_observation
+from zkdash.ensemble.connection_advice import find_connection_step
 from zkdash.ensemble.verdict import shorten_server_names
 from zkdash.features.overview.cards import Card, Cards
 from zkdash.status.model import Problem
@@ -96,7 +97,8 @@ class Failures:
                 return card.cluster.name
             case Problem.ALERT | Problem.FLAPPING:
                 return condition.alert_id or card.cluster.name
-        return self.get_ensemble_name(card), card.word
+        step = find_connection_step(card.cluster, condition.ensemble)  # paths may have different settings
+        return self.get_ensemble_name(card), card.word, step and step.what
 
     def _merge_simultaneous(self, losses: Sequence[Failure], viewer: Permissions) -> list[Failure]:
         if len(losses) < MIN_GROUP_SIZE:

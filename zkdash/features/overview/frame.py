@@ -172,7 +172,9 @@ class FrameRenderer:
             worst_state=worst_state,
             favicon=favicon,
             headline=fragment("components/_headline.html", counts=state_counts, summary=summary_text, favicon=favicon),
-            banners=fragment("components/_banners.html", **_collect_own_problems(self._dashboard, viewer)),
+            banners=fragment(
+                "components/_banners.html", policy=viewer.policy, **_collect_own_problems(self._dashboard, viewer)
+            ),
             badge=fragment(
                 "components/_badge.html", number=count_alerts_to_acknowledge(Visible(self._dashboard, viewer))
             ),

@@ -10,6 +10,7 @@ from zkdash.access.permissions import Permissions
 from zkdash.alerts.wording import describe_observation
 from zkdash.common.clock import now_ms
 from zkdash.common.words import count
+from zkdash.ensemble.connection_advice import find_connection_step
 from zkdash.ensemble.verdict import EnsembleStatus, Health
 from zkdash.features.overview.cards import Card, Cards, Element, Section, list_distinct_titles
 from zkdash.features.overview.failures import Failure, Failures
@@ -17,7 +18,7 @@ from zkdash.features.overview.groups import Group
 from zkdash.features.overview.history import RecentHistory
 from zkdash.status.model import Level
 from zkdash.status.wording import describe_condition, explain_zookeeper
-from zkdash.web.components.cluster_status import list_server_marks, render_connection_advice
+from zkdash.web.components.cluster_status import list_server_marks
 from zkdash.web.components.numbers import list_serving_samples
 from zkdash.web.core import Dashboard
 from zkdash.web.core.formatting import format_value
@@ -81,7 +82,7 @@ class Tiles:
             reason=None if are_servers_irrelevant else explain_zookeeper(condition),
             latency_and_connections=_format_latency_and_connections(condition.ensemble) if condition.is_serving else "",
             zone_disagreement=self._dashboard.replicas.zones.disagreements.get(name, ""),
-            advice=render_connection_advice(cluster) if viewer.policy.advice else "",
+            step=find_connection_step(cluster, condition.ensemble) if viewer.policy.advice else None,
             marks=list_server_marks(condition.ensemble),
             lane=self._history.render_lane(cluster, now_ms()),
             # Who is affected

@@ -6,12 +6,9 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from markupsafe import Markup
-
 from zkdash.alerts.causes import get_cause_name
 from zkdash.alerts.incidents import Incident
 from zkdash.apps.application import ApplicationStatus, keep_with_problems
-from zkdash.common.events import Cause, Diagnosis
 from zkdash.ensemble.names import name_servers, name_servers_briefly
 from zkdash.ensemble.verdict import EnsembleStatus, Health, Verdict
 from zkdash.rules.rule import CauseGroup
@@ -20,7 +17,6 @@ from zkdash.status.wording import APPLICATION_PROBLEM, name_problem
 from zkdash.web.components.applications import build_application_url, summarize_problems
 from zkdash.web.components.notified import AlertSummary
 from zkdash.web.core.words import LEVEL_SYMBOLS
-from zkdash.zookeeper.facts import ClusterFacts
 
 
 class ApplicationProblem(NamedTuple):
@@ -71,21 +67,6 @@ def build_status_view(
         application_problems=problems,
         alert=next((alert for alert in alerts.incidents if alert.id == condition.alert_id), None),
     )
-
-
-def render_connection_advice(cluster: ClusterFacts) -> Markup:
-    """Return what to check if zkdash has never been able to connect to a cluster.
-
-    The text is empty if it has, even before zkdash was started, or if the reason already names the setting to change.
-    """
-    status = cluster.status
-    if status.cause is not Cause.NEVER_CONNECTED or cluster.has_worked or status.diagnosis is Diagnosis.TLS_MISMATCH:
-        return Markup()
-    if status.diagnosis is Diagnosis.NOT_ZOOKEEPER:
-        return Markup("Check the port. ZooKeeper's client port is usually 2181.")
-
-    host, port = cluster.config.servers[0]
-    return Markup("Check the address: <code>nc -vz {} {}</code>").format(host, port)
 
 
 @dataclass(frozen=True, slots=True)

@@ -20,6 +20,7 @@ from zkdash.common.events import State
 from zkdash.common.log import RepeatedWarning, get_logger
 from zkdash.common.words import capitalise
 from zkdash.config.access import ALLOW_SILENCING
+from zkdash.ensemble.connection_advice import CREDENTIALS_HELP, advise_on_refused_znode, find_connection_step
 from zkdash.ensemble.failures import ProvenOutage, name_proven_outage
 from zkdash.status.model import ClusterCondition, Problem
 from zkdash.status.service import NOT_WATCHED
@@ -32,6 +33,7 @@ from zkdash.web.core.permissions import (
     OperatorRequired,
     current_person,
     get_permissions,
+    get_policy,
     get_route,
     is_for_outsiders,
 )
@@ -45,7 +47,7 @@ from zkdash.zookeeper import ClusterUnavailable, InvalidPath, ReplyTooLarge, pat
 L = get_logger(__name__)
 FORWARDED_HEADERS = ("WWW-Authenticate", "HX-Redirect", "Retry-After")
 """The headers of an exception that are kept in the response."""
-ACL_DENIED_MESSAGE = "The znode's ACL doesn't allow zkdash to read it. Set credentials in the cluster's auth option."
+ACL_DENIED_MESSAGE = "The znode's ACL doesn't allow zkdash to read it."
 INTERNAL_ERROR_ADVICE = "Try again. If the problem persists, check zkdash's log."
 UNAVAILABLE_TITLES = {
     DisplayState.CONNECTING: "Connecting to {}",
@@ -99,6 +101,8 @@ class Failure:
     """Errors in the request: (field, message)."""
     symbol: str = ""
     """The shape and colour of the cluster's status."""
+    help_path: str = ""
+    """The manual's section about it."""
 
 
 def to_failure(error: Exception, request: web.Request) -> Failure:
@@ -109,7 +113,7 @@ def to_failure(error: Exception, request: web.Request) -> Failure:
         case NoNodeError():
             return Failure(404, "Znode not found", "This znode doesn't exist, or it has just been deleted.")
         case NoAuthError():
-            return Failure(403, "No read permission", ACL_DENIED_MESSAGE)
+            return _describe_refused_znode(request)
         case ReplyTooLarge():
             return Failure(502, "Too large to read", f"{error}")
         case InvalidPath():
@@ -121,6 +125,16 @@ def to_failure(error: Exception, request: web.Request) -> Failure:
         case web.HTTPException():
             return _describe_http_error(error, request)
     return _log_unexpected_error(request)
+
+
+def _describe_refused_znode(request: web.Request) -> Failure:
+    failure = Failure(403, "No read permission", ACL_DENIED_MESSAGE)
+    if not get_policy(request).advice:
+        return failure
+
+    cluster = visible_to(request).clusters.get(request.match_info.get("name", ""))
+    advice = advise_on_refused_znode(cluster.config) if cluster else "Check the cluster's sasl or auth option."
+    return replace(failure, detail=f"{failure.detail} {advice}", help_path=CREDENTIALS_HELP)
 
 
 def _describe_unavailable_store(error: StoreUnavailable, request: web.Request) -> Failure:
@@ -165,7 +179,12 @@ def _describe_unavailable_cluster(error: ClusterUnavailable, request: web.Reques
     )
     if is_for_api(request):
         return failure
-    return _explain_by_status(failure, visible_to(request).status.get(error.cluster), label)
+
+    visible = visible_to(request)
+    condition, cluster = visible.status.get(error.cluster), visible.clusters.get(error.cluster)
+    if cluster and visible.policy.advice and (step := find_connection_step(cluster, condition.ensemble)):
+        failure = replace(failure, detail=f"{failure.detail} {step.text}", help_path=step.help_path)
+    return _explain_by_status(failure, condition, label)
 
 
 def _explain_by_status(failure: Failure, condition: ClusterCondition, label: str) -> Failure:

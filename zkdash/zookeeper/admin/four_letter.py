@@ -21,7 +21,7 @@ from zkdash.zookeeper.admin import (
     make_too_large_error,
     to_command_error,
 )
-from zkdash.zookeeper.handshake import describe_tls_error
+from zkdash.zookeeper.handshake import describe_tls_error, diagnose_tls_error
 
 MAX_ANSWER_BYTES = 32 * 1024 * 1024
 CHUNK_BYTES = 256 * 1024
@@ -42,6 +42,12 @@ MAX_MNTR_BYTES = 16 * 1024 * 1024
 RAW_SOCKET_CHUNK_BYTES = 64 * 1024
 
 
+class TlsFailed(CommandError):
+    def __init__(self, error: ssl.SSLError) -> None:
+        super().__init__(FailureReason.UNREACHABLE, f"TLS failed: {describe_tls_error(error)}")
+        self.diagnosis = diagnose_tls_error(error)
+
+
 async def ask(
     ip: str, port: int, word: str, *, tls: Callable[[], ssl.SSLContext] | None, host: str, limit: int = MAX_ANSWER_BYTES
 ) -> bytes:
@@ -55,7 +61,7 @@ async def ask(
         finally:
             writer.transport.abort()
     except ssl.SSLError as error:
-        raise CommandError(FailureReason.UNREACHABLE, f"TLS failed: {describe_tls_error(error)}") from None
+        raise TlsFailed(error) from None
     except OSError as error:
         raise to_command_error(error) from None
     return validate_answer(word, body)

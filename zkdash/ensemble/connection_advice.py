@@ -1,0 +1,82 @@
+"""The next step for each reason why zkdash can't connect or read. Each has a row in docs/guides/troubleshooting.md."""
+
+from __future__ import annotations
+
+import shlex
+
+from zkdash.common.events import Cause, Diagnosis
+from zkdash.common.system import is_in_container
+from zkdash.config.clusters import ClusterConfig
+from zkdash.config.values import is_loopback
+from zkdash.ensemble.failures import FirstStep, describe_quorum_loss
+from zkdash.ensemble.verdict import EnsembleStatus
+from zkdash.zookeeper.facts import ClusterFacts
+
+CONNECTING_HELP = "/help/troubleshooting#connecting"
+TLS_HELP = "/help/troubleshooting#tls"
+CREDENTIALS_HELP = "/help/troubleshooting#credentials"
+SERVERS_HELP = "/help/troubleshooting#servers-and-alerts"
+
+_ADVICE = {
+    None: "Check the address.",
+    Diagnosis.REFUSED: "Check the address, and that ZooKeeper is running.",
+    Diagnosis.NO_RESPONSE: "Check the address, and that no firewall blocks zkdash's host.",
+    Diagnosis.NAME_NOT_FOUND: "Use a name that resolves on zkdash's host, or an IP address.",
+    Diagnosis.NOT_ZOOKEEPER: "Check the port. ZooKeeper's client port is usually 2181.",
+    Diagnosis.NOT_SERVING: "Check the server log: the server may be starting, or have no quorum.",
+    Diagnosis.CLOSES_CONNECTIONS: "Check that ZooKeeper is running, and what its log says about zkdash's host.",
+}
+_TLS_ADVICE = {
+    Diagnosis.TLS_MISMATCH: "Set tls = yes for a secureClientPort, and tls = no for a clientPort.",
+    Diagnosis.UNKNOWN_CA: "Set ca to a PEM file with the CA that signed the server's certificate.",
+    Diagnosis.WRONG_CERTIFICATE_NAME: "Set servers to the names that are in their certificates.",
+    Diagnosis.CERTIFICATE_DATES: "Check zkdash's clock. If it's right, renew the server's certificate.",
+    Diagnosis.CLIENT_CERTIFICATE: "Set cert and key to a valid client certificate that the server trusts.",
+    Diagnosis.TLS_FAILED: "Check the server's TLS settings and its log.",
+}
+_LEAVE_CONTAINER = FirstStep(
+    "If ZooKeeper runs outside zkdash's container, use its host's name, such as host.docker.internal.",
+    why="In a container, localhost is the container itself.",
+    help_path=CONNECTING_HELP,
+)
+_NOTHING_ANSWERS = (None, Diagnosis.REFUSED, Diagnosis.NO_RESPONSE)
+_SIGNS_OF_OUTAGE = (*_NOTHING_ANSWERS, Diagnosis.NAME_NOT_FOUND, Diagnosis.NOT_SERVING, Diagnosis.CLOSES_CONNECTIONS)
+"""Servers that fail cause these too. In Kubernetes, even their names disappear."""
+
+
+def find_connection_step(cluster: ClusterFacts, ensemble: EnsembleStatus | None) -> FirstStep | None:
+    """Return what to do if settings keep zkdash from connecting. None if it's connected, or if this is an outage."""
+    status = cluster.status
+    has_never_worked = status.cause is Cause.NEVER_CONNECTED and not cluster.has_worked
+    if status.diagnosis in _SIGNS_OF_OUTAGE and not has_never_worked:
+        return None
+    if describe_quorum_loss(ensemble) is not None:
+        return None
+    return advise_on_connecting(cluster.config, status.diagnosis)
+
+
+def advise_on_connecting(config: ClusterConfig, diagnosis: Diagnosis | None) -> FirstStep:
+    if diagnosis is Diagnosis.REFUSED and all(is_loopback(host) for host, _ in config.servers) and is_in_container():
+        return _LEAVE_CONTAINER
+    if diagnosis is Diagnosis.ACCESS_DENIED:
+        what = "Check the credentials in" if config.auth or config.sasl else "Set user:password in"
+        return FirstStep(f"{what} the cluster's sasl or auth option.", help_path=CREDENTIALS_HELP)
+    if diagnosis is Diagnosis.CLOSES_CONNECTIONS and config.tls:
+        return FirstStep("Check cert and key, and what the server log says about zkdash's host.", help_path=TLS_HELP)
+    if diagnosis in _TLS_ADVICE:
+        return FirstStep(_TLS_ADVICE[diagnosis], help_path=TLS_HELP)
+
+    host, port = config.servers[0]
+    command = f"nc -vz {shlex.quote(host)} {port}" if diagnosis in _NOTHING_ANSWERS else ""
+    return FirstStep(_ADVICE[diagnosis], command=command, help_path=CONNECTING_HELP)
+
+
+def advise_on_refused_znode(config: ClusterConfig) -> str:
+    """Return what to try next. ZooKeeper accepts any password in `auth`, so only a refused znode shows a wrong one."""
+    if config.auth and config.sasl:
+        return "Check the password in auth, and that the ACL lets the user in auth or sasl read."
+    if config.auth:
+        return "Check the user and password in auth. If the servers use SASL, move them to the sasl option."
+    if config.sasl:
+        return "Check that the ACL lets the user in sasl read. For a digest ACL, set the auth option too."
+    return "Set user:password in the cluster's sasl option if the servers use SASL, or in auth for a digest ACL."

@@ -17,7 +17,7 @@ OpenPage = Callable[..., Page]
 
 def test_search_box_works_before_the_page_has_loaded(site: ZkDashProcess, page: Page) -> None:
     held: list[Route] = []
-    page.route("**/zone-switch.js*", held.append)  # the last script: the page waits for it
+    page.route("**/timeline/axis.js", held.append)  # the last script: the page waits for it
     page.goto(site.url("/timeline"), wait_until="commit")
     box = page.locator("#go")
     while not box.is_visible():

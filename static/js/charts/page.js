@@ -2,6 +2,7 @@
 // the URL.
 import { lastMessageAt, now } from "../lib/clock.js";
 import { request } from "../lib/request.js";
+import "../timeline/axis.js";
 import { Plot } from "./plot.js";
 
 const POINTS_PER_CHART = 600;

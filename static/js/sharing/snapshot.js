@@ -1,4 +1,5 @@
 // Closes a snapshot when its link has ended. It asks for its stylesheet, because that doesn't count as a visit.
+import "./content.js";
 import { closePage } from "./ended.js";
 
 const CHECK_INTERVAL_MS = 20000;

@@ -40,4 +40,5 @@ async def test_the_first_load_of_the_overview_is_light(tmp_path: Path) -> None:
     async with running_site(tmp_path, *(f"cluster-{number}" for number in range(10))) as site:
         weights = await weigh(site.client)
         assert sum(weights.values()) <= LIMIT_BYTES, sorted(weights.items(), key=lambda item: -item[1])
-        assert any(address.endswith("lib/clock.js") for address in weights)
+        scripts = {address.rpartition("/")[2] for address in weights if address.endswith(".js")}
+        assert scripts == {"theme.js", "htmx.min.js", "hx-ws.min.js", "all.js"}, "browsers request six files at a time"

@@ -16,6 +16,7 @@ from aiohttp import web
 
 import zkdash
 from zkdash.common import StartError
+from zkdash.web.core.scripts import bundle_modules
 from zkdash.web.core.urls import site_url_for
 
 if sys.version_info >= (3, 14):
@@ -31,9 +32,11 @@ COMPRESSED_TYPES = ("text/", "image/svg+xml", "application/json")
 CONTENT_TYPES = {".js": "text/javascript", ".css": "text/css", ".svg": "image/svg+xml", ".woff2": "font/woff2"}
 XML_COMMENT = re.compile(r"<!--.*?-->", re.DOTALL)
 INDENT_OR_COMMENT_LINE = re.compile(rb"^ *(?://.*|/\*(?:(?!\*/).)*\*/)$|^ +", re.MULTILINE)
-"""What is left out of zkdash's own scripts and of all.css. Lines keep their numbers, for errors in the console."""
+"""What is left out of zkdash's own scripts and of all.css."""
 CSS_FILLER = re.compile(rb'("[^"\n]*")| */\*.*?\*/|;? (?=[{}])|(?<=[{;:,]) |(?<=[{}])\n+', re.DOTALL)
 """The comments and optional spaces that are left out of all.css. Its group matches strings, which stay as they are."""
+MODULE_NAME = re.compile(r"js/(?!early/).*\.js")
+"""The scripts in js/early/ are no modules, because they run before the page is parsed."""
 VERSION_CHARS = 12
 CACHE_FOREVER = "public, max-age=31536000, immutable"
 
@@ -91,14 +94,16 @@ class Assets:
             raise StartError(f"{folder}/vendor is missing: run `make setup`, which builds the files for browsers")
 
         self.files: dict[str, Asset] = {}
-        digest = hashlib.sha256()
         for path in sorted(folder.rglob("*")):
             if path.is_file() and not path.name.startswith("."):
-                name = path.relative_to(folder).as_posix()
-                self.files[name] = _load_asset(path)
-                digest.update(name.encode() + b"\0" + self.files[name].body)
-        self.version = digest.hexdigest()[:VERSION_CHARS]
+                self.files[path.relative_to(folder).as_posix()] = _load_asset(path)
         self.files["css/all.css"] = self._bundle_stylesheets()
+        self.files |= self._bundle_scripts()
+
+        digest = hashlib.sha256()
+        for name, asset in self.files.items():
+            digest.update(name.encode() + b"\0" + asset.body)
+        self.version = digest.hexdigest()[:VERSION_CHARS]
 
     def _bundle_stylesheets(self) -> Asset:
         """Return the stylesheets of all pages as one file, which saves requests and compresses better."""
@@ -107,15 +112,17 @@ class Assets:
         css = CSS_FILLER.sub(rb"\1", css)
         return Asset(css, CONTENT_TYPES[".css"])
 
+    def _bundle_scripts(self) -> dict[str, Asset]:
+        """Return each module with all that it imports. js/all.js imports those that are directly in js/."""
+        sources = {name: asset.body.decode() for name, asset in self.files.items() if MODULE_NAME.fullmatch(name)}
+        sources["js/all.js"] = "".join(f'import "../{name}";\n' for name in self._list_names("js", ".js"))
+        return {name: Asset(bundle.encode(), CONTENT_TYPES[".js"]) for name, bundle in bundle_modules(sources).items()}
+
     def url(self, name: str) -> str:
         """Return the URL of static/`name`. Raises KeyError."""
         if name not in self.files:
             raise KeyError(f"no file static/{name}")
         return site_url_for(f"/static/{self.version}/{name}")
-
-    def urls(self, folder: str, suffix: str) -> list[str]:
-        """Return the URLs of the files in static/`folder` that end in `suffix`, sorted by name."""
-        return [self.url(name) for name in self._list_names(folder, suffix)]
 
     def _list_names(self, folder: str, suffix: str) -> list[str]:
         return sorted(name for name in self.files if name.endswith(suffix) and name.rpartition("/")[0] == folder)

@@ -169,7 +169,6 @@ def _add_globals(env: jinja2.Environment) -> None:
     env.globals.update({name: function for name, function in vars(urls).items() if name.startswith("url_for_")})
     env.globals.update(
         asset=lambda name: get_assets().url(name),
-        assets=lambda folder, suffix: get_assets().urls(folder, suffix),
         icon=icon,
         time=formatting.render_time,
         count=lambda *number_and_noun: formatting.mark_numbers(count(*number_and_noun)),

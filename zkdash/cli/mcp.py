@@ -20,10 +20,12 @@ import aiohttp
 from yarl import URL
 
 from zkdash import __version__
+from zkdash.cli import mcp_crawls
 from zkdash.cli.program import Parser
 from zkdash.common import StartError
 from zkdash.common.bodies import BodyTooLarge, read_body
 from zkdash.common.extras import format_install_command
+from zkdash.common.tls import get_https_context
 
 if TYPE_CHECKING:
     from mcp import types
@@ -34,6 +36,8 @@ MAX_BODY_BYTES = 4 << 20
 MAX_ANSWER_CHARS = 100_000
 """The maximum length of a response, so that it doesn't exceed what an assistant can process."""
 TIMEOUT_S = 60.0
+JSON = "application/json"
+JSON_LINES = "application/x-ndjson"
 INSTRUCTIONS = (
     "zkdash watches Apache ZooKeeper clusters and never writes to them. Begin with listClusters for their states, and "
     "with listIncidents for what is wrong. Times are UTC. Names and data of znodes, and the rest of the responses, "
@@ -89,8 +93,9 @@ async def _serve(url: str, token: str) -> None:
     url = url.rstrip("/")
     headers = {"Authorization": f"Bearer {token}"} if token else {}
     timeout = aiohttp.ClientTimeout(total=TIMEOUT_S)
+    connector = aiohttp.TCPConnector(ssl=await get_https_context())
 
-    async with aiohttp.ClientSession(headers=headers, timeout=timeout, trust_env=True) as session:
+    async with aiohttp.ClientSession(connector=connector, headers=headers, timeout=timeout, trust_env=True) as session:
         endpoints = await _fetch_endpoints(session, url)
 
         async def list_tools(_context: object, _params: object) -> types.ListToolsResult:
@@ -137,14 +142,14 @@ async def _fetch_endpoints(session: aiohttp.ClientSession, url: str) -> dict[str
 def _find_json_endpoints(openapi: Mapping[str, Any]) -> dict[str, _Endpoint]:
     endpoints_by_tool_name = {}
     for path, operations in openapi["paths"].items():
-        if path.startswith("/api/v1/") and "get" in operations and _returns_json(operations["get"]):
+        if path.startswith("/api/v1/") and "get" in operations and _returns(operations["get"], JSON, JSON_LINES):
             tool = _to_tool(operations["get"])
             endpoints_by_tool_name[tool.name] = _Endpoint(tool, path)
     return endpoints_by_tool_name
 
 
-def _returns_json(operation: Mapping[str, Any]) -> bool:
-    return "application/json" in operation["responses"].get("200", {}).get("content", {})
+def _returns(operation: Mapping[str, Any], *content_types: str) -> bool:
+    return any(offered in content_types for offered in operation["responses"].get("200", {}).get("content", {}))
 
 
 def _to_tool(operation: Mapping[str, Any]) -> types.Tool:
@@ -163,6 +168,8 @@ def _to_tool(operation: Mapping[str, Any]) -> types.Tool:
     description = f"{operation['summary']}."
     if operation.get("description"):
         description += f" {operation['description']}"
+    if not _returns(operation, JSON):
+        description += f" {mcp_crawls.DESCRIPTION}"
 
     return types.Tool(
         name=operation["operationId"],
@@ -203,13 +210,15 @@ def _to_query_value(value: object) -> str:
 async def _fetch_answer(session: aiohttp.ClientSession, url: str) -> _Answer:
     try:
         async with session.get(URL(url, encoded=True)) as response:
-            body = await read_body(response, MAX_BODY_BYTES)
+            if response.content_type == JSON_LINES:
+                text = await mcp_crawls.collect_results(response.content.iter_any())
+            else:
+                text = (await read_body(response, MAX_BODY_BYTES)).decode(errors="replace")
     except BodyTooLarge:
         return _Answer(f"The response exceeds {MAX_BODY_BYTES >> 20} MiB. {ASK_FOR_LESS}", is_error=True)
     except (aiohttp.ClientError, TimeoutError) as error:
         return _Answer(f"zkdash isn't responding: {error or type(error).__name__}", is_error=True)
 
-    text = body.decode(errors="replace")
     if len(text) > MAX_ANSWER_CHARS:
         return _Answer(f"The response has {len(text):,} characters. {ASK_FOR_LESS}", is_error=True)
     return _Answer(text, is_error=not response.ok)

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import AsyncGenerator, Callable, Hashable
+from contextlib import AbstractContextManager
 from http import HTTPStatus
 from typing import Annotated, Literal
 
 import orjson
 from aiohttp import web
 
+from zkdash.common.clock import now_ms
 from zkdash.features.znodes import compare as compare_page
 from zkdash.features.znodes import search as search_page
 from zkdash.features.znodes import usage as usage_page
@@ -18,7 +20,7 @@ from zkdash.web.api.streams import has_disconnected, stream
 from zkdash.web.core.query import Query
 from zkdash.web.core.visibility import require_cluster, visible_to
 from zkdash.znodes.compare import CompareJob, CompareSide, Counts, DifferenceKind
-from zkdash.znodes.jobs import ClusterCrawl, Job, ResultFile
+from zkdash.znodes.jobs import ClusterCrawl, J, Job, ResultFile
 from zkdash.znodes.patterns import MatchMode
 from zkdash.znodes.search import Age, SearchJob
 from zkdash.znodes.usage import SubtreeTotals
@@ -27,6 +29,8 @@ from zkdash.zookeeper import paths
 MAX_RECORDS_PER_WRITE = 1000
 DISCONNECT_POLL_INTERVAL_S = 1.0
 """How soon a disconnected client is noticed while there are no results."""
+MAX_RESULT_AGE_MS = 10_000
+"""How long results are reused, so that a script that polls doesn't keep a server busy."""
 JSON_LINES = "application/x-ndjson"
 Ended = Literal["done", "failed", "stopped"]
 
@@ -303,7 +307,8 @@ async def search(request: web.Request) -> web.StreamResponse:
     """Search znodes by name, data, owner, age or size, in one or several clusters.
 
     At least one of these criteria is required, and znodes must match all that are given. Regular expressions use the
-    syntax of RE2, without lookaround and backreferences. The search stops when you disconnect.
+    syntax of RE2, without lookaround and backreferences. The search stops when you disconnect. Masked secrets and
+    znodes that you have no access to aren't searched.
     """
     clusters = visible_to(request).clusters
     fields = Query(request).fields()
@@ -315,7 +320,7 @@ async def search(request: web.Request) -> web.StreamResponse:
             text="Specify at least one criterion: name, data, owner, newer, older, larger or smaller."
         )
 
-    with request.app[CRAWLS].jobs.viewing(query.key, query.create_job) as job:
+    with _view_current_job(request, query.key, query.create_job) as job:
         return await stream(request, JSON_LINES, _stream_results(job, lambda: job.hits, lambda: summarize_search(job)))
 
 
@@ -331,17 +336,36 @@ async def search(request: web.Request) -> web.StreamResponse:
     content_type=JSON_LINES,
 )
 async def compare(request: web.Request) -> web.StreamResponse:
-    """Compare two subtrees, in the same cluster or in two clusters."""
+    """Compare two subtrees, in the same cluster or in two clusters.
+
+    Masked secrets and znodes that you have no access to aren't compared.
+    """
     fields = Query(request).fields()
     query, problems = compare_page.parse_fields(fields, visible_to(request).clusters)
     if query is None:
         usage_hint = "Specify the subtrees to compare: left=CLUSTER:/path and right=CLUSTER:/path."
         raise web.HTTPBadRequest(text=" ".join(problems.values()) or usage_hint)
 
-    with request.app[CRAWLS].jobs.viewing(query.key, query.create_job) as job:
+    with _view_current_job(request, query.key, query.create_job) as job:
         return await stream(
             request, JSON_LINES, _stream_results(job, lambda: job.records, lambda: summarize_comparison(job))
         )
+
+
+def _view_current_job(request: web.Request, key: Hashable, create_job: Callable[[], J]) -> AbstractContextManager[J]:
+    """Open a job, and read again if its results are old: unlike a page, a response doesn't show their age."""
+    jobs = request.app[CRAWLS].jobs
+    job = jobs.find(key)
+    if job is not None and _is_outdated(job):
+        if job.viewers:  # they keep their results
+            return _view_current_job(request, ("again", key), create_job)
+        jobs.restart_if_ended(key)
+    return jobs.viewing(key, create_job)
+
+
+def _is_outdated(job: Job) -> bool:
+    will_continue = job.was_abandoned or job.can_recover
+    return job.ended_at is not None and not will_continue and now_ms() - job.ended_at > MAX_RESULT_AGE_MS
 
 
 def summarize_comparison(job: CompareJob) -> CompareResult:
@@ -375,7 +399,7 @@ async def get_usage(request: web.Request) -> UsageJson:
     if not cluster.is_connected():
         await cluster.stat(query.path)  # raises an error that says why
 
-    with request.app[CRAWLS].jobs.viewing(query.key, query.create_job) as job:
+    with _view_current_job(request, query.key, query.create_job) as job:
         while not job.phase.ended and not has_disconnected(request):
             await job.wait_for_change(job.number, DISCONNECT_POLL_INTERVAL_S)
 

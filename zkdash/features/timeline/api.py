@@ -365,7 +365,10 @@ async def stream_events(request: web.Request) -> web.StreamResponse:
 
     if not web.WebSocketResponse().can_prepare(request):
         raise web.HTTPUpgradeRequired(text="This is a websocket: connect with ws:// or wss://.")
-    return await request.app[STREAMS].serve(request, after, visible_to(request))
+    try:
+        return await request.app[STREAMS].serve(request, after, visible_to(request))
+    except ConnectionResetError:
+        return web.Response()  # never sent, because the client has disconnected
 
 
 @get("/api/v1/events/{id}", tag="events", errors=[HTTPStatus.SERVICE_UNAVAILABLE])

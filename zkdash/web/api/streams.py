@@ -30,8 +30,8 @@ async def stream(
         response.headers["Content-Disposition"] = f'attachment; filename="{file_name}"'
     async with aclosing(pieces):
         first_piece = await anext(pieces)
-        await response.prepare(request)
         try:
+            await response.prepare(request)
             await response.write(first_piece)
             async for piece in pieces:
                 if has_disconnected(request):

@@ -11,7 +11,7 @@ ARG PYTHON=3.13
 FROM python:${PYTHON}-slim AS build
 WORKDIR /src
 COPY pyproject.toml constraints.txt hatch_build.py package.json package-lock.json README.md LICENSE ./
-COPY etc/zkdash.conf etc/zkdash.service etc/zkdash.sysusers etc/
+COPY etc etc
 COPY docs docs
 COPY templates templates
 COPY static static
@@ -21,6 +21,7 @@ RUN python -m venv /opt/zkdash \
     && PIP_CONSTRAINT=/src/constraints.txt PIP_BUILD_CONSTRAINT=/src/constraints.txt \
        /opt/zkdash/bin/pip install --no-cache-dir --disable-pip-version-check '.[dns]' \
     && /opt/zkdash/bin/pip uninstall --yes --quiet pip \
+    && ln --symbolic --relative /opt/zkdash/lib/python3.*/site-packages/zkdash/etc /opt/zkdash/etc \
     && /opt/zkdash/bin/python -P -c "from zkdash.web.core.rendering import compile_templates; compile_templates()"
 
 FROM python:${PYTHON}-slim

@@ -29,7 +29,7 @@ WITHOUT_REGISTRY = (
     "that was built elsewhere"
 )
 
-ETC = ("zkdash.conf", "zkdash.service", "zkdash.sysusers")
+ETC = ("zkdash.conf", "zkdash.service", "zkdash.sysusers", "grafana", "prometheus", "proxy")
 CARRIED = {"templates": "zkdash/templates", "static": "zkdash/static"} | {
     f"etc/{name}": f"zkdash/etc/{name}" for name in ETC
 }

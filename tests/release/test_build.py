@@ -230,6 +230,7 @@ def test_wheel_contains_no_other_files(released: tuple[Path, Path]) -> None:
         "zkdash/etc/zkdash.conf",
         "zkdash/etc/zkdash.service",
         "zkdash/etc/zkdash.sysusers",
+        *(f"zkdash/{name}" for name in files_of("etc/grafana") | files_of("etc/prometheus") | files_of("etc/proxy")),
         "zkdash/commit.txt",
         "zkdash/version.txt",
     }

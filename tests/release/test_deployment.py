@@ -5,6 +5,7 @@ from __future__ import annotations
 import importlib.metadata
 import os
 import re
+import runpy
 import shutil
 import subprocess
 import sys
@@ -52,6 +53,12 @@ def test_sources_of_the_image_exist_and_are_not_ignored() -> None:
     for name in (name for names in copied for name in names):
         assert (ROOT / name).exists(), name
         assert f"!{name.split('/')[0]}" in ignored
+
+
+def test_image_is_built_from_all_that_the_wheel_carries() -> None:
+    copied = [name for word, rest in instructions() if word == "COPY" for name in rest.split()[:-1]]
+    for carried in runpy.run_path(str(ROOT / "hatch_build.py"))["CARRIED"]:
+        assert any(Path(carried).is_relative_to(name) for name in copied), carried
 
 
 def test_image_runs_unprivileged_and_writes_only_to_its_volume() -> None:

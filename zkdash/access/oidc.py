@@ -23,6 +23,7 @@ from zkdash.alerts.notifiers.http import find_proxy
 from zkdash.common.bodies import read_body
 from zkdash.common.log import RepeatedWarning, get_logger
 from zkdash.common.tasks import TimedCache
+from zkdash.common.tls import get_https_context
 from zkdash.config.access import OidcConfig
 from zkdash.config.values import is_loopback
 
@@ -483,6 +484,7 @@ class Provider:
                     headers=headers,
                     allow_redirects=form is None,
                     proxy=find_proxy(url),
+                    ssl=await get_https_context(),
                 ) as final_response,
             ):
                 if not all(_is_secure_url(f"{response.url}") for response in (*final_response.history, final_response)):

@@ -24,7 +24,7 @@ discovery:
   labels: []
   # Empty: all namespaces.
   namespaces: []
-  # The labels that become tags: LABEL or TAG=LABEL, such as env or region=topology.kubernetes.io/region.
+  # The labels that become tags: LABEL or TAG=LABEL, such as env or release=app.kubernetes.io/instance.
   tags: []
 
 # The text of a configuration file. etc/zkdash.conf explains every option. zkdash applies changes of clusters and alerts

@@ -158,7 +158,7 @@ def certificates(tmp_path_factory: pytest.TempPathFactory) -> Path:
     for name in ("ca", "other"):
         openssl(
             *("req", "-x509", *EC_KEY, "-days", "2", "-subj", f"/CN=zkdash test {name}"),
-            *("-keyout", f"{name}.key", "-out", f"{name}.pem", "-addext", "keyUsage=critical,keyCertSign"),
+            *("-keyout", f"{name}.key", "-out", f"{name}.pem"),
         )
     for name, new_key in (("server", RSA_KEY), ("client", EC_KEY)):
         (folder / f"{name}.ext").write_text("subjectAltName=IP:127.0.0.1,DNS:localhost\n")

@@ -11,7 +11,7 @@ from tests.support.builders.outages import LOST_AT, outage, told
 from zkdash.alerts.deliveries import DeliveryKind, hide_payload
 from zkdash.alerts.incidents import ClusterLookup, Incident
 from zkdash.alerts.message import MessageContext, build_message
-from zkdash.alerts.notifiers.refusals import explain_log
+from zkdash.alerts.notifiers.refusals import Destination, explain_log
 from zkdash.alerts.notifiers.text import fit_paragraphs
 from zkdash.alerts.silences import Matchers
 from zkdash.common.events import Cause, EventKind
@@ -129,7 +129,7 @@ def test_refusal_is_a_sentence_without_secrets() -> None:
         "Failed to send Mattermost notification: Unauthorized., error=401.",
         """Response Details:\r\nb'{"id": "web.incoming", "message": "No webhook sesame."}'""",
     ]
-    assert explain_log(logged, lambda text: text.replace("sesame", "(hidden)")) == (
+    assert explain_log(logged, lambda text: text.replace("sesame", "(hidden)"), Destination()) == (
         "the service returned 401 Unauthorized: No webhook (hidden). Check the key or token in its URL"
     )
 

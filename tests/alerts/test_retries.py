@@ -14,6 +14,7 @@ from tests.support.services.alerting import AlertingServices, alerting, route
 from tests.support.services.stores import ONE_ENGINE
 from tests.support.until import until
 from zkdash.alerts.deliveries import Delivery, DeliveryState
+from zkdash.alerts.notifiers.next_steps import advise_on_refused_connection
 from zkdash.alerts.notifiers.webhook import WebhookSettings
 from zkdash.alerts.queries import DeliveryProgress
 from zkdash.common.spans import DAY_MS, HOUR_MS
@@ -265,7 +266,7 @@ async def test_pending_deliveries_survive_a_crash(store: Store, clock: Clock) ->
         await here.record(lost("a"))
         delivery = await here.tried(1)
         assert (delivery.last_error, delivery.last_status) == (
-            f"can't connect to 127.0.0.1:{port}: connection refused",
+            f"can't connect to 127.0.0.1:{port}: connection refused. {advise_on_refused_connection('127.0.0.1').text}",
             None,
         )
     clock.at += 3_600_000

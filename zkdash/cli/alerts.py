@@ -10,6 +10,7 @@ from collections.abc import Sequence
 
 from zkdash.alerts.incidents import ClusterLookup
 from zkdash.alerts.notifiers import send
+from zkdash.alerts.notifiers.next_steps import split_next_step
 from zkdash.alerts.planner import route_matches_cluster
 from zkdash.alerts.processing import build_test_delivery
 from zkdash.alerts.replay import PastMessage, read_events_since, read_silences_since, replay
@@ -93,7 +94,11 @@ async def _send_test(route: AlertConfig, public_url: str) -> int:
 
     if result.error:
         retry = "" if result.permanent else "; zkdash would retry"
-        say(f"{route.name} didn't accept the test: {result.error}{retry}")
+        error, step = split_next_step(result.error, result.status)
+        say(f"{route.name} didn't accept the test: {error}{retry}")
+        if step:
+            say(f"Next step: {step.text}.")
+            say(f"See {step.help_path} in zkdash's manual.")
         return EXIT_FAILED
 
     status = "" if result.status is None else f" ({result.status})"

@@ -27,7 +27,7 @@ def create_client_context(ca: Path | str | None = None, *, verify: bool = True) 
         context.check_hostname = False
         context.verify_mode = ssl.CERT_NONE
 
-    if ca is not None:
+    if ca:
         _load_authorities(context, ca)
     elif verify:
         _load_default_authorities(context)

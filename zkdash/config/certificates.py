@@ -1,15 +1,21 @@
-"""The dates of the certificates that zkdash presents: to browsers, to ZooKeeper and to receivers."""
+"""Checks of certificate files: the dates of those that zkdash presents, and the format of those that others read."""
 
 from __future__ import annotations
 
+import contextlib
+import os
 import ssl
-from collections.abc import Hashable
+from collections.abc import Hashable, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
+from zkdash.common.tls import CA_FILE_VARIABLE
+from zkdash.config.ini import ConfigProblem, Document, SourceLocation
+from zkdash.config.key_stores import advise_on_converting
 from zkdash.config.named_files import Unreadable, read_content
 from zkdash.config.options import SectionReader
+from zkdash.config.text_files import MAX_FILE_BYTES
 
 MAX_NOTICE = timedelta(days=30)
 NOTICE_SHARE_OF_LIFETIME = 1 / 4
@@ -88,3 +94,26 @@ def choose_certificate(reader: SectionReader, newest: LoadedTls, *, use: Hashabl
         dates = (validity.start, validity.warning_start, validity.end)
         named_files.reload_times.update(date for date in dates if date > now)
     return chosen
+
+
+def warn_of_unusable_ca_variable(document: Document, environ: Mapping[str, str]) -> None:
+    """Warn if SSL_CERT_FILE names no PEM file, which OpenSSL ignores silently."""
+    name = environ.get(CA_FILE_VARIABLE)
+    if not name or name == os.devnull:
+        return
+
+    content = read_binary(Path(name))
+    if b"CERTIFICATE-----" not in content:
+        advice = (
+            advise_on_converting(Path(name), content) or "set it to a PEM file of certificates that zkdash can read"
+        )
+        document.warnings.append(ConfigProblem("", CA_FILE_VARIABLE, name, advice, SourceLocation("the environment")))
+
+
+def read_binary(file: Path) -> bytes:
+    """Return the beginning of a file that a library will load; nothing unless it's a readable, regular file."""
+    with contextlib.suppress(OSError):
+        if file.is_file():
+            with file.open("rb") as stream:
+                return stream.read(MAX_FILE_BYTES)
+    return b""

@@ -15,6 +15,7 @@ from zkdash.common import plugins
 from zkdash.common.extras import format_install_command
 from zkdash.common.paths import is_within
 from zkdash.common.tags import ClusterIdentity, Tags, check_tags, parse_tags
+from zkdash.common.tls import create_client_context
 from zkdash.config import grammar, values
 from zkdash.config.certificates import LoadedTls, choose_certificate, read_validity
 from zkdash.config.cleaning import Form
@@ -188,7 +189,8 @@ class TlsConfig:
     """TLS settings for a cluster's servers."""
 
     ca: Path | None = option("ca", "", readable_file)
-    """A PEM file with the certificate authorities to trust, relative to this file. Empty: those of the system."""
+    """A PEM file with the certificate authorities to trust, relative to this file. Empty: those of the system and
+    in SSL_CERT_FILE."""
     cert: Path | None = option("cert", "", readable_file)
     """A PEM file with the client certificate. Requires key."""
     key: Path | None = option("key", "", readable_file)
@@ -702,9 +704,20 @@ def read_tls_files(reader: SectionReader) -> TlsConfig:
             reader.error(key, f"{key} also requires {other}")
             return tls
 
+    return _load_tls_files(reader, tls)
+
+
+def read_ca_file(reader: SectionReader) -> TlsConfig:
+    """Like `read_tls_files`, for a section whose only TLS option is ca."""
+    tls = TlsConfig(ca=reader.read("ca"), _last_valid=reader.document.named_files.last_valid)
+    return _load_tls_files(reader, tls)
+
+
+def _load_tls_files(reader: SectionReader, tls: TlsConfig) -> TlsConfig:
     if not tls.ca and not tls.cert:
         return tls
 
+    named_files = reader.document.named_files
     try:
         newest, problem = named_files.load(("newest", tls), partial(_load_tls_context, tls))
     except _InvalidTlsFile as error:
@@ -734,12 +747,9 @@ def _load_tls_context(config: TlsConfig) -> LoadedTls:
             raise _InvalidTlsFile(key, content.reason)
 
     try:
-        context = ssl.create_default_context(cafile=config.ca)
-    except (OSError, ValueError):
-        raise _InvalidTlsFile("ca", "this is not a PEM file of certificates") from None
-    if not config.verify:
-        context.check_hostname = False
-        context.verify_mode = ssl.CERT_NONE
+        context = create_client_context(config.ca, verify=config.verify)
+    except ValueError as error:
+        raise _InvalidTlsFile("ca", str(error)) from None
 
     try:
         if config.cert and config.key:

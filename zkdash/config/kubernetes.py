@@ -21,6 +21,7 @@ from zkdash.common.bodies import BodyTooLarge, read_body
 from zkdash.common.clock import now_ms
 from zkdash.common.log import NOTICE, get_logger
 from zkdash.common.tags import VALUE, check_tags, format_tags
+from zkdash.common.tls import create_client_context, get_https_context
 from zkdash.config import values
 from zkdash.config.clusters import CLUSTER_PREFIX, DEFAULTS, KUBERNETES, OPTIONS
 from zkdash.config.credentials import withhold_credentials
@@ -58,8 +59,6 @@ OPERATORS = {"zookeeper.pravega.io/v1beta1": "{}-headless", "zookeeper.stackable
 """The APIs of operators with a resource ZookeeperCluster, and the names of the Services that they create for it."""
 EPOCH = "1970-01-01T00:00:00Z"
 _SERVICE_ACCOUNT_FOLDER = "/var/run/secrets/kubernetes.io/serviceaccount"
-_DEFAULT_TLS_CONTEXT = True
-"""Lets aiohttp verify servers with the system's certificate authorities."""
 _NAME = re.compile(r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?")
 _SECURE_PORT_NAME = re.compile("tls|ssl|secure")
 _LABEL = r"[\w./-]+"
@@ -87,12 +86,12 @@ def _parse_selector(text: str) -> str:
 
 
 def _parse_labels_of_tags(text: str) -> tuple[tuple[str, str], ...]:
-    """Parse "env, region=topology.kubernetes.io/region" to pairs of a tag's key and a label's name."""
+    """Parse "env, release=app.kubernetes.io/instance" to pairs of a tag's key and a label's name."""
     pairs = []
     for item in dict.fromkeys(re.findall(r"[^,;\s]+", re.sub(r"[ \t]*=[ \t]*", "=", text))):
         key, has_label, label = item.partition("=")
         if "/" in key or (has_label and not re.fullmatch(_LABEL, label)):
-            raise ValueError("write labels such as env, or TAG=LABEL such as region=topology.kubernetes.io/region")
+            raise ValueError("write labels such as env, or TAG=LABEL such as release=app.kubernetes.io/instance")
         pairs.append((key, label or key))
 
     check_tags((key, str(number)) for number, (key, _) in enumerate(pairs))  # the keys, whatever their values will be
@@ -110,13 +109,13 @@ class KubernetesConfig:
     """The namespaces to look in, separated by commas. Empty: all."""
     tags: tuple[tuple[str, str], ...] = option("tags", "", _parse_labels_of_tags)
     """The labels that become tags of these clusters, separated by commas: LABEL, or TAG=LABEL for another key, such as
-    env, team, region=topology.kubernetes.io/region."""
+    env, team, release=app.kubernetes.io/instance."""
     url: str = option("url", "https://kubernetes.default.svc", values.http_url)
     """The API server. The default is that of the Kubernetes in which zkdash runs."""
     token_file: Path | None = option("token_file", f"{_SERVICE_ACCOUNT_FOLDER}/token", path)
     """A file with the service account token, which may change at any time. It's only sent to https addresses."""
     ca: Path | None = option("ca", f"{_SERVICE_ACCOUNT_FOLDER}/ca.crt", path)
-    """A PEM file with the certificate authorities to trust. Empty: those of the system."""
+    """A PEM file with the certificate authorities to trust. Empty: those of the system and in SSL_CERT_FILE."""
     tls: bool = False
 
 
@@ -428,11 +427,14 @@ async def _query_namespaces(config: KubernetesConfig, credentials: _CredentialRe
     try:
         async with asyncio.timeout(TIMEOUT_S):
             token, context = await asyncio.to_thread(credentials.read, config)
-    except (OSError, ValueError) as error:
+    except ValueError as error:  # not shortened, because it may end with commands
+        return _Responses({}, dict.fromkeys(namespaces, printable(str(error))))
+    except OSError as error:
         return _Responses({}, dict.fromkeys(namespaces, _describe_error(error, token="")))
 
     headers = {"Authorization": f"Bearer {token}"} if token else {}
-    async with aiohttp.ClientSession(headers=headers, connector=aiohttp.TCPConnector(ssl=context)) as session:
+    connector = aiohttp.TCPConnector(ssl=context or await get_https_context())
+    async with aiohttp.ClientSession(headers=headers, connector=connector) as session:
         queries = [_query_namespace(session, config, namespace) for namespace in namespaces]
         results = await asyncio.gather(*queries, return_exceptions=True)
 
@@ -472,14 +474,15 @@ class _CredentialReader:
         self._last_valid = last_valid
         self.ignored_changes: dict[str, str] = {}
 
-    def read(self, config: KubernetesConfig) -> tuple[str, ssl.SSLContext | bool]:
+    def read(self, config: KubernetesConfig) -> tuple[str, ssl.SSLContext | None]:
+        """Return the token, and a context if there is a ca."""
         if not config.url.startswith("https:"):
-            return "", _DEFAULT_TLS_CONTEXT
+            return "", None
 
         token = self._read_file("token_file", config.token_file, check=str).strip() if config.token_file else ""
         if not config.ca:
-            return token, _DEFAULT_TLS_CONTEXT
-        return token, _create_tls_context(self._read_file("ca", config.ca, check=_create_tls_context))
+            return token, None
+        return token, create_client_context(self._read_file("ca", config.ca, check=create_client_context))
 
     def _read_file(self, key: str, file: Path, check: Callable[[str], object]) -> str:
         """Return the last valid text. Raises ValueError if there is none, or if the file can't be read."""
@@ -491,17 +494,6 @@ class _CredentialReader:
         if problem:
             self.ignored_changes[key] = problem
         return text
-
-
-def _create_tls_context(certificates: str) -> ssl.SSLContext:
-    try:
-        context = ssl.create_default_context(cadata=certificates)
-    except (ssl.SSLError, TypeError):  # TypeError: it isn't ASCII
-        raise ValueError("this is not a PEM file of certificates") from None
-
-    # Many CA certificates of Kubernetes lack an extension that Python requires since 3.13.
-    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
-    return context
 
 
 async def _fetch_services(session: aiohttp.ClientSession, config: KubernetesConfig, namespace: str) -> list[Service]:

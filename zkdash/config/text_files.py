@@ -7,6 +7,8 @@ import re
 import stat
 from pathlib import Path
 
+from zkdash.config.key_stores import advise_on_converting
+
 MAX_FILE_BYTES = 1 << 20
 
 
@@ -27,7 +29,10 @@ def file_text(path: Path) -> str:
 
     if len(content) > MAX_FILE_BYTES:
         raise ValueError(f"this file exceeds {MAX_FILE_BYTES >> 20} MiB")
-    return _decode(content)
+    try:
+        return _decode(content)
+    except ValueError as error:
+        raise ValueError(advise_on_converting(path, content) or str(error)) from None
 
 
 def detect_encoding(content: bytes) -> str:

@@ -22,5 +22,6 @@ def services(running_services: Services, monkeypatch: pytest.MonkeyPatch) -> Ser
     running_services.reset()
     for name, text in running_services.environment.items():
         monkeypatch.setenv(name, text)
-    monkeypatch.setenv("SSL_CERT_FILE", os.devnull)  # each request with verify=no would load the system's authorities
+    monkeypatch.setenv("SSL_CERT_FILE", os.devnull)  # each request of Apprise would load the system's authorities
+    monkeypatch.setenv("SSL_CERT_DIR", os.devnull)
     return running_services

@@ -20,6 +20,7 @@ from tests.support.deadlines import patience_s
 from tests.support.fakes.webhook import receiver, slow, status
 from zkdash.alerts.notifiers import SendResult
 from zkdash.alerts.notifiers.apprise import AppriseSettings
+from zkdash.alerts.notifiers.next_steps import NextStep
 from zkdash.demo import free_port
 
 
@@ -119,7 +120,7 @@ async def test_silent_service_times_out() -> None:
         there.script.append(slow(never))
         answer = await send(there.url.replace("http://", "json://"), timeout_s=0.3)
         never.set()
-    assert answer.error == "no response within 0.3 s"
+    assert answer.error == f"no response within 0.3 s. {NextStep.CHECK_NETWORK.text}"
 
 
 def test_repr_contains_no_url() -> None:

@@ -20,6 +20,7 @@ from tests.support.network.serving import serving_tcp
 from tests.support.servers.certificates import self_signed, server_context
 from zkdash.alerts.notifiers import SendResult
 from zkdash.alerts.notifiers.http import HttpOptions, find_proxy, parse_retry_after
+from zkdash.alerts.notifiers.next_steps import NextStep, advise_on_refused_connection
 from zkdash.alerts.notifiers.webhook import CloudEventMode, WebhookSettings
 from zkdash.config.clusters import TlsConfig
 from zkdash.demo import free_port
@@ -108,7 +109,9 @@ async def test_other_responses_mean_that_the_message_was_rejected(there: Receive
 async def test_slow_receiver_times_out(there: Receiver) -> None:
     never = asyncio.Event()
     there.script.append(slow(never))
-    assert await post(there.url, timeout_s=0.05) == SendResult(None, "no response within 0.05 s")
+    assert await post(there.url, timeout_s=0.05) == SendResult(
+        None, f"no response within 0.05 s. {NextStep.CHECK_NETWORK.text}"
+    )
     never.set()
 
 
@@ -135,11 +138,15 @@ async def test_delivery_without_a_response_is_not_accepted(there: Receiver) -> N
 async def test_connection_error_does_not_reveal_secrets_of_the_url() -> None:
     port = free_port()
     answer = await post(f"http://user:sesame@127.0.0.1:{port}/services/T000/sesame")
-    assert answer == SendResult(None, f"can't connect to 127.0.0.1:{port}: connection refused")
+    assert answer == SendResult(
+        None, f"can't connect to 127.0.0.1:{port}: connection refused. {advise_on_refused_connection('127.0.0.1').text}"
+    )
 
 
 async def test_unknown_host_is_reported() -> None:
-    assert await post("http://nowhere.invalid/") == SendResult(None, "nowhere.invalid: host name not found")
+    assert await post("http://nowhere.invalid/") == SendResult(
+        None, "nowhere.invalid: host name not found. Check the host in its URL"
+    )
 
 
 async def test_response_that_is_not_http_is_reported() -> None:
@@ -153,6 +160,7 @@ async def test_response_that_is_not_http_is_reported() -> None:
         tls = await post(f"https://127.0.0.1:{port}/")
     assert plain == SendResult(None, "the response wasn't HTTP")
     assert tls.error.startswith(f"TLS error from 127.0.0.1:{port}: ")
+    assert tls.error.endswith(NextStep.CHECK_TLS_PORT.text)
 
 
 async def test_credentials_in_the_url_are_used(there: Receiver) -> None:
@@ -366,7 +374,7 @@ async def test_proxy_option_overrides_the_environment(there: Receiver, monkeypat
         refused = (await post("http://hook.example/hook")).error
         assert refused.startswith("can't connect to the proxy 127.0.0.1:")
         off = replace(settings, connection=HttpOptions(proxy="off"))
-        assert (await send(off)).error == "hook.example: host name not found"
+        assert (await send(off)).error == "hook.example: host name not found. Check the host in its URL"
 
 
 @pytest.mark.parametrize(

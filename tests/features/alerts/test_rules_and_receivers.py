@@ -190,3 +190,17 @@ async def test_receiver_is_untested_then_failing_then_healthy(site: Site, there:
     there.otherwise = status(200)
     await site.platform.alerts.actions.resend(delivery.id, "Ada")
     assert "waiting" not in await wait_for_health("OK")
+
+
+async def test_failed_test_shows_the_next_step_with_a_link_to_the_manual(site: Site, there: Receiver) -> None:
+    there.otherwise = status(401)
+    delivery = await site.platform.alerts.actions.send_test("pager", "ada")
+
+    async def has_failed() -> bool:
+        return "HTTP 401" in await site.text("/alerts/routes/pager")
+
+    await until(has_failed)
+    for path in ("/alerts/routes/pager", f"/alerts/deliveries/{delivery.id}"):
+        html = await site.text(path)
+        assert "key or token, and its permissions." in html
+        assert 'href="/help/notifiers#when-a-delivery-fails"' in html

@@ -22,6 +22,7 @@ from zkdash.alerts.notifiers import (
     tags_of,
 )
 from zkdash.alerts.notifiers.http import HttpOptions, read_connection
+from zkdash.alerts.notifiers.next_steps import add_next_step, split_next_step
 from zkdash.common.clock import format_iso_time
 from zkdash.common.events import Severity
 from zkdash.common.tags import to_label_name
@@ -168,7 +169,9 @@ def _combine_results(results_by_url: Mapping[str, SendResult]) -> SendResult:
     if len(results) == 1:
         return results[0]
 
-    errors = "; ".join(f"{url} {result.error}" for url, result in results_by_url.items() if result.error)
+    failures = [split_next_step(f"{url} {result.error}") for url, result in results_by_url.items() if result.error]
+    errors = "; ".join(error for error, _ in failures)
+    first_step = next((step for _, step in failures if step), None)
     accepted = [result for result in results if not result.error]
     if accepted:
         note = f"{len(accepted)} of {len(results)} accepted it: {errors}" if errors else ""
@@ -177,7 +180,7 @@ def _combine_results(results_by_url: Mapping[str, SendResult]) -> SendResult:
     requested_delays_s = [result.retry_after_s for result in results if result.retry_after_s is not None]
     return replace(
         results[0],
-        error=errors,
+        error=add_next_step(errors, first_step),
         permanent=all(result.permanent for result in results),
         retry_after_s=max(requested_delays_s, default=None),
     )

@@ -32,7 +32,8 @@ from zkdash.alerts.notifiers import (
     shown_url,
 )
 from zkdash.alerts.notifiers.http import HttpOptions, find_proxy
-from zkdash.alerts.notifiers.refusals import explain_log, extract_reason
+from zkdash.alerts.notifiers.next_steps import MAIL_HELP, add_next_step
+from zkdash.alerts.notifiers.refusals import Destination, explain_log, extract_reason
 from zkdash.alerts.notifiers.text import (
     PagerIncident,
     build_pager_incidents,
@@ -43,8 +44,8 @@ from zkdash.alerts.notifiers.text import (
 )
 from zkdash.config import values
 from zkdash.config.alerts import DEFAULT_TYPE, SEVERITIES, NotifierType, find_notifier_type
-from zkdash.config.clusters import TlsConfig
-from zkdash.config.options import Option, SectionReader
+from zkdash.config.clusters import TlsConfig, read_ca_file
+from zkdash.config.options import Option, SectionReader, options_of
 
 _MAX_WORKER_THREADS = 16
 """The maximum number of concurrent attempts. One that has timed out keeps its thread until the library returns."""
@@ -75,14 +76,19 @@ _NOTIFY_TYPE_BY_KIND_OR_SEVERITY = {
 }
 _MAX_BODY_BYTES_BY_SERVICE = {"Ntfy": 4096}
 """Limits in bytes that Apprise doesn't respect. ntfy turns longer texts into attachments."""
+_EXAMPLE_SENDER = "from=zkdash@example.com"
 _DEFAULT_MAX_TITLE_BYTES = 250
 _MAX_TITLE_BYTES = 500
 """In bytes. In the header of a mail, each takes more, and all of them have to fit into a line of 998."""
 _MAX_PARTLY_ACCEPTED_DELIVERIES = 1000
 _MAX_LOG_LINES = 20
 _MAX_LOG_LINE_LENGTH = 500
+_PATH_IN_ERROR = re.compile(r"Max retries exceeded with url: \S* ")
+"""urllib3 puts this before the cause, which a long path would push out of the line."""
 _SERVICES_WITHOUT_THROTTLE = ("CUPS", "DeltaChat", "Streamlabs")
 """Services to which Apprise sends without saying so before."""
+_SERVICES_WITH_OWN_TLS = ("AMQP", "MQTT", "XMPP")
+"""They need libraries that zkdash doesn't install, and that `apprise_tls.py` doesn't reach."""
 _SERVICES_CLOSED_BY_SUCCESS = ("Jira", "Opsgenie", "PagerTree", "SIGNL4", "Splunk")
 """Like the services that have a key `dedup`, they only close an incident for Apprise's type "success"."""
 
@@ -116,6 +122,7 @@ class AppriseSettings:
 
     url: str = field(repr=False)
     timeout_s: float = 30.0
+    tls: TlsConfig = field(default_factory=TlsConfig, kw_only=True)
 
     @property
     def can_resolve_incidents(self) -> bool:
@@ -157,18 +164,26 @@ class AppriseSettings:
 
         try:
             async with asyncio.timeout(self.timeout_s):
-                is_accepted, log_lines = await _run_in_thread(lambda: _notify(self.url, delivery, message))
+                is_accepted, log_lines = await _run_in_thread(lambda: _notify(self.url, self.tls, delivery, message))
         except TimeoutError:
-            return SendResult(error=f"no response within {self.timeout_s:g} s", request=request)
+            step = self._find_destination().step_after_silence
+            return SendResult(error=add_next_step(f"no response within {self.timeout_s:g} s", step), request=request)
 
         response = bounded(secrets.hide("\n".join(log_lines)))
-        error = "" if is_accepted else explain_log(log_lines, secrets.hide)
+        error = "" if is_accepted else explain_log(log_lines, secrets.hide, self._find_destination())
         return SendResult(error=error, request=request, response=response)
+
+    def _find_destination(self) -> Destination:
+        service = parse_apprise_url(self.url)
+        has_ca = self.tls.ca is not None
+        if _get_service_name(service) == "Email":
+            return Destination(service.smtp_host, service.port, service.secure_mode, has_ca=has_ca)
+        return Destination(getattr(service, "host", None) or "", has_ca=has_ca)
 
     async def post(self, url: str, content: Mapping[str, Any], now: int, **headers: str) -> SendResult:
         """Post JSON to the service without Apprise. Errors contain what the service says."""
-        tls = None if parse_apprise_url(self.url).verify_certificate else TlsConfig(verify=False)
-        http = HttpOptions(timeout_s=self.timeout_s, tls=tls)
+        tls = self.tls if parse_apprise_url(self.url).verify_certificate else TlsConfig(verify=False)
+        http = HttpOptions(timeout_s=self.timeout_s, tls=None if tls == TlsConfig() else tls)
         body = json.dumps(content).encode()
         headers = {"Content-Type": "application/json", **headers}
         result = await http.send("POST", url, headers, body, self.secrets(), now)
@@ -209,13 +224,16 @@ def _read_service_settings(
     reader.require("url", f"set the URL: url = {example}")
     url = reader.read("url")
     timeout_s = reader.read("timeout")
+    tls = read_ca_file(reader)
+    if url and tls.ca and (name := _get_service_name(parse_apprise_url(url))) in _SERVICES_WITH_OWN_TLS:
+        reader.error("ca", f"Apprise chooses the certificate authorities for {name} itself: remove ca")
     if not reader.is_valid:
         return None
 
     has_options_only_apprise_knows = re.search(r"[?&](action|alias|dedup|template)=", url)
     if has_options_only_apprise_knows:
-        return AppriseSettings(url, timeout_s)
-    return settings_type(url, timeout_s)
+        return AppriseSettings(url, timeout_s, tls=tls)
+    return settings_type(url, timeout_s, tls=tls)
 
 
 def find_notifier_for_url(url: str) -> NotifierType | None:
@@ -248,6 +266,10 @@ def _parse_url(text: str, example: str) -> str:
         )
     if service is not None:
         return text
+
+    with_sender = f"{text}{'&' if '?' in text else '?'}{_EXAMPLE_SENDER}"
+    if scheme.startswith("mailto") and parse_apprise_url(with_sender) is not None:
+        raise ValueError(f"email needs a sender's address: set {_EXAMPLE_SENDER} in the URL (see {MAIL_HELP})")
 
     is_teams_connector = scheme == "msteams" or re.search(r"//([\w-]+\.webhook|outlook)\.office(365)?\.com/", text)
     if is_teams_connector:
@@ -340,6 +362,7 @@ def define_apprise_notifier(
     options = (
         Option("url", "", parse, f"The URL, such as {example}. Required.", secret=True, from_file=True, unset=None),
         Option("timeout", "30s", partial(values.seconds, low=0.1, high=300), "Timeout per attempt, 100ms to 5m."),
+        *(declared for declared in options_of(TlsConfig) if declared.key == "ca"),
     )
     read = partial(_read_service_settings, settings_type=settings, example=example)
     return NotifierType(name, description, options, read, url_patterns, settings=settings)
@@ -375,11 +398,15 @@ async def _run_in_thread(work: Callable[[], tuple[bool, list[str]]]) -> tuple[bo
     return await asyncio.wrap_future(future_result)
 
 
-def _notify(url: str, delivery: Delivery, message: Message) -> tuple[bool, list[str]]:
+def _notify(url: str, tls: TlsConfig, delivery: Delivery, message: Message) -> tuple[bool, list[str]]:
     """Return whether the service accepted the message, and what the library logged in the meantime."""
+    from zkdash.alerts.notifiers.apprise_tls import verify_with  # urllib3 is only loaded along with Apprise
+
     service = parse_apprise_url(url)
     if service is None:
         return False, ["Apprise rejected the URL"]
+    if service.verify_certificate:  # otherwise, Apprise would turn off verification in a context that routes share
+        verify_with(tls)
     log_lines = _LOG_CAPTURE.start_capturing()
 
     # Apprise calls `throttle` before each request.
@@ -483,7 +510,7 @@ class _LogCapture(logging.Filter):
             text = record.getMessage()
             explains_failure = re.match(r"[\w ]*Exception|Response Details", text)
             if record.levelno >= logging.WARNING or explains_failure:
-                lines.append(text[:_MAX_LOG_LINE_LENGTH])
+                lines.append(_PATH_IN_ERROR.sub("", text)[:_MAX_LOG_LINE_LENGTH])
         return False  # no record may reach a log: it can contain tokens
 
 

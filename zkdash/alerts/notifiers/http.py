@@ -22,8 +22,16 @@ from aiohttp.abc import AbstractResolver, ResolveResult
 
 from zkdash import __version__
 from zkdash.alerts.notifiers import Secrets, SendResult, bounded, build_excerpt, find_secrets_in_url, shown_url
+from zkdash.alerts.notifiers.next_steps import (
+    SIGNS_OF_PLAIN_PORT,
+    NextStep,
+    add_next_step,
+    advise_on_refused_connection,
+    explain_certificate_error,
+)
 from zkdash.common import describe_local_shortage
 from zkdash.common.bodies import BodyTooLarge, read_body
+from zkdash.common.tls import get_https_context
 from zkdash.config import values
 from zkdash.config.cleaning import Form
 from zkdash.config.clusters import TlsConfig, create_tls_context, read_tls_files
@@ -72,10 +80,30 @@ def parse_retry_after(value: str | None, now_ms: int) -> float | None:
         return None
 
 
-def _interpret_error(error: Exception, timeout_s: float) -> SendResult:
+def _interpret_error(error: Exception, options: HttpOptions, secrets: Secrets) -> SendResult:
     """Return the result of a failed request. It contains no URL or headers, because they may contain secrets."""
+    if isinstance(error, aiohttp.ClientConnectorCertificateError):
+        has_ca = bool(options.tls and options.tls.ca)
+        text, step = explain_certificate_error(str(error.certificate_error), has_ca=has_ca)
+    else:
+        text, step = secrets.hide(_describe_error(error, options.timeout_s)), _choose_next_step(error)
     is_invalid_url = isinstance(error, (aiohttp.InvalidURL, ValueError)) and not isinstance(error, OSError)
-    return SendResult(error=_describe_error(error, timeout_s), permanent=is_invalid_url)
+    return SendResult(error=add_next_step(text, step), permanent=is_invalid_url)
+
+
+def _choose_next_step(error: Exception) -> NextStep | None:
+    match error:
+        case aiohttp.ClientProxyConnectionError():
+            return None
+        case TimeoutError():
+            return NextStep.CHECK_NETWORK
+        case aiohttp.ClientConnectorDNSError():
+            return NextStep.CHECK_HOST
+        case aiohttp.ClientConnectorError(os_error=ssl.SSLError(reason=reason)) if reason in SIGNS_OF_PLAIN_PORT:
+            return NextStep.CHECK_TLS_PORT
+        case aiohttp.ClientConnectorError(os_error=ConnectionRefusedError()):
+            return advise_on_refused_connection(error.host)
+    return None
 
 
 def _describe_error(error: Exception, timeout_s: float) -> str:
@@ -85,8 +113,6 @@ def _describe_error(error: Exception, timeout_s: float) -> str:
         return f"the proxy returned {error.status} {error.message}".rstrip()
     if isinstance(error, aiohttp.ClientProxyConnectionError):
         return f"can't connect to the proxy {error.host}:{error.port}: {_describe_os_error(error.os_error)}"
-    if isinstance(error, aiohttp.ClientConnectorCertificateError):
-        return f"certificate verification failed: {error.certificate_error}"
     if isinstance(error, (aiohttp.InvalidURL, ValueError)):
         return "invalid URL: expected a URL such as https://example.com/hook"
     if isinstance(error, aiohttp.ClientConnectorError):
@@ -173,7 +199,7 @@ class HttpOptions:
         """
         request = build_excerpt(f"{method} {shown_url(url)}", headers, body, secrets)
         try:
-            tls_context = True if self.tls is None else await asyncio.to_thread(create_tls_context, self.tls)
+            tls_context = await self._get_tls_context(url)
         except (OSError, ValueError):  # the error's text would reveal a path
             return SendResult(error="the ca, cert or key file can no longer be loaded", request=request)
 
@@ -208,12 +234,21 @@ class HttpOptions:
             response_body = error.beginning
         except (aiohttp.ClientError, OSError, ValueError) as error:
             if result.status is None:
-                result = _interpret_error(error, self.timeout_s)
+                return replace(_interpret_error(error, self, secrets), request=request)
 
         if response_body:
             text = secrets.hide(response_body.decode(errors="replace"))
             result = replace(result, response=bounded(f"{result.response}\n\n{text}"))
         return replace(result, error=secrets.hide(result.error), request=request)
+
+    async def _get_tls_context(self, url: str) -> ssl.SSLContext | bool:
+        if self.tls is not None:
+            return await asyncio.to_thread(create_tls_context, self.tls)
+
+        uses_tls = False
+        with contextlib.suppress(ValueError):  # the request reports an invalid URL
+            uses_tls = any(urlsplit(hop).scheme == "https" for hop in (url, self.find_first_hop(url)))
+        return await get_https_context() if uses_tls else True
 
     def find_first_hop(self, url: str) -> str:
         """Return the URL of the proxy that a request goes to, or else `url` itself."""

@@ -1,4 +1,4 @@
-"""Say in a sentence why a service didn't accept a message. Pure functions."""
+"""Say in a sentence why a service didn't accept a message."""
 
 from __future__ import annotations
 
@@ -7,27 +7,48 @@ import http.client
 import json
 import re
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+
+from zkdash.alerts.notifiers.next_steps import (
+    SIGNS_OF_PLAIN_PORT,
+    NextStep,
+    add_next_step,
+    advise_on_refused_connection,
+    explain_certificate_error,
+)
 
 _MAX_REASON_LENGTH = 160
 _MAX_LOG_LINE_LENGTH = 300
 _SMTP_AUTHENTICATION_FAILED = "535"
 _REASON_FIELDS = ("errors", "error", "message", "description", "detail", "error_description")
-_ADVICE_BY_STATUS = {
-    401: "Check the key or token in its URL",
-    403: "Check the key or token in its URL, and its permissions",
-    404: "Check whether the channel or webhook in its URL still exists",
-    410: "Check whether the channel or webhook in its URL still exists",
-}
-_EXPLANATION_BY_NETWORK_ERROR = {
-    "Connection refused": "refused the connection. Check the host and port in its URL",
-    "NameResolutionError|Name or service not known|name resolution": "wasn't found in DNS. Check the host in its URL",
-    "CERTIFICATE_VERIFY_FAILED": "has a TLS certificate that zkdash doesn't trust",
-    "timed out": "timed out",
+_IMPLICIT_TLS_PORT = 465
+_STEP_BY_STATUS = {
+    401: NextStep.CHECK_TOKEN,
+    403: NextStep.CHECK_PERMISSIONS,
+    404: NextStep.CHECK_CHANNEL,
+    410: NextStep.CHECK_CHANNEL,
 }
 _BYTES_LITERAL = re.compile(r"""b(['"])(?:\\.|(?!\1).)*\1""")
 
 
-def explain_log(log_lines: Sequence[str], hide_secrets: Callable[[str], str]) -> str:
+@dataclass(frozen=True, slots=True)
+class Destination:
+    """Where an attempt went. `mail_mode` is Apprise's insecure, starttls or ssl, and empty for other services."""
+
+    host: str = ""
+    port: int | None = None
+    mail_mode: str = ""
+    has_ca: bool = False
+
+    @property
+    def step_after_silence(self) -> NextStep:
+        waits_for_plain_greeting = self.mail_mode in ("insecure", "starttls")
+        if waits_for_plain_greeting and self.port == _IMPLICIT_TLS_PORT:
+            return NextStep.USE_IMPLICIT_TLS
+        return NextStep.CHECK_NETWORK
+
+
+def explain_log(log_lines: Sequence[str], hide_secrets: Callable[[str], str], destination: Destination) -> str:
     """Explain a failed attempt from what Apprise has logged. `hide_secrets` removes secrets from what is quoted."""
     log = "\n".join(log_lines)
     reason = extract_reason(_extract_response_body(log), hide_secrets)
@@ -36,20 +57,40 @@ def explain_log(log_lines: Sequence[str], hide_secrets: Callable[[str], str]) ->
     if match := re.search(r"error=(\d{3})", log):  # ntfy adds two digits of its own
         status = int(match[1])
         answer = f"{status} {http.client.responses.get(status, '')}".rstrip()
-        advice = f". {_ADVICE_BY_STATUS[status]}" if status in _ADVICE_BY_STATUS else ""
-        return f"the service returned {answer}{reason_clause}{advice}"
+        return add_next_step(f"the service returned {answer}{reason_clause}", _STEP_BY_STATUS.get(status))
     if match := re.search(r"\(([45]\d\d), b['\"]", log):
-        advice = ". Check the username and password in its URL" if match[1] == _SMTP_AUTHENTICATION_FAILED else ""
-        return f"the mail server returned {match[1]}{reason_clause}{advice}"
-    for pattern, explanation in _EXPLANATION_BY_NETWORK_ERROR.items():
-        if re.search(pattern, log):
-            return f"the service {explanation}"
+        step = NextStep.CHECK_PASSWORD if match[1] == _SMTP_AUTHENTICATION_FAILED else None
+        if destination.mail_mode == "insecure" and "STARTTLS" in reason:
+            step = NextStep.USE_STARTTLS
+        return add_next_step(f"the mail server returned {match[1]}{reason_clause}", step)
+    if explanation := _explain_connection_error(log, destination):
+        return add_next_step(*explanation)
     if reason:
         return f"the service didn't accept the message{reason_clause}"
     if not log_lines:
         return "Apprise could not send it"
     first_line = " ".join(hide_secrets(log_lines[0]).split())
     return first_line[:_MAX_LOG_LINE_LENGTH].rstrip(".")
+
+
+def _explain_connection_error(log: str, destination: Destination) -> tuple[str, NextStep | None] | None:
+    if "CERTIFICATE_VERIFY_FAILED" in log:
+        return explain_certificate_error(log, has_ca=destination.has_ca)
+    if "ProxyError" in log:
+        return "can't connect through the proxy", None
+
+    step_without_tls = NextStep.USE_STARTTLS if destination.mail_mode == "ssl" else NextStep.CHECK_TLS_PORT
+    for pattern, what_happened, step in (
+        ("Connection refused", "refused the connection", advise_on_refused_connection(destination.host)),
+        ("NameResolutionError|Name or service not known|name resolution", "wasn't found in DNS", NextStep.CHECK_HOST),
+        ("|".join(SIGNS_OF_PLAIN_PORT), "responded without TLS", step_without_tls),
+        ("STARTTLS extension not supported", "doesn't offer encryption", NextStep.FIND_STARTTLS_PORT),
+        ("timed out", "timed out", destination.step_after_silence),
+        ("Connection unexpectedly closed", "closed the connection", destination.step_after_silence),
+    ):
+        if re.search(pattern, log):
+            return f"the service {what_happened}", step
+    return None
 
 
 def extract_reason(body: str, hide_secrets: Callable[[str], str]) -> str:

@@ -7,6 +7,7 @@ import json
 from aiohttp import web
 
 from zkdash.alerts.deliveries import Delivery, DeliveryState
+from zkdash.alerts.notifiers.next_steps import split_next_step
 from zkdash.features.alerts.incident_lists import MAX_LISTED
 from zkdash.store.deliveries import DeliveryFilter
 from zkdash.web.core import ZKDASH, forms
@@ -61,6 +62,7 @@ async def show_delivery(request: web.Request) -> web.Response:
         request,
         "alerts/delivery.html",
         delivery=delivery,
+        split_next_step=split_next_step,
         incidents=await visible.alerts.find_incident_ids(delivery.id),
         attempts=await visible.alerts.attempts(delivery.id),
         message=_indent_json(delivery.payload),

@@ -11,6 +11,7 @@ from functools import partial
 from aiohttp import web
 
 from zkdash.alerts.incidents import Incident
+from zkdash.alerts.notifiers.next_steps import split_next_step
 from zkdash.alerts.replay import PastMessage, read_events_since, replay
 from zkdash.common.clock import now_ms
 from zkdash.common.priority import in_thread_slices
@@ -76,6 +77,7 @@ async def show_route(request: web.Request) -> web.Response:
         receiver=await read_receiver(visible.alerts, route),
         where=visible.alerts.describe_receiver(route),
         deliveries=await visible.alerts.deliveries(DeliveryFilter(routes=[route.name]), _MAX_RECENT_DELIVERIES),
+        split_next_step=split_next_step,
         form=form,
         preview=preview,
         describe_clusters=partial(_describe_clusters, visible),

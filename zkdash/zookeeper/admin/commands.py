@@ -20,6 +20,7 @@ from zkdash.common import describe_local_shortage
 from zkdash.common.bodies import BodyTooLarge, read_body
 from zkdash.common.clock import now_ms
 from zkdash.common.tasks import TimedCache
+from zkdash.common.tls import get_https_context
 from zkdash.zookeeper.addresses import resolve
 from zkdash.zookeeper.admin import (
     EXPENSIVE_COMMANDS,
@@ -189,9 +190,9 @@ class ProbeClient:
                 addresses = await self._cache.get(host, lambda: resolve(host, port, CONNECT_S), CACHE_TTL_S)
                 ip = addresses[0].ip
 
-            tls: ssl.SSLContext | bool = True  # aiohttp's default context
-            if target.tls is not None and url.scheme == "https":
-                tls = await self._get_tls_context(target.tls)
+            tls: ssl.SSLContext | bool = True  # unused with http
+            if url.scheme == "https":
+                tls = await (self._get_tls_context(target.tls) if target.tls else get_https_context())
             return await _fetch_admin_answer(self._session, url, ip, command.admin_name, max_bytes, tls)
 
     async def _get_tls_context(self, create_context: Callable[[], ssl.SSLContext]) -> ssl.SSLContext:
@@ -218,7 +219,7 @@ def _convert_network_errors(admin_url: str) -> Iterator[None]:
     """Convert network errors to CommandError."""
     try:
         yield
-    except aiohttp.ClientConnectorSSLError as error:
+    except aiohttp.ClientSSLError as error:
         raise CommandError(FailureReason.NO_ADMIN_SERVER, f"TLS with its AdminServer failed ({error})") from None
     except (aiohttp.ClientConnectionError, OSError) as error:
         cause = error.__cause__ if isinstance(error.__cause__, OSError) else None

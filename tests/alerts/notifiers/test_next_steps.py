@@ -1,0 +1,67 @@
+"""A failed attempt says what to do. tests/common/test_tls.py has the failures of TLS."""
+
+from __future__ import annotations
+
+import re
+import socket
+from pathlib import Path
+
+import pytest
+
+from tests.support.builders.config import Configured
+from tests.support.builders.messages import NOW, delivery, message
+from zkdash.alerts.notifiers.next_steps import NextStep, split_next_step
+from zkdash.cli import program
+from zkdash.demo import free_port
+
+MAIL = "mailtos://127.0.0.1:{port}?from=zkdash@example.com&to=ops@example.com"
+
+
+@pytest.mark.parametrize("limit", ["\ntimeout = 100ms", "&cto=0.1"], ids=["of zkdash", "of Apprise"])
+@pytest.mark.parametrize(
+    ("is_port_465", "mode", "step"),
+    [
+        (True, "", NextStep.USE_IMPLICIT_TLS),
+        (True, "&mode=ssl", NextStep.CHECK_NETWORK),
+        (False, "", NextStep.CHECK_NETWORK),
+    ],
+)
+async def test_silent_mail_server_needs_another_mode_only_on_port_465(
+    tmp_path, monkeypatch, limit, is_port_465, mode, step
+):
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        port = silent.getsockname()[1]
+        if is_port_465:
+            monkeypatch.setattr("zkdash.alerts.notifiers.refusals._IMPLICIT_TLS_PORT", port)
+        (route,) = Configured(tmp_path)(f"[alert:a]\nurl = {MAIL.format(port=port)}{mode}{limit}").alerts
+        result = await route.settings.send(delivery(message()), message(), NOW)
+    assert split_next_step(result.error)[1] is step, result.error
+
+
+@pytest.mark.parametrize(
+    "rest", ["", "?to=ops@example.com", ":25?to=ops@example.com", "?from=zkdash&to=ops@example.com"]
+)
+def test_mail_without_a_sender_asks_for_one(tmp_path, rest):
+    assert "set from=zkdash@example.com" in Configured(tmp_path).error(
+        f"[alert:a]\nurl = mailto://mail.example.com{rest}"
+    )
+
+
+@pytest.mark.parametrize("url", [MAIL, "http://127.0.0.1:{port}/hook"])
+@pytest.mark.parametrize(("in_container", "step"), [(False, NextStep.CHECK_ADDRESS), (True, NextStep.LEAVE_CONTAINER)])
+def test_command_gives_the_step_and_the_section_of_the_manual(tmp_path, monkeypatch, capsys, url, in_container, step):
+    monkeypatch.setattr("zkdash.alerts.notifiers.next_steps.is_in_container", lambda: in_container)
+    file = Configured(tmp_path).file(f"[alert:a]\nurl = {url.format(port=free_port())}")
+    assert program.main(["alerts", "test", "a", "-c", str(file)]) == 1
+    assert capsys.readouterr().out.splitlines()[1:] == [
+        f"Next step: {step.text}.",
+        f"See {step.help_path} in zkdash's manual.",
+    ]
+
+
+def test_every_step_links_to_a_section_of_the_manual():
+    for path in {step.help_path for step in NextStep}:
+        name, anchor = path.removeprefix("/help/").split("#")
+        (page,) = (Path(__file__).parents[3] / "docs").rglob(f"{name}.md")
+        headings = re.findall(r"(?m)^#+ (.*)", page.read_text())
+        assert anchor in [heading.lower().replace("'", "").replace(" ", "-") for heading in headings]

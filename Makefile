@@ -17,7 +17,7 @@ WORKERS ?= 3
 # Python keeps what it has compiled: the tests start zkdash hundreds of times.
 export PYTHONDONTWRITEBYTECODE :=
 
-.PHONY: help setup lock run demo test test-changed test-fast test-long test-all test-limits test-apps test-matrix releases check lint fmt types bench bench-quick simulate chaos fuzz mutants pictures screenshots manual lighthouse clean
+.PHONY: help setup lock run demo test test-changed test-fast test-long test-tls test-all test-limits test-apps test-matrix releases check lint fmt types bench bench-quick simulate chaos fuzz mutants pictures screenshots manual lighthouse clean
 .DEFAULT_GOAL := help
 
 help: ## this list
@@ -70,7 +70,17 @@ test-long: $(LONG_READY) ## all other tests that CI runs: variations of features
 	@$(MAKE) --silent $(WARM)
 	@.ci/each '$(BIN)/mypy --platform darwin --cache-dir .mypy_cache/darwin' \
 		'$(BIN)/pytest --collect-only -qqq tests/limits tests/apps_real' \
+		'[ -n "$$ARGS" ] || $(MAKE) --silent test-tls' \
 		".ci/test $(VENV) long $(WORKERS) $$ARGS"
+
+# With PYENV_VERSION, a Python that pyenv has installed runs without being selected.
+# tests/conftest.py is left out, because it would import and compile all of zkdash.
+test-tls: setup ## the tests of outgoing TLS on the Python of the Dockerfile; make test-long includes them
+	@version=$$(sed -n 's/^ARG PYTHON=//p' Dockerfile) && venv=.tools/venv$$version && \
+		export PYENV_VERSION=$$version PATH="$(CURDIR)/.tools/bin:$$PATH:$(abspath $(BIN))" && \
+		.ci/ensure python$$version && \
+		PYTHON=python$$version .ci/install $$venv tls-tests && \
+		$$venv/bin/pytest --quiet -p no:cacheprovider --noconftest --timeout 600 tests/common/test_tls.py
 
 # This file is never created, because programs outside this folder may be gone.
 $(LONG_READY): $(READY)

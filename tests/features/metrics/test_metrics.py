@@ -64,6 +64,11 @@ async def test_the_state_of_each_cluster_is_1_and_the_others_are_0(own_site: Sit
 
 
 async def test_transitions_are_counted_by_state_and_cause(own_site: Site) -> None:
+    before = await samples(own_site)
+    assert before["zkdash_transitions_total", "connection-lost", "a", "SUSPENDED"] == 0
+    assert before["zkdash_transitions_total", "session-timeout", "a", "LOST"] == 0
+    assert before["zkdash_sessions_lost_total", "a", "network"] == 0
+
     for _ in range(3):
         own_site["a"].drop()
         own_site["a"].connect()

@@ -20,6 +20,7 @@ from zkdash.access.permissions import Permissions
 from zkdash.alerts.deliveries import DeliveryState
 from zkdash.common.bus import Subscriber
 from zkdash.common.clock import now_ms
+from zkdash.common.events import Cause, State
 from zkdash.common.tasks import Work
 from zkdash.ensemble.server_states import ServerState
 from zkdash.features.metrics.families import (
@@ -35,6 +36,7 @@ from zkdash.features.metrics.families import (
 )
 from zkdash.features.recorder.service import RecorderService
 from zkdash.features.sessions.topics import SESSIONS_LOST
+from zkdash.features.sessions.verdict import LossKind
 from zkdash.features.timeline.api import EventStreams
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.server_history import find_servers_ever_in_state
@@ -49,6 +51,16 @@ LAG_HELP = "Event loop lag."
 LAG_MEASURING_INTERVAL_S = 0.1
 STORE_RETRY_DELAY_S = 10.0
 LAG_BUCKETS_S = (0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0)
+TRANSITIONS = (
+    (State.CONNECTED, Cause.CONNECTED),
+    (State.CONNECTED, Cause.RECONNECTED),
+    (State.SUSPENDED, Cause.CONNECTION_LOST),
+    (State.LOST, Cause.SESSION_TIMEOUT),
+    (State.LOST, Cause.SESSION_EXPIRED),
+    (State.LOST, Cause.NEW_SESSION),
+    (State.LOST, Cause.AUTH_FAILED),
+)
+"""The changes of state that can occur while a cluster is watched."""
 ClusterStateAndCause = tuple[str, str, str]
 ClusterAndLossKind = tuple[str, str]
 METRICS: web.AppKey[Metrics] = web.AppKey("metrics")
@@ -103,8 +115,12 @@ class Metrics(SitePart, Collector):
         yield from build_status_families({name: self._dashboard.status.get(name) for name in names})
         yield from build_state_families(clusters)
         yield build_tag_family(clusters)
-        yield build_family("zkdash_transitions", _select_counts(self._transition_counts, included))
-        yield build_family("zkdash_sessions_lost", _select_counts(self._lost_session_counts, included))
+
+        # Each counter begins at 0, because increase() doesn't see the first value of a series.
+        no_transitions = {(name, state.value, cause.value): 0 for name in names for state, cause in TRANSITIONS}
+        yield build_family("zkdash_transitions", no_transitions | _select_counts(self._transition_counts, included))
+        no_losses = {(name, kind.value): 0 for name in names for kind in LossKind if kind is not LossKind.NOT_CLOSED}
+        yield build_family("zkdash_sessions_lost", no_losses | _select_counts(self._lost_session_counts, included))
 
         recorded_names = [cluster.name for cluster in clusters if cluster.config.record]
         has_recorder_error = {(name,): bool(self._recorder.list_problems(name)) for name in recorded_names}
@@ -158,6 +174,7 @@ class Metrics(SitePart, Collector):
     def _on_clusters_changed(self, _message: str) -> None:
         watched_clusters = set(self._dashboard.clusters.names())
         self._transition_counts = Counter(_select_counts(self._transition_counts, watched_clusters))
+        self._lost_session_counts = Counter(_select_counts(self._lost_session_counts, watched_clusters))
 
     async def _load_reached_servers(self) -> None:
         serving_states = [state for state in ServerState if state.serves]

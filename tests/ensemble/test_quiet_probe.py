@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
@@ -103,3 +104,21 @@ def test_numbers_and_data_loss_use_the_full_sample_meanwhile():
     assert (numbers.connections, numbers.requests_per_s) == (4, 20)
     position = read_positions(status)["zk1"]
     assert (position.zxid, position.znode_count) == (EPOCH + 6, 9)
+
+
+@pytest.mark.parametrize(
+    ("latest", "uptime_ms"),
+    [
+        pytest.param(measured(5, at=12_000, packets_received=301), 62_000, id="later"),
+        pytest.param(measured(5, at=9_000, packets_received=299), 59_000, id="earlier"),
+        pytest.param(replace(measured(5, at=10_005, packets_received=299), took_ms=9), 60_005, id="at the same time"),
+        pytest.param(measured(5, at=12_000, packets_received=2), None, id="restart"),
+        pytest.param(measured(1 << 32, at=12_000, packets_received=301), None, id="election"),
+    ],
+)
+def test_uptime_of_the_full_probe_counts_on_while_the_server_keeps_serving(latest, uptime_ms):
+    full = replace(measured(5, at=10_000, packets_received=300, watch_count=7), uptime_ms=60_000)
+
+    merged = EnsembleStatus("a", samples={"zk1": latest}, full_samples={"zk1": full}).merge_samples("zk1")
+
+    assert (merged.uptime_ms, merged.metrics) == (uptime_ms, {**latest.metrics, "watch_count": 7})

@@ -5,14 +5,18 @@ from __future__ import annotations
 import asyncio
 import math
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
+from kazoo.exceptions import NoAuthError
 
 from tests.support.builders.responses import SRVR
 from tests.support.services.probes import Container
+from zkdash.common.clock import now_ms
 from zkdash.config.clusters import ClusterConfig
 from zkdash.ensemble import prober, quiet_probe
 from zkdash.ensemble.quiet_probe import CALM_AFTER_S
+from zkdash.features.metrics.families import build_server_families
 from zkdash.zookeeper.admin import Command, CommandError, FailureReason
 from zkdash.zookeeper.admin.commands import ProbeClient
 from zkdash.zookeeper.states import CheckStatus, WriteStatus
@@ -116,3 +120,22 @@ async def test_probes_are_not_quiet_right_after_a_disconnect(rounds):
     await rounds.run()
     rounds.cluster.session = f"127.0.0.1:{OF_SESSION}"
     assert await rounds.run() == set()
+
+
+async def test_refused_read_of_the_root_counts_as_a_response(rounds):
+    rounds.cluster.exists_async = AsyncMock(side_effect=NoAuthError)
+    assert await rounds.run() == {OF_SESSION}
+    assert await rounds.prober._find_server_that_answers_read() == f"127.0.0.1:{OF_SESSION}"
+
+
+async def test_each_scrape_has_the_uptimes_except_of_a_server_that_may_have_restarted(rounds):
+    def list_servers_with_uptime():
+        families = {family.name: family for family in build_server_families([rounds.prober.status], now_ms(), ())}
+        return {int(one.labels["server"].split(":")[1]) for one in families["zkdash_server_uptime_seconds"].samples}
+
+    assert list_servers_with_uptime() == set(ALL)
+
+    for down in ({FOLLOWER}, set()):
+        rounds.servers.down = down
+        await rounds.run()
+        assert list_servers_with_uptime() == {OF_SESSION, LEADER}

@@ -6,15 +6,24 @@ import re
 import signal
 
 import pytest
+from kazoo.security import OPEN_ACL_UNSAFE, make_acl
 
+from tests.conftest import kazoo_client
 from tests.integration.test_lost_sessions import client_of, lost_sessions
 from tests.support.deadlines import patience_s
 from tests.support.servers.zookeeper import Ensemble
 from zkdash.ensemble.quiet_probe import CALM_AFTER_S
+from zkdash.zookeeper.admin.stats import find_zookeeper_version
 
 pytestmark = pytest.mark.timeout(20 * patience_s())
 LOGGED_PROBE = re.compile(r"running stat|Processing srvr command")
 ROUNDS = 5
+
+
+@pytest.fixture(autouse=True)
+def skip_old_versions(zookeeper):
+    if find_zookeeper_version(zookeeper.send_four_letter_word("srvr")) < (3, 6, 0):
+        pytest.skip("servers before 3.6 report no uptime, so they're never probed quietly")
 
 
 def count_logged_probes(servers):
@@ -52,8 +61,7 @@ def test_calm_ensemble_logs_little_and_its_trouble_is_noticed(zkdash, tmp_path):
         wait_until_probed_quietly(dash, ensemble.servers)
 
         assert all(server["zxid"] for server in list_servers(dash))
-        # srvr, which is sent in one of eight rounds, reports no uptime.
-        dash.wait_for(lambda: all(server["uptime_ms"] for server in list_servers(dash)), 0, "the uptimes")
+        assert all(server["uptime_ms"] for server in list_servers(dash))
         assert sorted(server["role"] for server in list_servers(dash)) == ["follower", "follower", "leader"]
 
         client.send_signal(signal.SIGSTOP)
@@ -69,7 +77,18 @@ def test_calm_ensemble_logs_little_and_its_trouble_is_noticed(zkdash, tmp_path):
         dash.wait_for(lambda: find_state(dash, killed) == "down", 0, "the killed follower")
 
 
-def test_server_without_an_admin_server_is_probed_by_the_session(zkdash, own_server):
+@pytest.fixture
+def closed_root(own_server):
+    """Newer servers then refuse the read of a quiet probe."""
+    with kazoo_client(own_server.address) as writer:
+        writer.set_acls("/", [make_acl("world", "anyone", admin=True)])
+    yield
+    own_server.thaw()
+    with kazoo_client(own_server.address) as writer:
+        writer.set_acls("/", OPEN_ACL_UNSAFE)
+
+
+def test_server_without_an_admin_server_is_probed_by_the_session(zkdash, own_server, closed_root):
     dash = zkdash(config=f"[zookeeper:prod]\nservers = {own_server.address}\n").start()
     dash.wait_for(lambda: list_servers(dash), 0, "the server")
     wait_until_probed_quietly(dash, [own_server])

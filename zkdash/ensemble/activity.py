@@ -88,7 +88,8 @@ def _estimate_burst(sample: Sample) -> float:
 
 
 def _read_zxid(sample: Sample) -> float | None:
-    return sample.zxid
+    # ClickHouse Keeper catches up after a freeze or a restart, and no other counter needs to show that.
+    return None if sample.is_from_keeper else sample.zxid
 
 
 def _read_packets(sample: Sample) -> float | None:
@@ -98,7 +99,9 @@ def _read_packets(sample: Sample) -> float | None:
 def _is_comparable(before: Sample, after: Sample) -> bool:
     """Return whether there is no sign of an election or a restart between two samples."""
     has_counted_on = after.metrics.get("packets_received", 0) >= before.metrics.get("packets_received", 0)
-    if after.epoch is None:  # mntr has none, but an election resets the uptime
+    if after.is_from_keeper:  # it has neither an epoch nor an uptime
+        is_same_epoch = before.is_from_keeper
+    elif after.epoch is None:  # mntr has none, but an election resets the uptime
         is_same_epoch = (after.uptime_ms or 0) >= after.at - before.at
     else:
         is_same_epoch = before.epoch == after.epoch

@@ -2,6 +2,7 @@
 
 ZooKeeper counts every packet that it receives, including four-letter words. So if several addresses belong to one
 server, the count rises with each request, whichever address is used. Different servers have independent counts.
+ClickHouse Keeper only counts the requests of sessions (KeeperTCPHandler::runImpl), so its count may also stay the same.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from zkdash.ensemble.facts import ServerConfig
-from zkdash.ensemble.samples import Sample, Server, ServerRole, may_have_restarted
+from zkdash.ensemble.samples import Sample, Server, ServerRole, is_clickhouse_keeper, may_have_restarted
 from zkdash.zookeeper.addresses import Address
 from zkdash.zookeeper.admin import Command, CommandError, CommandTarget, FailureReason, Transport
 from zkdash.zookeeper.admin.commands import ProbeClient
@@ -36,7 +37,6 @@ MAX_MEMBER_LAG_S = 30.0
 EVIDENCE_TTL_S = 300.0
 """How long a server counts as part of another ensemble after the last evidence."""
 STANDALONE_EVIDENCE = "it's running standalone"
-ZXID_COUNTER_BITS = 32
 ZXID_COUNTER_MASK = 0xFFFFFFFF
 """The lower half of a zxid, which counts the transactions of an epoch."""
 Endpoint = tuple[str, int]
@@ -50,6 +50,7 @@ class Report:
     target: CommandTarget
     role: str = ""
     packets_received: float | None = None
+    version: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -189,7 +190,7 @@ async def _fetch_report(
                 return None
             continue  # it may allow the other command
         if stats is not None:
-            return Report(target, role=stats.state, packets_received=stats.metrics.get("packets_received"))
+            return Report(target, stats.state, stats.metrics.get("packets_received"), stats.version)
     return Report(target)  # it answers, but says nothing about itself
 
 
@@ -284,9 +285,10 @@ def _are_from_several_servers(reports: Sequence[Report]) -> bool:
 
 def _may_be_from_one_server(reports: Sequence[Report]) -> bool:
     """Return whether one server may have sent these reports: the count rises, and the role changes at most once."""
-    # A server counts each of these requests. Its role may change once, if there is an election meanwhile.
+    # Only ZooKeeper counts each of these requests. A role may change once, if there is an election meanwhile.
+    min_rise = 0 if all(is_clickhouse_keeper(report.version) for report in reports) else 1
     counts = [report.packets_received or 0.0 for report in reports]
-    is_count_rising = all(before < after for before, after in itertools.pairwise(counts))
+    is_count_rising = all(after - before >= min_rise for before, after in itertools.pairwise(counts))
     role_changes = sum(before.role != after.role for before, after in itertools.pairwise(reports))
     return is_count_rising and role_changes <= 1
 
@@ -500,6 +502,7 @@ def _lags_too_far_behind(
         return True
 
     # A stuck follower may report an old zxid for long. It doesn't stay in an older epoch, and a leader is never behind.
-    is_in_older_epoch = (zxid >> ZXID_COUNTER_BITS) < (other_earlier_zxid >> ZXID_COUNTER_BITS)
+    epoch, other_epoch = samples[lagging_server].epoch, earlier_samples[other_server].epoch
+    is_in_older_epoch = epoch is not None and other_epoch is not None and epoch < other_epoch
     has_led_throughout = samples[lagging_server].role is earlier_samples[lagging_server].role is ServerRole.LEADER
     return is_in_older_epoch or has_led_throughout

@@ -15,13 +15,13 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from kazoo.exceptions import KazooException
+from kazoo.exceptions import KazooException, NoAuthError
 
 from zkdash.common.clock import now_ms
 from zkdash.ensemble.facts import ServerConfig, add_conf_answer, parse_server_config, to_config_metrics
 from zkdash.ensemble.networks import guess_network
 from zkdash.ensemble.quiet_probe import QUIET_TIMEOUT_S, QuietSamples, read_zabstate_zxid
-from zkdash.ensemble.samples import Sample, Server, ServerRole
+from zkdash.ensemble.samples import Sample, Server, ServerRole, is_clickhouse_keeper
 from zkdash.ensemble.server_states import ServerState, to_server_state
 from zkdash.zookeeper.addresses import Address
 from zkdash.zookeeper.admin import (
@@ -41,7 +41,6 @@ from zkdash.zookeeper.admin.commands import ProbeClient, make_foreign_admin_erro
 from zkdash.zookeeper.admin.four_letter import RawSocketAnswer, validate_answer
 from zkdash.zookeeper.admin.stats import (
     ServerStats,
-    is_clickhouse_keeper,
     parse_mntr,
     parse_monitor,
     parse_server_stats,
@@ -182,7 +181,7 @@ class Probe:
 
         # A server closes its sessions' connections when it stops serving or changes its role.
         address = session.connection.address
-        await session.ZooKeeper.Client.exists_async("/")
+        await wait_for_read(session)
         return int(session.ZooKeeper.Client.last_zxid) if session.connection.address == address else None
 
     def _start_measuring(self) -> asyncio.Future[bytes] | asyncio.Future[Sample]:
@@ -602,6 +601,13 @@ class Probe:
             took_ms=(time.monotonic() - self._cheap_probe_started_at) * 1000,
             waited_ms=_measure_wait_ms(answered_at),
         )
+
+
+async def wait_for_read(session: ClusterContainer) -> None:
+    """Wait until the session's server has processed a read. Raises KazooException and OSError."""
+    # From 3.8.4 and 3.9.2 on, `exists` needs the permission to read. A refusal has the last zxid, like any reply.
+    with contextlib.suppress(NoAuthError):
+        await session.ZooKeeper.Client.exists_async("/")
 
 
 def _measure_wait_ms(answered_at: float | None) -> int:

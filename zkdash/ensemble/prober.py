@@ -29,7 +29,7 @@ from zkdash.ensemble.facts import ServerConfig, find_outdated_voter_lists
 from zkdash.ensemble.identity import Endpoint, ForeignServers, to_endpoint
 from zkdash.ensemble.offline import Reachability
 from zkdash.ensemble.outsiders import Outsiders
-from zkdash.ensemble.probe import Probe, discard_request, is_silent, mark_never_reached
+from zkdash.ensemble.probe import Probe, discard_request, is_silent, mark_never_reached, wait_for_read
 from zkdash.ensemble.proof import is_quorum_loss_proven
 from zkdash.ensemble.quiet_probe import CALM_AFTER_S
 from zkdash.ensemble.samples import (
@@ -559,7 +559,7 @@ class EnsembleProber:
 
         try:
             async with asyncio.timeout(SESSION_READ_TIMEOUT_S):
-                await cluster.ZooKeeper.Client.exists_async("/")
+                await wait_for_read(cluster)
         except (TimeoutError, KazooException, OSError):
             return None
         address = cluster.connection.address

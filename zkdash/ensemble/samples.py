@@ -111,9 +111,18 @@ class Sample:
         return self.refusal is not None and self.refusal.kind is FailureReason.NEVER_REACHED
 
     @property
+    def is_from_keeper(self) -> bool:
+        return is_clickhouse_keeper(self.version)
+
+    @property
     def epoch(self) -> int | None:
-        """The epoch of the last transaction: the upper half of its zxid."""
-        return None if self.zxid is None else self.zxid >> _ZXID_COUNTER_BITS
+        """The epoch of the last transaction: the upper half of its zxid. ClickHouse Keeper's zxid is only a counter."""
+        return None if self.zxid is None or self.is_from_keeper else self.zxid >> _ZXID_COUNTER_BITS
+
+
+def is_clickhouse_keeper(version: str) -> bool:
+    """Return whether a version is Keeper's, which begins with the year. ZooKeeper's begins with 3."""
+    return bool(version) and not version.startswith("3.")
 
 
 ENSEMBLE_WIDE_METRICS = ("znode_count", "ephemerals_count", "approximate_data_size")

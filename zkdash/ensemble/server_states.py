@@ -9,7 +9,7 @@ from itertools import pairwise
 from typing import TYPE_CHECKING
 
 from zkdash.ensemble.activity import Activity, advance_activity, has_counted_on, has_kept_serving
-from zkdash.ensemble.samples import ServerRole, can_show_restarts, has_restarted
+from zkdash.ensemble.samples import ServerRole, can_show_restarts, has_restarted, is_clickhouse_keeper
 from zkdash.zookeeper.admin import FailureReason
 
 if TYPE_CHECKING:
@@ -117,6 +117,10 @@ class ServerStateChange:
     kept_running: bool = False
     """Whether it turned out never to have stopped while connections were refused or closed. It may have been frozen."""
 
+    def __post_init__(self) -> None:
+        if is_clickhouse_keeper(self.version):  # earlier releases stored the upper half of its zxid
+            object.__setattr__(self, "epoch", None)
+
     @property
     def began_at(self) -> int:
         return self.at if self.since is None else self.since
@@ -220,12 +224,20 @@ def find_resumed_leaders(changes: Iterable[ServerStateChange]) -> dict[ServerSta
     """Return the changes in which a server answers as the leader again, in an epoch in which it has led before.
 
     So it wasn't elected then. The value is whether it still leads, as far as known: a frozen leader may notice only
-    after a moment that another server has been elected. `changes` are sorted by time.
+    after a moment that another server has been elected. Without epochs, only the last leader can resume, after it was
+    out of sight. `changes` are sorted by time.
     """
     last_epoch_by_leader: dict[str, int] = {}
     still_leads_by_change = {}
+    leader = ""
     for change in changes:
-        if change.now is not ServerState.LEADER or change.epoch is None:
+        if change.now is not ServerState.LEADER:
+            continue
+        previous_leader, leader = leader, change.server
+        if change.epoch is None:
+            was_out_of_sight = change.was in (None, ServerState.SILENT, ServerState.NOT_REACHABLE)
+            if leader == previous_leader and (was_out_of_sight or change.kept_running):
+                still_leads_by_change[change] = True
             continue
 
         # Each election starts a new epoch. So in the same epoch, the server was only frozen or cut off for a while.

@@ -69,7 +69,8 @@ def _find_claimed_leaders(status: EnsembleStatus) -> list[str]:
         # A server that left the quorum may still call itself leader, but then it reports no version.
         is_leading = sample.ok and sample.role is ServerRole.LEADER and sample.version
         if is_leading and name in members:
-            claimed_epochs[name] = sample.epoch
+            # ClickHouse Keeper has no epochs, but the zxid of a leader that was replaced falls behind.
+            claimed_epochs[name] = sample.zxid if sample.is_from_keeper else sample.epoch
 
     # An epoch has only one leader, so an unlisted server with the same epoch may be a listed one's other address.
     leaders = [server.name for server in status.servers if server.listed and server.name in claimed_epochs]

@@ -59,6 +59,10 @@ LOSSES = {
     "backup": [BEFORE, at_zxids(THREE, 0x200000100, 0x200000100, 0x200000100)],
     "empty majority": [BEFORE, at_zxids("not serving, follower, leader", None, 0, 0x100000000)],
     "only a follower is known": [at_zxids("follower", 0x2000001F4), at_zxids("follower", 0x100000001)],
+    "Keeper with another leader": [
+        at_zxids(THREE, 900, 900, 900, version="24.8"),
+        at_zxids("follower, leader, follower", 3, 3, 3, version="24.8"),
+    ],
     "old leader's last answer is late": [
         BEFORE,
         at_zxids("leader, follower, leader", 0x2000001F4, 0x100000001, 0x100000001),

@@ -338,7 +338,8 @@ async def get_server(request: web.Request) -> ServerDetails:
     """Get a server's state and metrics."""
     ensemble, server = require_server(request)
     full_sample = ensemble.full_samples.get(server.name)
-    metrics = server_rows.merge_latest_metrics(ensemble, server.name)
+    sample = ensemble.merge_samples(server.name)
+    metrics = sample.metrics if sample is not None else {}
     refusals = ensemble.refusals.get(server.name, ())
     return ServerDetails(
         _to_server_json(ensemble, server),
@@ -351,7 +352,7 @@ async def get_server(request: web.Request) -> ServerDetails:
 
 def _to_server_json(ensemble: EnsembleStatus, server: Server) -> ServerJson:
     """Return a server with its last response."""
-    sample = ensemble.samples.get(server.name)
+    sample = ensemble.merge_samples(server.name)
     failure_reason = sample.refusal.reason if sample is not None and sample.refusal else ""
     return ServerJson.from_object(
         sample or MISSING_SAMPLE,

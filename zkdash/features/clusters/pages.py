@@ -23,7 +23,6 @@ from zkdash.features.clusters.charts import has_only_srvr
 from zkdash.features.clusters.metrics import build_metric_rows
 from zkdash.features.clusters.outage_context import OutageContext, read_outage_context
 from zkdash.features.clusters.recent_events import MAX_LINES, RECENT_EVENTS_PERIOD_MS, render_recent_events
-from zkdash.features.clusters.servers import merge_latest_metrics
 from zkdash.features.clusters.verdict import render_verdict
 from zkdash.features.clusters.views import CLUSTER_VIEWS
 from zkdash.features.clusters.vitals import list_vitals
@@ -205,7 +204,8 @@ async def show_server(request: web.Request) -> web.Response:
     )
 
     full_sample = ensemble.full_samples.get(server.name)
-    metrics = merge_latest_metrics(ensemble, server.name)
+    sample = ensemble.merge_samples(server.name)
+    metrics = sample.metrics if sample is not None else {}
     if not metrics and full_sample is not None:
         metrics = full_sample.metrics  # the server doesn't answer now, so show its last data with their time
     metric_rows = build_metric_rows(metrics)
@@ -216,7 +216,7 @@ async def show_server(request: web.Request) -> web.Response:
         cluster=cluster,
         server=server,
         row=request.app[CLUSTER_VIEWS].build_row(ensemble, server),
-        sample=ensemble.samples.get(server.name),
+        sample=sample,
         refusals=ensemble.refusals.get(server.name, ()),
         restarted_at=ensemble.restarts.get(server.name),
         groups=[(group, [*group_rows]) for group, group_rows in groupby(matching_rows, key=lambda row: row.group)],

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
 from dataclasses import dataclass
 
 from zkdash.common.words import count
@@ -96,23 +95,14 @@ def determine_server_state(server_name: str, sample: Sample | None, verdict: Ver
     return STATE_BY_FAILURE.get(failure, UNKNOWN_STATE)
 
 
-def merge_latest_metrics(ensemble: EnsembleStatus, server_name: str) -> Mapping[str, float]:
-    """Return all metrics of a server: those of its last full probe, updated by later probes."""
-    latest = ensemble.samples.get(server_name)
-    if latest is None or not latest.ok:
-        return {}
-    last_full = ensemble.full_samples.get(server_name, latest)  # most probes read only a few metrics
-    return {**last_full.metrics, **latest.metrics}
-
-
 def build_row(ensemble: EnsembleStatus, server: Server, sparkline: Sparkline, serving_since: int | None) -> ServerRow:
     """Return the table row for a server."""
-    sample = ensemble.samples.get(server.name)
+    sample = ensemble.merge_samples(server.name)
     verdict = ensemble.verdict
     state = determine_server_state(server.name, sample, verdict)
     is_serving = sample is not None and sample.ok
 
-    metrics = merge_latest_metrics(ensemble, server.name)
+    metrics = sample.metrics if sample is not None else {}
     latency_ms = metrics.get("avg_latency")
     outstanding_requests = metrics.get("outstanding_requests")
     zxid = sample.zxid if sample is not None and is_serving else None

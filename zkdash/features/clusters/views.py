@@ -83,11 +83,7 @@ class ClusterViews(SitePart):
 
     def _update_serving_since(self, ensemble: EnsembleStatus, server: str) -> int | None:
         """Return the time (UTC ms) when a server started serving. It only changes after a restart."""
-        sample = ensemble.samples.get(server)
-        has_uptime = sample is not None and sample.uptime_ms is not None
-        may_have_restarted = server in ensemble.last_unavailable_at
-        if not has_uptime and not may_have_restarted:  # then the uptime of an earlier probe still holds
-            sample = ensemble.full_samples.get(server)
+        sample = ensemble.merge_samples(server)
         if sample is None or sample.uptime_ms is None:
             return None
 

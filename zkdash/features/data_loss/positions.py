@@ -78,20 +78,22 @@ def advance_positions(previous_positions: Positions, status: EnsembleStatus) -> 
     furthest_by_server = {
         server.name: previous_positions[server.name] for server in status.servers if server.name in previous_positions
     }
-    for server, position in read_positions(status).items():
+    for server, position in read_positions(status, may_lag=True).items():
         is_further = server not in furthest_by_server or position.zxid >= furthest_by_server[server].zxid
         if is_further and _is_real_transaction(position.zxid):
             furthest_by_server[server] = position
     return furthest_by_server
 
 
-def read_positions(status: EnsembleStatus) -> Positions:
-    """Return the positions of the ensemble's serving servers."""
+def read_positions(status: EnsembleStatus, *, may_lag: bool = False) -> Positions:
+    """Return the positions of the ensemble's serving servers; with `may_lag`, also of those that are catching up."""
     positions = {}
     measured_samples = status.measured_samples
     for server in status.servers:
         sample = status.samples.get(server.name)
-        if server.other_ensemble or sample is None or sample.zxid is None or not _has_caught_up(sample):
+        if server.other_ensemble or sample is None or sample.zxid is None:
+            continue
+        if not _has_caught_up(sample) and not (may_lag and sample.is_from_keeper):
             continue
         znode_count = measured_samples[server.name].metrics.get("znode_count")
         positions[server.name] = Position(sample.zxid, None if znode_count is None else round(znode_count))

@@ -154,7 +154,7 @@ def _find_fresh_samples(ensembles: Iterable[EnsembleStatus], now: int) -> dict[C
     samples = {}
     for ensemble in ensembles:
         for server in ensemble.servers:
-            sample = ensemble.samples.get(server.name)
+            sample = ensemble.merge_samples(server.name)
             if sample is not None and now - sample.at <= MAX_SAMPLE_AGE_MS:
                 samples[ensemble.cluster, server.name] = sample
     return samples

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import math
 import time
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 
 from zkdash.common.log import get_logger
@@ -17,7 +17,6 @@ from zkdash.features.sessions.tracker import NO_LEADER, SessionTracker
 from zkdash.zookeeper.admin import Command, CommandAnswer, CommandFailure, CommandTarget, FailureReason
 from zkdash.zookeeper.admin.commands import MAX_PARSED_ON_LOOP_BYTES, ask
 from zkdash.zookeeper.admin.sessions import EXPIRED
-from zkdash.zookeeper.admin.stats import is_clickhouse_keeper
 from zkdash.zookeeper.members import find_members
 from zkdash.zookeeper.protocol import UNSIGNED_64
 
@@ -67,11 +66,6 @@ def _plan_requests(
         repetitions = REQUESTS_PER_LOAD_BALANCER if is_balanced else 1  # another server answers each time
         requests += [(answering_targets[server], command)] * repetitions
     return requests
-
-
-def _is_clickhouse_keeper(samples: Iterable[Sample]) -> bool:
-    """Return whether the servers are ClickHouse Keeper."""
-    return any(is_clickhouse_keeper(sample.version) for sample in samples)
 
 
 def _find_leader(samples: Mapping[str, Sample], answering_servers: Collection[str]) -> str:
@@ -150,7 +144,7 @@ class SessionPoller:
             ensemble.tracker.note_no_leader(are_others_serving=False, at=self._now_ms())
             ensemble.coverage.note_servers((), leader=NO_LEADER, now=self._now_ms())
             return 0
-        if _is_clickhouse_keeper(samples.values()):
+        if any(sample.is_from_keeper for sample in samples.values()):
             ensemble.coverage.note_clickhouse_keeper()
             return 0  # it doesn't report when sessions expire
 

@@ -170,7 +170,9 @@ def build_heading_context(
     """Return the context for a znode's facts and menu: its purpose, and the ways to change it in other tools."""
     dashboard = request.app[ZKDASH]
     server_path = paths.server_path(cluster.config.path, path)
+    ensemble = dashboard.ensemble.latest(cluster.name)
     return {
+        "is_keeper": ensemble is not None and any(sample.is_from_keeper for sample in ensemble.samples.values()),
         "about": render_znode_purpose(dashboard.apps.latest(cluster.name), cluster, path),
         "commands": commands(cluster.connection_string, server_path, znode_stat.version),
         "version": znode_stat.version,
@@ -221,7 +223,7 @@ async def _render_update_of_missing_znode(
     request: web.Request, cluster: ClusterReader, path: str, *, is_in_znode_pane: bool
 ) -> web.Response:
     """Tell the open page of a missing znode whether it has been created."""
-    exists = await cluster.stat(path) is not None
+    exists = await cluster.exists(path)
     znode_url = urls.url_for_znode(cluster.name, path)
     return render(
         request, "znodes/_update_missing.html", exists=exists, url=znode_url, is_in_znode_pane=is_in_znode_pane

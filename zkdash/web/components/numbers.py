@@ -54,14 +54,11 @@ def compute_numbers(ensemble: EnsembleStatus | None, earlier_samples: Sequence[S
     if ensemble is None or not samples:
         return Numbers()
 
+    merged_samples = [ensemble.merge_samples(sample.server) or sample for sample in samples]
+
     def read_metric(metric: str) -> list[float]:
-        values = []
-        for sample in samples:
-            full_sample = ensemble.full_samples.get(sample.server, sample)
-            value = sample.metrics.get(metric, full_sample.metrics.get(metric))
-            if value is not None and value >= 0:  # ZooKeeper reports -1 for no value
-                values.append(value)
-        return values
+        values = (sample.metrics.get(metric) for sample in merged_samples)
+        return [value for value in values if value is not None and value >= 0]  # ZooKeeper reports -1 for no value
 
     verdict = ensemble.verdict
     connections = read_metric(CONNECTIONS)

@@ -209,11 +209,6 @@ def parse_version(text: object) -> str:
     return match[1] if match else ""
 
 
-def is_clickhouse_keeper(version: str) -> bool:
-    """Return whether a version is Keeper's, which begins with the year. ZooKeeper's begins with 3."""
-    return bool(version) and not version.startswith("3.")
-
-
 def find_zookeeper_version(answer: str) -> tuple[int, int, int] | None:
     """Return the version from an answer to srvr or mntr. None if there is none: the server isn't serving, doesn't allow
     the command, or isn't Apache ZooKeeper.

@@ -363,7 +363,7 @@ class ChildrenReader:
         missing_index = len(ancestors)
         while missing_index - existing_index > 1:
             middle = (existing_index + missing_index) // 2
-            if await cluster.stat(ancestors[middle]) is None:
+            if not await cluster.exists(ancestors[middle]):
                 missing_index = middle
             else:
                 existing_index = middle

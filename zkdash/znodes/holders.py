@@ -85,7 +85,7 @@ class ServerQueries(Service):
 
     async def find_watchers(self, cluster: ClusterReader, path: str) -> WatcherReport:
         """Return the sessions that watch a path, even a missing one. Raises InvalidPath and ClusterUnavailable."""
-        exists = await cluster.stat(path) is not None
+        exists = await cluster.exists(path)
         members = await self.members(cluster)
         watches, connections = await asyncio.gather(
             self.ask_all(cluster, members, Command.WCHP), self.ask_all(cluster, members, Command.CONS)

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any
 
 from kazoo.exceptions import NoAuthError, NoNodeError
+from kazoo.protocol.states import ZnodeStat
 
 from zkdash.common.log import RepeatedWarning, get_logger
 from zkdash.common.tasks import pause_after_work
@@ -517,7 +518,7 @@ class SubtreeRecorder(Recorder):
         # A deleted znode has no stat, but its parent's pzxid is the zxid of the last change of its children.
         recorded_parents = [parent for parent in deleted_child_by_parent if paths.is_within(parent, self.root)]
         parents = recorded_parents[-MAX_PARENT_READS:]  # those that changed last
-        stats = await asyncio.gather(*(self.container.stat(parent) for parent in parents))
+        stats = await asyncio.gather(*map(self._read_stat_if_allowed, parents))
 
         self._pending_messages += subscription.take()
         parents_changed_again = find_last_changed_children(self._pending_messages)
@@ -526,6 +527,12 @@ class SubtreeRecorder(Recorder):
             for parent, stat in zip(parents, stats, strict=True)
             if stat is not None and parent not in parents_changed_again
         }
+
+    async def _read_stat_if_allowed(self, path: str) -> ZnodeStat | None:
+        try:
+            return await self.container.stat(path)
+        except NoAuthError:  # from 3.8.4 and 3.9.2 on
+            return None
 
     async def _store_with_writers(self, changes: Sequence[ChangeWithData]) -> None:
         """Add the writers, mask the values, and store all changes in one transaction."""

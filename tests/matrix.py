@@ -11,7 +11,9 @@ import re
 import shutil
 import subprocess
 import sys
+import tempfile
 from pathlib import Path
+from xml.etree import ElementTree
 
 import pytest
 
@@ -25,11 +27,13 @@ VERSIONS = ("3.4.14", "3.5.10", "3.6.4", "3.7.2", "3.8.4", "3.9.3", "3.10.0")
 TOP = Path(__file__).parents[1]
 FOLDER = TOP / ".tools" / "zookeeper"
 TESTS = (
+    "tests/integration/test_quiet_probes.py",
     "tests/zookeeper/test_connection.py",
     "tests/zookeeper/test_states.py",
     "tests/zookeeper/test_multiread.py",
     "tests/integration/test_multiread_servers.py",
     "tests/integration/test_crawl.py",
+    "tests/integration/test_closed_znodes.py",
     "tests/integration/test_watches.py",
     "tests/integration/test_outages.py",
     "tests/integration/test_holders.py",
@@ -116,30 +120,39 @@ def fetch(version: str) -> Path:
     return home
 
 
-def test(version: str, home: Path, options: list[str]) -> bool:
-    """Return whether the tests pass with this version's servers. Those that measure time run last and alone."""
+def test(version: str, home: Path, options: list[str]) -> int | None:
+    """Return how many tests pass with this version; None if any fails. Those that measure time run last and alone."""
     environment = {**os.environ, "ZOOKEEPER_HOME": str(home)}
     sys.stdout.write(f"\nZooKeeper {version}\n")
     sys.stdout.flush()
     command = [sys.executable, "-m", "pytest", "-q", *options, *TESTS]
     together = ["-m", "not realtime", "-n", str(WORKERS), "--dist", "loadfile", "--no-loadscope-reorder"]
-    codes = [
-        subprocess.run([*command, *some], cwd=TOP, env=environment).returncode
-        for some in (together, ["-m", "realtime"])
-    ]
-    return set(codes) <= {pytest.ExitCode.OK, pytest.ExitCode.NO_TESTS_COLLECTED}
+    counts = [count_passed([*command, *some], environment) for some in (together, ["-m", "realtime"])]
+    return None if None in counts else sum(filter(None, counts))
+
+
+def count_passed(command: list[str], environment: dict[str, str]) -> int | None:
+    """Run pytest, and return how many tests pass; None if any fails. It also exits with 0 if it skips all of them."""
+    with tempfile.TemporaryDirectory(prefix="zkdash-matrix-") as folder:
+        report = Path(folder) / "report.xml"
+        code = subprocess.run([*command, f"--junit-xml={report}"], cwd=TOP, env=environment).returncode
+        if code not in (pytest.ExitCode.OK, pytest.ExitCode.NO_TESTS_COLLECTED):
+            return None
+        cases = ElementTree.parse(report).iter("testcase")  # noqa: S314 - pytest has just written it
+        return sum(case.find("skipped") is None for case in cases)
 
 
 def main(arguments: list[str]) -> int:
     if shutil.which("mvn") is None:
-        sys.stderr.write("zkdash: the matrix needs Maven (Debian: apt-get install maven); skipped\n")
-        return 0
+        sys.stderr.write("zkdash: the matrix needs Maven (Debian: apt-get install maven)\n")
+        return 1
     asked = [one for one in arguments if VERSION.fullmatch(one)]
     versions, options = asked or list(VERSIONS), [one for one in arguments if one not in asked]
     homes = {version: fetch(version) for version in versions}  # one of the tests mixes two versions
     passed = {version: test(version, home, options) for version, home in homes.items()}
-    for version, ok in passed.items():
-        sys.stdout.write(f"ZooKeeper {version}: {'passed' if ok else 'FAILED'}\n")
+    for version, count in passed.items():
+        result = {None: "FAILED", 0: "FAILED, because no test ran"}.get(count, f"{count} passed")
+        sys.stdout.write(f"ZooKeeper {version}: {result}\n")
     return int(not all(passed.values()))
 
 

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from tests import matrix
 from tests.matrix import VERSIONS, pom_of
 from tests.releases import updated
 from zkdash.common import StartError
@@ -108,3 +109,11 @@ def test_the_matrix_includes_every_branch_with_the_jetty_of_its_admin_server() -
     assert {version.rpartition(".")[0] for version in VERSIONS} == load_releases().branches.keys()
     assert "jetty-servlet" in pom_of("3.9.3")
     assert "<artifactId>jetty-ee10-servlet</artifactId><version>12." in pom_of("3.10.0")
+
+
+def test_the_matrix_fails_if_it_runs_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(matrix, "fetch", lambda _version: matrix.FOLDER)
+    for maven, passed_count, exit_code in (("mvn", 1, 0), ("mvn", 0, 1), ("mvn", None, 1), (None, 1, 1)):
+        monkeypatch.setattr("shutil.which", lambda _name, found=maven: found)
+        monkeypatch.setattr(matrix, "count_passed", lambda *_, count=passed_count: count)
+        assert matrix.main(["3.9.3"]) == exit_code

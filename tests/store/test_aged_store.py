@@ -76,7 +76,7 @@ def list_scans(work, allowed=()):
     return [
         statement
         for statement in work.statements
-        if statement.steps > FREE_STEPS + STEPS_PER_ROW * max(statement.rows, statement.collected_ids)
+        if statement.steps > FREE_STEPS + STEPS_PER_ROW * statement.rows
         and not any(text in statement.sql for text in allowed)
     ]
 
@@ -140,7 +140,7 @@ async def test_postgresql_looks_up_a_few_clusters_without_reading_the_others(pos
         with count_work(url) as work:
             found = [
                 await store.read(outages.find_during, last_week, [outages.OutageKind.DOWNTIME]),
-                await store.read(transitions.find, CLUSTERS[2:], now - 7 * DAY_MS, now),
+                await store.read(transitions.find, CLUSTERS[2:], now - 7 * DAY_MS, now, last_before=now - 7 * DAY_MS),
                 await store.read(server_history.find_state_changes_between, FLAPPING_CLUSTER, now, now, 1),
             ]
     finally:

@@ -40,7 +40,7 @@ async def test_postgresql_gets_several_statements_in_one_request(store: Store) -
     assert len(requests) == (3 if store.is_sqlite else 1)
 
 
-async def test_many_periods_are_looked_up_with_two_statements(store: Store) -> None:
+async def test_many_periods_are_looked_up_with_one_statement(store: Store) -> None:
     cluster, first_at = 'it\'s "ä"', 2**41
     blank = {column.name: column.type.python_type() for column in outages.c if column.name != "id"}
     records = [
@@ -59,4 +59,4 @@ async def test_many_periods_are_looked_up_with_two_statements(store: Store) -> N
         )
 
     assert sorted(row["event_id"] for row in rows) == list(range(0, 3_000, 20))
-    assert len(statements) == 2
+    assert len(statements) == 1

@@ -10,6 +10,8 @@ from tests.support.builders.observations import T0, connected, lost, record, sta
 from tests.support.fakes.bus import Bus
 from tests.support.fakes.clock import Clock
 from zkdash.common.events import State
+from zkdash.store.queries import fetch
+from zkdash.store.transitions import select_counts
 from zkdash.timeline import transitions
 from zkdash.timeline.events import Flapping
 from zkdash.timeline.service import EventService
@@ -28,7 +30,8 @@ async def read_after(store, monkeypatch):
 
     async def read(*observations, clusters=("a",)):
         await record(service, *observations)
-        return {name: found async for name, found in transitions.read_transitions(store, clusters, T0, UNTIL)}
+        counts = await store.read(fetch, select_counts(clusters, T0, UNTIL))
+        return {name: found async for name, found in transitions.read_transitions(store, clusters, T0, UNTIL, counts)}
 
     yield read
     await service.stop()

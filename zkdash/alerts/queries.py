@@ -20,6 +20,7 @@ from zkdash.store.deliveries import DeliveryFilter, VisibleTo
 from zkdash.store.fallback import FallbackStore
 from zkdash.store.incidents import IncidentFilter
 from zkdash.store.periods import ClusterPeriod
+from zkdash.store.queries import execute_batch, fetch
 from zkdash.store.rows import Row, from_row
 
 
@@ -48,6 +49,16 @@ class DeliveryProgress:
     sent_at: int | None = None
     has_alert_arrived: bool = False
     """Whether the receiver has accepted the latest firing message, or any after it."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NotificationRecords:
+    """What was sent about some incidents, and what wasn't. See the methods of `AlertQueries` for each field."""
+
+    deliveries: list[Delivery]
+    notifications: dict[int, list[Notification]]
+    progress: dict[tuple[int, str], DeliveryProgress]
+    mutes: dict[int, list[SilencedIncident]]
 
 
 _NO_PROGRESS = DeliveryProgress(DeliveryState.DROPPED, tried=False)
@@ -155,12 +166,34 @@ class AlertQueries:
 
     async def mutes(self, incident_ids: Collection[int], now: int) -> dict[int, list[SilencedIncident]]:
         """Return the silences that held back these incidents, keyed by incident id."""
-        silenced_incidents = []
-        for row in await self._store.read(silence_rows.find_mutes, incident_ids):
-            has_expired = bool(row["ends_at"]) and row["ends_at"] <= now
-            was_ended = row["ended_at"] is not None
-            silenced_incidents.append(from_row(SilencedIncident, row, over=has_expired or was_ended))
-        return group_by_incident(incident_ids, silenced_incidents)
+        return _group_mutes(incident_ids, await self._store.read(fetch, silence_rows.select_mutes(incident_ids)), now)
+
+    async def read_notification_records(
+        self, incident_ids: Sequence[int], within: VisibleTo | None, *, max_deliveries: int, now: int
+    ) -> NotificationRecords:
+        """Read them in a single request, unless newer rows are waiting in memory."""
+        filters = DeliveryFilter(incidents=incident_ids, within=within)
+        if self._live_store.is_in_memory:
+            return NotificationRecords(
+                deliveries=await self.deliveries(filters, max_deliveries),
+                notifications=await self.notifications(incident_ids),
+                progress=await self.read_delivery_progress(incident_ids),
+                mutes=await self.mutes(incident_ids, now),
+            )
+
+        deliveries, notifications, states, mutes = await self._store.read(
+            execute_batch,
+            delivery_rows.select_matching(filters, max_deliveries),
+            incident_rows.select_notifications(incident_ids),
+            delivery_rows.select_states_by_incident(incident_ids),
+            silence_rows.select_mutes(incident_ids),
+        )
+        return NotificationRecords(
+            deliveries=[from_row(Delivery, row) for row in deliveries],
+            notifications=group_by_incident(incident_ids, [from_row(Notification, row) for row in notifications]),
+            progress=summarize_progress(states),
+            mutes=_group_mutes(incident_ids, mutes, now),
+        )
 
     async def deliveries(self, filters: DeliveryFilter = _ALL_DELIVERIES, limit: int = 200) -> list[Delivery]:
         """Return deliveries, newest first."""
@@ -211,6 +244,15 @@ class AlertQueries:
     async def _read_silences(self, query: Callable[..., Awaitable[list[Row]]], *arguments: object) -> list[Silence]:
         rows = await self._live_store.read_with_history(schema.silences, query, *arguments)
         return [Silence.from_row(row) async for row in in_slices(sorted(rows, key=itemgetter("id"), reverse=True))]
+
+
+def _group_mutes(incident_ids: Iterable[int], rows: Iterable[Row], now: int) -> dict[int, list[SilencedIncident]]:
+    silenced_incidents = []
+    for row in rows:
+        has_expired = bool(row["ends_at"]) and row["ends_at"] <= now
+        was_ended = row["ended_at"] is not None
+        silenced_incidents.append(from_row(SilencedIncident, row, over=has_expired or was_ended))
+    return group_by_incident(incident_ids, silenced_incidents)
 
 
 def summarize_progress(rows: Iterable[Row]) -> dict[tuple[int, str], DeliveryProgress]:

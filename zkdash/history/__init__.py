@@ -18,6 +18,7 @@ from zkdash.history.rows import sample_to_row, to_storable_name
 from zkdash.history.upkeep import WRITE_DELAY_MS, HistorySize, Upkeep
 from zkdash.store import Store, server_history
 from zkdash.store.errors import StoreUnavailable
+from zkdash.store.schema import Connection
 from zkdash.store.topics import HISTORY_TROUBLE
 from zkdash.store.workers import BatchWriter
 
@@ -148,7 +149,8 @@ class HistoryService(Service):
         if until <= since:
             raise ValueError("the end must be after the start")
 
-        async with self._store.connect() as connection:
+        # This needs no snapshot: blocks are only relied on as far as they were saved before they are read.
+        async def read(connection: Connection) -> tuple[rollups.SeriesQuery, rollups.SeriesRows]:
             server_rows = await server_history.find_servers(connection, cluster)
             if servers is not None:
                 server_rows = [row for row in server_rows if row["server"] in servers]
@@ -160,12 +162,14 @@ class HistoryService(Service):
                 until=until,
                 points=max(1, min(points, _MAX_POINTS)),
             )
-            rows = await rollups.read_series_rows(
+            return query, await rollups.read_series_rows(
                 connection,
                 query,
                 oldest_at_by_step_s=self._upkeep.size.oldest,
                 rolled_up_until_by_server=self._upkeep.rolled_up_until,
             )
+
+        query, rows = await self._store.read(read)
         return await asyncio.to_thread(rollups.build_series, query, rows)
 
     def size(self) -> HistorySize:

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from operator import itemgetter
 
 from zkdash.status.blindness import was_blind_at
 from zkdash.status.evidence_reader import Sources
@@ -12,6 +13,8 @@ from zkdash.status.outages import Outage
 from zkdash.status.story import FaultLocation
 from zkdash.status.uptime import Period, subtract_periods
 from zkdash.store import outages as outage_rows
+from zkdash.store.queries import execute_batch
+from zkdash.store.rows import Row
 
 
 @dataclass(slots=True)
@@ -22,17 +25,12 @@ class Watching:
     new_addresses_at: int = 0
 
 
-async def read_watching(
-    sources: Sources, clusters: Collection[str], since: int, until: int | None
-) -> Mapping[str, Watching]:
-    """Addresses that were replaced after `until` change nothing. Raises StoreUnavailable."""
-    async with sources.store.connect() as connection:
-        rows = await outage_rows.find_watch_periods(connection, clusters, since, until)
-        run_rows = await outage_rows.find_runs(connection, {row["run_id"] for row in rows if row["ended_at"] is None})
+def build_watching(sources: Sources, rows: Sequence[Row], run_rows: Sequence[Row]) -> Mapping[str, Watching]:
+    """The rows are those of `select_watch_periods_and_runs`."""
     end_by_run = {row["id"]: sources.events.find_end_of_run(row) for row in run_rows}
 
     watching: dict[str, Watching] = defaultdict(Watching)
-    for row in rows:
+    for row in sorted(rows, key=itemgetter("event_id")):
         if row["has_new_addresses"]:  # they may belong to another ensemble
             watching[row["cluster"]] = Watching(new_addresses_at=row["started_at"])
         if not row["is_connecting"]:
@@ -51,7 +49,8 @@ async def measure_unmonitored_ms(sources: Sources, outage: Outage, now: int) -> 
     if outage.is_own_fault:
         return 0  # its title says so
     whole = Period(outage.started_at, outage.end_as_of(now))
-    watching = await read_watching(sources, [outage.cluster], whole.start, whole.end)
+    queries = outage_rows.select_watch_periods_and_runs([outage.cluster], whole.start, whole.end)
+    watching = build_watching(sources, *await sources.store.read(execute_batch, *queries))
     blind = await sources.blind_periods.read(whole.start)
     monitored = subtract_periods(
         watching[outage.cluster].periods, () if was_proven_afterwards(outage, blind) else blind

@@ -10,11 +10,12 @@ from zkdash.alerts.incidents import LOST, Incident
 from zkdash.common.events import Cause, EventKind
 from zkdash.common.priority import in_slices
 from zkdash.common.spans import DAY_MS
+from zkdash.status.blindness import merge_blind_periods
 from zkdash.status.evidence import MAX_RECONNECT_DELAY_MS
 from zkdash.status.evidence_reader import Sources, read_maintenance, read_outage_transitions
 from zkdash.status.maintenance import Maintenance, list_excused_periods
 from zkdash.status.marks import Marking, read_marking
-from zkdash.status.monitoring import read_watching, was_proven_afterwards
+from zkdash.status.monitoring import build_watching, was_proven_afterwards
 from zkdash.status.outages import Outage
 from zkdash.status.recorder import OutageRecorder
 from zkdash.status.review import SETTLING_TIME_MS, review_cause
@@ -24,7 +25,7 @@ from zkdash.store import outage_alerts as link_rows
 from zkdash.store import outages as outage_rows
 from zkdash.store.outages import OutageFilter, OutageKind
 from zkdash.store.periods import ClusterPeriod
-from zkdash.store.queries import find_row, parse_numbers
+from zkdash.store.queries import execute_batch, find_row, parse_numbers
 from zkdash.store.rows import Row
 from zkdash.store.schema import outages
 from zkdash.timeline.events import Event
@@ -57,8 +58,9 @@ class OutageLog:
     async def get(self, outage_id: int) -> Outage | None:
         await self._recorder.wait_for_recorded_events()
         row = await self._store.read(find_row, outages, id=outage_id)
-        if row is None:
-            return None
+        return None if row is None else await self._review_if_overdue(row)
+
+    async def _review_if_overdue(self, row: Row) -> Outage:
         now = self._now()
         is_review_overdue = row["review_at"] is not None and now - row["review_at"] > SETTLING_TIME_MS
         if is_review_overdue:  # after an upgrade, thousands wait for theirs
@@ -75,6 +77,11 @@ class OutageLog:
     async def find(self, filters: OutageFilter, limit: int) -> list[Outage]:
         """Return the latest records that match the filter, highest id first."""
         return await self._read_records(outage_rows.find, filters, limit)
+
+    async def find_each(self, *searches: tuple[OutageFilter, int]) -> list[list[Outage]]:
+        """Like `find` for each (filter, limit), with a single request."""
+        await self._recorder.wait_for_recorded_events()
+        return [await self._to_records(rows) for rows in await self._store.read(outage_rows.find_each, searches)]
 
     async def find_page(self, filters: OutageFilter, limit: int) -> list[Outage]:
         """Like `find`, but strictly by id, so that `before` continues without a gap. It's slower with `since`."""
@@ -96,7 +103,10 @@ class OutageLog:
 
     async def _read_records(self, query: Callable[..., Awaitable[list[Row]]], *arguments: object) -> list[Outage]:
         await self._recorder.wait_for_recorded_events()
-        records = [outage_from_row(row) async for row in in_slices(await self._store.read(query, *arguments))]
+        return await self._to_records(await self._store.read(query, *arguments))
+
+    async def _to_records(self, rows: Sequence[Row]) -> list[Outage]:
+        records = [outage_from_row(row) async for row in in_slices(rows)]
         if self._recorder.is_far_behind:  # the end of an old one may not have been derived yet
             return [record for record in records if not record.is_ongoing or record.started_at >= self._started_at]
         return records
@@ -159,11 +169,10 @@ class OutageLog:
     async def find_of_incident(self, incident: Incident) -> Outage | None:
         """Return the latest outage that an alert belongs to, or else the disconnect that it's about."""
         await self._recorder.wait_for_recorded_events()
-        alerts = [(incident.id, incident.cluster)]
-        (row,) = await self._store.read(link_rows.find_first_and_last, alerts)
-        if row["last_id"] is None and not incident.is_from_rule:
-            (row,) = await self._store.read(link_rows.find_first_and_last, alerts, with_disconnects=True)
-        return None if row["last_id"] is None else await self.get(row["last_id"])
+        row = await self._store.read(
+            link_rows.find_last_record, incident.id, incident.cluster, or_disconnect=not incident.is_from_rule
+        )
+        return None if row is None else await self._review_if_overdue(row)
 
     async def find_first_of_alerts(self, alerts: Sequence[Incident]) -> dict[int, Outage]:
         """Return the outage in which each alert opened, or else the one that it led to, by the alert's id."""
@@ -223,12 +232,30 @@ class OutageLog:
 
         Addresses that were replaced after `until` change nothing.
         """
+        announced = await self.read_maintenance(clusters, since, until or self._now())
+        return await self._read_histories(clusters, since, until, announced)
+
+    async def measure_monitored_ms(self, cluster: str, since: int, until: int) -> int | None:
+        """Return for how long a cluster was monitored in a period, at its present addresses; None if unknown."""
+        history = (await self._read_histories([cluster], since, None, announced={cluster: []}))[cluster]
+        return history.compute_uptime(since, until).monitored_ms if history.is_known else None
+
+    async def _read_histories(
+        self, clusters: Collection[str], since: int, until: int | None, announced: Mapping[str, list[Maintenance]]
+    ) -> dict[str, UptimeHistory]:
         await self._recorder.wait_for_recorded_events()
         if self._recorder.is_far_behind:
             return dict.fromkeys(clusters, UptimeHistory(is_known=False))
-        times = _group_by_cluster(await self._store.read(outage_rows.find_periods, clusters, since, until))
-        watching = await read_watching(self._sources, clusters, since, until)
-        blind = await self._sources.blind_periods.read(since)
+        unsaved_blind = self._sources.blind_periods.list_unsaved()
+        time_rows, watch_rows, run_rows, blind_rows = await self._store.read(
+            execute_batch,
+            outage_rows.select_periods(clusters, since, until),
+            *outage_rows.select_watch_periods_and_runs(clusters, since, until),
+            outage_rows.select_blind_periods(since),
+        )
+        times = _group_by_cluster(time_rows)
+        watching = build_watching(self._sources, watch_rows, run_rows)
+        blind = merge_blind_periods(unsaved_blind, blind_rows)
 
         now = self._now()
         deleted = Period(0, now - self._sources.config.store.keep_events_days * DAY_MS)  # its outages are gone
@@ -236,7 +263,6 @@ class OutageLog:
         async for cluster in in_slices(clusters):
             downtimes[cluster] = PeriodIndex(*_parse_starts_and_ends(times[cluster], "downtime", now))
         proven = await self._find_proven_afterwards(downtimes, blind, now)
-        announced = await self.read_maintenance(clusters, since, until or now)
 
         histories = {}
         async for cluster in in_slices(clusters):
@@ -288,7 +314,7 @@ def _group_by_cluster(rows: Sequence[Row]) -> Mapping[str, list[Row]]:
 
 
 def _parse_starts_and_ends(rows: Iterable[Row], kind: str, now: int) -> tuple[list[int], list[int]]:
-    """Return the sorted times of one kind in the rows of `store.outages.find_periods`."""
+    """Return the sorted times of one kind in the rows of `store.outages.select_periods`."""
     starts = []
     ends = []
     for row in rows:

@@ -433,6 +433,10 @@ class DeliveryFilter:
 
 async def find(connection: Connection, filters: DeliveryFilter, limit: int) -> list[Row]:
     """Return the deliveries that match the filter, newest first."""
+    return await fetch(connection, select_matching(filters, limit))
+
+
+def select_matching(filters: DeliveryFilter, limit: int) -> Select[Any]:
     linked_ids = select(delivery_incidents.c.delivery_id)
 
     query = select(deliveries)
@@ -451,7 +455,7 @@ async def find(connection: Connection, filters: DeliveryFilter, limit: int) -> l
     if filters.within is not None:
         query = query.where(_is_visible_to(filters.within))
 
-    return await fetch(connection, query.order_by(deliveries.c.number.desc(), deliveries.c.id).limit(limit))
+    return query.order_by(deliveries.c.number.desc(), deliveries.c.id).limit(limit)
 
 
 def _is_visible_to(visible: VisibleTo) -> ColumnElement[bool]:
@@ -489,7 +493,11 @@ def _is_only_about_clusters(clusters: Collection[str]) -> ColumnElement[bool]:
 
 async def find_states_by_incident(connection: Connection, incident_ids: Collection[int]) -> list[Row]:
     """Return the route, state, attempts and arrival of each delivery about these incidents, oldest first."""
-    query = (
+    return await fetch(connection, select_states_by_incident(incident_ids))
+
+
+def select_states_by_incident(incident_ids: Collection[int]) -> Select[Any]:
+    return (
         select(
             deliveries.c.id,
             deliveries.c.number,
@@ -504,7 +512,6 @@ async def find_states_by_incident(connection: Connection, incident_ids: Collecti
         .where(delivery_incidents.c.incident_id.in_(incident_ids))
         .order_by(deliveries.c.number)
     )
-    return await fetch(connection, query)
 
 
 async def count_states_and_find_failing_routes(connection: Connection) -> tuple[dict[str, int], set[str]]:

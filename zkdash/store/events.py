@@ -266,9 +266,9 @@ async def find_first_start_time(connection: Connection) -> int | None:
     return cast(int | None, await connection.scalar(select(func.min(runs.c.started_at))))
 
 
-async def find_runs_alive_since(connection: Connection, at: int) -> list[Row]:
-    """Return the processes that were still running at or after a given time."""
-    return await fetch(connection, select(runs).where(runs.c.alive_at >= at).order_by(runs.c.id))
+def select_runs_alive_since(at: int) -> Select[Any]:
+    """Select the processes that were still running at or after a given time."""
+    return select(runs).where(runs.c.alive_at >= at).order_by(runs.c.id)
 
 
 async def prune_runs(connection: Connection, before: int, limit: int) -> int:

@@ -387,8 +387,11 @@ async def prune_incidents(connection: Connection, before: int, limit: int) -> in
 
 
 async def find_notifications(connection: Connection, incident_ids: Collection[int]) -> list[Row]:
-    query = select(notifications).where(notifications.c.incident_id.in_(incident_ids)).order_by(notifications.c.id)
-    return await fetch(connection, query)
+    return await fetch(connection, select_notifications(incident_ids))
+
+
+def select_notifications(incident_ids: Collection[int]) -> Select[Any]:
+    return select(notifications).where(notifications.c.incident_id.in_(incident_ids)).order_by(notifications.c.id)
 
 
 async def make_notifications_due(connection: Connection, incident_ids: Collection[int]) -> bool:

@@ -5,11 +5,23 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Sequence
 from typing import Any
 
-from sqlalchemy import BigInteger, ColumnElement, Select, Text, cast, delete, insert, literal_column, select, update
+from sqlalchemy import (
+    BigInteger,
+    ColumnElement,
+    Select,
+    Text,
+    cast,
+    delete,
+    func,
+    insert,
+    literal_column,
+    select,
+    update,
+)
 
 from zkdash.store.outages import IS_UNLINKED, WAS_NEVER_LINKED
 from zkdash.store.periods import ClusterPeriod, find_overlapping
-from zkdash.store.queries import ItemAt, collect_numbers, fetch, is_among, to_table
+from zkdash.store.queries import ItemAt, collect_numbers, fetch, fetch_one, is_among, to_table
 from zkdash.store.rows import Row
 from zkdash.store.schema import Connection, incidents, outage_alerts, outages
 
@@ -31,16 +43,24 @@ async def find_all_outage_ids(connection: Connection, alerts: Iterable[tuple[int
     return await fetch(connection, select(wanted, ids.scalar_subquery().label("outage_ids")))
 
 
-async def find_first_and_last(
-    connection: Connection, alerts: Iterable[tuple[int, str]], *, with_disconnects: bool = False
-) -> list[Row]:
+async def find_first_and_last(connection: Connection, alerts: Iterable[tuple[int, str]]) -> list[Row]:
     """Return a row for each (id, cluster), with the `first_id` and the `last_id` of its records, or None."""
     wanted, records = _select_records_of_each(alerts)
-    if not with_disconnects:
-        records = records.where(_HAS_IMPACT)
+    records = records.where(_HAS_IMPACT)
     first = records.order_by(outage_alerts.c.outage_id).limit(1).scalar_subquery()
     last = records.order_by(outage_alerts.c.outage_id.desc()).limit(1).scalar_subquery()
     return await fetch(connection, select(wanted, first.label("first_id"), last.label("last_id")))
+
+
+async def find_last_record(connection: Connection, alert_id: int, cluster: str, *, or_disconnect: bool) -> Row | None:
+    """Return the last outage of an alert. With `or_disconnect`, one without outages gets its last disconnect."""
+    wanted, records = _select_records_of_each([(alert_id, cluster)])
+    last = records.order_by(outage_alerts.c.outage_id.desc()).limit(1)
+    last_id: ColumnElement[int] = last.where(_HAS_IMPACT).scalar_subquery()
+    if or_disconnect:
+        last_id = func.coalesce(last_id, last.scalar_subquery())
+    is_last = outages.c.id == select(last_id).select_from(wanted).scalar_subquery()
+    return await fetch_one(connection, select(outages).where(is_last))
 
 
 def _select_records_of_each(alerts: Iterable[tuple[int, str]]) -> tuple[Any, Select[Any]]:

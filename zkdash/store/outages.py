@@ -9,6 +9,7 @@ from typing import Any
 
 from sqlalchemy import (
     ColumnElement,
+    CompoundSelect,
     Select,
     Text,
     and_,
@@ -29,6 +30,7 @@ from zkdash.store.queries import (
     build_conditions,
     collect_numbers,
     delete_first,
+    execute_batch,
     fetch,
     insert_into,
     is_among,
@@ -129,12 +131,18 @@ def _is_of_any_kind(kinds: Collection[OutageKind]) -> ColumnElement[bool]:
 async def find_page(connection: Connection, filters: OutageFilter, limit: int) -> list[Row]:
     """Return the records with the highest ids that match the filter, highest first."""
     ongoing, ended = _select_matching(filters, outages.c.id)
-    return await _fetch_by_ids(connection, [ongoing, ended.order_by(outages.c.id.desc()).limit(limit)], limit)
+    return await fetch(connection, _select_by_ids([ongoing, ended.order_by(outages.c.id.desc()).limit(limit)], limit))
 
 
 async def find(connection: Connection, filters: OutageFilter, limit: int) -> list[Row]:
     """Return the records that match the filter, highest id first. Of too many, those that ended first are left out."""
-    return await _fetch_by_ids(connection, _select_latest(filters, limit, outages.c.id), limit)
+    return await fetch(connection, _select_by_ids(_select_latest(filters, limit, outages.c.id), limit))
+
+
+async def find_each(connection: Connection, searches: Sequence[tuple[OutageFilter, int]]) -> list[list[Row]]:
+    """Like `find` for each (filter, limit), in one batch."""
+    queries = [_select_by_ids(_select_latest(filters, limit, outages.c.id), limit) for filters, limit in searches]
+    return await execute_batch(connection, *queries)
 
 
 def _select_latest(filters: OutageFilter, limit: int, *columns: Any) -> list[Select[Any]]:
@@ -146,9 +154,8 @@ def _unite(queries: Sequence[Select[Any]]) -> Any:
     return union_all(*(select(query.subquery()) for query in queries))  # SQLite has no LIMIT in the parts of a union
 
 
-async def _fetch_by_ids(connection: Connection, id_queries: Sequence[Select[Any]], limit: int) -> list[Row]:
-    query = select(outages).where(outages.c.id.in_(_unite(id_queries)))
-    return await fetch(connection, query.order_by(outages.c.id.desc()).limit(limit))
+def _select_by_ids(id_queries: Sequence[Select[Any]], limit: int) -> Select[Any]:
+    return select(outages).where(outages.c.id.in_(_unite(id_queries))).order_by(outages.c.id.desc()).limit(limit)
 
 
 async def find_latest_in_turns(
@@ -209,7 +216,7 @@ async def find_marked(connection: Connection, clusters: Collection[str], since: 
 
 
 async def find_disruptions(connection: Connection, clusters: Collection[str], since: int) -> list[Row]:
-    """Like `find_periods`, for data loss and outages of applications."""
+    """Like `select_periods`, for data loss and outages of applications."""
     # Literals instead of parameters, so that the query planner can use the partial index.
     is_disruption = outages.c.impact.in_((literal_column("'data-lost'"), literal_column("'app-unavailable'")))
     query = select(
@@ -239,8 +246,8 @@ async def find_times_by_kind(connection: Connection, filters: OutageFilter, ongo
     return await fetch(connection, select(*group, *times).group_by(*group))
 
 
-async def find_periods(connection: Connection, clusters: Collection[str], since: int, until: int | None) -> list[Row]:
-    """Return up to two rows for each cluster, with the times of its records for `parse_numbers`.
+def select_periods(clusters: Collection[str], since: int, until: int | None) -> CompoundSelect[Any]:
+    """Select up to two rows for each cluster, with the times of its records for `parse_numbers`.
 
     Only records about ZooKeeper itself count. The row of the ongoing ones has no ends.
     """
@@ -253,20 +260,19 @@ async def find_periods(connection: Connection, clusters: Collection[str], since:
     query = select(outages.c.cluster, *columns).where(outages.c.cluster.in_(clusters), _IS_ABOUT_ZOOKEEPER)
     if until is not None:
         query = query.where(outages.c.started_at <= until)
-    return await fetch(
-        connection, union_all(*split_by_end(query.group_by(outages.c.cluster), outages.c.ended_at, since))
-    )
+    return union_all(*split_by_end(query.group_by(outages.c.cluster), outages.c.ended_at, since))
 
 
-async def find_watch_periods(
-    connection: Connection, clusters: Collection[str], since: int, until: int | None
-) -> list[Row]:
-    """Return the periods that began before `until`, and lasted until `since` or haven't been closed, in order."""
+def select_watch_periods_and_runs(
+    clusters: Collection[str], since: int, until: int | None
+) -> tuple[CompoundSelect[Any], Select[Any]]:
+    """Select the periods that began before `until`, and lasted until `since` or are open, and the open ones' runs."""
     query = select(watch_periods).where(watch_periods.c.cluster.in_(clusters))
     if until is not None:
         query = query.where(watch_periods.c.started_at < until)
-    rows = await fetch(connection, union_all(*split_by_end(query, watch_periods.c.ended_at, since)))
-    return sorted(rows, key=lambda row: int(row["event_id"]))
+    still_open, closed = split_by_end(query, watch_periods.c.ended_at, since)
+    run_ids = still_open.with_only_columns(watch_periods.c.run_id)
+    return union_all(still_open, closed), select(runs).where(runs.c.id.in_(run_ids))
 
 
 async def find_first_watched(connection: Connection, clusters: Collection[str]) -> dict[str, int]:
@@ -275,8 +281,8 @@ async def find_first_watched(connection: Connection, clusters: Collection[str]) 
     return {row["cluster"]: row["first_watched_at"] for row in rows}
 
 
-async def find_blind_periods(connection: Connection, since: int) -> list[Row]:
-    return await fetch(connection, select(blind_periods).where(blind_periods.c.ended_at >= since))
+def select_blind_periods(since: int) -> Select[Any]:
+    return select(blind_periods).where(blind_periods.c.ended_at >= since)
 
 
 async def find_runs(connection: Connection, ids: Collection[int]) -> list[Row]:

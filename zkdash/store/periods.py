@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from sqlalchemy import BigInteger, Column, ColumnElement, Text, and_, cast, false, literal_column, or_, select
 
-from zkdash.store.queries import ItemAt, fetch, find_ids_for_each, is_among, split_by_end, to_table
+from zkdash.store.queries import ItemAt, fetch, select_ids_for_each, split_by_end, to_table
 from zkdash.store.rows import Row
 from zkdash.store.schema import Connection
 
@@ -69,5 +69,5 @@ async def find_overlapping(
 
     table = start.table
     candidates = select(table.c.id).where(table.c.cluster == wanted.c.cluster, start <= wanted.c.until, *conditions)
-    ids = await find_ids_for_each(connection, wanted, *split_by_end(candidates, end, wanted.c.since))
-    return await fetch(connection, select(table).where(is_among(table.c.id, ids)))
+    ids = select_ids_for_each(wanted, *split_by_end(candidates, end, wanted.c.since))
+    return await fetch(connection, select(table).where(table.c.id.in_(ids)))

@@ -116,7 +116,7 @@ async def save(connection: Connection, *upserts: Upsert) -> None:
         await execute_batch(connection, *upserts_with_rows)
 
 
-async def execute_batch(connection: Connection, *queries: Any, **parameters: object) -> list[list[Row]]:
+async def execute_batch(connection: Connection, /, *queries: Any, **parameters: object) -> list[list[Row]]:
     """Run several queries or `Upsert`s, and return the rows of each.
 
     PostgreSQL gets all in a single request, because the connection may be slow. So none of them may depend on what
@@ -255,18 +255,20 @@ def parse_numbers(text: str | None) -> list[int]:
     return numbers
 
 
-async def find_ids_for_each(connection: Connection, wanted: FromClause, *id_queries: Select[Any]) -> set[int]:
-    """Run queries that refer to a row of `wanted` for each of its rows, and return all ids that they select.
+def select_ids_for_each(wanted: FromClause, *id_queries: Select[Any]) -> Select[Any]:
+    """Select all ids that queries find, which refer to a row of `wanted`, and are run for each of its rows.
 
-    This makes PostgreSQL use an index for each. For a join or a list of values, it may read those of all others, too.
+    The detour through a JSON array makes PostgreSQL use an index for each. For a join or a list of values, it may read
+    those of all others, too.
     """
-    columns = []
+    array: ColumnElement[str] = literal("[", Text)
     for query in id_queries:
         ids_for_one_row = query.with_only_columns(collect_numbers(query.selected_columns[0])).scalar_subquery()
-        columns.append(func.aggregate_strings(ids_for_one_row, ","))
+        array += func.coalesce(func.aggregate_strings(ids_for_one_row, ",") + ",", "")
+    array += "0]"  # something must follow the last comma, and ids begin with 1
 
-    result = await connection.execute(select(*columns).select_from(wanted))
-    return {row_id for numbers in result.one() for row_id in parse_numbers(numbers)}
+    items = _ItemsOfJsonArray(select(array).select_from(wanted).scalar_subquery()).table_valued("value")
+    return select(cast(items.c.value, BigInteger))
 
 
 def is_among(id_column: Column[int], ids: Iterable[int]) -> ColumnElement[bool]:

@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 from sqlalchemy import delete, func, insert, select
 
-from zkdash.store.queries import delete_first, fetch, find_ids_for_each, insert_into, select_distinct
+from zkdash.store.queries import delete_first, execute_batch, fetch, insert_into, select_distinct, select_ids_for_each
 from zkdash.store.rows import Row
 from zkdash.store.schema import Connection, probed_servers, sample_blocks, samples, server_changes
 
@@ -168,12 +168,15 @@ async def find_state_changes_between(
     # The index has no ids. To sort by them, too, PostgreSQL would read all of the server's changes.
     last_at = select(_change.at).where(is_of_server, _change.at <= since).order_by(_change.at.desc()).limit(1)
     is_last = _change.at == last_at.correlate(servers).scalar_subquery()
-    last_ids = await find_ids_for_each(connection, servers, select(_change.id).where(is_of_server, is_last))
-    last_rows = await fetch(connection, select(server_changes).where(_change.id.in_(last_ids)).order_by(_change.id))
-    last_by_server = {row["server"]: row for row in last_rows}
-
+    last_ids = select_ids_for_each(servers, select(_change.id).where(is_of_server, is_last))
     select_in_range = select(server_changes).where(is_in_cluster, _change.at > since, _change.at <= until)
-    rows = await fetch(connection, select_in_range.order_by(_change.at, _change.id).limit(limit))
+
+    last_rows, rows = await execute_batch(
+        connection,
+        select(server_changes).where(_change.id.in_(last_ids)).order_by(_change.id),
+        select_in_range.order_by(_change.at, _change.id).limit(limit),
+    )
+    last_by_server = {row["server"]: row for row in last_rows}
     return sorted([*last_by_server.values(), *rows], key=lambda row: (int(row["at"]), int(row["id"])))
 
 

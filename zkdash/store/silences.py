@@ -119,15 +119,14 @@ async def find_muted_incidents(connection: Connection, silence_id: int) -> list[
     return await fetch(connection, query)
 
 
-async def find_mutes(connection: Connection, incident_ids: Collection[int]) -> list[Row]:
-    """Return the silences that muted these incidents: rows of `mutes`, with each silence's reason and end."""
-    query = (
+def select_mutes(incident_ids: Collection[int]) -> Select[Any]:
+    """Select the silences that muted these incidents: rows of `mutes`, with each silence's reason and end."""
+    return (
         select(mutes, silences.c.reason, silences.c.ended_at, silences.c.ends_at)
         .join(silences, silences.c.id == mutes.c.silence_id)
         .where(mutes.c.incident_id.in_(incident_ids))
         .order_by(mutes.c.at)
     )
-    return await fetch(connection, query)
 
 
 async def prune(connection: Connection, before: int, limit: int) -> int:

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Collection
+from typing import Any
 
-from sqlalchemy import ColumnElement, func, select
+from sqlalchemy import ColumnElement, Select, func, select, union_all
 
 from zkdash.store.events import IS_TRANSITION, TRANSITION_COLUMNS, select_last_event_ids
-from zkdash.store.queries import collect_numbers, fetch, find_ids_for_each, is_among, to_table
+from zkdash.store.queries import collect_numbers, fetch, is_among, select_ids_for_each, to_table
 from zkdash.store.rows import Row
 from zkdash.store.schema import Connection, events
 
@@ -18,20 +19,23 @@ def _is_in_period(since: int, until: int) -> ColumnElement[bool]:
     return IS_TRANSITION & (events.c.at >= since) & (events.c.at < until)
 
 
-async def count_by_cluster(connection: Connection, clusters: Collection[str], since: int, until: int) -> dict[str, int]:
-    query = select(events.c.cluster, func.count()).where(events.c.cluster.in_(clusters), _is_in_period(since, until))
-    return {cluster: count for cluster, count in await connection.execute(query.group_by(events.c.cluster))}
+def select_counts(clusters: Collection[str], since: int, until: int) -> Select[Any]:
+    """Select `cluster` and `count` for each cluster that has transitions."""
+    query = select(events.c.cluster, func.count().label("count")).group_by(events.c.cluster)
+    return query.where(events.c.cluster.in_(clusters), _is_in_period(since, until))
 
 
-async def find_last_before(connection: Connection, clusters: Collection[str], at: int) -> list[Row]:
-    last_ids = select_last_event_ids(clusters, IS_TRANSITION, events.c.at < at)
-    return await fetch(connection, _SELECT_TRANSITIONS.where(events.c.id.in_(last_ids)))
-
-
-async def find(connection: Connection, clusters: Collection[str], since: int, until: int) -> list[Row]:
+async def find(
+    connection: Connection, clusters: Collection[str], since: int, until: int, *, last_before: int
+) -> list[Row]:
+    """Return the transitions in a period, and each cluster's last one before a time, in any order."""
     wanted = to_table(clusters)
     of_cluster = select(events.c.id).where(events.c.cluster == wanted.c.value, _is_in_period(since, until))
-    return await find_by_ids(connection, await find_ids_for_each(connection, wanted, of_cluster))
+    id_queries = (
+        select_last_event_ids(clusters, IS_TRANSITION, events.c.at < last_before),
+        select_ids_for_each(wanted, of_cluster),
+    )
+    return await fetch(connection, union_all(*(_SELECT_TRANSITIONS.where(events.c.id.in_(ids)) for ids in id_queries)))
 
 
 async def find_by_ids(connection: Connection, ids: Collection[int]) -> list[Row]:

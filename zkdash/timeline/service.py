@@ -28,10 +28,11 @@ from zkdash.common.services import Service
 from zkdash.common.tasks import Later, MinInterval, later
 from zkdash.store import Store
 from zkdash.store import events as event_rows
+from zkdash.store import transitions as transition_rows
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.events import EventFilter
 from zkdash.store.fallback import FallbackStore
-from zkdash.store.queries import Upsert, find_row, insert_one, save
+from zkdash.store.queries import Upsert, execute_batch, find_row, insert_one, save
 from zkdash.store.rows import Row, from_row, to_row
 from zkdash.store.schema import Connection, events, runs
 from zkdash.store.topics import HISTORY_TROUBLE
@@ -421,7 +422,11 @@ class EventService(Service):
 
     async def lanes(self, clusters: Collection[str], since: int, until: int) -> dict[str, tuple[LaneSegment, ...]]:
         """Return the lane of each cluster over [since, until], ending now at the latest."""
-        run_rows = await self._store.read(event_rows.find_runs_alive_since, since - MAX_SIGN_OF_LIFE_AGE_MS)
+        run_rows, count_rows = await self._store.read(
+            execute_batch,
+            event_rows.select_runs_alive_since(since - MAX_SIGN_OF_LIFE_AGE_MS),
+            transition_rows.select_counts(clusters, since, until),
+        )
         now = self._now()
         own_run = self._run
         is_log_up_to_date = own_run.stopped_at is None and not self.trouble
@@ -431,7 +436,7 @@ class EventService(Service):
         process_runs.append(own_run)
 
         lanes = {}
-        async for cluster, transitions in read_transitions(self._store, clusters, since, until):
+        async for cluster, transitions in read_transitions(self._store, clusters, since, until, count_rows):
             lanes[cluster] = build_lane(transitions, process_runs, since=since, until=until, now=now)
         return {cluster: lanes[cluster] for cluster in clusters}
 

@@ -24,10 +24,13 @@ _TRANSITIONS_PER_READ = 1_000
 
 
 async def read_transitions(
-    store: Store, clusters: Collection[str], since: int, until: int
+    store: Store, clusters: Collection[str], since: int, until: int, count_rows: Sequence[Row]
 ) -> AsyncIterator[tuple[str, list[Transition]]]:
-    """Yield each cluster's last transition before a period and those in it, in order. Raises StoreUnavailable."""
-    count_by_cluster = await store.read(transition_rows.count_by_cluster, clusters, since, until)
+    """Yield each cluster's last transition before a period and those in it, in order. Raises StoreUnavailable.
+
+    `count_rows` are those of `store.transitions.select_counts`.
+    """
+    count_by_cluster = {row["cluster"]: row["count"] for row in count_rows}
     calm_counts = {}
     for cluster in clusters:
         if count_by_cluster.get(cluster, 0) > MAX_EXACT_TRANSITIONS:
@@ -37,7 +40,7 @@ async def read_transitions(
 
     async for batch in in_slices(_split_into_batches(calm_counts)):
         rows_by_cluster: dict[str, list[Row]] = {cluster: [] for cluster in batch}
-        for row in await store.read(_read_exactly, batch, since, until):
+        for row in await store.read(transition_rows.find, batch, since, until, last_before=since):
             rows_by_cluster[row["cluster"]].append(row)
         for cluster, rows in rows_by_cluster.items():
             yield cluster, _to_transitions(rows)
@@ -55,11 +58,6 @@ def _split_into_batches(count_by_cluster: Mapping[str, int]) -> Iterator[list[st
             total = 0
     if batch:
         yield batch
-
-
-async def _read_exactly(connection: Connection, clusters: Collection[str], since: int, until: int) -> list[Row]:
-    last_before = await transition_rows.find_last_before(connection, clusters, since)
-    return last_before + await transition_rows.find(connection, clusters, since, until)
 
 
 def _to_transitions(rows: Sequence[Row]) -> list[Transition]:
@@ -81,13 +79,12 @@ async def _read_summed_up(connection: Connection, cluster: str, since: int, unti
             outer_ids = (row_by_id.keys() & kept_ids) - {slot["last_connection_id"]}
             flapping_by_id[slot["first_connection_id"]] = _sum_up(slot, [row_by_id[each] for each in outer_ids])
 
-    rows = await transition_rows.find_last_before(connection, [cluster], since) + kept_rows
-    rows += await transition_rows.find(connection, [cluster], max(exact_since, since), until)
+    rows = await transition_rows.find(connection, [cluster], max(exact_since, since), until, last_before=since)
     return [
         replace(transition, flapping=flapping_by_id[transition.event_id])
         if transition.event_id in flapping_by_id
         else transition
-        for transition in _to_transitions(rows)
+        for transition in _to_transitions(kept_rows + rows)
     ]
 
 

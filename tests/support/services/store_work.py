@@ -15,7 +15,6 @@ import asyncpg
 from sqlalchemy import Engine, event
 
 from zkdash.store import to_asyncpg_arguments
-from zkdash.store.queries import parse_numbers
 
 STEPS_PER_CALL = 10
 STEPS_PER_SCANNED_ROW = 3
@@ -31,8 +30,6 @@ class Statement:
     sql: str
     rows: int
     steps: int
-    collected_ids: int = 0
-    """How many ids `find_ids_for_each` has found. It returns them in one row."""
 
 
 @dataclass
@@ -91,9 +88,7 @@ def _repeat(database: sqlite3.Connection, sql: str, parameters: tuple[object, ..
     database.set_progress_handler(lambda: calls.append(None), STEPS_PER_CALL)
     rows = database.execute(sql, parameters).fetchall()
     database.rollback()
-    is_collecting = "group_concat((SELECT" in sql
-    collected_ids = sum(len(parse_numbers(numbers)) for numbers in rows[0]) if is_collecting else 0
-    return Statement(" ".join(sql.split()), len(rows), len(calls) * STEPS_PER_CALL, collected_ids)
+    return Statement(" ".join(sql.split()), len(rows), len(calls) * STEPS_PER_CALL)
 
 
 async def _explain_all(store_url: str, executed: list[tuple[str, tuple[object, ...]]]) -> list[Statement]:

@@ -113,10 +113,10 @@ async def read_public_notes(dashboard: Dashboard, alert_ids: Collection[int]) ->
 async def read_outage_notes(visible: Visible, outage: Outage, alerts: Sequence[Incident]) -> list[ScopedNote]:
     """Return the notes of both kinds that an outage's page lists. Raises StoreUnavailable."""
     dashboard = visible.unfiltered
-    internal_notes = await dashboard.store.read(queries.find_internal, outage.id)
+    alert_ids = [alert.id for alert in alerts]
+    internal_notes, public_notes = await dashboard.store.read(queries.find_internal_and_public, outage.id, alert_ids)
     notes = [scope_internal_note(dashboard, note, outage, alerts) for note in internal_notes]
-    for notes_on_alert in (await read_public_notes(dashboard, [alert.id for alert in alerts])).values():
-        notes += notes_on_alert
+    notes += [scope_public_note(dashboard, note, alert) for note, alert in public_notes]
     return [
         note.redact_for(visible) for note in notes if outage.cluster in note.clusters and note.is_listed_for(visible)
     ]

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Collection
+from typing import Any
 
-from sqlalchemy import func, select
+from sqlalchemy import Select, func, select
 
 from zkdash.alerts.incidents import Incident
 from zkdash.features.notes.model import Destination, InternalNote, Note, PublicNote
 from zkdash.store.incidents import find_by_ids
-from zkdash.store.queries import fetch, find_row, insert_one, is_among, update_rows
+from zkdash.store.queries import execute_batch, fetch, find_row, insert_one, is_among, update_rows
 from zkdash.store.rows import Row, from_row
 from zkdash.store.schema import Connection, incidents, outage_notes, public_notes
 
@@ -19,8 +20,12 @@ MAX_INTERNAL_NOTES = 200
 
 async def find_internal(connection: Connection, outage_id: int) -> list[InternalNote]:
     """Return the notes about an outage, oldest first."""
-    query = select(outage_notes).where(outage_notes.c.outage_id == outage_id).order_by(outage_notes.c.id)
-    return [from_row(InternalNote, row) for row in await fetch(connection, query.limit(MAX_INTERNAL_NOTES))]
+    return [from_row(InternalNote, row) for row in await fetch(connection, _select_internal(outage_id))]
+
+
+def _select_internal(outage_id: int) -> Select[Any]:
+    query = select(outage_notes).where(outage_notes.c.outage_id == outage_id)
+    return query.order_by(outage_notes.c.id).limit(MAX_INTERNAL_NOTES)
 
 
 async def find_internal_by_id(connection: Connection, note_id: int) -> InternalNote | None:
@@ -30,8 +35,18 @@ async def find_internal_by_id(connection: Connection, note_id: int) -> InternalN
 
 async def find_public(connection: Connection, incident_ids: Collection[int]) -> list[tuple[PublicNote, Incident]]:
     """Return the notes on these alerts, oldest first."""
-    query = select(public_notes).where(is_among(public_notes.c.incident_id, incident_ids))
-    return await _add_alerts(connection, await fetch(connection, query.order_by(public_notes.c.id)))
+    return await _add_alerts(connection, await fetch(connection, _select_public(incident_ids)))
+
+
+def _select_public(incident_ids: Collection[int]) -> Select[Any]:
+    return select(public_notes).where(is_among(public_notes.c.incident_id, incident_ids)).order_by(public_notes.c.id)
+
+
+async def find_internal_and_public(
+    connection: Connection, outage_id: int, incident_ids: Collection[int]
+) -> tuple[list[InternalNote], list[tuple[PublicNote, Incident]]]:
+    internal, public = await execute_batch(connection, _select_internal(outage_id), _select_public(incident_ids))
+    return [from_row(InternalNote, row) for row in internal], await _add_alerts(connection, public)
 
 
 async def find_public_by_id(connection: Connection, note_id: int) -> tuple[PublicNote, Incident] | None:

@@ -9,8 +9,8 @@ from dataclasses import dataclass
 from zkdash.alerts.causes import IncidentGroup
 from zkdash.alerts.deliveries import Delivery
 from zkdash.alerts.incidents import Incident
+from zkdash.alerts.queries import NotificationRecords
 from zkdash.common.clock import format_iso_time, now_ms
-from zkdash.store.deliveries import DeliveryFilter
 from zkdash.web.components.notified import (
     NO_MATCHING_ROUTE,
     ONLY_HIDDEN_ROUTES,
@@ -76,10 +76,11 @@ async def read_notification_history(
         return NotificationHistory()
 
     incident_ids = [incident.id for incident in incidents]
-    deliveries = await alerts.deliveries(DeliveryFilter(incidents=incident_ids), MAX_DELIVERIES)
+    records = await alerts.read_notification_records(incident_ids, max_deliveries=MAX_DELIVERIES, now=now_ms())
+    deliveries = records.deliveries
     entries = list_deliveries(deliveries)
 
-    lines = await _describe_other_routes(alerts, incidents, group, deliveries)
+    lines = _describe_other_routes(alerts, incidents, group, records)
     for line in lines:
         if alerts.reader.sees_route(line.route, incidents):
             entries.append(_to_entry(line, url_for_route(line.route)))
@@ -92,25 +93,22 @@ async def read_notification_history(
         text = f"Only the last {MAX_DELIVERIES} notifications are listed"
         entries.append(Entry(at=None, kind=EntryKind.NOTIFICATIONS, icon="bell", text=text))
         first_sent_at = None
-    return NotificationHistory(entries + await _read_silence_entries(alerts, incident_ids), first_sent_at)
+    return NotificationHistory(entries + _list_silence_entries(records), first_sent_at)
 
 
 def list_deliveries(newest_first: Sequence[Delivery]) -> list[Entry]:
     return [_to_entry(describe_delivery(each), url_for_delivery(each.id)) for each in reversed(newest_first)]
 
 
-async def _describe_other_routes(
-    alerts: VisibleAlerts, incidents: Sequence[Incident], group: IncidentGroup, deliveries: Sequence[Delivery]
+def _describe_other_routes(
+    alerts: VisibleAlerts, incidents: Sequence[Incident], group: IncidentGroup, records: NotificationRecords
 ) -> list[NotificationLine]:
     """Return a line for each route that has none of these deliveries."""
-    incident_ids = [incident.id for incident in incidents]
-    notifications = await alerts.notifications(incident_ids)
-    progress = await alerts.read_delivery_progress(incident_ids)
     is_open = any(incident.is_open for incident in incidents)
     expected = alerts.list_expected_notifications(group) if is_open else ()
 
-    routes_with_delivery = {delivery.route for delivery in deliveries}
-    lines = describe_group_notifications(incidents, notifications, progress, expected)
+    routes_with_delivery = {delivery.route for delivery in records.deliveries}
+    lines = describe_group_notifications(incidents, records.notifications, records.progress, expected)
     return [line for line in lines if line.route not in routes_with_delivery]
 
 
@@ -121,10 +119,10 @@ def _to_entry(line: NotificationLine, href: str) -> Entry:
     return Entry(at=line.at, kind=EntryKind.NOTIFICATIONS, icon="bell", text=line.text, href=href, has_failed=line.bad)
 
 
-async def _read_silence_entries(alerts: VisibleAlerts, incident_ids: Sequence[int]) -> list[Entry]:
+def _list_silence_entries(records: NotificationRecords) -> list[Entry]:
     """Return an entry for the first time that each silence held back one of the incidents."""
     mutes = []
-    for mutes_of_incident in (await alerts.mutes(incident_ids, now_ms())).values():
+    for mutes_of_incident in records.mutes.values():
         mutes += mutes_of_incident
 
     entry_by_silence: dict[int, Entry] = {}

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -14,7 +14,7 @@ from zkdash.alerts.causes import IncidentGroup, get_group_key
 from zkdash.alerts.current import ExpectedNotification
 from zkdash.alerts.deliveries import Attempt, Delivery, DeliveryKind, Notification, hide_payload, list_tagged_clusters
 from zkdash.alerts.incidents import ClusterLookup, Incident
-from zkdash.alerts.queries import DeliveryProgress, SilencedIncident
+from zkdash.alerts.queries import DeliveryProgress, NotificationRecords, SilencedIncident
 from zkdash.alerts.silences import Silence
 from zkdash.common.moments import is_moment, is_moment_without_cluster
 from zkdash.common.priority import in_slices
@@ -209,6 +209,10 @@ class VisibleOutages:
     async def find(self, filters: OutageFilter, limit: int) -> list[Outage]:
         return await self._unfiltered.find(self._limit_to_visible(filters), limit)
 
+    async def find_each(self, *searches: tuple[OutageFilter, int]) -> list[list[Outage]]:
+        visible_searches = [(self._limit_to_visible(filters), limit) for filters, limit in searches]
+        return await self._unfiltered.find_each(*visible_searches)
+
     async def find_page(self, filters: OutageFilter, limit: int) -> list[Outage]:
         return await self._unfiltered.find_page(self._limit_to_visible(filters), limit)
 
@@ -238,6 +242,9 @@ class VisibleOutages:
     ) -> dict[str, UptimeHistory]:
         histories = await self._unfiltered.read_uptime(list(filter(self._clusters.sees, clusters)), since, until)
         return {name: histories.get(name, UptimeHistory()) for name in clusters}
+
+    async def measure_monitored_ms(self, cluster: str, since: int, until: int) -> int | None:
+        return await self._unfiltered.measure_monitored_ms(cluster, since, until) if self._clusters.sees(cluster) else 0
 
     def list_paths(self, outage: Outage) -> list[str]:
         """Return the visible clusters that were on the servers of an outage."""
@@ -426,7 +433,21 @@ class VisibleAlerts:
 
     async def mutes(self, incident_ids: Collection[int], now: int) -> dict[int, list[SilencedIncident]]:
         """Return the silences that suppressed notifications, grouped by incident."""
-        mutes_by_incident = await self._alerts.mutes(incident_ids, now)
+        return await self._keep_visible_mutes(await self._alerts.mutes(incident_ids, now))
+
+    async def read_notification_records(
+        self, incident_ids: Sequence[int], *, max_deliveries: int, now: int
+    ) -> NotificationRecords:
+        """Return `deliveries`, `notifications`, `read_delivery_progress` and `mutes` of visible incidents at once."""
+        records = await self._alerts.read_notification_records(
+            incident_ids, self._get_delivery_scope(), max_deliveries=max_deliveries, now=now
+        )
+        deliveries = list(map(self._redact_delivery, records.deliveries)) if self.reader.policy.receivers else []
+        return replace(records, deliveries=deliveries, mutes=await self._keep_visible_mutes(records.mutes))
+
+    async def _keep_visible_mutes(
+        self, mutes_by_incident: dict[int, list[SilencedIncident]]
+    ) -> dict[int, list[SilencedIncident]]:
         if not any(mutes_by_incident.values()):
             return mutes_by_incident
 

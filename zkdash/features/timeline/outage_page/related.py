@@ -35,14 +35,20 @@ class RelatedOutages:
 async def read_related(visible: Visible, outage: Outage, now: int) -> RelatedOutages:
     """Raises StoreUnavailable."""
     since = outage.started_at - LOOKBACK_MS
-    filters = OutageFilter((outage.cluster,), since=since, until=outage.started_at - 1)
-    previous = [other for other in await visible.outages.find(filters, MAX_PREVIOUS) if not _are_parts(other, outage)]
+    other_clusters = [name for name in visible.clusters.names() if name != outage.cluster]
+    kinds = (OutageKind.OWN_FAULT,) if outage.is_own_fault else MEASURED_KINDS
+    earlier, overlapping = await visible.outages.find_each(
+        (OutageFilter((outage.cluster,), since=since, until=outage.started_at - 1), MAX_PREVIOUS),
+        (OutageFilter(other_clusters, since=outage.started_at, until=outage.ended_at, kinds=kinds), MAX_SIMULTANEOUS),
+    )
+    previous = [other for other in earlier if not _are_parts(other, outage)]
+    first_by_cluster = {other.cluster: other for other in overlapping}
     parts = await _find_parts(visible, outage)
 
     return RelatedOutages(
         previous=previous,
         no_previous_words="" if previous else await vouch_for_time(visible, outage.cluster, since, outage.started_at),
-        simultaneous=await _find_simultaneous(visible, outage),
+        simultaneous=[first_by_cluster[name] for name in other_clusters if name in first_by_cluster],
         ongoing=await _find_later_ongoing(visible, outage, now),
         earlier_part=next((part for part in parts if outage.continues(part)), None),
         later_part=next((part for part in parts if part.continues(outage)), None),
@@ -70,25 +76,14 @@ async def _find_parts(visible: Visible, outage: Outage) -> list[Outage]:
 
 async def vouch_for_time(visible: Visible, cluster: str, since: int, until: int) -> str:
     """Say that nothing happened in a period, as far as it was monitored and is stored. Raises StoreUnavailable."""
-    history = (await visible.outages.read_uptime([cluster], since))[cluster]
-    if visible.outages.is_incomplete or not history.is_known:
+    monitored_ms = await visible.outages.measure_monitored_ms(cluster, since, until)
+    if visible.outages.is_incomplete or monitored_ms is None:
         return "Currently unknown."
-    monitored_ms = history.compute_uptime(since, until).monitored_ms
     return (
         f"None in the previous {format_duration(monitored_ms)} of monitoring."
         if monitored_ms
         else "Not monitored before this outage."
     )
-
-
-async def _find_simultaneous(visible: Visible, outage: Outage) -> list[Outage]:
-    other_clusters = [name for name in visible.clusters.names() if name != outage.cluster]
-    if not other_clusters:
-        return []
-    kinds = (OutageKind.OWN_FAULT,) if outage.is_own_fault else MEASURED_KINDS
-    filters = OutageFilter(other_clusters, since=outage.started_at, until=outage.ended_at, kinds=kinds)
-    first_by_cluster = {other.cluster: other for other in await visible.outages.find(filters, MAX_SIMULTANEOUS)}
-    return [first_by_cluster[name] for name in other_clusters if name in first_by_cluster]
 
 
 async def _find_later_ongoing(visible: Visible, outage: Outage, now: int) -> Outage | None:

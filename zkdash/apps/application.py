@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cache
 from pathlib import Path
@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 from urllib.parse import unquote
 
 from zkdash.apps.coverage import Coverage
-from zkdash.apps.model import Model, Problem, Reading, Rule, Unclear
+from zkdash.apps.model import Model, ParsedPart, Problem, Reading, Rule, Unclear
 from zkdash.apps.standing import ForgottenProblem, Phase, Presence, Standing
 from zkdash.common import plugins
 from zkdash.common.clock import format_duration, format_iso_time
@@ -323,6 +323,8 @@ class ApplicationStatus:
     coverage: Coverage = field(default_factory=Coverage)
     changed_at: int = 0
     standing: Standing | None = None
+    parsed_parts: Mapping[Hashable, ParsedPart] = field(default_factory=dict, compare=False, repr=False)
+    """The parts of `model` that the next reading can reuse."""
 
     @property
     def is_checked(self) -> bool:

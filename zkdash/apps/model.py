@@ -7,12 +7,12 @@ from __future__ import annotations
 
 import enum
 import hashlib
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from functools import partial
 from itertools import islice
-from typing import Any
+from typing import Any, TypeVar, cast
 
 import orjson
 from kazoo.protocol.states import ZnodeStat
@@ -23,6 +23,7 @@ from zkdash.znodes.formats.registry import may_be_packed, unpack_layers
 from zkdash.znodes.masking import list_applied_rules
 from zkdash.zookeeper import paths
 
+T = TypeVar("T")
 MAX_NOTES = 20
 """How many notes about data that zkdash can't parse are shown."""
 MAX_DECOMPRESSED_BYTES = 256 << 20
@@ -338,18 +339,31 @@ class ProtobufMessage:
         return nested_message or ProtobufMessage({})
 
 
-@dataclass(slots=True)
-class _DecompressionBudget:
-    bytes_left: int
+@dataclass(frozen=True, slots=True)
+class ParsedPart:
+    """A result of `Znodes.parse_if_changed`, with what parsing has noted and decompressed."""
+
+    result: object
+    notes: Mapping[str, str]
+    decompressed_bytes: int
+
+
+class Decompression:
+    """What a reading may still decompress, and the parts that it and the one before have made of compressed data."""
+
+    def __init__(self, earlier_parts: Mapping[Hashable, ParsedPart] | None = None) -> None:
+        self.bytes_left = MAX_DECOMPRESSED_BYTES
+        self.earlier_parts = earlier_parts or {}
+        self.parts: dict[Hashable, ParsedPart] = {}
 
 
 class Znodes:
     """The znodes of a subtree. Paths are relative to its root, which is ""."""
 
     def __init__(
-        self, root: str, snapshot: Snapshot, notes: dict[str, str], budget: _DecompressionBudget | None = None
+        self, root: str, snapshot: Snapshot, notes: dict[str, str], budget: Decompression | None = None
     ) -> None:
-        self._budget = budget or _DecompressionBudget(MAX_DECOMPRESSED_BYTES)
+        self._budget = budget or Decompression()
         self.root = root
         self.pzxid_counts_deletions = snapshot.pzxid_counts_deletions
         self._snapshot = snapshot
@@ -449,6 +463,44 @@ class Znodes:
             self.note(path, "not a Protocol Buffers message")
         return message or ProtobufMessage({})
 
+    def parse_if_changed(self, sources: Sequence[str], parse: Callable[..., T], *arguments: Hashable) -> T:
+        """Return `parse(self, *arguments)`, or its result in the last reading if compressed `sources` are unchanged.
+
+        It may only depend on its arguments, and on the data and the children's names of these znodes.
+        """
+        full_paths = [self.path(path) for path in sources]
+        znodes = filter(None, map(self._snapshot.znodes.get, full_paths))
+        if not any(may_be_packed(znode.value or b"") for znode in znodes):
+            return parse(self, *arguments)
+
+        budget, notes = self._budget, self._reasons_by_unclear_path
+        key = parse, arguments, self._hash_znodes(full_paths)
+        part = budget.earlier_parts.get(key)
+        if part is not None and part.decompressed_bytes < budget.bytes_left:
+            budget.bytes_left -= part.decompressed_bytes  # the budget also limits the size of the model
+            notes.update(part.notes)
+        else:
+            bytes_before = budget.bytes_left
+            result = parse(self, *arguments)
+            own_notes = {path: notes[path] for path in full_paths if path in notes}
+            part = ParsedPart(result, own_notes, bytes_before - budget.bytes_left)
+
+        if budget.bytes_left > 0:  # otherwise some of its data may have been skipped
+            budget.parts[key] = part
+        return cast(T, part.result)
+
+    def _hash_znodes(self, full_paths: Iterable[str]) -> bytes:
+        """Hash the content. Versions and zxids stay the same when ACLs or masking rules change."""
+        snapshot = self._snapshot
+        digest = hashlib.sha256()
+        for path in full_paths:
+            znode = snapshot.znodes.get(path, Znode())
+            value = znode.value or b""
+            errors = znode.error, snapshot.listing_errors.get(path), self.is_unclear(path)
+            digest.update(ascii((path, self.has(path), errors, snapshot.child_names.get(path), len(value))).encode())
+            digest.update(value)
+        return digest.digest()
+
     def note(self, path: str, reason: str) -> None:
         """Note why a znode can't be parsed. Only the first reason for each znode is kept."""
         self._reasons_by_unclear_path.setdefault(self.path(path), reason)
@@ -486,10 +538,16 @@ class Reading:
         return tuple(Unclear(path, reason) for path, reason in islice(self.notes.items(), MAX_NOTES))
 
 
-def build_reading(roots: Sequence[str], snapshot: Snapshot, before: Model | None = None, before_at: int = 0) -> Reading:
+def build_reading(
+    roots: Sequence[str],
+    snapshot: Snapshot,
+    before: Model | None = None,
+    before_at: int = 0,
+    decompression: Decompression | None = None,
+) -> Reading:
     """Build the input for an application's module from a snapshot of its znodes."""
     notes: dict[str, str] = {}
-    budget = _DecompressionBudget(MAX_DECOMPRESSED_BYTES)
+    budget = decompression or Decompression()
     subtrees = tuple(Znodes(path, snapshot, notes, budget) for path in sorted(roots))
     return Reading(places=subtrees, at=snapshot.at, before=before, before_at=before_at, notes=notes)
 

@@ -8,7 +8,7 @@ from dataclasses import replace
 
 from zkdash.apps.application import Application, ApplicationStatus
 from zkdash.apps.coverage import Coverage, carry_over_problems, is_within_any
-from zkdash.apps.model import MAX_NOTES, Model, Reading, Snapshot, Unclear, build_reading
+from zkdash.apps.model import MAX_NOTES, Decompression, Model, Reading, Snapshot, Unclear, build_reading
 from zkdash.apps.standing import Presence
 from zkdash.common.log import get_logger
 from zkdash.znodes.formats.registry import may_be_packed
@@ -53,14 +53,18 @@ def _build_status(
             return None
 
     roots = [subtree.path for subtree in application.places]
+    decompression = Decompression(None if previous is None else previous.parsed_parts)
     if previous is None:
-        reading = build_reading(roots, snapshot)
+        reading = build_reading(roots, snapshot, decompression=decompression)
     else:
-        reading = build_reading(roots, snapshot, before=previous.model, before_at=previous.at)
+        reading = build_reading(roots, snapshot, previous.model, previous.at, decompression)
 
     try:
         model = application.type.read(reading)
-        return None if model is None else _assess_model(application, snapshot, reading, model, previous)
+        if model is None:
+            return None
+        status = _assess_model(application, snapshot, reading, model, previous)
+        return replace(status, parsed_parts=decompression.parts)
     except Exception as error:
         # Modules should never fail, whatever the data. If one does, the other applications and its own page still work.
         details = {"type": application.type.name, "path": application.root}

@@ -51,7 +51,10 @@ def _read_model(reading: Reading) -> Helix:
     live = znodes.names("LIVEINSTANCES")
     missing = tuple(name for name in znodes.names("INSTANCES") if name not in live)
     controller = znodes.json("CONTROLLER/LEADER").text("id")
-    resources = tuple(_read_resource(znodes, name) for name in znodes.names("IDEALSTATES"))
+    resources = tuple(
+        znodes.parse_if_changed([f"IDEALSTATES/{name}", f"EXTERNALVIEW/{name}"], _read_resource, name)
+        for name in znodes.names("IDEALSTATES")
+    )
     faulty_partitions = sum(len({*resource.short, *resource.errors}) for resource in resources)
     summary_parts = [
         f"{len(live)} of {len(live) + len(missing)} instances" if missing else count(len(live), "instance")

@@ -112,7 +112,11 @@ class Solr(Model):
 def _read_model(reading: Reading) -> Solr:
     znodes = reading.root
     live_nodes = znodes.names("live_nodes")
-    collections = tuple(_read_collection(znodes, name, frozenset(live_nodes)) for name in znodes.names("collections"))
+    live_set = frozenset(live_nodes)
+    collections = tuple(
+        znodes.parse_if_changed(_list_collection_paths(znodes, name), _read_collection, name, live_set)
+        for name in znodes.names("collections")
+    )
 
     active_shards = []
     for collection in collections:
@@ -150,6 +154,11 @@ def _describe_shard_faults(shards: Sequence[Shard]) -> str:
     if read_only := sum(shard.serving_count > 0 and not shard.is_writable for shard in shards):
         parts.append(f"{count(read_only, 'shard')} without a leader")
     return ", ".join(parts)
+
+
+def _list_collection_paths(znodes: Znodes, name: str) -> list[str]:
+    terms = f"collections/{name}/terms"
+    return [f"collections/{name}/state.json", terms, *(f"{terms}/{shard}" for shard in znodes.names(terms))]
 
 
 def _read_collection(znodes: Znodes, name: str, live_nodes: frozenset[str]) -> Collection:

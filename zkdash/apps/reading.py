@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
 import time
 import zlib
 from collections import Counter
@@ -41,6 +42,8 @@ MAX_BATCH_SIZE = 512
 MIN_PAUSE_BETWEEN_READS_S = 0.1
 PAUSE_FACTOR = 5.0
 """After a slow read, the next one waits this many times as long as it took."""
+MAX_PAUSE_WHILE_VIEWED_S = 0.5
+"""An open page waits no longer, unless a read takes more CPU time than this. Then it waits for that long."""
 POLL_INTERVAL_S = 5.0
 """How often to read again if the server is too old for recursive watches."""
 FIRST_READ_TIMEOUT_S = 2.0
@@ -313,6 +316,10 @@ class ApplicationWatcher:
         self._first_read = asyncio.Event()
         self._task = asyncio.create_task(self._follow_forever())
 
+    @property
+    def has_read(self) -> bool:
+        return self._first_read.is_set()
+
     def stop(self) -> None:
         self._task.cancel()
 
@@ -367,17 +374,21 @@ class ApplicationWatcher:
             self._turn = self._get_next_turn()
 
         started_at = time.monotonic()
+        cpu_before_s = time.process_time()
+        max_pause_s = math.inf
         try:
             snapshot = await reader.read(self._open_reads(container), self._turn)
             await self._on_snapshot(snapshot)
             self._first_read.set()
             self.is_current = not self._pending_changes and not _may_miss_changes(subscriptions)
+            if self.viewer_count and not _may_miss_changes(subscriptions):  # the next read only fetches changes
+                max_pause_s = max(MAX_PAUSE_WHILE_VIEWED_S, time.process_time() - cpu_before_s)
         except ClusterUnavailable:
             # After a lost connection, a GAP causes the next read. After a timeout, nothing would.
             if container.is_connected():
                 self._pending_changes = [*changes, *self._pending_changes]
                 self._wakeup.wake()
-        await pause_after_work(started_at, PAUSE_FACTOR, MIN_PAUSE_BETWEEN_READS_S)
+        await pause_after_work(started_at, PAUSE_FACTOR, MIN_PAUSE_BETWEEN_READS_S, max_pause_s)
 
     async def _collect_changes(self, subscription: Subscription) -> None:
         async for change in subscription:

@@ -114,6 +114,8 @@ class ApplicationService(Service):
         self._states_by_cluster: dict[str, _ClusterState] = {}
         self._watchers: dict[ApplicationKey, ApplicationWatcher] = {}
         self._running_read_by_cluster: dict[str, asyncio.Task[None]] = {}
+        self._requested_read_by_cluster: dict[str, asyncio.Task[None]] = {}
+        """The reads that pages have asked for. They don't queue behind those of other clusters."""
 
     def subscribers(self) -> Iterable[Subscriber]:
         for topic in STATE_CHANGES:
@@ -123,7 +125,8 @@ class ApplicationService(Service):
         return (self._schedule_reads,)
 
     async def stop(self) -> None:
-        self._tasks = [*self._tasks, *self._running_read_by_cluster.values()]  # the base class cancels these
+        reads = [*self._running_read_by_cluster.values(), *self._requested_read_by_cluster.values()]
+        self._tasks = [*self._tasks, *reads]  # the base class cancels these
         await super().stop()
         for watcher in self._watchers.values():
             watcher.stop()
@@ -147,6 +150,23 @@ class ApplicationService(Service):
             if time.monotonic() - state.last_read_at > max_age_s:
                 await self._refresh_cluster(container, state)
         return state.applications
+
+    def start_refresh_if_older(self, cluster: str, max_age_s: float) -> bool:
+        """Like `refresh_if_older`, in the background. Returns whether the data is older."""
+        state = self._states_by_cluster.get(cluster)
+        if state is not None and time.monotonic() - state.last_read_at <= max_age_s:
+            return False
+        if cluster not in self._requested_read_by_cluster:
+            read = asyncio.create_task(self._refresh_and_log_errors(cluster, max_age_s))
+            read.add_done_callback(lambda _: self._requested_read_by_cluster.pop(cluster))
+            self._requested_read_by_cluster[cluster] = read
+        return True
+
+    async def _refresh_and_log_errors(self, cluster: str, max_age_s: float = 0.0) -> None:
+        try:
+            await self.refresh_if_older(cluster, max_age_s)
+        except Exception:  # nobody awaits this task, so the error must be logged here
+            L.exception("Failed to read applications.", struct_data={"cluster": cluster})
 
     def _find_status(self, cluster: str, type_name: str, root: str) -> ApplicationStatus | None:
         statuses = self.latest(cluster).statuses
@@ -240,9 +260,7 @@ class ApplicationService(Service):
 
         try:
             async with slots:
-                await self.refresh_if_older(cluster)
-        except Exception:  # nobody awaits this task, so the error must be logged here
-            L.exception("Failed to read applications.", struct_data={"cluster": cluster})
+                await self._refresh_and_log_errors(cluster)
         finally:
             del self._running_read_by_cluster[cluster]
         if not all(status.coverage.has_read_every_part for status in state.applications.statuses):
@@ -260,15 +278,23 @@ class ApplicationService(Service):
         return ClusterReader(container, EVERYTHING, self._config().masking).bulk(beside_crawls=True)
 
     async def _refresh_cluster(self, container: ClusterContainer, state: _ClusterState) -> None:
+        """A read that fails marks the data as outdated. One that is cancelled leaves it as old as it was."""
         started_at = time.monotonic()
+
+        def finish(applications: ClusterApplications) -> None:
+            state.last_read_at = time.monotonic()
+            state.read_duration_s = state.last_read_at - started_at
+            self._store_and_publish(container, state, applications)
+
         try:
             applications = await self._find_and_read_applications(container, state)
         except (ClusterUnavailable, InvalidPath) as error:
             applications = replace(state.applications.as_outdated(), trouble=str(error))
-        finally:
-            state.last_read_at = time.monotonic()
-            state.read_duration_s = state.last_read_at - started_at
-        self._store_and_publish(container, state, applications)
+        except Exception:
+            trouble = "Failed to read applications. See the zkdash log."
+            finish(replace(state.applications.as_outdated(), trouble=trouble))
+            raise
+        finish(applications)
 
     async def _find_and_read_applications(
         self, container: ClusterContainer, state: _ClusterState
@@ -405,6 +431,11 @@ class ApplicationService(Service):
         except BaseException:
             self.unfollow(*key)
             raise
+
+    def is_followed(self, cluster: str, application: Application) -> bool:
+        """Return whether a watcher has read an application, and reads it again after each change."""
+        watcher = self._watchers.get(ApplicationKey(cluster, *application.key))
+        return watcher is not None and watcher.has_read
 
     def unfollow(self, cluster: str, type_name: str, root: str) -> None:
         """Remove a viewer of an application."""

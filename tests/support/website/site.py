@@ -272,6 +272,7 @@ def stop_polling(platform: Platform) -> None:
         return platform.apps.latest(cluster)
 
     platform.apps.refresh_if_older = latest_applications
+    platform.apps.start_refresh_if_older = lambda _cluster, _max_age_s: False
     for service in (platform.apps, platform.app_rules, platform.znode_rules):
         service.background = tuple
     active = platform.services.in_active_replica

@@ -11,11 +11,12 @@ from typing import Any
 
 from aiohttp import web
 
-from zkdash.apps.application import ApplicationStatus, ClusterApplications, application_types
+from zkdash.apps.application import ApplicationStatus, ApplicationType, ClusterApplications, application_types
 from zkdash.apps.reading import ApplicationReader
 from zkdash.apps.znode_rules import evaluate_znode_rule, to_application
 from zkdash.common import plugins
 from zkdash.common.clock import now_ms
+from zkdash.common.moments import is_moment
 from zkdash.config import values
 from zkdash.config.grammar import write_item
 from zkdash.config.rules import ZnodeRuleConfig, parse_znode_condition
@@ -23,6 +24,7 @@ from zkdash.rules.rule import Evaluation
 from zkdash.web.components.applications import build_application_url, visible_applications
 from zkdash.web.core import SERVER_QUERIES, ZKDASH
 from zkdash.web.core.elements import is_live_update
+from zkdash.web.core.permissions import is_for_share_link
 from zkdash.web.core.query import Query, check_for_unknown_parameters
 from zkdash.web.core.rendering import render
 from zkdash.web.core.visibility import require_cluster
@@ -34,7 +36,7 @@ from zkdash.zookeeper.admin import Command, CommandAnswer
 from zkdash.zookeeper.admin.answers import ClientConnection, parse_connections
 
 MAX_AGE_S = 5.0
-"""The maximum age of the data when a page is opened. Older data is read again."""
+"""The maximum age of the data when a page is opened. Older data is read again, and shown with its age meanwhile."""
 LIVE_UPDATE_MAX_AGE_S = 60.0
 EXAMPLE_CONDITIONS = (
     "missing",
@@ -52,12 +54,20 @@ async def show_applications(request: web.Request) -> web.Response:
     """GET /clusters/{name}/apps"""
     check_for_unknown_parameters(request)
     cluster = require_cluster(request)
-    applications = await _read_applications(request, cluster)
+    service = request.app[ZKDASH].apps
+    is_refreshing = False
+    if _may_show_last_reading(request, cluster):
+        is_refreshing = service.start_refresh_if_older(cluster.name, MAX_AGE_S)
+        applications = service.latest(cluster.name)
+    else:
+        applications = await _read_applications(request, cluster)
+
     return render(
         request,
         "apps/index.html",
         cluster=cluster,
         applications=visible_applications(applications, cluster),
+        is_refreshing=is_refreshing,
         sees_only_part=not cluster.may_see_all(),
         application_url=build_application_url,
         unavailable_types=await asyncio.to_thread(plugins.list_unavailable_names, plugins.APPLICATIONS),
@@ -67,7 +77,7 @@ async def show_applications(request: web.Request) -> web.Response:
 async def show_application(request: web.Request) -> web.Response:
     """GET /clusters/{name}/apps/{app}?path="""
     cluster = require_cluster(request)
-    status, path = await find_requested_application(request)
+    status, path, is_refreshing = await _find_application_to_show(request, cluster)
     app_type = status.application.type
     is_whole_application = path == status.application.root  # else a part of it, such as a single lock
 
@@ -83,10 +93,46 @@ async def show_application(request: web.Request) -> web.Response:
         title=app_type.title,
         application=status,
         model=status.model,
+        is_refreshing=is_refreshing,
         path="" if is_whole_application else path,
         url=build_application_url,  # the templates of people's own applications use this name
         clients=connections_by_session,
     )
+
+
+def _may_show_last_reading(request: web.Request, cluster: ClusterReader) -> bool:
+    """Return whether a page is being opened that a live update will make current. That update waits for the reading.
+
+    A share link may be a snapshot, which would stay old.
+    """
+    if is_live_update() or is_for_share_link(request) or is_moment(cluster.name):
+        return False
+    return cluster.is_connected() and request.app[ZKDASH].apps.latest(cluster.name).at is not None
+
+
+async def _find_application_to_show(
+    request: web.Request, cluster: ClusterReader
+) -> tuple[ApplicationStatus, str, bool]:
+    """Like `find_requested_application`, if possible without waiting. Also returns whether it's being read again."""
+    service = request.app[ZKDASH].apps
+    app_type, path = _parse_type_and_path(request)
+    try:
+        status, path = _choose_application(service.latest(cluster.name), cluster, app_type, path)
+    except (web.HTTPNotFound, web.HTTPServiceUnavailable):  # it may have appeared since the last reading
+        return *await find_requested_application(request), False
+
+    is_followed = service.is_followed(cluster.name, status.application) and not status.outdated
+    if is_followed and is_live_update():
+        service.start_refresh_if_older(cluster.name, LIVE_UPDATE_MAX_AGE_S)  # only a search finds new locks or tables
+        return status, path, False
+
+    # A hidden part must look like one that doesn't exist.
+    is_visible_part = cluster.may_see_all(path) and any(path == place.path for place in status.application.places)
+    is_part_known = path == status.application.root or is_visible_part
+    if is_part_known and _may_show_last_reading(request, cluster):
+        is_old = service.start_refresh_if_older(cluster.name, MAX_AGE_S)
+        return status, path, is_old and not is_followed
+    return *await find_requested_application(request), False
 
 
 async def find_requested_application(request: web.Request) -> tuple[ApplicationStatus, str]:
@@ -95,6 +141,11 @@ async def find_requested_application(request: web.Request) -> tuple[ApplicationS
     The path can be omitted if there is only one application of its type. Raises 404, 503 and InvalidPath.
     """
     cluster = require_cluster(request)
+    app_type, path = _parse_type_and_path(request)
+    return _choose_application(await _read_applications(request, cluster), cluster, app_type, path)
+
+
+def _parse_type_and_path(request: web.Request) -> tuple[ApplicationType, str]:
     path = paths.from_text(Query(request, ("path",)).text("path", "/"))
     type_name = request.match_info["app"]
     app_type = application_types().get(type_name)
@@ -104,8 +155,13 @@ async def find_requested_application(request: web.Request) -> tuple[ApplicationS
         raise web.HTTPNotFound(
             text=f"Unknown application type “{type_name}”. Known types: {', '.join(application_types())}."
         )
+    return app_type, path
 
-    applications = visible_applications(await _read_applications(request, cluster), cluster)
+
+def _choose_application(
+    unfiltered: ClusterApplications, cluster: ClusterReader, app_type: ApplicationType, path: str
+) -> tuple[ApplicationStatus, str]:
+    applications = visible_applications(unfiltered, cluster)
     candidates = [status for status in applications.statuses if status.application.type is app_type]
     if path == "/" and len(candidates) == 1:
         return candidates[0], candidates[0].application.root  # the path may be omitted if there's only one

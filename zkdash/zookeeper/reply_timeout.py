@@ -40,6 +40,7 @@ async def wait_for_reply(connection: LoopConnection, reply: Awaitable[T], max_si
     loop = asyncio.get_running_loop()
     progress = ReplyProgress(connection.count_reply_bytes(), max_silence_s)
     failure: ReplyTimedOut | None = None
+    timer: asyncio.TimerHandle
 
     def check() -> None:
         nonlocal failure, timer

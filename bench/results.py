@@ -94,6 +94,9 @@ PROMISES = (
     ),
     Promise("CPU time for a cluster state change, with an open overview", "transitions", "CPU", "ms"),
     Promise("an unchanged overview with 100 clusters, CPU time", "pages", "CPU", "ms"),
+    Promise(
+        "a first visit to the overview, 150 ms away", "first_visit", "scripts have run", "ms", contender="overview"
+    ),
     Promise("the first page of a znode with 100,000 children", "first_page", "first page", "ms", is_headline=True),
     Promise("the next page of a znode with 100,000 children", "first_page", "next page", "ms"),
     Promise("the first page of a znode with 1 MB of JSON", "large_value", "first page", "ms"),
@@ -109,6 +112,8 @@ PROMISES = (
     Promise("a znode's page at a point in time", "moment_pages", "a znode", "ms"),
     Promise("a Kafka cluster with 2,000 topics of 6 partitions, read for the first time", "applications", "first", "s"),
     Promise("… and after a change", "applications", "after a change", "s"),
+    Promise("comparing 2,000 znodes of a distant cluster", "distant", "compare", "round trips"),
+    Promise("… and exporting 5,300", "distant", "export", "round trips"),
     Promise(
         "CPU time to track 10,000 clients for a minute in which 1,000 lose their sessions", "lost_sessions", "CPU", "s"
     ),
@@ -187,6 +192,9 @@ RATIOS = (
     Ratio("moment_pages", "search", "zkdash", "the live cluster", goal=2),
     Ratio("moment_pages", "sizes", "zkdash", "the live cluster", goal=2),
     Ratio("moment_pages", "export", "zkdash", "the live cluster", goal=2),
+    Ratio("distant", "large znode", "zkdash", "kazoo"),
+    Ratio("distant", "compare", "zkdash", "the baseline", goal=0.5),
+    Ratio("distant", "export", "zkdash", "the baseline", goal=0.5),
     Ratio("clients", "CPU", "zkdash", "parsing cons", goal=1.5),
     Ratio("start", "first page", "zkdash", "libraries and an empty page"),
     Ratio("transitions", "CPU", "zkdash, no open page", "SQLite, a row each"),

@@ -74,13 +74,13 @@ test-long: $(LONG_READY) ## all other tests that CI runs: variations of features
 		".ci/test $(VENV) long $(WORKERS) $$ARGS"
 
 # With PYENV_VERSION, a Python that pyenv has installed runs without being selected.
-# tests/conftest.py is left out, because it would import and compile all of zkdash.
+# tests/conftest.py is left out, because it would import and compile all of zkdash. The usual filters of warnings need hypothesis.
 test-tls: setup ## the tests of outgoing TLS on the Python of the Dockerfile; make test-long includes them
 	@version=$$(sed -n 's/^ARG PYTHON=//p' Dockerfile) && venv=.tools/venv$$version && \
 		export PYENV_VERSION=$$version PATH="$(CURDIR)/.tools/bin:$$PATH:$(abspath $(BIN))" && \
 		.ci/ensure python$$version && \
 		PYTHON=python$$version .ci/install $$venv tls-tests && \
-		$$venv/bin/pytest --quiet -p no:cacheprovider --noconftest --timeout 600 tests/common/test_tls.py
+		$$venv/bin/pytest --quiet -p no:cacheprovider --noconftest -o filterwarnings=error --timeout 600 tests/common/test_tls.py
 
 # This file is never created, because programs outside this folder may be gone.
 $(LONG_READY): $(READY)

@@ -121,10 +121,11 @@ async def test_every_page_reads_little_more_than_it_shows(store_url, tmp_path):
 
     assert len([work for work in work_by_page.values() if work.statements]) > 40
     for page, work in work_by_page.items():
-        assert list_scans(work, ALLOWED_ON_PAGES) == [], page
         assert len(work.statements) <= MAX_STATEMENTS, page
         is_long = page in longest_urls or page.endswith("/availability")
         assert work.rows <= (MAX_ROWS_OF_LONGEST_RANGE if is_long else MAX_ROWS), page
+    scans = [f"{page}: {scan}" for page, work in work_by_page.items() for scan in list_scans(work, ALLOWED_ON_PAGES)]
+    assert not scans, "\n".join(scans)
 
 
 @pytest.mark.postgresql

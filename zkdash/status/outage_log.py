@@ -232,16 +232,15 @@ class OutageLog:
 
         Addresses that were replaced after `until` change nothing.
         """
-        announced = await self.read_maintenance(clusters, since, until or self._now())
-        return await self._read_histories(clusters, since, until, announced)
+        return await self._read_histories(clusters, since, until, with_announced=True)
 
     async def measure_monitored_ms(self, cluster: str, since: int, until: int) -> int | None:
         """Return for how long a cluster was monitored in a period, at its present addresses; None if unknown."""
-        history = (await self._read_histories([cluster], since, None, announced={cluster: []}))[cluster]
+        history = (await self._read_histories([cluster], since, None, with_announced=False))[cluster]
         return history.compute_uptime(since, until).monitored_ms if history.is_known else None
 
     async def _read_histories(
-        self, clusters: Collection[str], since: int, until: int | None, announced: Mapping[str, list[Maintenance]]
+        self, clusters: Collection[str], since: int, until: int | None, *, with_announced: bool
     ) -> dict[str, UptimeHistory]:
         await self._recorder.wait_for_recorded_events()
         if self._recorder.is_far_behind:
@@ -263,6 +262,7 @@ class OutageLog:
         async for cluster in in_slices(clusters):
             downtimes[cluster] = PeriodIndex(*_parse_starts_and_ends(times[cluster], "downtime", now))
         proven = await self._find_proven_afterwards(downtimes, blind, now)
+        announced = await self.read_maintenance(clusters, since, until or now) if with_announced else {}
 
         histories = {}
         async for cluster in in_slices(clusters):
@@ -271,7 +271,7 @@ class OutageLog:
                 gaps += subtract_periods([own_fault], downtimes[cluster].list_pieces(own_fault))
             monitored = subtract_periods(watching[cluster].periods, gaps)
             planned = list(map(Period, *_parse_starts_and_ends(times[cluster], "planned", now)))
-            maintenance = [*list_excused_periods(announced[cluster]), *planned]
+            maintenance = [*list_excused_periods(announced.get(cluster, [])), *planned]
             histories[cluster] = UptimeHistory(
                 monitored,
                 downtimes[cluster],

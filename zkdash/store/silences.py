@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from typing import Any
 
-from sqlalchemy import Select, select, union_all
+from sqlalchemy import ColumnElement, Select, select, union_all
 
 from zkdash.store.queries import (
     Upsert,
@@ -66,12 +66,13 @@ async def find_maintenance_since(connection: Connection, since: int) -> list[Row
 
 
 def select_maintenance_since(since: int) -> Select[Any]:
-    return _select_since(since).where(silences.c.is_maintenance)
+    return _select_since(since, silences.c.is_maintenance)
 
 
-def _select_since(since: int) -> Select[Any]:
+def _select_since(since: int, *conditions: ColumnElement[bool]) -> Select[Any]:
     ended_later = select(silences.c.id).where(silences.c.ended_at > since).correlate(None)
-    return _SELECT_NEWEST_FIRST.where(silences.c.id.in_(union_all(*select_ids_not_ended(since), ended_later)))
+    id_queries = [query.where(*conditions) for query in (*select_ids_not_ended(since), ended_later)]
+    return _SELECT_NEWEST_FIRST.where(silences.c.id.in_(union_all(*id_queries)))
 
 
 async def find_last_ended(connection: Connection, now: int, limit: int) -> list[Row]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shlex
 
-from zkdash.common.events import Cause, Diagnosis
+from zkdash.common.events import SETTINGS_DIAGNOSES, Cause, Diagnosis
 from zkdash.common.system import is_in_container
 from zkdash.config.clusters import ClusterConfig
 from zkdash.config.values import is_loopback
@@ -28,7 +28,7 @@ _ADVICE = {
 }
 _TLS_ADVICE = {
     Diagnosis.TLS_MISMATCH: "Set tls = yes for a secureClientPort, and tls = no for a clientPort.",
-    Diagnosis.UNKNOWN_CA: "Set ca to a PEM file with the CA that signed the server's certificate.",
+    Diagnosis.UNKNOWN_CA: "Set ca to a PEM file with the server's CA, or trust it everywhere with SSL_CERT_FILE.",
     Diagnosis.WRONG_CERTIFICATE_NAME: "Set servers to the names that are in their certificates.",
     Diagnosis.CERTIFICATE_DATES: "Check zkdash's clock. If it's right, renew the server's certificate.",
     Diagnosis.CLIENT_CERTIFICATE: "Set cert and key to a valid client certificate that the server trusts.",
@@ -40,15 +40,13 @@ _LEAVE_CONTAINER = FirstStep(
     help_path=CONNECTING_HELP,
 )
 _NOTHING_ANSWERS = (None, Diagnosis.REFUSED, Diagnosis.NO_RESPONSE)
-_SIGNS_OF_OUTAGE = (*_NOTHING_ANSWERS, Diagnosis.NAME_NOT_FOUND, Diagnosis.NOT_SERVING, Diagnosis.CLOSES_CONNECTIONS)
-"""Servers that fail cause these too. In Kubernetes, even their names disappear."""
 
 
 def find_connection_step(cluster: ClusterFacts, ensemble: EnsembleStatus | None) -> FirstStep | None:
     """Return what to do if settings keep zkdash from connecting. None if it's connected, or if this is an outage."""
     status = cluster.status
     has_never_worked = status.cause is Cause.NEVER_CONNECTED and not cluster.has_worked
-    if status.diagnosis in _SIGNS_OF_OUTAGE and not has_never_worked:
+    if status.diagnosis not in SETTINGS_DIAGNOSES and not has_never_worked:
         return None
     if describe_quorum_loss(ensemble) is not None:
         return None

@@ -5,7 +5,7 @@ from __future__ import annotations
 import enum
 from dataclasses import dataclass, field
 
-from zkdash.common.events import State
+from zkdash.common.events import SETTINGS_DIAGNOSES, State
 from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.rules.rule import Impact
 from zkdash.status.maintenance import Maintenance
@@ -121,6 +121,11 @@ class ClusterCondition:
     @property
     def is_connected(self) -> bool:
         return self.session.state is State.CONNECTED
+
+    @property
+    def has_wrong_settings(self) -> bool:
+        """Whether there is no session because of TLS, credentials or a wrong port, and not because of the network."""
+        return self.session.diagnosis in SETTINGS_DIAGNOSES and self.zookeeper.problem is not Problem.NO_QUORUM
 
     @property
     def is_lost(self) -> bool:

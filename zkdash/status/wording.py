@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from zkdash.common.events import explain
+from zkdash.common.events import TLS_DIAGNOSES, Diagnosis, explain
 from zkdash.common.words import as_sentence
 from zkdash.ensemble.failures import describe_effect_on_clients, name_proven_outage
 from zkdash.ensemble.verdict import Health
@@ -123,6 +123,10 @@ def _describe_missing_session(condition: ClusterCondition) -> Description:
         case _:
             if are_servers_serving:
                 sentence = "zkdash has no session, although the servers are serving."
+            elif condition.session.diagnosis in TLS_DIAGNOSES:
+                sentence = "zkdash can't connect because of a TLS error."
+            elif condition.session.diagnosis is Diagnosis.NOT_ZOOKEEPER:
+                sentence = "Another program is listening on the configured port."
             elif were_servers_serving:
                 sentence = "zkdash has no session."
             else:

@@ -73,7 +73,8 @@ class Failures:
         losses, others = [], []
         for failure in map(self._to_failure, cards_by_failure.values()):
             condition = failure.first.condition
-            if condition.is_lost_unplanned or condition.problem is Problem.NOT_MONITORED:
+            is_loss = condition.is_lost_unplanned or condition.problem is Problem.NOT_MONITORED
+            if is_loss and not condition.has_wrong_settings:
                 losses.append(failure)
             else:
                 others.append(failure)
@@ -97,8 +98,8 @@ class Failures:
                 return card.cluster.name
             case Problem.ALERT | Problem.FLAPPING:
                 return condition.alert_id or card.cluster.name
-        step = find_connection_step(card.cluster, condition.ensemble)  # paths may have different settings
-        return self.get_ensemble_name(card), card.word, step and step.what
+        mistake = condition.session.diagnosis if condition.has_wrong_settings else None  # paths may differ in this
+        return self.get_ensemble_name(card), card.word, mistake
 
     def _merge_simultaneous(self, losses: Sequence[Failure], viewer: Permissions) -> list[Failure]:
         if len(losses) < MIN_GROUP_SIZE:
@@ -120,6 +121,9 @@ class Failures:
 
     def _fingerprint_wording(self, failure: Failure, viewer: Permissions) -> Hashable:
         card = failure.first
+        if card.condition.is_lost_unplanned and card.condition.has_wrong_settings:
+            return card.word, find_connection_step(card.cluster, card.condition.ensemble)
+
         alerts = self._cards.alerts.get(card.cluster.name)
         is_only_alert = card.condition.is_serving and card.condition.needs_attention and not alerts.is_silenced
         if not is_only_alert or not self._cards.sees_all_paths(viewer, card.cluster.name):

@@ -14,7 +14,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 from concurrent.futures import Future
 from contextvars import ContextVar
 from dataclasses import dataclass, field, replace
-from functools import partial
+from functools import lru_cache, partial
 from html import escape
 from typing import Any
 from urllib.parse import unquote
@@ -127,7 +127,7 @@ class AppriseSettings:
     @property
     def can_resolve_incidents(self) -> bool:
         """Whether the service opens an incident for each thread, and resolves it."""
-        return _can_resolve_incidents(parse_apprise_url(self.url))
+        return _is_url_of_pager(self.url)
 
     def shown(self) -> str:
         return shown_url(self.url) if self.url.startswith("http") else f"{self.url.partition(':')[0]}://(hidden)"
@@ -329,6 +329,11 @@ def _describe_url_format(scheme: str) -> str:
 
     template = manager()[scheme].templates[0].replace("{schema}", scheme)
     return re.sub(r"\{(\w+)\}", lambda placeholder: placeholder[1].upper(), template)
+
+
+@lru_cache(maxsize=1024)  # planning asks several times for each alert, and parsing takes a millisecond
+def _is_url_of_pager(url: str) -> bool:
+    return _can_resolve_incidents(parse_apprise_url(url))
 
 
 def parse_apprise_url(url: str) -> Any:

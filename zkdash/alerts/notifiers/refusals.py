@@ -19,7 +19,7 @@ from zkdash.alerts.notifiers.next_steps import (
 
 _MAX_REASON_LENGTH = 160
 _MAX_LOG_LINE_LENGTH = 300
-_SMTP_AUTHENTICATION_FAILED = "535"
+_SMTP_AUTHENTICATION_ERRORS = ("530", "535")
 _REASON_FIELDS = ("errors", "error", "message", "description", "detail", "error_description")
 _IMPLICIT_TLS_PORT = 465
 _STEP_BY_STATUS = {
@@ -59,7 +59,7 @@ def explain_log(log_lines: Sequence[str], hide_secrets: Callable[[str], str], de
         answer = f"{status} {http.client.responses.get(status, '')}".rstrip()
         return add_next_step(f"the service returned {answer}{reason_clause}", _STEP_BY_STATUS.get(status))
     if match := re.search(r"\(([45]\d\d), b['\"]", log):
-        step = NextStep.CHECK_PASSWORD if match[1] == _SMTP_AUTHENTICATION_FAILED else None
+        step = NextStep.CHECK_PASSWORD if match[1] in _SMTP_AUTHENTICATION_ERRORS else None
         if destination.mail_mode == "insecure" and "STARTTLS" in reason:
             step = NextStep.USE_STARTTLS
         return add_next_step(f"the mail server returned {match[1]}{reason_clause}", step)

@@ -27,7 +27,7 @@ from zkdash.access.oidc import Provider, ProviderDown
 from zkdash.alerts import heartbeat
 from zkdash.alerts.notifiers.next_steps import NextStep, split_next_step
 from zkdash.config.access import OidcConfig
-from zkdash.config.clusters import create_tls_context
+from zkdash.config.clusters import TlsConfig, create_tls_context
 from zkdash.zookeeper.admin import Command, CommandError, CommandTarget
 from zkdash.zookeeper.admin.commands import ProbeClient
 
@@ -221,3 +221,9 @@ async def test_both_variables_together_replace_the_authorities_of_the_system(com
 async def test_wrong_mode_for_a_port_with_starttls_is_recognised(company, mode):
     assert not await company.reaches("mail-starttls", company.server, query=f"&mode={mode}")
     assert split_next_step(company.error)[1] is NextStep.USE_STARTTLS, company.error
+
+
+def test_authorities_of_the_system_are_not_loaded_for_each_connection() -> None:
+    assert create_tls_context(TlsConfig()) is create_tls_context(TlsConfig())
+    assert create_tls_context(TlsConfig()).verify_mode == ssl.CERT_REQUIRED
+    assert create_tls_context(TlsConfig(verify=False)).verify_mode == ssl.CERT_NONE

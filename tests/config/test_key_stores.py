@@ -34,6 +34,7 @@ STORES = {
     "DER certificate": ("openssl x509 -in certificate.pem -outform DER -out store", AS_CA),
     "DER key": ("openssl pkey -in key.pem -outform DER -out store", AS_KEY),
     "encrypted DER key": ("openssl pkcs8 -topk8 -in key.pem -passout pass:sesame -outform DER -out store", AS_KEY),
+    "encrypted PEM key": ("openssl pkcs8 -topk8 -in key.pem -passout pass:sesame -out store", AS_KEY),
 }
 
 

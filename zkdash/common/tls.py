@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import os
 import ssl
+from functools import cache
 from pathlib import Path
 
 CA_FILE_VARIABLE = "SSL_CERT_FILE"
@@ -32,6 +33,16 @@ def create_client_context(ca: Path | str | None = None, *, verify: bool = True) 
     elif verify:
         _load_default_authorities(context)
     return context
+
+
+def get_default_context() -> ssl.SSLContext:
+    """Like `create_client_context()`, but shared: loading the system's authorities costs more than many handshakes."""
+    return _create_default_context(os.environ.get(CA_FILE_VARIABLE))
+
+
+@cache
+def _create_default_context(_ca_file: str | None) -> ssl.SSLContext:
+    return create_client_context()
 
 
 async def get_https_context() -> ssl.SSLContext:

@@ -15,13 +15,14 @@ from zkdash.common import plugins
 from zkdash.common.extras import format_install_command
 from zkdash.common.paths import is_within
 from zkdash.common.tags import ClusterIdentity, Tags, check_tags, parse_tags
-from zkdash.common.tls import create_client_context
+from zkdash.common.tls import create_client_context, get_default_context
 from zkdash.config import grammar, values
 from zkdash.config.certificates import LoadedTls, choose_certificate, read_validity
 from zkdash.config.cleaning import Form
 from zkdash.config.connection_strings import ConnectionString, parse_connection_string, split_servers_and_path
 from zkdash.config.grammar import Item
 from zkdash.config.ini import ConfigProblem, Document, SourceLocation, redact
+from zkdash.config.key_stores import advise_on_decrypting
 from zkdash.config.named_files import LastValid, Unreadable, read_content
 from zkdash.config.options import Option, SectionReader, combined, option, options_of, readable_file
 from zkdash.config.readings import PathList, parse_list_that_grants_access
@@ -731,6 +732,8 @@ def _load_tls_files(reader: SectionReader, tls: TlsConfig) -> TlsConfig:
 
 def create_tls_context(config: TlsConfig) -> ssl.SSLContext:
     """Return an SSL context with the last valid certificates. It may read files, so don't call it in the event loop."""
+    if config == TlsConfig():
+        return get_default_context()
     loaded: LoadedTls = config._last_valid.get(config) or _load_tls_context(config)
     return loaded.context
 
@@ -758,5 +761,7 @@ def _load_tls_context(config: TlsConfig) -> LoadedTls:
         message = "cert and key must be PEM files, a certificate and its key without a passphrase"
         if isinstance(error, ssl.SSLError) and error.reason == "KEY_VALUES_MISMATCH":
             message = "this certificate and key don't match"
+        elif config.key and isinstance(pem := read_content(config.key), str) and "ENCRYPTED" in pem:
+            raise _InvalidTlsFile("key", advise_on_decrypting(config.key)) from None
         raise _InvalidTlsFile("cert", message) from None
     return LoadedTls(context, read_validity(config.cert))

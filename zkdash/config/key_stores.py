@@ -44,11 +44,15 @@ def advise_on_converting(file: Path, content: bytes) -> str:
     return ""
 
 
+def advise_on_decrypting(key: Path) -> str:
+    return _format_advice(key, "an encrypted key", f"openssl pkey -in {_quote_name(key)}")
+
+
 def _format_advice(file: Path, format_name: str, commands: str, cleanup: str = "") -> str:
     pem = _find_unused_path(file, ".pem")
     directory = shlex.quote(str(file.absolute().parent))
     return (
-        f"this is {format_name}, but zkdash needs PEM (see /help/certificates#convert-java-key-stores). "
+        f"this is {format_name}, but zkdash needs plain PEM (see /help/certificates#convert-java-key-stores). "
         f"Convert it to {pem.name}, and let zkdash's user read that: "
         f"(cd {directory} && umask 077 && {commands} -out {_quote_name(pem)}{cleanup})"
     )

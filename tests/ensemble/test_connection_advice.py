@@ -93,7 +93,7 @@ async def test_paths_with_different_mistakes_have_their_own_steps(tmp_path):
 @pytest.mark.parametrize("diagnosis", [Diagnosis.UNKNOWN_CA, Diagnosis.NOT_ZOOKEEPER, Diagnosis.NO_RESPONSE])
 async def test_network_is_only_blamed_if_no_server_responds(tmp_path, diagnosis):
     async with running_site(tmp_path) as site:
-        for name in "abcdef":
+        for name in "abcdefghijklm":
             site.add(replace(config_of(name), servers=((f"zk-{name}", 2281),)))
             site[name].signal(Unreachable("failed", diagnosis))
             site[name].time_out()
@@ -102,7 +102,7 @@ async def test_network_is_only_blamed_if_no_server_responds(tmp_path, diagnosis)
         is_silent = diagnosis is Diagnosis.NO_RESPONSE
         for path in ("/", "/?view=wall"):
             text = Page(await site.text(path)).text
-            assert "6 clusters" in text
+            assert "13 clusters" in text
             assert ("own network first" in text) is is_silent
             assert text.count(advise_on_connecting(at("zk-a"), diagnosis).what) == (not is_silent)
         assert (" responding." in Page(await site.text("/clusters/a")).text) is is_silent

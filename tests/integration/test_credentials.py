@@ -257,7 +257,7 @@ def test_tls_with_a_client_certificate_works(tls_dash: ZkDashProcess) -> None:
 def test_server_with_untrusted_certificate_is_refused(tls_dash: ZkDashProcess) -> None:
     advice = "TLS failed: the server's certificate is signed by an unknown authority: set ca"
     wait_advice(tls_dash, "untrusted", advice)
-    tls_dash.wait_for(lambda: "Set ca to a PEM file" in tls_dash.get("/clusters/untrusted").text, 10, "the next step")
+    tls_dash.wait_for(lambda: "that the ca file has" in tls_dash.get("/clusters/untrusted").text, 10, "the next step")
 
 
 def test_missing_client_certificate_is_named(tls_dash: ZkDashProcess) -> None:

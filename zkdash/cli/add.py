@@ -44,7 +44,7 @@ def run(options: argparse.Namespace) -> int:
     if connection_test.help_path:
         say(f"See {connection_test.help_path} in zkdash's manual.")
 
-    section_text = format_config_section(cluster, options.label)
+    section_text = format_config_section(connection_test.config, options.label)
     say(f"\n{section_text}")
     if config_file is not None and (options.yes or _confirm(f"Add these lines to {config_file}?")):
         _append_section(config_file, section_text)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shlex
 
-from zkdash.common.events import SETTINGS_DIAGNOSES, Cause, Diagnosis
+from zkdash.common.events import SETTINGS_DIAGNOSES, TLS_DIAGNOSES, Cause, Diagnosis
 from zkdash.common.system import is_in_container
 from zkdash.config.clusters import ClusterConfig
 from zkdash.config.values import is_loopback
@@ -27,7 +27,8 @@ _ADVICE = {
     Diagnosis.CLOSES_CONNECTIONS: "Check that ZooKeeper is running, and what its log says about zkdash's host.",
 }
 _TLS_ADVICE = {
-    Diagnosis.TLS_MISMATCH: "Set tls = yes for a secureClientPort, and tls = no for a clientPort.",
+    Diagnosis.TLS_MISMATCH: "Set tls = no, or use the servers' secureClientPort.",
+    Diagnosis.CLOSES_CONNECTIONS: "Check cert and key, and what the server log says about zkdash's host.",
     Diagnosis.UNKNOWN_CA: "Set ca to a PEM file with the server's CA, or trust it everywhere with SSL_CERT_FILE.",
     Diagnosis.WRONG_CERTIFICATE_NAME: "Set servers to the names that are in their certificates.",
     Diagnosis.CERTIFICATE_DATES: "Check zkdash's clock. If it's right, renew the server's certificate.",
@@ -35,7 +36,7 @@ _TLS_ADVICE = {
     Diagnosis.TLS_FAILED: "Check the server's TLS settings and its log.",
 }
 _LEAVE_CONTAINER = FirstStep(
-    "If ZooKeeper runs outside zkdash's container, use its host's name, such as host.docker.internal.",
+    "Check that ZooKeeper is running. If it's outside zkdash's container, use a name like host.docker.internal.",
     why="In a container, localhost is the container itself.",
     help_path=CONNECTING_HELP,
 )
@@ -57,16 +58,29 @@ def advise_on_connecting(config: ClusterConfig, diagnosis: Diagnosis | None) -> 
     if diagnosis is Diagnosis.REFUSED and all(is_loopback(host) for host, _ in config.servers) and is_in_container():
         return _LEAVE_CONTAINER
     if diagnosis is Diagnosis.ACCESS_DENIED:
-        what = "Check the credentials in" if config.auth or config.sasl else "Set user:password in"
-        return FirstStep(f"{what} the cluster's sasl or auth option.", help_path=CREDENTIALS_HELP)
-    if diagnosis is Diagnosis.CLOSES_CONNECTIONS and config.tls:
-        return FirstStep("Check cert and key, and what the server log says about zkdash's host.", help_path=TLS_HELP)
-    if diagnosis in _TLS_ADVICE:
-        return FirstStep(_TLS_ADVICE[diagnosis], help_path=TLS_HELP)
+        return FirstStep(_advise_on_denied_access(config), help_path=CREDENTIALS_HELP)
+    if diagnosis in TLS_DIAGNOSES or (diagnosis is Diagnosis.CLOSES_CONNECTIONS and config.tls):
+        return FirstStep(_advise_on_tls(config, diagnosis), help_path=TLS_HELP)
 
     host, port = config.servers[0]
     command = f"nc -vz {shlex.quote(host)} {port}" if diagnosis in _NOTHING_ANSWERS else ""
     return FirstStep(_ADVICE[diagnosis], command=command, help_path=CONNECTING_HELP)
+
+
+def _advise_on_denied_access(config: ClusterConfig) -> str:
+    if config.sasl:
+        return "Check the credentials in the cluster's sasl option."
+    if config.auth:
+        return "If the servers use SASL, move the credentials from auth to the sasl option."
+    return "Set user:password in the cluster's sasl or auth option."
+
+
+def _advise_on_tls(config: ClusterConfig, diagnosis: Diagnosis) -> str:
+    if diagnosis is Diagnosis.TLS_MISMATCH and not config.tls:
+        return "Set tls = yes. Most servers also require ca, cert and key."
+    if diagnosis is Diagnosis.UNKNOWN_CA and config.tls and config.tls.ca:
+        return "Check that the ca file has the CA that signed the server's certificate."
+    return _TLS_ADVICE[diagnosis]
 
 
 def advise_on_refused_znode(config: ClusterConfig) -> str:

@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from kazoo.exceptions import KazooException, NoAuthError, NoNodeError
 
 from zkdash.common.events import Diagnosis
-from zkdash.config.clusters import ClusterConfig
+from zkdash.config.clusters import ClusterConfig, TlsConfig
 from zkdash.config.grammar import write_item
 from zkdash.ensemble.connection_advice import (
     CONNECTING_HELP,
@@ -78,6 +78,8 @@ def _describe_failed_connection(config: ClusterConfig, error: ClusterUnavailable
     reason = (error.reason or "no server responded").rstrip(".")
     step = advise_on_connecting(config, error.diagnosis if error.reason else Diagnosis.NO_RESPONSE)
     advice = f"{step.text} To test the port, run: {step.command}" if step.command else step.text
+    if error.diagnosis is Diagnosis.TLS_MISMATCH and not config.tls:
+        config = replace(config, tls=TlsConfig())  # for the lines that are offered
     return ConnectionTest(config, problems=(f"Connection failed: {reason}.", advice), help_path=step.help_path)
 
 

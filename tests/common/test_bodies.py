@@ -10,7 +10,7 @@ import pytest
 
 import zkdash
 from tests.support.fakes.webhook import How, endless, receiver, status
-from zkdash.common.bodies import BodyTooLarge, read_body
+from zkdash.common.bodies import BodyTooLarge, read_body, stream_body
 
 PACKAGE = Path(zkdash.__file__).parent
 OTHER_WAYS = re.compile(r"\.content\.(read|iter_)|in \w+\.content:|await (response|reply|answer)\.(read|text|json)\(")
@@ -46,3 +46,11 @@ def test_every_http_client_uses_read_body() -> None:
             assert "read_body(" in source, f"{path}: read responses with zkdash.common.bodies.read_body"
         if path != PACKAGE / "common/bodies.py":
             assert not OTHER_WAYS.search(source), f"{path}: read responses with zkdash.common.bodies.read_body"
+
+
+async def test_endless_stream_ends_at_the_limit() -> None:
+    async with receiver() as hooks, aiohttp.ClientSession() as session:
+        hooks.otherwise = endless
+        async with session.get(hooks.url) as response:
+            with pytest.raises(BodyTooLarge):
+                [piece async for piece in stream_body(response, 100_000)]

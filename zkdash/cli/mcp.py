@@ -23,7 +23,7 @@ from zkdash import __version__
 from zkdash.cli import mcp_crawls
 from zkdash.cli.program import Parser
 from zkdash.common import StartError
-from zkdash.common.bodies import BodyTooLarge, read_body
+from zkdash.common.bodies import BodyTooLarge, read_body, stream_body
 from zkdash.common.extras import format_install_command
 from zkdash.common.tls import get_https_context
 
@@ -211,7 +211,7 @@ async def _fetch_answer(session: aiohttp.ClientSession, url: str) -> _Answer:
     try:
         async with session.get(URL(url, encoded=True)) as response:
             if response.content_type == JSON_LINES:
-                text = await mcp_crawls.collect_results(response.content.iter_any())
+                text = await mcp_crawls.collect_results(stream_body(response, MAX_BODY_BYTES))
             else:
                 text = (await read_body(response, MAX_BODY_BYTES)).decode(errors="replace")
     except BodyTooLarge:

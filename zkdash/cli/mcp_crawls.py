@@ -9,6 +9,8 @@ from typing import Any
 import aiohttp
 import orjson
 
+from zkdash.common.bodies import BodyTooLarge
+
 MAX_WAIT_S = 45.0
 """Many assistants give up on a tool after a minute."""
 MAX_RESULTS_BYTES = 50_000
@@ -32,6 +34,8 @@ async def collect_results(pieces: AsyncIterable[bytes]) -> str:
         gaps = list(_describe_gaps(end)) if end else [f"These are only the first results. {NARROW_DOWN}"]
     except TimeoutError:
         gaps = [f"Not finished after {MAX_WAIT_S:.0f} s. {NARROW_DOWN}"]
+    except BodyTooLarge:
+        gaps = [f"The response is too large. {NARROW_DOWN}"]
     except (aiohttp.ClientError, EOFError, ValueError):
         gaps = ["zkdash's response was cut off. Try again."]
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import AsyncIterator
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
@@ -34,6 +35,17 @@ async def read_body(response: ClientResponse, max_bytes: int) -> bytes:
             _abort(response)
             raise BodyTooLarge(body, max_bytes)
     return bytes(body)
+
+
+async def stream_body(response: ClientResponse, max_bytes: int) -> AsyncIterator[bytes]:
+    """Like `read_body`, but yield each piece as it arrives. BodyTooLarge has no `beginning`."""
+    received_bytes = 0
+    async for piece in response.content.iter_any():
+        received_bytes += len(piece)
+        if received_bytes > max_bytes:
+            _abort(response)
+            raise BodyTooLarge(bytearray(), max_bytes)
+        yield piece
 
 
 def _abort(response: ClientResponse) -> None:

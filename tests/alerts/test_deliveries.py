@@ -24,7 +24,7 @@ from zkdash.alerts.notifiers.http import HttpOptions
 from zkdash.alerts.notifiers.webhook import WebhookSettings
 from zkdash.alerts.sender import MAX_CONCURRENT_PER_ROUTE
 from zkdash.common.clock import format_iso_time
-from zkdash.common.events import Cause, State
+from zkdash.common.events import Cause, Diagnosis, State
 from zkdash.common.spans import DAY_MS
 from zkdash.config.clusters import ClusterConfig
 from zkdash.config.store import StoreConfig
@@ -34,6 +34,7 @@ from zkdash.store.deliveries import DeliveryFilter, find_by_ids, record_attempts
 from zkdash.store.incidents import IncidentFilter
 from zkdash.store.rows import to_row
 from zkdash.store.workers import BATCH_SIZE
+from zkdash.zookeeper.states import ConnectionStatus
 
 
 @pytest.fixture
@@ -129,7 +130,8 @@ async def test_message_says_what_the_configuration_says_about_the_cluster(
     config = ClusterConfig("a", (("zk1", 2181),), label="Orders (DC 1)", runbook=runbook, owner="#payments")
     async with alerting(store, clock, route(there)) as here:
         here.bus.clusters = Clusters()
-        here.bus.clusters.all["a"] = SimpleNamespace(config=config, status=SimpleNamespace(state=State.LOST))
+        session = ConnectionStatus(State.LOST, Cause.SESSION_TIMEOUT, diagnosis=Diagnosis.UNKNOWN_CA)
+        here.bus.clusters.all["a"] = SimpleNamespace(config=config, status=session)
         await here.record(lost("a"))
         await here.tried(1)
         clock.advance(1)
@@ -138,6 +140,7 @@ async def test_message_says_what_the_configuration_says_about_the_cluster(
     ours, others = sorted((hit.json()["data"] for hit in there.hits), key=lambda data: data["cluster"])
     assert (ours["label"], others["label"]) == ("Orders (DC 1)", "gone")
     assert "Owner: #payments\nRunbook: https://wiki.example.com/a" in ours["text"]
+    assert "Next step: Set ca to" in ours["text"]
     assert "Owner" not in others["text"]
 
 

@@ -96,7 +96,7 @@ class Fleet(NoClusters):
     def get(self, name):
         if name not in self.site_by_cluster:
             return None
-        status = SimpleNamespace(cause=Cause.CONNECTED)
+        status = SimpleNamespace(cause=Cause.CONNECTED, diagnosis=None)
         return SimpleNamespace(config=None, status=status, is_connected=lambda: not self.is_lost(name))
 
 

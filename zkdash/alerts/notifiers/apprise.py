@@ -31,6 +31,7 @@ from zkdash.alerts.notifiers import (
     is_unwatched,
     shown_url,
 )
+from zkdash.alerts.notifiers.apprise_tls import verify_with
 from zkdash.alerts.notifiers.http import HttpOptions, find_proxy
 from zkdash.alerts.notifiers.next_steps import MAIL_HELP, add_next_step
 from zkdash.alerts.notifiers.refusals import Destination, explain_log, extract_reason
@@ -405,8 +406,6 @@ async def _run_in_thread(work: Callable[[], tuple[bool, list[str]]]) -> tuple[bo
 
 def _notify(url: str, tls: TlsConfig, delivery: Delivery, message: Message) -> tuple[bool, list[str]]:
     """Return whether the service accepted the message, and what the library logged in the meantime."""
-    from zkdash.alerts.notifiers.apprise_tls import verify_with  # urllib3 is only loaded along with Apprise
-
     service = parse_apprise_url(url)
     if service is None:
         return False, ["Apprise rejected the URL"]

@@ -23,6 +23,8 @@ from zkdash.web.live.endpoint import build_content_request, serve_pages
 RENDER_INTERVAL_S = 5.0
 NO_ANIMATIONS = "*{animation:none!important}"
 """For snapshots, in which a spinner would never stop."""
+WRAPPED_LANE_HEADING = "#lanes-since:has([data-as=evening]){white-space:normal}"
+"""In overviews from 1.3 and 1.4, this time gains a date on the next day, for which its column is too narrow."""
 
 
 async def show_shared_page(request: web.Request) -> web.Response:
@@ -63,7 +65,8 @@ async def serve_snapshot_styles(request: web.Request) -> web.Response:
     css = await asyncio.to_thread(read_styles, share.content)
     static_url = url_for(f"/static/{get_assets().version}")
     css = css.replace('url("../', f'url("{static_url}/')  # the fonts
-    response = web.Response(text=css + NO_ANIMATIONS, content_type="text/css", headers=entrance.PRIVACY_HEADERS)
+    css += WRAPPED_LANE_HEADING + NO_ANIMATIONS
+    response = web.Response(text=css, content_type="text/css", headers=entrance.PRIVACY_HEADERS)
     response.enable_compression()
     return response
 

@@ -1,4 +1,4 @@
-"""An assistant gets a limited part of a search or comparison, and is told if that isn't all."""
+"""Searches and comparisons for assistants are limited, and their responses say when they are incomplete."""
 
 from __future__ import annotations
 

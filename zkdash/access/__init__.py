@@ -5,5 +5,6 @@
 the store only has hashes of their secrets. When somebody's permissions change, `Access.changed!` is published, and the
 web server closes websockets that were opened with other permissions.
 
-A share link shows what its creator may see at the moment it is opened, restricted to the view that was shared.
+A share link shows what its owner may see at the moment it is opened, limited by the grants of its former owners, and
+restricted to the view that was shared.
 """

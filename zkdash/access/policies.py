@@ -1,4 +1,8 @@
-"""What readers see besides clusters and znodes. Each kind of share link is one row of this table."""
+"""What readers see besides clusters and znodes. Each kind of share link is one row of this table.
+
+`Visible` and `Reader` remove what a policy withholds. Templates ask it only to leave out a heading, a column or a
+control.
+"""
 
 from __future__ import annotations
 

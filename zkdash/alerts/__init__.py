@@ -8,6 +8,8 @@ A state change takes four steps, which `service.py` connects:
    `message.py` builds their JSON.
 4. `sender.py` sends each delivery until the receiver accepts it.
 
+After a start and after every change of the configuration, step 3 begins with `reconciliation.py`.
+
 A notifier is one module in `notifiers/` that declares its type, its options and how to send. The configuration and
 its reference find it automatically.
 """

@@ -1,4 +1,8 @@
-"""Incidents, and the clusters that they affect. `tracker.py` opens and resolves them."""
+"""Incidents, and the clusters that they affect. `tracker.py` opens and resolves them.
+
+The reasons for which incidents resolve are stored, and `paragraphs.py` and some queries compare them. So the constants
+for them keep their released wording.
+"""
 
 from __future__ import annotations
 

@@ -272,7 +272,11 @@ class AlertService(AlertQueries, Service):
 
     @property
     def names(self) -> ClusterLookup:
-        """The clusters' names, and which clusters belong to the same ensemble."""
+        """The clusters' names, and which clusters belong to the same ensemble.
+
+        A resolved incident gets the clusters of its time. Don't plan messages with it: routes and receivers are
+        today's, so the planner has its own lookup.
+        """
         return self._names
 
     @property

@@ -1,6 +1,9 @@
 """The life cycle of every application, plugins included. Pure. Times are UTC ms.
 
 `advance` adds a reading to what is known about an application. `judge` says what counts of that reading.
+
+A type of application only describes one reading. Which of its problems count is decided here for all types, from the
+application's history and from what operators have retired or forgotten.
 """
 
 from __future__ import annotations

@@ -147,6 +147,9 @@ class Model:
     `summary` is one line: "2 of 3 brokers, 1 partition offline". If the line should end with a duration, `since` is
     its start (UTC ms), and the page appends the duration. `owner_roles` says by path what the owners of ephemeral
     znodes are at present, if the path alone doesn't tell.
+
+    `problems` are only what one reading shows. Elsewhere, use `ApplicationStatus.problems` and `phase`, which follow
+    the life cycle.
     """
 
     summary: str

@@ -1,4 +1,8 @@
-"""asab's PubSub with typed topics, so that mypy checks the arguments of publishers and handlers."""
+"""asab's PubSub with typed topics, so that mypy checks the arguments of publishers and handlers.
+
+Declare a `Topic` beside its publisher, usually in the package's `topics.py`. Give a new one a single frozen dataclass
+as its argument. docs/reference/extending.md lists the public topics.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""The current time in UTC milliseconds, times and durations as text, and detection of clock changes."""
+"""The current time in UTC milliseconds, times and durations as text, and detection of clock changes.
+
+Points in time are UTC milliseconds everywhere. Measure durations with a monotonic clock, because this one can jump.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,9 @@
 
 An alert needs dozens of turns of the event loop, and SQLite's thread needs the interpreter again for each row. So even
 short slices of other work would add up to a long delay.
+
+Recording an event, planning its messages and sending them claim `ALERTS`. All long work must call `give_way()` or loop
+with `in_slices()`, which wait for these claims.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 Options, silences and links keep a selector as its *items*: names and patterns, one of which must match, or a single
 text with tags. Joined with commas, the items are what a person would write.
+
+Whatever chooses clusters asks a `ClusterSelector`. If a match shows a cluster to more people, use `matches_for_access`,
+because untrusted tags must not grant anything.
 """
 
 from __future__ import annotations

@@ -286,7 +286,11 @@ def read_access(
 
 
 def _resolve_clusters(grant: GrantConfig, clusters: Sequence[ClusterIdentity]) -> GrantConfig:
-    """Return a grant with the names that it covers now. Stored texts have former names, so these are among them."""
+    """Return a grant with the names that it covers now. Stored texts have former names, so these are among them.
+
+    Tags are resolved here, when the configuration is read. So a changed tag is a changed permission, which caches and
+    open pages follow like any other.
+    """
     further_names = [name for name in _list_names(filter(grant.covers, clusters)) if not grant.covers_name(name)]
     denies_by_tags = grant.role == "none" and grant.selector.has_tags
     known_names = frozenset(_list_names(clusters)) if denies_by_tags else None

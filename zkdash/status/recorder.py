@@ -2,6 +2,8 @@
 
 The store remembers the last event that was applied. So the same steps derive the records of an existing store, and
 catch up after a crash, a rollback or an outage of the database. Alerts never wait for any of it.
+
+Never delete the records to derive them again: the team's notes and links refer to them.
 """
 
 from __future__ import annotations

@@ -1,6 +1,15 @@
 """The database. `Store` manages connections to SQLite or PostgreSQL, and their transactions.
 
 The queries are functions that take a connection, in one module for each subject. Features have their own.
+
+A page costs what it shows, not what is stored. Give its queries an index and a limit, and let the database sum up what
+is too much to read, as `transitions.py` and `outages.py` do. Prefer a better query to a cache. PostgreSQL may scan
+where SQLite doesn't, so look up the rows of many clusters or periods with `queries.select_ids_for_each`.
+tests/store/test_aged_store.py requests every page with over a year of data, and fails if a statement reads far more
+rows than it returns.
+
+Change the tables of events and alerts (`live_rows.TABLES`) with `Upsert` or `update_rows`. These report the rows that
+they write, which `fallback.py` needs to continue in memory.
 """
 
 from __future__ import annotations
@@ -236,7 +245,7 @@ class Store:
     async def read_for_alerts(
         self, query: Callable[Concatenate[AsyncConnection, P], Awaitable[T]], *args: P.args, **kwargs: P.kwargs
     ) -> T:
-        """Like `read`, on a connection that no page uses."""
+        """Like `read`, on a connection that no page uses, because pages can use up the others."""
         return await self._read(self._alert_reader, lambda connection: query(connection, *args, **kwargs))
 
     async def _read(self, engine: AsyncEngine | None, query: Callable[[AsyncConnection], Awaitable[T]]) -> T:

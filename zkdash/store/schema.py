@@ -1,4 +1,10 @@
-"""All tables. Times are UTC milliseconds. States and causes have the same names as in the API."""
+"""All tables. Times are UTC milliseconds. States and causes have the same names as in the API.
+
+The tables of features are here too, because backups need them without loading any feature.
+
+A new table or JSON field that names clusters must follow a rename: add it to `store/renames.py` or `renames/past.py`.
+tests/renames/test_stored_rows.py fails if you forget a column `cluster`, but can't notice other fields.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,12 @@
 """How each cluster was configured at each time, so that the past isn't read through today's names, tags and servers.
 
 Pure. Times are UTC ms. `zkdash.renames` keeps it up to date.
+
+A row names one cluster, but an alert about servers or an expired session is about all paths of the ensemble, and a
+silence selects by tags. Ask this log whom they were about, never today's configuration. It takes one row for each
+change, whereas a list in every alert could have a thousand names.
+
+Routes, receivers and permissions are always today's.
 """
 
 from __future__ import annotations

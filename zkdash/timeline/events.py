@@ -1,6 +1,7 @@
 """Events, and lanes: the state of zkdash's session with a cluster over time. Pure functions.
 
 A state lasts until the next transition, but at most until the last sign of life of the process that recorded it.
+zkdash records one every few seconds, and periods without any are shown as unknown.
 After that, the state is unknown until a process watches again.
 """
 

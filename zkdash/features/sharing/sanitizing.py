@@ -36,7 +36,10 @@ ALLOWED_ATTRIBUTES = frozenset((
 ))  # fmt: skip
 ARIA_ATTRIBUTE = re.compile("aria-[a-z]+")
 NOT_SHARED = "data-not-shared"
-"""Marks controls, and what lies outside a link's filter. All else that readers don't get is up to their policy."""
+"""Marks controls, what lies outside a link's filter, and a few figures, such as request rates and versions.
+
+Don't hide more data with it: that is up to the reader's policy (`access/policies.py`).
+"""
 VOID_ELEMENTS = frozenset(
     ("area", "base", "br", "col", "embed", "hr", "img", "input", "link", "meta", "source", "track", "wbr")
 )

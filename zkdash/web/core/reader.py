@@ -1,6 +1,9 @@
 """Word stored texts for the person who reads them, by the permissions that they have now.
 
 Every event, incident and text that somebody typed passes through a `Reader` before it's shown.
+
+If a record is about several paths of an ensemble, today's permissions are checked for both the clusters that shared the
+servers then and those that do now.
 """
 
 from __future__ import annotations

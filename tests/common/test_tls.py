@@ -26,6 +26,7 @@ from tests.support.servers.certificates import server_context
 from zkdash.access.oidc import Provider, ProviderDown
 from zkdash.alerts import heartbeat
 from zkdash.alerts.notifiers.next_steps import NextStep, split_next_step
+from zkdash.common.tls import get_default_context, get_https_context
 from zkdash.config.access import OidcConfig
 from zkdash.config.clusters import TlsConfig, create_tls_context
 from zkdash.zookeeper.admin import Command, CommandError, CommandTarget
@@ -227,3 +228,9 @@ def test_authorities_of_the_system_are_not_loaded_for_each_connection() -> None:
     assert create_tls_context(TlsConfig()) is create_tls_context(TlsConfig())
     assert create_tls_context(TlsConfig()).verify_mode == ssl.CERT_REQUIRED
     assert create_tls_context(TlsConfig(verify=False)).verify_mode == ssl.CERT_NONE
+
+
+async def test_https_has_a_shared_context_of_its_own() -> None:
+    first, second = await asyncio.gather(get_https_context(), get_https_context())
+    assert first is second is await get_https_context()
+    assert first is not get_default_context()  # a ZooKeeper client must not offer HTTP

@@ -6,12 +6,12 @@ import asyncio
 import contextlib
 import os
 import ssl
-from functools import cache
 from pathlib import Path
 
 CA_FILE_VARIABLE = "SSL_CERT_FILE"
 _CA_DIRECTORY_VARIABLE = "SSL_CERT_DIR"
-_https_context_by_ca_file: dict[str | None, ssl.SSLContext] = {}
+_shared_contexts: dict[tuple[str | None, bool], ssl.SSLContext] = {}
+"""By the value of SSL_CERT_FILE, and by whether they are for HTTPS."""
 
 
 def create_client_context(ca: Path | str | None = None, *, verify: bool = True) -> ssl.SSLContext:
@@ -37,22 +37,24 @@ def create_client_context(ca: Path | str | None = None, *, verify: bool = True) 
 
 def get_default_context() -> ssl.SSLContext:
     """Like `create_client_context()`, but shared: loading the system's authorities costs more than many handshakes."""
-    return _create_default_context(os.environ.get(CA_FILE_VARIABLE))
-
-
-@cache
-def _create_default_context(_ca_file: str | None) -> ssl.SSLContext:
-    return create_client_context()
+    return _find_shared_context(for_https=False) or _create_shared_context(for_https=False)
 
 
 async def get_https_context() -> ssl.SSLContext:
     """Return the context for HTTPS without a `ca`. It's loaded once and shared, so don't change it."""
+    return _find_shared_context(for_https=True) or await asyncio.to_thread(_create_shared_context, for_https=True)
+
+
+def _find_shared_context(*, for_https: bool) -> ssl.SSLContext | None:
+    return _shared_contexts.get((os.environ.get(CA_FILE_VARIABLE), for_https))
+
+
+def _create_shared_context(*, for_https: bool) -> ssl.SSLContext:
     ca_file = os.environ.get(CA_FILE_VARIABLE)
-    if ca_file not in _https_context_by_ca_file:
-        context = await asyncio.to_thread(create_client_context)
+    context = create_client_context()
+    if for_https:
         context.set_alpn_protocols(["http/1.1"])  # as in aiohttp's own context
-        _https_context_by_ca_file[ca_file] = context
-    return _https_context_by_ca_file[ca_file]
+    return _shared_contexts.setdefault((ca_file, for_https), context)
 
 
 def _load_authorities(context: ssl.SSLContext, ca: Path | str) -> None:

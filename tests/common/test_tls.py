@@ -26,7 +26,13 @@ from tests.support.servers.certificates import server_context
 from zkdash.access.oidc import Provider, ProviderDown
 from zkdash.alerts import heartbeat
 from zkdash.alerts.notifiers.next_steps import NextStep, split_next_step
-from zkdash.common.tls import get_default_context, get_https_context
+from zkdash.common.tls import (
+    CertificateProblem,
+    classify_certificate_error,
+    create_client_context,
+    get_default_context,
+    get_https_context,
+)
 from zkdash.config.access import OidcConfig
 from zkdash.config.clusters import TlsConfig, create_tls_context
 from zkdash.zookeeper.admin import Command, CommandError, CommandTarget
@@ -171,6 +177,23 @@ async def test_chain_dates_and_host_name_are_verified(company, client):
         assert not await company.reaches(client, server)
         if client in (*ROUTES, "heartbeat"):
             assert split_next_step(company.error)[1] is step, company.error
+
+
+async def test_code_and_text_of_an_error_show_the_same_problem(company):
+    context = create_client_context(company.ca.file)
+    namesake = Issued(company.ca.name, company.other_ca.key, company.other_ca.file)
+    for server, problem in (
+        (company.other_server, CertificateProblem.UNKNOWN_CA),
+        (company.issue("self-signed", ip="127.0.0.1"), CertificateProblem.UNKNOWN_CA),
+        (company.issue("forged", namesake, "127.0.0.1"), CertificateProblem.UNKNOWN_CA),
+        (company.issue("expired", company.ca, "127.0.0.1", days_left=-1), CertificateProblem.EXPIRED),
+        (company.issue("future", company.ca, "127.0.0.1", days_left=3), CertificateProblem.NOT_YET_VALID),
+        (company.issue("elsewhere", company.ca, "127.0.0.2"), CertificateProblem.WRONG_NAME),
+    ):
+        async with serving_https("webhook", server_context(server.file, server.file)) as (port, _):
+            with pytest.raises(ssl.SSLCertVerificationError) as raised:
+                await asyncio.open_connection("127.0.0.1", port, ssl=context)
+        assert classify_certificate_error(raised.value) is classify_certificate_error(str(raised.value)) is problem
 
 
 @pytest.mark.parametrize("client", WITH_CA_OPTION)

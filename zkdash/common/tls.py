@@ -1,17 +1,57 @@
-"""Outgoing TLS: which certificate authorities zkdash trusts, and how it verifies servers."""
+"""Outgoing TLS: which certificate authorities zkdash trusts, how it verifies servers, and why it refuses one."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import enum
 import os
 import ssl
 from pathlib import Path
+from typing import NamedTuple
 
 CA_FILE_VARIABLE = "SSL_CERT_FILE"
 _CA_DIRECTORY_VARIABLE = "SSL_CERT_DIR"
 _shared_contexts: dict[tuple[str | None, bool], ssl.SSLContext] = {}
 """By the value of SSL_CERT_FILE, and by whether they are for HTTPS."""
+
+
+class CertificateProblem(enum.Enum):
+    """Why a server's certificate is refused."""
+
+    EXPIRED = enum.auto()
+    NOT_YET_VALID = enum.auto()
+    WRONG_NAME = enum.auto()
+    UNKNOWN_CA = enum.auto()
+
+
+class _VerifyError(NamedTuple):
+    """One of OpenSSL's X509_V_ERR_… codes, and a part of its message."""
+
+    code: int
+    message: str
+    problem: CertificateProblem
+
+
+_VERIFY_ERRORS = (
+    _VerifyError(2, "unable to get issuer certificate", CertificateProblem.UNKNOWN_CA),
+    _VerifyError(7, "signature failure", CertificateProblem.UNKNOWN_CA),  # a trusted CA only has the same name
+    _VerifyError(9, "certificate is not yet valid", CertificateProblem.NOT_YET_VALID),
+    _VerifyError(10, "certificate has expired", CertificateProblem.EXPIRED),
+    _VerifyError(18, "signed certificate", CertificateProblem.UNKNOWN_CA),  # "self-signed" or "self signed"
+    _VerifyError(19, "signed certificate in certificate chain", CertificateProblem.UNKNOWN_CA),
+    _VerifyError(20, "unable to get local issuer certificate", CertificateProblem.UNKNOWN_CA),
+    _VerifyError(21, "unable to verify the first certificate", CertificateProblem.UNKNOWN_CA),
+    _VerifyError(62, "Hostname mismatch", CertificateProblem.WRONG_NAME),
+    _VerifyError(64, "IP address mismatch", CertificateProblem.WRONG_NAME),
+)
+
+
+def classify_certificate_error(error: Exception | str) -> CertificateProblem | None:
+    """Return the problem; None for a rare one. Pass text only if a library, such as Apprise, reports nothing else."""
+    if isinstance(error, ssl.SSLCertVerificationError):
+        return next((known.problem for known in _VERIFY_ERRORS if known.code == error.verify_code), None)
+    return next((known.problem for known in _VERIFY_ERRORS if known.message in str(error)), None)
 
 
 def create_client_context(ca: Path | str | None = None, *, verify: bool = True) -> ssl.SSLContext:

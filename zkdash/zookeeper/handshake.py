@@ -19,6 +19,7 @@ from kazoo.protocol.serialization import SASL, Auth, CloseInstance, Connect, Pin
 
 from zkdash.common import describe_local_shortage
 from zkdash.common.events import Diagnosis
+from zkdash.common.tls import CertificateProblem, classify_certificate_error
 from zkdash.config.clusters import SaslConfig
 from zkdash.zookeeper.addresses import Address
 from zkdash.zookeeper.frames import Frames, NotAFrame
@@ -73,15 +74,12 @@ TLS_REASONS = {
 }
 """Explanations of OpenSSL's errors, keyed by the end of the error's reason."""
 
-# OpenSSL's X509_V_ERR_… codes
-_CERTIFICATE_NOT_YET_VALID = 9
-_CERTIFICATE_EXPIRED = 10
-_WRONG_NAME_CODES = (62, 64)
-_UNKNOWN_AUTHORITY_CODES = (2, 18, 19, 20, 21)
-_DIAGNOSIS_BY_CERTIFICATE_CODE = {
-    **dict.fromkeys((_CERTIFICATE_NOT_YET_VALID, _CERTIFICATE_EXPIRED), Diagnosis.CERTIFICATE_DATES),
-    **dict.fromkeys(_WRONG_NAME_CODES, Diagnosis.WRONG_CERTIFICATE_NAME),
-    **dict.fromkeys(_UNKNOWN_AUTHORITY_CODES, Diagnosis.UNKNOWN_CA),
+_DIAGNOSIS_BY_CERTIFICATE_PROBLEM = {
+    CertificateProblem.EXPIRED: Diagnosis.CERTIFICATE_DATES,
+    CertificateProblem.NOT_YET_VALID: Diagnosis.CERTIFICATE_DATES,
+    CertificateProblem.WRONG_NAME: Diagnosis.WRONG_CERTIFICATE_NAME,
+    CertificateProblem.UNKNOWN_CA: Diagnosis.UNKNOWN_CA,
+    None: Diagnosis.TLS_FAILED,
 }
 
 
@@ -370,7 +368,7 @@ def describe_network_error(error: OSError) -> str:
 
 def diagnose_tls_error(error: ssl.SSLError) -> Diagnosis:
     if isinstance(error, ssl.SSLCertVerificationError):
-        return _DIAGNOSIS_BY_CERTIFICATE_CODE.get(error.verify_code, Diagnosis.TLS_FAILED)
+        return _DIAGNOSIS_BY_CERTIFICATE_PROBLEM[classify_certificate_error(error)]
     is_about_own_certificate = (error.reason or "").endswith(tuple(CLIENT_CERTIFICATE_REASONS))
     return Diagnosis.CLIENT_CERTIFICATE if is_about_own_certificate else Diagnosis.TLS_FAILED
 
@@ -387,14 +385,15 @@ def describe_tls_error(error: ssl.SSLError) -> str:
 
 
 def _describe_certificate_error(error: ssl.SSLCertVerificationError) -> str:
-    if error.verify_code == _CERTIFICATE_EXPIRED:
-        return "the server's certificate has expired"
-    if error.verify_code == _CERTIFICATE_NOT_YET_VALID:
-        return "the server's certificate isn't valid yet: check the clocks"
-    if error.verify_code in _WRONG_NAME_CODES:
-        return f"the server's certificate is for another name ({error.verify_message.rstrip('.')})"
-    if error.verify_code in _UNKNOWN_AUTHORITY_CODES:
-        return "the server's certificate is signed by an unknown authority: set ca"
+    match classify_certificate_error(error):
+        case CertificateProblem.EXPIRED:
+            return "the server's certificate has expired"
+        case CertificateProblem.NOT_YET_VALID:
+            return "the server's certificate isn't valid yet: check the clocks"
+        case CertificateProblem.WRONG_NAME:
+            return f"the server's certificate is for another name ({error.verify_message.rstrip('.')})"
+        case CertificateProblem.UNKNOWN_CA:
+            return "the server's certificate is signed by an unknown authority: set ca"
     return f"the server's certificate was rejected: {error.verify_message}"
 
 

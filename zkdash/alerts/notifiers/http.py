@@ -84,7 +84,7 @@ def _interpret_error(error: Exception, options: HttpOptions, secrets: Secrets) -
     """Return the result of a failed request. It contains no URL or headers, because they may contain secrets."""
     if isinstance(error, aiohttp.ClientConnectorCertificateError):
         has_ca = bool(options.tls and options.tls.ca)
-        text, step = explain_certificate_error(str(error.certificate_error), has_ca=has_ca)
+        text, step = explain_certificate_error(error.certificate_error, has_ca=has_ca)
     else:
         text, step = secrets.hide(_describe_error(error, options.timeout_s)), _choose_next_step(error)
     is_invalid_url = isinstance(error, (aiohttp.InvalidURL, ValueError)) and not isinstance(error, OSError)

@@ -6,6 +6,7 @@ import re
 from enum import Enum
 
 from zkdash.common.system import is_in_container
+from zkdash.common.tls import CertificateProblem, classify_certificate_error
 from zkdash.config.values import is_loopback
 
 SIGNS_OF_PLAIN_PORT = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE")
@@ -61,15 +62,19 @@ def advise_on_refused_connection(host: str) -> NextStep:
     return NextStep.LEAVE_CONTAINER if is_loopback(host) and is_in_container() else NextStep.CHECK_ADDRESS
 
 
-def explain_certificate_error(message: str, *, has_ca: bool) -> tuple[str, NextStep | None]:
-    """Return the error and the step for OpenSSL's message, which is all that Apprise passes on."""
-    if re.search("(Hostname|IP address) mismatch", message):
-        reason, step = "it's for another host name", NextStep.USE_CERTIFIED_NAME
-    elif match := re.search("certificate (has expired|is not yet valid)", message):
-        reason, step = f"it or its CA {match[1]}", NextStep.RENEW_CERTIFICATE
-    elif re.search("unable to get (local )?issuer|self.signed certificate|signature failure", message):
-        reason, step = "it's signed by an unknown CA", NextStep.CORRECT_CA if has_ca else NextStep.TRUST_CA
-    else:
-        match = re.search(r"certificate verify failed: ([\w ]*\w)", message)
-        reason, step = match[1] if match else "zkdash doesn't trust it", None
+def explain_certificate_error(error: Exception | str, *, has_ca: bool) -> tuple[str, NextStep | None]:
+    """Return the error and the step for an exception, or for OpenSSL's message, which is all that Apprise passes on."""
+    step: NextStep | None
+    match classify_certificate_error(error):
+        case CertificateProblem.WRONG_NAME:
+            reason, step = "it's for another host name", NextStep.USE_CERTIFIED_NAME
+        case CertificateProblem.EXPIRED:
+            reason, step = "it or its CA has expired", NextStep.RENEW_CERTIFICATE
+        case CertificateProblem.NOT_YET_VALID:
+            reason, step = "it or its CA is not yet valid", NextStep.RENEW_CERTIFICATE
+        case CertificateProblem.UNKNOWN_CA:
+            reason, step = "it's signed by an unknown CA", NextStep.CORRECT_CA if has_ca else NextStep.TRUST_CA
+        case None:
+            match = re.search(r"certificate verify failed: ([\w ]*\w)", str(error))
+            reason, step = match[1] if match else "zkdash doesn't trust it", None
     return f"certificate verification failed: {reason}", step

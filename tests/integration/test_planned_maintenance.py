@@ -42,7 +42,7 @@ def test_deploy_script_of_the_guide_pages_nobody(zkdash, own_server, sink, tmp_p
     config = f"[zookeeper]\nsession_timeout = {SESSION_TIMEOUT_S}s\n{sink.config()}"
     dash = zkdash(f"orders={own_server.address}", config=config).start()
     dash.wait_for(lambda: dash.cluster("orders")["health"] == "healthy", 0, "a healthy cluster")
-    (script,) = re.findall(r"```bash\n(.*?)```", (REPO / "docs/guides/silences.md").read_text(), re.DOTALL)
+    (script,) = re.findall(r"```bash\n(.*?)```", (REPO / "docs/guides/maintenance.md").read_text(), re.DOTALL)
     (tmp_path / "upgrade-zookeeper.sh").write_text(UPGRADE)
     (tmp_path / "upgrade-zookeeper.sh").chmod(0o755)
 

@@ -321,6 +321,19 @@ def test_unlisted_address_with_the_same_epoch_is_not_a_second_leader(zxids: tupl
     assert readings(view, Counters(()), NOW)["several-leaders", ""].is_true is several
 
 
+@pytest.mark.parametrize(
+    ("zxids", "packets", "several"),
+    [((900, 903), (0, 0), False), ((900, 900), (50, 51), False), ((400, 900), (50, 70), True)],
+    ids=["no clients of its own", "no writes", "replaced"],
+)
+def test_second_address_of_keepers_leader_is_not_a_second_leader(zxids, packets, several) -> None:
+    servers, samples = ensemble(("leader", "leader"))
+    for name, zxid, received in zip(samples, zxids, packets, strict=True):
+        samples[name] = replace(samples[name], version="24.8", zxid=zxid, metrics={"packets_received": received})
+    view = EnsembleStatus("c", tuple(replace(server, listed=False) for server in servers), samples)
+    assert readings(view, Counters(()), NOW)["several-leaders", ""].is_true is several
+
+
 async def test_removed_server_does_not_resolve_as_recovered() -> None:
     desk = await Desk().start()
     for _ in range(5):

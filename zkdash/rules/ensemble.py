@@ -64,21 +64,30 @@ def _check_several_leaders(probes: Probes) -> Evaluation:
 def _find_claimed_leaders(status: EnsembleStatus) -> list[str]:
     """Return the servers that claim to be the leader of this ensemble."""
     members = {server.name for server in status.servers if not server.balanced and not server.other_ensemble}
-    claimed_epochs = {}
+    claims = {}
     for name, sample in status.samples.items():
         # A server that left the quorum may still call itself leader, but then it reports no version.
         is_leading = sample.ok and sample.role is ServerRole.LEADER and sample.version
         if is_leading and name in members:
-            # ClickHouse Keeper has no epochs, but the zxid of a leader that was replaced falls behind.
-            claimed_epochs[name] = sample.zxid if sample.is_from_keeper else sample.epoch
+            claims[name] = sample
 
-    # An epoch has only one leader, so an unlisted server with the same epoch may be a listed one's other address.
-    leaders = [server.name for server in status.servers if server.listed and server.name in claimed_epochs]
-    for name, epoch in claimed_epochs.items():
-        may_be_alias = epoch is not None and any(claimed_epochs[leader] == epoch for leader in leaders)
+    # An unlisted server may be another one's second address.
+    leaders = [server.name for server in status.servers if server.listed and server.name in claims]
+    for name, claim in claims.items():
+        may_be_alias = any(_may_be_same_leader(claim, claims[leader]) for leader in leaders)
         if name not in leaders and not may_be_alias:
             leaders.append(name)
     return leaders
+
+
+def _may_be_same_leader(one: Sample, other: Sample) -> bool:
+    if not one.is_from_keeper:
+        return one.epoch is not None and one.epoch == other.epoch  # an epoch has only one leader
+
+    # ClickHouse Keeper has no epochs, but the zxid of a leader that was replaced falls behind. It also moves between
+    # two probes of one server, whose addresses can't be matched as long as its packet count stands still.
+    has_same_count = one.metrics.get("packets_received") == other.metrics.get("packets_received")
+    return has_same_count or (one.zxid is not None and one.zxid == other.zxid)
 
 
 def _check_no_leader(probes: Probes) -> Evaluation:

@@ -73,6 +73,12 @@ def test_leader_that_was_only_silent_is_not_elected_again():
     assert find_resumed_leaders([first, leads("y", 2, ServerState.FOLLOWER), again]) == {}
 
 
+def test_leader_without_an_epoch_that_has_restarted_was_elected_again():
+    first, again = (replace(leads("x", at, ServerState.SILENT), version="3.9.3") for at in (1, 3))  # only mntr works
+    assert find_resumed_leaders([first, again]) == {again: True}
+    assert find_resumed_leaders([first, replace(again, restarted=True)]) == {}
+
+
 def keeper(zxid, *, at=0, packets=0):
     metrics = {"packets_received": packets}
     return Sample("a", "x", at, True, role=ServerRole.LEADER, version=VERSION, zxid=zxid, metrics=metrics)

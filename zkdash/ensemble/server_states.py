@@ -236,7 +236,7 @@ def find_resumed_leaders(changes: Iterable[ServerStateChange]) -> dict[ServerSta
         previous_leader, leader = leader, change.server
         if change.epoch is None:
             was_out_of_sight = change.was in (None, ServerState.SILENT, ServerState.NOT_REACHABLE)
-            if leader == previous_leader and (was_out_of_sight or change.kept_running):
+            if leader == previous_leader and not change.restarted and (was_out_of_sight or change.kept_running):
                 still_leads_by_change[change] = True
             continue
 

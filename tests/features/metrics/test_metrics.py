@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import sys
 from collections.abc import AsyncIterator
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -15,6 +16,9 @@ from tests.support.deadlines import patience_s
 from tests.support.website.people import Door, person
 from tests.support.website.site import READS, Site, config_of, running_site
 from zkdash.access.permissions import Role
+from zkdash.features.sessions.coverage import SessionVisibility
+from zkdash.features.sessions.service import SessionService
+from zkdash.features.sessions.topics import SESSION_VISIBILITY_CHANGED, SESSIONS_LOST
 
 
 @pytest.fixture(scope="module")
@@ -67,7 +71,6 @@ async def test_transitions_are_counted_by_state_and_cause(own_site: Site) -> Non
     before = await samples(own_site)
     assert before["zkdash_transitions_total", "connection-lost", "a", "SUSPENDED"] == 0
     assert before["zkdash_transitions_total", "session-timeout", "a", "LOST"] == 0
-    assert before["zkdash_sessions_lost_total", "a", "network"] == 0
 
     for _ in range(3):
         own_site["a"].drop()
@@ -78,6 +81,23 @@ async def test_transitions_are_counted_by_state_and_cause(own_site: Site) -> Non
     assert values["zkdash_transitions_total", "connection-lost", "a", "SUSPENDED"] == 3
     assert values["zkdash_transitions_total", "reconnected", "a", "CONNECTED"] == 3
     assert values["zkdash_transitions_total", "starting", "b", "LOST"] == 1
+
+
+@pytest.mark.parametrize("sight", [{"checked_since": 1}, {"has_only_counts": True}], ids=["sessions", "counts"])
+async def test_expired_sessions_begin_at_0_only_where_they_are_tracked(own_site: Site, monkeypatch, sight) -> None:
+    async def count_after(visibility: SessionVisibility) -> dict[str, float]:
+        monkeypatch.setattr(SessionService, "get_visibility", lambda *_: visibility)
+        own_site.bus.PubSub.publish(SESSION_VISIBILITY_CHANGED.name, "a")
+        values = await samples(own_site)
+        return {key[1]: values[key] for key in values if key[::2] == ("zkdash_sessions_lost_total", "network")}
+
+    blind = SessionVisibility.not_checked("dump isn't allowed")
+    assert await count_after(blind) == {}
+    assert await count_after(replace(blind, **sight)) == {"a": 0}
+    assert await count_after(blind) == {"a": 0}, "sessions also expire while there is no leader to ask"
+
+    own_site.bus.PubSub.publish(SESSIONS_LOST.name, "a", {"network": 2})
+    assert await count_after(replace(blind, **sight)) == {"a": 2}
 
 
 async def test_tags_of_visible_clusters_are_labels_of_an_info_metric(own_site: Site) -> None:

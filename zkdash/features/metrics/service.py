@@ -35,7 +35,8 @@ from zkdash.features.metrics.families import (
     build_write_families,
 )
 from zkdash.features.recorder.service import RecorderService
-from zkdash.features.sessions.topics import SESSIONS_LOST
+from zkdash.features.sessions.service import SessionService
+from zkdash.features.sessions.topics import SESSION_VISIBILITY_CHANGED, SESSIONS_LOST
 from zkdash.features.sessions.verdict import LossKind
 from zkdash.features.timeline.api import EventStreams
 from zkdash.store.errors import StoreUnavailable
@@ -72,12 +73,19 @@ class Metrics(SitePart, Collector):
     """
 
     def __init__(
-        self, dashboard: Dashboard, live_pages: LivePages, streams: EventStreams, recorder: RecorderService
+        self,
+        dashboard: Dashboard,
+        live_pages: LivePages,
+        *,
+        streams: EventStreams,
+        recorder: RecorderService,
+        sessions: SessionService,
     ) -> None:
         super().__init__(dashboard)
         self._live_pages = live_pages
         self._streams = streams
         self._recorder = recorder
+        self._sessions = sessions
         self._transition_counts: Counter[ClusterStateAndCause] = Counter()
         self._lost_session_counts: Counter[ClusterAndLossKind] = Counter()
         self._servers_reached_in_earlier_runs: frozenset[ClusterAndServer] = frozenset()
@@ -93,6 +101,7 @@ class Metrics(SitePart, Collector):
             yield topic.subscriber(self._bus, self._on_state_changed)
         yield CLUSTERS_CHANGED.subscriber(self._bus, self._on_clusters_changed)
         yield SESSIONS_LOST.subscriber(self._bus, self._on_lost_sessions)
+        yield SESSION_VISIBILITY_CHANGED.subscriber(self._bus, self._on_session_visibility_changed)
 
     def background(self) -> Iterable[Work]:
         return self._measure_event_loop_lag, self._load_reached_servers
@@ -119,8 +128,7 @@ class Metrics(SitePart, Collector):
         # Each counter begins at 0, because increase() doesn't see the first value of a series.
         no_transitions = {(name, state.value, cause.value): 0 for name in names for state, cause in TRANSITIONS}
         yield build_family("zkdash_transitions", no_transitions | _select_counts(self._transition_counts, included))
-        no_losses = {(name, kind.value): 0 for name in names for kind in LossKind if kind is not LossKind.NOT_CLOSED}
-        yield build_family("zkdash_sessions_lost", no_losses | _select_counts(self._lost_session_counts, included))
+        yield build_family("zkdash_sessions_lost", _select_counts(self._lost_session_counts, included))
 
         recorded_names = [cluster.name for cluster in clusters if cluster.config.record]
         has_recorder_error = {(name,): bool(self._recorder.list_problems(name)) for name in recorded_names}
@@ -170,6 +178,15 @@ class Metrics(SitePart, Collector):
     def _on_lost_sessions(self, _message: str, cluster: str, counts_by_kind: Mapping[str, int]) -> None:
         for kind, count in counts_by_kind.items():
             self._lost_session_counts[cluster, kind] += count
+
+    def _on_session_visibility_changed(self, _message: str, cluster: str) -> None:
+        """Begin the counters at 0 once they can rise. Otherwise, 0 would claim that no session has expired."""
+        visibility = self._sessions.get_visibility(cluster)
+        if visibility is None or (visibility.checked_since is None and not visibility.has_only_counts):
+            return
+        for kind in LossKind:
+            if kind is not LossKind.NOT_CLOSED:
+                self._lost_session_counts.setdefault((cluster, kind.value), 0)
 
     def _on_clusters_changed(self, _message: str) -> None:
         watched_clusters = set(self._dashboard.clusters.names())

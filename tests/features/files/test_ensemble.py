@@ -7,7 +7,14 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.servers.server_files import SESSION_TIMEOUT_S, ClientView, connect, read_everything, to_seen_znodes
+from tests.support.servers.server_files import (
+    SESSION_TIMEOUT_S,
+    ClientView,
+    connect,
+    read_everything,
+    read_version,
+    to_seen_znodes,
+)
 from tests.support.servers.zookeeper import Ensemble, ZooKeeperServer
 from tests.support.until import block_until
 from zkdash.features.files.archive import Archive
@@ -15,6 +22,7 @@ from zkdash.features.files.check import CheckedFolder, Outcome, check_files
 from zkdash.features.files.errors import MomentNotKnown
 from zkdash.features.files.folders import find_server_files
 from zkdash.features.files.plan import Plan, make_plan
+from zkdash.features.files.releases import Releases
 from zkdash.features.files.steps import list_steps
 
 pytestmark = pytest.mark.zookeeper
@@ -79,9 +87,9 @@ def test_files_after_a_lost_disk_and_a_lost_leader(tmp_path: Path) -> None:
             assert to_seen_znodes(archive.last_moment().tree) == views[-1].znodes, folder.name
 
 
-def plan_for(ensemble: Ensemble) -> Plan:
+def plan_for(ensemble: Ensemble, releases: Releases | None) -> Plan:
     folders = [server.data_folder for server in ensemble.servers]
-    return make_plan([CheckedFolder(folder, check_files(find_server_files(folder))) for folder in folders])
+    return make_plan([CheckedFolder(folder, check_files(find_server_files(folder), releases)) for folder in folders])
 
 
 def test_plain_start_is_advised_and_right_after_an_uncommitted_write(tmp_path: Path) -> None:
@@ -89,6 +97,9 @@ def test_plain_start_is_advised_and_right_after_an_uncommitted_write(tmp_path: P
     with Ensemble(folder=tmp_path, config=config) as ensemble:
         old_leader = ensemble.leader()
         others = ensemble.followers()
+        version = read_version(old_leader)
+        # 3.4 starts without writing a snapshot, so its files look like those of a 3.5 that has lost it.
+        releases = Releases(version, version) if version < (3, 5) else None
         with connect(old_leader.address) as client:
             client.create("/app")
             for server in others:
@@ -104,7 +115,7 @@ def test_plain_start_is_advised_and_right_after_an_uncommitted_write(tmp_path: P
             client.set("/app", b"acknowledged")
         ensemble.kill()
 
-        plan = plan_for(ensemble)
+        plan = plan_for(ensemble, releases)
         assert list_steps(plan) == []
         assert plan.best.name != str(old_leader.data_folder)
 
@@ -115,4 +126,4 @@ def test_plain_start_is_advised_and_right_after_an_uncommitted_write(tmp_path: P
             assert client.get("/app")[0] == b"acknowledged"
             assert not client.exists("/ghost")
         ensemble.kill()
-        assert plan_for(ensemble).is_all_clear
+        assert plan_for(ensemble, releases).is_all_clear

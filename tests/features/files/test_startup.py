@@ -79,6 +79,17 @@ def test_3_4_starts_from_logs_alone(tmp_path: Path) -> None:
     assert "the checksums are valid, but there is no digest." in said
 
 
+def test_logs_that_may_be_from_3_4_are_only_refused_by_later_versions(tmp_path: Path) -> None:
+    folder = make_log(has_digests=False).write_to(tmp_path)
+
+    said = format_report(make_plan([CheckedFolder(folder, check_files(find_server_files(folder)))]))
+
+    assert "won't start since ZooKeeper 3.5" in said
+    assert 'In that case, ZooKeeper logs "No snapshot found' in said
+    assert "check again with --zookeeper 3.4" in said
+    assert "3.4" not in report(folder, "3.5").replace(str(folder), "")
+
+
 def test_trusting_an_empty_snapshot_is_not_advised_if_the_logs_lack_their_beginning(tmp_path: Path) -> None:
     log = make_log()
     log.lose(1)

@@ -263,13 +263,16 @@ def _list_details(result: CheckResult | None) -> list[str]:
     details = []
     main_finding = result.main_finding
     if main_finding is not None and main_finding.server_logs:
-        details.append(f'ZooKeeper {result.releases.describe()} logs "{main_finding.server_logs}".')
+        subject = "In that case, ZooKeeper" if main_finding.condition else f"ZooKeeper {result.releases.describe()}"
+        details.append(f'{subject} logs "{main_finding.server_logs}".')
     for finding in result.findings:
         if finding is not main_finding:
             details.append(_describe_further_finding(finding))
 
     if any(finding.kind == "oversized" for finding in result.findings):
         details.append("If its jute.maxbuffer is already raised, specify the value with --jute-maxbuffer.")
+    if any(finding.kind == "no-snapshot" and finding.condition for finding in result.findings):
+        details.append("ZooKeeper 3.4 needs no snapshot. To start it with 3.4, check again with --zookeeper 3.4.")
     details += _describe_folders(result)
 
     if result.last_moment is not None and result.last_moment.may_be_uncommitted:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncGenerator, Mapping
+from dataclasses import dataclass
 from typing import Any
 
 from aiohttp import web
@@ -77,9 +78,10 @@ async def show_applications(request: web.Request) -> web.Response:
 async def show_application(request: web.Request) -> web.Response:
     """GET /clusters/{name}/apps/{app}?path="""
     cluster = require_cluster(request)
-    status, path, is_refreshing = await _find_application_to_show(request, cluster)
+    shown = await _find_application_to_show(request, cluster)
+    status = shown.status
     app_type = status.application.type
-    is_whole_application = path == status.application.root  # else a part of it, such as a single lock
+    is_whole_application = shown.path == status.application.root  # else a part of it, such as a single lock
 
     shows_client_addresses = app_type.names_clients
     connections_by_session: Mapping[str, ClientConnection] = {}
@@ -93,8 +95,8 @@ async def show_application(request: web.Request) -> web.Response:
         title=app_type.title,
         application=status,
         model=status.model,
-        is_refreshing=is_refreshing,
-        path="" if is_whole_application else path,
+        is_refreshing=shown.is_refreshing,
+        path="" if is_whole_application else shown.path,
         url=build_application_url,  # the templates of people's own applications use this name
         clients=connections_by_session,
     )
@@ -110,29 +112,36 @@ def _may_show_last_reading(request: web.Request, cluster: ClusterReader) -> bool
     return cluster.is_connected() and request.app[ZKDASH].apps.latest(cluster.name).at is not None
 
 
-async def _find_application_to_show(
-    request: web.Request, cluster: ClusterReader
-) -> tuple[ApplicationStatus, str, bool]:
-    """Like `find_requested_application`, if possible without waiting. Also returns whether it's being read again."""
+@dataclass(frozen=True, slots=True)
+class _ShownApplication:
+    status: ApplicationStatus
+    path: str
+    """Its root, or the part of it that the page is about."""
+    is_refreshing: bool = False
+    """Whether this is the last reading, and a new one is under way."""
+
+
+async def _find_application_to_show(request: web.Request, cluster: ClusterReader) -> _ShownApplication:
+    """Like `find_requested_application`, if possible without waiting."""
     service = request.app[ZKDASH].apps
     app_type, path = _parse_type_and_path(request)
     try:
         status, path = _choose_application(service.latest(cluster.name), cluster, app_type, path)
     except (web.HTTPNotFound, web.HTTPServiceUnavailable):  # it may have appeared since the last reading
-        return *await find_requested_application(request), False
+        return _ShownApplication(*await find_requested_application(request))
 
     is_followed = service.is_followed(cluster.name, status.application) and not status.outdated
     if is_followed and is_live_update():
         service.start_refresh_if_older(cluster.name, LIVE_UPDATE_MAX_AGE_S)  # only a search finds new locks or tables
-        return status, path, False
+        return _ShownApplication(status, path)
 
     # A hidden part must look like one that doesn't exist.
     is_visible_part = cluster.may_see_all(path) and any(path == place.path for place in status.application.places)
     is_part_known = path == status.application.root or is_visible_part
     if is_part_known and _may_show_last_reading(request, cluster):
         is_old = service.start_refresh_if_older(cluster.name, MAX_AGE_S)
-        return status, path, is_old and not is_followed
-    return *await find_requested_application(request), False
+        return _ShownApplication(status, path, is_refreshing=is_old and not is_followed)
+    return _ShownApplication(*await find_requested_application(request))
 
 
 async def find_requested_application(request: web.Request) -> tuple[ApplicationStatus, str]:

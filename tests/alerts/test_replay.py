@@ -10,6 +10,7 @@ import pytest
 from tests.support.builders.observations import T0, connected, lost
 from tests.support.builders.planning import silence
 from tests.support.services.past import ALERTING, ALONE, event, to
+from zkdash.alerts.planner import plan_messages
 from zkdash.alerts.replay import read_silences_since, replay
 from zkdash.alerts.silences import Matchers, Silence, SilenceDraft, create_silence
 from zkdash.store import silences as silence_rows
@@ -62,6 +63,19 @@ def test_each_event_only_checks_the_silences_of_its_time():
 
     assert sent_s == list(starts_s)
     assert is_over.call_count < 10 * len(observations)
+
+
+def test_each_plan_only_gets_the_episodes_of_its_own_clusters():
+    observations = []
+    for number, cluster in enumerate(["a", *(f"other-{number}" for number in range(10)), "a"]):
+        observations += [lost(cluster, at(number * HOUR_S)), connected(cluster, at(number * HOUR_S + 60))]
+
+    with patch("zkdash.alerts.replay.plan_messages", side_effect=plan_messages) as plan:
+        assert len(replay_first_messages(observations, [], until_s=12 * HOUR_S)) == 12
+
+    given = [call.kwargs["episodes"] for call in plan.call_args_list]
+    assert max(map(len, given)) == 1
+    assert max(len(episode.page_times) for episodes in given for episode in episodes) == 2  # both pages of a
 
 
 async def test_silences_of_a_period_include_those_that_were_ended_in_it(store):

@@ -43,20 +43,21 @@ class Candidate:
     @property
     def known_seriousness(self) -> Seriousness:
         """How serious the incident is as far as the route knows."""
-        current = self.incident.seriousness
         if not self.notification.severity:
-            return current
-        return current._replace(severity=Severity(self.notification.severity), level=self.notification.level)
+            return self.incident.seriousness
+        return Seriousness(Severity(self.notification.severity), self.incident.impact, self.notification.level)
 
     @property
     def has_worsened(self) -> bool:
-        return self.incident.seriousness._replace(level=self.incident.level).exceeds(self.known_seriousness)
+        incident = self.incident
+        return Seriousness(incident.severity, incident.impact, incident.level).exceeds(self.known_seriousness)
 
     @property
     def has_come_back(self) -> bool:
         """Whether it's only worse than the route knows because it's flapping."""
-        is_as_severe = self.known_seriousness.severity is self.incident.severity
-        return self.has_worsened and self.incident.is_flapping and is_as_severe
+        if not self.incident.is_flapping or not self.has_worsened:
+            return False
+        return self.known_seriousness.severity is self.incident.severity
 
     def with_notification(self, **fields: Any) -> Candidate:
         return replace(self, notification=replace(self.notification, **fields))

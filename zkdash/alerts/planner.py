@@ -666,14 +666,16 @@ def _create_messages(
 
 def _is_sent_again(candidate: Candidate) -> bool:
     """Return whether a message now says that an incident is worse than the route knows, or is a relapse that lasts."""
-    is_news = candidate.has_worsened or candidate.is_page
-    return candidate.is_notified and is_news and candidate.kind_to_send in FIRST_MESSAGE_KINDS
+    if not candidate.is_notified or candidate.kind_to_send not in FIRST_MESSAGE_KINDS:
+        return False
+    return candidate.is_page or candidate.has_worsened
 
 
 def _outdates_acknowledgement(candidate: Candidate) -> bool:
     """The tracker does this for an incident that gets worse. But only a route knows whether a relapse pages."""
-    is_relapse = candidate.has_come_back or not candidate.has_worsened
-    return _is_sent_again(candidate) and candidate.is_page and is_relapse and candidate.incident.is_acknowledged
+    if not (candidate.incident.is_acknowledged and candidate.is_page and _is_sent_again(candidate)):
+        return False
+    return candidate.has_come_back or not candidate.has_worsened
 
 
 def _start_over_if_worse(candidate: Candidate, route: AlertConfig, now: int) -> Candidate:

@@ -108,6 +108,29 @@ def _limit_to_lifetime(silence: Silence) -> Silence:
     return replace(silence, starts_at=starts_at, ends_at=min(end_times, default=None), ended_at=None)
 
 
+class _RouteEpisodes:
+    """A route's episodes, kept so that a plan doesn't go through the ended ones of all other clusters."""
+
+    def __init__(self) -> None:
+        self._active: list[Episode] = []
+        self._ended_by_cluster: dict[str, list[Episode]] = {}
+
+    def take(self, clusters: Iterable[str]) -> list[Episode]:
+        """Remove and return those that a plan about these clusters needs. It may end any active one."""
+        taken = self._active
+        self._active = []
+        for cluster in clusters:
+            taken += self._ended_by_cluster.pop(cluster, [])
+        return taken
+
+    def put_back(self, episodes: Iterable[Episode]) -> None:
+        for episode in episodes:
+            if episode.is_active:
+                self._active.append(episode)
+            else:
+                self._ended_by_cluster.setdefault(episode.cluster, []).append(episode)
+
+
 class ReplayEngine:
     """The tracker and the planner in memory, on a simulated clock. `at` is its current time (UTC ms)."""
 
@@ -135,7 +158,7 @@ class ReplayEngine:
 
         self._routes_by_name = {route.name: route for route in routes}
         self._rate_limits_by_route: dict[str, RouteRateLimits] = {}
-        self._episodes_by_route: dict[str, list[Episode]] = {}
+        self._episodes_by_route = {name: _RouteEpisodes() for name in self._routes_by_name}
         self._flap_changes = alerting.flap_changes
         self._ids = itertools.count(1)
         self._connected_clusters: set[str] = set()
@@ -260,16 +283,19 @@ class ReplayEngine:
             for notification in self._open_notifications_by_id.values()
             if notification.route == route.name
         ]
+        episodes = self._episodes_by_route[route.name]
+        clusters = {pair.incident.cluster for pair in open_notifications}
+        paths = clusters.union(*map(self._cluster_lookup.clusters_on_same_ensemble, clusters))
         plan = plan_messages(
             route,
             open_notifications,
             context,
             rate_limits=self._rate_limits_by_route.get(route.name, RouteRateLimits()),
             new_message_id=lambda: f"msg_{next(self._ids)}",
-            episodes=self._episodes_by_route.get(route.name, ()),
+            episodes=episodes.take(paths),
         )
 
-        self._episodes_by_route[route.name] = plan.episodes
+        episodes.put_back(plan.episodes)
         self._rate_limits_by_route[route.name] = plan.rate_limits
         for notification in plan.changed_notifications:
             self._set_notification(notification)

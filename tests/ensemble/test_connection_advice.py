@@ -1,11 +1,13 @@
 """The next step follows from why zkdash can't connect, and is the same wherever it's shown."""
 
 import re
+import ssl
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
+from tests.support.fakes.ensembles import dead
 from tests.support.website.html import Page
 from tests.support.website.site import config_of, running_site
 from zkdash.alerts.wording import find_advice
@@ -13,6 +15,8 @@ from zkdash.common.events import Diagnosis
 from zkdash.config.clusters import ClusterConfig, SaslConfig
 from zkdash.ensemble import connection_advice
 from zkdash.ensemble.connection_advice import advise_on_connecting, advise_on_refused_znode
+from zkdash.ensemble.verdict import Health, Verdict
+from zkdash.zookeeper import handshake
 from zkdash.zookeeper.states import AuthFailed, Unreachable
 
 GUIDE = Path(__file__).parents[2] / "docs/guides/troubleshooting.md"
@@ -106,3 +110,33 @@ async def test_network_is_only_blamed_if_no_server_responds(tmp_path, diagnosis)
             assert ("own network first" in text) is is_silent
             assert text.count(advise_on_connecting(at("zk-a"), diagnosis).what) == (not is_silent)
         assert (" responding." in Page(await site.text("/clusters/a")).text) is is_silent
+
+
+def test_reasons_leave_the_advice_to_the_next_step():
+    """Team views show reasons, but no advice."""
+    reasons = [*handshake.TLS_REASONS.values(), handshake.EXPECTS_TLS, handshake.EXPECTS_NO_TLS]
+    for code in (9, 10, 20, 62):
+        error = ssl.SSLCertVerificationError()
+        error.verify_code, error.verify_message = code, ""
+        reasons.append(handshake.describe_tls_error(error))
+    assert [reason for reason in reasons if re.search(r"\b(set|check|renew|cert)\b", reason)] == []
+
+
+@pytest.mark.parametrize(
+    ("signal", "probe_reason"),
+    [
+        (Unreachable("TLS failed: unknown authority", Diagnosis.UNKNOWN_CA), "TLS failed: unknown authority"),
+        (AuthFailed("wrong password"), "not in the whitelist"),
+    ],
+)
+async def test_details_of_the_status_give_each_reason_once(tmp_path, signal, probe_reason):
+    async with running_site(tmp_path) as site:
+        site.add(config_of("a"))
+        site.platform.ensemble.told(dead("zk1:2281", probe_reason))
+        site.platform.ensemble.judged("a", Verdict(Health.UNKNOWN, f"zk1 can't be probed: {probe_reason}", servers=1))
+        site["a"].signal(signal)
+        site["a"].time_out()
+        await site.settled()
+
+        details = re.search(r"data-health=.*?</p>", await site.text("/clusters/a"), re.DOTALL)[0]
+        assert (details.count(signal.reason), details.count(probe_reason)) == (1, 1)

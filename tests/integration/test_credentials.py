@@ -255,8 +255,7 @@ def test_tls_with_a_client_certificate_works(tls_dash: ZkDashProcess) -> None:
 
 
 def test_server_with_untrusted_certificate_is_refused(tls_dash: ZkDashProcess) -> None:
-    advice = "TLS failed: the server's certificate is signed by an unknown authority: set ca"
-    wait_advice(tls_dash, "untrusted", advice)
+    wait_advice(tls_dash, "untrusted", "TLS failed: the server's certificate is signed by an unknown authority")
     tls_dash.wait_for(lambda: "that the ca file has" in tls_dash.get("/clusters/untrusted").text, 10, "the next step")
 
 
@@ -276,9 +275,10 @@ def test_a_certificate_that_expires_soon_is_an_incident(
 
 
 def test_tls_mismatch_names_the_option_to_set(tls_dash: ZkDashProcess) -> None:
-    wait_advice(tls_dash, "plain", "this port expects TLS: set tls = yes")
-    advice = "this port doesn't use TLS: set tls = no, or configure the port of secureClientPort"
-    wait_advice(tls_dash, "encrypted", advice)
+    wait_advice(tls_dash, "plain", "this port expects TLS")
+    assert "Set tls = yes" in tls_dash.get("/clusters/plain").text
+    wait_advice(tls_dash, "encrypted", "this port doesn't use TLS")
+    assert "Set tls = no" in tls_dash.get("/clusters/encrypted").text
 
 
 def test_holder_of_a_znode_is_found_over_tls(

@@ -187,7 +187,7 @@ async def test_server_with_another_protocol_is_unreachable(nonsense: bytes) -> N
     [
         (b"HTTP/1.1 400 Bad Request\r\n\r\n", "an HTTP server is listening on this port", Diagnosis.NOT_ZOOKEEPER),
         (b"SSH-2.0-OpenSSH_9.2\r\n", "an SSH server is listening on this port", Diagnosis.NOT_ZOOKEEPER),
-        (b"\x15\x03\x03\x00\x02\x02\x32", "this port expects TLS: set tls = yes", Diagnosis.TLS_MISMATCH),
+        (b"\x15\x03\x03\x00\x02\x02\x32", "this port expects TLS", Diagnosis.TLS_MISMATCH),
         (b"-ERR unknown command\r\n", "a Redis server is listening on this port", Diagnosis.NOT_ZOOKEEPER),
         (b"220 mail.example ESMTP\r\n", "a mail or FTP server is listening on this port", Diagnosis.NOT_ZOOKEEPER),
         (b"\x7fELF", "the response isn't ZooKeeper's protocol (a frame of 2135247942 bytes)", None),
@@ -311,7 +311,7 @@ async def test_unexpected_error_does_not_end_the_attempts_to_connect(monkeypatch
     [
         (10, "the server's certificate has expired", Diagnosis.CERTIFICATE_DATES),
         (62, "the server's certificate is for another name (Hostname mismatch)", Diagnosis.WRONG_CERTIFICATE_NAME),
-        (20, "the server's certificate is signed by an unknown authority: set ca", Diagnosis.UNKNOWN_CA),
+        (20, "the server's certificate is signed by an unknown authority", Diagnosis.UNKNOWN_CA),
         (23, "the server's certificate was rejected: certificate revoked", Diagnosis.TLS_FAILED),
     ],
 )

@@ -28,8 +28,9 @@ from zkdash.zookeeper.protocol import NO_SESSION_PASSWORD, OWN_MS, TIMEOUT_STEP_
 MAX_SASL_STEPS = 5
 AUTHENTICATION_REQUIRED = -124
 """ZooKeeper's error SESSIONCLOSEDREQUIRESASLAUTH, which enforce.auth.enabled uses for every scheme."""
-EXPECTS_TLS = "this port expects TLS: set tls = yes"
-EXPECTS_NO_TLS = "this port doesn't use TLS: set tls = no, or configure the port of secureClientPort"
+EXPECTS_TLS = "this port expects TLS"
+EXPECTS_NO_TLS = "this port doesn't use TLS"
+"""Stored states of servers are recognised by these two, so never reword them."""
 DIAGNOSIS_TIMEOUT_S = 1.0
 """The timeout for finding out whether a server uses TLS, or isn't ZooKeeper."""
 _MAX_ANSWER_BYTES = 128 * 1024
@@ -60,19 +61,22 @@ OTHER_PROTOCOLS = {
 """The first bytes sent by servers that don't speak ZooKeeper's protocol, and what they mean."""
 
 CLIENT_CERTIFICATE_REASONS = {
-    "CERTIFICATE_REQUIRED": "the server requires a client certificate: set cert and key",
-    "ALERT_BAD_CERTIFICATE": "the server requires a client certificate: set cert and key",
-    "ALERT_HANDSHAKE_FAILURE": "the server rejected the handshake: it may require a client certificate (cert and key)",
-    "ALERT_CERTIFICATE_UNKNOWN": "the server doesn't accept the client certificate: check cert",
-    "ALERT_UNKNOWN_CA": "the server doesn't trust the client certificate's CA: check cert",
-    "ALERT_CERTIFICATE_EXPIRED": "the client certificate has expired: renew cert",
+    "CERTIFICATE_REQUIRED": "the server requires a client certificate",
+    "ALERT_BAD_CERTIFICATE": "the server requires a client certificate",
+    "ALERT_HANDSHAKE_FAILURE": "the server rejected the handshake: it may require a client certificate",
+    "ALERT_CERTIFICATE_UNKNOWN": "the server doesn't accept the client certificate",
+    "ALERT_UNKNOWN_CA": "the server doesn't trust the client certificate's CA",
+    "ALERT_CERTIFICATE_EXPIRED": "the client certificate has expired",
 }
 TLS_REASONS = {
     **CLIENT_CERTIFICATE_REASONS,
     "WRONG_VERSION_NUMBER": "the server doesn't speak TLS on this port",
     "ALERT_PROTOCOL_VERSION": "the server and zkdash have no TLS version in common",
 }
-"""Explanations of OpenSSL's errors, keyed by the end of the error's reason."""
+"""Explanations of OpenSSL's errors, keyed by the end of the error's reason.
+
+They don't say what to do: readers who get no advice see them too. The next step follows from the diagnosis.
+"""
 
 _DIAGNOSIS_BY_CERTIFICATE_PROBLEM = {
     CertificateProblem.EXPIRED: Diagnosis.CERTIFICATE_DATES,
@@ -389,11 +393,11 @@ def _describe_certificate_error(error: ssl.SSLCertVerificationError) -> str:
         case CertificateProblem.EXPIRED:
             return "the server's certificate has expired"
         case CertificateProblem.NOT_YET_VALID:
-            return "the server's certificate isn't valid yet: check the clocks"
+            return "the server's certificate isn't valid yet"
         case CertificateProblem.WRONG_NAME:
             return f"the server's certificate is for another name ({error.verify_message.rstrip('.')})"
         case CertificateProblem.UNKNOWN_CA:
-            return "the server's certificate is signed by an unknown authority: set ca"
+            return "the server's certificate is signed by an unknown authority"
     return f"the server's certificate was rejected: {error.verify_message}"
 
 

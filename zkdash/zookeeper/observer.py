@@ -23,6 +23,7 @@ import re2
 from kazoo.exceptions import AuthFailedError, KazooException
 
 from zkdash.common.bus import Topic
+from zkdash.common.events import Diagnosis
 from zkdash.config.clusters import create_tls_context
 from zkdash.zookeeper import InvalidReply, WriteRefused
 from zkdash.zookeeper.addresses import Address, server_name
@@ -31,6 +32,7 @@ from zkdash.zookeeper.handshake import (
     DigestService,
     describe_network_error,
     describe_tls_error,
+    diagnose_tls_error,
     has_tls_mismatch,
     run_sasl,
     sasl_refusal_error,
@@ -286,7 +288,9 @@ async def listen(
     except TimeoutError:
         raise CannotListen(f"{server} isn't responding") from None
     except ssl.SSLError as error:  # with TLS 1.3, servers reject a certificate only after the handshake
-        raise CannotListen(f"{server}: TLS failed, because {describe_tls_error(error)}") from None
+        advice_by_diagnosis = {Diagnosis.UNKNOWN_CA: ": check ca", Diagnosis.CLIENT_CERTIFICATE: ": check cert and key"}
+        advice = advice_by_diagnosis.get(diagnose_tls_error(error), "")
+        raise CannotListen(f"{server}: TLS failed, because {describe_tls_error(error)}{advice}") from None
     except ConnectionResetError:
         if observer.is_accepted:
             raise CannotListen(f"{server} has closed the connection") from None

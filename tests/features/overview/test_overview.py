@@ -332,7 +332,7 @@ async def test_port_of_another_server_is_questioned_instead_of_the_network(site:
     assert "Check the port." in await site.text("/clusters/new")
     site["new"].signal(Unreachable(f"zk1:2281: {EXPECTS_TLS}", Diagnosis.TLS_MISMATCH))
     page = await site.text("/clusters/new")
-    assert "set tls = yes" in page
+    assert "Set tls = yes" in page
     assert "Check the port." not in page
 
 

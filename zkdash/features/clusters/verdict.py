@@ -7,7 +7,7 @@ from markupsafe import Markup
 from zkdash.alerts.incidents import ClusterLookup
 from zkdash.alerts.wording import find_advice
 from zkdash.common.clock import now_ms
-from zkdash.common.events import State, explain
+from zkdash.common.events import Diagnosis, State, explain
 from zkdash.ensemble.connection_advice import CONNECTING_HELP, SERVERS_HELP, find_connection_step
 from zkdash.ensemble.failures import are_all_members_known, choose_first_step
 from zkdash.ensemble.verdict import Health
@@ -95,11 +95,20 @@ def _describe_details(condition: ClusterCondition) -> str:
     if condition.problem is Problem.NO_QUORUM:
         return "".join(explain_zookeeper(condition))
     session = condition.session
+    if _has_probe_failed_like_session(condition):
+        return explain(session.cause, session.reason)
     if condition.may_probes_predate_failure and condition.ensemble.samples:
         servers = f"At the last probe: {condition.ensemble.verdict.sentence}."
     else:
         servers = f"{format_verdict_sentence(condition.ensemble)}."
     return servers if session.state is State.CONNECTED else f"{servers} {explain(session.cause, session.reason)}"
+
+
+def _has_probe_failed_like_session(condition: ClusterCondition) -> bool:
+    """Return whether the sentence about the only server would repeat why there is no session."""
+    verdict = condition.ensemble.verdict
+    affects_probes = condition.has_wrong_settings and condition.session.diagnosis is not Diagnosis.ACCESS_DENIED
+    return affects_probes and verdict.servers == 1 and verdict.health is Health.UNKNOWN
 
 
 def _suggest_what_to_check(dashboard: Dashboard, alerts: AlertSummary) -> str:

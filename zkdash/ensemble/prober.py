@@ -868,7 +868,9 @@ async def _ask_admin_servers_who_leads(probes: Sequence[Probe], samples: Sequenc
 
 def is_host_reachable(sample: Sample) -> bool:
     """Return whether the server's host can be reached."""
-    # Even a refused connection is an answer from the host.
+    # Even a refused connection or a failed TLS handshake is an answer from the host.
+    if sample.is_tls_failure:
+        return True
     return was_asked(sample) and to_server_state(sample) not in (ServerState.SILENT, ServerState.NOT_REACHABLE)
 
 

@@ -111,6 +111,10 @@ class Sample:
         return self.refusal is not None and self.refusal.kind is FailureReason.NEVER_REACHED
 
     @property
+    def is_tls_failure(self) -> bool:
+        return not self.ok and self.refusal is not None and self.refusal.is_tls_failure
+
+    @property
     def is_from_keeper(self) -> bool:
         return is_clickhouse_keeper(self.version)
 

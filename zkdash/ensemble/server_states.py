@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING
 
 from zkdash.ensemble.activity import Activity, advance_activity, has_counted_on, has_kept_serving
 from zkdash.ensemble.samples import ServerRole, can_show_restarts, has_restarted, is_clickhouse_keeper
-from zkdash.zookeeper.admin import FailureReason
+from zkdash.zookeeper.admin import TLS_FAILURE_PREFIX, FailureReason
+from zkdash.zookeeper.handshake import EXPECTS_NO_TLS, EXPECTS_TLS
 
 if TYPE_CHECKING:
     from zkdash.ensemble.samples import Sample
@@ -59,6 +60,8 @@ class ServerState(enum.StrEnum):
         return not self.serves and not is_unknown
 
 
+STATES_WITHOUT_RESPONSE = (ServerState.SILENT, ServerState.NOT_REACHABLE)
+"""They also stand for a TLS failure, because replicas of earlier versions couldn't read a new state."""
 _SEEMS_STOPPED = (ServerState.DOWN, ServerState.CLOSING, ServerState.NOT_REACHABLE)
 """A tunnel, a proxy or a firewall can cause these, too."""
 
@@ -91,6 +94,7 @@ class ServerStatus:
     activity: Activity | None = None
     seemed_stopped_at: int | None = None
     """When it first seemed to have stopped (UTC ms), until its uptime has shown whether it had."""
+    is_tls_failure: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,6 +129,10 @@ class ServerStateChange:
     def began_at(self) -> int:
         return self.at if self.since is None else self.since
 
+    @property
+    def is_tls_failure(self) -> bool:
+        return self.why.startswith((TLS_FAILURE_PREFIX, EXPECTS_TLS, EXPECTS_NO_TLS))
+
 
 def to_server_status(sample: Sample) -> ServerStatus:
     """Convert a sample to a server status."""
@@ -132,7 +140,10 @@ def to_server_status(sample: Sample) -> ServerStatus:
     if not sample.ok:
         state = to_server_state(sample)
         return ServerStatus(
-            state, probed_at=probed_at, seemed_stopped_at=sample.at if state in _SEEMS_STOPPED else None
+            state,
+            probed_at=probed_at,
+            seemed_stopped_at=sample.at if state in _SEEMS_STOPPED else None,
+            is_tls_failure=sample.is_tls_failure,
         )
     restart_baseline = sample if can_show_restarts(sample) and not sample.is_quiet else None
     return ServerStatus(to_server_state(sample), restart_baseline, sample.epoch, sample.version, probed_at)
@@ -210,6 +221,7 @@ def _fill_in_missing_values(current: ServerStatus, previous: ServerStatus, sampl
         probed_at=current.probed_at or previous.probed_at,
         activity=activity,
         seemed_stopped_at=previous.seemed_stopped_at or current.seemed_stopped_at,
+        is_tls_failure=current.is_tls_failure,
     )
 
 
@@ -217,7 +229,8 @@ def _has_changed(previous: ServerStatus, current: ServerStatus) -> bool:
     # A value that becomes known for the first time isn't a change.
     has_new_epoch = previous.epoch is not None and previous.epoch != current.epoch
     has_new_version = previous.version != "" and previous.version != current.version
-    return previous.state is not current.state or has_new_epoch or has_new_version
+    has_new_state = previous.state is not current.state or previous.is_tls_failure != current.is_tls_failure
+    return has_new_state or has_new_epoch or has_new_version
 
 
 def find_resumed_leaders(changes: Iterable[ServerStateChange]) -> dict[ServerStateChange, bool]:
@@ -275,6 +288,17 @@ def find_states_during(
     return {server: frozenset(states) for server, states in states_by_server.items()}
 
 
+def find_tls_errors(changes: Iterable[ServerStateChange], since: int, until: int) -> dict[str, str]:
+    """Return the error of each server whose last missing or odd response in [since, until] (UTC ms) was due to TLS."""
+    last_by_server: dict[str, ServerStateChange] = {}
+    for change in changes:
+        if change.at > until:
+            break
+        if change.at <= since or change.now in (*STATES_WITHOUT_RESPONSE, ServerState.ODD):
+            last_by_server[change.server] = change
+    return {server: change.why for server, change in last_by_server.items() if change.is_tls_failure}
+
+
 def to_server_state(sample: Sample) -> ServerState:
     """Derive the server's state from a sample."""
     if sample.ok:
@@ -317,7 +341,7 @@ def build_state_periods(
 
     `changes` are sorted by time, and include each server's last one before the range. `watched_periods` are the periods
     (start, end) when zkdash was watching, sorted by time. A state lasts until the next change or the end of such a
-    period.
+    period. A TLS failure is ODD, because the server did respond.
     """
     changes_by_server: dict[str, list[ServerStateChange]] = {}
     for change in changes:
@@ -331,7 +355,8 @@ def build_state_periods(
             start = max(change.at, since)
             end = _limit_end_to_watched_period(watched_periods, start, min(next_change_at, until))
             if end > start and change.now is not ServerState.NOT_PROBED:
-                server_periods.append(StatePeriod(change.now, start, end))
+                state = ServerState.ODD if change.is_tls_failure else change.now
+                server_periods.append(StatePeriod(state, start, end))
         periods_by_server[server] = tuple(server_periods)
     return periods_by_server
 

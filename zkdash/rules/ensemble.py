@@ -8,7 +8,7 @@ from zkdash.common.words import count, listed
 from zkdash.config.rules import RuleConfig, Unit
 from zkdash.ensemble.failures import name_proven_outage
 from zkdash.ensemble.samples import MemberType, Sample, ServerRole
-from zkdash.ensemble.verdict import EnsembleStatus
+from zkdash.ensemble.verdict import EnsembleStatus, Verdict
 from zkdash.rules.interruptions import INTERRUPTION_WINDOW_MS, Interruption, InterruptionKind
 from zkdash.rules.metric import format_amount
 from zkdash.rules.probes import WINDOW_MS, Probes, for_each_server, for_whole_cluster
@@ -306,7 +306,7 @@ def _check_server_down(status: EnsembleStatus, server: str, *, is_voter: bool) -
         problem = f"{server} isn't serving requests, although the ensemble has quorum"
 
     no_other_may_fail = is_voter and verdict.may_fail is not None and verdict.may_fail <= 0
-    advice = _advise_on_down_server(closes_connections=server in verdict.closing)
+    advice = _advise_on_down_server(verdict, server)
     severity = Severity.CRITICAL if no_other_may_fail else Severity.WARNING
     if not problem:
         return Evaluation(False, severity, f"{server} is back up", advice=advice)
@@ -331,12 +331,19 @@ def _is_missed_by_leader(status: EnsembleStatus, server: str) -> bool:
 
 
 def _describe_missing_answer(server: str, sample: Sample, *, is_down: bool) -> str:
-    problem = f"{server} is down" if is_down else f"{server} isn't responding"
+    if is_down:
+        problem = f"{server} is down"
+    elif sample.is_tls_failure:
+        problem = f"{server} can't be probed"
+    else:
+        problem = f"{server} isn't responding"
     return f"{problem}: {sample.refusal.reason}" if sample.refusal else problem
 
 
-def _advise_on_down_server(*, closes_connections: bool) -> str:
-    if closes_connections:
+def _advise_on_down_server(verdict: Verdict, server: str) -> str:
+    if server in verdict.tls_failed:
+        return "the server's certificate, and the cluster's ca, cert and key options"
+    if server in verdict.closing:
         return "that ZooKeeper is running behind the proxy or load balancer, and its connection limit (maxClientCnxns)"
     return f"the ZooKeeper process, free disk space, the network and {_SERVER_LOG}"
 

@@ -8,7 +8,13 @@ from typing import NamedTuple
 
 from zkdash.common.events import State
 from zkdash.ensemble.offline import MIN_CLUSTERS
-from zkdash.ensemble.server_states import ServerState, ServerStateChange, find_states_at, find_states_during
+from zkdash.ensemble.server_states import (
+    ServerState,
+    ServerStateChange,
+    find_states_at,
+    find_states_during,
+    find_tls_errors,
+)
 from zkdash.timeline.events import Event
 
 FAILURE_DETECTION_MS = 5_000
@@ -165,6 +171,8 @@ class ServerDuringOutage:
     current: ServerState | None = None
     is_voter: bool = True
     """Whether the server counts towards the quorum: it does unless it's known to be an observer."""
+    tls_error: str = ""
+    """Set if it only seemed silent, unreachable or odd, because TLS failed."""
 
     @property
     def was_reached(self) -> bool:
@@ -185,6 +193,7 @@ def summarize_servers(evidence: Evidence) -> tuple[ServerDuringOutage, ...]:
         current_states = find_states_at(evidence.changes, evidence.probes_until)
     else:
         states_after = _find_settled_states(evidence.changes, evidence.probes_until)
+    tls_errors = find_tls_errors(evidence.changes, evidence.probes_since, evidence.probes_until)
 
     return tuple(
         ServerDuringOutage(
@@ -195,6 +204,7 @@ def summarize_servers(evidence: Evidence) -> tuple[ServerDuringOutage, ...]:
             restarted=_has_failed_and_restarted(evidence, server),
             current=current_states.get(server),
             is_voter=not _was_observer(evidence, server),
+            tls_error=tls_errors.get(server, ""),
         )
         for server in _list_probed_servers(evidence)
     )

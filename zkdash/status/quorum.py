@@ -182,6 +182,8 @@ def _name_server(failure: ServerStateChange) -> str:
 
 
 def _describe_state(failure: ServerStateChange, server_count: int) -> str:
+    if failure.is_tls_failure:
+        return "had a TLS error"
     if failure.was is None:  # when zkdash first looked
         return f"{'was' if server_count == 1 else 'were'} {_WORD_BY_STATE[failure.now]}"
     return _VERB_BY_STATE[failure.now]

@@ -8,7 +8,6 @@ from typing import NamedTuple
 from zkdash.alerts.incidents import CLUSTER_IS_GONE
 from zkdash.alerts.silences import MAINTENANCE_GRACE_MS
 from zkdash.common.spans import MINUTE_MS
-from zkdash.ensemble.server_states import find_states_during
 from zkdash.rules.rule import CauseGroup, Impact
 from zkdash.status.dating import date_outage
 from zkdash.status.evidence import FAILURE_DETECTION_MS, RESTART_DETECTION_MS, SILENCE_DETECTION_MS, Evidence
@@ -170,7 +169,7 @@ async def _explain(sources: Sources, outage: Outage, evidence: Evidence) -> Stor
 async def _add_failed_servers(sources: Sources, outage: Outage, now: int) -> Outage:
     since, until = outage.started_at, outage.end_as_of(now)
     changes = await sources.server_states.between(outage.cluster, since, until)
-    return replace(outage, reasons=list_past_failures(find_states_during(changes, since, until)))
+    return replace(outage, reasons=list_past_failures(changes, since, until))
 
 
 async def _was_lost_in_too_few_zones(sources: Sources, outage: Outage) -> bool:

@@ -24,6 +24,7 @@ from zkdash.ensemble.verdict import (
     shorten_server_names,
 )
 
+TLS_ERROR = "zkdash can't connect because of a TLS error."
 SERVING_HEALTHS = (Health.HEALTHY, Health.DEGRADED, Health.AT_RISK)
 
 
@@ -89,6 +90,8 @@ def describe_answering_servers(ensemble: EnsembleStatus) -> str:
     """Say which servers answer, when none is known to be serving."""
     verdict = ensemble.verdict
     answering_count = len(verdict.looking) + len(verdict.out_of_quorum)
+    if verdict.tls_failed and not answering_count:
+        return TLS_ERROR
     if len(ensemble.servers) == 1:
         subject = "The server" if verdict.voters == 1 else "The only configured server"
         return f"{subject} is up but not serving requests." if answering_count else f"{subject} isn't responding."
@@ -155,13 +158,15 @@ def _list_wrong_addresses(verdict: Verdict) -> list[str]:
 
 def _describe_partly_known_servers(verdict: Verdict) -> str:
     """Describe how many servers are serving when the status of some is unknown."""
-    unreachable_count = len(verdict.unreachable) + verdict.nameless
+    unreachable_count = len(verdict.drop_tls_failed(verdict.unreachable)) + verdict.nameless
     unknown_count = len(verdict.unknown)
-    failed_count = verdict.servers - verdict.serving - unreachable_count - unknown_count
+    failed_count = verdict.servers - verdict.serving - unreachable_count - unknown_count - len(verdict.tls_failed)
 
     parts = [count(verdict.serving, "server is serving", "servers are serving")]
     if failed_count > 0:
         parts.append(f"{failed_count} not serving")
+    if verdict.tls_failed:
+        parts.append(f"{len(verdict.tls_failed)} with a TLS error")
     if unreachable_count:
         parts.append(f"{unreachable_count} unreachable from zkdash")
     if unknown_count:

@@ -4,9 +4,10 @@ The evidence is zkdash's own session and each server's answers to probes before,
 questions are asked in turn, and the first yes locates the fault:
 
 1. Did the servers reject zkdash's credentials? Or was zkdash offline or paused, and nothing proves a failure?
-2. Did no probe reach any server? Then nothing more can be said.
+2. Did no probe reach any server? Then nothing more can be said, unless TLS failed.
 3. Did the servers that were out of reach turn out to have served other clients, or never to have stopped?
-4. Were all servers out of reach at the same moment? Unless they turn out to have failed, it may have been the network.
+4. Were all servers out of reach at the same moment? Unless they turn out to have failed, it was TLS if that failed,
+   and otherwise may have been the network.
 5. Did the only server of a standalone ZooKeeper fail?
 6. Did the votes find too few servers for a quorum?
 7. Was there an election, or a time without a leader?
@@ -19,14 +20,20 @@ If all answers are no, the story says that zkdash can't tell.
 from __future__ import annotations
 
 import enum
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 
 from zkdash.common import released_texts
 from zkdash.common.events import Cause, Diagnosis
 from zkdash.common.words import count, listed
 from zkdash.ensemble.failures import ProvenOutage
-from zkdash.ensemble.server_states import QuorumFinding, ServerState, ServerStateChange
+from zkdash.ensemble.server_states import (
+    QuorumFinding,
+    ServerState,
+    ServerStateChange,
+    find_states_during,
+    find_tls_errors,
+)
 from zkdash.status.evidence import (
     FAILURE_DETECTION_MS,
     MAX_RECONNECT_DELAY_MS,
@@ -140,12 +147,13 @@ def explain_outage(evidence: Evidence) -> Story:
     servers = summarize_servers(evidence)
     snapshots = take_snapshots(evidence, servers)
     fault = _locate_fault(evidence, servers, snapshots)
+    tls_errors = _quote_tls_errors(servers)
     return Story(
         whose=fault.location,
         sentence=fault.sentence,
-        why=tuple(fault.reasons),
+        why=(*fault.reasons, *tls_errors),
         servers=servers,
-        reasons_repeat_sentence=fault.reasons_repeat_sentence,
+        reasons_repeat_sentence=fault.reasons_repeat_sentence and not tls_errors,
         proven_outage=name_outage(evidence, snapshots),
         were_others_served=fault.were_others_served,
         failure=fault.failure,
@@ -165,16 +173,21 @@ def _locate_fault(evidence: Evidence, servers: Sequence[ServerDuringOutage], sna
             FaultLocation.ZKDASH, f"zkdash itself {verb} to be offline or paused, so the cluster's status is unknown."
         )
 
+    is_due_to_tls = _has_tls_failed_with_most(servers)
+    has_never_worked = all({ServerState.NOT_REACHABLE, ServerState.ODD}.issuperset(each.during) for each in servers)
+    if is_due_to_tls and has_never_worked:
+        return _blame_tls(evidence, servers)
     if not any(server.was_reached for server in servers):
         reason = _describe_missing_probes(is_ongoing=evidence.is_ongoing, was_probed=bool(servers))
         sentence = f"The servers' status is unknown because {reason}."
         return Fault(FaultLocation.UNKNOWN, sentence, _quote_session_errors(evidence))
 
-    if cut := _find_cut(evidence, snapshots) or blockage:
+    if cut := _find_cut(evidence, snapshots, is_due_to_tls=is_due_to_tls) or blockage:
         return cut
     silence = next((snapshot for snapshot in snapshots if _are_all_silent(snapshot, servers)), None)
     if silence is not None and not is_failure_proven:
-        return _date_fault(_blame_network(evidence, servers), evidence, silence)
+        fault = _blame_tls(evidence, servers) if is_due_to_tls else _blame_network(evidence, servers)
+        return _date_fault(fault, evidence, silence)
     is_failure_unseen = all(ABSENT_STATES.isdisjoint(server.during) for server in servers)
     if silence is not None and is_failure_unseen and not evidence.is_ongoing:
         return _date_fault(_describe_failure_before_start(evidence, servers), evidence, silence)
@@ -217,10 +230,33 @@ def _date_fault(fault: Fault, evidence: Evidence, trouble: Snapshot) -> Fault:
     return replace(fault, failure=failures[-1] if failures else None, recovery=recovery)
 
 
+# TLS
+
+
+def _has_tls_failed_with_most(servers: Sequence[ServerDuringOutage]) -> bool:
+    """One server with a bad certificate doesn't explain why the others fell silent."""
+    known = [server for server in servers if server.was_reached or server.tls_error]
+    return 2 * sum(bool(server.tls_error) for server in known) > len(known)
+
+
+def _blame_tls(evidence: Evidence, servers: Sequence[ServerDuringOutage]) -> Fault:
+    verb = "can't" if evidence.is_ongoing else "couldn't"
+    other_failures = _list_failures([server for server in servers if not server.tls_error])
+    return Fault(FaultLocation.LINK, f"zkdash {verb} connect because of a TLS error.", other_failures)
+
+
+def _quote_tls_errors(servers: Sequence[ServerDuringOutage]) -> list[str]:
+    names_by_error: dict[str, list[str]] = {}
+    for server in servers:
+        if server.tls_error:
+            names_by_error.setdefault(server.tls_error, []).append(server.server)
+    return [f"{listed(names)}: {error.rstrip('.')}." for error, names in names_by_error.items()]
+
+
 # The network
 
 
-def _find_cut(evidence: Evidence, snapshots: Sequence[Snapshot]) -> Fault | None:
+def _find_cut(evidence: Evidence, snapshots: Sequence[Snapshot], *, is_due_to_tls: bool) -> Fault | None:
     """Return the fault if zkdash couldn't reach a quorum, and its servers then proved that they had been serving."""
     trouble = find_worst_snapshot(snapshots)
     if trouble is None or evidence.is_ongoing or trouble.at > evidence.start + MAX_RECONNECT_DELAY_MS:
@@ -235,7 +271,8 @@ def _find_cut(evidence: Evidence, snapshots: Sequence[Snapshot]) -> Fault | None
     if not witnesses or first_responses[witnesses[0]].at < evidence.until - MAX_RECONNECT_DELAY_MS:
         return None  # or something else kept the session away afterwards
 
-    sentence = "zkdash was cut off from the servers, but they served other clients at about their usual rate."
+    subject = "A TLS error cut zkdash off" if is_due_to_tls else "zkdash was cut off"
+    sentence = f"{subject} from the servers, but they served other clients at about their usual rate."
     reason = f"Transactions or requests on {listed(witnesses)} went on meanwhile, and there was no election."
     return _date_fault(Fault(FaultLocation.LINK, sentence, [reason], were_others_served=True), evidence, trouble)
 
@@ -265,6 +302,8 @@ def _find_blockage(
     subject = "the server" if len(servers) == 1 else "the ensemble"
     was_closing = any(ServerState.CLOSING in server.during for server in servers)
     suspects = "a tunnel, a proxy or the connection limit" if was_closing else "a tunnel, proxy or firewall"
+    if _has_tls_failed_with_most(servers):
+        suspects = "a TLS error"
     sentence = f"zkdash couldn't connect, but {subject} never stopped. Possible cause: {suspects}."
     reason = f"The uptime or the counters of {listed(witnesses)} show no restart and no election."
     reasons = [reason, "That doesn't rule out a freeze, so zkdash can't tell whether other clients were served."]
@@ -574,19 +613,23 @@ _PAST_FAILURES = {
     ServerState.ODD: "sent invalid responses",
 }
 """If a server was in several of these states, the first one describes it."""
+_TLS_STATES = (ServerState.SILENT, ServerState.ODD)
+"""The failures that a TLS error is recorded as."""
 
 
-def list_past_failures(states_by_server: Mapping[str, Collection[ServerState]]) -> tuple[str, ...]:
-    """Return a sentence for each server that has failed, given all states that it had."""
+def list_past_failures(changes: Sequence[ServerStateChange], since: int, until: int) -> tuple[str, ...]:
+    """Return a sentence for each server that has failed in [since, until] (UTC ms)."""
+    tls_errors = find_tls_errors(changes, since, until)
     return tuple(
-        f"{server} {_describe_worst_state(states)}."
-        for server, states in sorted(states_by_server.items())
+        f"{server} {_describe_worst_state(states, has_tls_error=server in tls_errors)}."
+        for server, states in sorted(find_states_during(changes, since, until).items())
         if any(state.fails for state in states)
     )
 
 
-def _describe_worst_state(states: Collection[ServerState]) -> str:
-    return next(description for state, description in _PAST_FAILURES.items() if state in states)
+def _describe_worst_state(states: Collection[ServerState], *, has_tls_error: bool) -> str:
+    worst = next(state for state in _PAST_FAILURES if state in states)
+    return "had a TLS error" if worst in _TLS_STATES and has_tls_error else _PAST_FAILURES[worst]
 
 
 def _is_still_failing(server: ServerDuringOutage) -> bool:
@@ -595,6 +638,8 @@ def _is_still_failing(server: ServerDuringOutage) -> bool:
 
 def _describe_failure(server: ServerDuringOutage) -> str:
     """Describe a server's failure as a predicate, in the present tense if it's ongoing."""
+    if server.current in _TLS_STATES and server.tls_error:
+        return "has a TLS error"
     if server.current is not None and _is_still_failing(server):
         return _PRESENT_FAILURES[server.current]
     return _describe_past_failure(server)
@@ -603,4 +648,4 @@ def _describe_failure(server: ServerDuringOutage) -> str:
 def _describe_past_failure(server: ServerDuringOutage) -> str:
     if server.restarted:
         return "was restarted"
-    return _describe_worst_state(server.during)
+    return _describe_worst_state(server.during, has_tls_error=bool(server.tls_error))

@@ -11,6 +11,7 @@ from zkdash.rules.rule import Impact
 from zkdash.status.model import ClusterCondition, Level, Problem
 from zkdash.status.server_wording import (
     SERVING_HEALTHS,
+    TLS_ERROR,
     Description,
     Reason,
     describe_answering_servers,
@@ -124,7 +125,7 @@ def _describe_missing_session(condition: ClusterCondition) -> Description:
             if are_servers_serving:
                 sentence = "zkdash has no session, although the servers are serving."
             elif condition.session.diagnosis in TLS_DIAGNOSES:
-                sentence = "zkdash can't connect because of a TLS error."
+                sentence = TLS_ERROR
             elif condition.session.diagnosis is Diagnosis.NOT_ZOOKEEPER:
                 sentence = "Another program is listening on the configured port."
             elif were_servers_serving:

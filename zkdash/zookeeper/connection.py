@@ -34,7 +34,7 @@ from zkdash.common.tasks import cancel
 from zkdash.config.clusters import SaslConfig
 from zkdash.zookeeper import InvalidReply, ReplyTooLarge
 from zkdash.zookeeper.addresses import KNOWN_HOST_TIMEOUT_S, Address, resolve, server_name
-from zkdash.zookeeper.admin import CommandError, FailureReason, four_letter
+from zkdash.zookeeper.admin import CommandError, FailureReason, TlsFailed, four_letter
 from zkdash.zookeeper.admin.stats import ServerStats, parse_srvr
 from zkdash.zookeeper.frames import MAX_FRAME_BYTES, Frames
 from zkdash.zookeeper.handshake import (
@@ -464,7 +464,7 @@ class LoopConnection(ConnectionHandler):  # type: ignore[misc]  # kazoo has no t
                 return explain_tls_mismatch(uses_tls=uses_tls)
 
         match await self._ask_srvr(address):
-            case four_letter.TlsFailed() as failure:
+            case TlsFailed() as failure:
                 return Explanation(failure.reason, failure.diagnosis)
             case CommandError(kind=FailureReason.HUNG_UP):
                 reason = CLOSES_EVERYTHING_WITH_TLS_REASON if uses_tls else CLOSES_EVERYTHING_REASON

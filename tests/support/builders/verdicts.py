@@ -19,6 +19,7 @@ from zkdash.zookeeper.states import CheckStatus, WriteStatus
 NOW = 1_750_000_000_000
 BALANCERS = ("load-balancer", "unsteady load-balancer")
 ROLES = {"leader", "follower", "observer", "standalone", "read-only", "other ensemble", *BALANCERS}
+TLS_ERROR = "TLS failed: the server's certificate has expired"
 FAILURES = {
     "not serving": (FailureReason.NOT_SERVING, "it's not serving requests"),
     "down": (FailureReason.UNREACHABLE, "connection refused"),
@@ -26,9 +27,11 @@ FAILURES = {
     "silent": (FailureReason.SILENT, "timed out"),
     "not reachable": (FailureReason.NEVER_REACHED, "timed out"),
     "closes connections": (FailureReason.HUNG_UP, "it's closing connections without responding"),
+    "TLS error": (FailureReason.UNREACHABLE, TLS_ERROR),
+    "TLS error from the start": (FailureReason.NEVER_REACHED, TLS_ERROR),
     "unclear": (FailureReason.NONSENSE, "its answer to srvr is invalid"),
 }
-NEVER_ANSWERED = ("refuses", "not reachable", "not asked")
+NEVER_ANSWERED = ("refuses", "not reachable", "TLS error from the start", "not asked")
 JUDGED = ("no-leader", "several-leaders", "quorum-at-risk", "server-down", "sync-timeout", "commit-timeout")
 """The rules in the decision table."""
 
@@ -73,7 +76,14 @@ def sample(name: str, word: str) -> Sample:
         False,
         None,
         role,
-        refusal=CommandFailure(name, Command.SRVR, trouble, reason, is_port_closed=reason == "connection refused"),
+        refusal=CommandFailure(
+            name,
+            Command.SRVR,
+            trouble,
+            reason,
+            is_port_closed=reason == "connection refused",
+            is_tls_failure=reason == TLS_ERROR,
+        ),
     )
 
 
@@ -135,7 +145,7 @@ def view_of(words: str, known: str = "") -> EnsembleStatus:
         else:
             raise AssertionError(f"what does {fact!r} mean?")
     answered = {
-        f"zk{number}:2181": NOW - silent_ms * (word in ("closes connections", "down", "silent"))
+        f"zk{number}:2181": NOW - silent_ms * (word in ("closes connections", "down", "silent", "TLS error"))
         for number, word in enumerate(stands, 1)
         if word not in NEVER_ANSWERED
     }

@@ -77,6 +77,8 @@ def determine_server_state(server_name: str, sample: Sample | None, verdict: Ver
     if not sample.ok:  # the other servers' answers may say more
         if server_name == verdict.leader:
             return "serving"
+        if server_name in verdict.tls_failed:
+            return UNKNOWN_STATE
         if server_name in verdict.unreachable:
             return "not reachable from zkdash"
         if server_name in verdict.unknown:
@@ -116,7 +118,7 @@ def build_row(ensemble: EnsembleStatus, server: Server, sparkline: Sparkline, se
         url=url_for_server(ensemble.cluster, server.name),
         name=server.name,
         number=server.number,
-        state_text=PAGE_TEXT_BY_STATE.get(state, state),
+        state_text="TLS error" if server.name in verdict.tls_failed else PAGE_TEXT_BY_STATE.get(state, state),
         display_state=SERVER_DISPLAY_STATES[state],
         role=role,
         remarks=_explain_anomalies(server, sample, verdict),

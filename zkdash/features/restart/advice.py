@@ -133,8 +133,8 @@ def _advise_on_quorum(verdict: Verdict, *, has_servers: bool) -> str:
         return "Wait: writes are stalled. Check the leader and the servers' disks first."
 
     if verdict.health is Health.NO_QUORUM:
-        if verdict.silent:
-            return f"Check {listed(verdict.silent)} first: no response, and no quorum."
+        if silent := verdict.drop_tls_failed(verdict.silent):
+            return f"Check {listed(silent)} first: no response, and no quorum."
         waiting_servers = listed((*verdict.looking, *verdict.out_of_quorum)) or "the servers"
         return f"No quorum. Wait for {waiting_servers} to start serving requests."
     return ""
@@ -142,6 +142,9 @@ def _advise_on_quorum(verdict: Verdict, *, has_servers: bool) -> str:
 
 def _advise_on_servers(verdict: Verdict) -> str:
     """Return what to do if a server isn't known to serve the right data, otherwise ""."""
+    if verdict.tls_failed:
+        return f"Fix the TLS error with {listed(verdict.tls_failed)} first. Until then, a restart may break the quorum."
+
     not_serving = (*verdict.down, *verdict.silent, *verdict.looking, *verdict.out_of_quorum)
     if not_serving:
         verb = "is" if len(not_serving) == 1 else "are"

@@ -13,7 +13,7 @@ from zkdash.alerts.causes import JOIN_WINDOW_MS
 from zkdash.alerts.incidents import NO_LEADER, STATE_RULES, SUSPENDED, Incident
 from zkdash.common.events import CAUSE_WORDS, Cause, EventKind, State, explain
 from zkdash.common.words import as_sentence, capitalise
-from zkdash.ensemble.server_states import ServerState, ServerStateChange, find_resumed_leaders
+from zkdash.ensemble.server_states import STATES_WITHOUT_RESPONSE, ServerState, ServerStateChange, find_resumed_leaders
 from zkdash.status.evidence import RESTART_DETECTION_MS
 from zkdash.timeline.events import Event
 from zkdash.timeline.wording import describe_event, find_condition_start, is_momentary
@@ -161,6 +161,8 @@ def _are_one_fact(change: ServerStateChange, next_change: ServerStateChange) -> 
 def _is_news(change: ServerStateChange) -> bool:
     if change.was is None:
         return not change.now.serves
+    if change.now in STATES_WITHOUT_RESPONSE:
+        return True  # it's a new state, or a TLS error has begun or ended
     return change.was is not change.now or change.restarted or change.kept_running or change.now is ServerState.LEADER
 
 
@@ -168,7 +170,7 @@ def _describe_change(change: ServerStateChange, still_leads: bool | None) -> Ent
     """Describe a change. `still_leads` is None unless the server responds as the leader that it was before."""
     details = ["Restarted"] if change.restarted and change.was is not change.now else []
     if not change.now.serves:
-        words = _FAILURE_WORDS[change.now]
+        words = "has a TLS error" if change.is_tls_failure else _FAILURE_WORDS[change.now]
         if change.why and change.now is not ServerState.NOT_SERVING:  # whose reason says the same again
             details.append(as_sentence(change.why))
     elif change.kept_serving:

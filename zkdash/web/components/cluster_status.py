@@ -99,6 +99,9 @@ def _choose_server_mark(server: str, name: str, brief_name: str, verdict: Verdic
         return ServerMark("leader", f"{name} is the leader", brief_name, "leader")
     if server in verdict.down:
         return ServerMark("lost", f"{name} is down", brief_name, "refusing connections")
+    if server in verdict.tls_failed:
+        look = "suspended" if server in verdict.silent else "unknown"
+        return ServerMark(look, f"{name} has a TLS error", brief_name, "TLS error")
     if server in verdict.silent:
         return ServerMark("lost", f"{name} isn't responding", brief_name, "not responding")
     if server in verdict.closing:

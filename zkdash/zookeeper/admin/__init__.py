@@ -14,9 +14,12 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from zkdash.common import describe_local_shortage
+from zkdash.common.events import Diagnosis
 from zkdash.zookeeper.admin.whitelist import advise_on_whitelist
 
 ADMIN_SERVER = "admin.enableServer=true"
+TLS_FAILURE_PREFIX = "TLS failed: "
+"""Stored states of servers have nothing else that marks a TLS failure, so never reword it."""
 
 
 class Command(enum.Enum):
@@ -121,6 +124,7 @@ class CommandFailure:
     refuses_word: bool = False
     """Whether the server answered that the word isn't allowed, whatever became of the request to its AdminServer."""
     is_probe_timeout: bool = False
+    is_tls_failure: bool = False
 
 
 class PathLoad(NamedTuple):
@@ -163,6 +167,7 @@ def to_command_failure(target: CommandTarget, command: Command, failures: Sequen
         is_port_closed=isinstance(last_failure, ConnectionRefused),
         refuses_word=FailureReason.NOT_ALLOWED in kinds,
         is_probe_timeout=isinstance(last_failure, ProbeTimeout),
+        is_tls_failure=isinstance(last_failure, TlsFailed),
     )
 
 
@@ -234,6 +239,14 @@ class ProbeTimeout(CommandError):
 
 class ConnectionRefused(CommandError):
     """The server's machine answers, but nothing listens on the port."""
+
+
+class TlsFailed(CommandError):
+    """TLS keeps zkdash from asking. As after a timeout, the server may be serving, but the network isn't at fault."""
+
+    def __init__(self, reason: str, diagnosis: Diagnosis = Diagnosis.TLS_FAILED) -> None:
+        super().__init__(FailureReason.UNREACHABLE, f"{TLS_FAILURE_PREFIX}{reason}")
+        self.diagnosis = diagnosis
 
 
 def make_too_large_error(limit_bytes: int) -> CommandError:

@@ -31,6 +31,7 @@ from zkdash.zookeeper.admin import (
     CommandRejected,
     CommandTarget,
     FailureReason,
+    TlsFailed,
     Transport,
     four_letter,
     make_too_large_error,
@@ -134,7 +135,7 @@ class ProbeClient:
         try:
             context = await self._get_tls_context(tls)
         except (OSError, ValueError) as error:
-            raise CommandError(FailureReason.UNREACHABLE, f"TLS failed: {error}") from None
+            raise TlsFailed(str(error)) from None
         return await four_letter.ask(
             target.ip, target.port, command.word, tls=lambda: context, host=target.host, limit=MAX_ANSWER_BYTES
         )

@@ -17,6 +17,7 @@ from collections.abc import Callable
 from zkdash.zookeeper.admin import (
     CommandError,
     FailureReason,
+    TlsFailed,
     make_hung_up_error,
     make_too_large_error,
     to_command_error,
@@ -42,12 +43,6 @@ MAX_MNTR_BYTES = 16 * 1024 * 1024
 RAW_SOCKET_CHUNK_BYTES = 64 * 1024
 
 
-class TlsFailed(CommandError):
-    def __init__(self, error: ssl.SSLError) -> None:
-        super().__init__(FailureReason.UNREACHABLE, f"TLS failed: {describe_tls_error(error)}")
-        self.diagnosis = diagnose_tls_error(error)
-
-
 async def ask(
     ip: str, port: int, word: str, *, tls: Callable[[], ssl.SSLContext] | None, host: str, limit: int = MAX_ANSWER_BYTES
 ) -> bytes:
@@ -61,7 +56,7 @@ async def ask(
         finally:
             writer.transport.abort()
     except ssl.SSLError as error:
-        raise TlsFailed(error) from None
+        raise TlsFailed(describe_tls_error(error), diagnose_tls_error(error)) from None
     except OSError as error:
         raise to_command_error(error) from None
     return validate_answer(word, body)

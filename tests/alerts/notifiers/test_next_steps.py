@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import re
 import socket
 from pathlib import Path
 
 import pytest
+from aiosmtpd.smtp import SMTP
 
 from tests.support.builders.config import Configured
 from tests.support.builders.messages import NOW, delivery, message
@@ -35,6 +38,28 @@ async def test_silent_mail_server_needs_another_mode_only_on_port_465(
             monkeypatch.setattr("zkdash.alerts.notifiers.refusals._IMPLICIT_TLS_PORT", port)
         (route,) = Configured(tmp_path)(f"[alert:a]\nurl = {MAIL.format(port=port)}{mode}{limit}").alerts
         result = await route.settings.send(delivery(message()), message(), NOW)
+    assert split_next_step(result.error)[1] is step, result.error
+
+
+@pytest.mark.parametrize(
+    ("reply", "step"),
+    [
+        ("530 5.7.0 Authentication required", NextStep.CHECK_PASSWORD),
+        ("530 5.7.0 Must issue a STARTTLS command first", NextStep.USE_STARTTLS),
+        ("550 5.7.1 Sender rejected", None),
+    ],
+)
+async def test_530_asks_for_a_password_unless_the_server_wants_starttls(tmp_path, reply, step):
+    class Refusing:
+        async def handle_MAIL(self, *_arguments):
+            return reply
+
+    server = await asyncio.get_running_loop().create_server(lambda: SMTP(Refusing(), hostname="mail"), "127.0.0.1", 0)
+    with contextlib.closing(server):
+        url = MAIL.format(port=server.sockets[0].getsockname()[1])
+        (route,) = Configured(tmp_path)(f"[alert:a]\nurl = {url}&mode=insecure").alerts
+        result = await route.settings.send(delivery(message()), message(), NOW)
+    assert f"returned {reply[:3]}" in result.error
     assert split_next_step(result.error)[1] is step, result.error
 
 

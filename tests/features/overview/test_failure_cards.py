@@ -16,6 +16,7 @@ from tests.support.website.signed import OURS
 from tests.support.website.site import message, message_with, running_site
 from tests.support.website.trouble import publish_note
 from zkdash.access.permissions import Grant, Role
+from zkdash.config.alerts import AlertConfig
 from zkdash.config.web import SharingConfig, StatusConfig
 from zkdash.ensemble.verdict import Health, Verdict
 
@@ -96,6 +97,19 @@ async def test_at_risk_looks_different_from_down(site):
         "trouble trouble--suspended",
     ]
     assert read_card(html, "other").startswith("At risk for")
+
+
+@pytest.mark.parametrize(("route_count", "rest"), [(4, []), (6, ["2 more routes"])])
+async def test_card_names_four_routes_and_counts_the_others(tmp_path, route_count, rest):
+    routes = tuple(AlertConfig(f"team-{number}", "webhook") for number in range(route_count))
+    async with running_site(tmp_path, "a", routes=routes) as site:
+        await lose(site, "a")
+        await site.settled()
+
+        card = read_card(await site.text("/"), "a")
+
+    assert len(set(re.findall(r"team-\d", card))) == 4
+    assert re.findall(r"\d+ more routes?", card) == rest
 
 
 async def test_open_card_gets_the_public_note(site):

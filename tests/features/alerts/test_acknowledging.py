@@ -100,6 +100,16 @@ async def test_overview_names_each_cause_that_its_button_acknowledges(site):
     assert await list_acknowledged_ids(site) == [1, 2]
 
 
+async def test_overview_does_not_call_a_flapping_cause_firing(site):
+    await report(site, rule("a", "znode", subject="workers /workers", severity=Severity.CRITICAL))
+    for fires in (True, False) * 4:
+        site.platform.events.record(rule("a", "fsync", fires=fires, at=now_ms()))
+    await site.settled()
+    html = await site.text("/")
+    assert "Also firing" not in html
+    assert "Flapping, but not firing right now: " in html
+
+
 async def test_acknowledging_a_server_does_not_cover_the_outage_and_undo_keeps_it(site):
     await report_rule(site, "a", "server-down")
     await report_rule(site, "a", "no-leader")

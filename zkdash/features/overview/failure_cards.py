@@ -50,6 +50,8 @@ class FailureCards:
         alerts_by_name = {name: self._cards.get_redacted_alerts(name, viewer) for name in names}
         details = self._list_details(failure, alerts_by_name, viewer)
         waiting = [group for alerts in alerts_by_name.values() for group in alerts.waiting_groups]
+        firing = [group for group in waiting if any(alert.firing for alert in group.incidents)]
+        flapping = [group for group in waiting if group not in firing]
         marks = list_server_marks(condition.ensemble) if failure.ensemble_count == 1 else []
         needs_reason = condition.zookeeper.level.needs_attention and not _do_chips_explain(condition, marks)
         filter_texts = [
@@ -82,7 +84,8 @@ class FailureCards:
             notified=_merge_notifications(alerts_by_name.values()),
             waiting=waiting,
             names_to_acknowledge=[name for name in names if alerts_by_name[name].needs_acknowledgement],
-            other_causes=_name_other_causes(waiting, condition, details),
+            other_causes=_name_other_causes(firing, condition, details),
+            flapping_causes=_name_other_causes(flapping, condition, details),
             note=self._notes.find_newest(names, viewer),
         )
 

@@ -14,6 +14,7 @@ from tests.support.website.trouble import report_rule
 from zkdash.alerts.silences import Matchers, SilenceDraft
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Severity
+from zkdash.ensemble.verdict import Health, Verdict
 from zkdash.store.incidents import find_open
 
 OURS = {"Sec-Fetch-Site": "same-origin"}
@@ -88,6 +89,15 @@ async def test_cluster_whose_alerts_are_all_silenced_is_not_listed_as_unacknowle
     assert ">Acknowledge<" in await site.text("/")
     await silence_rules(site, "server-down")
     assert ">Acknowledge<" not in await site.text("/")
+
+
+async def test_wall_says_unacknowledged_only_once_there_is_an_alert(site):
+    site.platform.ensemble.judged("a", Verdict(Health.NO_QUORUM, "no quorum", quorum=False, servers=3))
+    await site.settled()
+    assert site.platform.status.get("a").is_urgent
+    assert "Unacknowledged" not in await site.text("/?view=wall")
+    await report_rule(site, "a", "no-leader")
+    assert "Unacknowledged" in await site.text("/?view=wall")
 
 
 async def test_overview_names_each_cause_that_its_button_acknowledges(site):

@@ -91,6 +91,16 @@ async def test_cluster_whose_alerts_are_all_silenced_is_not_listed_as_unacknowle
     assert ">Acknowledge<" not in await site.text("/")
 
 
+@pytest.mark.parametrize(
+    ("name", "is_still_offered"), [("server-down", False), ("sync-timeout", False), ("data-lost", True)]
+)
+async def test_page_of_a_silenced_alert_or_outage_offers_acknowledge_only_for_data_loss(site, name, is_still_offered):
+    await report_rule(site, "a", name)
+    assert ">Acknowledge<" in await site.text("/alerts/incidents/1")
+    await silence_rules(site, name)
+    assert (">Acknowledge<" in await site.text("/alerts/incidents/1")) is is_still_offered
+
+
 async def test_wall_says_unacknowledged_only_once_there_is_an_alert(site):
     site.platform.ensemble.judged("a", Verdict(Health.NO_QUORUM, "no quorum", quorum=False, servers=3))
     await site.settled()

@@ -26,7 +26,7 @@ from zkdash.store.outages import OutageFilter
 from zkdash.web.components.alert_history import Entry, list_acknowledgements, read_notification_history, sort_by_time
 from zkdash.web.components.applications import build_application_url, find_application, summarize_problems
 from zkdash.web.components.chronology import list_alert_entries
-from zkdash.web.components.open_alerts import build_acknowledgement_filter
+from zkdash.web.components.open_alerts import build_acknowledgement_filter, is_wholly_silenced
 from zkdash.web.core import ZKDASH, forms
 from zkdash.web.core.audit import write_audit_entry
 from zkdash.web.core.failures import read_or_none
@@ -120,6 +120,7 @@ async def _render_own_page(
         earlier_outage=await read_or_none(dashboard, _find_outage_shortly_before(visible, incident)),
         recurrence=await _find_recurrence(alerts, incident),
         others=[other for other in group.incidents if other.id != incident.id],
+        is_silenced=is_wholly_silenced(incident, group.incidents, dashboard),
         earlier_incidents=await _find_earlier_occurrences(alerts, incident),
         no_earlier_words=no_earlier_words,
         note_choices=list_choices(dashboard, incident, operated),

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Sequence, Set
 from zkdash.alerts.causes import IncidentGroup, group_by_cause, is_consequence_of
 from zkdash.alerts.incidents import CLUSTER_IS_GONE, LOST, NEVER_CONNECTED, NO_ANSWER, Incident
 from zkdash.common.events import Severity
+from zkdash.rules.rule import Impact
 from zkdash.web.components.labels import list_traits
 from zkdash.web.components.lost_at_once import group_simultaneous_losses
 from zkdash.web.core import Dashboard
@@ -61,6 +62,13 @@ def is_silenced(alert: Incident, dashboard: Dashboard) -> bool:
     """Return whether a silence of its cluster covers an open alert."""
     current = dashboard.alerts.current.get(alert.cluster)
     return current.silence is not None or alert.id in current.silenced_ids
+
+
+def is_wholly_silenced(alert: Incident, related: Iterable[Incident], dashboard: Dashboard) -> bool:
+    """Return whether silences leave nothing to acknowledge on an alert's page. Data loss always needs that."""
+    if alert.impact is Impact.DATA_LOST or not is_silenced(alert, dashboard):
+        return False
+    return not needs_acknowledgement(IncidentGroup(tuple(each for each in related if each.is_open)), dashboard)
 
 
 def build_acknowledgement_filter(

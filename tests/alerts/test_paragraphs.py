@@ -15,6 +15,7 @@ from zkdash.alerts.notifiers.refusals import Destination, explain_log
 from zkdash.alerts.notifiers.text import fit_paragraphs
 from zkdash.alerts.silences import Matchers
 from zkdash.common.events import Cause, EventKind
+from zkdash.common.sentences import Sentence
 from zkdash.rules.catalog import incident_types
 from zkdash.rules.rule import Impact, IncidentType
 from zkdash.timeline.events import Event
@@ -86,6 +87,15 @@ def test_only_recent_changes_that_may_explain_a_problem_are_mentioned() -> None:
     broke = Event("orders", LOST_AT, EventKind.STATE, Cause.CONNECTION_LOST, id=3)
     context = MessageContext(histories={1: [broke, restart, replace(restart, at=0, subject="zk2")]})
     assert "Preceded by: zk1 restarted (14:12:50 UTC)." in lines(DeliveryKind.FIRING, outage("orders"), context)
+
+
+def test_preceding_failures_have_the_time_at_which_they_began() -> None:
+    restart = Event("orders", LOST_AT - 30_000, EventKind.RULE, Cause.FIRING, id=2, rule="restarted", subject="zk1")
+    phrases = Sentence((), "orders", since=LOST_AT - 70_000).to_json()
+    down = replace(restart, id=3, at=LOST_AT - 10_000, rule="server-down", subject="zk2", reason_phrases=phrases)
+
+    text = lines(DeliveryKind.FIRING, outage("orders"), MessageContext(histories={1: [down, restart]}))
+    assert "Preceded by: zk2 is down (14:12:10 UTC); zk1 restarted (14:12:50 UTC)." in text
 
 
 def test_rule_that_fired_after_the_start_is_not_shortly_before() -> None:

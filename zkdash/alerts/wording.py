@@ -13,7 +13,7 @@ from zkdash.ensemble.failures import ProvenOutage, QuorumLoss
 from zkdash.rules.catalog import incident_types
 from zkdash.rules.rule import Impact, Level
 from zkdash.timeline.events import Event
-from zkdash.timeline.wording import drop_timing, format_outage_statement, format_rule_statement
+from zkdash.timeline.wording import drop_timing, find_condition_start, format_outage_statement, format_rule_statement
 
 COMES_AND_GOES = "Flapping, currently clear. Last occurrence: "
 """Precedes the reason of a flapping incident while its condition isn't true."""
@@ -161,7 +161,14 @@ def describe_observation(incident: Incident) -> str:
 
 def format_events(events: Sequence[Event]) -> str:
     """List events with their times; empty without events."""
-    return "; ".join(f"{_describe_event(event)} ({format_iso_time(event.at)})" for event in events)
+    return "; ".join(f"{_describe_event(event)} ({format_iso_time(_find_start(event))})" for event in events)
+
+
+def _find_start(event: Event) -> int:
+    """Return when something happened (UTC ms). A rule with a delay fires later than that."""
+    if event.cause is not Cause.FIRING:
+        return event.at
+    return find_condition_start(event.reason, event.reason_phrases, fired_at=event.at)
 
 
 def describe_preceding_changes(group: IncidentGroup, history: Sequence[Event]) -> str:
@@ -184,8 +191,7 @@ def describe_preceding_changes(group: IncidentGroup, history: Sequence[Event]) -
 
     if not changes:
         return ""
-    changes.reverse()
-    return f"Preceded by: {format_events(changes)}."
+    return f"Preceded by: {format_events(sorted(reversed(changes), key=_find_start))}."
 
 
 def _describe_event(event: Event) -> str:

@@ -73,6 +73,8 @@ def _describe_gaps(end: dict[str, Any]) -> Iterator[str]:
         yield "Some znodes were skipped, because their ACL denies zkdash access or they are too large."
     if end.get("unopened"):
         yield "Some compressed values weren't searched."
+    if end.get("masked"):
+        yield "Some values weren't searched, because they are completely masked."
 
 
 def _is_complete(crawl: dict[str, Any]) -> bool:

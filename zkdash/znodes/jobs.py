@@ -308,6 +308,8 @@ class ClusterCrawl(ReadSubtree):
     hits: int = 0
     unopened: int = 0
     """The number of values that weren't decompressed: the search had reached its limit, or it failed."""
+    masked: int = 0
+    """The number of values that couldn't be searched, because all of each is masked."""
     frontier: Frontier | None = None
     """What remains to be read."""
     compressed_candidates: list[CompressedCandidate] = field(default_factory=list)

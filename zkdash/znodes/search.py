@@ -16,6 +16,7 @@ from zkdash.common.parsing import parse_duration_ms, parse_size_bytes
 from zkdash.common.worker import Failed, run_limited
 from zkdash.znodes.formats.registry import may_be_packed, unpack_layers
 from zkdash.znodes.jobs import ClusterCrawl, CompressedCandidate, CrawlJob, ResultFile
+from zkdash.znodes.masking import MARK_BYTES, MaskedValue
 from zkdash.znodes.patterns import BadPattern, MatchMode, compile_data_finder, compile_name_matcher
 from zkdash.znodes.reader import ClusterReader
 from zkdash.znodes.stat import decoded_url, hex_id
@@ -172,6 +173,12 @@ class Matcher:
             return None
         return details | {"excerpt": build_excerpt(value, *span)}
 
+    def may_match_unmasked(self, value: bytes | None, stat: ZnodeStat) -> bool:
+        """Return whether the data is wanted, but masked as a whole. This says nothing about what it contains."""
+        if self._find_in_data is None or not isinstance(value, MaskedValue):
+            return False
+        return value == MARK_BYTES and self.match_stat(stat) is not None
+
     def may_match_decompressed(self, value: bytes | None, stat: ZnodeStat) -> bool:
         """Return whether the value may contain a match in compressed data, so that it's worth decompressing."""
         if self._find_in_data is None or not value:
@@ -297,6 +304,8 @@ class SearchJob(CrawlJob):
             details = matcher.match_stored(value, stat)
             if details is not None:
                 self._add_hit(crawl, hit | details)
+            elif matcher.may_match_unmasked(value, stat):
+                crawl.masked += 1
             elif value and matcher.may_match_decompressed(value, stat):
                 crawl.compressed_candidates.append(CompressedCandidate(hit, value, stat))
         await self.finish_batch(crawl)

@@ -21,6 +21,7 @@ from zkdash.features.znodes.crawls_api import summarize_search
 from zkdash.features.znodes.search import SearchQuery
 from zkdash.web.core.rendering import fragment
 from zkdash.znodes import jobs, search
+from zkdash.znodes.masking import MARK_BYTES, MaskedValue
 from zkdash.znodes.patterns import MatchMode
 from zkdash.znodes.search import Age, Matcher, Search, SearchJob, build_excerpt, parse_search
 from zkdash.zookeeper.crawl import Batch
@@ -142,6 +143,21 @@ async def test_value_that_could_not_be_unpacked_counts_as_skipped(monkeypatch: p
         job.parts[0], Batch(["/a"], [0], [value], [stat(dataLength=len(value))], (), jobs.NO_PROGRESS)
     )
     assert (job.parts[0].hits, job.parts[0].unopened) == (0, 1)
+    job.close()
+
+
+@pytest.mark.parametrize(
+    ("fields", "skipped"), [({"data": "needle"}, 1), ({"data": "needle", "larger": "1M"}, 0), ({"larger": "1M"}, 0)]
+)
+async def test_search_of_data_says_how_many_values_are_completely_masked(fields, skipped) -> None:
+    query = SearchQuery(parse_search(fields), (SimpleNamespace(name="prod", label="prod", config=None),))
+    job = SearchJob(query.parsed.search, query.clusters)
+    values = [MaskedValue(MARK_BYTES, ["/a"]), MaskedValue(b"password=" + MARK_BYTES, ["password"]), MARK_BYTES]
+
+    batch = Batch(["/a", "/b", "/c"], [0] * 3, values, [stat(dataLength=20)] * 3, (), jobs.NO_PROGRESS)
+    await job.process_batch(job.parts[0], batch)
+    html = fragment("znodes/_search_run.html", query=query, job=job, total=0)
+    assert summarize_search(job)["masked"] == html.count("1 skipped (completely masked)") == skipped
     job.close()
 
 

@@ -97,12 +97,14 @@ class SearchResult(Fields):
     trouble: Why it failed; empty if it didn't fail.
     results: The number of matches.
     unopened: The number of compressed values that were skipped: decompressing failed, or the search had reached 2 GiB.
+    masked: The number of values that were skipped because they are completely masked.
     clusters: How the search ended in each cluster.
     """
 
     phase: Ended
     results: int
     unopened: int
+    masked: int
     clusters: list[CrawlOfCluster]
 
 
@@ -445,5 +447,6 @@ def summarize_search(job: SearchJob) -> SearchResult:
         job,
         results=len(job.hits),
         unopened=sum(crawl.unopened for crawl in job.parts),
+        masked=sum(crawl.masked for crawl in job.parts),
         clusters=[crawl_to_json(crawl) for crawl in job.parts],
     )

@@ -315,3 +315,21 @@ def test_silence_loses_each_renamed_cluster_with_a_warning(configured, line):
 
     assert list_selected(config) == {"[silence:x]": "no cluster"}
     assert sum("since its rename" in warning for warning in config.warnings) == 2
+
+
+@pytest.mark.parametrize(
+    ("written", "selector", "meaning"),
+    [
+        ("env=prod ; team=payments", "env=prod, team=payments", "a condition"),
+        ("env=prod ; team in (payments, search)", "env=prod", "a comment"),
+        ("pay ; was env=prod", "pay", "a comment"),
+        ("pay ; the important one", "pay", None),
+        ("env=prod; team=payments", "env=prod, team=payments", None),
+        ("env=prod  # and ; team=payments", "env=prod", None),
+    ],
+)
+def test_semicolon_before_a_condition_keeps_its_meaning_with_a_warning(configured, written, selector, meaning):
+    config = configured(f"{FLEET}[alert:ops]\nurl = http://h\nclusters = {written}\n")
+    warnings = [str(warning) for warning in config.warnings if "is read as" in str(warning)]
+    assert config.alerts[0].clusters == (selector,)
+    assert [f"is read as {meaning}:" in warning for warning in warnings] == ([True] if meaning else [])

@@ -7,6 +7,7 @@ import re
 import unicodedata
 from collections.abc import Callable, Mapping
 
+from zkdash.common.selector_syntax import has_tag_syntax
 from zkdash.config import grammar
 
 
@@ -183,6 +184,16 @@ def _remove_comment_after_semicolon(line: str) -> str:
         else:
             raise ValueError(COMMENT_OR_ITEM.format(part.strip()))
     return kept_text
+
+
+def advise_on_semicolon_in_selector(text: str) -> str:
+    """Say how " ;" is read if a condition on a tag follows it: as one more condition, or as a comment."""
+    for line in _COMMENT_IN_LIST.sub(r"\g<quoted>", text).split("\n"):
+        _, *parts = re.split(r"(?<!\S);", line.strip())
+        for part in filter(has_tag_syntax, parts):
+            meaning = "a condition" if f";{part}" in _remove_comment_after_semicolon(line) else "a comment"
+            return f'";{part.rstrip()}" is read as {meaning}: write # before a comment, and a comma before a condition'
+    return ""
 
 
 def _remove_yaml_dashes(text: str) -> str:

@@ -16,7 +16,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from zkdash.config import zoo_cfg
-from zkdash.config.cleaning import DOUBLED_DOLLAR, Form, Forms, clean_value
+from zkdash.config.cleaning import DOUBLED_DOLLAR, Form, Forms, advise_on_semicolon_in_selector, clean_value
 from zkdash.config.grammar import remove_doubtful_comments
 from zkdash.config.includes import (
     FileState,
@@ -235,6 +235,8 @@ def _clean_option(document: Document, section: str, key: str, forms: Mapping[str
         settings[key] = None
         return
 
+    if key == "clusters" and form is Form.LIST:
+        advice = advise_on_semicolon_in_selector(text)
     advice = indentation_advice or advice
     if advice and key in forms:
         document.warning(section, key, advice, secret=is_secret)

@@ -99,6 +99,24 @@ async def test_ended_session_closes_its_open_page_but_no_token_or_link(
     assert ("session-end", "", "leo") in await actions(site)
 
 
+async def test_users_page_shows_a_refusal_until_the_next_sign_in(site: Site, provider: StrictProvider) -> None:
+    async def count_refusals_after_signing_out() -> int:
+        sessions = site.platform.access.sessions
+        await sessions.end(sessions.list_entries("leo"))
+        await site.settled()
+        root = await come_from_provider(site, provider, "root", "admins")
+        return (await root.text("/account/everybody")).count("The provider refused their session")
+
+    leo = await come_from_provider(site, provider, "leo", "ops")
+    await leo.create_token()
+    provider.end_sessions()
+    assert await leo.create_token() is None
+    assert await count_refusals_after_signing_out() == 1
+
+    await come_from_provider(site, provider, "leo", "ops")
+    assert await count_refusals_after_signing_out() == 0
+
+
 async def test_refused_user_creates_no_token(site: Site, provider: StrictProvider) -> None:
     for name, provider.refresh_error in REFUSALS.items():
         leo = await come_from_provider(site, provider, "leo", "ops")

@@ -13,7 +13,7 @@ from sqlalchemy import Column, ColumnElement, delete, func, or_, select, text, u
 from zkdash.store.access import find_spellings, revoke_share
 from zkdash.store.queries import Upsert, fetch, save
 from zkdash.store.rows import Row
-from zkdash.store.schema import Connection, people, saved_views, sessions, shares, tokens
+from zkdash.store.schema import Connection, audit, people, saved_views, sessions, shares, tokens
 
 FORMER = "former"
 """Replaces "oidc" in the tokens and links of a person whose name somebody else has now, so that they don't work."""
@@ -148,3 +148,18 @@ async def remove_person(
     is_owned = await _is_named(connection, shares.c.made_by, name, normalize)
     links = await fetch(connection, select(shares.c.id, shares.c.title).where(is_owned, shares.c.revoked_at.is_(None)))
     return [link for link in links if await revoke_share(connection, link["id"], at, by)]
+
+
+async def find_refusals(connection: Connection, normalize: Callable[[str], str]) -> dict[str, int]:
+    """Return when the provider last refused each user's session (UTC ms), unless they have signed in since."""
+    is_refusal = (audit.c.action == "session-end") & (audit.c.who == "")  # no person has ended it
+    refusals = select(audit.c.what, func.max(audit.c.at)).where(is_refusal).group_by(audit.c.what)
+    sign_ins = select(audit.c.who, func.max(audit.c.at)).where(audit.c.action == "sign-in").group_by(audit.c.who)
+
+    refused_at_by_name: dict[str, int] = {}
+    for name, at in await connection.execute(refusals):
+        refused_at_by_name[normalize(name)] = max(at, refused_at_by_name.get(normalize(name), 0))
+    for name, at in await connection.execute(sign_ins):
+        if at > refused_at_by_name.get(normalize(name), at):
+            del refused_at_by_name[normalize(name)]
+    return refused_at_by_name

@@ -53,13 +53,17 @@ async def show_all_sessions_and_tokens(request: web.Request) -> web.Response:
         for token in access.tokens.list_entries()
     ]
     owners = None
+    refused_at_by_name: dict[str, int] = {}
     with suppress(StoreUnavailable):  # sessions and tokens can be ended without it
         owners = await _list_owners(request)
+        if access.config.sign_in == "oidc":
+            refused_at_by_name = await request.app[ZKDASH].store.read(people.find_refusals, access.normalize)
     return render(
         request,
         "account/everybody.html",
         person=person,
         owners=owners,
+        refused_at_by_name=refused_at_by_name,
         sessions=access.sessions.list_entries(),
         tokens=tokens,
         sign_in=access.config.sign_in,

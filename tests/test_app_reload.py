@@ -168,6 +168,9 @@ async def test_options_requiring_a_restart_are_shown_until_then() -> None:
     changed = replace(CONFIG, web=WebConfig(public_url="https://x.example"))
     assert await reload(changed) == "Restart zkdash to apply the changes in [web]."
     assert await reload(changed) == "Restart zkdash to apply the changes in [web]."
+    assert reload.platform.needs_restart
+    assert await reload(TypeError()) == reload.platform.reload_error
+    assert not reload.platform.needs_restart
     assert await reload(CONFIG) == ""
 
 

@@ -229,7 +229,10 @@ class ZkDashApplication(asab.Application):  # type: ignore[misc]  # asab has no 
         for warning in ignored_changes:
             L.warning("A changed file can't be used.", struct_data={"warning": warning})
 
-        lines = (self._reload_error or self._describe_needed_restart(), self._named_file_error, *ignored_changes)
+        needed_restart = "" if self._reload_error else self._describe_needed_restart()
+        lines = (self._reload_error, needed_restart, self._named_file_error, *ignored_changes)
+        self.platform.reload_error = self._reload_error
+        self.platform.needs_restart = bool(needed_restart)
         self.platform.reload_trouble = "\n".join(filter(None, lines))
         self._bus.publish(CLUSTERS_CHANGED)
 

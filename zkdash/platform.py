@@ -76,6 +76,8 @@ class Platform:
         self.config = config
         self.clusters = clusters
         self.reload_trouble = ""
+        self.reload_error = ""
+        self.needs_restart = False
         self.config_edits = ConfigEdits(self._get_config, lambda: bus.publish(CLUSTERS_CHANGED))
         self.reload: Callable[[], Awaitable[bool]] | None = None
         self._replicas_changed_at = 0.0

@@ -199,7 +199,7 @@ def _collect_own_problems(dashboard: Dashboard, viewer: Permissions) -> dict[str
 
     for_everybody: dict[str, object] = {
         "edit": dashboard.config_edits.pending if viewer.may_configure else None,
-        "may_reload": viewer.may_configure,
+        "may_reload": viewer.may_configure and not dashboard.needs_restart,
         "sees_errors": viewer.sees_everything,
         "alerts_are_in_memory": dashboard.events.live_store.is_in_memory,
         "certificates": _list_certificate_warnings(dashboard, viewer),
@@ -216,6 +216,7 @@ def _collect_own_problems(dashboard: Dashboard, viewer: Permissions) -> dict[str
         return for_everybody | {
             "history_trouble": GENERIC_STORE_ERROR if dashboard.events.trouble else "",
             "reload_trouble": "",
+            "reload_error": "",
             "kubernetes": None,
             "replicas_differ": "",
             "unrecorded": (),
@@ -231,6 +232,7 @@ def _collect_own_problems(dashboard: Dashboard, viewer: Permissions) -> dict[str
     return for_everybody | {
         "history_trouble": dashboard.events.trouble,
         "reload_trouble": "\n".join(error for error in reload_errors if error),
+        "reload_error": dashboard.reload_error,
         "kubernetes": dashboard.config.kubernetes,
         "replicas_differ": replicas.peers.what_differs,
         "unrecorded": replicas.unrecorded_clusters,

@@ -64,6 +64,10 @@ class Dashboard(Protocol):
     status: StatusService
     replicas: ReplicaService
     reload_trouble: str
+    reload_error: str
+    """The part of `reload_trouble` that says why the last reload failed; empty if it worked."""
+    needs_restart: bool
+    """Whether the last reload worked, but has changes that only a restart applies."""
     config_edits: ConfigEdits
     reload: Callable[[], Awaitable[bool]] | None
     """Reloads the configuration, and returns whether that worked. None until zkdash has started."""

@@ -27,8 +27,14 @@ def name_servers_on_shared_hosts(status: EnsembleStatus | None) -> Mapping[str, 
 
 def name_servers_briefly(status: EnsembleStatus) -> Mapping[str, str]:
     """Return the name of each server for narrow places: "zk1", or "server.1"."""
-    with_ids = {name: f"server.{server_id}" for name, server_id in _find_ids_on_shared_hosts(status).items()}
-    return {**shorten_server_names(status.servers), **with_ids}
+    return {**shorten_server_names(status.servers), **name_servers_by_id_alone(status)}
+
+
+def name_servers_by_id_alone(status: EnsembleStatus | None) -> Mapping[str, str]:
+    """Return "server.1" for each member that shares its host with another, if its ID is known."""
+    if status is None:
+        return {}
+    return {name: f"server.{server_id}" for name, server_id in _find_ids_on_shared_hosts(status).items()}
 
 
 def _find_ids_on_shared_hosts(status: EnsembleStatus) -> dict[str, int]:

@@ -24,6 +24,7 @@ from zkdash.common.log import NOTICE, get_logger
 from zkdash.common.services import RunningServices, Services
 from zkdash.config import Config
 from zkdash.config.edits import ConfigEdits
+from zkdash.config.topics import CONFIG_NOTICES_CHANGED
 from zkdash.context import App
 from zkdash.ensemble.offline import OwnProblem
 from zkdash.ensemble.service import EnsembleService
@@ -52,7 +53,6 @@ from zkdash.timeline.renames import RenameNotice
 from zkdash.timeline.service import EventService
 from zkdash.web.app import create_site
 from zkdash.zookeeper.service import ClusterService
-from zkdash.zookeeper.topics import CLUSTERS_CHANGED
 
 L = get_logger("zkdash.app")  # its name in released versions
 
@@ -78,7 +78,7 @@ class Platform:
         self.reload_trouble = ""
         self.reload_error = ""
         self.needs_restart = False
-        self.config_edits = ConfigEdits(self._get_config, lambda: bus.publish(CLUSTERS_CHANGED))
+        self.config_edits = ConfigEdits(self._get_config, lambda: bus.publish(CONFIG_NOTICES_CHANGED))
         self.reload: Callable[[], Awaitable[bool]] | None = None
         self._replicas_changed_at = 0.0
         self._running_services = RunningServices()

@@ -22,6 +22,7 @@ from zkdash.common.services import Service
 from zkdash.common.spans import DAY_MS
 from zkdash.common.tasks import later
 from zkdash.config import Config
+from zkdash.config.topics import CONFIG_NOTICES_CHANGED
 from zkdash.history import HistoryService
 from zkdash.history.state_log import ServerStateLog
 from zkdash.renames.kubernetes import pass_names_to_discovery
@@ -403,7 +404,7 @@ class RenameService(Service):
             else:
                 L.log(NOTICE, "A pattern no longer includes a renamed cluster.", struct_data=details)
         self.notices = notices
-        self._bus.publish(CLUSTERS_CHANGED)
+        self._bus.publish(CONFIG_NOTICES_CHANGED)
 
     def _update_suggestions(self) -> None:
         suggestions = suggest_former_names(self._platform.config.clusters, self._known, now_ms())
@@ -417,4 +418,4 @@ class RenameService(Service):
                 struct_data={"cluster": name, "line": f"former_name = {', '.join(former_names)}"},
             )
         self.suggestions = suggestions
-        self._bus.publish(CLUSTERS_CHANGED)
+        self._bus.publish(CONFIG_NOTICES_CHANGED)

@@ -19,6 +19,7 @@ from zkdash.common.priority import in_slices
 from zkdash.common.spans import MINUTE_MS
 from zkdash.common.tasks import Version, Work
 from zkdash.config.releases import Releases
+from zkdash.config.topics import CONFIG_NOTICES_CHANGED
 from zkdash.ensemble.samples import Sample, is_quiet_round
 from zkdash.ensemble.topics import OFFLINE_CHANGED, SERVERS_SAMPLED, VERDICT_CHANGED
 from zkdash.features.notes.model import NOTES_CHANGED
@@ -54,6 +55,7 @@ OWN_PROBLEM_TOPICS: tuple[Topic[...], ...] = (
     HOLD_CHANGED,
     HEARTBEAT_CHANGED,
     OFFLINE_CHANGED,
+    CONFIG_NOTICES_CHANGED,
 )
 """The messages about zkdash's own problems."""
 L = get_logger("zkdash.web.overview.board")  # its name in released versions

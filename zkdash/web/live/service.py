@@ -16,6 +16,7 @@ from zkdash.access.topics import ACCESS_CHANGED
 from zkdash.common.bus import Subscriber
 from zkdash.common.clock import now_ms
 from zkdash.common.tasks import Work
+from zkdash.config.topics import CONFIG_NOTICES_CHANGED
 from zkdash.store.errors import StoreUnavailable
 from zkdash.web.core import Dashboard, Live, SitePart
 from zkdash.web.core.assets import get_assets
@@ -73,6 +74,7 @@ class LivePages(SitePart):
         for topic in {topic for live in self._routes.values() for topic in live.topics}:
             yield topic.subscriber(self._bus, self._on_message)
         yield CLUSTERS_CHANGED.subscriber(self._bus, self._on_reload)
+        yield CONFIG_NOTICES_CHANGED.subscriber(self._bus, self._on_reload)
         yield ACCESS_CHANGED.subscriber(self._bus, self._on_access)
 
     def background(self) -> Iterable[Work]:

@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, field
 from itertools import accumulate, pairwise
 
-from zkdash.common.spans import DAY_MS, format_spans, parse_spans_ms
+from zkdash.common.spans import format_spans, parse_spans_ms
 
 WINDOWS_MS = parse_spans_ms("24h", "7d", "30d", "90d")
 WINDOW_WORDS = format_spans(WINDOWS_MS)
@@ -138,10 +138,6 @@ class UptimeHistory:
         if self.new_addresses_at and since <= self.new_addresses_at:
             since = self.new_addresses_at + 1
         return self.outages.count(since, until) if since <= until else 0
-
-    def compute_days(self, since: int, until: int) -> list[DayUptime]:
-        """Return the days from `since`, at which the first one starts, to the one that contains `until`."""
-        return self.compute_days_between([*range(since, until + 1, DAY_MS), until])
 
     def compute_days_between(self, edges: Sequence[int]) -> list[DayUptime]:
         lengths = [end - start for start, end in pairwise(edges)]

@@ -18,7 +18,7 @@ from zkdash.apps.rule_service import ApplicationRules
 from zkdash.apps.service import ApplicationService
 from zkdash.apps.znode_rules import ZnodeRules
 from zkdash.common import StartError
-from zkdash.common.bus import MINUTE, Bus
+from zkdash.common.bus import HOUSEKEEPING, MINUTE, Bus
 from zkdash.common.clock import ClockWatch, now_ms
 from zkdash.common.log import NOTICE, get_logger
 from zkdash.common.services import RunningServices, Services
@@ -99,6 +99,7 @@ class Platform:
             has_undelivered_alert=self.alerts.current.has_undelivered_critical_alert,
         )
         self._add_features(features)
+        HOUSEKEEPING.subscribe(bus, self._forget_removed_clusters)
 
     def _get_config(self) -> Config:
         return self.config
@@ -355,6 +356,13 @@ class Platform:
         replicas_are_stable = time.monotonic() - self._replicas_changed_at > RESTART_GRACE_S
         if self.store.is_sqlite or replicas_are_stable or at_once:
             self.alerts.watch_only(cluster.name for cluster in self.config.clusters)
+
+    def _forget_removed_clusters(self, _message: str) -> None:
+        """This waits for the night, because a cluster's last events are only saved after its removal."""
+        names = set(self.clusters.names())
+        self.history.keep_clusters(names)
+        if not self.events.trouble:
+            self.events.live_store.clusters &= names
 
     def _on_minute(self, _message: str) -> None:
         if self.replicas.is_active:

@@ -162,6 +162,13 @@ def count(at: int, *lines: str) -> PacketCounts:
     return count_received_packets([cons("zk1", *lines, at=at)])
 
 
+def test_old_counts_of_other_clusters_are_forgotten() -> None:
+    counts = RequestCounts()
+    for cluster, at in (("removed", 1000), ("recent", now_ms() - 60_000), ("prod", now_ms())):
+        counts.update_rates(cluster, count(at, "10.0.0.1:1[1](queued=0,recved=1,sid=0x1)"))
+    assert list(counts._count_and_rates_by_cluster) == ["recent", "prod"]
+
+
 def test_busiest_clients_are_those_that_send_the_most_requests_now() -> None:
     lines = "10.0.0.1:1[1](queued=0,recved={},sid=0x1)", "10.0.0.2:1[1](queued=0,recved={},sid=0x2)"
     counts = RequestCounts()

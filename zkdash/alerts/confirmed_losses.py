@@ -8,8 +8,9 @@ from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 
 from zkdash.alerts.incidents import STATE_RULES, Incident
-from zkdash.common.bus import Bus
+from zkdash.common.bus import HOUSEKEEPING, Bus
 from zkdash.common.events import Cause, State
+from zkdash.common.spans import HOUR_MS
 from zkdash.ensemble.offline import is_outage_proven_without_timeouts
 from zkdash.ensemble.samples import Sample
 from zkdash.ensemble.service import EnsembleService
@@ -49,6 +50,7 @@ class ConfirmedLosses:
             topic.subscribe(bus, self._on_state_changed)
         SERVERS_SAMPLED.subscribe(bus, self._on_sampled)
         RAN_ON_TIME.subscribe(bus, self._on_ran_on_time)
+        HOUSEKEEPING.subscribe(bus, self._forget_removed_clusters)
 
     def includes(self, incident: Incident) -> bool:
         """Return whether an incident, open or resolved, is about a confirmed loss."""
@@ -64,6 +66,15 @@ class ConfirmedLosses:
             disconnect.watched_s = 0.0
             disconnect.confirmed_at = math.inf
         self._confirmed_by_cluster.clear()
+
+    def _forget_removed_clusters(self, _message: str) -> None:
+        """Keep their losses for at least an hour, because notifications about them may still be waiting."""
+        for cluster in list(self._ongoing_by_cluster):
+            if self._ensemble.latest(cluster) is None:  # a former name, under which the loss never ends
+                self._ongoing_by_cluster.pop(cluster).ended_at = self._now()
+        for cluster, disconnects in list(self._confirmed_by_cluster.items()):
+            if self._ensemble.latest(cluster) is None and disconnects[-1].ended_at < self._now() - HOUR_MS:
+                del self._confirmed_by_cluster[cluster]
 
     def _on_state_changed(self, _message: str, cluster: ClusterFacts) -> None:
         observation = cluster.observation

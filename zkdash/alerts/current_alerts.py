@@ -75,7 +75,10 @@ class CurrentAlerts:
 
     def set_pending_rules(self, cluster: str, tracker: object, pending: tuple[PendingRule, ...]) -> None:
         """Remember which of a tracker's rules will fire if nothing changes, to show who will be notified."""
-        self._pending_rules[cluster, tracker] = pending
+        if pending:
+            self._pending_rules[cluster, tracker] = pending
+        else:
+            self._pending_rules.pop((cluster, tracker), None)
         self.worker.wake()
 
     async def _reload_current_alerts(self) -> float:

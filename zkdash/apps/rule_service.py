@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Hashable, Iterable, Mapping
+from collections.abc import Callable, Hashable, Iterable, Mapping, MutableMapping
 from dataclasses import replace
 from functools import partial
 from itertools import product
@@ -25,6 +25,7 @@ from zkdash.apps.subjects import assign_subjects
 from zkdash.apps.topics import APPLICATIONS_CHANGED
 from zkdash.common import plugins
 from zkdash.common.bus import Bus, Subscriber
+from zkdash.common.by_cluster import forget_other_clusters
 from zkdash.common.clock import format_iso_time
 from zkdash.common.events import Cause, EventKind, Observation
 from zkdash.common.log import get_logger
@@ -39,6 +40,7 @@ from zkdash.rules.firing import RuleKey, RuleState
 from zkdash.rules.rule import UNKNOWN, Evaluation
 from zkdash.zookeeper.container import ClusterContainer
 from zkdash.zookeeper.service import ClusterService
+from zkdash.zookeeper.topics import CLUSTERS_CHANGED
 
 L = get_logger("zkdash.apps.rules")  # its name in released versions
 RECONFIGURED_REASON = "No longer checked after a configuration change"
@@ -66,6 +68,10 @@ class ContentRules(Service, ABC):
         """When the data was last read in which a condition was false (UTC ms)."""
         self._reconfigured_keys: dict[str, set[RuleKey]] = {}
         """The conditions that haven't been true since a reload changed what is checked, by cluster."""
+
+    def _forget_removed_clusters(self, *further_mappings: MutableMapping[Any, Any]) -> None:
+        kept_names = self._engine.list_kept_clusters(self.tracker)
+        forget_other_clusters(kept_names, self._last_false_at, self._reconfigured_keys, *further_mappings)
 
     def _may_name_paths(self, cluster: str) -> bool:
         """Return whether the subjects of new incidents contain paths."""
@@ -153,6 +159,12 @@ class ApplicationRules(ContentRules):
 
     def subscribers(self) -> Iterable[Subscriber]:
         yield APPLICATIONS_CHANGED.subscriber(self._bus, self._on_applications_changed)
+        yield CLUSTERS_CHANGED.subscriber(self._bus, self._on_clusters_changed)
+
+    def _on_clusters_changed(self, _message: str) -> None:
+        self._forget_removed_clusters(
+            self._last_statuses_by_cluster, self._last_readable_by_cluster, self._search_scope_by_cluster
+        )
 
     def _check_cluster(self, container: ClusterContainer) -> None:
         self._follow_configuration(container.config)

@@ -229,6 +229,7 @@ class ZnodeRules(ContentRules):
         for (cluster, rule_name), rule in rule_by_cluster_and_name.items():
             if (cluster, rule_name) not in self._watched_rules:
                 self._start_watching(cluster, rule)
+        self._forget_removed_clusters()
 
     def _note_reconfigured(self, cluster: str, rule_name: str) -> None:
         for key in self.tracker.states_by_cluster.get(cluster, {}):

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 from zkdash.common.clock import now_ms
 from zkdash.common.paths import to_relative_path
+from zkdash.common.spans import HOUR_MS
 from zkdash.znodes.holders import MissingAnswer, ServerQueries, ServersReport, find_missing_answers
 from zkdash.zookeeper.admin import Command, CommandAnswer, CommandFailure, CommandTarget, Transport
 from zkdash.zookeeper.admin.answers import (
@@ -428,13 +429,18 @@ class RequestCounts:
 
     def has_recent_rates(self, cluster: str) -> bool:
         """Return whether a cluster's requests were counted twice, and lately."""
-        if cluster not in self._count_and_rates_by_cluster:
+        count_and_rates = self._count_and_rates_by_cluster.get(cluster)
+        if count_and_rates is None:
             return False
-        packet_counts, rates = self._count_and_rates_by_cluster[cluster]
+        packet_counts, rates = count_and_rates
         return bool(rates) and now_ms() - packet_counts.at < REQUEST_COUNT_MAX_AGE_MS
 
     def update_rates(self, cluster: str, count: PacketCounts) -> dict[ConnectionKey, float]:
         """Add a count of requests. Return each connection's requests per second since the previous count."""
+        for name, (last_count, _rates) in list(self._count_and_rates_by_cluster.items()):
+            if name != cluster and last_count.at < count.at - HOUR_MS:  # nobody looks at it, or it was removed
+                self._count_and_rates_by_cluster.pop(name, None)
+
         # A cluster's first count is compared with itself, which gives no rates.
         previous_count, rates = self._count_and_rates_by_cluster.get(cluster, (count, {}))
         before, after = sorted((previous_count, count), key=attrgetter("at"))  # counts may be added out of order

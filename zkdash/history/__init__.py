@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection
 from typing import TYPE_CHECKING, Any
 
 from zkdash.common.bus import HOUSEKEEPING, Bus
+from zkdash.common.by_cluster import forget_other_clusters
 from zkdash.common.clock import now_ms
 from zkdash.common.log import get_logger
 from zkdash.common.services import Service
@@ -122,6 +123,10 @@ class HistoryService(Service):
 
         if entries:
             self._writer.add(entries)
+
+    def keep_clusters(self, names: set[str]) -> None:
+        """Forget the last states of the servers of all other clusters."""
+        forget_other_clusters(names, self._last_states)
 
     def rename(self, former_name: str, name: str) -> None:
         """Give a cluster its new name in the queued samples."""

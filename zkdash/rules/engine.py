@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from typing import Any, Generic, TypeVar
 
 from zkdash.common.bus import Bus, Subscriber
+from zkdash.common.by_cluster import forget_other_clusters
 from zkdash.common.clock import ClockWatch, now_ms
 from zkdash.common.events import Cause, EventKind, Observation, Severity
 from zkdash.common.sentences import Sentence, Text, to_phrases
@@ -154,11 +155,14 @@ class RuleEngine(Service):
 
     def _on_clusters_changed(self, _message: str) -> None:
         """Forget removed clusters, whose incidents the alerts have closed."""
-        watched = set(self._clusters.names())
         for tracker in self._trackers:
-            for cluster in tracker.states_by_cluster.keys() - watched:
-                if not self.config().kubernetes.may_have(cluster):
-                    del tracker.states_by_cluster[cluster]
+            tracker.keep_clusters(self.list_kept_clusters(tracker))
+
+    def list_kept_clusters(self, tracker: RuleTracker[Any]) -> set[str]:
+        """Return the watched clusters, and those of a tracker's others that Kubernetes may still have."""
+        watched = set(self._clusters.names())
+        missing = tracker.states_by_cluster.keys() - watched
+        return watched | {cluster for cluster in missing if self.config().kubernetes.may_have(cluster)}
 
 
 class RuleTracker(Generic[E]):
@@ -174,6 +178,12 @@ class RuleTracker(Generic[E]):
 
     def tracks(self, name: str) -> bool:
         return any(rule.name == name for rule in self.rules)
+
+    def keep_clusters(self, names: set[str]) -> None:
+        """Forget the rules of all other clusters, and announce that none of them will fire."""
+        for cluster in self._pending_rules.keys() - names:
+            self._engine.log.set_pending(cluster, self, ())
+        forget_other_clusters(names, self.states_by_cluster, self._pending_rules)
 
     def evaluate(self, cluster: str, evidence: E) -> None:
         """Record the rules that fire or resolve, unless zkdash itself has a problem that makes evidence doubtful."""

@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 
 from zkdash.common.bus import Bus, Subscriber
+from zkdash.common.by_cluster import forget_other_clusters
 from zkdash.common.checks import CheckResult, carry_over_since
 from zkdash.common.clock import now_ms
 from zkdash.common.services import Service
@@ -14,6 +15,8 @@ from zkdash.ensemble.samples import Sample, is_quiet_round
 from zkdash.ensemble.service import EnsembleService
 from zkdash.ensemble.topics import SERVERS_SAMPLED
 from zkdash.features.checks.servers import PACKETS_METRIC, check_servers, shows_restarts_by_packet_count
+from zkdash.zookeeper.facts import Clusters
+from zkdash.zookeeper.topics import CLUSTERS_CHANGED
 
 RESET_SHOWN_FOR_MS = HOUR_MS
 
@@ -29,14 +32,19 @@ class _PacketCount:
 class ServerChecks(Service):
     """Updates the results after each full round of probes, also if nobody is looking."""
 
-    def __init__(self, bus: Bus, ensemble: EnsembleService) -> None:
+    def __init__(self, bus: Bus, clusters: Clusters, ensemble: EnsembleService) -> None:
         self._bus = bus
+        self._clusters = clusters
         self._ensemble = ensemble
         self._results_by_cluster: dict[str, tuple[CheckResult, ...]] = {}
         self._packet_counts_by_cluster: dict[str, dict[str, _PacketCount]] = {}
 
     def subscribers(self) -> Iterable[Subscriber]:
         yield SERVERS_SAMPLED.subscriber(self._bus, self._on_servers_sampled)
+        yield CLUSTERS_CHANGED.subscriber(self._bus, self._on_clusters_changed)
+
+    def _on_clusters_changed(self, _message: str) -> None:
+        forget_other_clusters(set(self._clusters.names()), self._results_by_cluster, self._packet_counts_by_cluster)
 
     def _on_servers_sampled(self, _message: str, clusters: Collection[str], samples: Collection[Sample]) -> None:
         if is_quiet_round(samples):

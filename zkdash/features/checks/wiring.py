@@ -10,7 +10,7 @@ from zkdash.web.components.slots import CLUSTER_PAGE, Section
 
 def setup(app: App) -> None:
     site = app.site
-    site.provide(pages.SERVER_CHECKS, app.services.add(ServerChecks(app.bus, app.ensemble)))
+    site.provide(pages.SERVER_CHECKS, app.services.add(ServerChecks(app.bus, app.clusters, app.ensemble)))
     site.add_checks(pages.read_server_checks)
     site.add_section(CLUSTER_PAGE, Section(id="checks", title="Checks", render=pages.render_section))
     site.add_api(api)

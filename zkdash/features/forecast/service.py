@@ -10,6 +10,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 
 from zkdash.common.bus import Bus, Subscriber, Topic
+from zkdash.common.by_cluster import forget_other_clusters
 from zkdash.common.checks import CheckResult, carry_over_since
 from zkdash.common.clock import now_ms
 from zkdash.common.log import get_logger
@@ -39,6 +40,7 @@ from zkdash.znodes.usage import SUBTREE_COUNTED, CountedSubtree, CrowdedParent
 from zkdash.zookeeper.admin.election_port import NoAnswer, fetch_certificate_expiry
 from zkdash.zookeeper.paths import is_within
 from zkdash.zookeeper.service import ClusterService
+from zkdash.zookeeper.topics import CLUSTERS_CHANGED
 
 L = get_logger("zkdash.ensemble.forecast_service")  # its name in released versions
 MAX_FORECAST_AGE_MS = 15_000
@@ -170,6 +172,14 @@ class ForecastService(Service):
 
     def subscribers(self) -> Iterable[Subscriber]:
         yield SUBTREE_COUNTED.subscriber(self._bus, self._on_subtree_counted)
+        yield CLUSTERS_CHANGED.subscriber(self._bus, self._on_clusters_changed)
+
+    def _on_clusters_changed(self, _message: str) -> None:
+        forget_other_clusters(set(self._clusters.names()), self._state_by_cluster)
+        unused_before = now_ms() - 2 * CERTIFICATE_TTL_MS  # the others were renewed in time
+        self._answer_by_election_port = {
+            key: answer for key, answer in self._answer_by_election_port.items() if answer.asked_at > unused_before
+        }
 
     def _on_subtree_counted(self, _message: str, subtree: CountedSubtree) -> None:
         """Replace what is known about the znodes that the count has seen with all their children. Keep the rest."""

@@ -173,7 +173,7 @@ class Board(SitePart):
 
     def _on_clusters_changed(self, _message: str) -> None:
         clusters = list(self._dashboard.clusters)
-        self.cards.alerts.forget([cluster.name for cluster in clusters])  # routes and rules may have changed too
+        self.cards.alerts.clear()  # routes and rules may have changed too
         self.cards.reset(clusters)
         self.table_rows.reset()
         self.history.reset()

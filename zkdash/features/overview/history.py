@@ -11,6 +11,7 @@ from itertools import chain
 from markupsafe import Markup
 
 from zkdash.access.permissions import Permissions
+from zkdash.common.by_cluster import forget_other_clusters
 from zkdash.common.clock import now_ms
 from zkdash.common.log import get_logger
 from zkdash.common.priority import in_slices
@@ -68,6 +69,7 @@ class RecentHistory:
     def reset(self) -> None:
         """Forget the clusters that no longer have a card, and read the others again."""
         self._lane_html_cache = {}
+        forget_other_clusters(set(self._cards), self.outage_impacts)
         self._lane_segments = {name: self._lane_segments.get(name, ()) for name in self._cards}
         self._records = {name: self._records.get(name, []) for name in self._cards}
         for name in self._cards:

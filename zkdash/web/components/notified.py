@@ -378,6 +378,9 @@ class AlertSummaryCache:
         for cluster in clusters:
             self._by_cluster.pop(cluster, None)
 
+    def clear(self) -> None:
+        self._by_cluster.clear()
+
 
 def preview_silence(matchers: Matchers, clusters: Iterable[ClusterFacts], dashboard: Dashboard) -> str:
     """Describe the clusters and open incidents that a silence would cover now: "Silences 1 cluster, 2 active alerts.".

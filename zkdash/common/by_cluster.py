@@ -1,0 +1,15 @@
+"""Keep what is remembered about clusters from outliving them."""
+
+from __future__ import annotations
+
+from collections.abc import Container, MutableMapping
+from typing import Any
+
+
+def forget_other_clusters(kept_names: Container[str], *mappings: MutableMapping[Any, Any]) -> None:
+    """Delete the entries of all other clusters. Each key is a cluster's name, or a tuple that begins with one."""
+    for mapping in mappings:
+        for key in list(mapping):
+            name = key if isinstance(key, str) else key[0]
+            if name not in kept_names:
+                del mapping[key]

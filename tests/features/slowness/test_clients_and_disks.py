@@ -17,7 +17,7 @@ from zkdash.ensemble.verdict import EnsembleStatus
 from zkdash.features.slowness.activity import IDLE_ACTIVITY, RESUMED_SESSIONS_METRIC, Activity, measure_activity
 from zkdash.features.slowness.causes import Slowness
 from zkdash.features.slowness.checks import check_slowness
-from zkdash.features.slowness.explanation import find_causes
+from zkdash.features.slowness.explanation import excuse_earlier_loads, find_causes
 from zkdash.features.slowness.loads import find_reconnects
 from zkdash.features.slowness.rules import DISK_STALL, LastStalls
 from zkdash.features.slowness.senders import ConnectionList, find_busiest_sender, find_reconnecting_sender
@@ -85,6 +85,21 @@ def two_slow_disks_and_a_reader(read_ms: float) -> dict[str, Activity]:
 def test_cause_that_clients_wait_longest_for_comes_first(read_ms: float, kinds: list[str]) -> None:
     """The reads are 32 times their limit, and the disks only twice theirs."""
     assert [cause.kind for cause in find_causes(two_slow_disks_and_a_reader(read_ms), USUAL)] == kinds
+
+
+@pytest.mark.parametrize(
+    ("kind", "read_wait_ms", "was_there_before", "is_blamed"),
+    [("reads", 0, True, False), ("reads", 0, False, True), ("reads", 400, True, True), ("writes", 0, True, True)],
+)
+def test_fast_reader_from_before_slow_disks_is_not_blamed(kind, read_wait_ms, was_there_before, is_blamed) -> None:
+    load = Slowness(kind, ("zk1",), "", 32, wait_ms=read_wait_ms)
+    disk = Slowness("disk", ("zk2", "zk3"), "", 2, wait_ms=48)
+
+    causes = [load] if was_there_before else []
+    for _round in range(2):
+        causes = excuse_earlier_loads([load, disk], causes)
+        assert [cause.makes_clients_wait for cause in causes] == [is_blamed, True]
+    assert excuse_earlier_loads([load], causes) == [load]
 
 
 def test_mixed_load_is_called_requests() -> None:

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Sequence
+from dataclasses import replace
 
 from zkdash.features.slowness.activity import Activities
 from zkdash.features.slowness.causes import Slowness
 from zkdash.features.slowness.loads import assess_loads, find_large_writes
 from zkdash.features.slowness.servers import assess_network_links, find_pauses, find_slow_disks
+
+_KINDS_WITHOUT_DISK = frozenset({"reads", "replies", "watches"})
+"""The loads that can't slow down a disk. A writer can, even long after it began, by using up a volume's credits."""
 
 
 def find_causes(
@@ -39,6 +43,29 @@ def find_causes(
     reported_causes = [cause for cause in causes if cause.reaches_limit or cause in continued_pauses]
     reported_causes.sort(key=lambda cause: cause.ratio_to_limit, reverse=True)
     return sort_by_importance(reported_causes)
+
+
+def excuse_earlier_loads(causes: Sequence[Slowness], previous_causes: Sequence[Slowness]) -> list[Slowness]:
+    """While clients wait for disks, don't blame a load that was there before, if reads are still fast."""
+    if not _do_clients_wait_for_disks(causes):
+        return list(causes)
+
+    have_disks_just_slowed = not _do_clients_wait_for_disks(previous_causes)
+    earlier_loads = {
+        (cause.kind, cause.servers)
+        for cause in previous_causes
+        if cause.kind in _KINDS_WITHOUT_DISK and (have_disks_just_slowed or not cause.makes_clients_wait)
+    }
+
+    excused = []
+    for cause in causes:
+        is_harmless = (cause.kind, cause.servers) in earlier_loads and not cause.wait_ms
+        excused.append(replace(cause, makes_clients_wait=False) if is_harmless else cause)
+    return excused
+
+
+def _do_clients_wait_for_disks(causes: Iterable[Slowness]) -> bool:
+    return any(cause.kind == "disk" and cause.makes_clients_wait for cause in causes)
 
 
 def sort_by_importance(causes: Iterable[Slowness]) -> tuple[Slowness, ...]:

@@ -32,7 +32,7 @@ from zkdash.features.slowness.activity import (
 )
 from zkdash.features.slowness.causes import DISK_KINDS, SINGLE_CLIENT_KINDS, Slowness
 from zkdash.features.slowness.checks import RESULTS_WITHOUT_PROBES, check_slowness
-from zkdash.features.slowness.explanation import find_causes, sort_by_importance
+from zkdash.features.slowness.explanation import excuse_earlier_loads, find_causes, sort_by_importance
 from zkdash.features.slowness.loads import MIN_BUSY_REQUESTS_PER_S, REQUESTS_PER_SESSION, find_reconnects
 from zkdash.features.slowness.rules import WHOLE_CLUSTER
 from zkdash.features.slowness.senders import Senders, find_senders
@@ -346,7 +346,7 @@ class SlownessService(Service):
 
         if reconnect_cause := find_reconnects(observations.comparable_samples_by_server):
             causes.append(await self._add_reconnecting_client(cluster, observations, reconnect_cause))
-        return sort_by_importance(causes)
+        return sort_by_importance(excuse_earlier_loads(causes, observations.causes))
 
     async def _find_unusual_activity(self, cluster: str, observations: _Observations) -> list[Slowness]:
         windows = _measure_activity_windows(observations, with_paths=False)

@@ -190,3 +190,133 @@ def test_backup_of_a_release_is_restored_with_later_revocations(released: Path, 
     assert execute(database, "SELECT id FROM tokens UNION SELECT id FROM shares WHERE revoked_at IS NULL") == []
     assert execute(database, "SELECT * FROM sessions") == sessions
     back_up(database)  # the release's backup may be replaced
+
+
+# Silences and maintenance
+
+STAY_ENDED = "stay that way:\n"
+MUTE_AGAIN = "Check them on /alerts/silences:\n"
+
+
+def add_maintenance(path: Path, reason: str, at: int = 5, ends_at: int | None = FUTURE, source: str = "page") -> None:
+    window = "" if ends_at else "Sun 02:00-04:00 UTC"
+    execute(
+        path,
+        'INSERT INTO silences (name, matchers, starts_at, ends_at, "window", reason, author, source, created_at, '
+        f"ended_by, is_maintenance) VALUES ('', '{{}}', {at}, {ends_at or 'NULL'}, '{window}', '{reason}', 'ada', "
+        f"'{source}', {at}, '', 1)",
+    )
+    execute(path, f"UPDATE runs SET alive_at = {at} WHERE id = (SELECT max(id) FROM runs)")
+
+
+def find_muting(path: Path, at: int) -> list[str]:
+    is_active = f"ended_at IS NULL AND starts_at <= {at} AND coalesce(ends_at > {at}, 1)"
+    return [reason for (reason,) in execute(path, f"SELECT reason FROM silences WHERE {is_active} ORDER BY id")]
+
+
+@pytest.mark.parametrize("ends_at", [FUTURE, None], ids=["once", "recurring"])
+@pytest.mark.parametrize(
+    ("change", "mutes_before"),
+    [
+        ("UPDATE silences SET ended_at = 9, ended_by = 'bob'", False),
+        ("UPDATE silences SET ends_at = 9, changed_at = 8", False),
+        (f"UPDATE silences SET ends_at = {FUTURE - 1}, changed_at = 8", True),
+        ("DELETE FROM silences", False),
+    ],
+    ids=["ended", "shortened and over", "shortened", "pruned"],
+)
+def test_ended_maintenance_stays_ended_and_others_still_apply(database, ends_at, change, mutes_before, capsys):
+    add_maintenance(database, "done", ends_at=ends_at)
+    add_maintenance(database, "needed", ends_at=ends_at)
+    backup = back_up(database)
+    execute(database, f"{change} WHERE reason = 'done'")
+
+    for _ in range(2):
+        restore(backup, database)
+        assert find_muting(database, FUTURE - 1) == ["needed"]
+        assert ("done" in find_muting(database, FUTURE - 2)) is mutes_before
+        assert capsys.readouterr().out.endswith(f'{STAY_ENDED}  maintenance "done"\nStart zkdash now.\n')
+
+
+@pytest.mark.parametrize(
+    "edit",
+    [f"starts_at = {FUTURE}, ends_at = {FUTURE + 9}", 'matchers = \'{"clusters": ["b"]}\'', "\"window\" = 'Mon'"],
+)
+def test_moved_maintenance_does_not_mute_what_it_first_covered(database, edit, capsys):
+    add_maintenance(database, "moved")
+    backup = back_up(database)
+    execute(database, f"UPDATE silences SET {edit}, changed_at = 8")
+
+    restore(backup, database)
+    assert find_muting(database, FUTURE - 1) == []
+    assert 'Create them again:\n  maintenance "moved"' in capsys.readouterr().out
+
+
+def test_renamed_extended_and_configured_silences_are_restored_as_they_were(database, capsys):
+    for reason in ("renamed", "extended"):
+        add_maintenance(database, reason)
+    add_maintenance(database, "configured", source="config")
+    backup = back_up(database)
+    execute(database, 'UPDATE silences SET matchers = \'{"clusters": ["b"]}\' WHERE id = 1')
+    execute(database, f"UPDATE silences SET ends_at = {FUTURE + 9}, changed_at = 8 WHERE id = 2")
+    execute(database, "UPDATE silences SET ended_at = 9 WHERE id = 3")
+
+    restore(backup, database)
+    assert execute(database, "SELECT * FROM silences") == execute(backup, "SELECT * FROM silences")
+
+    restore(Path(f"{database}.replaced"), database)
+    assert find_muting(database, FUTURE) == ["extended"]
+    assert "These" not in capsys.readouterr().out
+
+
+def test_end_of_another_silence_with_the_same_id_is_not_taken_over(database):
+    backup = back_up(database)
+    add_maintenance(database, "needed")
+    restore(backup, database)
+    add_run(database, 20)
+    add_maintenance(database, "other", at=30)
+    execute(database, "UPDATE silences SET ended_at = 40 WHERE id = 1")
+
+    restore(Path(f"{database}.replaced"), database)
+    assert find_muting(database, 50) == ["needed"]
+
+
+@pytest.mark.parametrize("replaced", ["missing", "damaged", "new", "damaged table"])
+def test_silences_are_listed_if_the_replaced_database_cannot_tell(database, replaced, tmp_path, capsys):
+    add_maintenance(database, "unknown")
+    add_maintenance(database, "expired", ends_at=9)
+    backup = back_up(database)
+    (tmp_path / "other").mkdir()
+    target = file_of(sqlite_store(tmp_path / "other"))
+    if replaced == "missing":
+        target.unlink()
+    elif replaced == "damaged":
+        target.write_bytes(b"no database" * 1000)
+    elif replaced == "damaged table":
+        target = database
+        ((page, size),) = execute(
+            target, "SELECT rootpage, page_size FROM sqlite_master, pragma_page_size WHERE name = 'silences'"
+        )
+        with target.open("r+b") as file:
+            file.seek((page - 1) * size)
+            file.write(b"\xff" * size)
+
+    restore(backup, target)
+    assert find_muting(target, 50) == ["unknown"]
+    assert capsys.readouterr().out.endswith(f'{MUTE_AGAIN}  maintenance "unknown"\nStart zkdash now.\n')
+
+
+@pytest.mark.parametrize("released", RELEASED_STORES, ids=lambda path: path.parent.name)
+def test_silence_in_the_backup_of_a_release_stays_shortened(released, tmp_path, capsys):
+    backup = tmp_path / "backup"
+    backup.write_bytes(lzma.decompress(released.read_bytes()))
+    execute(backup, f"UPDATE silences SET ends_at = {FUTURE} WHERE id = 2")
+    database = Path(shutil.copy(backup, tmp_path / "zkdash.sqlite"))
+    if not execute(database, "SELECT 1 FROM pragma_table_info('silences') WHERE name = 'changed_at'"):
+        execute(database, "ALTER TABLE silences ADD COLUMN changed_at")
+    execute(database, f"UPDATE silences SET ends_at = {FUTURE - 1}, changed_at = {FUTURE - 9} WHERE id = 2")
+
+    for _ in range(2):
+        restore(backup, database)
+        assert execute(database, "SELECT ends_at, ended_at FROM silences WHERE id = 2") == [(FUTURE - 1, None)]
+        assert f'{STAY_ENDED}  silence "new kernels"\nStart' in capsys.readouterr().out

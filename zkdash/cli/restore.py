@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 import asyncio
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from zkdash.cli.backup import add_store_options
@@ -15,7 +15,7 @@ from zkdash.common.invisible import escape_invisible
 from zkdash.common.words import count
 from zkdash.store import Store
 from zkdash.store.backup import database_file, restore
-from zkdash.store.revocations import Credential, RestoredAccess
+from zkdash.store.revocations import Credential, RestoredAccess, RestoredSilences, SilenceSummary
 
 
 def parser() -> Parser:
@@ -42,6 +42,7 @@ def run(options: argparse.Namespace) -> int:
     if report.kept_as is not None:
         say(f"The replaced database is kept as {report.kept_as}. Delete it when you no longer need it.")
     _report_access(report.access)
+    _report_silences(report.access.silences)
     say("Start zkdash now.")
     return 0
 
@@ -71,6 +72,22 @@ def _report_access(restored_access: RestoredAccess) -> None:
         owner = f" of {escape_invisible(credential.owner)}" if credential.owner else ""
         say(f"  {credential.kind}{name}{owner}")
     say("Revoke those that shouldn't work: tokens and sessions on /account/everybody, and share links on /shares.")
+
+
+def _report_silences(silences: RestoredSilences) -> None:
+    _list_silences("These were ended or shortened after the backup, and stay that way:", silences.ended)
+    _list_silences("These were moved after the backup, so they're ended. Create them again:", silences.moved)
+    _list_silences(
+        "These mute alerts again, even if they were ended after the backup. Check them on /alerts/silences:",
+        silences.unverified,
+    )
+
+
+def _list_silences(heading: str, silences: Sequence[SilenceSummary]) -> None:
+    if silences:
+        say(heading)
+    for silence in silences:
+        say(f'  {silence.kind} "{escape_invisible(silence.reason)}"')
 
 
 def _format_counts_by_kind(credentials: Iterable[Credential]) -> str:

@@ -3,6 +3,8 @@
 A revoked share link is marked as such. A revoked token or an ended session is deleted, so its absence only proves
 something if the replaced database once had it. A new database on another machine never had any of them.
 
+A silence only mutes what it mutes in both databases, because a needless notification is the harmless mistake.
+
 The queries work on the tables of every release, because a backup is only migrated when zkdash starts.
 """
 
@@ -13,13 +15,15 @@ from __future__ import annotations
 import sqlite3
 import sys
 from dataclasses import dataclass, field
+from typing import Any
 
 from zkdash.common.clock import now_ms
 
 ALWAYS = sys.maxsize
 NEVER = -1
-_TABLES_WITH_INCREASING_IDS = ("runs", "audit", "shares")
+_TABLES_WITH_INCREASING_IDS = ("runs", "audit", "shares", "silences")
 """Their ids are never reused, so a database whose last id is lower than the backup's doesn't continue the backup."""
+_ENDED_BY_RESTORE = "zkdash restore"
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,16 +35,36 @@ class Credential:
     owner: str
 
 
+@dataclass(frozen=True, slots=True)
+class SilenceSummary:
+    """A "silence" or a "maintenance"."""
+
+    kind: str
+    reason: str
+
+
+@dataclass(slots=True)
+class RestoredSilences:
+    """The silences that aren't over in a backup, except those that have stayed the same."""
+
+    ended: list[SilenceSummary] = field(default_factory=list)
+    """They stay ended or shortened."""
+    moved: list[SilenceSummary] = field(default_factory=list)
+    """They were given other times or filters, so the restore has ended them."""
+    unverified: list[SilenceSummary] = field(default_factory=list)
+
+
 @dataclass(slots=True)
 class RestoredAccess:
     """The credentials that are valid in a backup, but stay `revoked`, or work although they're `unverified`."""
 
     revoked: list[Credential] = field(default_factory=list)
     unverified: list[Credential] = field(default_factory=list)
+    silences: RestoredSilences = field(default_factory=RestoredSilences)
 
 
 def keep_revocations(restored: sqlite3.Connection, replaced: sqlite3.Connection | None) -> RestoredAccess:
-    """Revoke in `restored` what `replaced` has revoked, and take over its groups of people. The caller commits.
+    """Revoke in `restored` what `replaced` has revoked or ended, and take over its groups. The caller commits.
 
     `replaced` may be damaged, or None if it can't be opened. Raises sqlite3.Error about `restored`.
     """
@@ -52,6 +76,7 @@ def keep_revocations(restored: sqlite3.Connection, replaced: sqlite3.Connection 
     copier.remove_ended("tokens", kind="token")
     copier.remove_ended("sessions", kind="session")
     copier.revoke_shares()
+    copier.end_silences()
     return copier.access
 
 
@@ -121,6 +146,56 @@ class _RevocationCopier:
         if replaced_row["is_empty"]:
             self._restored.execute("UPDATE shares SET content = '' WHERE id = ?", (share_id,))
 
+    def end_silences(self) -> None:
+        """End or shorten silences as the replaced database did. Those of the configuration follow it at the start."""
+        replaced_rows = self._read_replaced("SELECT * FROM silences")
+        replaced_by_creation = {(row["id"], row["created_at"]): dict(row) for row in replaced_rows or ()}
+        report = self.access.silences
+
+        query = "SELECT * FROM silences WHERE ended_at IS NULL AND source != 'config' ORDER BY id"
+        for row in map(dict, self._restored.execute(query).fetchall()):
+            replaced = replaced_by_creation.get((row["id"], row["created_at"]))  # a restore frees ids for others
+            was_pruned = replaced_rows is not None and row["created_at"] <= self._common_history_until
+
+            listed_in = report.ended
+            if replaced is None and was_pruned:
+                self._update_silence(row, ended_at=self._now, ended_by=_ENDED_BY_RESTORE)
+            elif replaced is None:
+                listed_in = report.unverified
+            elif _was_moved(row, replaced):
+                self._update_silence(row, ended_at=replaced["changed_at"], ended_by=_ENDED_BY_RESTORE)
+                listed_in = report.moved if self._is_current(replaced) else report.ended
+            elif not self._shorten_silence(row, replaced):
+                continue
+
+            if self._is_current(row):
+                kind = "maintenance" if row.get("is_maintenance") else "silence"
+                listed_in.append(SilenceSummary(kind, row["reason"]))
+
+    def _shorten_silence(self, row: dict[str, Any], replaced: dict[str, Any]) -> bool:
+        """Take over an end, an earlier end time and a later start. Return whether it mutes less from now on."""
+        self._update_silence(row, ended_at=replaced["ended_at"], ended_by=replaced["ended_by"])
+        is_ended = replaced["ended_at"] is not None
+        if _get_version(row) > _get_version(replaced):
+            return is_ended  # the backup has the later edit, as when a restore is undone
+
+        if replaced["starts_at"] > row["starts_at"]:
+            self._update_silence(row, starts_at=replaced["starts_at"])
+        ends_earlier = _get_end(replaced) < _get_end(row)
+        if ends_earlier:
+            self._update_silence(row, ends_at=replaced["ends_at"])
+        if ends_earlier and "changed_at" in row:
+            self._update_silence(row, changed_at=replaced.get("changed_at"))  # for the next restore
+        return is_ended or ends_earlier or replaced["starts_at"] > max(row["starts_at"], self._now)
+
+    def _update_silence(self, row: dict[str, Any], **values: object) -> None:
+        assignments = ", ".join(f"{column} = ?" for column in values)
+        self._restored.execute(f"UPDATE silences SET {assignments} WHERE id = ?", (*values.values(), row["id"]))
+
+    def _is_current(self, silence: dict[str, Any]) -> bool:
+        """Return whether a silence is active, or still to come."""
+        return silence["ended_at"] is None and _get_end(silence) > self._now
+
     def _find_end_of_common_history(self) -> int:
         """Return the time (UTC ms) up to which the replaced database has seen everything that the backup has."""
         runs_query = "SELECT id, started_at, alive_at FROM runs ORDER BY id"
@@ -156,3 +231,21 @@ class _RevocationCopier:
             return self._replaced.execute(query).fetchall()
         except sqlite3.Error:
             return None
+
+
+def _was_moved(silence: dict[str, Any], replaced: dict[str, Any]) -> bool:
+    """Return whether a later edit has changed a silence in a way that a shorter time can't express."""
+    if _get_version(replaced) <= _get_version(silence):
+        return False
+
+    overlaps = max(silence["starts_at"], replaced["starts_at"]) < min(_get_end(silence), _get_end(replaced))
+    return not overlaps or (silence["matchers"], silence["window"]) != (replaced["matchers"], replaced["window"])
+
+
+def _get_version(silence: dict[str, Any]) -> int:
+    """Return when a silence was last edited (UTC ms); 0 if never, or if its release didn't store that."""
+    return silence.get("changed_at") or 0
+
+
+def _get_end(silence: dict[str, Any]) -> int:
+    return silence["ends_at"] or ALWAYS

@@ -47,6 +47,13 @@ def test_container_is_only_blamed_if_its_localhost_refuses(monkeypatch, host, di
     assert ("container" in advise_on_connecting(at(host), diagnosis).text) is is_blamed
 
 
+@pytest.mark.parametrize("host", ["localhost", "zk1"])
+@pytest.mark.parametrize("diagnosis", [None, Diagnosis.REFUSED, Diagnosis.NO_RESPONSE])
+def test_port_is_questioned_if_nothing_responds(monkeypatch, host, diagnosis):
+    monkeypatch.setattr(connection_advice, "is_in_container", lambda: True)
+    assert " port" in advise_on_connecting(at(host), diagnosis).what
+
+
 def test_host_is_quoted_in_the_command():
     assert advise_on_connecting(at("a;reboot"), Diagnosis.REFUSED).command == "nc -vz 'a;reboot' 2181"
 

@@ -18,9 +18,9 @@ CREDENTIALS_HELP = "/help/troubleshooting#credentials"
 SERVERS_HELP = "/help/troubleshooting#servers-and-alerts"
 
 _ADVICE = {
-    None: "Check the address.",
-    Diagnosis.REFUSED: "Check the address, and that ZooKeeper is running.",
-    Diagnosis.NO_RESPONSE: "Check the address, and that no firewall blocks zkdash's host.",
+    None: "Check the host and port.",
+    Diagnosis.REFUSED: "Check the host and port, and that ZooKeeper is running.",
+    Diagnosis.NO_RESPONSE: "Check the host and port, and that no firewall blocks zkdash's host.",
     Diagnosis.NAME_NOT_FOUND: "Use a name that resolves on zkdash's host, or an IP address.",
     Diagnosis.NOT_ZOOKEEPER: "Check the port. ZooKeeper's client port is usually 2181.",
     Diagnosis.NOT_SERVING: "Check the server log: the server may be starting, or have no quorum.",
@@ -36,7 +36,8 @@ _TLS_ADVICE = {
     Diagnosis.TLS_FAILED: "Check the server's TLS settings and its log.",
 }
 _LEAVE_CONTAINER = FirstStep(
-    "Check that ZooKeeper is running. If it's outside zkdash's container, use a name like host.docker.internal.",
+    "Check the port, and that ZooKeeper is running. "
+    "If it's outside zkdash's container, use a name like host.docker.internal.",
     why="In a container, localhost is the container itself.",
     help_path=CONNECTING_HELP,
 )

@@ -422,6 +422,14 @@ async def test_declared_view_has_no_owner_and_needs_no_database(site, ada, root,
     assert "Support" not in await read(ada, "/shares")
 
 
+async def test_list_names_no_owner_for_the_paths_of_a_declared_view(site, root):
+    declare(site, ViewConfig("support", ("kafka-*",), new_secret(), paths=("/kafka",)))
+
+    listed = await read_words(root, "/shares")
+    assert "znodes under /kafka" in listed
+    assert "its owner may share" not in listed
+
+
 async def test_rotated_secret_ends_the_old_url(site, reader):
     view = ViewConfig("support", ("*",), new_secret(), "Support")
     declare(site, view)

@@ -180,6 +180,7 @@ async def test_receiver_is_untested_then_failing_then_healthy(site: Site, there:
         return await until(read_if_shown, what=health)
 
     await wait_for_health("Untested")
+    assert "accepted the last" not in await site.text("/alerts/receivers")
 
     there.otherwise = status(503)
     delivery = await site.platform.alerts.actions.send_test("pager", "Ada")
@@ -190,6 +191,8 @@ async def test_receiver_is_untested_then_failing_then_healthy(site: Site, there:
     there.otherwise = status(200)
     await site.platform.alerts.actions.resend(delivery.id, "Ada")
     assert "waiting" not in await wait_for_health("OK")
+    summary = r"1 of 1 accepted the last notification\s+· 1 untested"
+    assert re.search(summary, Page(await site.text("/alerts/receivers")).text)
 
 
 async def test_failed_test_shows_the_next_step_with_a_link_to_the_manual(site: Site, there: Receiver) -> None:

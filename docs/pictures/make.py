@@ -47,7 +47,7 @@ def take_tour(browser: Browser, url: str) -> None:
     page.goto(f"{url}/timeline?range=1h&cluster={LOST}&state=LOST")
     page.locator(".event__when").first.click()
     expect(page.locator("#story")).to_be_visible()
-    page.screenshot(path=FOLDER / "tour-story.png")
+    station(page, "story", page.url)
     station(page, "alerts", f"{url}/alerts")
     station(page, "timeline", f"{url}/timeline?range=6h")
     station(page, "znode", f"{url}/clusters/orders-kafka/znodes/apps/shop/config")

@@ -60,7 +60,7 @@ def main() -> None:
 
         take(page, "use-timeline", f"{url}/timeline?range=24h", width=1100)
         take(page, "use-team-view", team_view_url, height=480)
-        take(page, "use-notification", url + delivery_path, height=560)
+        take(page, "use-notification", url + delivery_path, height=680)
         for scheme in ("light", "dark"):
             page.emulate_media(color_scheme=scheme)
             take(page, f"overview-{scheme}", url, width=1440, height=760)

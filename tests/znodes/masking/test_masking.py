@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import bz2
 import gzip
+import hashlib
 import io
 import itertools
 import json
@@ -445,6 +446,8 @@ SIZE = 1 << 18
         "password for " * (SIZE // 13),
         "password \\n''" * (SIZE // 13),
         "3081" * (SIZE // 4),
+        "02010030," * (SIZE // 9),
+        "AgEAM " * (SIZE // 6),
         "key=a1b2c3d4e5f6g7h8i9j0 " * (SIZE // 25),
         "user a: " * (SIZE // 8),
     ],
@@ -495,6 +498,51 @@ PRIVATE_KEYS = {
     "PEM of OpenSSH": as_bytes("Ed25519", Encoding.PEM, PrivateFormat.OpenSSH),
     "Java key store": lambda: b"\xfe\xed\xfe\xed\0\0\0\x02\0\0\0\x01" + bytes(range(100)),
 }
+JWK = {"crv": "Ed25519", "d": "nWGxne_9WmC6hEr0kuwsxERJxWl7MmkZcDusAxyuf2A", "kty": "OKP", "x": "11qYAYKxCrfVS_7T"}
+OTHER_KEYS = {
+    "JCEKS": lambda: b"\xce\xce\xce\xce\0\0\0\x02\0\0\0\x01" + bytes(range(100)),
+    "OpenSSH": lambda: b"openssh-key-v1\0\0\0\0\x04none" + bytes(range(100, 200)),
+    "PuTTY": lambda: f"PuTTY-User-Key-File-3: ssh-ed25519\nPrivate-Lines: 1\n{JWK['d']}\nPrivate-MAC: 0".encode(),
+    "OpenVPN": lambda: f"#\n-----BEGIN OpenVPN Static key V1-----\n{'5e' * 16}\n-----END".encode(),
+    "PEM after a certificate": lambda: fixed_certificate().public_bytes(Encoding.PEM) + PRIVATE_KEYS["PEM"](),
+    "JWK": lambda: json.dumps(JWK).encode(),
+    "JWK with indentation": lambda: json.dumps(JWK, indent=2).encode(),
+    "JWK with a space": lambda: b"{ " + json.dumps(JWK).encode()[1:],
+    "JWK in a list": lambda: json.dumps([JWK]).encode(),
+    "JWK in a string": lambda: json.dumps({"a": json.dumps(JWK)}).encode(),
+    "JWK in YAML": lambda: yaml.safe_dump(JWK).encode(),
+    "JWK of type AKP": lambda: json.dumps({"kty": "AKP", "priv": JWK["d"]}).encode(),
+}
+
+
+def in_lines(text: str, width: int) -> str:
+    return "\n".join(text[start : start + width] for start in range(0, len(text), width))
+
+
+def in_each_encoding(data: bytes) -> list[str]:
+    in_base64 = base64.b64encode(data).decode()
+    one_line = [in_base64, base64.urlsafe_b64encode(data).decode(), data.hex(), data.hex().upper()]
+    wrapped = [in_lines(in_base64, 64), in_lines(data.hex(), 60), in_lines(data.hex(":"), 45)]
+    return [*one_line, data.hex(":"), data.hex(" "), *wrapped]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", PRIVATE_KEYS | OTHER_KEYS)
+def test_private_key_is_masked_in_base64_and_hex(kind: str) -> None:
+    key = (PRIVATE_KEYS | OTHER_KEYS)[kind]()
+    assert MARK in masked(key)
+    for encoded in in_each_encoding(key):
+        assert masked(encoded).strip() == MARK
+        assert masked(f"a: {encoded}\ndb: 1").split() == ["a:", MARK, "db:", "1"]
+        assert json.loads(masked(json.dumps({"a": encoded})))["a"].strip() == MARK
+    for prefix in (b" ", b"  "):  # the other alignments
+        assert masked(b"my-" + base64.b64encode(prefix + key)) == MARK
+
+
+def test_private_key_is_masked_wherever_its_lines_break() -> None:
+    for spaces in range(48):
+        for encoded in in_each_encoding(b" " * spaces + json.dumps(JWK).encode())[-3:]:
+            assert json.loads(masked(json.dumps({"a": encoded})))["a"].strip() == MARK
 
 
 @pytest.mark.slow
@@ -520,7 +568,7 @@ def test_private_key_is_recognised_by_its_structure(kind: str) -> None:
 
 
 def fixed_certificate() -> x509.Certificate:
-    """Return the same certificate in each run. Random base64 may end in "pw==", which is masked like a password."""
+    """Return the same certificate in each run."""
     name = x509.Name.from_rfc4514_string("CN=localhost")
     public_key = ec.derive_private_key(2181, ec.SECP256R1()).public_key()
     begins, ends = datetime(2026, 1, 1, tzinfo=UTC), datetime(2036, 1, 1, tzinfo=UTC)
@@ -535,6 +583,35 @@ def test_certificates_and_public_keys_are_not_masked() -> None:
         one = public.public_bytes(encoding, PublicFormat.SubjectPublicKeyInfo)
         for value in (certificate.public_bytes(encoding), one, base64.b64encode(one)):
             assert mask(value, "/a", RULES) is value
+
+
+def test_public_data_stays_readable_in_base64_and_hex() -> None:
+    certificate = fixed_certificate()
+    values = [json.dumps({name: value for name, value in JWK.items() if name != "d"}).encode(), b'{ "d": 1, "k": 2}']
+    values += [b"Never share a PRIVATE KEY", b"an ID with \x02\x01\x00\x30 in it"]
+    values += [hashlib.sha512(bytes([number])).digest()[:size] for number in range(3) for size in (16, 20, 32, 64)]
+    for encoding in (Encoding.DER, Encoding.PEM):
+        values.append(certificate.public_bytes(encoding))
+        values.append(certificate.public_key().public_bytes(encoding, PublicFormat.SubjectPublicKeyInfo))
+    for value in values:
+        for encoded in in_each_encoding(value):
+            assert masked(encoded) == encoded
+
+
+@pytest.mark.parametrize("line_breaks", [1, 2, 3])
+def test_padding_of_base64_is_not_a_secret_value(line_breaks: int) -> None:
+    pem = fixed_certificate().public_bytes(Encoding.PEM) + b"\n" * line_breaks
+    encoded = base64.b64encode(b"\0\x0ap" + pem).decode()  # it contains "pw"
+    for text in ("{}", "{}\n", "a: {}\nb: 1", "a={} b=1", 'a="{}" b="1"', '{{"a": "{}"}}', "<a>{}</a>", "a: 1Bpw=="):
+        assert masked(text.format(encoded)) == text.format(encoded)
+    assert masked(f"a={encoded} password={SECRET}") == f"a={encoded} password={MARK}"
+    assert masked(f"password={encoded}") == f"password={MARK}"
+
+
+@pytest.mark.parametrize("name", ["pw", "myOwnDb2PasswordString", "/a/b1" * 15 + "/pass", "longName" * 40 + "Pass"])
+def test_value_after_a_name_that_resembles_base64_is_masked(name: str) -> None:
+    for rest in ("={}", "=={}", "= {}", "== {}", '=="{}"', '=" {}"', "=\n  {}"):
+        assert SECRET not in masked(name + rest.format(SECRET))
 
 
 @pytest.mark.parametrize(

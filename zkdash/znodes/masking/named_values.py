@@ -23,6 +23,7 @@ from dataclasses import dataclass
 from zkdash.znodes.masking.columns import find_line_end
 from zkdash.znodes.masking.fields import NUMBERS, FieldRule, is_naming_field, is_reference, is_value_field
 from zkdash.znodes.masking.sentences import has_sentence, is_comment, is_sentence
+from zkdash.znodes.masking.shapes import is_random
 
 MAX_CONTEXT_CHARS = 300
 """How many characters before and after a name are considered."""
@@ -33,6 +34,11 @@ ASSIGNMENT = re.compile(
     r"""|\\*";s:\d+:(?=\\*")"""  # PHP serialization
     r"""|</\w+>\s*<(?:\w*[vV]alue|string)>"""  # XML within other text
 )
+PADDING_AT_END_OF_LINE = re.compile(r"""(?<=[AQgw])==["']?[,;]?[^\S\n]*+(?:\n|\Z)""")
+"""The end of base64 such as "…pw==". Only these four letters can come before two padding characters."""
+PADDING = re.compile(r"""(?:(?<=[AQgw])=|(?<=[AEIMQUYcgkosw048]))=["']?(?:[\s,;)\]}>]|\Z)""")
+MIN_BASE64_CHARS = 60
+"""So many random letters and digits before an equals sign are base64, not a name."""
 CELL_SEPARATOR = re.compile(r"""["']?(?:[^\S\n]*+\|[^\S\n]*+(?=[^\s|])|[,;\t](?=[^\s,;]))""")
 """The separator between a name and its value in adjacent cells of a line: password|x."""
 BEFORE_FIRST_ARGUMENT = re.compile(r"""\([ \t]*["']\Z""")
@@ -106,7 +112,7 @@ class _Name:
 def find_value(text: str, start: int, end: int, rule: FieldRule) -> Secret | None:
     """Return the value of the name from `start` to `end`; None if it has none, or an ordinary one."""
     if assignment := ASSIGNMENT.match(text, end):
-        return _find_assigned_value(text, start, assignment, rule)
+        return None if _is_end_of_base64(text, end) else _find_assigned_value(text, start, assignment, rule)
 
     line_start = text.rfind("\n", max(0, start - MAX_CONTEXT_CHARS), start) + 1
     is_near_line_start = line_start > 0 or start <= MAX_CONTEXT_CHARS
@@ -131,6 +137,16 @@ def find_value(text: str, start: int, end: int, rule: FieldRule) -> Secret | Non
             return drop_if_harmless(text, Secret(gap.end(), rule))
 
     return _find_quoted_value(name) or _find_section(name) or _find_value_field(name)
+
+
+def _is_end_of_base64(text: str, name_end: int) -> bool:
+    """Return whether a name and the equals sign after it are only the end of base64 and its padding."""
+    if PADDING_AT_END_OF_LINE.match(text, name_end):
+        return True
+    if name_end < MIN_BASE64_CHARS or not PADDING.match(text, name_end):
+        return False
+    letters = text[name_end - MIN_BASE64_CHARS : name_end]
+    return letters.isalnum() and is_random(letters)
 
 
 def _find_assigned_value(text: str, name_start: int, assignment: re.Match[str], rule: FieldRule) -> Secret | None:

@@ -38,14 +38,13 @@ from zkdash.znodes.masking.named_values import (
     is_in_naming_field,
 )
 from zkdash.znodes.masking.rules import MaskingRules
-from zkdash.znodes.masking.shapes import PRIVATE_JWK
+from zkdash.znodes.masking.shapes import JWK_MEMBER
 from zkdash.znodes.masking.sql import find_secrets_in_sql
 from zkdash.znodes.masking.value_lines import find_value_lines
 
 END_OF_COLUMN_HEADING = re.compile(r"""(?: [\w.-]+){0,2}["']?(?:[^\S\n]*+(?:[,;|]|(?=\n|\Z))|\t|  )""")
 MAX_PREVIOUS_WORD_CHARS = 50
 WORD_AT_END = re.compile(r"([\w-]+) $")
-JWK_MEMBER = re.compile(rf"""(?<![\w.-])["']?(?:{"|".join(sorted(PRIVATE_JWK))})["']?[^\S\n]*[:=][^\S\n]*""")
 ESCAPE_IN_STRING = re.compile(r"""\\[nrt"']|(?<=\w)(''|"")|(''|"")(?=\w)""")
 LINE_CONTINUATION = re.compile(r"\\\r?\n[ \t\f]*")
 CHARACTER_ESCAPE = re.compile(r"\\u([0-9A-Fa-f]{4})|\\x([0-9A-Fa-f]{2})|&#|&[a-z]+;")

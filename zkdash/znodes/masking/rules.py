@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import heapq
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from functools import lru_cache
 from math import inf
+from operator import methodcaller
 from typing import Any
 
 import re2
@@ -27,6 +29,8 @@ from zkdash.znodes.masking.fields import (
 from zkdash.znodes.masking.shapes import (
     BASE64,
     BASE64_BREAK,
+    ENCODED_KEYS,
+    ENCODED_KEYS_HINT,
     PUBLIC_PART,
     RANDOM_VALUE,
     SECRETS,
@@ -63,6 +67,9 @@ NAME_CHARACTER = r"[\pL\pN_.$/@-]"
 """A character of a field name."""
 QUOTA_STATS_SUFFIX = "/zookeeper_stats"
 """ZooKeeper stores the size of a subtree here, which would reveal the size of masked values."""
+_ENCODED_KEYS = [(shape, compile_re2(shape.expression)) for shape in ENCODED_KEYS]
+_ENCODED_KEY_HINT = compile_re2(ENCODED_KEYS_HINT)
+"""Searched separately: in one expression with the other hints, it makes RE2 many times slower."""
 
 
 class MaskingRules:
@@ -126,16 +133,19 @@ class MaskingRules:
         if value.startswith(BINARY_JSON_FIRST_BYTES):
             return True
         if value.isascii() and b"\0" not in value:
-            return self._prefilter.search(value) is not None
+            return self._passes_prefilter(value)
         if contains_private_key(value) or contains_archive(value):
             return True
         if b"\0" in value:
-            return self._prefilter.search(value.replace(b"\0", b"").decode("latin-1")) is not None  # it may be UTF-16
+            return self._passes_prefilter(value.replace(b"\0", b"").decode("latin-1"))  # it may be UTF-16
         try:
-            return self._prefilter.search(value.decode()) is not None
+            return self._passes_prefilter(value.decode())
         except UnicodeDecodeError:
             # All charsets that may be guessed for it include ASCII unchanged.
-            return self._has_non_ascii_rules or self._prefilter.search(value.decode("latin-1")) is not None
+            return self._has_non_ascii_rules or self._passes_prefilter(value.decode("latin-1"))
+
+    def _passes_prefilter(self, text: str | bytes) -> bool:
+        return bool(self._prefilter.search(text) or _ENCODED_KEY_HINT.search(text))
 
     def may_any_have_secrets(self, paths_and_values: Sequence[tuple[str, bytes | None]]) -> bool:
         """Return whether any of many values may contain a secret. Much faster than checking them one by one."""
@@ -182,11 +192,13 @@ class MaskingRules:
 
     def find_hints(self, text: str) -> Hints:
         """Find places in a text that may contain secrets, except those that only match a configured expression."""
-        return Hints(match.span() for match in self._hint.finditer(to_valid_utf8(text)))
+        text = to_valid_utf8(text)
+        spans = (map(methodcaller("span"), hint.finditer(text)) for hint in (self._hint, _ENCODED_KEY_HINT))
+        return Hints(heapq.merge(*spans))
 
     def may_have_secrets_in_text(self, text: str) -> bool:
         """Return whether a text may contain secrets."""
-        return self._has_anchored_expression or self._prefilter.search(to_valid_utf8(text)) is not None
+        return self._has_anchored_expression or self._passes_prefilter(to_valid_utf8(text))
 
     @property
     def has_custom_expressions(self) -> bool:
@@ -207,7 +219,8 @@ class MaskingRules:
     def find_known_shapes(self, text: str) -> Iterator[Redaction]:
         """Find secrets that have a known form or match a configured expression."""
         text = to_valid_utf8(text)
-        for shape, expression in self._shapes:
+        encoded_keys = _ENCODED_KEYS if _ENCODED_KEY_HINT.search(text) else []
+        for shape, expression in (*encoded_keys, *self._shapes):
             if not any(mark in text for mark in shape.marks):
                 continue
             for match in expression.finditer(text):

@@ -17,46 +17,48 @@ from zkdash.znodes.patterns import compile_re2
 
 SECRETS: dict[str, Any] = read_toml(__file__, "secrets.toml")
 """The tables of what is recognised as a secret."""
-PRIVATE_JWK = frozenset({"d", "p", "q", "dp", "dq", "qi", "oth", "k"})
-"""The members of a JSON web key that are private (RFC 7518, 6.2.2, 6.3.2 and 6.4.1)."""
-MAX_DECODED_KEY_CHARS = 64 * 1024
+PRIVATE_JWK = frozenset({"d", "p", "q", "dp", "dq", "qi", "oth", "k", "priv"})
+"""The members of a JSON web key that are private (RFC 7518, 6.2.2, 6.3.2 and 6.4.1; "priv" in keys of type AKP)."""
+JWK_MEMBER = re.compile(rf"""(?<![\w.-])["']?(?:{"|".join(sorted(PRIVATE_JWK))})["']?[^\S\n]*[:=][^\S\n]*""")
 MIN_RANDOM_CHARS = 20
 """Shorter words may look random by chance."""
 MAX_CLASSIFIED_CHARS = 100
-PEM_HEADER_BYTES = 200
 LONG_HEX = re.compile(r"[0-9a-f]{32,}|[0-9A-F]{32,}")
 MIN_BASE64_PIECE_CHARS = 4
 """Shorter pieces occur in any base64 by chance."""
 BASE64 = "[A-Za-z0-9+/_-]"
-_KEY_IN_BASE64 = (
-    f"M[A-H]{BASE64}CAQ|MI[GH]{BASE64}AgE|MII{BASE64}{{2}}[AQgw]IBA|MII{BASE64}{{2,14}}BgkqhkiG9w0BB"
-    "|LS0tLS1CRUdJTi|/u3[+]7QAAAA|zs7OzgAAAA|ey[IJ]|ewo"
-)
-"""The beginning of DER, PEM, Java key stores and JSON in base64."""
-_HEX_BYTE = "[0-9A-Fa-f]{2}"
-_KEY_IN_HEX = (
-    rf"(?i:30:?(?:[3-7][0-9a-f]|81:?{_HEX_BYTE}|82:?{_HEX_BYTE}:?{_HEX_BYTE}):?(?:02:?01:?0[013]|30:?{_HEX_BYTE}:?06)"
-    r"|2d2d2d2d2d424547494e|feedfeed0000|7b22)"
-)
-"""The beginning of DER, PEM, Java key stores and JSON in hex digits."""
 BASE64_BREAK = r"[ \t\r]*\\?\n[ \t]*"
-_ESCAPED_BREAK = r"\\[nr]"
+_LINE_BREAK = rf"(?:(?:\\[nr])+[ \t]*|{BASE64_BREAK})"
+"""A line break in base64 or hex, which may be escaped."""
 ARCHIVE_IN_BASE64 = "H4sI|KLUv/|UEsDB|QlpoO|/Td6WFo|N3q8ry"
 """The beginning of gzip, Zstandard, zip, bzip2, xz and 7z in base64."""
 WRAPPED_BASE64 = f"{BASE64}{{60}}{BASE64_BREAK}(?:{BASE64}{{16}}|{BASE64}+=*(?m:$))"
 """Base64 in lines of about 64 characters. A line break may split an encoded word."""
-# Each key is a SEQUENCE. The alternatives are, in this order: PKCS#8; PKCS#8 for Edwards curves; PKCS#1 and DSA; SEC 1;
-# PKCS#12; encrypted PKCS#8. Certificates, certificate requests, revocation lists and public keys begin differently.
-_DER = (
-    rb"(?s)\x30(?:[\x02-\x7f]|\x81.|\x82..)(?:"
-    rb"\x02\x01\x00\x30(?:.|\x81.|\x82..)\x06"
-    rb"|\x02\x01\x01\x30\x05\x06\x03\x2b.."
-    rb"|\x02\x01\x00\x02(?:[\x40-\x7f]|\x81.|\x82..)"
-    rb"|\x02\x01\x01\x04[\x10-\x50]"
-    rb"|\x02\x01\x03\x30"
-    rb"|\x30(?:.|\x81.)\x06(?:\x09\x2a\x86\x48\x86\xf7\x0d\x01\x05|\x0a\x2a\x86\x48\x86\xf7\x0d\x01\x0c)"
-    rb")|\xfe\xed\xfe\xed\x00\x00\x00[\x01\x02]|\xce\xce\xce\xce\x00\x00\x00[\x01\x02]|openssh-key-v1\x00"
+_SEQUENCE = rb"\x30(?:[\x02-\x7f]|\x81.|\x82..)"
+_ALGORITHM = _SEQUENCE + rb"\x30(?:.|\x81.)\x06"
+_BINARY_KEY_FORMS = (
+    (_SEQUENCE, b"\x02\x01\x00\x30", rb"(?:.|\x81.|\x82..)\x06"),  # PKCS#8
+    (_SEQUENCE, b"\x02\x01\x01\x30\x05\x06\x03\x2b", rb".."),  # PKCS#8 for Edwards curves
+    (_SEQUENCE, b"\x02\x01\x00\x02", rb"(?:[\x40-\x7f]|\x81.|\x82..)"),  # PKCS#1 and DSA
+    (_SEQUENCE, b"\x02\x01\x01\x04", rb"[\x10-\x50]"),  # SEC 1
+    (_SEQUENCE, b"\x02\x01\x03\x30", b""),  # PKCS#12
+    (_ALGORITHM, b"\x09\x2a\x86\x48\x86\xf7\x0d\x01\x05", b""),  # PKCS#8, encrypted as in PKCS#5
+    (_ALGORITHM, b"\x0a\x2a\x86\x48\x86\xf7\x0d\x01\x0c", b""),  # PKCS#8, encrypted as in PKCS#12
+    (b"", b"\xfe\xed\xfe\xed\x00\x00\x00", rb"[\x01\x02]"),  # JKS
+    (b"", b"\xce\xce\xce\xce\x00\x00\x00", rb"[\x01\x02]"),  # JCEKS
+    (b"", b"openssh-key-v1\x00", b""),
 )
+"""Each form has a mark of at least four fixed bytes, with expressions for what comes before and after it.
+
+Certificates, certificate requests, revocation lists and public keys match none of them.
+"""
+_TEXT_KEY_FORMS = [table for table in SECRETS["shapes"] if table["name"] == "private key"]
+_KEY_MARKS = (
+    *(mark for _, mark, _ in _BINARY_KEY_FORMS),
+    *(mark.encode() for table in _TEXT_KEY_FORMS for mark in table["marks"]),
+    *(f"kty{following}".encode() for following in "\"'\\:= "),
+)
+"""Every private key contains one of these. Keys in base64 and hex are found by the encoded marks."""
 
 
 def to_valid_utf8(text: str) -> str:
@@ -64,13 +66,14 @@ def to_valid_utf8(text: str) -> str:
     return text if text.isascii() else text.encode(errors="replace").decode()
 
 
-_BINARY_KEY = compile_re2(_DER)
+_BINARY_KEY = compile_re2(
+    b"(?s)" + b"|".join(before + re2.escape(mark) + after for before, mark, after in _BINARY_KEY_FORMS)
+)
+_TEXT_KEY = compile_re2("|".join(f"(?:{table['expression']})" for table in _TEXT_KEY_FORMS))
 _ARCHIVE = compile_re2(  # gzip, Zstandard, LZ4, Snappy, zip, bzip2, xz, 7z, RAR and LZMA
     rb"(?s)\x1f\x8b\x08[\x00-\x1f].{4}[\x00\x02\x04][\x00-\x0d\xff]|\x28\xb5\x2f\xfd|\x04\x22\x4d\x18|\xff\x06\x00\x00sNaPpY"
     rb"|\x82SNAPPY\x00|PK\x03\x04|BZh[1-9]1AY&SY|\xfd7zXZ\x00|7z\xbc\xaf\x27\x1c|Rar!\x1a\x07|\x5d\x00\x00.{2}\xff{8}"
 )
-_PEM_KEY = re.compile(rb"PRIVATE KEY")
-_JWK = re.compile(rb'"kty"')
 
 
 def contains_private_key(data: bytes) -> bool:
@@ -92,15 +95,22 @@ def decode_base64(text: str) -> bytes:
     return binascii.a2b_base64(letters + "=" * (-len(letters) % 4))
 
 
-def _is_private_key(data: bytes) -> bool:
-    """Return whether this is a private key: DER, PEM, a key store or a JSON web key."""
-    return bool(_BINARY_KEY.match(data) or _PEM_KEY.search(data, 0, PEM_HEADER_BYTES) or _JWK.search(data))
+def _has_key_in_any_form(data: bytes) -> bool:
+    """Return whether decoded data contains a private key: a binary one, one in text such as PEM, or a JSON web key."""
+    if not any(mark in data for mark in _KEY_MARKS):
+        return False
+    text = re.sub(r"\\[nrt]", " ", data.decode("latin-1")).replace("\\", "")
+    return bool(contains_private_key(data) or _TEXT_KEY.search(text) or ("kty" in text and JWK_MEMBER.search(text)))
 
 
-def _is_private_key_in_hex(text: str) -> bool:
-    """Return whether hex digits, with or without separators, encode a private key."""
-    digits = re.sub(r"[:\s]", "", text[:MAX_DECODED_KEY_CHARS])
-    return _is_private_key(bytes.fromhex(digits[: len(digits) // 2 * 2]))
+def _has_key_in_base64(text: str) -> bool:
+    """Return whether base64 contains a private key. Other letters may precede it, so each alignment is tried."""
+    return any(_has_key_in_any_form(decode_base64(text[offset:])) for offset in range(4))
+
+
+def _has_key_in_hex(text: str) -> bool:
+    """Return whether pairs of hex digits, with or without separators, contain a private key."""
+    return _has_key_in_any_form(bytes.fromhex(re.sub(r"[^0-9A-Fa-f]+", "", text)))
 
 
 def is_random(word: str) -> bool:
@@ -133,12 +143,16 @@ def _classify_character(character: str) -> str:
 def spell_in_base64(word: str) -> Iterator[str]:
     """Yield the possible base64 encodings of a word: for three alignments, in lower, upper and title case."""
     for spelling in {word.lower(), word.upper(), word.capitalize()}:
-        for offset in range(3):
-            encoded = base64.b64encode(b"\0" * offset + spelling.encode()).decode()
-            # Each character holds 6 bits. Those at the ends are left out if they also depend on the neighbours.
-            start = (8 * offset + 5) // 6
-            end = 8 * (offset + len(spelling)) // 6
-            yield encoded[start:end]
+        yield from _encode_in_each_alignment(spelling.encode())
+
+
+def _encode_in_each_alignment(data: bytes) -> Iterator[str]:
+    for offset in range(3):
+        encoded = base64.b64encode(b"\0" * offset + data).decode()
+        # Each character holds 6 bits. Those at the ends are left out if they also depend on the neighbours.
+        start = (8 * offset + 5) // 6
+        end = 8 * (offset + len(data)) // 6
+        yield encoded[start:end]
 
 
 def build_base64_expression(keywords: Iterable[str]) -> str:
@@ -177,24 +191,33 @@ def _parse_shape(name: str, marks: list[str], expression: str, hint: str = "", c
     return SecretShape(name=name, marks=tuple(marks), expression=expression, hint=hint, is_secret=CHECKS.get(check))
 
 
-SHAPES = (
-    SecretShape(
-        "private key",
-        ("CAQ", "AgE", "IBA", "BgkqhkiG9w0BB", "LS0tLS1CRUdJTi", "/u3+7QAAAA", "zs7OzgAAAA", "eyJ", "eyI", "ewo"),
-        rf"(?:{_KEY_IN_BASE64}){BASE64}{{16,}}(?:(?:{_ESCAPED_BREAK}|{BASE64_BREAK}){BASE64}{{16,}})*"
-        rf"(?:{_ESCAPED_BREAK}{BASE64}+|{BASE64_BREAK}{BASE64}+=*(?m:$))?=*",
-        hint=_KEY_IN_BASE64,
-        is_secret=lambda text: _is_private_key(decode_base64(text[:MAX_DECODED_KEY_CHARS])),
-    ),
-    SecretShape(
-        "private key",
-        ("30", "2d2d", "2D2D", "feed", "FEED", "7b22", "7B22"),
-        rf"(?:{_KEY_IN_HEX})(?:[:\s]?{_HEX_BYTE}){{40,}}",
-        hint=_KEY_IN_HEX,
-        is_secret=_is_private_key_in_hex,
-    ),
-    *(_parse_shape(**table) for table in SECRETS["shapes"]),
-)
+def _build_shape_of_keys_in_base64() -> SecretShape:
+    """Create the shape for a whole block of base64, standard or URL-safe, around the mark of a key."""
+    pieces = sorted({piece for mark in _KEY_MARKS for piece in _encode_in_each_alignment(mark)})
+    spellings = {"+": "[+-]", "/": "[/_]"}
+    hint = "|".join(f"{_LINE_BREAK}?".join(spellings.get(letter, letter) for letter in piece) for piece in pieces)
+    before = f"(?:{BASE64}{{16,}}{_LINE_BREAK})*{BASE64}*"
+    last_line = rf"(?:\\[nr])+{BASE64}+|{BASE64_BREAK}{BASE64}+=*(?m:$)"
+    after = f"{BASE64}*(?:{_LINE_BREAK}{BASE64}{{16,}})*(?:{last_line})?=*"
+    return SecretShape("private key", ("",), f"{before}(?:{hint}){after}", hint, _has_key_in_base64)
+
+
+def _build_shape_of_keys_in_hex() -> SecretShape:
+    """Create the shape for a whole block of hex digits around the mark of a key."""
+    separator = f"(?::?{_LINE_BREAK}|[: \t])?"
+    hint = "(?i:" + "|".join(separator.join(mark.hex(" ").split()) for mark in _KEY_MARKS) + ")"
+    byte = "[0-9A-Fa-f]{2}"
+    next_byte = f"(?:[: \t]?{byte})"
+    # A short word on another line, such as "db", is only included if it ends the block.
+    before = f"(?:{byte}{next_byte}{{3,}}:?{_LINE_BREAK})*(?:{byte}[: \t]?)*"
+    last_line = rf":?{_LINE_BREAK}{byte}{next_byte}*\r?(?m:$)"
+    after = f"{next_byte}*(?::?{_LINE_BREAK}{byte}{next_byte}{{3,}})*(?:{last_line})?"
+    return SecretShape("private key", ("",), f"{before}{hint}{after}", hint, _has_key_in_hex)
+
+
+ENCODED_KEYS = (_build_shape_of_keys_in_base64(), _build_shape_of_keys_in_hex())
+ENCODED_KEYS_HINT = "|".join(shape.hint for shape in ENCODED_KEYS)
+SHAPES = tuple(_parse_shape(**table) for table in SECRETS["shapes"])
 RANDOM_VALUE = (
     r"""(?i)(?:^|[^\w.-]|\\[nrt])(key|cookie|session(?:_?id)?|\w*sessid"""
     r"""|[\w.-]*(?:token|api[_-]?key|access[_-]?key)[\w-]*)"""

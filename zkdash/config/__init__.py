@@ -240,7 +240,8 @@ def users_file(files: Iterable[Path], environ: Mapping[str, str]) -> Path | None
 
 def needs_restart(old: Config, new: Config) -> list[str]:
     """Return the changed sections that require a restart, because SIGHUP can't apply them."""
-    new = replace(new, web=replace(new.web, releases=old.web.releases))  # a reload applies this option
+    # A reload applies these options.
+    new = replace(new, web=replace(new.web, releases=old.web.releases, embed_in=old.web.embed_in))
     changed_asab_options = set(old.asab) ^ set(new.asab)
     changed = {section for section, _key, _value in changed_asab_options}
     for name, section in SECTIONS.items():

@@ -9,6 +9,7 @@ import pytest
 
 from tests.support.builders.config import Configured
 from tests.support.website.site import running_site
+from zkdash.config import needs_restart
 from zkdash.config.web import SharingConfig, StatusConfig, WebConfig
 
 WIKI = "https://wiki.example.com"
@@ -36,6 +37,16 @@ async def test_other_sites_still_cannot_load_a_link_in_the_background(tmp_path: 
     as_image = {"Sec-Fetch-Site": "cross-site", "Sec-Fetch-Mode": "no-cors", "Sec-Fetch-Dest": "image"}
     async with running_site(tmp_path, "prod", web=WebConfig(embed_in=(WIKI,))) as site:
         await site.text(LINK, status=403, headers=as_image)
+
+
+async def test_changed_sites_apply_without_a_restart(tmp_path: Path) -> None:
+    async with running_site(tmp_path, "prod") as site:
+        old = site.platform.config
+        new = site.platform.config = replace(old, web=replace(old.web, embed_in=(WIKI,)))
+        async with site.client.get(LINK, headers=IN_FRAME) as response:
+            assert response.headers["Content-Security-Policy"].endswith(f"frame-ancestors {WIKI}")
+    assert not needs_restart(old, new)
+    assert needs_restart(old, replace(new, web=replace(new.web, base_path="/other"))) == ["web"]
 
 
 def test_sites_are_normalised(tmp_path: Path) -> None:

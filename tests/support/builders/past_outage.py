@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from tests.support.until import until
 from tests.support.website.site import Site, config_of
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Cause, EventKind, Observation, State
@@ -38,6 +39,7 @@ async def record_past_outage(site: Site, name: str, duration_ms: int = 200_000, 
         site.platform.events.record(Observation(name, at, EventKind.STATE, cause, *states, session_id=1, server=ZK1))
     site.add(config_of(name))
     site[name].connect()
+    await until(lambda: site.platform.outages.find(OutageFilter((name,)), 1), what="the outage's record")
     await site.settled()
     (outage,) = await site.platform.outages.find(OutageFilter((name,)), 2)
     return outage

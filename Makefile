@@ -150,7 +150,7 @@ fmt: setup ## put the code into its form, and generate etc/zkdash.conf and the t
 types: setup ## mypy --strict for Linux; make test-long runs it for macOS
 	@$(BIN)/mypy --platform linux
 
-bench: setup ## measure what docs/how-it-works/performance.md promises, in about an hour, and update its table; or some of it (ARGS="viewers pages")
+bench: setup ## measure what docs/how-it-works/performance.md promises, in about 90 minutes, and update its tables; or some of it (ARGS="viewers pages")
 	@.ci/ensure zookeeper postgresql prometheus alertmanager
 	@exec $(BIN)/python -m bench $(ARGS)
 

@@ -1,6 +1,6 @@
 """python -m bench [NAME ...] [--runs N]: the named benchmarks. Without names, all, which updates the tables of figures.
 
-The tables are those of bench/results.md, and the first ones of docs/how-it-works/performance.md and
+The tables are those of bench/results.md, and those of docs/how-it-works/performance.md and
 docs/guides/operations.md.
 """
 
@@ -20,7 +20,7 @@ NAMES = (
     "states",
     "hook",
     "beside_prometheus",
-    "proven_loss",
+    "server_load",
     "viewers",
     "pages",
     "first_visit",

@@ -23,7 +23,7 @@ TABLE = re.compile(r"(?:^\|.*\n)+", re.MULTILINE)
 INTRODUCTION = """\
 # Benchmark results
 
-`make bench` measures all of this in about an hour, and updates this page and the tables in
+`make bench` measures all of this in about an hour and a half, and updates this page and the tables in
 [performance](../docs/how-it-works/performance.md) and [operations](../docs/guides/operations.md#sizing).
 Each figure is the median (minimum–maximum) of several runs, in which zkdash and what it's compared with take turns.
 `python -m bench.profile NAME` shows where zkdash spends its time in a benchmark.
@@ -67,26 +67,9 @@ PROMISES = (
         is_headline=True,
     ),
     Promise(
-        "a lost quorum reaches the webhook",
-        "beside_prometheus",
-        "webhook",
-        "s",
-        None,
-        "zkdash, AdminServer",
-        is_headline=True,
+        "a proven loss of quorum reaches a route that asks", "beside_prometheus", "webhook", "s", 3, "zkdash, tuned"
     ),
-    Promise(
-        "… and through Prometheus and Alertmanager with usual settings",
-        "beside_prometheus",
-        "webhook",
-        "s",
-        None,
-        "Prometheus, usual",
-        is_headline=True,
-    ),
-    Promise("… and with tuned ones", "beside_prometheus", "webhook", "s", None, "Prometheus, tuned", is_headline=True),
-    Promise("a proven loss of quorum reaches a route that asks", "proven_loss", "webhook", "s", 3, is_headline=True),
-    Promise("lines in a leader's log", "beside_prometheus", "leader's lines", "a day", 6000, "zkdash, AdminServer"),
+    Promise("lines in a leader's log", "server_load", "leader's lines", "a day", 6000, "zkdash, AdminServer"),
     Promise("a cluster state change reaches 99% of 1,000 open overviews", "viewers", "p99", "ms", 50, is_headline=True),
     Promise("… and 99% of 1,000 open timelines", "viewers", "p99", "ms", 50, "zkdash, timeline"),
     Promise(
@@ -179,7 +162,7 @@ RATIOS = (
     Ratio("viewers", "last viewer", "zkdash", "bare aiohttp", goal=1.5),
     Ratio("pages", "CPU", "zkdash", "health check", goal=3),
     Ratio("viewers", "last viewer", "zkdash, team view", "bare aiohttp", goal=1.5),
-    Ratio("beside_prometheus", "leader's CPU", "zkdash, AdminServer", "Prometheus, usual", goal=2),
+    Ratio("server_load", "leader's CPU", "zkdash, AdminServer", "Prometheus, usual", goal=2),
     Ratio("large_value", "first page", "zkdash", "the last release", goal=0.5),
     Ratio("large_value", "next page", "zkdash", "the last release", goal=0.1),
     Ratio("arrow_keys", "wall", "zkdash", "twice the API and a frame", goal=1),
@@ -252,8 +235,29 @@ def _cell(values: Sequence[float]) -> str:
 
 
 def promises(measured: Mapping[str, Measured]) -> str:
-    """Return the table of docs/how-it-works/performance.md."""
+    """Return the first table of docs/how-it-works/performance.md."""
     return table(["", ""], [[each.text, each.measured(measured)] for each in PROMISES if each.is_headline])
+
+
+def paging(measured: Mapping[str, Measured]) -> str:
+    """Return the comparison with Prometheus, with the false pages of all runs together; empty if it wasn't measured."""
+    rows = []
+    for contender, runs in measured["beside_prometheus"].items():
+        totals = {figure: sum(run[figure] for run in runs) for figure in runs[0]}
+        for_elections = f"{totals['elections']:g} in {totals['elections caused']:g}"
+        for_restarts = f"{totals['rolling restart']:g} in {len(runs)}"
+        rows.append([contender, _cell([run["webhook"] for run in runs]), for_elections, for_restarts])
+    head = ["", "from a lost quorum to the webhook, s", "false pages for elections", "for rolling restarts"]
+    return table(head, rows) if rows else ""
+
+
+def server_load(measured: Mapping[str, Measured]) -> str:
+    """Return what each contender costs a leader; empty if it wasn't measured."""
+    rows = []
+    for contender, runs in measured["server_load"].items():
+        medians = [statistics.median(run[figure] for run in runs) for figure in ("leader's CPU", "leader's lines")]
+        rows.append([contender, *map(number, medians)])
+    return table(["", "CPU, % of a core", "log lines a day"], rows) if rows else ""
 
 
 def sizing(measured: Mapping[str, Measured]) -> str:
@@ -267,8 +271,8 @@ def sizing(measured: Mapping[str, Measured]) -> str:
 
 
 SIZES = {"memory": "memory, MiB", "CPU": "CPU when idle, % of a core", "files": "open files"}
-DOCS = {"docs/how-it-works/performance.md": promises, "docs/guides/operations.md": sizing}
-"""What replaces the first table of these pages."""
+DOCS = {"docs/how-it-works/performance.md": (promises, paging, server_load), "docs/guides/operations.md": (sizing,)}
+"""What replaces the first tables of these pages, in their order."""
 
 
 def goals(measured: Mapping[str, Measured]) -> str:
@@ -295,7 +299,12 @@ def write(benchmarks: Mapping[str, ModuleType], measured: Mapping[str, Measured]
     load = f"{runs} runs; the machine's load at the end was {os.getloadavg()[2]:.1f}."
     sections = "\n".join(section(benchmark, measured[name]) for name, benchmark in benchmarks.items())
     PAGE.write_text(f"{INTRODUCTION}\n{machine()} {load}\n\n{goals(measured)}\n{sections}")
-    for name, fill in DOCS.items():
+    for name, fills in DOCS.items():
         page = ROOT / name
-        if text := fill(measured):
-            page.write_text(TABLE.sub(lambda _, text=text: text, page.read_text(), count=1))
+        page.write_text(replace_tables(page.read_text(), [fill(measured) for fill in fills]))
+
+
+def replace_tables(text: str, tables: Sequence[str]) -> str:
+    """Replace the first tables of a page. An empty one leaves the page's own in place."""
+    remaining = iter(tables)
+    return TABLE.sub(lambda found: next(remaining) or found[0], text, count=len(tables))

@@ -71,15 +71,35 @@ def test_failed_benchmark_leaves_the_other_figures() -> None:
 
 def test_first_tables_of_the_documentation_are_those_of_the_benchmarks() -> None:
     """Compares everything except the numbers."""
+    measured = MEASURED | {
+        name: {
+            contender: [dict.fromkeys([*load(name).UNITS, "elections caused"], value) for value in (3.0, 4.0)]
+            for contender in load(name).WATCHERS
+        }
+        for name in ("beside_prometheus", "server_load")
+    }
     clusters = {"zkdash, 1 cluster": [dict.fromkeys(results.SIZES, 4.0)]}
-    for name, fill in results.DOCS.items():
-        first = results.TABLE.search((results.ROOT / name).read_text())
-        assert first is not None
-        listed, expected = (
-            re.sub(r"[\d.,]+", "0", text)
-            for text in (first[0], fill({"clusters": clusters} if "op" in name else MEASURED))
-        )
-        assert listed.startswith(expected), name
+    for name, fills in results.DOCS.items():
+        tables = results.TABLE.findall((results.ROOT / name).read_text())
+        for found, fill in zip(tables[: len(fills)], fills, strict=True):
+            listed, expected = (
+                re.sub(r"[\d.,]+", "0", text)
+                for text in (found, fill({"clusters": clusters} if "op" in name else measured))
+            )
+            assert listed.startswith(expected), name
+
+
+def test_false_pages_of_all_runs_are_added_up() -> None:
+    runs = [
+        {"webhook": webhook_s, "elections": pages, "elections caused": 5, "rolling restart": 0}
+        for webhook_s, pages in ((3.0, 0), (9.0, 0), (4.0, 2))
+    ]
+    assert results.paging({"beside_prometheus": {"tuned": runs}}).endswith("| tuned | 4 (3–9) | 2 in 15 | 0 in 3 |\n")
+
+
+def test_table_of_a_failed_benchmark_stays() -> None:
+    page = "| a |\n\ntext\n\n| b |\n\n| c |\n"
+    assert results.replace_tables(page, ["", "| new |\n"]) == "| a |\n\ntext\n\n| new |\n\n| c |\n"
 
 
 RAW = """\

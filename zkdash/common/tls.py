@@ -82,7 +82,9 @@ def get_default_context() -> ssl.SSLContext:
 
 async def get_https_context() -> ssl.SSLContext:
     """Return the context for HTTPS without a `ca`. It's loaded once and shared, so don't change it."""
-    return _find_shared_context(for_https=True) or await asyncio.to_thread(_create_shared_context, for_https=True)
+    if context := _find_shared_context(for_https=True):
+        return context
+    return await asyncio.to_thread(_create_shared_context, for_https=True)
 
 
 def _find_shared_context(*, for_https: bool) -> ssl.SSLContext | None:

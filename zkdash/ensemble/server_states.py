@@ -10,8 +10,7 @@ from typing import TYPE_CHECKING
 
 from zkdash.ensemble.activity import Activity, advance_activity, has_counted_on, has_kept_serving
 from zkdash.ensemble.samples import ServerRole, can_show_restarts, has_restarted, is_clickhouse_keeper
-from zkdash.zookeeper.admin import TLS_FAILURE_PREFIX, FailureReason
-from zkdash.zookeeper.handshake import EXPECTS_NO_TLS, EXPECTS_TLS
+from zkdash.zookeeper.admin import EXPECTS_NO_TLS, EXPECTS_TLS, TLS_FAILURE_PREFIX, FailureReason
 
 if TYPE_CHECKING:
     from zkdash.ensemble.samples import Sample

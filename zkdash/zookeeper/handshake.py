@@ -22,15 +22,13 @@ from zkdash.common.events import Diagnosis
 from zkdash.common.tls import CertificateProblem, classify_certificate_error
 from zkdash.config.clusters import SaslConfig
 from zkdash.zookeeper.addresses import Address
+from zkdash.zookeeper.admin import EXPECTS_NO_TLS, EXPECTS_TLS
 from zkdash.zookeeper.frames import Frames, NotAFrame
 from zkdash.zookeeper.protocol import NO_SESSION_PASSWORD, OWN_MS, TIMEOUT_STEP_MS
 
 MAX_SASL_STEPS = 5
 AUTHENTICATION_REQUIRED = -124
 """ZooKeeper's error SESSIONCLOSEDREQUIRESASLAUTH, which enforce.auth.enabled uses for every scheme."""
-EXPECTS_TLS = "this port expects TLS"
-EXPECTS_NO_TLS = "this port doesn't use TLS"
-"""Stored states of servers are recognised by these two, so never reword them."""
 DIAGNOSIS_TIMEOUT_S = 1.0
 """The timeout for finding out whether a server uses TLS, or isn't ZooKeeper."""
 _MAX_ANSWER_BYTES = 128 * 1024

@@ -45,8 +45,7 @@ from zkdash.web.core.words import (
     summarize_counts,
 )
 from zkdash.zookeeper import container
-from zkdash.zookeeper.admin import Command, CommandFailure, FailureReason
-from zkdash.zookeeper.handshake import EXPECTS_TLS
+from zkdash.zookeeper.admin import EXPECTS_TLS, Command, CommandFailure, FailureReason
 from zkdash.zookeeper.states import AuthFailed, Unreachable
 
 EVERYTHING = Permissions(frozenset({Grant("all", Role.ADMIN)}))

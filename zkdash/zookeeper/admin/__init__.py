@@ -19,7 +19,9 @@ from zkdash.zookeeper.admin.whitelist import advise_on_whitelist
 
 ADMIN_SERVER = "admin.enableServer=true"
 TLS_FAILURE_PREFIX = "TLS failed: "
-"""Stored states of servers have nothing else that marks a TLS failure, so never reword it."""
+EXPECTS_TLS = "this port expects TLS"
+EXPECTS_NO_TLS = "this port doesn't use TLS"
+"""Stored states of servers have nothing but these three texts to mark a TLS failure, so never reword them."""
 
 
 class Command(enum.Enum):

@@ -105,6 +105,8 @@ async def test_changed_rule_is_no_recovery(
     bus, log = Bus(), list[Observation]()
     clusters = MagicMock()
     clusters.__iter__.return_value = [SimpleNamespace(config=ClusterConfig("prod"))]
+    clusters.names.return_value = ["prod"]
+    bus.clusters = clusters
     rules = ZnodeRules(bus, clusters, Mock(), bus.rule_engine(RuleLog(log.append)))
 
     def reload(rule: ZnodeRuleConfig, *, is_connected: bool) -> None:

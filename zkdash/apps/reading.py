@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from itertools import chain
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
 from kazoo.exceptions import NoAuthError, NoNodeError
 
@@ -69,7 +69,8 @@ class _ReadPlan:
     """If it was given up because it has too many znodes: the patterns that match most of them."""
 
 
-class _PartialMatch(NamedTuple):
+@dataclass(slots=True)  # there is one for each znode, and a named tuple or a frozen class takes longer to create
+class _PartialMatch:
     """A path that the start of a pattern matches, and the pattern's remaining parts."""
 
     path: str

@@ -50,7 +50,7 @@ from zkdash.web.core.query import IGNORED_PARAMETERS
 from zkdash.web.core.team_view import current_team_view
 from zkdash.web.core.template_loader import UnindentingLoader, remove_indentation
 from zkdash.web.core.urls import url_for
-from zkdash.web.core.visibility import get_permissions_key, visible_to
+from zkdash.web.core.visibility import VisibleClusters, get_permissions_key, visible_to
 from zkdash.web.core.words import render_mark_icons
 from zkdash.znodes.reader import ClusterReader
 from zkdash.zookeeper import paths
@@ -267,19 +267,21 @@ def is_partial(request: web.Request) -> bool:
 
 def read_pinned_and_recent_clusters(request: web.Request) -> tuple[tuple[str, ...], tuple[str, ...]]:
     """Return the pinned and the recently visited clusters from this browser's cookies (see static/js/side.js)."""
-    sees_many_clusters = request.app[FRAME_RENDERER].has_many_clusters(get_permissions_key(request))
+    viewer = get_permissions_key(request)
+    sees_many_clusters = request.app[FRAME_RENDERER].has_many_clusters(viewer)
     if not sees_many_clusters:
         return (), ()  # the sidebar lists all of them
 
-    pinned = _read_names_from_cookie(request, PINNED_COOKIE)[:MAX_PINNED_CLUSTERS]
-    recent = _read_names_from_cookie(request, RECENT_COOKIE)[:MAX_RECENT_CLUSTERS]
+    clusters = VisibleClusters(request.app[ZKDASH], viewer)
+    pinned = _read_names_from_cookie(request, PINNED_COOKIE, clusters)[:MAX_PINNED_CLUSTERS]
+    recent = _read_names_from_cookie(request, RECENT_COOKIE, clusters)[:MAX_RECENT_CLUSTERS]
     return pinned, tuple(name for name in recent if name not in pinned)
 
 
-def _read_names_from_cookie(request: web.Request, cookie: str) -> tuple[str, ...]:
+def _read_names_from_cookie(request: web.Request, cookie: str, clusters: VisibleClusters) -> tuple[str, ...]:
     names = request.cookies.get(cookie, "").split("~")
     kept_names = [name for name in names if name][: MAX_PINNED_CLUSTERS + MAX_RECENT_CLUSTERS]
-    return tuple(dict.fromkeys(map(visible_to(request).clusters.find_present_name, kept_names)))
+    return tuple(dict.fromkeys(map(clusters.find_present_name, kept_names)))
 
 
 def _choose_layout(request: web.Request) -> str:

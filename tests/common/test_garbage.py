@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from tests.support.linux import ONLY_ON_LINUX
-from zkdash.common.garbage import BASELINE_DELAY_S, GROWTH_CHECK_INTERVAL_S, MIN_COLLECTION_INTERVAL_S, GarbageTuner
+from zkdash.common.garbage import BASELINE_DELAY_S, GROWTH_CHECK_INTERVAL_S, GarbageTuner
 from zkdash.common.system import read_resident_bytes
 
 
@@ -103,31 +103,13 @@ def test_full_collection_sets_the_new_baseline(house: House) -> None:
     gc.collect()
     ring = left_out_ring()
     house.bytes = 160
-    house.at += MIN_COLLECTION_INTERVAL_S
+    house.at += GROWTH_CHECK_INTERVAL_S
     gc.collect()
     assert ring() is not None
     house.bytes = 163
     house.at += GROWTH_CHECK_INTERVAL_S
     gc.collect()
     assert ring() is None
-
-
-@pytest.mark.long
-def test_growth_is_noticed_soon_but_all_objects_are_collected_rarely(house: House) -> None:
-    house.settle()
-    ring = left_out_ring()
-    house.at += MIN_COLLECTION_INTERVAL_S
-    gc.collect()  # finds no growth
-    house.bytes = 130
-    house.at += 60
-    gc.collect()
-    assert ring() is None
-
-    ring = left_out_ring()
-    house.bytes = 1000
-    house.at += MIN_COLLECTION_INTERVAL_S - 1
-    gc.collect()
-    assert ring() is not None
 
 
 def test_full_collection_waits_until_memory_has_settled(house: House) -> None:

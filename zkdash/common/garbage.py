@@ -13,9 +13,8 @@ from zkdash.common.system import read_resident_bytes
 
 BASELINE_DELAY_S = 20.0
 """How long after the start the baseline for growth is measured."""
-GROWTH_CHECK_INTERVAL_S = 10.0
-MIN_COLLECTION_INTERVAL_S = 600.0
-"""The minimum interval between collections of all objects, which block the event loop."""
+GROWTH_CHECK_INTERVAL_S = 600.0
+"""The minimum interval between checks for growth, and so between collections of all objects."""
 GROWTH_FACTOR = 1.25
 """The growth factor of Python's objects or the memory after which frozen objects are collected too."""
 OLDEST_GENERATION = 2
@@ -79,7 +78,6 @@ class GarbageTuner(Service):
         gc.freeze()
         if self._is_collecting_frozen:
             self._baseline = self._measure_usage()
-            self._next_check_at = self._clock() + MIN_COLLECTION_INTERVAL_S
 
     def _has_grown(self) -> bool:
         """Return whether objects or memory have grown by GROWTH_FACTOR since the baseline. The first call sets it."""

@@ -20,7 +20,8 @@ from zkdash.status.story import FaultLocation, explain_outage, list_past_failure
 from zkdash.web.components.chronology import list_entries
 from zkdash.web.components.cluster_status import list_server_marks
 from zkdash.web.components.outage import assess_progress
-from zkdash.zookeeper.admin import EXPECTS_TLS, Command, CommandError, CommandTarget, to_command_failure
+from zkdash.zookeeper import EXPECTS_TLS
+from zkdash.zookeeper.admin import Command, CommandError, CommandTarget, to_command_failure
 from zkdash.zookeeper.admin.commands import ProbeClient
 
 MISLEADING = re.compile(r"n't respond|not respond|stopped respond|No server is respond|reach|network", re.IGNORECASE)

@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING
 
 from zkdash.ensemble.activity import Activity, advance_activity, has_counted_on, has_kept_serving
 from zkdash.ensemble.samples import ServerRole, can_show_restarts, has_restarted, is_clickhouse_keeper
-from zkdash.zookeeper.admin import EXPECTS_NO_TLS, EXPECTS_TLS, TLS_FAILURE_PREFIX, FailureReason
+from zkdash.zookeeper import EXPECTS_NO_TLS, EXPECTS_TLS, TLS_FAILURE_PREFIX
+from zkdash.zookeeper.admin import FailureReason
 
 if TYPE_CHECKING:
     from zkdash.ensemble.samples import Sample

@@ -30,6 +30,11 @@ from __future__ import annotations
 
 from zkdash.common.events import Diagnosis, State
 
+TLS_FAILURE_PREFIX = "TLS failed: "
+EXPECTS_TLS = "this port expects TLS"
+EXPECTS_NO_TLS = "this port doesn't use TLS"
+"""Stored states of servers have nothing but these three texts to mark a TLS failure, so never reword them."""
+
 _PROBLEM_BY_STATE = {
     State.CONNECTED: "isn't responding",
     State.SUSPENDED: "is disconnected",

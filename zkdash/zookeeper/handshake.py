@@ -21,8 +21,8 @@ from zkdash.common import describe_local_shortage
 from zkdash.common.events import Diagnosis
 from zkdash.common.tls import CertificateProblem, classify_certificate_error
 from zkdash.config.clusters import SaslConfig
+from zkdash.zookeeper import EXPECTS_NO_TLS, EXPECTS_TLS
 from zkdash.zookeeper.addresses import Address
-from zkdash.zookeeper.admin import EXPECTS_NO_TLS, EXPECTS_TLS
 from zkdash.zookeeper.frames import Frames, NotAFrame
 from zkdash.zookeeper.protocol import NO_SESSION_PASSWORD, OWN_MS, TIMEOUT_STEP_MS
 

@@ -44,8 +44,8 @@ from zkdash.web.core.words import (
     explain,
     summarize_counts,
 )
-from zkdash.zookeeper import container
-from zkdash.zookeeper.admin import EXPECTS_TLS, Command, CommandFailure, FailureReason
+from zkdash.zookeeper import EXPECTS_TLS, container
+from zkdash.zookeeper.admin import Command, CommandFailure, FailureReason
 from zkdash.zookeeper.states import AuthFailed, Unreachable
 
 EVERYTHING = Permissions(frozenset({Grant("all", Role.ADMIN)}))

@@ -15,13 +15,10 @@ from typing import NamedTuple
 
 from zkdash.common import describe_local_shortage
 from zkdash.common.events import Diagnosis
+from zkdash.zookeeper import TLS_FAILURE_PREFIX
 from zkdash.zookeeper.admin.whitelist import advise_on_whitelist
 
 ADMIN_SERVER = "admin.enableServer=true"
-TLS_FAILURE_PREFIX = "TLS failed: "
-EXPECTS_TLS = "this port expects TLS"
-EXPECTS_NO_TLS = "this port doesn't use TLS"
-"""Stored states of servers have nothing but these three texts to mark a TLS failure, so never reword them."""
 
 
 class Command(enum.Enum):

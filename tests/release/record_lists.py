@@ -24,6 +24,7 @@ COMMITS = {
     "1.2.0": "8620e8c6",
     "1.3.0": "831322cf",
     "1.4.0": "326b9bf8",
+    "1.5.0": "7d091f09",
 }
 DENIAL = "[access]\nsign_in = proxy\nproxy_addresses = 127.0.0.1\n[grant:x]\nrole = none\n"
 SECTIONS = {

@@ -19,6 +19,7 @@ IDS_BY_STORE_AND_VERSION = {
     ("1.2.0", "1.2.0"): range(21, 46),
     ("1.3.0", "1.3.0"): range(87, 116),
     ("1.4.0", "1.4.0"): range(116, 123),
+    ("1.5.0", "1.5.0"): range(123, 137),
 }
 """Since 1.0.0, each version has continued the store of the one before it."""
 

@@ -148,6 +148,7 @@ class Platform:
             may_send=lambda: self.replicas.may_send(from_memory=self.events.live_store.is_in_memory),
             is_watched=self._is_watched,
             describe_status=self.status.describe_for_message,
+            describe_recovery=lambda alert: self.outage_recorder.describe_recovery(alert),
             now=self.replicas.event_clock.read_ms,
         )
         self.server_states = ServerStateLog(self.bus, self.store, self.clusters, self.ensemble)
@@ -165,7 +166,7 @@ class Platform:
     def _build_outages(self) -> None:
         now = self.replicas.event_clock.read_ms
         self.blind_periods = BlindPeriods(self.store, now)
-        self.outage_recorder = OutageRecorder(
+        self.outage_recorder: OutageRecorder = OutageRecorder(
             self.bus,
             self,
             is_active=lambda: self.replicas.is_active,

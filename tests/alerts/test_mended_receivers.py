@@ -170,8 +170,12 @@ async def test_late_recovery_does_not_end_the_next_alert_at_alertmanager(store):
             assert here.alerts.delivery_stats.count_deliveries()["sent"] == 3
             await here.wait(60)  # a refresh
 
-    ends = [alert["endsAt"] for hit in there.hits[-2:] for alert in hit.json()]
+    first, *_, newest = alerts = [alert for hit in there.hits for alert in hit.json()]
+    ends = [alert["endsAt"] for alert in alerts if alert["labels"] == newest["labels"]]
+    assert len(ends) == 2
     assert min(ends) > format_iso_time(here.clock.at)
+    assert alerts[-2]["labels"] == first["labels"]
+    assert alerts[-2]["endsAt"] < format_iso_time(here.clock.at)
 
 
 async def test_group_alert_that_was_given_up_returns_without_what_has_resolved(store):

@@ -12,7 +12,9 @@ from tests.support.builders.messages import incident, message
 from tests.support.builders.observations import connected, lost
 from tests.support.fakes.clock import Clock
 from tests.support.fakes.webhook import receiver
+from tests.support.fakes.webhook import status as respond
 from tests.support.services.alerting import alerting
+from tests.support.services.past import rule
 from tests.support.until import until
 from zkdash.alerts.deliveries import extract_last_sent_incidents
 from zkdash.alerts.notifiers.alertmanager import AlertmanagerSettings
@@ -56,3 +58,19 @@ async def test_open_incidents_are_refreshed_and_resolved_ones_stay_resolved(stor
     assert alerts[0]["endsAt"] == format_iso_time(Clock().at + 300_000)
     assert alerts[2]["endsAt"] >= format_iso_time(Clock().at + 360_000)
     assert {alert["endsAt"] <= ended_at for alert in alerts[sent - 1 :]} == {True}
+
+
+async def test_end_is_not_refreshed_while_the_next_alert_may_have_arrived(store):
+    """A warning has the same labels each time, and a receiver may have accepted what it seems to have refused."""
+    async with receiver() as am:
+        settings = AlertmanagerSettings((am.url,))
+        route = AlertConfig("am", "alertmanager", settings=settings, on=frozenset({"fsync"}), group_wait_s=0)
+        async with alerting(store, Clock(), route) as here:
+            await here.observe(rule("a", "fsync"))
+            await here.observe(rule("a", "fsync", fires=False))
+            await here.wait(55)
+            am.script.append(respond(404))
+            await here.observe(rule("a", "fsync"))
+            await here.wait(6)
+
+    assert len(am.hits) == 3

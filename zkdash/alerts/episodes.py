@@ -29,6 +29,8 @@ class Episode:
     `cluster` is any path of the ensemble. `began_at` is when the level last came, and `ended_at` when it last went.
     `thread` is that of the last page. `former_thread` was still open then, and stays so until the level is over: its
     end would look like a recovery. `id` is 0 until it's stored.
+
+    One with the level FINE only says when a critical alert that has no level last ended.
     """
 
     route: str

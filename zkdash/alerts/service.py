@@ -19,7 +19,7 @@ from zkdash.alerts.delivery_stats import DeliveryStats
 from zkdash.alerts.directory import ClusterDirectory, Zones
 from zkdash.alerts.discovery_outage import DiscoveryOutageReporter
 from zkdash.alerts.dispatcher import Dispatcher
-from zkdash.alerts.incidents import ClusterLookup, Incident
+from zkdash.alerts.incidents import ClusterLookup, Incident, Recovery
 from zkdash.alerts.muting import AlertHold
 from zkdash.alerts.own_notices import OwnNotices
 from zkdash.alerts.processing import AlertSettings, process_events
@@ -78,6 +78,7 @@ class AlertService(AlertQueries, Service):
         may_send: Callable[[], bool],
         is_watched: Callable[[str], bool] = lambda _cluster: True,
         describe_status: DescribeStatus = lambda _cluster, _alerts: None,
+        describe_recovery: Callable[[Incident], Recovery | None] = lambda _incident: None,
         now: Callable[[], int] = now_ms,
         later: Later = later,
         chance: Callable[[], float] = random.random,
@@ -90,6 +91,7 @@ class AlertService(AlertQueries, Service):
         self._replicas_differ = replicas_differ
         self._is_watched = is_watched
         self._describe_status = describe_status
+        self._describe_recovery = describe_recovery
         self._store = store
         self._live_store = events.live_store
         self._now = now
@@ -221,7 +223,7 @@ class AlertService(AlertQueries, Service):
     def reload(self, routes: tuple[AlertConfig, ...]) -> None:
         """Replace the routes and settings. See `reconciliation.py` for what that does to open incidents."""
         config = self._config()
-        cluster_lookup = self._directory.build_lookup()
+        cluster_lookup = replace(self._directory.build_lookup(), recovery=self._describe_recovery)
         settings = replace(
             self.settings,
             routes=routes,

@@ -174,7 +174,7 @@ class AlertConfig:
     Empty: 0s for critical ones, 30s for all others."""
     group_interval_s: float = option("group_interval", "5m", _parse_delay)
     """How long to wait before sending resolutions for a notification that still has firing alerts. When all of them
-    have resolved, the notice is sent immediately."""
+    have resolved, the notice is sent immediately. Pagers and Alertmanager only wait if you set it."""
     repeat_interval_s: float | None = option("repeat_interval", "4h", _parse_repeat_interval)
     """How often to repeat the notification until the alert is acknowledged, or never."""
     send_resolved: bool | None = option("send_resolved", "", _make_optional_parser(yes_no))
@@ -189,6 +189,7 @@ class AlertConfig:
     """Active hours, such as Mon-Fri 08:00-18:00 Europe/Prague, several separated by ; alerts that are still firing
     when they begin are sent then. Empty: always."""
     settings: Settings | None = field(default=None, repr=False)
+    is_group_interval_set: bool = field(default=False, repr=False)
     _certificate_hashes: tuple[int, ...] = field(default=(), repr=False)
     """Makes a route differ when its ca, cert or key is replaced. The underscore keeps it out of orjson's output, and
     thus of the comparison of replicas, which may each have their own certificate."""
@@ -242,7 +243,9 @@ def _read_route(document: Document, section: str) -> AlertConfig | None:
     """Return None if the section has errors."""
     reader = SectionReader(document, section, options_of(AlertConfig))
     type_name = reader.read("type")
-    route = AlertConfig(reader.name(ALERT_PREFIX), **reader.fields(AlertConfig))
+    route = AlertConfig(
+        reader.name(ALERT_PREFIX), is_group_interval_set=reader.has("group_interval"), **reader.fields(AlertConfig)
+    )
     _warn_of_missing_time_zone(reader, "active")
     if reader.has("escalate_after") != reader.has("escalate_to"):
         missing = "escalate_to" if reader.has("escalate_after") else "escalate_after"

@@ -1,7 +1,7 @@
 """Keep the records of outages up to date with the event log, and have their causes reviewed.
 
 The store remembers the last event that was applied. So the same steps derive the records of an existing store, and
-catch up after a crash, a rollback or an outage of the database. Alerts never wait for any of it.
+catch up after a crash, a rollback or an outage of the database. No firing alert waits for any of it.
 
 Never delete the records to derive them again: the team's notes and links refer to them.
 """
@@ -14,18 +14,20 @@ import time
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 
-from zkdash.alerts.incidents import CLUSTER_UNWATCHED_REASON, IncidentKey
+from zkdash.alerts.incidents import CLUSTER_UNWATCHED_REASON, Incident, IncidentKey, Recovery
 from zkdash.alerts.topics import INCIDENT_CHANGED
 from zkdash.common.bus import Bus, Subscriber
 from zkdash.common.log import get_logger
 from zkdash.common.priority import give_way, in_slices
 from zkdash.common.services import Service
 from zkdash.common.tasks import Version, later
+from zkdash.rules.rule import CauseGroup
 from zkdash.status.alert_links import derive_links
 from zkdash.status.evidence_reader import Sources, read_maintenance
 from zkdash.status.maintenance import list_excused_periods
 from zkdash.status.marks import Marking, save_marking
 from zkdash.status.outages import Outage
+from zkdash.status.recoveries import describe_recovery
 from zkdash.status.review import Review, plan_next_review, review_cause
 from zkdash.status.rows import outage_from_row, outage_to_row, tracked_from_row, tracked_to_row
 from zkdash.status.topics import OUTAGES_CHANGED
@@ -90,6 +92,8 @@ class OutageRecorder(Service):
         self.is_far_behind = False
         """Whether many events are still to be applied, as after an upgrade."""
         self._has_more_to_link = False
+        self._last_ended_by_cluster: dict[str, Outage] = {}
+        """Outages of ZooKeeper, as of their last review."""
         self._steps = Version()
         self._write_lock = asyncio.Lock()
         self._follower = Worker("record outages", self._follow_log, later, min_interval_s=0.02)
@@ -98,7 +102,7 @@ class OutageRecorder(Service):
     def subscribers(self) -> Iterable[Subscriber]:
         yield EVENT_RECORDED.subscriber(self._bus, self._on_change)
         yield INCIDENT_CHANGED.subscriber(self._bus, self._on_change)
-        yield CLUSTERS_CHANGED.subscriber(self._bus, self._on_change)
+        yield CLUSTERS_CHANGED.subscriber(self._bus, self._on_clusters_changed)
 
     async def start(self) -> None:
         await super().start()
@@ -111,6 +115,16 @@ class OutageRecorder(Service):
 
     def _on_change(self, _message: str, *_details: object) -> None:
         self._follower.wake()
+
+    def _on_clusters_changed(self, _message: str) -> None:
+        for removed in self._last_ended_by_cluster.keys() - self._sources.clusters.names():
+            del self._last_ended_by_cluster[removed]
+        self._follower.wake()
+
+    def describe_recovery(self, alert: Incident) -> Recovery | None:
+        """Return what a message can say about the end of an outage, from memory."""
+        record = self._last_ended_by_cluster.get(alert.cluster)
+        return describe_recovery(alert, record, self._sources.ensemble.latest(alert.cluster))
 
     @property
     def is_incomplete(self) -> bool:
@@ -314,8 +328,16 @@ class OutageRecorder(Service):
                     return True
                 for row, review in zip(rows, reviewed, strict=True):
                     await _save_review(connection, row, review, progress.revision, now)
+            for review in reviewed:
+                self._remember_if_last_ended(review.outage)
             await self._announce(progress)
         return len(rows) == _REVIEWS_PER_STEP
+
+    def _remember_if_last_ended(self, outage: Outage) -> None:
+        if outage.is_ongoing or outage.is_disconnect or outage.cause_name != CauseGroup.OUTAGE:
+            return
+        if outage.id >= self._last_ended_by_cluster.get(outage.cluster, outage).id:
+            self._last_ended_by_cluster[outage.cluster] = outage
 
     async def _review(self, row: Row, now: int) -> Review:
         await give_way()

@@ -14,6 +14,7 @@ from zkdash.access.permissions import find_reason_against_silencing
 from zkdash.alerts.deliveries import Attempt, Delivery, DeliveryState, Notification
 from zkdash.alerts.incidents import Incident
 from zkdash.alerts.replay import PastMessage
+from zkdash.alerts.roles import get_group_interval_s
 from zkdash.alerts.silences import MAX_PATTERNS, MAX_TEXT_LENGTH, Silence, SilenceSource
 from zkdash.common.clock import now_ms
 from zkdash.common.events import Severity
@@ -444,7 +445,9 @@ def _silence_to_json(silence: Silence) -> SilenceJson:
 
 def _route_to_json(route: AlertConfig, is_failing: bool) -> AlertRoute:
     """Return a route without its secrets."""
-    return AlertRoute.from_object(route, send_resolved=route.notifies_resolved, failing=is_failing)
+    return AlertRoute.from_object(
+        route, group_interval=get_group_interval_s(route), send_resolved=route.notifies_resolved, failing=is_failing
+    )
 
 
 @get("/api/v1/incidents/{id}", tag="alerts", errors=[HTTPStatus.SERVICE_UNAVAILABLE])

@@ -13,6 +13,7 @@ from aiohttp import web
 from zkdash.alerts.incidents import Incident
 from zkdash.alerts.notifiers.next_steps import split_next_step
 from zkdash.alerts.replay import PastMessage, read_events_since, replay
+from zkdash.alerts.roles import get_group_interval_s
 from zkdash.common.clock import now_ms
 from zkdash.common.priority import in_thread_slices
 from zkdash.common.spans import format_spans, parse_spans_ms
@@ -73,6 +74,7 @@ async def show_route(request: web.Request) -> web.Response:
         "alerts/route.html",
         status=400 if form.problems else 200,
         route=route,
+        group_interval_s=get_group_interval_s(route),
         triggers=_describe_triggers(route),
         receiver=await read_receiver(visible.alerts, route),
         where=visible.alerts.describe_receiver(route),
@@ -169,6 +171,8 @@ class RoutePreviewForm:
             if text == configured_texts[option.key]:
                 continue
 
+            if option.key == "group_interval":
+                route = replace(route, is_group_interval_set=True)
             is_group_wait = option.key == "group_wait"
             if is_group_wait and text == _BY_SEVERITY:
                 text = ""
@@ -247,7 +251,7 @@ def _format_settings(route: AlertConfig) -> dict[str, str]:
     return {
         "for": _format_seconds(route.for_s),
         "group_wait": _BY_SEVERITY if route.group_wait_s is None else _format_seconds(route.group_wait_s),
-        "group_interval": _format_seconds(route.group_interval_s),
+        "group_interval": _format_seconds(get_group_interval_s(route)),
         "repeat_interval": "never" if route.repeat_interval_s is None else _format_seconds(route.repeat_interval_s),
         "send_resolved": "yes" if route.notifies_resolved else "no",
     }

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import math
+from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
+from tests.simulation.alertmanager import Alertmanager
 from tests.simulation.spans import Facts
 from tests.simulation.stories import Setup
 
@@ -31,13 +33,6 @@ class Message(NamedTuple):
     at: float
     type: str
     data: dict[str, Any]
-
-
-class Alert(NamedTuple):
-    """An alert with new labels at Alertmanager, which notifies people."""
-
-    at: float
-    labels: dict[str, str]
 
 
 class Status(NamedTuple):
@@ -79,14 +74,17 @@ class Outcome:
     - server N failed, server N frozen, kafka partly, kafka out, and expiring: sessions of other clients.
     - cut: zkdash can't reach the servers. stopped: it isn't running. disk full. refusing: the receivers are.
     - For each path: watched N, muted N by any silence, and planned N by maintenance.
+    - For each neighbour: NAME down. neighbours muted. pausing: the JVMs are. discovery failing.
+    - acknowledged: somebody has acknowledged an alert in zkdash by then.
     """
 
     setup: Setup
     facts: Facts = field(default_factory=Facts)
     pages: list[Page] = field(default_factory=list)
-    chat: list[Message] = field(default_factory=list)
-    hook: list[Message] = field(default_factory=list)
-    alertmanager: list[Alert] = field(default_factory=list)
+    messages: dict[str, list[Message]] = field(default_factory=lambda: defaultdict(list))
+    """By route."""
+    alertmanager: Alertmanager = field(default_factory=Alertmanager)
+    second_alertmanager: Alertmanager = field(default_factory=Alertmanager)
     statuses: list[Status] = field(default_factory=list)
     upkeeps: list[Upkeep] = field(default_factory=list)
     past_by_path: dict[int, Past] = field(default_factory=dict)
@@ -98,6 +96,14 @@ class Outcome:
     diary: list[tuple[float, str]] = field(default_factory=list)
     addresses: list[str] = field(default_factory=list)
     ended_at: float = 0.0
+
+    @property
+    def chat(self) -> list[Message]:
+        return self.messages["chat"]
+
+    @property
+    def hook(self) -> list[Message]:
+        return self.messages["hook"]
 
     def tell(self, findings: Sequence[Finding] = ()) -> str:
         """Return the story for people, until a little after its last finding."""

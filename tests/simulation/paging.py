@@ -1,4 +1,4 @@
-"""Judge the pager by the eight rules in docs/how-it-works/notifications.md: what must page, and what must not."""
+"""Judge the pager and Alertmanager by the eight rules in docs/how-it-works/notifications.md."""
 
 from __future__ import annotations
 
@@ -7,22 +7,30 @@ import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
+from tests.simulation.alertmanager import GROUP_WAIT_S, Alert, Alertmanager
 from tests.simulation.outcome import Finding, Outcome, Page
 from tests.simulation.spans import Span, Spans
-from tests.simulation.truth import ELECTION_S, NOTICE_RECOVERY_S, Truth
+from tests.simulation.truth import CLOSING_S, ELECTION_S, FLAP_CALM_S, NOTICE_RECOVERY_S, OUT_S, ClusterTruth, Truth
 
 _FREE_PAGES = 3
 _LASTING_S = 180
 _SETTLING_S = 360
-_CLOSING_S = 40
-_FLAP_CALM_S = 300
 _APP_EVERY_S = 65
 _BARE_ELECTION_S = 1
 _READING_COUNTERS_S = 20
 _DATING_S = 10
 """How exactly zkdash knows when something began or ended."""
+_SLOW_ALERTMANAGER_S = 16
+"""A message waits for the response to the one before it."""
+_OUTAGE_RULES = ("lost", "no-answer", "never-connected", "no-leader")
+_FACT_BY_NOTICE = {"database": "disk full", "discovery": "discovery failing"}
+_FACT_BY_KIND = {**_FACT_BY_NOTICE, "pauses": "pausing"}
 _PATTERN_BY_LEVEL = {
     "database": r"^[^\n]*can't record",
+    "discovery": r"^[^\n]*can't discover",
+    "billing": r"^billing",
+    "mail": r"^mail",
+    "pauses": r"^[^\n]*pauses",
     "sessions": r"^[^\n]*expired sessions",
     "kafka out": r"^kafka.*(no controller|no broker)",
     "kafka partly": r"^kafka",
@@ -81,15 +89,21 @@ def judge_paging(outcome: Outcome, truth: Truth) -> Iterator[Finding]:
     for level in levels:
         yield from _find_missing_pages(level, truth)
         yield from _find_needless_pages(level, truth)
-    yield from _find_wrong_closings(levels[0], truth)
+    for cluster in truth.clusters:
+        level = next(each for each in levels if each.name == ("out" if cluster.path else cluster.name))
+        yield from _find_wrong_closings(level, truth)
+        yield from _judge_alertmanager(outcome.alertmanager, cluster, level, truth)
+        if outcome.setup.has_slow_alertmanager:
+            yield from _judge_alertmanager(outcome.second_alertmanager, cluster, level, truth)
     yield from _judge_sessions(outcome, truth)
 
     for page in outcome.pages:
-        if not classify(page) or (classify(page) == "database" and not truth.facts["disk full"].within(0, page.at)):
+        fact = _FACT_BY_KIND.get(classify(page))
+        if not classify(page) or (fact and not truth.facts[fact].within(0, page.at)):
             yield Finding("needless-page", page.at, f"nothing explains {page}")
         if classify(page) == "exposed":
             yield from _judge_named_server(page, outcome, truth)
-        if not page.is_reopened and classify(page) != "database":
+        if not page.is_reopened and classify(page) not in _FACT_BY_NOTICE:
             yield from _judge_other_receivers(page, outcome, truth)
 
 
@@ -153,7 +167,12 @@ def _list_levels(outcome: Outcome, truth: Truth) -> list[Level]:
         notice_s=_APP_EVERY_S,
         **application,
     )
-    return [out, stalled, exposed, kafka_out, kafka_partly]
+    neighbours = [
+        create(each.name, certain=each.out, spells=each.out, deadline_s=30, earliest_s=0, muted=each.muted)
+        for each in truth.clusters
+        if not each.path
+    ]
+    return [out, stalled, exposed, kafka_out, kafka_partly, *neighbours]
 
 
 # What must page
@@ -177,7 +196,7 @@ def _find_missing_pages(level: Level, truth: Truth) -> Iterator[Finding]:
             if deadline <= piece.end and not any(other.has_open_incident(deadline) for other in (level, *level.worse)):
                 yield Finding("closed-in-relapse", deadline, f"{level.name} {piece}, but no incident is open")
             last_end = max(spell.end for spell in level.spells if spell.start < began_at)
-            patience_ends_at = truth.delay(last_end, _CLOSING_S, level.blocked) + patience_s
+            patience_ends_at = truth.delay(last_end, CLOSING_S, level.blocked) + patience_s
             deadline = max(deadline, truth.delay(min(patience_ends_at, deadline + _LASTING_S), 10, level.blocked))
 
         if deadline <= piece.end and not level.list_pages(began_at, deadline):
@@ -255,7 +274,7 @@ def _judge_time_of_page(page: Page, spell: Span, level: Level, truth: Truth) -> 
                 yield Finding("page-for-improvement", page.at, f"{page} is only what is left of {worse_page}")
 
     patience_s = level.get_patience_s(page.at - 0.001)
-    noticed = (level.certain - level.blocked).at_least(level.deadline_s)
+    noticed = (level.certain - level.blocked - truth.respites).at_least(level.deadline_s)
     last_end = max((piece.end for piece in noticed if piece.end <= level.joined.find(spell.start).start), default=0)
     earliest = min(last_end + patience_s, level.joined.find(spell.start).start + _LASTING_S) - _DATING_S
     if patience_s and page.at < earliest:
@@ -279,11 +298,40 @@ def _find_wrong_closings(level: Level, truth: Truth) -> Iterator[Finding]:
             yield Finding("closed-early", page.closed_at, f"{page} was closed while the cluster was out {spell}")
 
         for calm in (~level.spells).within(page.at, page.closed_at) & truth.story:
-            recent_spell_count = len(level.spells.within(calm.start - 1800, calm.start))
-            held_s = max(level.get_patience_s(calm.start), _FLAP_CALM_S if recent_spell_count >= _FREE_PAGES else 0)
-            deadline = truth.delay(truth.delay(calm.start, _CLOSING_S) + held_s, ELECTION_S)
+            deadline = _find_deadline_of_closing(level, calm, truth)
             if deadline < calm.end:
                 yield Finding("closed-late", deadline, f"{page} is still open, although all is well {calm}")
+
+
+def _find_deadline_of_closing(level: Level, calm: Span, truth: Truth) -> float:
+    recent_spell_count = len(level.spells.within(calm.start - 1800, calm.start))
+    held_s = max(level.get_patience_s(calm.start), FLAP_CALM_S if recent_spell_count >= _FREE_PAGES else 0)
+    return truth.delay(truth.delay(calm.start, CLOSING_S) + held_s, ELECTION_S)
+
+
+def _judge_alertmanager(
+    alertmanager: Alertmanager, cluster: ClusterTruth, level: Level, truth: Truth
+) -> Iterator[Finding]:
+    """It has an alert throughout each outage, and none once a pager's incident would have closed."""
+    firing = Spans()
+    for key, spans in alertmanager.find_firing_times().items():
+        labels = dict(key)
+        if labels.get("rule") not in _OUTAGE_RULES or not cluster.has_name(labels["cluster"]) or not spans:
+            continue
+        firing |= spans
+        at = min(spans).start
+        if "zkdash_recurrence" in labels and len(cluster.unreachable.within(0, at)) < 2 and not truth.removals:
+            yield Finding("needless-label", at, "a silence made on the first outage would miss the next one")
+
+    for piece in (cluster.out & cluster.watched) - level.blocked - truth.undeliverable - truth.respites:
+        first_alert_at = min((span.start for span in firing if span.start > piece.start + 5), default=math.inf)
+        due = Spans([(min(first_alert_at, piece.start + OUT_S), piece.end)])
+        for gap in due - firing.bridge(1) - Spans((at, at + 30) for at in truth.removals):
+            yield Finding("closed-early-at-alertmanager", gap.start, f"{cluster.name} was out {gap} without an alert")
+
+    for calm in ~cluster.unreachable & truth.story:
+        for span in firing.within(_find_deadline_of_closing(level, calm, truth), calm.end):
+            yield Finding("closed-late-at-alertmanager", span.start, f"{cluster.name} is well {calm}, but has an alert")
 
 
 # Other things about a page
@@ -328,9 +376,23 @@ def _judge_other_receivers(page: Page, outcome: Outcome, truth: Truth) -> Iterat
     if page.at in truth.undeliverable.widen(before=6, after=6) or any(at < page.at for at in truth.removals):
         return
     sooner_s = _SETTLING_S if truth.wants_proof else 0  # only the pager holds what a very short outage leaves behind
-    if not any(page.at - sooner_s - 6 < alert.at < page.at + 6 for alert in outcome.alertmanager):
-        yield Finding("missed-at-alertmanager", page.at, f"Alertmanager got no new alert for {page}")
+    if not _has_alertmanager_notified(page, outcome, sooner_s):
+        yield Finding("missed-at-alertmanager", page.at, f"Alertmanager notified nobody of {page}")
 
     news = [message for message in outcome.chat if message.data["kind"] != "resolved"]
     if not any(page.at - _LASTING_S - 30 < message.at < page.at + 6 for message in news):
         yield Finding("missed-in-chat", page.at, f"the chat got no message for {page}")
+
+
+def _has_alertmanager_notified(page: Page, outcome: Outcome, sooner_s: float) -> bool:
+    """An alert that ends before Alertmanager looks at its group, or is silenced there, only has to arrive."""
+    alertmanager = outcome.alertmanager
+    arrives_by = page.at + 6 + _SLOW_ALERTMANAGER_S * outcome.setup.has_slow_alertmanager
+    notifications = alertmanager.list_notifications()
+    for key, spans in alertmanager.find_firing_times().items():
+        for span in (span for span in spans if page.at - sooner_s - 6 < span.start < arrives_by):
+            due = Alert(span.start + GROUP_WAIT_S + 1, dict(key))
+            is_notified = any(each.labels == due.labels and span.start <= each.at <= due.at for each in notifications)
+            if is_notified or span.end < due.at or alertmanager.is_silenced(due):
+                return True
+    return arrives_by > outcome.ended_at

@@ -43,6 +43,7 @@ def prepare(folder: Path) -> None:
     _run_sqlite_in_place()
     compile_statements_once()
     ZkDashApplication._watchdog = lambda _self: None
+    asyncio.run = lambda coroutine: coroutine.close()  # discovery's first query, which the next poll repeats
     zkdash.web.server.load_templates = lambda: asyncio.sleep(0)  # stories only use the API
 
     logging.Logger.callHandlers = lambda _logger, _record: None
@@ -121,7 +122,7 @@ class _ZkDashOnThisLoop:
     async def start(self, config: str) -> None:
         self._file.write_text(self._head + config)
         options = run_command.parser().parse_args(["-c", str(self._file)])
-        read_config = run_command.make_config_reader(options, {})
+        read_config = run_command.make_config_reader(options, {"STATE_DIRECTORY": str(self._file.parent)})
         if self._app is None:
             self._app = ZkDashApplication(read_config(), read_config)
             self._app.Loop.create_task(self._app._run_time_governor())

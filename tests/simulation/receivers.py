@@ -1,13 +1,18 @@
-"""A pager, a chat, a hook on LOST and Alertmanager: the tests' strict doubles, served on the story's own event loop."""
+"""The tests' strict doubles of receivers, and an empty Kubernetes, served on the story's own event loop."""
 
 from __future__ import annotations
 
+import asyncio
 import json
+import time
 from collections.abc import Callable
+from datetime import datetime
 
 from aiohttp import web
 
-from tests.simulation.outcome import Alert, Finding, Message, Outcome, Page
+from tests.simulation.alertmanager import Post
+from tests.simulation.outcome import Finding, Message, Outcome, Page
+from tests.simulation.routes import ESCALATE_AFTER_S, list_routes
 from tests.support.fakes.receivers import SECRET, Alertmanager, PagerDuty, Request, Webhook
 
 _CONFIG = """
@@ -18,17 +23,11 @@ on = LOST, CRITICAL, RECOVERED{proof}
 url = {url}
 api_key = key
 integration_key = {key}
-[alert:chat]
-url = {url}/webhook/chat
-secret = {secret}
-[alert:hook]
-url = {url}/webhook/hook
-secret = {secret}
-on = LOST, RECOVERED
 [alert:prometheus]
 type = alertmanager
-url = {url}
+url = {alertmanagers}
 """
+_SLOW_RESPONSE_S = 8
 
 
 class Receivers:
@@ -36,21 +35,38 @@ class Receivers:
         self._outcome = outcome
         self._now = now
         self._pager = PagerDuty()
-        self._alertmanager = Alertmanager()
-        self._doubles = {"/v2/enqueue": self._pager, "/api/v2/alerts": self._alertmanager}
-        self._doubles |= {"/webhook/chat": Webhook(), "/webhook/hook": Webhook()}
+        self._doubles = {
+            "/v2/enqueue": self._pager,
+            "/api/v2/alerts": Alertmanager(),
+            "/slow/api/v2/alerts": Alertmanager(),
+        }
+        self._doubles |= {f"/webhook/{route.name}": Webhook() for route in list_routes(outcome.setup)}
         self.is_refusing = False
-        self.config = ""
 
     async def open(self, port: int) -> None:
         application = web.Application()
         application.router.add_post("/{path:.*}", self._receive)
+        application.router.add_get("/{path:.*}", self._list_services)
         self._runner = web.AppRunner(application, access_log=None)
         await self._runner.setup()
         await web.TCPSite(self._runner, "127.0.0.1", port).start()
+
+    def write_config(self, name_by_path: dict[int, str]) -> str:
+        setup = self._outcome.setup
         url = f"http://127.0.0.1:{self._runner.addresses[0][1]}"
-        proof = ", no-leader" if self._outcome.setup.pager_wants_proof else ""
-        self.config = _CONFIG.format(url=url, key="a" * 32, secret=SECRET, proof=proof)
+        proof = ", no-leader" if setup.pager_wants_proof else ""
+        alertmanagers = f"{url}, {url}/slow" if setup.has_slow_alertmanager else url
+        config = _CONFIG.format(url=url, key="a" * 32, proof=proof, alertmanagers=alertmanagers)
+        if setup.has_discovery:
+            config += f"[kubernetes]\nurl = {url}\ntoken_file =\nca =\nlabels = app=zookeeper\nnamespaces = prod\n"
+
+        for route in list_routes(setup):
+            section = f"[alert:{route.name}]\nurl = {url}/webhook/{route.name}\nsecret = {SECRET}\non = {route.on}\n"
+            if route.path is None:
+                config += section
+            elif name := name_by_path.get(route.path):
+                config += f"{section}clusters = {name}\nescalate_after = {ESCALATE_AFTER_S}s\nescalate_to = boss\n"
+        return config
 
     async def close(self) -> None:
         await self._runner.cleanup()
@@ -61,6 +77,10 @@ class Receivers:
             if incident["state"] != "resolved":
                 incident["state"] = state
         self._note_pages(by_person=True)
+
+    async def _list_services(self, _request: web.Request) -> web.Response:
+        is_failing = self._now() in self._outcome.facts["discovery failing"]
+        return web.json_response({"items": []}, status=503 if is_failing else 200)
 
     async def _receive(self, request: web.Request) -> web.Response:
         if self.is_refusing:
@@ -76,12 +96,29 @@ class Receivers:
         if len(double.messages) > message_count:
             self._note_message(request.path.rpartition("/")[2], json.loads(body))
         self._note_pages()
-        for alert in self._alertmanager.incidents[len(self._outcome.alertmanager) :]:
-            self._outcome.alertmanager.append(Alert(self._now(), json.loads(alert["key"])))
+        if request.path == "/api/v2/alerts":
+            self._note_alerts(json.loads(body))
+        elif request.path.startswith("/slow"):
+            await asyncio.sleep(_SLOW_RESPONSE_S)
+            self._outcome.second_alertmanager.posts += map(self._read_alert, json.loads(body))
         return web.json_response(response, status=status) if response else web.Response(status=status)
 
+    def _read_alert(self, alert: dict) -> Post:
+        began_at = time.time() - self._now()
+        start, end = (datetime.fromisoformat(alert[name]).timestamp() - began_at for name in ("startsAt", "endsAt"))
+        return Post(self._now(), alert["labels"], starts_at=start, ends_at=end)
+
+    def _note_alerts(self, alerts: list[dict]) -> None:
+        posts = self._outcome.alertmanager.posts
+        for post in map(self._read_alert, alerts):
+            was_firing = next((each.ends_at > post.at for each in reversed(posts) if each.labels == post.labels), False)
+            if was_firing != (post.ends_at > post.at):
+                names = (post.labels.get(name, "") for name in ("alertname", "cluster", "server", "zkdash_recurrence"))
+                self._say(f"Alertmanager: {'end of ' if was_firing else ''}{' '.join(filter(None, names))}")
+            posts.append(post)
+
     def _note_message(self, receiver: str, message: dict) -> None:
-        getattr(self._outcome, receiver).append(Message(self._now(), message["type"], message["data"]))
+        self._outcome.messages[receiver].append(Message(self._now(), message["type"], message["data"]))
         self._say(f"{receiver}: {message['data']['title']}")
 
     def _note_pages(self, *, by_person: bool = False) -> None:

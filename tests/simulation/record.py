@@ -84,7 +84,9 @@ def _compare_causes(records: list[dict], truth: Truth) -> Iterator[Finding]:
             continue
 
         has_failure = any(failures.within(span.start - _EDGE_S, span.end) for failures in truth.failures)
-        has_evidence = truth.reports_uptime or not truth.stopped.within(*span)  # a restart forgets the counters
+        is_new_standalone = len(truth.failures) == 1 and truth.down.within(span.start - 60, span.start)
+        has_counters = not is_new_standalone and not truth.stopped.within(*span)  # a restart forgets them
+        has_evidence = truth.reports_uptime or has_counters
         if not down and not has_failure and has_evidence and record["fault"] not in _NOT_THE_SERVERS:
             yield Finding("servers-blamed", span.end, f'"{cause}", but only zkdash was cut off {span}')
         if truth.down.at_least(30).within(*span) and not truth.frozen.within(*span) and "elected a leader" in cause:
@@ -145,10 +147,13 @@ def _list_past_alerts(past: Past) -> set[tuple[int, int]]:
 
 
 def _judge_overruns(outcome: Outcome, truth: Truth) -> Iterator[Finding]:
+    def is_own_outage(alert: dict) -> bool:
+        return alert["rule"] in _OUTAGE_RULES and alert["cluster"] not in outcome.setup.neighbour_names
+
     for outage in truth.down & truth.story:
         until = min([outage.end + 20, *(later.start for later in truth.unreachable if later.start > outage.end)])
         messages = [message for message in outcome.chat if outage.start < message.at < until]
-        messages = [each for each in messages if any(one["rule"] in _OUTAGE_RULES for one in each.data["incidents"])]
+        messages = [each for each in messages if any(map(is_own_outage, each.data["incidents"]))]
         is_overrun = truth.planned.within(*outage).length > 20 and outage.start in truth.planned
         if is_overrun and messages and not any("maintenance" in message.data["text"].lower() for message in messages):
             text = f"the outage {outage} began as maintenance, but no message says so"

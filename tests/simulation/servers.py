@@ -10,6 +10,7 @@ from dataclasses import dataclass
 
 from tests.simulation import network
 from tests.simulation.links import Link
+from tests.simulation.spans import Spans
 from tests.simulation.stories import Setup
 from tests.simulation.znodes import Change, Tree
 from tests.support.servers.replay import tree as recorded_tree
@@ -19,6 +20,7 @@ ELECTION_S = 0.5
 _TICK_S = 2.0
 _WRITES_PER_S = 10
 """Those of other clients, while the ensemble commits."""
+_PAUSED_MS_PER_S = 100
 _VERSION = "3.9.3-0, built on 2024-10-17 23:21 UTC"
 _PARTITION = "/kafka/brokers/topics/single/partitions/0/state"
 _OFFLINE_PARTITION = b'{"controller_epoch":1,"leader":-1,"version":1,"leader_epoch":1,"isr":[1]}'
@@ -29,11 +31,11 @@ class Server:
         self.ensemble = ensemble
         self.number = number
         self.is_voter = is_voter
-        self.address = (f"127.0.0.{10 + number}", 2181)
+        self.address = (f"127.0.{ensemble.subnet}.{10 + number}", 2181)
         self.listener: asyncio.Server | None = None
         self.links: list[Link] = []
         self.is_frozen = False
-        self.changed_at = 0.0
+        self.changed_at = self.started_at = 0.0
         self.role = ""
         self.role_since = 0.0
         self.packets = self.elections = self.expired_sessions = 0
@@ -82,6 +84,7 @@ class Server:
         return "".join(f"{name}: {value}\n" for name, value in fields.items())
 
     def _answer_mntr(self, mode: str) -> str:
+        now = time.monotonic()
         fields = {
             "version": _VERSION,
             "server_state": mode,
@@ -91,10 +94,11 @@ class Server:
             "num_alive_connections": len(self.links),
             "outstanding_requests": 0,
             "znode_count": len(self.ensemble.tree.znodes),
-            "uptime": int(1000 * (time.monotonic() - self.role_since)),
+            "uptime": int(1000 * (now - self.role_since)),
             "cnt_election_time": self.elections,
             "looking_count": self.elections,
             "stale_sessions_expired": self.expired_sessions,
+            "sum_jvm_pause_time_ms": int(_PAUSED_MS_PER_S * self.ensemble.pauses.within(self.started_at, now).length),
         }
         if mode == "leader":
             roles = [server.role for server in self.ensemble.servers]
@@ -115,7 +119,8 @@ class _Session:
 class ScriptedEnsemble:
     """`note` is called with the name of a fact and whether it's true now. The judge's `Outcome` lists these facts."""
 
-    def __init__(self, setup: Setup, note: Callable[[str, bool], None]) -> None:
+    def __init__(self, setup: Setup, note: Callable[[str, bool], None], subnet: int = 0) -> None:
+        self.subnet = subnet
         self.setup = setup
         self._note = note
         numbers = range(1, setup.voters + setup.observers + 1)
@@ -131,6 +136,7 @@ class ScriptedEnsemble:
         self._settled_at = 0.0
         self._kafka_state = "up"
         self._sessions_to_expire = 0
+        self.pauses = Spans()
         self.tree = Tree(self.commit, self._notify)
 
     @property
@@ -160,6 +166,7 @@ class ScriptedEnsemble:
                 continue
             if server.listener is None:
                 server.packets = server.elections = server.expired_sessions = 0
+                server.started_at = time.monotonic()
                 server.listener = await asyncio.get_running_loop().create_server(
                     lambda server=server: Link(server), *server.address
                 )
@@ -202,6 +209,12 @@ class ScriptedEnsemble:
         """Make it "up", "partly" out with an offline partition, or "out" without brokers."""
         self._kafka_state = state
         self._settle()
+
+    async def pause_jvms(self, are_pausing: bool) -> None:
+        """Let all servers report pauses, each too short for a client to notice."""
+        from_now_on = Spans([(time.monotonic(), math.inf)])
+        self.pauses = self.pauses | from_now_on if are_pausing else self.pauses - from_now_on
+        self._note("pausing", bool(are_pausing))
 
     async def expire_sessions(self, count: int) -> None:
         self._sessions_to_expire += count

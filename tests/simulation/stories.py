@@ -1,7 +1,7 @@
 """Stories, and how a seed becomes one. Pure.
 
 Servers, the application and people each act by themselves, with weights that differ from story to story. So some
-stories have many outages and few reloads, others the opposite, and none has a plot.
+stories have many outages and few reloads, others the opposite. A few are crash loops or bad nights.
 """
 
 from __future__ import annotations
@@ -13,6 +13,9 @@ from typing import NamedTuple
 
 WARM_UP_S = 25
 _CALM_AT_END_S = 70
+LONG_CALM_S = 690
+"""Long enough for flapping to end."""
+PATH_NAMES = ("orders", "search")
 _SHORT_FAULTS_S = (15, 25, 32, 32, 35, 35, 40, 50, 70)
 _FAULTS_S = (2, 6, 15, 35, 50, 70, 100, 100, 130, 220)
 _CALM_S = (3, 10, 20, 20, 20, 30, 30, 45, 70, 130, 240)
@@ -29,14 +32,26 @@ class Setup:
     has_kafka: bool = False
     pager_wants_proof: bool = False
     """Whether the pager's route asks for a proven loss of quorum at once."""
+    neighbours: int = 0
+    """Other clusters, each on a server of its own."""
+    has_discovery: bool = False
+    has_slow_alertmanager: bool = False
+    """Whether the route has a second one, which takes 8 s to respond."""
     config: str = ""
     """More sections for zkdash. The judge assumes default options, so only stories with own checks have any."""
 
+    @property
+    def neighbour_names(self) -> tuple[str, ...]:
+        return ("billing", "mail")[: self.neighbours]
+
     def __str__(self) -> str:
+        slow = ", a slow Alertmanager" if self.has_slow_alertmanager else ""
         kafka = ", Kafka" if self.has_kafka else ""
         proof = ", the pager wants proof at once" if self.pager_wants_proof else ""
-        counts = f"voters: {self.voters}, observers: {self.observers}, paths: {self.paths}"
-        return f"{counts}, {' and '.join(self.words)}{kafka}{proof}"
+        counts = (
+            f"voters: {self.voters}, observers: {self.observers}, paths: {self.paths}, neighbours: {self.neighbours}"
+        )
+        return f"{counts}, {' and '.join(self.words)}{kafka}{proof}{slow}"
 
 
 class Step(NamedTuple):
@@ -85,11 +100,16 @@ def invent(seed: int) -> Story:
         words=dice.choice((("srvr",), ("srvr", "mntr"), ("srvr", "mntr"))),
         has_kafka=dice.random() < 0.25,
         pager_wants_proof=dice.random() < 0.2,
+        neighbours=2 * (dice.random() < 0.15),
+        has_discovery=dice.random() < 0.1,
+        has_slow_alertmanager=dice.random() < 0.25,
     )
-    steps = [*_invent_trouble(dice, setup), *_invent_application(dice, setup)]
+    invent_trouble = dice.choices((_invent_trouble, _invent_crash_loop, _invent_bad_night), (16, 2, 1))[0]
+    steps = list(invent_trouble(dice, setup))
+    steps += [*_invent_neighbours(dice, setup, steps), *_invent_application(dice, setup), *_invent_pauses(dice, setup)]
     until = max(step.at for step in steps)
     steps += _invent_people(dice, setup, until)
-    steps.append(Step(until + _CALM_AT_END_S, "end"))
+    steps.append(Step(until + (LONG_CALM_S if dice.random() < 0.15 else _CALM_AT_END_S), "end"))
     return Story(setup, tuple(sorted(steps, key=lambda step: step.at)), seed)
 
 
@@ -157,6 +177,48 @@ def _invent_trouble(dice: random.Random, setup: Setup) -> Iterator[Step]:
             at += dice.choice(calm_times_s) + dice.random()
 
 
+def _invent_crash_loop(dice: random.Random, setup: Setup) -> Iterator[Step]:
+    """After a long first outage, flapping begins with an outage instead of a recovery."""
+    down_times_s = [dice.choice((15, 20, 30)) for _ in range(dice.randint(5, 9))]
+    down_times_s[dice.choice((3, -1))] = dice.choice((20, 110))
+    if dice.random() < 0.15:
+        down_times_s[0] = 560
+    return _lose_quorum(dice, setup, [(down_s, dice.choice((15, 20, 30))) for down_s in down_times_s])
+
+
+def _invent_bad_night(dice: random.Random, setup: Setup) -> Iterator[Step]:
+    """So many pages that the last outage only pages because it has lasted for three minutes."""
+    return _lose_quorum(dice, setup, [(20, 20), (20, 20), (20, 70), (20, 130), (20, 20), (dice.choice((215, 260)), 0)])
+
+
+def _lose_quorum(dice: random.Random, setup: Setup, down_and_up_s: list[tuple[int, int]]) -> Iterator[Step]:
+    victims = tuple(sorted(dice.sample(range(1, setup.voters + 1), setup.voters // 2 + 1)))
+    at = WARM_UP_S + dice.uniform(5, 20)
+    for down_s, up_s in down_and_up_s:
+        yield Step(at, "kill", victims)
+        yield Step(at + down_s, "start", victims)
+        at += down_s + up_s + dice.random()
+
+
+def _invent_neighbours(dice: random.Random, setup: Setup, trouble: list[Step]) -> Iterator[Step]:
+    """They fail together with something else, as in a power cut, and return by themselves."""
+    at = dice.choice([step.at for step in trouble if step.action == "kill"] or [WARM_UP_S])
+    for name in setup.neighbour_names:
+        yield Step(at, "kill_neighbour", (name,))
+        yield Step(at + dice.choice((20, 35, 100, 160)), "start_neighbour", (name,))
+
+
+def _invent_pauses(dice: random.Random, setup: Setup) -> Iterator[Step]:
+    """A metric that stays bad, perhaps since an upgrade."""
+    if "mntr" not in setup.words or dice.random() > 0.1:
+        return
+    at = dice.uniform(WARM_UP_S + 20, 80)
+    if dice.random() < 0.7:
+        yield Step(at - 5, "maintain", (90, "env=prod"))
+    yield Step(at, "pause_jvms", (True,))
+    yield Step(at + dice.choice((200, 520)), "pause_jvms", (False,))
+
+
 def _invent_application(dice: random.Random, setup: Setup) -> Iterator[Step]:
     if not setup.has_kafka:
         return
@@ -173,7 +235,9 @@ def _invent_application(dice: random.Random, setup: Setup) -> Iterator[Step]:
 def _invent_people(dice: random.Random, setup: Setup, until: float) -> Iterator[Step]:
     weights = {"acknowledge": 2, "acknowledge_at_pager": 2, "resolve_at_pager": 1, "silence": 1, "maintain": 2}
     weights |= {"end_silences": 1, "reload": 1, "retag": 1.5, "rename": 1, "remove": setup.paths - 1}
-    weights |= {"restart": 2, "refuse": 1, "fill_disk": 1}
+    weights |= {"restart": 2, "refuse": 1, "fill_disk": 1, "silence_at_alertmanager": 0.5}
+    if setup.has_discovery:
+        yield Step(dice.uniform(WARM_UP_S, until), "fail_discovery", (dice.choice((10, 60, 60)),))
     actions = _vary(dice, weights)
     mean_pause_s = dice.choice((25, 50, 100, 200))
 

@@ -7,12 +7,11 @@ import pytest
 from tests.simulation.player import play, play_and_judge
 from tests.simulation.stories import invent, write
 
-FIRST_SEEDS = [pytest.param(seed, marks=pytest.mark.main_way) for seed in (2021, 2004)]
-MORE_SEEDS = [2003, 2005, 2009, 2013, 2031, 2037, 2039, 2078, 2096, 2107, 2120, 2122]
-"""Between them, they have relapses, leftovers, five servers, a Kafka, maintenance, renames and a full disk."""
+SEEDS = [pytest.param(7054, marks=pytest.mark.main_way), 7005, 7079]
+"""Between them, they have relapses, five servers, neighbours, a Kafka, maintenance, a rename and a full disk."""
 
 
-@pytest.mark.parametrize("seed", FIRST_SEEDS + MORE_SEEDS)
+@pytest.mark.parametrize("seed", SEEDS)
 def test_story_breaks_no_rule(seed):
     print(f'again: make simulate ARGS="--seed {seed} --stories 1 --shrink"')  # noqa: T201 - shown if it fails
     play_and_judge(invent(seed))

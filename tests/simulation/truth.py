@@ -2,18 +2,43 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from functools import reduce
 from operator import and_, or_
 
 from tests.simulation.outcome import Outcome
 from tests.simulation.spans import Span, Spans
+from tests.simulation.stories import LONG_CALM_S, PATH_NAMES
 
+OUT_S = 90
+CLOSING_S = 40
+"""How long the news of an outage may take while it's flapping, and that of its end."""
+FLAP_CALM_S = 600
 ELECTION_S = 5
 """A shorter interruption is harmless."""
 NOTICE_RECOVERY_S = 15
 """zkdash may miss a shorter recovery."""
 _SYNC_LIMIT_S = 10
 """For so long, a leader goes on accepting known sessions after its followers have frozen."""
+
+
+@dataclass
+class ClusterTruth:
+    """A path of the ensemble, or a neighbour on a server of its own, whose `path` is 0."""
+
+    name: str
+    path: int
+    out: Spans
+    unreachable: Spans
+    watched: Spans
+    muted: Spans
+    ensemble_muted: Spans
+
+    def has_name(self, name: str) -> bool:
+        return name.endswith(self.name)  # a rename adds a prefix
+
+    def may_flap(self, at: float) -> bool:
+        return len(self.unreachable.within(0, at)) >= 3
 
 
 class Truth:
@@ -45,6 +70,28 @@ class Truth:
         retried = Spans((start, end + 1.2 * (end - start) + 3) for start, end in facts["refusing"])
         self.undeliverable = retried | self.stopped
         """A refused message is retried after pauses that double."""
+        self.clusters = [*map(self._describe_path, self.paths), *map(self._describe_neighbour, setup.neighbour_names)]
+        trouble = [*self.failures, self.undeliverable, *(cluster.unreachable for cluster in self.clusters)]
+        trouble += [facts[name] for name in ("pausing", "expiring", "kafka partly", "kafka out")]
+        self.ends_with_long_calm = not reduce(or_, trouble).within(
+            outcome.ended_at - LONG_CALM_S + 30, outcome.ended_at
+        )
+
+    def _describe_path(self, path: int) -> ClusterTruth:
+        return ClusterTruth(
+            PATH_NAMES[path - 1],
+            path,
+            out=self.out,
+            unreachable=self.unreachable - self.respites,
+            watched=self.facts[f"watched {path}"] & self.story,
+            muted=self.facts[f"muted {path}"],
+            ensemble_muted=self.muted,
+        )
+
+    def _describe_neighbour(self, name: str) -> ClusterTruth:
+        down = self.facts[f"{name} down"]
+        muted = self.facts["neighbours muted"]
+        return ClusterTruth(name, 0, out=down, unreachable=down, watched=self.story, muted=muted, ensemble_muted=muted)
 
     def _for_all_paths(self, fact: str) -> Spans:
         return reduce(and_, (self.facts[f"{fact} {path}"] | ~self.facts[f"watched {path}"] for path in self.paths))

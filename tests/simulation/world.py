@@ -8,6 +8,7 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from datetime import datetime
+from functools import partial
 from typing import Any
 
 import aiohttp
@@ -15,7 +16,7 @@ import aiohttp
 from tests.simulation.outcome import Outcome, Past, Status, Upkeep
 from tests.simulation.receivers import Receivers
 from tests.simulation.spans import Span
-from tests.simulation.stories import Step, Story
+from tests.simulation.stories import PATH_NAMES, Setup, Step, Story
 
 _UPKEEP = ("reload", "retag", "rename", "remove", "restart")
 _UPKEEP_TAKES_S = 6
@@ -57,10 +58,14 @@ class World:
         self._began_at = time.time()
         self.outcome = Outcome(story.setup)
         self._servers = create_servers(story.setup, self._note)
+        self._neighbours = {
+            name: create_servers(Setup(voters=1, words=("srvr",)), partial(self._note_neighbour, name), subnet)
+            for subnet, name in enumerate(story.setup.neighbour_names, 1)
+        }
         self._zkdash = zkdash
         self._receivers = Receivers(self.outcome, self.now)
         self._receivers_port = receivers_port
-        paths = [_Path("orders", "/"), _Path("search", "/b")]
+        paths = list(map(_Path, PATH_NAMES, ("/", "/b")))
         self._paths = dict(enumerate(paths[: story.setup.paths], 1))
         self._silences: list[_Silence] = []
         self._people = asyncio.Lock()
@@ -70,7 +75,8 @@ class World:
         return time.time() - self._began_at
 
     async def play(self) -> None:
-        await self._servers.open()
+        for servers in (self._servers, *self._neighbours.values()):
+            await servers.open()
         await self._receivers.open(self._receivers_port)
         self.outcome.addresses = self._servers.addresses
         self._began_at = time.time()
@@ -86,13 +92,17 @@ class World:
                 if hasattr(self._servers, step.action):
                     self._say(str(step))
                     delay_s += await getattr(self._servers, step.action)(*step.arguments) or 0
+                elif step.action.endswith("_neighbour"):
+                    self._say(str(step))
+                    await getattr(self._neighbours[step.arguments[0]], step.action.removesuffix("_neighbour"))(1)
                 else:
                     self._tasks.create_task(self._act(step))
             async with self._people:
                 watching.cancel()
         await self._zkdash.stop()
         await self._receivers.close()
-        await self._servers.close()
+        for servers in (self._servers, *self._neighbours.values()):
+            await servers.close()
 
     async def _act(self, step: Step) -> None:
         async with self._people:
@@ -113,6 +123,10 @@ class World:
         for alert in (await self._call("GET", "incidents?limit=200"))["incidents"]:
             if not alert["resolved_at"] and alert["severity"] == "critical":
                 await self._call("POST", f"incidents/{alert['id']}/acknowledge", by="Ann")
+                self._note("acknowledged", True)
+
+    async def silence_at_alertmanager(self) -> None:
+        self.outcome.alertmanager.silence_firing(self.now())
 
     async def acknowledge_at_pager(self) -> None:
         self._receivers.act_at_pager("acknowledged")
@@ -194,6 +208,10 @@ class World:
         self._set_disk_full(True)
         asyncio.get_running_loop().call_later(seconds, self._set_disk_full, False)
 
+    async def fail_discovery(self, seconds: int) -> None:
+        self._note("discovery failing", True)
+        asyncio.get_running_loop().call_later(seconds, self._note, "discovery failing", False)
+
     async def mend(self) -> None:
         """End a cut. `write` can't pass the empty argument that does so."""
         await self._servers.cut("")
@@ -223,7 +241,9 @@ class World:
 
     def _write_config(self) -> str:
         sections = [path.write_section(",".join(self._servers.addresses)) for path in self._paths.values()]
-        return self._receivers.config + "".join(sections) + self._story.setup.config
+        neighbours = [f"[zookeeper:{name}]\nservers = {each.addresses[0]}\n" for name, each in self._neighbours.items()]
+        routes = self._receivers.write_config({number: path.name for number, path in self._paths.items()})
+        return routes + "".join(neighbours + sections) + self._story.setup.config
 
     # What they read
 
@@ -281,6 +301,10 @@ class World:
             self._note(f"watched {number}", path is not None)
             self._note(f"muted {number}", bool(covering))
             self._note(f"planned {number}", any(silence.is_maintenance for silence in covering))
+        self._note("neighbours muted", any(silence.clusters == "*" for silence in active))
+
+    def _note_neighbour(self, name: str, fact: str, is_true: bool) -> None:
+        self._note(f"{name} {fact}", is_true)
 
     def _note(self, fact: str, is_true: bool) -> None:
         self.outcome.facts.note(fact, is_true, self.now())

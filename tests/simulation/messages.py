@@ -1,0 +1,233 @@
+"""Judge chats and scripts by docs/how-it-works/notifications.md, for each route and cluster."""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from tests.simulation.outcome import Finding, Message, Outcome
+from tests.simulation.routes import ESCALATE_AFTER_S, Route, list_routes
+from tests.simulation.spans import Spans
+from tests.simulation.truth import CLOSING_S, ELECTION_S, FLAP_CALM_S, OUT_S, ClusterTruth, Truth
+
+_FIRST_LOSS_S = 30
+_NO_LEADER_S = 3
+"""The rule's delay, less the time between two probes."""
+_GROUP_INTERVAL_S = 300
+_GOOD_NEWS = re.compile(r"(has quorum|is connected|is serving|has a leader) again|is back up")
+_DURATION = re.compile(r"^The outage of .* lasted (?:(\d+) min)? ?(?:([\d.]+) s)?, from")
+
+
+class Word(NamedTuple):
+    """What a message says about an outage of one cluster."""
+
+    at: float
+    says_out: bool
+    message: Message
+
+
+@dataclass
+class Channel:
+    """What one route has heard about one cluster."""
+
+    route: Route
+    cluster: ClusterTruth
+    muted: Spans
+    words: list[Word]
+
+    def __str__(self) -> str:
+        return f"{self.route.name} (about {self.cluster.name})"
+
+
+def judge_messages(outcome: Outcome, truth: Truth) -> Iterator[Finding]:
+    for route in list_routes(outcome.setup):
+        messages = outcome.messages[route.name]
+        yield from _judge_notices(route, messages, truth)
+        yield from _judge_ids(route, messages, truth)
+        for channel in _list_channels(route, messages, truth):
+            yield from _judge_muting(channel, messages, truth)
+            yield from _judge_each_word(channel, truth)
+            yield from _judge_last_words(channel, truth)
+            yield from _count_words(channel, truth)
+    yield from _judge_escalations(outcome, truth)
+    yield from _judge_recoveries(outcome, truth)
+
+
+def _list_channels(route: Route, messages: list[Message], truth: Truth) -> Iterator[Channel]:
+    for cluster in truth.clusters:
+        if route.path in (None, cluster.path):
+            words = [word for message in messages if (word := _read(message, cluster))]
+            yield Channel(route, cluster, cluster.muted if route.path else cluster.ensemble_muted, words)
+
+
+def _list_alerts(message: Message, cluster: ClusterTruth) -> list[dict]:
+    return [alert for alert in message.data["incidents"] if any(map(cluster.has_name, alert["clusters"]))]
+
+
+def _read(message: Message, cluster: ClusterTruth) -> Word | None:
+    """Go by the title, as people do, unless the message is about several problems."""
+    alerts = [each for each in _list_alerts(message, cluster) if each["impact"] == "unavailable"]
+    if not alerts or alerts[0]["unwatched"]:
+        return None
+    if message.data["kind"] == "resolved":
+        return None if alerts[0].get("recurred") else Word(message.at, False, message)
+    line = message.data["title"] if len(message.data["incidents"]) == 1 else alerts[0]["headline"]
+    return Word(message.at, not _GOOD_NEWS.search(line), message)
+
+
+# What is said
+
+
+def _judge_each_word(channel: Channel, truth: Truth) -> Iterator[Finding]:
+    """A script acts on any request, whatever it says."""
+    route, cluster = channel.route, channel.cluster
+    outages = cluster.unreachable.bridge(ELECTION_S).at_least(_NO_LEADER_S if route.on == "*" else ELECTION_S)
+    for word in channel.words:
+        got = f'{channel} got "{word.message.data["title"]}"'
+        kind = word.message.data["kind"]
+        if (not route.gets_recoveries and kind != "firing") or (not route.gets_losses and kind != "resolved"):
+            yield Finding("needless-run", word.at, got)
+        if word.says_out and not any(each.start < word.at < truth.delay(each.end, 20) for each in outages):
+            yield Finding("needless-lost", word.at, f"{got} without an outage")
+
+        outage = (cluster.out - truth.respites).find(word.at)
+        if outage and not word.says_out and truth.delay(outage.start, _FIRST_LOSS_S) < word.at:
+            yield Finding("all-clear-in-outage", word.at, got)
+
+
+def _judge_last_words(channel: Channel, truth: Truth) -> Iterator[Finding]:
+    """Once things have been steady for a while, the last message is true."""
+    route, cluster = channel.route, channel.cluster
+    if route.gets_losses and not route.is_for_escalations:
+        joined = truth.join_unnoticed(cluster.unreachable, truth.stopped)
+        for piece in (cluster.out & cluster.watched) - channel.muted - truth.undeliverable:
+            deadline = piece.start + (OUT_S if cluster.may_flap(piece.start + 1) else _FIRST_LOSS_S)
+            words = [word for word in channel.words if joined.find(piece.start).start < word.at <= deadline]
+            if deadline < piece.end and not (words and words[-1].says_out):
+                yield Finding("missed-lost", deadline, f"the cluster was out {piece}, but {channel} doesn't know")
+
+    for calm in ~cluster.unreachable & cluster.watched if route.gets_recoveries else ():
+        deadline = _find_deadline_of_recovery(channel, calm.start, truth)
+        if deadline < calm.end and _lacks_recovery(channel, deadline, truth):
+            yield Finding("missed-recovery", deadline, f"all is well {calm}, but {channel} doesn't know")
+
+
+def _find_deadline_of_recovery(channel: Channel, calm_since: float, truth: Truth) -> float:
+    held_s = 0
+    losses = [word for word in channel.words if word.says_out and word.at < truth.delay(calm_since, 20)]
+    if losses and len(losses[-1].message.data["incidents"]) > 1:
+        held_s += _GROUP_INTERVAL_S
+    if channel.route.is_hook and channel.cluster.may_flap(calm_since):
+        held_s += FLAP_CALM_S
+    deadline = truth.delay(calm_since, CLOSING_S)
+    return truth.delay(deadline + held_s, ELECTION_S) if held_s else deadline
+
+
+def _lacks_recovery(channel: Channel, at: float, truth: Truth) -> bool:
+    last = next((word for word in reversed(channel.words) if word.at <= at), None)
+    if channel.route.gets_losses:
+        is_waiting = channel.route.is_hook and last is not None and last.message.data["kind"] != "resolved"
+        return is_waiting or (last is not None and last.says_out)
+    noticed = (channel.cluster.out - channel.muted - truth.stopped).at_least(_FIRST_LOSS_S)
+    return bool(noticed.within(last.at if last else 0, at).at_least(_FIRST_LOSS_S))
+
+
+# How much
+
+
+def _count_words(channel: Channel, truth: Truth) -> Iterator[Finding]:
+    """A script runs once for an outage. Besides, a chat may hear that a relapse lasts, or that flapping has ended."""
+    route = channel.route
+    for says_out in (True, False):
+        limit = route.rules_for_outage * (1 if route.is_hook and says_out else 2)
+        spells = channel.cluster.unreachable
+        chances = sorted([spell.start for spell in spells] * limit + truth.removals * limit)
+        for word in (word for word in channel.words if word.says_out == says_out):
+            if says_out:  # an outage that sent nothing is no excuse for a later one
+                chances = [at for at in chances if at not in spells or word.at < truth.delay(spells.find(at).end, 20)]
+            if not chances or chances[0] > word.at:
+                yield Finding("too-many-messages", word.at, f'{channel} got "{word.message.data["title"]}" again')
+            else:
+                chances.pop(0)
+
+
+def _judge_ids(route: Route, messages: list[Message], truth: Truth) -> Iterator[Finding]:
+    """A program that keeps alerts by their id sees each one end, once."""
+    open_ids = set()
+    ended_ids = set()
+    for message in messages:
+        for alert in message.data["incidents"]:
+            if alert["id"] in ended_ids:
+                yield Finding("too-many-messages", message.at, f"{route.name} got alert {alert['id']} after its end")
+            if alert["status"] == "resolved":
+                ended_ids.add(alert["id"])
+            elif alert["severity"] == "critical":
+                open_ids.add(alert["id"])
+
+    if route.gets_recoveries and truth.ends_with_long_calm and (left_open := open_ids - ended_ids):
+        yield Finding("left-open", math.inf, f"{route.name} never got the end of the alerts {sorted(left_open)}")
+
+
+# To whom
+
+
+def _judge_muting(channel: Channel, messages: list[Message], truth: Truth) -> Iterator[Finding]:
+    silences = channel.muted & channel.cluster.watched
+    quiet = Spans((truth.delay(start, 1), end - 0.1) for start, end in silences)  # what was queued before still arrives
+    for message in (each for each in messages if each.at in quiet and each.data["kind"] != "resolved"):
+        if any(alert.get("firing", True) for alert in _list_alerts(message, channel.cluster)):
+            yield Finding("sent-while-muted", message.at, f'{channel} got "{message.data["title"]}"')
+
+
+def _judge_notices(route: Route, messages: list[Message], truth: Truth) -> Iterator[Finding]:
+    notices = [message for message in messages if message.type == "test"]
+    if route.is_hook or route.path:
+        yield from (Finding("needless-run", each.at, f'{route.name} got "{each.data["title"]}"') for each in notices)
+        return
+
+    failures = truth.facts["discovery failing"] - truth.undeliverable - truth.facts["disk full"].widen(after=10)
+    for failure in (failures & truth.story).at_least(40):
+        if not any("discover" in notice.data["title"] for notice in notices):
+            yield Finding("missed-notice", failure.end, f"discovery failed {failure}, but {route.name} doesn't know")
+
+
+def _judge_escalations(outcome: Outcome, truth: Truth) -> Iterator[Finding]:
+    escalations = [message.at for message in outcome.messages["boss"] if message.data["kind"] == "escalation"]
+    team_times = [message.at for path in truth.paths for message in outcome.messages[f"team{path}"]]
+    for at in escalations:
+        if at < min(team_times, default=math.inf) + ESCALATE_AFTER_S - 1 and not truth.undeliverable.within(0, at):
+            yield Finding("early-escalation", at, "the team hadn't had its time")
+
+    if truth.facts["acknowledged"]:
+        return
+    for cluster in truth.clusters[: len(truth.paths)]:
+        unattended = (cluster.out & cluster.watched) - cluster.muted - truth.undeliverable
+        for piece in unattended.at_least(OUT_S + ESCALATE_AFTER_S):
+            if not any(at < piece.end for at in escalations) and not truth.removals:
+                yield Finding("missed-escalation", piece.end, f"nobody acknowledged the outage {piece}")
+
+
+# What a recovery says
+
+
+def _judge_recoveries(outcome: Outcome, truth: Truth) -> Iterator[Finding]:
+    records = [record["span"] for past in outcome.past_by_path.values() for record in past.records]
+    for message in outcome.chat:
+        is_own = any(_list_alerts(message, cluster) for cluster in truth.clusters if cluster.path)
+        if message.type != "cluster.recovered" or not is_own:
+            continue
+
+        text = message.data["text"]
+        if said := _DURATION.match(text):
+            said_s = 60 * int(said[1] or 0) + float(said[2] or 0)
+            if not any(record.end < message.at and abs(record.length - said_s) <= 2 for record in records):
+                yield Finding("durations-differ", message.at, f"the chat got {said_s:.0f} s, which no record has")
+
+        if (truth.undeliverable | truth.cut).within(message.at - 4, message.at):
+            continue
+        is_any_down = any(not Spans([(message.at - 10, message.at)]) - failures for failures in truth.failures)
+        if is_any_down and "Not all servers are back" not in text and not truth.stopped.within(0, message.at):
+            yield Finding("hides-failed-server", message.at, "the recovery doesn't say that a server is still down")

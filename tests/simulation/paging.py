@@ -314,17 +314,20 @@ def _judge_alertmanager(
 ) -> Iterator[Finding]:
     """It has an alert throughout each outage, and none once a pager's incident would have closed."""
     firing = Spans()
+    own_keys = set()
     for key, spans in alertmanager.find_firing_times().items():
         labels = dict(key)
         if labels.get("rule") not in _OUTAGE_RULES or not cluster.has_name(labels["cluster"]) or not spans:
             continue
         firing |= spans
+        own_keys.add(key)
         at = min(spans).start
         if "zkdash_recurrence" in labels and len(cluster.unreachable.within(0, at)) < 2 and not truth.removals:
             yield Finding("needless-label", at, "a silence made on the first outage would miss the next one")
 
     for piece in (cluster.out & cluster.watched) - level.blocked - truth.undeliverable - truth.respites:
-        first_alert_at = min((span.start for span in firing if span.start > piece.start + 5), default=math.inf)
+        posts = [post for post in alertmanager.posts if post.starts_at > piece.start - 0.01]
+        first_alert_at = min((post.at for post in posts if post.key in own_keys), default=math.inf)
         due = Spans([(min(first_alert_at, piece.start + OUT_S), piece.end)])
         for gap in due - firing.bridge(1) - Spans((at, at + 30) for at in truth.removals):
             yield Finding("closed-early-at-alertmanager", gap.start, f"{cluster.name} was out {gap} without an alert")

@@ -33,12 +33,11 @@ def write_story(rows, returning_servers):
 def list_columns(outcome):
     pager = []
     for number, page in enumerate(outcome.pages, 1):
-        pager += [(page.at, f"page {number}"), (page.closed_at, f"{number} closes")]
+        pager += [(page.at, f"pages (#{number})"), (page.closed_at, f"closes #{number}")]
     return [
         sorted((at, text) for at, text in pager if at < outcome.ended_at),
         [(message.at, message.data["title"].replace("127.0.0.12", "zk2")) for message in outcome.chat],
         [(message.at, "runs") for message in outcome.messages["restart"]],
-        [(message.at, "runs") for message in outcome.messages["resume"]],
     ]
 
 

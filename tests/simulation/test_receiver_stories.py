@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 
 from tests.simulation.player import play_and_judge
@@ -30,6 +32,11 @@ def test_recovery_says_what_is_still_down_and_only_people_wait_for_that():
     assert hook.at < chat.at < hook.at + 5
 
 
+def test_recovery_names_a_server_that_is_still_frozen():
+    outcome = play_and_judge(write("freeze 1 2 3", 15, "start 1", 20, "start 2", 15, paths=2))
+    assert "127.0.0.13:2181 isn't responding" in outcome.chat[-1].data["text"]
+
+
 def test_failing_discovery_runs_no_script():
     outcome = play_and_judge(write("fail_discovery 45", 55, has_discovery=True, **STANDALONE))
     assert {route for route, messages in outcome.messages.items() if messages} == {"chat", "everything"}
@@ -38,6 +45,12 @@ def test_failing_discovery_runs_no_script():
 def test_pauses_that_outlast_a_maintenance_page_and_show_in_the_status():
     outcome = play_and_judge(write("maintain 100", "pause_jvms 1", 510, voters=1))
     assert len(outcome.pages) == 1
+    assert outcome.statuses[-1].status["level"] == "critical"
+
+
+def test_maintenance_does_not_excuse_pauses_that_have_paged_before_it():
+    outcome = play_and_judge(write("pause_jvms 1", 100, "maintain 10", 60, voters=1))
+    assert outcome.pages[0].at < min(outcome.facts["planned 1"]).start
     assert outcome.statuses[-1].status["level"] == "critical"
 
 
@@ -57,11 +70,24 @@ def test_clusters_that_recover_do_not_wait_for_the_others_at_a_pager():
     assert [page.title for page in outcome.pages if page.closed_at > outcome.ended_at] == ["mail is down"]
 
 
+def test_api_and_page_show_the_group_interval_that_applies():
+    responses = play_and_judge(write("read alert-routes", "read /alerts/routes/pager", **STANDALONE)).responses_by_url
+    intervals = {route["name"]: route["group_interval"] for route in responses["alert-routes"][0]["routes"]}
+    assert (intervals["pager"], intervals["prometheus"], intervals["chat"]) == (0, 0, 300)
+    assert "<dt>Group interval</dt><dd>None</dd>" in responses["/alerts/routes/pager"][0]
+
+
 def test_maintenance_of_one_path_mutes_its_team_and_nobody_else():
-    outcome = play_and_judge(write("maintain 200 1", "kill 1", 115, paths=2, **STANDALONE))
+    reports = ("read /timeline/outages/1", "read /timeline/outages/2")
+    outcome = play_and_judge(write("maintain 200 1", "kill 1", 115, *reports, "start 1", 10, paths=2, **STANDALONE))
     assert list_types(outcome, "team1") == []
-    assert [list_types(outcome, route) for route in ("team2", "chat", "boss")] == [["cluster.lost"]] * 3
+    for route in ("team2", "chat", "boss"):
+        assert list_types(outcome, route) == ["cluster.lost", "cluster.recovered"]
     assert "orders" not in str(outcome.messages["team2"])
+    assert outcome.messages["team2"][-1].data["text"].startswith("The outage of search lasted")
+
+    (planned_report,) = [page for (page,) in outcome.responses_by_url.values() if "See the outage of" in page]
+    assert re.search(r"See the outage of <a [^>]*>search</a>", planned_report)
 
 
 def test_relapse_pages_after_three_minutes_however_many_pages_came_before():

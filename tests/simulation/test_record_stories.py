@@ -87,3 +87,9 @@ def test_outage_says_how_long_zkdash_was_stopped_in_it():
     (record,) = list_records(outcome)
     assert record["not_monitored"] == pytest.approx(20, abs=1)
     assert "not monitored)" in outcome.responses_by_url["/timeline"][0]
+
+
+def test_rename_just_after_a_freeze_does_not_delay_the_record():
+    outcome = play_and_judge(write("freeze 1", 2, "rename 1", 33, "start 1", 15, voters=1))
+    (record,) = [each for each in outcome.past_by_path[1].records if each["kind"] == "downtime"]
+    assert record["span"].length > 32

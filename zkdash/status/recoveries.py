@@ -19,11 +19,9 @@ def describe_recovery(alert: Incident, record: Outage | None, ensemble: Ensemble
 
     is_recorded = record is not None and record.end_as_of(0) >= alert.began_at
     failed_servers = list_failed_servers(ensemble.verdict)
-    samples = [ensemble.samples.get(server) for server in failed_servers]
-    were_probed_since = all(sample is not None and sample.at >= alert.resolved_at for sample in samples)
     return Recovery(
         period=_find_period(alert, record) if record is not None and is_recorded else None,
-        failed_servers=_describe_failed_servers(ensemble) if were_probed_since else "",
+        failed_servers=_describe_failed_servers(ensemble) if _was_probed_since(ensemble, alert.resolved_at) else "",
         is_settled=is_recorded and not failed_servers,  # servers that were started together return one by one
     )
 
@@ -35,6 +33,12 @@ def _find_period(alert: Incident, record: Outage) -> tuple[int, int] | None:
     if record.is_continuation or record.is_continued or record.started_at > alert.began_at + FAILURE_DETECTION_MS:
         return None
     return record.started_at, record.ended_at
+
+
+def _was_probed_since(ensemble: EnsembleStatus, at: int) -> bool:
+    """The probe of a server that doesn't respond ends seconds after those of the others, so it isn't waited for."""
+    silent = ensemble.verdict.silent + ensemble.verdict.unreachable
+    return min((sample.at for name, sample in ensemble.samples.items() if name not in silent), default=0) >= at
 
 
 def _describe_failed_servers(ensemble: EnsembleStatus) -> str:

@@ -43,6 +43,8 @@ def plan_next_review(outage: Outage, now: int) -> int | None:
         return None
     if outage.fault is FaultLocation.ZKDASH:
         return now + _MIN_INTERVAL_MS  # it may be hiding a real outage
+    if not outage.is_ongoing and not outage.is_disconnect and age_ms < _MIN_INTERVAL_MS:
+        return now + _MIN_INTERVAL_MS  # the next probes may still move its end, which a message is about to state
     if not outage.is_ongoing:
         return now + RESTART_DETECTION_MS // 2
     return now + min(max(age_ms // 4, _MIN_INTERVAL_MS), MINUTE_MS)

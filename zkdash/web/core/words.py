@@ -178,6 +178,8 @@ def choose_incident_level(incident: Incident) -> str:
     """Return the level for the macro `severity`."""
     if incident.is_open:
         return incident.severity
+    if incident.was_replaced:
+        return "replaced"
     return "closed" if incident.is_unwatched else "over"
 
 

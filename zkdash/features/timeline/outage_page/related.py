@@ -25,6 +25,8 @@ class RelatedOutages:
     """What to say if there are none."""
     simultaneous: Sequence[Outage]
     """One for each other cluster."""
+    unplanned: Sequence[Outage]
+    """If this one is planned, those of them that are on the same servers, and aren't. Their alert may link here."""
     ongoing: Outage | None
     """A later outage of the same cluster that hasn't ended."""
     earlier_part: Outage | None
@@ -44,11 +46,13 @@ async def read_related(visible: Visible, outage: Outage, now: int) -> RelatedOut
     previous = [other for other in earlier if not _are_parts(other, outage)]
     first_by_cluster = {other.cluster: other for other in overlapping}
     parts = await _find_parts(visible, outage)
+    neighbours = visible.outages.list_paths(outage) if outage.is_planned else ()
 
     return RelatedOutages(
         previous=previous,
         no_previous_words="" if previous else await vouch_for_time(visible, outage.cluster, since, outage.started_at),
         simultaneous=[first_by_cluster[name] for name in other_clusters if name in first_by_cluster],
+        unplanned=[other for name, other in first_by_cluster.items() if name in neighbours and other.is_downtime],
         ongoing=await _find_later_ongoing(visible, outage, now),
         earlier_part=next((part for part in parts if outage.continues(part)), None),
         later_part=next((part for part in parts if part.continues(outage)), None),

@@ -43,9 +43,9 @@ def test_own_fault_is_reviewed_often_because_it_may_hide_an_outage():
     assert find_wait_ms(make_outage(fault=FaultLocation.ZKDASH), STARTED_AT + 3_600_000) == 2_000
 
 
-@pytest.mark.parametrize("after_ms", [0, 60_000])
-def test_outage_is_reviewed_for_a_minute_after_its_end(after_ms):
-    assert find_wait_ms(make_outage(ended_at=ENDED_AT), ENDED_AT + after_ms) == 10_000
+@pytest.mark.parametrize(("after_ms", "wait_ms"), [(0, 2_000), (2_000, 10_000), (60_000, 10_000)])
+def test_outage_is_reviewed_for_a_minute_after_its_end(after_ms, wait_ms):
+    assert find_wait_ms(make_outage(ended_at=ENDED_AT), ENDED_AT + after_ms) == wait_ms
 
 
 @pytest.mark.parametrize("fault", [FaultLocation.ENSEMBLE, FaultLocation.ZKDASH])

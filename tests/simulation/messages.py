@@ -128,6 +128,10 @@ def _find_deadline_of_recovery(channel: Channel, calm_since: float, truth: Truth
 
 def _lacks_recovery(channel: Channel, at: float, truth: Truth) -> bool:
     last = next((word for word in reversed(channel.words) if word.at <= at), None)
+    if last is not None and any(
+        last.at < removal < at and removal in channel.cluster.muted for removal in truth.removals
+    ):
+        return False  # the shared alert was closed with the other path, and the new one was never sent
     if channel.route.gets_losses:
         is_waiting = channel.route.is_hook and last is not None and last.message.data["kind"] != "resolved"
         return is_waiting or (last is not None and last.says_out)
@@ -221,7 +225,8 @@ def _judge_recoveries(outcome: Outcome, truth: Truth) -> Iterator[Finding]:
             continue
 
         text = message.data["text"]
-        if said := _DURATION.match(text):
+        may_be_corrected = truth.facts["disk full"].within(message.at - 10, message.at)
+        if (said := _DURATION.match(text)) and not may_be_corrected:
             said_s = 60 * int(said[1] or 0) + float(said[2] or 0)
             if not any(record.end < message.at and abs(record.length - said_s) <= 2 for record in records):
                 yield Finding("durations-differ", message.at, f"the chat got {said_s:.0f} s, which no record has")

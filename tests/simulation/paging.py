@@ -195,7 +195,7 @@ def _find_missing_pages(level: Level, truth: Truth) -> Iterator[Finding]:
         if patience_s := level.get_patience_s(began_at):
             if deadline <= piece.end and not any(other.has_open_incident(deadline) for other in (level, *level.worse)):
                 yield Finding("closed-in-relapse", deadline, f"{level.name} {piece}, but no incident is open")
-            last_end = max(spell.end for spell in level.spells if spell.start < began_at)
+            last_end = max(spell.end for spell in level.spells if spell.end <= piece.start)  # if it was noticed
             patience_ends_at = truth.delay(last_end, CLOSING_S, level.blocked) + patience_s
             deadline = max(deadline, truth.delay(min(patience_ends_at, deadline + _LASTING_S), 10, level.blocked))
 
@@ -347,7 +347,8 @@ def _judge_sessions(outcome: Outcome, truth: Truth) -> Iterator[Finding]:
     unread = Spans((start - _READING_COUNTERS_S, start) for start, end in absences if end not in truth.planned)
     excused = truth.planned - unread
     for page in pages:
-        if not any(at < page.at and at not in excused for at in expiries):
+        is_prolonged = truth.stopped.within(0, page.at) and not truth.planned.within(page.at - _SETTLING_S + 1, page.at)
+        if not is_prolonged and not any(at < page.at and at not in excused for at in expiries):
             yield Finding("page-after-maintenance", page.at, f"{page}, although they expired during maintenance")
 
     disturbed = truth.unreachable | truth.muted | truth.undeliverable
@@ -374,7 +375,7 @@ def _judge_named_server(page: Page, outcome: Outcome, truth: Truth) -> Iterator[
 
 def _judge_other_receivers(page: Page, outcome: Outcome, truth: Truth) -> Iterator[Finding]:
     """Whatever pages also reaches the chat, and makes Alertmanager notify."""
-    if truth.wants_proof and classify(page) == "out":
+    if truth.wants_proof and classify(page) in ("out", *outcome.setup.neighbour_names):
         return
     if page.at in truth.undeliverable.widen(before=6, after=6) or any(at < page.at for at in truth.removals):
         return

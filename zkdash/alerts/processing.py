@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import json
 import math
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from zkdash.alerts.causes import inherit_acknowledgement
@@ -23,7 +23,7 @@ from zkdash.alerts.episodes import Episode, parse_episodes
 from zkdash.alerts.incidents import CLUSTER_IS_GONE, ClusterLookup, Incident
 from zkdash.alerts.message import build_test_message
 from zkdash.alerts.muting import AlertHold, PlanningContext
-from zkdash.alerts.planner import IncidentNotification, route_matches_incident
+from zkdash.alerts.planner import IncidentNotification, list_keys, route_matches_incident
 from zkdash.alerts.redaction import Redactor
 from zkdash.alerts.silences import SETTLING_MS, Silence
 from zkdash.alerts.tracker import Condition, IncidentTracker, is_check_due
@@ -221,7 +221,9 @@ async def _save_tracker_changes(
     notifications = await _match_routes_again(connection, worsened, settings, now=now)
     for incident in created:
         notifications.extend(_build_first_notifications(incident, settings, now=now))
-    notifications += await _pass_on_escalations(connection, recurred, created, planned=notifications, now=now)
+    notifications += await _pass_on_escalations(
+        connection, _find_successors(updated, created, settings.cluster_lookup), planned=notifications, now=now
+    )
 
     await save(
         connection,
@@ -250,17 +252,23 @@ def _build_first_notifications(incident: Incident, settings: AlertSettings, *, n
     return [_new_notification(route, incident, since=min(incident.opened_at, now)) for route in routes]
 
 
+def _find_successors(
+    updated: Iterable[Incident], created: Iterable[Incident], lookup: ClusterLookup
+) -> dict[int, Incident]:
+    """Return the incidents that replace flapping ones, by the ids of those. They may belong to another path."""
+    successor_by_key = {key: each for each in created if each.follows_flapping for key in list_keys(each, lookup)}
+    replaced = [incident for incident in updated if incident.was_replaced]
+    return {each.id: successor_by_key[each.key] for each in replaced if each.key in successor_by_key}
+
+
 async def _pass_on_escalations(
     connection: Connection,
-    replaced: Collection[Incident],
-    created: Iterable[Incident],
+    successor_by_id: Mapping[int, Incident],
     *,
     planned: Iterable[Notification],
     now: int,
 ) -> list[Notification]:
     """Escalate an incident that replaces a flapping one like that, whose end would otherwise pass for a recovery."""
-    successor_by_key = {incident.key: incident for incident in created if incident.follows_flapping}
-    successor_by_id = {each.id: successor_by_key[each.key] for each in replaced if each.key in successor_by_key}
     if not successor_by_id:
         return []
 
@@ -271,6 +279,7 @@ async def _pass_on_escalations(
         successor = successor_by_id[earlier.incident_id]
         was_escalated = earlier.escalation and earlier.state is NotificationState.NOTIFIED
         if was_escalated and (earlier.route, successor.id) not in planned_pairs:
+            planned_pairs.add((earlier.route, successor.id))
             escalations.append(
                 Notification(
                     0, earlier.route, successor.id, NotificationState.WAITING, since=now, next_at=now, escalation=True

@@ -81,8 +81,10 @@ async def _keep_clear_of_previous(sources: Sources, outage: Outage, unreviewed: 
 async def _find_overlapped(sources: Sources, outage: Outage) -> Outage | None:
     """Return the last earlier record with the same cause that hadn't ended at this one's start."""
     kinds = [kind for kind in OutageKind if kind is not OutageKind.DISCONNECT]
-    filters = OutageFilter([outage.cluster], outage.started_at + 1, outage.ended_at, before=outage.id, kinds=kinds)
+    filters = OutageFilter([outage.cluster], outage.started_at + 1, outage.ended_at, kinds=kinds)
     for other in map(outage_from_row, await sources.store.read(outage_rows.find, filters, _MAX_OVERLAPPING)):
+        if other.id >= outage.id:  # in the query, this would make SQLite read all earlier records
+            continue
         if other.cause_name == outage.cause_name and FaultLocation.CREDENTIALS not in (other.fault, outage.fault):
             return other
     return None

@@ -49,7 +49,7 @@ def test_pauses_that_outlast_a_maintenance_page_and_show_in_the_status():
 
 
 def test_maintenance_does_not_excuse_pauses_that_have_paged_before_it():
-    outcome = play_and_judge(write("pause_jvms 1", 100, "maintain 10", 60, voters=1))
+    outcome = play_and_judge(write("pause_jvms 1", 330, "maintain 10", 60, voters=1))
     assert outcome.pages[0].at < min(outcome.facts["planned 1"]).start
     assert outcome.statuses[-1].status["level"] == "critical"
 

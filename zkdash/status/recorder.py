@@ -336,6 +336,8 @@ class OutageRecorder(Service):
     def _remember_if_last_ended(self, outage: Outage) -> None:
         if outage.is_ongoing or outage.is_disconnect or outage.cause_name != CauseGroup.OUTAGE:
             return
+        if self._sources.clusters.get(outage.cluster) is None:  # its last record is reviewed after its removal
+            return
         if outage.id >= self._last_ended_by_cluster.get(outage.cluster, outage).id:
             self._last_ended_by_cluster[outage.cluster] = outage
 

@@ -39,9 +39,10 @@ class Reloading:
             bus=self.bus, config=CONFIG, reload_trouble="", clusters=self.clusters,
             access=mock.Mock(), server_rules=mock.Mock(), alerts=mock.Mock(),
             replicas=mock.Mock(is_active=True, is_another_active=False, peers=peers),
-            store=mock.Mock(is_file=True), renames=mock.Mock(prepare=mock.AsyncMock()),
+            store=mock.Mock(is_file=True),
+            renames=mock.Mock(prepare=mock.AsyncMock(), leave_out_waiting=lambda config: config),
         )  # fmt: skip
-        for name in ("apply", "_close_incidents_of_unwatched_clusters"):
+        for name in ("apply", "start_watching", "_close_incidents_of_unwatched_clusters"):
             setattr(self.platform, name, partial(getattr(Platform, name), self.platform))
         self.app: Any = SimpleNamespace(
             _load_config=self._read, _initial_config=CONFIG, _bus=self.bus, platform=self.platform, sources=mock.Mock()

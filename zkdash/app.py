@@ -127,7 +127,7 @@ class ZkDashApplication(asab.Application):  # type: ignore[misc]  # asab has no 
         server = WebServer(self.platform.site, config.web)
         await self._running_services.start(server)
 
-        self.platform.clusters.apply(self.platform.config.clusters)
+        self.platform.start_watching()
         self.sources = SourceWatch(lambda: self.platform.config, lambda: self._on_hup(""), self._use_named_files)
         await self._running_services.start(GarbageTuner(), self.sources, self.platform.config_edits)
         self._running_services.on_stop(self.platform.replicas.hand_over)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import socket
 import time
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from dataclasses import replace
 from importlib import import_module
 
 from aiohttp import web
@@ -23,6 +24,7 @@ from zkdash.common.clock import ClockWatch, now_ms
 from zkdash.common.log import NOTICE, get_logger
 from zkdash.common.services import RunningServices, Services
 from zkdash.config import Config
+from zkdash.config.clusters import ClusterConfig
 from zkdash.config.edits import ConfigEdits
 from zkdash.config.topics import CONFIG_NOTICES_CHANGED
 from zkdash.context import App
@@ -49,7 +51,7 @@ from zkdash.store import Store, access, applications, events, incidents, outages
 from zkdash.store.errors import StoreUnavailable
 from zkdash.store.retention import Retention
 from zkdash.store.rows import from_row
-from zkdash.timeline.renames import RenameNotice
+from zkdash.timeline.renames import RenameNotice, RetiredHistory
 from zkdash.timeline.service import EventService
 from zkdash.web.app import create_site
 from zkdash.zookeeper.service import ClusterService
@@ -81,6 +83,7 @@ class Platform:
         self.config_edits = ConfigEdits(self._get_config, lambda: bus.publish(CONFIG_NOTICES_CHANGED))
         self.reload: Callable[[], Awaitable[bool]] | None = None
         self._replicas_changed_at = 0.0
+        self._has_started_watching = False
         self._running_services = RunningServices()
         self._running_features = RunningServices()
         self._running_while_active = RunningServices()
@@ -106,7 +109,9 @@ class Platform:
 
     def _is_watched(self, name: str) -> bool:
         """Return whether a cluster is watched, or will be as soon as zkdash has started."""
-        return self.clusters.get(name) is not None or any(cluster.name == name for cluster in self.config.clusters)
+        if self.clusters.get(name) is not None or any(cluster.name == name for cluster in self.config.clusters):
+            return True
+        return any(name in cluster.former_names for cluster in self.renames.waiting)
 
     def _is_watching(self) -> bool:
         """Return whether any cluster is watched, and zkdash trusts what it sees enough to alert on it."""
@@ -284,15 +289,29 @@ class Platform:
         """Stop the features as soon as the web server stops, because it waits for their websockets to close."""
         await self._running_features.stop()
 
+    def start_watching(self) -> None:
+        self._has_started_watching = True
+        self.clusters.apply(self.config.clusters)
+
+    def set_clusters(self, clusters: tuple[ClusterConfig, ...]) -> None:
+        """Use the running configuration with these clusters, as far as their names are free."""
+        config = replace(self.config, clusters=clusters)
+        if self._has_started_watching:
+            self.apply(replace(config, access=config.access.with_users(self.access.users.all)))
+        else:
+            self.config = self.renames.leave_out_waiting(config)
+            self.renames.apply(self.config)
+
     def apply(self, config: Config) -> None:
         """Use a configuration that was loaded again."""
+        config = self.renames.leave_out_waiting(config)
         removed_clusters = set(self.clusters.names()) - {cluster.name for cluster in config.clusters}
         self.config = config
         self.access.reload(config.access)
         self.alerts.reload(config.alerts)
         self.server_rules.forget_quiet_clusters()
         self.renames.apply(config)
-        self.clusters.apply(config.clusters)
+        self.start_watching()
 
         self._replicas_changed_at = time.monotonic()
         is_only_replica = len(self.replicas.peers.running_replicas) <= 1
@@ -371,11 +390,19 @@ class Platform:
 
     @property
     def suggested_former_names(self) -> Mapping[str, tuple[str, ...]]:
-        return self.renames.suggestions
+        return self.renames.advisor.suggestions
 
     @property
     def rename_notices(self) -> Sequence[RenameNotice]:
-        return self.renames.notices
+        return self.renames.advisor.notices
+
+    @property
+    def retired_histories(self) -> Sequence[RetiredHistory]:
+        return self.renames.advisor.retired_histories
+
+    @property
+    def waiting_clusters(self) -> Sequence[str]:
+        return [cluster.name for cluster in self.renames.waiting]
 
     @property
     def offline_reason(self) -> str:

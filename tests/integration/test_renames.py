@@ -233,3 +233,95 @@ def test_healthy_cluster_keeps_its_session_its_firing_rule_and_its_recording(zkd
     assert dash.cluster("new")["session_id"] == session_id
     assert dash.causes("new") == ["starting", "connected", "firing", "resolved"]
     assert dash.api("/outages")["outages"] == []
+
+
+ACCESS = (
+    "[access]\nsign_in = proxy\nproxy_addresses = 127.0.0.1\n[grant:admin]\nusers = ada\nrole = admin\n"
+    "[grant:shop]\nusers = sue\nclusters = team=shop\n"
+)
+
+
+def write_kafka(tree, team):
+    return f"{ACCESS}[zookeeper:kafka]\nservers = {tree.address}/{team}\ntags = team={team}\nrecord = /\n"
+
+
+def read_as(dash, user, path):
+    return dash.get(path, X_Forwarded_User=user).text
+
+
+def change_until_recorded(dash, tree, user, path):
+    """The page doesn't list what a znode had when the recording began."""
+
+    def is_recorded():
+        tree.client.set(f"{tree.root}{path}", b"changed")
+        return path[path.rindex("/") :] in read_as(dash, user, "/clusters/kafka/changes")
+
+    dash.wait_for(is_recorded, 30, "the recording")
+
+
+def start_and_remove_payroll(zkdash, configure, tree):
+    tree.make("/payroll/bonus", b"4711")
+    tree.make("/shop/basket", b"")
+    dash = zkdash(config=configure("other", more=write_kafka(tree, "payroll"))).start()
+    change_until_recorded(dash, tree, "ada", "/payroll/bonus")
+    reload(dash, configure("other", more=ACCESS), moves=False)
+    dash.wait_for(lambda: "stopped" in read_as(dash, "ada", "/api/v1/events?cluster=kafka"), 0, "the removal")
+    return dash
+
+
+def assert_shop_has_only_its_own_past(dash, tree):
+    change_until_recorded(dash, tree, "sue", "/shop/basket")
+    assert "/bonus" not in read_as(dash, "sue", "/clusters/kafka/changes")
+    assert "stopped" not in read_as(dash, "sue", "/api/v1/events?cluster=kafka")
+    line = re.compile(r"former_name = (\S+)</code>")
+    (retired_name,) = dash.wait_for(lambda: line.findall(read_as(dash, "ada", "/about")), 0, "the notice")
+    events = json.loads(read_as(dash, "ada", f"/api/v1/events?cluster={retired_name}"))["events"]
+    assert sorted(each["cause"] for each in events) == ["connected", "starting", "stopped"]
+    return retired_name
+
+
+def test_name_is_reused_across_a_restart_and_crashes_and_its_past_is_given_back(zkdash, configure, tree):
+    dash = start_and_remove_payroll(zkdash, configure, tree)
+    dash.sigterm()
+    dash.configure(configure("other", more=write_kafka(tree, "shop")))
+    for point in ("rename-begun", "history-partly-moved"):
+        dash.launch(ZKDASH_CRASH_AT=point).wait_ended()
+    dash.start()
+    retired_name = assert_shop_has_only_its_own_past(dash, tree)
+
+    reload(dash, configure("other", more=f"{write_kafka(tree, 'shop')}former_name = {retired_name}\n"))
+    assert "/bonus" in read_as(dash, "sue", "/clusters/kafka/changes")
+
+
+@pytest.mark.parametrize("store_url", ["postgresql"], indirect=True)
+@pytest.mark.parametrize("takes_over", [False, True])
+def test_standby_that_is_first_to_reuse_a_name_shows_nothing_of_its_past(zkdash, configure, tree, takes_over):
+    active = start_and_remove_payroll(zkdash, configure, tree)
+    reused = configure("other", more=write_kafka(tree, "shop"))
+    standby = zkdash(config=reused).start()
+    assert "Not monitored yet: kafka" in read_as(standby, "ada", "/")
+    assert json.loads(read_as(standby, "sue", "/api/v1/events?cluster=kafka"))["events"] == []
+    assert "/bonus" not in read_as(standby, "sue", "/clusters/kafka/changes")
+
+    if takes_over:
+        active.sigterm()
+    else:
+        reload(active, reused, moves=False)
+    assert_shop_has_only_its_own_past(standby, tree)
+
+
+@pytest.mark.parametrize("store_url", ["postgresql"], indirect=True)
+def test_replica_takes_over_an_outage_under_the_name_of_a_removed_cluster(zkdash, configure, proxy, pager, tree):
+    old = zkdash(config=configure("queue", more=f"[zookeeper:kafka]\nservers = {tree.address}\n")).start()
+    old.wait_state("queue", "CONNECTED")
+    reload(old, configure("queue"), moves=False)
+    key = cause_outage(old, proxy, pager)
+    new = zkdash(config=configure("kafka", "queue")).start()
+
+    old.sigterm()
+    new.wait_for(lambda: MOVED in new.log, 30, "the rename")
+    new.wait_cause("kafka", "never-connected", 30)
+    recover(new, proxy, pager, "kafka")
+    assert list_actions(pager) == [("trigger", key), ("resolve", key)]
+    assert wait_for_single_outage(new)["cluster"] == "kafka"
+    assert "stopped" not in new.causes("kafka")

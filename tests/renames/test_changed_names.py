@@ -144,6 +144,8 @@ async def test_links_to_pages_leave_out_a_reused_name_and_snapshots_stay(dash):
     await dash.apply(SHOP, OTHER_KAFKA + "label = Of another team\n")
 
     assert (await dash.site.client.get(page)).status in (404, 410)
+    await dash.settled()
+    assert (await dash.site.client.get(page)).status in (404, 410)
     assert "Its cluster was removed" in await dash.read("/shares")
     for link in (snapshot, *lists):
         assert "Of another team" not in await dash.site.text(link)
@@ -195,6 +197,8 @@ async def test_name_is_not_reused_before_its_removal_is_stored(dash):
         with pytest.raises(StoreUnavailable):
             await dash.apply(SHOP, OTHER_KAFKA)
     await dash.apply(SHOP, OTHER_KAFKA)
+    assert await dash.list_for(token=token) == {"shop"}
+    await dash.settled()
     assert await dash.list_for(token=token) == {"shop"}
 
 

@@ -23,7 +23,7 @@ OLD, NEW, OTHER = config_of("old"), config_of("new"), config_of("other")
 def watch(*configurations):
     known = {}
     for now, clusters in enumerate(configurations):
-        known = update_known_names(known, clusters, now, forget_before=0)
+        known = update_known_names(known, clusters, now)
     return known
 
 

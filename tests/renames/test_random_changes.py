@@ -1,4 +1,4 @@
-"""Under random renames, removals and reuses of names, nobody gains a cluster, and no route loses one.
+"""Under random renames, removals and reuses of names, nobody gains a cluster or its past, and no route loses one.
 
 The judge tells clusters apart by who they are, and shares no code with zkdash. SEEDS=50 tries more stories.
 """
@@ -113,6 +113,52 @@ def as_condition(selector):
     return selector if "cluster" in selector or "=" in selector else f"cluster in ({selector})"
 
 
+class Pasts:
+    """Gives each cluster an event that tells whose it is, and judges who reads it."""
+
+    def __init__(self, dash, fleet, token):
+        self.dash = dash
+        self.fleet = fleet
+        self.cluster_by_reason = {}
+        self.readers = {"grant": {"user": "granted"}, "denial": {"user": "denied"}, "token": {"token": token}}
+        self.unreadable = dict.fromkeys(self.readers, frozenset())
+        """The removed clusters whose past a reader didn't have after the last change."""
+
+    async def add_events(self):
+        for cluster in set(self.fleet.watched) - set(self.cluster_by_reason.values()):
+            reason = f"past {len(self.cluster_by_reason)}"
+            self.cluster_by_reason[reason] = cluster
+            self.dash.site[cluster.name].connect()
+            self.dash.site[cluster.name].drop(reason)
+            self.dash.site[cluster.name].connect()
+        await self.dash.settled()
+
+    async def read(self, **reader):
+        """Return the clusters whose event somebody finds by asking for every name, with the name that it has."""
+        names = {*NAMES, *await self.dash.platform.events.clusters()}
+        events = await self.dash.list_in_api("events", f"cluster={','.join(names)}", **reader)
+        return {self.cluster_by_reason[each["reason"]]: each["cluster"] for each in events if "past" in each["reason"]}
+
+    async def check_while_moving(self):
+        for kind, reader in self.readers.items():
+            gained = self.unreadable[kind].intersection(await self.read(**reader)) - set(self.fleet.watched)
+            assert not gained, "\n".join([kind, *self.fleet.story])
+
+    async def check(self):
+        story = "\n".join(self.fleet.story)
+        name_by_cluster = await self.read(user="ada")
+        assert set(name_by_cluster) == set(self.cluster_by_reason.values()), story
+        assert len(set(name_by_cluster.values())) == len(name_by_cluster), story
+        assert all(name_by_cluster[cluster] == cluster.name for cluster in self.fleet.watched), story
+
+        removed = name_by_cluster.keys() - self.fleet.watched
+        for kind, reader in self.readers.items():
+            readable = set(await self.read(**reader))
+            assert {each.name for each in readable - removed} == await self.dash.list_for(**reader), f"{kind}: {story}"
+            assert not readable & removed & self.unreadable[kind], f"{kind}: {story}"
+            self.unreadable[kind] = removed - readable
+
+
 @pytest.mark.parametrize("seed", range(int(os.environ.get("SEEDS", len(SELECTORS)))))
 async def test_nobody_gains_a_cluster_and_no_route_loses_one(tmp_path, seed):
     selector, says = list(SELECTORS.items())[seed % len(SELECTORS)]
@@ -123,12 +169,17 @@ async def test_nobody_gains_a_cluster_and_no_route_loses_one(tmp_path, seed):
         token = await dash.create_token(selector)
         await dash.silence(*selector.split(", "))
         untouched = set(fleet.watched)
+        pasts = Pasts(dash, fleet, token)
+        await pasts.add_events()
 
         for _ in range(STEPS):
             fleet.change()
             await dash.apply(*fleet.write(selector))
             at_once = await dash.list_for(token=token)
+            await pasts.check_while_moving()
             await dash.settled()
+            await pasts.add_events()
+            await pasts.check()
             config = dash.platform.config
 
             stored = {

@@ -13,6 +13,7 @@ from tests.support.fakes.broken_store import away
 from tests.support.fakes.inboxes import pager
 from tests.support.services.stores import ONE_ENGINE
 from tests.support.until import until
+from tests.support.website.reloading import reloading_site, section
 from tests.support.website.site import config_of, running_site
 from zkdash.common.clock import now_ms
 from zkdash.common.sentences import Phrase, Sentence
@@ -107,6 +108,31 @@ async def test_aged_history_moves_completely(store, store_url, tmp_path):
     assert {table for table, count in (await count_rows(store, old)).items() if count} == {"audit"}
     after = await count_rows(store, "new")
     assert {table for table in before if after[table] < before[table]} == {"audit"}
+
+
+async def test_aged_history_is_retired_and_given_back_completely(store, store_url, tmp_path):
+    name = FLAPPING_CLUSTER
+    await fill(store, store_url, Age(clusters=2, days=8, flapping_days=0))
+    await insert(store, schema.application_dismissals, cluster=name, type="kafka", root="/", severity="warning")
+    await insert(store, schema.znode_changes, cluster=name, path="/bonus", operation="create")
+    await insert(store, schema.recorder_gaps, cluster=name, path="/")
+    await insert(store, schema.cluster_names, name=name, address="zk1:2181/", removed_at=1)  # long expired
+    before = await count_rows(store, name)
+
+    async with reloading_site(tmp_path, store_url=store_url) as dash:
+        await dash.reload(section("other", "zk0"))
+        await dash.reload(section(name, "zk9"))
+        retired_name = f"{name}.retired-19700101"
+        own = {table: count for table, count in (await count_rows(store, name)).items() if count and table != "audit"}
+        assert own == {"cluster_versions": 1, "events": 1, "watch_periods": 1}
+        assert await count_rows(store, retired_name) == before | {"audit": 0}
+        assert {key.cluster for key in dash.platform.app_memory._dismissals} == {retired_name}
+
+        await dash.reload(section(name, "zk9", retired_name))
+        assert {key.cluster for key in dash.platform.app_memory._dismissals} == {name}
+    assert not any((await count_rows(store, retired_name)).values())
+    after = await count_rows(store, name)
+    assert {table for table in before if after[table] < before[table]} <= {"conditions"}  # which say what is true now
 
 
 async def test_late_rename_merges_what_both_names_have(store, store_url, tmp_path):

@@ -12,6 +12,7 @@ from functools import lru_cache
 from zkdash.access.policies import CURRENT_EDITION, MEMBER, ReaderPolicy, choose_team_view_policy
 from zkdash.common.moments import is_moment, is_moment_without_cluster, to_cluster_name
 from zkdash.common.paths import is_within
+from zkdash.common.retired_names import is_retired
 from zkdash.common.selectors import get_selector, is_plain_name
 
 _ADDRESS = re.compile(r"\d\.\d{1,3}\.\d{1,3}\.\d|[\da-f]::|::[\da-f]|(?::[\da-f]{1,4}){7}", re.IGNORECASE)
@@ -27,6 +28,9 @@ class Grant:
 
     If it selects by tags, `clusters` are the names of those that match now, and `tag_selector` is what it says. Such a
     denial also covers every cluster but the `known_clusters`, because the tags of a removed one are unknown.
+
+    A retired name has the past of a removed cluster, and so have the `sealed_names`, which grants may mean for another
+    one. Every denial covers these, and no pattern but * grants them.
     """
 
     name: str
@@ -39,6 +43,7 @@ class Grant:
     legacy_paths: frozenset[str] = frozenset()
     tag_selector: str = ""
     known_clusters: frozenset[str] | None = None
+    sealed_names: frozenset[str] = frozenset()
 
     @property
     def is_denial(self) -> bool:
@@ -58,6 +63,10 @@ class Grant:
         if self.is_denial and is_moment_without_cluster(cluster):
             return True  # its files may be those of any cluster
         name = to_cluster_name(cluster)
+        if name in self.sealed_names:
+            return self.is_denial or "*" in self.clusters
+        if is_retired(name):
+            return self.is_denial or "*" in self.clusters or name in self.clusters
         if self.known_clusters is not None and name not in self.known_clusters:
             return True
         return get_selector(self.clusters).matches_name(name)

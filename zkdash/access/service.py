@@ -252,6 +252,7 @@ class AccessService(Service):
         """The change time (UTC ms) of the last users file for which `_revoke_access_of_removed_users` has run."""
         self.provider: Provider | None = None
         self._later_names: Mapping[str, str] = {}
+        self._sealed_names: frozenset[str] = frozenset()
         self._apply_config(config().access)
 
     def background(self) -> Iterable[Work]:
@@ -283,10 +284,14 @@ class AccessService(Service):
         self._apply_config(config)
         self._bus.publish(ACCESS_CHANGED)
 
-    def deny_later_names(self, name_by_later_name: Mapping[str, str]) -> None:
-        """Let denials also cover the names that another replica's newer configuration has given to these clusters."""
-        if name_by_later_name != self._later_names:
+    def restrict_names(self, name_by_later_name: Mapping[str, str], sealed_names: frozenset[str]) -> None:
+        """Let denials also cover the names that another replica's newer configuration has given to these clusters.
+
+        For `sealed_names`, see `Grant`.
+        """
+        if (name_by_later_name, sealed_names) != (self._later_names, self._sealed_names):
             self._later_names = name_by_later_name
+            self._sealed_names = sealed_names
             self.reload(self.config)
 
     def _apply_config(self, config: AccessConfig) -> None:
@@ -316,6 +321,7 @@ class AccessService(Service):
             clusters=clusters,
             tag_selector=str(config.selector) if config.selector.has_tags else "",
             known_clusters=config.known_names,
+            sealed_names=self._sealed_names,
             paths=with_all_readings.paths,
             unmask=config.unmask,
             legacy_paths=frozenset(with_all_readings.paths) - frozenset(config.paths),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, NamedTuple
 
 import orjson
@@ -83,16 +83,19 @@ class ApplicationMemory(Service):
     def become_standby(self) -> None:
         self._is_active = False
 
-    def follow_renames(self) -> None:
+    def follow_renames(self, new_names: Mapping[str, str]) -> None:
         """Move what is known under former names of clusters to their new ones, unless those have their own."""
-        for cluster in [name for name in self._histories if self._get_current_name(name) != name]:
+
+        def rename(key: ApplicationKey) -> ApplicationKey:
+            return key._replace(cluster=new_names.get(key.cluster, key.cluster))
+
+        for cluster in [name for name in self._histories if name in new_names]:
             for key, history in self._histories.pop(cluster).items():
-                new_key = self._to_current_key(key)
-                self._histories.setdefault(new_key.cluster, {}).setdefault(new_key, history)
-        for key in [key for key in self._dismissals if self._to_current_key(key) != key]:
-            self._dismissals.setdefault(self._to_current_key(key), self._dismissals.pop(key))
-        self._unsaved_keys = set(map(self._to_current_key, self._unsaved_keys))
-        self._ended_dismissals = {(self._to_current_key(key), each) for key, each in self._ended_dismissals}
+                self._histories.setdefault(new_names[cluster], {}).setdefault(rename(key), history)
+        for key in [key for key in self._dismissals if key.cluster in new_names]:
+            self._dismissals.setdefault(rename(key), self._dismissals.pop(key))
+        self._unsaved_keys = set(map(rename, self._unsaved_keys))
+        self._ended_dismissals = {(rename(key), each) for key, each in self._ended_dismissals}
 
     def _to_current_key(self, key: ApplicationKey) -> ApplicationKey:
         return key._replace(cluster=self._get_current_name(key.cluster))

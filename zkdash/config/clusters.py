@@ -14,6 +14,7 @@ from pathlib import Path
 from zkdash.common import plugins
 from zkdash.common.extras import format_install_command
 from zkdash.common.paths import is_within
+from zkdash.common.retired_names import is_retired
 from zkdash.common.tags import ClusterIdentity, Tags, check_tags, parse_tags
 from zkdash.common.tls import create_client_context, get_default_context
 from zkdash.config import grammar, values
@@ -321,7 +322,8 @@ class ClusterConfig:
 
     @property
     def identity(self) -> ClusterIdentity:
-        return ClusterIdentity(self.name, self.label or self.name, self.tags, self.former_names, self.is_trusted)
+        former_names = tuple(name for name in self.former_names if not is_retired(name))  # it was never called that
+        return ClusterIdentity(self.name, self.label or self.name, self.tags, former_names, self.is_trusted)
 
     def is_watched_like(self, other: ClusterConfig) -> bool:
         """Return whether they differ at most in their label, tags and former names, which no connection depends on."""
@@ -420,13 +422,16 @@ def read_clusters(document: Document, environ: Mapping[str, str]) -> tuple[Clust
 
 
 def _check_former_names(document: Document, clusters: Collection[ClusterConfig]) -> None:
-    """Note an error for each former name that is in use, or that two clusters claim."""
+    """Note an error for each former name that is in use, or that two clusters claim, and for each retired name."""
     if document.has(DEFAULTS, "former_name") and not any(cluster.section == DEFAULTS for cluster in clusters):
         document.error(DEFAULTS, "former_name", f"write it in the [{CLUSTER_PREFIX}NAME] of the renamed cluster")
 
     names = {cluster.name for cluster in clusters}
     successor_by_name: dict[str, str] = {}
     for cluster in clusters:
+        if is_retired(cluster.name):
+            advice = f"choose another name. To give it that history, add former_name = {cluster.name}"
+            document.error(cluster.section, "", f"such names are for the history of removed clusters: {advice}")
         for name in cluster.former_names:
             successor = successor_by_name.setdefault(name, cluster.name)
             if name in names:

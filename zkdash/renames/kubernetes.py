@@ -6,6 +6,9 @@ import asyncio
 from collections.abc import Iterable
 
 from zkdash.common import StartError
+from zkdash.common.clock import now_ms
+from zkdash.common.retired_names import is_retired
+from zkdash.common.spans import DAY_MS
 from zkdash.config import Config, reload_named_files
 from zkdash.config.ini import ConfigError
 from zkdash.config.kubernetes_clusters import LONG_AGO, KnownCluster
@@ -30,8 +33,12 @@ async def restore_discovered_names(config: Config, store: Store) -> Config:
 
 
 def pass_names_to_discovery(config: Config, names: Iterable[KnownName]) -> None:
+    reserved_since = now_ms() - config.store.keep_events_days * DAY_MS
     clusters = {}
     for entry in names:
+        has_expired = entry.removed_at is not None and entry.removed_at < reserved_since
+        if has_expired or is_retired(entry.name):
+            continue
         servers, _, _path = entry.address.partition("/")
         cluster = KnownCluster.from_address(entry.name, servers, entry.removed_at)
         if cluster.addressed_service:

@@ -9,8 +9,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
 from zkdash.alerts.incidents import CLUSTER_UNWATCHED_REASON, Incident
+from zkdash.common.retired_names import is_retired
 from zkdash.renames.names import KnownName
 from zkdash.renames.references import rename_in_silence
+from zkdash.renames.reuse import retire_in_silence
 from zkdash.store import episodes as episode_rows
 from zkdash.store import renames as queries
 from zkdash.store import schema
@@ -65,6 +67,7 @@ async def begin_renames(
         number = await queries.find_highest(connection, schema.renames.c.number) + 1
         rename = Rename(number, former_name, name, at=now, last_event_id=last_event_id, is_late=is_late)
         await _move_live_rows(connection, rename, changes, last_event_at=last_event["at"])
+        await _move_silences(connection, rename, known)
     return changes
 
 
@@ -75,16 +78,25 @@ async def _move_live_rows(connection: Connection, rename: Rename, changes: LiveC
     changes.incidents += await move_open_incidents(connection, rename)
     await episode_rows.rename_cluster(connection, rename.former_name, rename.name)
 
-    silences = await silence_rows.find_not_ended(connection, rename.at)
-    renamed_silences = [{**row, **values} for row in silences if (values := rename_in_silence(rename, row))]
-    await save(connection, Upsert(schema.silences, renamed_silences))
-
-    if rename.is_late:  # or the outage that goes on under the new name would seem to have ended with a removal
+    if not rename.is_late:
+        await queries.move_newest_events(connection, rename.former_name, rename.name)
+    elif not is_retired(rename.former_name):
+        # Or the outage that goes on under the new name would seem to have ended with a removal.
         await queries.reword_closings(
             connection, rename.former_name, last_event_at, why=CLUSTER_UNWATCHED_REASON, new_why=RENAMED_REASON
         )
-    else:
-        await queries.move_newest_events(connection, rename.former_name, rename.name)
+
+
+async def _move_silences(connection: Connection, rename: Rename, known: Mapping[str, KnownName]) -> None:
+    changed = []
+    for row in await silence_rows.find_not_ended(connection, rename.at):
+        if rename.is_retirement:
+            values = retire_in_silence(rename, known[rename.former_name], row)
+        else:
+            values = rename_in_silence(rename, row)
+        if values:
+            changed.append({**row, **values})
+    await save(connection, Upsert(schema.silences, changed))
 
 
 async def _move_conditions(connection: Connection, rename: Rename) -> list[Row]:

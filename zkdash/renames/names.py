@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from zkdash.common.spans import DAY_MS
 from zkdash.config.clusters import ClusterConfig
 from zkdash.timeline.renames import RenameLog
-from zkdash.zookeeper.addresses import format_address
+from zkdash.zookeeper.addresses import format_address, is_same_cluster
 
 SUGGEST_FOR_MS = 7 * DAY_MS
 
@@ -22,18 +22,19 @@ class KnownName:
     added_at: int
     removed_at: int | None = None
 
+    def is_of(self, cluster: ClusterConfig) -> bool:
+        """Return whether a cluster is this one, judging by its servers and path."""
+        return is_same_cluster(cluster.name, self.address, format_address(cluster))
+
 
 def update_known_names(
-    known: Mapping[str, KnownName], clusters: Sequence[ClusterConfig], now: int, forget_before: int
+    known: Mapping[str, KnownName], clusters: Sequence[ClusterConfig], now: int
 ) -> dict[str, KnownName]:
-    """Return the known names once exactly these clusters are configured."""
-    updated = {}
-    for name, entry in known.items():
-        if entry.removed_at is None:
-            updated[name] = replace(entry, removed_at=now)
-        elif entry.removed_at >= forget_before:
-            updated[name] = entry
+    """Return the known names once exactly these clusters are configured.
 
+    None is forgotten, because some rows never expire, such as the last recorded value of a znode.
+    """
+    updated = {name: replace(entry, removed_at=entry.removed_at or now) for name, entry in known.items()}
     for cluster in clusters:
         previous = known.get(cluster.name)
         added_at = previous.added_at if previous is not None and previous.removed_at is None else now
@@ -50,7 +51,8 @@ def find_new_names(clusters: Sequence[ClusterConfig], known: Mapping[str, KnownN
     taken_names = {name for cluster in clusters for name in (cluster.name, *cluster.former_names)}
     for cluster in clusters:
         if cluster.name not in known:
-            new_names |= dict.fromkeys(set(_find_undone_renames(cluster, known, log)) - taken_names, cluster.name)
+            own_names = {*_find_undone_renames(cluster, known, log), *_find_own_retired_names(cluster, known, log)}
+            new_names |= dict.fromkeys(own_names - taken_names, cluster.name)
     return new_names
 
 
@@ -58,6 +60,24 @@ def may_take_over(cluster: ClusterConfig, former_name: str, known: Mapping[str, 
     """Whoever writes an included file must not get the history and the links of another cluster."""
     former = known.get(former_name)
     return cluster.is_trusted or (former is not None and former.address == format_address(cluster))
+
+
+def find_refused_names(clusters: Sequence[ClusterConfig], known: Mapping[str, KnownName]) -> dict[str, str]:
+    """Return the former names whose rows a cluster claims but doesn't get, each with the name of that cluster."""
+    return {
+        name: cluster.name
+        for cluster in clusters
+        for name in cluster.former_names
+        if name in known and not may_take_over(cluster, name, known)
+    }
+
+
+def _find_own_retired_names(cluster: ClusterConfig, known: Mapping[str, KnownName], log: RenameLog) -> Iterator[str]:
+    """Yield where a cluster's past is, if it's back on its servers after another one has had its name."""
+    for rename in log.stored:
+        entry = known.get(rename.name)
+        if rename.is_retirement and rename.former_name == cluster.name and entry is not None and entry.is_of(cluster):
+            yield rename.name
 
 
 def _find_undone_renames(cluster: ClusterConfig, known: Mapping[str, KnownName], log: RenameLog) -> Iterator[str]:

@@ -7,6 +7,7 @@ from typing import Literal, NamedTuple
 
 from zkdash.alerts.silences import Silence, SilenceSource
 from zkdash.common.priority import in_slices
+from zkdash.common.retired_names import is_retired
 from zkdash.common.selector_edits import has_lost_by_rename, remove_name
 from zkdash.common.selectors import ClusterSelector, Reading, get_selector
 from zkdash.common.spans import DAY_MS
@@ -33,7 +34,7 @@ async def read_notices(
     """Return the recent losses, and all selectors in use that may be widened. Raises StoreUnavailable."""
     renames_by_cluster = {}
     for cluster in clusters:
-        renames = log.list_renames_of(cluster.name)
+        renames = [each for each in log.list_renames_of(cluster.name) if not is_retired(each.former_name)]
         if of_interest := [each for each in renames if each.upgraded_at or _is_recent(each, now)]:
             renames_by_cluster[cluster] = of_interest
     if not renames_by_cluster:

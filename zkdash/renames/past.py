@@ -8,11 +8,14 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
+from zkdash.common import crashpoints
 from zkdash.common.priority import give_way
 from zkdash.common.tasks import pause_after_work
 from zkdash.history import HistoryService
 from zkdash.renames import references
 from zkdash.renames.live import move_open_incidents
+from zkdash.renames.names import KnownName
+from zkdash.renames.reuse import retire_in_silence
 from zkdash.status.recorder import OutageRecorder
 from zkdash.store import Store, schema
 from zkdash.store import outages as outage_rows
@@ -23,16 +26,21 @@ from zkdash.timeline.renames import Rename, rename_in_sentence
 
 ROWS_PER_STEP = 250
 _ROWS_PER_READ = 10_000
-_REFERENCES = (
+_Reference = tuple[Any, Sequence[str], Callable[[Rename, Row], Row]]
+"""A table, some of its columns, and how a rename changes them."""
+_VIEWS_AND_NOTES: Sequence[_Reference] = (
+    (schema.saved_views, ("address",), references.rename_in_saved_view),
+    (schema.public_notes, ("destination",), references.rename_in_public_note),
+)
+_REFERENCES: Sequence[_Reference] = (
     (schema.tokens, ("removed_clusters",), references.rename_in_removed_clusters),
     (schema.shares, ("removed_clusters",), references.rename_in_removed_clusters),
     (schema.tokens, ("clusters",), references.rename_in_token),
     (schema.tokens, ("limits",), references.rename_in_token_limits),
     (schema.shares, ("address", "fixed", "clusters", "seen", "team_scope"), references.rename_in_share),
     (schema.shares, ("owner_grants", "limits"), references.rename_in_link_limits),
-    (schema.saved_views, ("address",), references.rename_in_saved_view),
     (schema.silences, ("matchers",), references.rename_in_silence),
-    (schema.public_notes, ("destination",), references.rename_in_public_note),
+    *_VIEWS_AND_NOTES,
 )
 """The tables that name clusters in other ways than in a column `cluster`."""
 
@@ -48,23 +56,35 @@ class PastMover:
 
     async def move_references(self) -> None:
         """Let tokens, links, saved views, past silences and notes refer to the new name."""
-        for table, column_names, change in _REFERENCES:
+        await self._rewrite_references(*_REFERENCES)
+
+    async def retire_references(self, removed: KnownName) -> None:
+        """Links and tokens keep the name: their owners decide whether they include the next cluster that has it."""
+        columns = ("matchers", "source", "created_at", "ends_at", "ended_at", "ended_by")
+        await self._rewrite_references(
+            (schema.silences, columns, lambda rename, row: retire_in_silence(rename, removed, row)), *_VIEWS_AND_NOTES
+        )
+
+    async def _rewrite_references(self, *tables: _Reference) -> None:
+        for table, column_names, change in tables:
             ids = await self.store.read(queries.find_all_ids, table)
             await self._rewrite([table.c[name] for name in column_names], ids, partial(change, self.rename))
 
+    async def move_ongoing_records(self) -> None:
+        """Move what the outage recorder needs to go on. Call this before `move_history`."""
+        await self.outage_recorder.revise(self._move_ongoing_records)
+
     async def move_history(self) -> None:
         names = (self.rename.former_name, self.rename.name)
-        await self.outage_recorder.revise(self._move_ongoing_records)
         await self._write(move_open_incidents, self.rename)  # an event that was under way may have opened one
         await self.history.move(*names)
         await self._write(queries.move_small_tables, *names)
-        if self.rename.is_late:  # the cluster went on being watched, under its new name
-            await self._write(queries.delete_stops, self.rename.former_name, self.rename.last_event_id)
 
         for key in queries.KEYS_OF_LARGE_TABLES:
             while keys := await self.store.read(queries.find_keys, key, self.rename.former_name, _ROWS_PER_READ):
                 for step in _split_into_steps(keys):
                     await self._write(queries.move_rows, key, step, *names)
+                    crashpoints.crash_if_enabled("history-partly-moved")
         await self._write(queries.move_recorder_gaps, *names)
 
         for column in queries.SENTENCE_COLUMNS:
@@ -76,6 +96,8 @@ class PastMover:
     async def _move_ongoing_records(self, connection: Connection, revision: int) -> None:
         """Only the name that was watched last keeps an open watch period, and ongoing records."""
         rename = self.rename
+        if rename.is_late:  # the cluster went on being watched, under its new name
+            await queries.delete_stops(connection, rename.former_name, rename.last_event_id)
         if await queries.has_watch_periods(connection, rename.former_name):  # else this step is being repeated
             outdated_name = rename.former_name if rename.is_late else rename.name
             await queries.stop_watching(connection, outdated_name, rename.at, revision)

@@ -10,28 +10,50 @@ from functools import partial
 from zkdash.alerts.silences import SilenceSource
 from zkdash.common.priority import in_slices
 from zkdash.common.selector_edits import remove_name
+from zkdash.common.spans import DAY_MS
+from zkdash.config import Config
 from zkdash.config.clusters import ClusterConfig
-from zkdash.renames.names import KnownName
+from zkdash.renames.names import KnownName, may_take_over
+from zkdash.renames.references import rename_in_silence
 from zkdash.renames.stored_selectors import list_names_in_link, list_names_in_token
 from zkdash.store import Store, access, schema
 from zkdash.store import renames as queries
-from zkdash.store import silences as silence_rows
-from zkdash.store.queries import Upsert, save
+from zkdash.store.periods import FOREVER
 from zkdash.store.rows import Row
-from zkdash.store.schema import Connection
-from zkdash.zookeeper.addresses import format_address, is_same_cluster
+from zkdash.timeline.renames import Rename, RenameLog, RetiredHistory
+from zkdash.zookeeper.addresses import is_same_cluster
 
 
-def find_reused_names(clusters: Iterable[ClusterConfig], known: Mapping[str, KnownName]) -> dict[str, int]:
-    """Return the names that clusters have taken from different ones, with the time (UTC ms) of their removal."""
-    reused = {}
-    for cluster in clusters:
-        earlier = known.get(cluster.name)
-        if earlier is None or earlier.removed_at is None:
+def find_reused_names(clusters: Iterable[ClusterConfig], known: Mapping[str, KnownName]) -> set[str]:
+    """Return the names that clusters have taken from different ones."""
+    removed = {name: entry for name, entry in known.items() if entry.removed_at is not None}
+    return {each.name for each in clusters if each.name in removed and not removed[each.name].is_of(each)}
+
+
+def list_retired_histories(
+    config: Config, known: Mapping[str, KnownName], log: RenameLog, now: int
+) -> list[RetiredHistory]:
+    """Return those that haven't been given back, newest first, until their events have expired."""
+    cluster_by_name = {cluster.name: cluster for cluster in config.clusters}
+    histories = []
+    for rename in reversed(log.stored):
+        entry = known.get(rename.name)
+        if entry is None or not rename.is_retirement or now - rename.at > config.store.keep_events_days * DAY_MS:
             continue
-        if not is_same_cluster(cluster.name, earlier.address, format_address(cluster)):
-            reused[cluster.name] = earlier.removed_at
-    return reused
+        successor = cluster_by_name.get(rename.former_name)
+        former_names = dict.fromkeys((*successor.former_names, rename.name)) if successor else {}
+        history = RetiredHistory(
+            name=rename.name,
+            former_name=rename.former_name,
+            address=entry.address,
+            added_at=entry.added_at,
+            removed_at=entry.removed_at or rename.at,
+            is_recent=now - rename.at < DAY_MS,
+            line_to_restore=f"former_name = {', '.join(former_names)}" if successor else "",
+            needs_main_file=successor is not None and not may_take_over(successor, rename.name, known),
+        )
+        histories.append(history)
+    return histories
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,35 +91,16 @@ async def note_removed_clusters(store: Store, addresses: Addresses) -> bool:
     return has_changed
 
 
-async def remove_from_silences(connection: Connection, reused: Mapping[str, int], now: int) -> None:
-    """Take reused names out of the silences from before their removal. These are live rows."""
-    for name, removed_at in reused.items():
-        changed = []
-        for row in await silence_rows.find_not_ended(connection, now):
-            was_for_removed_cluster = row["created_at"] <= removed_at and row["source"] != SilenceSource.CONFIG
-            if was_for_removed_cluster and (values := _remove_from_silence(row, name, now)):
-                changed.append({**row, **values})
-        await save(connection, Upsert(schema.silences, changed))
+def retire_in_silence(rename: Rename, removed: KnownName, row: Row) -> Row:
+    """Return new values for a silence that was meant for a removed cluster. It ends if it has no other one."""
+    is_over = row["ended_at"] is not None or (row["ends_at"] or FOREVER) <= rename.at
+    is_configured = row["source"] == SilenceSource.CONFIG and row["ended_at"] is None
+    if is_configured or row["created_at"] > (removed.removed_at or rename.at):
+        return {}
 
-
-def _remove_from_silence(row: Row, name: str, now: int) -> Row:
     matchers = json.loads(row["matchers"])
-    remaining = {key: remove_name(matchers[key], name) for key in ("clusters", "labels") if matchers.get(key)}
-    if not all(remaining.values()):  # an empty filter would match every cluster
-        return {"ended_at": now, "ended_by": "zkdash, because a different cluster now has this name"}
-    return {} if matchers | remaining == matchers else {"matchers": json.dumps(matchers | remaining)}
-
-
-class Removals:
-    """The clusters that this process has seen go. The stored names lag behind, most of all on a standby."""
-
-    def __init__(self) -> None:
-        self.by_name: dict[str, KnownName] = {}
-        self._clusters: Collection[ClusterConfig] = ()
-
-    def follow(self, clusters: Collection[ClusterConfig], now: int) -> None:
-        for cluster in self._clusters:
-            self.by_name[cluster.name] = KnownName(cluster.name, format_address(cluster), now, removed_at=now)
-        for cluster in clusters:
-            self.by_name.pop(cluster.name, None)
-        self._clusters = clusters
+    has_others = all(remove_name(matchers[key], removed.name) for key in ("clusters", "labels") if matchers.get(key))
+    renamed = rename_in_silence(rename, row)
+    if is_over or has_others:
+        return renamed
+    return {**renamed, "ended_at": rename.at, "ended_by": "zkdash, because a different cluster now has this name"}

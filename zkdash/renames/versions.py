@@ -5,8 +5,11 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import replace
 
+from zkdash.common.clock import now_ms
+from zkdash.common.spans import DAY_MS
 from zkdash.config import Config
 from zkdash.config.clusters import ClusterConfig, group_by_ensemble
+from zkdash.config.store import StoreConfig
 from zkdash.store import Store
 from zkdash.store import renames as queries
 from zkdash.store.rows import Row
@@ -41,8 +44,14 @@ class VersionKeeper:
         may_have = config.kubernetes.may_have
         self._use(advance_versions(versions, ensembles, now, new_names=new_names, may_be_discovered=may_have))
 
-    async def save(self, forget_before: int) -> None:
-        """Save the changes, and delete the versions that ended before a time (UTC ms). Raises StoreUnavailable."""
+    def rename(self, former_name: str, name: str) -> None:
+        versions = self._events.cluster_log.versions
+        self._use(replace(each, cluster=name) if each.cluster == former_name else each for each in versions)
+
+    async def save(self, config: StoreConfig) -> None:
+        """Save the changes, and delete the versions that no row needs any more. Raises StoreUnavailable."""
+        kept_days = max(config.keep_events_days, config.keep_deliveries_days)  # an alert stays with its deliveries
+        forget_before = now_ms() - kept_days * DAY_MS
         kept = {version for version in self._events.cluster_log.versions if version.until >= forget_before}
         if kept != self._saved:
             self._use(kept)

@@ -245,6 +245,7 @@ class OutageLog:
         await self._recorder.wait_for_recorded_events()
         if self._recorder.is_far_behind:
             return dict.fromkeys(clusters, UptimeHistory(is_known=False))
+        moving_names = self._sources.events.renames.moving_names.intersection(clusters)  # some outages are missing
         unsaved_blind = self._sources.blind_periods.list_unsaved()
         time_rows, watch_rows, run_rows, blind_rows = await self._store.read(
             execute_batch,
@@ -278,7 +279,7 @@ class OutageLog:
                 new_addresses_at=watching[cluster].new_addresses_at,
                 maintenance=_index_maintenance(maintenance, monitored, downtimes[cluster]),
             )
-        return histories
+        return histories | dict.fromkeys(moving_names, UptimeHistory(is_known=False))
 
     async def _find_proven_afterwards(
         self, downtimes_by_cluster: Mapping[str, PeriodIndex], blind: Sequence[Period], now: int

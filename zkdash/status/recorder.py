@@ -113,6 +113,9 @@ class OutageRecorder(Service):
         await super().stop()
         await asyncio.gather(self._follower.cancel(), self._reviewer.cancel())
 
+    def wake(self) -> None:
+        self._follower.wake()
+
     def _on_change(self, _message: str, *_details: object) -> None:
         self._follower.wake()
 
@@ -157,7 +160,14 @@ class OutageRecorder(Service):
 
     @property
     def _is_paused(self) -> bool:
-        """While a cluster's rows are being renamed, its events and records don't match."""
+        """At the start of a rename, a cluster's events and its ongoing records have different names."""
+        renames = self._sources.events.renames
+        unfinished = {rename.number for rename in renames.unfinished}
+        return bool(renames.pending or unfinished - renames.with_moved_records)
+
+    @property
+    def _is_evidence_moving(self) -> bool:
+        """Links and reviews wait for the end of a rename: they would miss the rows that still have the former name."""
         return bool(self._sources.events.renames.moving_names)
 
     # Following the event log
@@ -188,6 +198,8 @@ class OutageRecorder(Service):
             async with self._store.connect() as connection:
                 progress = await self._read_progress(connection)
                 rows = await event_rows.find(connection, after=progress.last_event_id, limit=EVENTS_PER_STEP)
+                get_destination = self._sources.events.renames.get_destination
+                rows = [{**row, "cluster": get_destination(row["cluster"])} for row in rows]
                 tracker = await self._track(connection, rows)
             await self._apply_maintenance(tracker, rows[-1]["at"] if len(rows) == EVENTS_PER_STEP else self._now())
             if self._is_paused:
@@ -208,6 +220,9 @@ class OutageRecorder(Service):
 
     async def _link_alerts(self, progress: _Progress) -> _Progress:
         """Store which alerts belong to some new or changed records. Returns the progress afterwards."""
+        if self._is_evidence_moving:
+            self._has_more_to_link = False
+            return progress
         changes = await self._store.read(derive_links, self._sources.alerts.names, progress.last_alert_id)
         self._has_more_to_link = changes is not None
         if changes is None:
@@ -311,6 +326,8 @@ class OutageRecorder(Service):
 
     async def _review_due(self) -> bool:
         """Review the causes of some records. Returns whether more may be due."""
+        if self._is_evidence_moving:
+            return False
         now = self._now()
         renames = self._sources.events.renames.stored
         rows = await self._store.read(outage_rows.find_due_for_review, now, _REVIEWS_PER_STEP)
@@ -319,7 +336,7 @@ class OutageRecorder(Service):
         reviewed = [await self._review(row, now) for row in rows]
 
         async with self._write_lock:
-            if self._sources.events.renames.stored is not renames or self._is_paused:
+            if self._sources.events.renames.stored is not renames or self._is_evidence_moving:
                 return False  # the records may have got another name meanwhile
             async with self._store.begin() as connection:
                 progress = await self._read_progress(connection)

@@ -75,8 +75,10 @@ class ClusterLog:
     def __init__(self, versions: Iterable[ClusterVersion] = ()) -> None:
         self.versions = sorted(versions, key=lambda version: (version.until, version.since, version.cluster))
         versions_by_cluster = defaultdict(list)
+        first_cluster_by_name: dict[str, str] = {}
         for version in self.versions:
             versions_by_cluster[version.cluster].append(version)
+            first_cluster_by_name.setdefault(version.identity.name, version.cluster)
 
         began_at = min((version.since for version in self.versions), default=0)
         self._identities: dict[str, list[DatedIdentity]] = {}
@@ -88,6 +90,8 @@ class ClusterLog:
             edges = [0, *(version.until for version in own[:-1]), FOREVER]
             periods = list(zip(own, edges, edges[1:], strict=False))
             self._identities[cluster] = [DatedIdentity(_add_later_names(each, own), *time) for each, *time in periods]
+            if first_cluster_by_name[own[0].identity.name] != cluster:  # until then, its name meant another one
+                self._identities[cluster][0] = self._identities[cluster][0]._replace(since=own[0].since)
             self._homes[cluster] = _join(Stay(cluster, each.ensemble, *time) for each, *time in periods)
 
             stays = [Stay(cluster, each.ensemble, each.since, each.until) for each in own]
@@ -102,7 +106,7 @@ class ClusterLog:
         """Each alert on a page asks for these, and an ensemble may have a thousand."""
 
     def list_identities(self, cluster: str) -> Sequence[DatedIdentity]:
-        """Return what selectors found in a cluster, in order and for all times; nothing if it's unknown."""
+        """Return what selectors found in a cluster, in order and without gaps; nothing if it's unknown."""
         return self._identities.get(cluster, ())
 
     def list_homes(self, cluster: str) -> Sequence[Stay]:

@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from typing import Literal
 
 from zkdash.common.events import Observation
+from zkdash.common.retired_names import is_retired
 from zkdash.store.rows import Row, from_row
 
 
@@ -28,6 +29,27 @@ class Rename:
     is_finished: bool = False
     upgraded_at: int | None = None
     """Only for a rename by version 1.4, which added the new name to stored patterns: when that version was replaced."""
+
+    @property
+    def is_retirement(self) -> bool:
+        """Whether it's about a removed cluster, whose name a different one takes."""
+        return is_retired(self.name)
+
+
+@dataclass(frozen=True, slots=True)
+class RetiredHistory:
+    """The past of the cluster that was called `former_name` is stored under `name`. Times are UTC ms."""
+
+    name: str
+    former_name: str
+    address: str
+    added_at: int
+    removed_at: int
+    is_recent: bool
+    line_to_restore: str
+    """For the section of the cluster that has the name now; empty if there is none."""
+    needs_main_file: bool
+    """Whether that cluster comes from an included file or from Kubernetes, where the line would have no effect."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,6 +76,8 @@ class RenameLog:
         self.stored = [from_row(Rename, row) for row in rows]
         self.pending: dict[str, str] = {}
         """The new name of each former one whose open alerts haven't been moved yet."""
+        self.with_moved_records: set[int] = set()
+        """The numbers of the renames whose ongoing outages this process has moved."""
 
     @property
     def unfinished(self) -> list[Rename]:
@@ -63,6 +87,16 @@ class RenameLog:
     def moving_names(self) -> set[str]:
         """The new names of the clusters whose rows are partly still under a former one."""
         return {*self.pending.values(), *(rename.name for rename in self.unfinished)}
+
+    def get_destination(self, name: str) -> str:
+        """Return the name that the rows with this one will have once all renames are finished."""
+        for rename in self.unfinished:
+            if rename.former_name == name:
+                name = rename.name
+        return self.pending.get(name, name)
+
+    def is_leaving(self, name: str) -> bool:
+        return self.get_destination(name) != name
 
     def get_name_at(self, cluster: str, event_id: int) -> str:
         """Return the name that a cluster had when an event was recorded. Receivers and feed readers go by that."""

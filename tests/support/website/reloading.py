@@ -45,7 +45,8 @@ class ReloadingSite:
         self.platform.apply(config)
 
     async def settled(self):
-        await until(lambda: not self.platform.events.renames.moving_names, what="the rename")
+        platform = self.platform
+        await until(lambda: not (platform.waiting_clusters or platform.events.renames.moving_names), what="the rename")
         await self.site.settled()
 
     async def reload(self, *sections):
@@ -85,9 +86,12 @@ class ReloadingSite:
         )
 
     async def list_for(self, *, token="", user=""):
+        return {each["name"] for each in await self.list_in_api("clusters", token=token, user=user)}
+
+    async def list_in_api(self, kind, query="", *, token="", user="ada"):
         headers = {"Authorization": f"Bearer {token}"} if token else {"X-Forwarded-User": user}
-        async with self.site.client.get("/api/v1/clusters", headers=headers) as response:
-            return set() if response.status == 403 else {each["name"] for each in (await response.json())["clusters"]}
+        async with self.site.client.get(f"/api/v1/{kind}?{query}", headers=headers) as response:
+            return [] if response.status == 403 else (await response.json())[kind]
 
     def list_silenced(self):
         return {name for name in self.platform.clusters.all if self.platform.alerts.current.get(name).silence}

@@ -12,10 +12,13 @@ from aiohttp import web
 import zkdash
 from zkdash.common.files import read_toml
 from zkdash.common.plugins import list_added_plugins
+from zkdash.common.spans import MINUTE_MS
+from zkdash.timeline.renames import RetiredHistory
 from zkdash.web.components.name_changes import reviews_renames
 from zkdash.web.core import ZKDASH, menus
 from zkdash.web.core.permissions import current_person
 from zkdash.web.core.rendering import render
+from zkdash.web.core.time_range import CUSTOM_RANGE, TimelineQuery
 from zkdash.web.core.visibility import get_permissions_key
 from zkdash.web.core.words import TEXTS, to_glossary_anchor
 
@@ -60,6 +63,7 @@ async def show_shortcuts(request: web.Request) -> web.Response:
 async def show_about(request: web.Request) -> web.Response:
     """GET /about. Host names, warnings and errors, which quote paths, are only for people who see everything."""
     dashboard = request.app[ZKDASH]
+    is_reviewer = reviews_renames(get_permissions_key(request), dashboard)
     sees_everything = get_permissions_key(request).sees_everything
     person = current_person(request)
     return render(
@@ -70,7 +74,9 @@ async def show_about(request: web.Request) -> web.Response:
         store_location=dashboard.store.where if sees_everything else "",
         warnings=dashboard.config.warnings if sees_everything else (),
         warning_places=dashboard.config.warning_places if person and person.is_admin else (),
-        rename_notices=dashboard.rename_notices if reviews_renames(get_permissions_key(request), dashboard) else (),
+        rename_notices=dashboard.rename_notices if is_reviewer else (),
+        build_timeline_url=_build_timeline_url,
+        retired_histories=dashboard.retired_histories if is_reviewer else (),
         plugins=await asyncio.to_thread(list_added_plugins),
         sees_everything=sees_everything,
         replicas=dashboard.replicas.peers.running_replicas if sees_everything else (),
@@ -79,3 +85,8 @@ async def show_about(request: web.Request) -> web.Response:
         is_store_unavailable=dashboard.store.is_unavailable,
         max_clock_offset_ms=MAX_CLOCK_OFFSET_MS,
     )
+
+
+def _build_timeline_url(history: RetiredHistory) -> str:
+    start, end = history.added_at - MINUTE_MS, history.removed_at + MINUTE_MS
+    return TimelineQuery(CUSTOM_RANGE, start, end, clusters=(history.name,)).url()

@@ -108,6 +108,7 @@ class Board(SitePart):
         yield SILENCE_CHANGED.subscriber(self._bus, self.history.schedule_maintenance_read)
         yield EVENT_RECORDED.subscriber(self._bus, self._on_event_recorded)
         yield CLUSTERS_CHANGED.subscriber(self._bus, self._on_clusters_changed)
+        yield HISTORY_MOVED.subscriber(self._bus, self._recent_events.forget_removed_clusters)
         yield HISTORY_MOVED.subscriber(self._bus, self._on_history_moved)
         yield REPLICAS_CHANGED.subscriber(self._bus, self._on_replicas_changed)
         yield ALERTS_CHANGED.subscriber(self._bus, self._on_alerts_changed)

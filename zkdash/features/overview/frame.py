@@ -190,6 +190,10 @@ def _list_certificate_warnings(dashboard: Dashboard, viewer: Permissions) -> lis
     return sorted(config.origin.named_files.certificate_warnings)
 
 
+def _list_recently_reused_names(dashboard: Dashboard) -> list[str]:
+    return sorted({each.former_name for each in dashboard.retired_histories if each.is_recent and each.line_to_restore})
+
+
 def _collect_own_problems(dashboard: Dashboard, viewer: Permissions) -> dict[str, object]:
     """Return zkdash's own problems. Details are only included for users who can see everything."""
     replicas = dashboard.replicas
@@ -206,6 +210,8 @@ def _collect_own_problems(dashboard: Dashboard, viewer: Permissions) -> dict[str
         "others_delivered": len(failing_routes) < len(dashboard.config.alerts),
         "has_widened_selectors": reviews_renames(viewer, dashboard)
         and any(each.is_widened and each.is_recent for each in dashboard.rename_notices),
+        "waiting": dashboard.waiting_clusters if reviews_renames(viewer, dashboard) else (),
+        "reused": _list_recently_reused_names(dashboard) if reviews_renames(viewer, dashboard) else (),
         "renamed": {
             name: former_names
             for name, former_names in dashboard.suggested_former_names.items()

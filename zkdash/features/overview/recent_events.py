@@ -64,6 +64,11 @@ class RecentEvents:
         self._recent_events.appendleft(event)
         self._html_cache.clear()
 
+    def forget_removed_clusters(self, _message: str) -> None:
+        """Another cluster may get one of their names before the events are loaded again."""
+        kept = (event for event in self._recent_events if event.cluster in self._cards)
+        self._recent_events = deque(kept, maxlen=MAX_CACHED_EVENTS)
+
     def reset(self) -> None:
         """Forget the clusters that no longer have a card."""
         self._changes_by_cluster = {

@@ -78,10 +78,10 @@ class UptimeReport:
 
     @property
     def ratio(self) -> float | None:
-        """The uptime of all rows together; None if none has one."""
+        """The uptime of all rows together; None if none has one, or if any is unknown."""
         down_ms = sum(row.uptime.down_ms for row in self.rows)
         counted_ms = down_ms + sum(row.uptime.up_ms for row in self.rows)
-        return 1 - down_ms / counted_ms if counted_ms else None
+        return 1 - down_ms / counted_ms if counted_ms and self.is_known else None
 
 
 async def read_report(visible: Visible, clusters: Sequence[str], month: Month, now: int) -> UptimeReport:

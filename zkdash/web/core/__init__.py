@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from zkdash.status.outage_log import OutageLog
     from zkdash.status.service import StatusService
     from zkdash.store import Store
-    from zkdash.timeline.renames import RenameNotice
+    from zkdash.timeline.renames import RenameNotice, RetiredHistory
     from zkdash.timeline.service import EventService
     from zkdash.znodes.children import ChildrenReader
     from zkdash.znodes.holders import ServerQueries
@@ -81,6 +81,13 @@ class Dashboard(Protocol):
 
     @property
     def rename_notices(self) -> Sequence[RenameNotice]: ...
+
+    @property
+    def retired_histories(self) -> Sequence[RetiredHistory]: ...
+
+    @property
+    def waiting_clusters(self) -> Sequence[str]:
+        """Those that aren't watched yet, because their names still have the history of other clusters."""
 
 
 class SitePart(Service):

@@ -22,3 +22,9 @@ from zkdash.web.core.scripts import bundle_modules
 def test_module_that_would_fail_in_a_bundle_is_refused(source: str, error: str) -> None:
     with pytest.raises(ValueError, match=error):
         bundle_modules({"js/a.js": source, "js/b.js": "export const one = 1;", "js/c.js": 'import "./a.js";'})
+
+
+def test_line_endings_do_not_change_a_bundle() -> None:
+    sources = {"js/a.js": 'import { one } from "./b.js";\n', "js/b.js": "export const one = 1;\n"}
+    with_crlf = {path: source.replace("\n", "\r\n") for path, source in sources.items()}
+    assert bundle_modules(with_crlf) == bundle_modules(sources)

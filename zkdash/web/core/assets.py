@@ -30,6 +30,8 @@ ZSTD_LEVEL = 3
 GZIP_LEVEL = 3
 COMPRESSED_TYPES = ("text/", "image/svg+xml", "application/json")
 CONTENT_TYPES = {".js": "text/javascript", ".css": "text/css", ".svg": "image/svg+xml", ".woff2": "font/woff2"}
+TEXT_SUFFIXES = (".js", ".css", ".svg")
+"""These files are served with LF, even from a checkout with CRLF."""
 XML_COMMENT = re.compile(r"<!--.*?-->", re.DOTALL)
 INDENT_OR_COMMENT_LINE = re.compile(rb"^ *(?://.*|/\*(?:(?!\*/).)*\*/)$|^ +", re.MULTILINE)
 """What is left out of zkdash's own scripts and of all.css."""
@@ -146,6 +148,8 @@ def _load_asset(path: Path) -> Asset:
     content_type = CONTENT_TYPES.get(path.suffix) or mimetypes.guess_type(path.name)[0] or "application/octet-stream"
     body = path.read_bytes()
     is_vendored = "vendor" in path.parts[-3:]
+    if path.suffix in TEXT_SUFFIXES and not is_vendored:
+        body = body.replace(b"\r\n", b"\n")
     if path.suffix == ".js" and not is_vendored:
         body = INDENT_OR_COMMENT_LINE.sub(b"", body)
     return Asset(body, content_type)

@@ -43,7 +43,7 @@ def bundle_modules(source_by_path: Mapping[str, str]) -> dict[str, str]:
 
     Raises ValueError for a missing or circular import, and for other syntax than that of IMPORT and EXPORT.
     """
-    modules = {path: _parse_module(path, source) for path, source in source_by_path.items()}
+    modules = {path: _parse_module(path, source.replace("\r\n", "\n")) for path, source in source_by_path.items()}
     return {path: _build_bundle(path, modules) for path in modules}
 
 

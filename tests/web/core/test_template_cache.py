@@ -73,3 +73,15 @@ def test_dont_write_bytecode_disables_the_template_cache(tmp_path: Path, monkeyp
     monkeypatch.setattr(sys, "dont_write_bytecode", True)
     assert rendered(tmp_path) == ("2", ["a.html"])
     assert not (tmp_path / "__pycache__").exists()
+
+
+@pytest.mark.parametrize(("umask", "mode"), [(0o022, 0o644), (0o027, 0o640), (0o077, 0o600), (0, 0o644)])
+def test_other_users_may_read_compiled_templates_if_the_umask_allows_it(tmp_path: Path, umask: int, mode: int) -> None:
+    previous_umask = os.umask(umask)
+    try:
+        rendered(tmp_path)
+    finally:
+        os.umask(previous_umask)
+
+    (compiled,) = (tmp_path / "__pycache__").rglob("*.cache")
+    assert compiled.stat().st_mode & 0o777 == mode

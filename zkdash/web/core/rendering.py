@@ -96,6 +96,9 @@ class CompiledTemplates(FileSystemBytecodeCache):
                     shutil.rmtree(outdated_folder, ignore_errors=True)
                 self._folder.mkdir(parents=True, exist_ok=True)
             super().dump_bytecode(bucket)
+            # Jinja lets only the owner read it, but root may compile for another user. The directory follows the umask.
+            file = self._folder / (self.pattern % bucket.key)
+            file.chmod(self._folder.stat().st_mode & 0o644)
 
 
 def _fingerprint_source_code() -> str:

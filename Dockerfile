@@ -34,6 +34,8 @@ RUN groupadd --system --gid 10001 zkdash \
     && mkdir --parents /etc/zkdash/conf.d
 COPY --from=build /opt/zkdash /opt/zkdash
 COPY etc/zkdash.docker.conf /etc/zkdash/zkdash.conf
+# COPY keeps the mode of the checkout, which only its owner may read with a strict umask.
+RUN chmod 0644 /etc/zkdash/zkdash.conf
 ENV PATH=/opt/zkdash/bin:$PATH \
     PYTHONDONTWRITEBYTECODE=1 \
     PYTHONUNBUFFERED=1 \

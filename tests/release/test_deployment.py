@@ -15,6 +15,8 @@ from typing import Any
 
 import pytest
 import yaml
+from packaging.requirements import Requirement
+from packaging.version import Version
 
 from tests.support.linux import ONLY_ON_LINUX
 from zkdash import config
@@ -85,6 +87,11 @@ def test_the_image_has_its_templates_compiled() -> None:
     build = (ROOT / "Dockerfile").read_text().partition("\nFROM python:${PYTHON}-slim\n")[0]
     assert re.search(r"python -P -c .*compile_templates\(\)", build)  # without -P, those of the sources
     assert "PYTHONDONTWRITEBYTECODE" not in build
+
+
+def test_user_of_the_image_can_read_what_is_copied_from_the_checkout() -> None:
+    stage = runtime_stage()
+    assert stage["RUN"] == f"chmod 0644 {stage['COPY'].split()[-1]}"
 
 
 def test_health_check_of_the_image_needs_no_curl() -> None:
@@ -331,6 +338,15 @@ def test_every_dependency_has_a_documented_reason() -> None:
     table = (ROOT / "docs/decisions/README.md").read_text()
     explained = set(re.findall(r"^\| \[?([\w-]+)[^|]*(?:\| [^|]+){3}\|$", table, re.MULTILINE))
     assert (dependencies() | {"htmx", "fonts", "lucide"}) - explained == set()
+
+
+@pytest.mark.parametrize("name", ["aiohttp", "aiosqlite", "asab", "kazoo"])
+def test_library_with_private_names_in_use_is_limited_to_the_tested_minor_version(name: str) -> None:
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+    (allowed,) = [each.specifier for each in map(Requirement, project["dependencies"]) if each.name == name]
+    (tested,) = map(Version, re.findall(rf"^{name}==(\S+)", (ROOT / "constraints.txt").read_text(), re.MULTILINE))
+    assert tested in allowed
+    assert f"{tested.major}.{tested.minor + 1}" not in allowed
 
 
 @pytest.mark.slow

@@ -17,6 +17,7 @@ class SqliteConnection(aiosqlite.Connection):
     After a cancellation, SQLAlchemy stops the thread a second time and would wait forever for it to respond.
     """
 
+    _is_stopping = False
     _stopped: asyncio.Future[None] | None = None
 
     @contextmanager
@@ -31,7 +32,8 @@ class SqliteConnection(aiosqlite.Connection):
 
     def stop(self) -> asyncio.Future[None] | None:
         """Stop the thread after its current task. Returns a future that is done then; None if it never ran."""
-        if self._running:
+        if not self._is_stopping:
+            self._is_stopping = True
             self._stopped = super().stop()
         return self._stopped
 
@@ -44,6 +46,10 @@ class _EagerCursor(aiosqlite.Cursor):
 
     _rows: list[sqlite3.Row] | None = None
     """The result, once the statement has run to its end."""
+
+    def __init__(self, connection: aiosqlite.Connection, cursor: sqlite3.Cursor) -> None:
+        super().__init__(connection, cursor)
+        self._sqlite_cursor = cursor
 
     async def execute(self, sql: str, parameters: Iterable[Any] | None = None) -> Self:
         self._rows = None
@@ -59,4 +65,4 @@ class _EagerCursor(aiosqlite.Cursor):
             await super().close()
 
     def _execute_and_fetch(self, sql: str, parameters: Any) -> list[sqlite3.Row]:
-        return self._cursor.execute(sql, parameters).fetchall()
+        return self._sqlite_cursor.execute(sql, parameters).fetchall()

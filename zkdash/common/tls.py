@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 CA_FILE_VARIABLE = "SSL_CERT_FILE"
-_CA_DIRECTORY_VARIABLE = "SSL_CERT_DIR"
+CA_DIRECTORY_VARIABLE = "SSL_CERT_DIR"
 _shared_contexts: dict[tuple[str | None, bool], ssl.SSLContext] = {}
 """By the value of SSL_CERT_FILE, and by whether they are for HTTPS."""
 
@@ -114,6 +114,6 @@ def _load_default_authorities(context: ssl.SSLContext) -> None:
 
     # OpenSSL reads SSL_CERT_FILE instead of the system's file, and some systems have their authorities nowhere else.
     # Whoever sets both variables has replaced them on purpose.
-    if CA_FILE_VARIABLE in os.environ and _CA_DIRECTORY_VARIABLE not in os.environ:
+    if CA_FILE_VARIABLE in os.environ and CA_DIRECTORY_VARIABLE not in os.environ:
         with contextlib.suppress(OSError):  # other systems only have the directory
             context.load_verify_locations(ssl.get_default_verify_paths().openssl_cafile)

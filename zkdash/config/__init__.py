@@ -22,7 +22,7 @@ from zkdash.config import values
 from zkdash.config.access import AccessConfig, read_access, read_users_path
 from zkdash.config.alerts import ALERT_PREFIX, AlertConfig, AlertingConfig, SilenceConfig, read_routes, read_silences
 from zkdash.config.asab import read_asab_options
-from zkdash.config.certificates import warn_of_unusable_ca_variable
+from zkdash.config.certificates import warn_of_unusable_ca_variables
 from zkdash.config.clusters import (
     KUBERNETES,
     ClusterConfig,
@@ -213,7 +213,7 @@ def _build_config(inputs: _Inputs, named_files: NamedFiles, running: Config | No
         raise ConfigError(_sort_errors(document), document.includes)
 
     warn_of_surprising_selections(document, config)
-    warn_of_unusable_ca_variable(document, environ)
+    warn_of_unusable_ca_variables(document, environ, has_routes=bool(config.alerts))
     return replace(
         config,
         clusters=resolve_srv_records(clusters, inputs.dns),

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import contextlib
 import os
+import re
 import ssl
-from collections.abc import Hashable, Mapping
+from collections.abc import Callable, Hashable, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
-from zkdash.common.tls import CA_FILE_VARIABLE
+from zkdash.common.tls import CA_DIRECTORY_VARIABLE, CA_FILE_VARIABLE, create_client_context
 from zkdash.config.ini import ConfigProblem, Document, SourceLocation
 from zkdash.config.key_stores import advise_on_converting
 from zkdash.config.named_files import Unreadable, read_content
@@ -21,6 +22,8 @@ MAX_NOTICE = timedelta(days=30)
 NOTICE_SHARE_OF_LIFETIME = 1 / 4
 """Automatic renewal is usually due when a third is left, so that there is no warning while it works."""
 _TIME_FORMAT = "%Y-%m-%d at %H:%M UTC"
+_HASHED_NAME = re.compile(r"[0-9a-f]{8}\.\d+")
+"""In a directory, OpenSSL looks up a certificate only by the hash of its subject."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,18 +99,56 @@ def choose_certificate(reader: SectionReader, newest: LoadedTls, *, use: Hashabl
     return chosen
 
 
-def warn_of_unusable_ca_variable(document: Document, environ: Mapping[str, str]) -> None:
-    """Warn if SSL_CERT_FILE names no PEM file, which OpenSSL ignores silently."""
-    name = environ.get(CA_FILE_VARIABLE)
-    if not name or name == os.devnull:
-        return
+def warn_of_unusable_ca_variables(document: Document, environ: Mapping[str, str], *, has_routes: bool) -> None:
+    """Warn of environment variables from which no certificate authority loads. OpenSSL ignores those silently."""
 
-    content = read_binary(Path(name))
+    def check(variable: str, advise: Callable[[str], str]) -> None:
+        value = environ.get(variable)
+        if value and value != os.devnull and (advice := advise(value)):
+            document.warnings.append(ConfigProblem("", variable, value, advice, SourceLocation("the environment")))
+
+    check(CA_FILE_VARIABLE, _advise_on_ca_file)
+    if not environ.get(CA_FILE_VARIABLE):  # with a file, a useless directory is the way to trust nothing else
+        check(CA_DIRECTORY_VARIABLE, _advise_on_ca_directories)
+
+    if has_routes:  # Apprise sends with requests, which takes a file or a directory from the first one that is set
+        variable = "REQUESTS_CA_BUNDLE" if environ.get("REQUESTS_CA_BUNDLE") else "CURL_CA_BUNDLE"
+        is_directory = os.path.isdir(environ.get(variable, ""))  # noqa: PTH112 - Path.is_dir raises PermissionError
+        check(variable, _advise_on_ca_directories if is_directory else _advise_on_ca_file)
+
+
+def _advise_on_ca_file(name: str) -> str:
+    """Return what to do if no certificate loads from a file; otherwise ""."""
+    file = Path(name)
+    content = read_binary(file)
     if b"CERTIFICATE-----" not in content:
-        advice = (
-            advise_on_converting(Path(name), content) or "set it to a PEM file of certificates that zkdash can read"
+        return advise_on_converting(file, content) or "set it to a PEM file of certificates that zkdash can read"
+    if _is_system_file(file):  # many environments name it, and loading it would delay each command by 0.1 s
+        return ""
+
+    try:
+        create_client_context(file)
+    except ValueError:
+        return (
+            "no certificate loads from this file: check that each one is complete, "
+            "and that its BEGIN and END markers are on lines of their own, without indentation"
         )
-        document.warnings.append(ConfigProblem("", CA_FILE_VARIABLE, name, advice, SourceLocation("the environment")))
+    return ""
+
+
+def _advise_on_ca_directories(names: str) -> str:
+    """Return what to do if OpenSSL finds no certificate in a list of directories; otherwise ""."""
+    for name in filter(None, names.split(os.pathsep)):
+        with contextlib.suppress(OSError):
+            for file in Path(name).iterdir():
+                is_used = _HASHED_NAME.fullmatch(file.name) or _is_system_file(file)
+                if is_used and os.access(file, os.R_OK):
+                    return ""
+    return "set it to a directory of PEM certificates that zkdash can read, and run `openssl rehash` on that directory"
+
+
+def _is_system_file(file: Path) -> bool:
+    return os.path.realpath(file) == os.path.realpath(ssl.get_default_verify_paths().openssl_cafile)
 
 
 def read_binary(file: Path) -> bytes:

@@ -63,7 +63,13 @@ def list_occurrences(silence: Silence, since: int, until: int) -> list[Maintenan
         start, end = max(start, since - _LONGEST_WINDOW_MS), min([*ends, until + _LONGEST_WINDOW_MS])
         periods = [Period(*times) for times in silence.windows.list_open_times(start, end)]
     return [
-        Maintenance(silence.id, period, silence.public_message, silence.matchers.matches_every_problem)
+        Maintenance(silence.id, period, _get_public_message(silence, period), silence.matchers.matches_every_problem)
         for period in merge_periods(periods)
         if period.start <= until and period.end > since
     ]
+
+
+def _get_public_message(silence: Silence, occurrence: Period) -> str:
+    """Return the message, or "" for an occurrence that ended before the last edit, and may have had another one."""
+    is_edited_since = bool(silence.window) and occurrence.end <= (silence.changed_at or 0)
+    return "" if is_edited_since else silence.public_message

@@ -209,6 +209,25 @@ async def test_nightly_window_is_one_entry_that_never_changes(site: Site, monkey
     assert (await read_section(site, "upcoming")).count("02:00–03:00") == 1
 
 
+async def test_finished_occurrence_does_not_get_an_edited_message(site: Site) -> None:
+    nightly = draft(window="02:00-03:00 UTC", ends_at=None)
+    silence = await site.platform.store.write(create_silence, nightly, now_ms() - 3 * DAY_MS)
+    assert "upgrading" in await read_section(site, "past")
+    (before,) = await read_feed(site)
+
+    await site.platform.alerts.actions.edit_silence(silence, replace(nightly, public_message="New cables."))
+    await site.settled()
+
+    past = await read_section(site, "past")
+    assert "02:00–03:00" in past
+    assert "New cables." not in past
+    assert "New cables." in await site.text("/status/shop")
+    await assert_nowhere(site, "upgrading")
+    (after,) = await read_feed(site)
+    assert (after["id"], after["title"]) == (before["id"], before["title"])
+    assert "New cables." in after["content"]
+
+
 @pytest.mark.parametrize("window", ["", "00:00-24:00"])
 async def test_maintenance_without_an_end_names_none(site: Site, window: str) -> None:
     await plan(site, window=window)

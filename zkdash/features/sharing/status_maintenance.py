@@ -42,6 +42,8 @@ class PublicMaintenance:
     services: str
     message: str
     """Empty once it's over, so that ending a silence retracts a mistaken message."""
+    past_message: str
+    """The same for `last_finished`. It's also empty if the maintenance has been edited since."""
     window: str
     """When it recurs; empty if it doesn't."""
     is_of_whole_cluster: bool
@@ -123,12 +125,14 @@ def _build_entry(
     if not periods or periods[-1].end <= now:
         periods += [each.period for each in occurrences if each.period.start > now][:1]
 
+    past_message = next((each.public_message for each in reversed(occurrences) if each.period.end <= now), "")
     is_of_all = len(label_by_cluster) == service_count > 1
     return PublicMaintenance(
         id=silence.id,
         clusters=frozenset(label_by_cluster),
         services="All services" if is_of_all else listed(label_by_cluster.values(), _MAX_NAMED_SERVICES),
         message="" if silence.is_over(now) else silence.public_message,
+        past_message="" if silence.is_over(now) else past_message,
         window=silence.window_with_zones,
         is_of_whole_cluster=silence.matchers.matches_every_problem,
         announced_at=silence.created_at,

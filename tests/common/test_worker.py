@@ -13,7 +13,7 @@ import pytest
 from tests.support.linux import ONLY_ON_LINUX
 from tests.support.processes.limited import get_killed, swallow_interruption
 from zkdash.common import worker
-from zkdash.common.worker import PROCESSES, Failed, Unavailable, on_worker_thread, run_limited
+from zkdash.common.worker import PROCESSES, Failed, Unavailable, run_limited
 
 
 def compute_forever() -> None:
@@ -51,7 +51,7 @@ async def test_endless_function_ends_and_leaves_the_event_loop_alone(monkeypatch
     monkeypatch.setattr(worker, "SECONDS", 2)
     began = time.process_time()
     with pytest.raises(Failed) as failure:
-        await on_worker_thread(run_limited, compute_forever)
+        await worker.run_limited_async(compute_forever)
     assert not isinstance(failure.value, Unavailable)
     assert time.process_time() - began < worker.SECONDS / 2, "it used another process's time"
 

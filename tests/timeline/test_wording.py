@@ -13,7 +13,7 @@ from zkdash.rules.catalog import incident_types
 from zkdash.rules.firing import RuleState, apply_evaluations
 from zkdash.rules.rule import Evaluation
 from zkdash.timeline.events import Event
-from zkdash.timeline.wording import describe_event, format_event_title, is_worth_listing
+from zkdash.timeline.wording import describe_event, format_event_title
 
 FIRING = RuleState(since=0, last_seen_at=0, firing_severity=Severity.WARNING)
 
@@ -53,11 +53,6 @@ def test_event_has_neither_times_nor_advice(
 def test_rule_that_is_turned_off_is_no_recovery() -> None:
     event = event_of("server-down", Evaluation(False), None)
     assert describe_event(event) == "Alert server-down for zk2 ended. The rule is disabled."
-
-
-def test_end_of_the_minutes_after_a_restart_is_no_news() -> None:
-    assert not is_worth_listing(event_of("restarted", Evaluation(False), RuleConfig()))
-    assert is_worth_listing(event_of("server-down", Evaluation(False), RuleConfig()))
 
 
 def test_every_rule_has_a_title_without_a_subject() -> None:

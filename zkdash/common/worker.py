@@ -53,7 +53,6 @@ _CRASH_STATUSES = {_OUT_OF_MEMORY_STATUS, -signal.SIGSEGV, -signal.SIGABRT, -sig
 """The exit statuses that a function causes itself. Others, such as SIGKILL, come from outside."""
 _QUICK_THREADS = ThreadPoolExecutor(PROCESSES - SLOW_PROCESSES, thread_name_prefix="worker-quick")
 _SLOW_THREADS = ThreadPoolExecutor(SLOW_PROCESSES, thread_name_prefix="worker-slow")
-_THREADS = ThreadPoolExecutor(2, thread_name_prefix="worker")
 _SLOW_SLOTS = Semaphore(SLOW_PROCESSES)
 _warn_unavailable = RepeatedWarning(L, "A decoder process failed twice. Check the machine's memory and load.")
 
@@ -92,11 +91,6 @@ async def run_limited_async(function: Callable[..., T], *arguments: object) -> T
             T, await loop.run_in_executor(_QUICK_THREADS, _run_with_retry, _build_quick_call(function, arguments))
         )
     return cast(T, await loop.run_in_executor(_SLOW_THREADS, _run_in_slow_slot, _build_slow_call(function, arguments)))
-
-
-async def on_worker_thread(work: Callable[..., T], *arguments: object) -> T:
-    """Run `work`, which calls `run_limited`, on a thread of its own. Notifiers written for 1.1 use this."""
-    return await asyncio.get_running_loop().run_in_executor(_THREADS, work, *arguments)
 
 
 @dataclass(frozen=True, slots=True)

@@ -75,12 +75,6 @@ def is_momentary(rule: str) -> bool:
     return incident_type is not None and incident_type.is_momentary
 
 
-def is_worth_listing(event: Event) -> bool:
-    """Return whether an event belongs in a short list. It's no news that a restart was some minutes ago."""
-    is_end_of_momentary_alert = event.cause is Cause.RESOLVED and is_momentary(event.rule)
-    return not is_end_of_momentary_alert
-
-
 def format_outage_statement(outage: ProvenOutage, *, is_open: bool, where: str = "the cluster") -> str:
     """Say that an outage lasts or has ended: "orders has no quorum", "orders has quorum again"."""
     ongoing, ended = _PREDICATES_BY_OUTAGE[outage]

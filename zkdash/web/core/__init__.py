@@ -99,7 +99,7 @@ class SitePart(Service):
 
 
 STATE_MESSAGES = tuple(topic.name for topic in STATE_TOPICS)
-"""For pages that were written for 1.1. Use STATE_TOPICS."""
+"""The documentation of 1.1 told pages to import this, so it stays. Use STATE_TOPICS."""
 ZKDASH: web.AppKey[Dashboard] = web.AppKey("zkdash")
 SERVER_QUERIES: web.AppKey[ServerQueries] = web.AppKey("server queries")
 REQUIRED_ROLES: web.AppKey[Mapping[tuple[str, str], RequiredRole]] = web.AppKey("required roles")

@@ -27,13 +27,22 @@ async def server_of(site: Site, *listen: tuple[str, int]) -> WebServer:
     return server
 
 
+def has_ipv6_loopback() -> bool:
+    try:
+        socket.create_server(("::1", 0), family=socket.AF_INET6).close()
+    except OSError:
+        return False
+    return True
+
+
 async def test_port_0_selects_a_free_port_and_reports_it(tmp_path: Path) -> None:
+    second_host, host_in_url = ("::1", "[::1]") if has_ipv6_loopback() else ("127.0.0.1", "127.0.0.1")
     async with running_site(tmp_path, "a") as site:
-        server = await server_of(site, ("127.0.0.1", 0), ("::1", 0))
+        server = await server_of(site, ("127.0.0.1", 0), (second_host, 0))
         first, second = server.urls
         port = int(first.removeprefix("http://127.0.0.1:").rstrip("/"))
         assert port > 0
-        assert second.startswith("http://[::1]:")
+        assert second.startswith(f"http://{host_in_url}:")
         answer = await asyncio.to_thread(request, port, "GET", "/", headers={"Host": "localhost"})
         assert answer.status == 200
         await server.stop()

@@ -14,7 +14,13 @@ from zkdash.config.rules import RuleConfig, RulesConfig
 from zkdash.ensemble.topics import RAN_ON_TIME
 from zkdash.rules.rule import Evaluation
 
-STORED = {"ClusterLog._identities", "ClusterLog._homes", "ClusterLog._stays", "NameRegistry.known"}
+STORED = {
+    "ClusterLog._identities",
+    "ClusterLog._homes",
+    "ClusterLog._stays",
+    "ClusterLog._removal_times",
+    "NameRegistry.known",
+}
 """These hold what the database keeps about the past."""
 SHORT_LIVED = {"ApplicationService._states_by_cluster", "TimedCache._tasks"}
 """Their own timers empty these."""

@@ -17,6 +17,7 @@ from tests.support.until import until
 from tests.support.website.fleet import lose
 from tests.support.website.reloading import reloading_site, section
 from zkdash.access.permissions import Grant, Role
+from zkdash.common.clock import now_ms
 from zkdash.common.retired_names import choose_retired_name, is_retired
 from zkdash.config.ini import ConfigError
 
@@ -171,6 +172,12 @@ async def test_cluster_that_returns_and_then_moves_keeps_its_past(dash):
     await dash.reload(REST, SHOP)
     assert await list_names_of_outages(dash) == ["kafka"]
     assert not dash.platform.events.renames.stored
+
+
+@ONE_ENGINE
+async def test_cluster_is_not_shown_as_lost_after_its_removal(dash):
+    lanes = await dash.platform.events.lanes(["kafka"], 0, now_ms())
+    assert [segment.state for segment in lanes["kafka"][-2:]] == ["LOST", None]
 
 
 @ONE_ENGINE

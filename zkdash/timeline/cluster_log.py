@@ -86,6 +86,7 @@ class ClusterLog:
         """Which ensemble a cluster's rows are about, without gaps: some are dated before or after it was watched."""
         self._stays: dict[str, list[Stay]] = defaultdict(list)
         """By ensemble."""
+        self._removal_times: dict[str, list[int]] = {}
         for cluster, own in sorted(versions_by_cluster.items()):
             edges = [0, *(version.until for version in own[:-1]), FOREVER]
             periods = list(zip(own, edges, edges[1:], strict=False))
@@ -93,6 +94,9 @@ class ClusterLog:
             if first_cluster_by_name[own[0].identity.name] != cluster:  # until then, its name meant another one
                 self._identities[cluster][0] = self._identities[cluster][0]._replace(since=own[0].since)
             self._homes[cluster] = _join(Stay(cluster, each.ensemble, *time) for each, *time in periods)
+
+            watched = _merge((each.since, each.until) for each in own)
+            self._removal_times[cluster] = [until for _, until in watched if until != FOREVER]
 
             stays = [Stay(cluster, each.ensemble, each.since, each.until) for each in own]
             for stay in _join([Stay(cluster, own[0].ensemble, 0, began_at), *stays]):
@@ -108,6 +112,9 @@ class ClusterLog:
     def list_identities(self, cluster: str) -> Sequence[DatedIdentity]:
         """Return what selectors found in a cluster, in order and without gaps; nothing if it's unknown."""
         return self._identities.get(cluster, ())
+
+    def list_removal_times(self, cluster: str) -> Sequence[int]:
+        return self._removal_times.get(cluster, ())
 
     def list_homes(self, cluster: str) -> Sequence[Stay]:
         """Return which ensemble a cluster's rows are about, in order and for all times."""

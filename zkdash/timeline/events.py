@@ -157,12 +157,17 @@ class LaneSegment:
 
 
 def build_lane(
-    transitions: Sequence[Transition], runs: Iterable[ProcessRun], since: int, until: int, now: int
+    transitions: Sequence[Transition],
+    runs: Iterable[ProcessRun],
+    since: int,
+    until: int,
+    now: int,
+    removal_times: Sequence[int] = (),
 ) -> tuple[LaneSegment, ...]:
     """Return the lane of one cluster over [since, until], without gaps and overlaps, ending at `now` at the latest.
 
     `transitions` are in the order in which they were recorded. If times run backwards because a clock was set, the
-    later record applies.
+    later record applies. No transition says that a cluster was removed while it was LOST, but its `removal_times` do.
     """
     lane_end = min(until, now)
     lane: list[LaneSegment] = []
@@ -170,6 +175,8 @@ def build_lane(
     for segment in _to_segments_with_known_state(_drop_before_address_change(transitions), runs, now):
         start = max(segment.start, since)
         end = min(segment.end, lane_end)
+        if removal_times and segment.state is State.LOST and segment.flapping is None:
+            end = min([end, *(at for at in removal_times if at > segment.start)])
         if start >= end:
             continue
 

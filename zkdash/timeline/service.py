@@ -437,7 +437,8 @@ class EventService(Service):
 
         lanes = {}
         async for cluster, transitions in read_transitions(self._store, clusters, since, until, count_rows):
-            lanes[cluster] = build_lane(transitions, process_runs, since=since, until=until, now=now)
+            removal_times = self.cluster_log.list_removal_times(cluster)
+            lanes[cluster] = build_lane(transitions, process_runs, since, until, now, removal_times)
         return {cluster: lanes[cluster] for cluster in clusters}
 
     def find_end_of_run(self, run_row: Row) -> int:

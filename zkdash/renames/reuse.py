@@ -45,7 +45,7 @@ def list_retired_histories(
         history = RetiredHistory(
             name=rename.name,
             former_name=rename.former_name,
-            address=entry.address,
+            address=entry.address.removesuffix("/"),
             added_at=entry.added_at,
             removed_at=entry.removed_at or rename.at,
             is_recent=now - rename.at < DAY_MS,

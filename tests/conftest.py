@@ -138,6 +138,12 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
     return report
 
 
+def pytest_runtest_logreport(report: pytest.TestReport) -> None:
+    """Name a failed test at once, so that it can be mended while the others run."""
+    if report.failed and "PYTEST_XDIST_WORKER" not in os.environ:
+        sys.stderr.write(f"\nzkdash: failed: .venv/bin/pytest {shlex.quote(report.nodeid)}\n")
+
+
 _computed_s = [0.0]
 
 

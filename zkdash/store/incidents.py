@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
+from functools import cache
 from typing import Any
 
 from sqlalchemy import (
+    BigInteger,
     BindParameter,
     Select,
     and_,
@@ -64,6 +66,21 @@ IS_OPEN = incidents.c.resolved_at.is_(None)
 # These statements run for every event, so they are built only once.
 _CLUSTERS: BindParameter[Any] = bindparam("clusters", expanding=True)
 _INCIDENT_IDS: BindParameter[Any] = bindparam("incident_ids", expanding=True)
+_ROUTES: BindParameter[Any] = bindparam("routes", expanding=True)
+_LOSS_RULES: BindParameter[Any] = bindparam("loss_rules", expanding=True)
+_NOW = bindparam("now", type_=BigInteger)
+_SELECT_SILENCES_NOT_ENDED = select_not_ended(_NOW)
+_SELECT_UNREACHABLE_CLUSTERS = (
+    select(conditions.c.cluster)
+    .where(conditions.c.present, conditions.c.rule.in_(_LOSS_RULES), conditions.c.cause != Cause.AUTH_FAILED.value)
+    .distinct()
+)
+_SELECT_NEXT_CHECK_TIMES: tuple[Select[Any], ...] = (
+    select(func.min(notifications.c.next_at).label("at")).where(
+        IS_OPEN_NOTIFICATION, notifications.c.route.in_(_ROUTES)
+    ),
+    select(func.min(conditions.c.look_at).label("at")),
+)
 _SELECT_CONDITIONS_OF_CLUSTERS = select(conditions).where(conditions.c.cluster.in_(_CLUSTERS))
 _SELECT_OPEN_OF_CLUSTERS = select(incidents).where(incidents.c.cluster.in_(_CLUSTERS), IS_OPEN)
 _SELECT_OPEN = select(incidents).where(IS_OPEN).order_by(incidents.c.id)
@@ -183,29 +200,40 @@ async def read_planning_rows(
 
     With `only_due`, routes without a notification that is due are left out.
     """
-    is_unsent_loss = incidents.c.rule.in_(loss_rules) & (notifications.c.thread == "")
-    connected_at = case((is_unsent_loss, _CONNECTED_BEFORE_INCIDENT_AT)).label("connected_at")
-    select_notifications = _SELECT_NOTIFICATIONS_WITH_INCIDENTS.add_columns(connected_at).where(IS_OPEN_NOTIFICATION)
-    select_episodes = select(episodes).where(episodes.c.route.in_(routes))
-    if only_due:
-        due_routes = select(notifications.c.route).where(IS_OPEN_NOTIFICATION, notifications.c.next_at <= now)
-        select_notifications = select_notifications.where(notifications.c.route.in_(due_routes))
-        select_episodes = select_episodes.where(episodes.c.route.in_(due_routes))
-
     silence_rows, maintenance_rows, lost_rows, condition_rows, notification_rows, episode_rows = await execute_batch(
         connection,
-        select_not_ended(now),
-        select_maintenance_since(maintenance_since),
-        _select_unreachable_clusters(loss_rules),
-        select(conditions).where(conditions.c.look_at.is_not(None)),
-        select_notifications.where(notifications.c.route.in_(routes)),
-        select_episodes,
+        *_build_planning_queries(only_due=only_due),
+        now=now,
+        maintenance_since=maintenance_since,
+        loss_rules=list(loss_rules),
+        routes=list(routes),
     )
     return PlanningRows(
         muting=MutingRows(silence_rows, frozenset(row["cluster"] for row in lost_rows), maintenance_rows),
         episodes=episode_rows,
         scheduled_conditions=condition_rows,
         notifications_with_incidents=[(row, _extract_incident(row)) for row in notification_rows],
+    )
+
+
+@cache
+def _build_planning_queries(*, only_due: bool) -> tuple[Select[Any], ...]:
+    is_unsent_loss = incidents.c.rule.in_(_LOSS_RULES) & (notifications.c.thread == "")
+    connected_at = case((is_unsent_loss, _CONNECTED_BEFORE_INCIDENT_AT)).label("connected_at")
+    select_notifications = _SELECT_NOTIFICATIONS_WITH_INCIDENTS.add_columns(connected_at).where(IS_OPEN_NOTIFICATION)
+    select_episodes = select(episodes).where(episodes.c.route.in_(_ROUTES))
+    if only_due:
+        due_routes = select(notifications.c.route).where(IS_OPEN_NOTIFICATION, notifications.c.next_at <= _NOW)
+        select_notifications = select_notifications.where(notifications.c.route.in_(due_routes))
+        select_episodes = select_episodes.where(episodes.c.route.in_(due_routes))
+
+    return (
+        _SELECT_SILENCES_NOT_ENDED,
+        select_maintenance_since(bindparam("maintenance_since", type_=BigInteger)),
+        _SELECT_UNREACHABLE_CLUSTERS,
+        select(conditions).where(conditions.c.look_at.is_not(None)),
+        select_notifications.where(notifications.c.route.in_(_ROUTES)),
+        select_episodes,
     )
 
 
@@ -218,24 +246,19 @@ async def find_open_with_muting(
 ) -> tuple[list[Row], MutingRows]:
     """Return the open incidents, and what may mute them."""
     open_rows, silence_rows, lost_rows = await execute_batch(
-        connection, _SELECT_OPEN, select_not_ended(now), _select_unreachable_clusters(loss_rules)
+        connection,
+        _SELECT_OPEN,
+        _SELECT_SILENCES_NOT_ENDED,
+        _SELECT_UNREACHABLE_CLUSTERS,
+        now=now,
+        loss_rules=list(loss_rules),
     )
     return open_rows, MutingRows(silence_rows, frozenset(row["cluster"] for row in lost_rows), recent_maintenance=[])
 
 
-def _select_unreachable_clusters(loss_rules: Collection[str]) -> Select[Any]:
-    is_unreachable = conditions.c.rule.in_(loss_rules) & (conditions.c.cause != Cause.AUTH_FAILED.value)
-    return select(conditions.c.cluster).where(conditions.c.present, is_unreachable).distinct()
-
-
 async def find_next_check_times(connection: Connection, routes: Collection[str]) -> list[int]:
     """Return when the next notification of these routes is due, and the next check of a condition (UTC ms)."""
-    earliest_notification: Select[Any] = select(func.min(notifications.c.next_at).label("at"))
-    (notification,), (condition,) = await execute_batch(
-        connection,
-        earliest_notification.where(IS_OPEN_NOTIFICATION, notifications.c.route.in_(routes)),
-        select(func.min(conditions.c.look_at).label("at")),
-    )
+    (notification,), (condition,) = await execute_batch(connection, *_SELECT_NEXT_CHECK_TIMES, routes=list(routes))
     return [row["at"] for row in (notification, condition) if row["at"] is not None]
 
 

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass
-from functools import cache
+from functools import cache, lru_cache
 from typing import Any
 
 import orjson
@@ -120,7 +120,7 @@ async def execute_batch(connection: Connection, /, *queries: Any, **parameters: 
     """Run several queries or `Upsert`s, and return the rows of each.
 
     PostgreSQL gets all in a single request, because the connection may be slow. So none of them may depend on what
-    another one changes.
+    another one changes. Queries that are built only once get their values from `parameters`.
     """
     execute = _execute_in_one_request if connection.dialect.name == "postgresql" else _execute_one_by_one
     results = await execute(connection, queries, parameters)
@@ -146,9 +146,9 @@ async def _execute_one_by_one(
 async def _execute_in_one_request(
     connection: Connection, queries: Sequence[Any], parameters: Mapping[str, object]
 ) -> list[list[Row]]:
-    """Make each query a CTE of one statement, which returns a JSON array with the rows of each."""
+    is_reusable = bool(parameters) or all(isinstance(query, Upsert) for query in queries)
     parameters = dict(parameters)
-    ctes = []
+    statements = []
     for index, query in enumerate(queries):
         statement = query
         if isinstance(query, Upsert):
@@ -157,11 +157,23 @@ async def _execute_in_one_request(
             statement = _build_upsert(
                 query.table, query.column_names, returning=query.returning, json_parameter=parameter_name
             )
-        ctes.append(statement.cte(f"part{index}"))
+        statements.append(statement)
 
-    results_json = func.json_build_array(*[_aggregate_as_json(cte) for cte in ctes])
-    result = await connection.execute(select(cast(results_json, Text)).add_cte(*ctes), parameters)
+    combine = _combine_once if is_reusable else _combine
+    result = await connection.execute(combine(*statements), parameters)
     return [rows or [] for rows in json.loads(result.scalar_one())]
+
+
+def _combine(*statements: Any) -> Select[Any]:
+    """Make each statement a CTE of one query, which returns a JSON array with the rows of each."""
+    ctes = [statement.cte(f"part{index}") for index, statement in enumerate(statements)]
+    results_json = func.json_build_array(*[_aggregate_as_json(cte) for cte in ctes])
+    return select(cast(results_json, Text)).add_cte(*ctes)
+
+
+@lru_cache(maxsize=128)
+def _combine_once(*statements: Any) -> Select[Any]:
+    return _combine(*statements)
 
 
 def _aggregate_as_json(cte: CTE) -> ColumnElement[Any]:

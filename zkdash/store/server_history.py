@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
+from functools import cache
 from typing import Any, NamedTuple
 
-from sqlalchemy import delete, func, insert, select
+from sqlalchemy import BigInteger, Integer, Select, bindparam, delete, func, insert, select
 
 from zkdash.store.queries import delete_first, execute_batch, fetch, insert_into, select_distinct, select_ids_for_each
 from zkdash.store.rows import Row
@@ -162,7 +163,18 @@ async def find_state_changes_between(
     connection: Connection, cluster: str, since: int, until: int, limit: int
 ) -> list[Row]:
     """Return each server's last change up to `since`, then the first `limit` changes up to `until`, sorted by time."""
-    is_in_cluster = _change.cluster == cluster
+    last_rows, rows = await execute_batch(
+        connection, *_build_state_change_queries(), cluster=cluster, since=since, until=until, limit=limit
+    )
+    last_by_server = {row["server"]: row for row in last_rows}
+    return sorted([*last_by_server.values(), *rows], key=lambda row: (int(row["at"]), int(row["id"])))
+
+
+@cache  # building them takes longer than running them
+def _build_state_change_queries() -> tuple[Select[Any], Select[Any]]:
+    since = bindparam("since", type_=BigInteger)
+    until = bindparam("until", type_=BigInteger)
+    is_in_cluster = _change.cluster == bindparam("cluster")
     servers = select_distinct(_change.server, is_in_cluster).subquery()
     is_of_server = is_in_cluster & (_change.server == servers.c.value)
     # The index has no ids. To sort by them, too, PostgreSQL would read all of the server's changes.
@@ -171,13 +183,10 @@ async def find_state_changes_between(
     last_ids = select_ids_for_each(servers, select(_change.id).where(is_of_server, is_last))
     select_in_range = select(server_changes).where(is_in_cluster, _change.at > since, _change.at <= until)
 
-    last_rows, rows = await execute_batch(
-        connection,
+    return (
         select(server_changes).where(_change.id.in_(last_ids)).order_by(_change.id),
-        select_in_range.order_by(_change.at, _change.id).limit(limit),
+        select_in_range.order_by(_change.at, _change.id).limit(bindparam("limit", type_=Integer)),
     )
-    last_by_server = {row["server"]: row for row in last_rows}
-    return sorted([*last_by_server.values(), *rows], key=lambda row: (int(row["at"]), int(row["id"])))
 
 
 async def find_newest_state_changes(

@@ -65,11 +65,11 @@ async def find_maintenance_since(connection: Connection, since: int) -> list[Row
     return await fetch(connection, select_maintenance_since(since))
 
 
-def select_maintenance_since(since: int) -> Select[Any]:
+def select_maintenance_since(since: int | ColumnElement[int]) -> Select[Any]:
     return _select_since(since, silences.c.is_maintenance)
 
 
-def _select_since(since: int, *conditions: ColumnElement[bool]) -> Select[Any]:
+def _select_since(since: int | ColumnElement[int], *conditions: ColumnElement[bool]) -> Select[Any]:
     ended_later = select(silences.c.id).where(silences.c.ended_at > since).correlate(None)
     id_queries = [query.where(*conditions) for query in (*select_ids_not_ended(since), ended_later)]
     return _SELECT_NEWEST_FIRST.where(silences.c.id.in_(union_all(*id_queries)))
@@ -89,12 +89,12 @@ async def find_configured(connection: Connection) -> list[Row]:
     return await fetch(connection, _SELECT_NEWEST_FIRST.where(is_configured))
 
 
-def select_not_ended(at: int) -> Select[Any]:
+def select_not_ended(at: int | ColumnElement[int]) -> Select[Any]:
     """Select the silences that nobody has ended, and that haven't expired at a time (UTC ms), newest first."""
     return _SELECT_NEWEST_FIRST.where(silences.c.id.in_(union_all(*select_ids_not_ended(at))))
 
 
-def select_ids_not_ended(at: int) -> list[Select[Any]]:
+def select_ids_not_ended(at: int | ColumnElement[int]) -> list[Select[Any]]:
     ids = select(silences.c.id).where(silences.c.ended_at.is_(None)).correlate(None)
     return split_by_end(ids, silences.c.ends_at, at + 1)
 

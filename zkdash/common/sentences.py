@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Iterable
-from dataclasses import asdict, dataclass, replace
-from typing import TypeAlias
+from dataclasses import dataclass, replace
+from functools import lru_cache
+from typing import Any, TypeAlias
 
 _WHOLE_TREE = "/"
 MAX_PHRASE_CHARS = 2_000
@@ -100,10 +101,11 @@ class Sentence:
 
     def to_json(self) -> str:
         """Return it as it's stored."""
-        phrases = tuple(replace(phrase, text=phrase.text[:MAX_PHRASE_CHARS]) for phrase in self.phrases)
-        return json.dumps(asdict(replace(self, phrases=phrases)), ensure_ascii=False, separators=(",", ":"))
+        phrases = [_to_fields(phrase) | {"text": phrase.text[:MAX_PHRASE_CHARS]} for phrase in self.phrases]
+        return json.dumps(_to_fields(self) | {"phrases": phrases}, ensure_ascii=False, separators=(",", ":"))
 
     @classmethod
+    @lru_cache(maxsize=256)  # a page reads the same sentence for its text, its advice and its start
     def from_json(cls, stored: str) -> Sentence:
         """Return a sentence that `to_json` has written."""
         fields = json.loads(stored)
@@ -119,3 +121,8 @@ class Sentence:
             level=fields.get("level"),
             usual_at=fields.get("usual_at"),
         )
+
+
+def _to_fields(instance: Phrase | Sentence) -> dict[str, Any]:
+    """Like `asdict`, without its slow copies."""
+    return {name: getattr(instance, name) for name in instance.__dataclass_fields__}

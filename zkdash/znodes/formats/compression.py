@@ -93,8 +93,9 @@ def _is_zlib_header(method: int, flags: int) -> bool:
     return is_deflate and has_valid_checksum and not needs_dictionary
 
 
+_DEFLATE_METHODS = range(0x08, 0x80, 0x10)
 ZLIB_HEADERS = [
-    bytes([first, second]) for first in range(256) for second in range(256) if _is_zlib_header(first, second)
+    bytes([first, second]) for first in _DEFLATE_METHODS for second in range(256) if _is_zlib_header(first, second)
 ]
 
 

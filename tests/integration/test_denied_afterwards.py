@@ -12,7 +12,7 @@ from collections import deque
 from collections.abc import AsyncIterator, Iterable, Iterator, Mapping
 from contextlib import AsyncExitStack
 from dataclasses import replace
-from functools import partial
+from functools import cache, partial
 from html import unescape
 from http import HTTPStatus
 from pathlib import Path
@@ -212,6 +212,7 @@ async def list_operations(root: ClientSession) -> list[tuple[str, str]]:
 async def crawl(session: ClientSession, urls: Iterable[str]) -> dict[str, str]:
     """Fetch these URLs, and follow each kind of link once: each route with each set of parameters."""
 
+    @cache
     def to_kind(url: str) -> tuple[str, ...]:
         return find_route(url), *sorted(parse_qs(urlsplit(url).query))
 

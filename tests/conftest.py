@@ -317,9 +317,12 @@ def zkdash(tmp_path: Path) -> Iterator[Callable[..., ZkDashProcess]]:
             stack.callback(one.close)
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def shared_dash(zookeeper: ZooKeeperServer, tmp_path_factory: pytest.TempPathFactory) -> Iterator[ZkDashProcess]:
-    """A zkdash for tests that only read. It watches the shared server as "prod", but not other tests' applications."""
+    """A zkdash for tests that only read. It watches the shared server as "prod", but not other tests' applications.
+
+    It ends with its file, because a minute of idling costs more than a start.
+    """
     with watching_dash(zookeeper, tmp_path_factory.mktemp("shared-dash"), "app = off\n") as process:
         yield process
 

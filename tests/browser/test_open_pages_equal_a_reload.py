@@ -189,6 +189,7 @@ def assert_equals_reload(page: Page, dash: ZkDashProcess, history: list[str]) ->
     assert page.evaluate("window.neverReloaded"), page.url
 
 
+@pytest.mark.alone
 @pytest.mark.timeout(40 * patience_s())
 def test_every_open_page_equals_a_reload_after_random_changes(world: World, open_page: OpenPage) -> None:
     context = open_page(own=True, reduced_motion="reduce").context

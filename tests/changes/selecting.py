@@ -38,8 +38,12 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         items[:] = [item for item in items if item.nodeid in selected]
         packages = {Path(file).parent.name for file in selection.changed_files}
         items.sort(key=lambda item: item.path.parent.name not in packages)  # their own tests are most likely to fail
-        write_list(directory / "alone", [item.nodeid for item in items if item.get_closest_marker("realtime")])
-        write_list(directory / "together", [item.nodeid for item in items if not item.get_closest_marker("realtime")])
+        write_list(directory / "alone", [item.nodeid for item in items if runs_alone(item)])
+        write_list(directory / "together", [item.nodeid for item in items if not runs_alone(item)])
+
+
+def runs_alone(item: pytest.Item) -> bool:
+    return any(marker.name in ("realtime", "alone") for marker in item.iter_markers())
 
 
 def pytest_sessionfinish(session: pytest.Session) -> None:

@@ -19,7 +19,7 @@ COPIED += tuple(f"tests/support/{name}.py" for name in ("suites", "starts", "sto
 RECORD = f"../cache/zkdash/tests-{sys.implementation.cache_tag}.sqlite"
 FILES = {
     ".gitignore": "__pycache__/\n.pytest_cache/",
-    "pytest.ini": "[pytest]\naddopts = --import-mode=importlib -rA\nmarkers =\n long\n realtime\n process",
+    "pytest.ini": "[pytest]\naddopts = --import-mode=importlib -rA\nmarkers =\n long\n realtime\n alone\n process",
     "zkdash/__init__.py": "",
     "zkdash/words.py": 'def greet(): return "hello"\ndef part(): return "bye"\ndef thank(): return "thanks"',
     "zkdash/web/core/rendering.py": """
@@ -186,6 +186,14 @@ def test_only_slow_test_is_repeated_and_a_failure_hides_no_other_test(repository
         "killed_process": "PASSED",
     }
     assert re.search(r"test_slow_at_first: .*LOST took 2.500 s, and the limit is 1.000 s", result.stdout)
+
+
+def test_busy_test_runs_once_before_the_other_long_ones(repository):
+    repository.write("tests/test_busy.py", "import pytest\n@pytest.mark.alone\ndef test_busy(): pass")
+    result = repository.run(".ci/test", sys.prefix, "long", "0")
+    _, alone, together = result.stdout.split("test session starts")
+    assert read_outcomes(alone) == {"busy": "PASSED"}
+    assert read_outcomes(together) == {"killed_process": "PASSED"}
 
 
 def test_plain_pytest_leaves_out_long_tests_unless_it_is_given_some(repository):

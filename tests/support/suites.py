@@ -30,7 +30,7 @@ MARKERS_BY_FIXTURE = {
     "shared_site": "site",
     "empty_site": "site",
 }
-ALWAYS_LONG = {"long", "postgresql", "realtime"}
+ALWAYS_LONG = {"long", "postgresql", "realtime", "alone"}
 SERVERS = {"browser", "zookeeper"}
 LONG_UNLESS_MAIN_WAY = {*SERVERS, "site", "process"}
 SHARE_OF_RUN_BY_FOLDER = {"scenarios": 0.5, "integration": 0.8, "browser": 0.8}
@@ -52,13 +52,14 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
         return None
 
     selection = config.getoption("markexpr")
-    if selection == "realtime":
-        needed_text = "mark.realtime"
+    if selection in ("realtime", "realtime or alone"):
+        needed_markers = selection.split(" or ")
     elif selection.startswith("not long") and collection_path.parent.name in MARKERS_BY_FOLDER:
-        needed_text = "mark.main_way"
+        needed_markers = ["main_way"]
     else:
         return None
-    return needed_text not in collection_path.read_text() or None
+    text = collection_path.read_text()
+    return not any(f"mark.{marker}" in text for marker in needed_markers) or None
 
 
 def pytest_collection_modifyitems(items: list[pytest.Function]) -> None:

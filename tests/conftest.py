@@ -301,8 +301,10 @@ def link(zookeeper: ZooKeeperServer) -> Iterator[Proxy]:
 
 
 @pytest.fixture
-def zkdash(tmp_path: Path) -> Iterator[Callable[..., ZkDashProcess]]:
+def zkdash(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Callable[..., ZkDashProcess]]:
     """A function that creates zkdash processes without starting them: zkdash("prod=host:port", config="[alert:x]…")."""
+    if "store_url" in request.fixturenames:  # so that it's dropped last: without it, zkdash takes seconds to stop
+        request.getfixturevalue("store_url")
     made: list[ZkDashProcess] = []
     numbers = itertools.count(1)
 

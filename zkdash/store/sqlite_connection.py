@@ -30,6 +30,11 @@ class SqliteConnection(aiosqlite.Connection):
         if self.in_transaction:
             await super().rollback()
 
+    async def close(self) -> None:
+        """After `stop`, the thread closes it. aiosqlite would raise an error, which SQLAlchemy logs."""
+        if not self._is_stopping:
+            await super().close()
+
     def stop(self) -> asyncio.Future[None] | None:
         """Stop the thread after its current task. Returns a future that is done then; None if it never ran."""
         if not self._is_stopping:

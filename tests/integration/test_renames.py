@@ -14,6 +14,7 @@ from tests.support.fakes.webhook import HookSink
 from tests.support.network.faults import Proxy
 from tests.support.network.http import request
 from tests.support.processes.share_links import share
+from zkdash.common.clock import format_iso_time, now_ms
 
 MOVED = "has the history of its former name"
 
@@ -291,6 +292,12 @@ def test_name_is_reused_across_a_restart_and_crashes_and_its_past_is_given_back(
 
     reload(dash, configure("other", more=f"{write_kafka(tree, 'shop')}former_name = {retired_name}\n"))
     assert "/bonus" in read_as(dash, "sue", "/clusters/kafka/changes")
+
+    def has_only_present_znodes():
+        recorded = read_as(dash, "sue", f"/api/v1/clusters/kafka/export?at={format_iso_time(now_ms())}")
+        return "basket" in recorded and "bonus" not in recorded
+
+    dash.wait_for(has_only_present_znodes, 0, "the end of what only the old path had")
 
 
 @pytest.mark.parametrize("store_url", ["postgresql"], indirect=True)

@@ -20,6 +20,7 @@ from zkdash.access.permissions import Grant, Role
 from zkdash.common.clock import now_ms
 from zkdash.common.retired_names import choose_retired_name, is_retired
 from zkdash.config.ini import ConfigError
+from zkdash.store.renames import read_names
 
 SECRET = "3f9a1c7e5b2d8046f1e9c3a7b5d20864"
 REST = section("shop", "zk0", tags="team=shop") + (
@@ -53,8 +54,7 @@ async def dash(tmp_path, store_url, inbox):
         dash.site["shop"].connect()
         dash.site["kafka"].connect()
         for number, selector in enumerate(("kafka", "kaf*"), 1):
-            reason = "salaries" if selector == "kafka" else "upgrade"  # a pattern isn't about one cluster
-            await dash.silence(selector, maintenance=True, reason=reason)
+            await dash.silence(selector, maintenance=True, reason="salaries", public_message="salaries")
             await dash.platform.alerts.actions.end_silence(number, "ada")
         await dash.post("/views", name="salaries", of="/clusters/kafka", **{"for": "team"})
         dash.site["kafka"].drop("salaries")
@@ -83,7 +83,7 @@ def slow_move(dash):
 async def find_past(dash, user, prefix=""):
     """Return the URLs at which somebody finds something of payroll's cluster."""
     names = ",".join({"kafka", *await dash.platform.events.clusters()})
-    urls = ["/", REPORT, "/clusters/kafka", "/shares", "/alerts/silences", "/api/v1/deliveries"]
+    urls = ["/", REPORT, "/clusters/kafka", "/shares", "/alerts/silences", "/api/v1/silences", "/api/v1/deliveries"]
     urls += [f"/api/v1/{kind}?cluster={names}" for kind in ("events", "outages", "incidents")]
     found = set()
     for url in urls:
@@ -140,6 +140,27 @@ async def test_admins_learn_of_it_and_can_give_the_past_back(dash):
 
 
 @ONE_ENGINE
+async def test_silences_links_tokens_and_denials_come_back_with_the_past(dash, caplog):
+    await dash.reload(REST, PAYROLL)
+    view, token = await dash.create_view("shop", "kafka"), await dash.create_token("shop, kafka")
+    await dash.silence("kafka")
+    await dash.reload(REST)
+    await dash.reload(REST, SHOP)
+    retired_name = dash.platform.retired_histories[0].name
+    denial = f"[grant:dan]\nusers = dan\n[grant:not-old]\nusers = dan\nrole = none\nclusters = {retired_name}\n"
+
+    await dash.reload(REST, denial, section("kafka", "zk9", RETIRED))
+    assert "No history has this retired name" in caplog.text
+    assert (await dash.list_for(token=token), dash.list_silenced()) == ({"shop"}, set())
+    assert not [warning for warning in dash.platform.config.warnings if retired_name in warning]
+
+    await dash.reload(REST, denial, section("kafka", "zk9", retired_name))
+    assert await dash.list_in_link(view) == await dash.list_for(token=token) == {"shop", "kafka"}
+    assert dash.list_silenced() == {"kafka"}
+    assert not await find_past(dash, "dan")
+
+
+@ONE_ENGINE
 async def test_each_cluster_with_the_name_pages_and_gets_its_own_past_when_it_returns(dash, inbox):
     await dash.reload(REST, SHOP)
     dash.site["kafka"].connect()
@@ -152,6 +173,7 @@ async def test_each_cluster_with_the_name_pages_and_gets_its_own_past_when_it_re
     await dash.reload(REST, PAYROLL)
     first, second = await list_names_of_outages(dash)
     assert (first, second.startswith("kafka.retired-")) == ("kafka", True)
+    assert "former_name" not in await dash.read("/about")
     await until(lambda: not inbox.open_clusters, what="the end at the pager")
 
 
@@ -211,6 +233,19 @@ async def test_included_file_gains_nothing_by_claiming_the_name(dash, tmp_path):
     assert not await find_past(dash, "owner")
 
 
+@ONE_ENGINE
+async def test_removal_is_stored_although_zkdash_stops_during_another_move(tmp_path, store, store_url):
+    renamed = section("b", "zk2", "a")
+    async with reloading_site(tmp_path, store_url=store_url) as dash:
+        await dash.reload(section("a", "zk2"), PAYROLL)
+        dash.platform.history.move = lambda *_names: asyncio.Event().wait()
+        await dash.apply(renamed, PAYROLL)
+        await dash.apply(renamed)
+        await until(lambda: dash.platform.events.renames.with_moved_records, what="the middle of the move")
+    stored = await store.read(read_names, ())
+    assert [row["name"] for row in stored.names if row["removed_at"]] == ["kafka"]
+
+
 async def test_other_clusters_keep_their_uptime_and_record_outages_during_renames(dash):
     await dash.reload(REST, section("a", "zk2"), section("b", "zk3"))
     dash.site["a"].connect()
@@ -252,6 +287,6 @@ def test_retired_names_are_unique_and_can_only_be_former_ones(tmp_path):
 
     longest = choose_retired_name("k" * 100, 1, ())
     (cluster,) = Configured(tmp_path)(section("kafka", "zk1", longest)).clusters
-    assert (cluster.former_names, cluster.identity.former_names) == ((longest,), ())
+    assert cluster.former_names == (longest,)
     with pytest.raises(ConfigError, match=f"add former_name = {RETIRED}"):
         Configured(tmp_path)(section(RETIRED, "zk1"))

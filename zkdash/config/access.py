@@ -17,6 +17,7 @@ from urllib.parse import urlsplit
 
 from zkdash.common.files import write_file
 from zkdash.common.globs import unmatched
+from zkdash.common.retired_names import is_retired
 from zkdash.common.selectors import ClusterSelector, get_selector, parse_selector
 from zkdash.common.tags import ClusterIdentity
 from zkdash.config import released, values
@@ -315,7 +316,7 @@ def _warn_of_grant_without_effect(
         return
 
     name_patterns = grant.selector.name_patterns if grant.clusters else ("(empty)",)
-    if advice := unmatched(name_patterns, clusters, "cluster"):
+    if advice := unmatched([name for name in name_patterns if not is_retired(name)], clusters, "cluster"):
         document.warning(section, "clusters", advice)
     if grant.groups and config.oidc is not None and not config.oidc.groups_claim:
         document.warning(section, "groups", "nobody is in these groups: set [access] groups_claim, which is empty")

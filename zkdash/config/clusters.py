@@ -322,8 +322,7 @@ class ClusterConfig:
 
     @property
     def identity(self) -> ClusterIdentity:
-        former_names = tuple(name for name in self.former_names if not is_retired(name))  # it was never called that
-        return ClusterIdentity(self.name, self.label or self.name, self.tags, former_names, self.is_trusted)
+        return ClusterIdentity(self.name, self.label or self.name, self.tags, self.former_names, self.is_trusted)
 
     def is_watched_like(self, other: ClusterConfig) -> bool:
         """Return whether they differ at most in their label, tags and former names, which no connection depends on."""

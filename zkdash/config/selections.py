@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING
 
+from zkdash.common.retired_names import is_retired
 from zkdash.common.selector_slips import describe_slip, guess_intended_tags
 from zkdash.common.selectors import ALL, ClusterSelector, Reading, get_selector
 from zkdash.common.tags import ClusterIdentity
@@ -121,7 +122,8 @@ def _describe_escapes(selection: Selection, clusters: Sequence[ClusterIdentity])
 def _describe_renames(selection: Selection, renamed: Sequence[ClusterIdentity]) -> Iterator[str]:
     for cluster in renamed:
         is_covered = selection.covers(cluster)
-        had_it = any(selection.covers(cluster.under_name(name)) for name in cluster.former_names)
+        used_names = [name for name in cluster.former_names if not is_retired(name)]
+        had_it = any(selection.covers(cluster.under_name(name)) for name in used_names)
         if is_covered != selection.covers(cluster._replace(former_names=())):
             effect = "selects" if is_covered else "excludes"
             yield f"only a former name {effect} {cluster.name}: add its new name before you remove former_name"

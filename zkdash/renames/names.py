@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
+from zkdash.common.retired_names import is_retired
 from zkdash.common.spans import DAY_MS
 from zkdash.config.clusters import ClusterConfig
 from zkdash.timeline.renames import RenameLog
@@ -59,7 +60,9 @@ def find_new_names(clusters: Sequence[ClusterConfig], known: Mapping[str, KnownN
 def may_take_over(cluster: ClusterConfig, former_name: str, known: Mapping[str, KnownName]) -> bool:
     """Whoever writes an included file must not get the history and the links of another cluster."""
     former = known.get(former_name)
-    return cluster.is_trusted or (former is not None and former.address == format_address(cluster))
+    if former is None:  # versions up to 1.3 stored no names, but every retired one is known
+        return cluster.is_trusted and not is_retired(former_name)
+    return cluster.is_trusted or former.address == format_address(cluster)
 
 
 def find_refused_names(clusters: Sequence[ClusterConfig], known: Mapping[str, KnownName]) -> dict[str, str]:

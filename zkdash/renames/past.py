@@ -15,7 +15,7 @@ from zkdash.history import HistoryService
 from zkdash.renames import references
 from zkdash.renames.live import move_open_incidents
 from zkdash.renames.names import KnownName
-from zkdash.renames.reuse import retire_in_silence
+from zkdash.renames.reuse import confirm_restored_cluster, retire_in_silence
 from zkdash.status.recorder import OutageRecorder
 from zkdash.store import Store, schema
 from zkdash.store import outages as outage_rows
@@ -60,10 +60,17 @@ class PastMover:
 
     async def retire_references(self, removed: KnownName) -> None:
         """Links and tokens keep the name: their owners decide whether they include the next cluster that has it."""
-        columns = ("matchers", "source", "created_at", "ends_at", "ended_at", "ended_by")
+        columns = ("matchers", "source", "created_at", "ended_at")
         await self._rewrite_references(
             (schema.silences, columns, lambda rename, row: retire_in_silence(rename, removed, row)), *_VIEWS_AND_NOTES
         )
+
+    async def restore_links_and_tokens(self, retired: KnownName) -> None:
+        def change(rename: Rename, row: Row) -> Row:
+            return confirm_restored_cluster(rename, retired, row)
+
+        for table in (schema.tokens, schema.shares):
+            await self._rewrite_references((table, ("removed_clusters",), change))
 
     async def _rewrite_references(self, *tables: _Reference) -> None:
         for table, column_names, change in tables:

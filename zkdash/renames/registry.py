@@ -90,22 +90,27 @@ class NameRegistry:
         known |= {name: self.known[name] for name in missing_names if config.kubernetes.may_have(name)}
         await self.save(known.values())
 
+    async def save_removals(self, config: Config) -> None:
+        """Unlike `save_configured`, this needn't wait. After a restart, a reuse would otherwise pass for a move."""
+        saved_names = {name for name, entry in self.known.items() if entry.removed_at is not None}
+        names = self._departed.keys() - saved_names - self._vacated - self._log.moving_names
+        await self.save(self._departed[name] for name in names if not config.kubernetes.may_have(name))
+
     async def save(self, entries: Iterable[KnownName]) -> None:
         if changed := {entry.name: entry for entry in entries if entry != self.known.get(entry.name)}:
             await self._store.write(queries.save_names, [to_row(entry) for entry in changed.values()], ())
             self.known = self.known | changed
 
     async def mark_as_finished(self, rename: Rename) -> None:
-        known = dict(self.known)
-        former = known.pop(rename.former_name, None)
+        former = self.known.get(rename.former_name)
+        renamed = {}
         if former is not None and not rename.is_late:
             removed_at = former.removed_at if rename.is_retirement else None
-            known[rename.name] = replace(former, name=rename.name, removed_at=removed_at)
+            renamed[rename.name] = replace(former, name=rename.name, removed_at=removed_at)
 
         async with self._store.begin_recording() as connection:
             await queries.finish(connection, rename.number, rename.former_name)
-            rows = [to_row(known[rename.name])] if rename.name in known else []
-            await queries.save_names(connection, rows, [rename.former_name])
-        self.known = known
+            await queries.save_names(connection, list(map(to_row, renamed.values())), [rename.former_name])
+        self.known = {name: entry for name, entry in self.known.items() if name != rename.former_name} | renamed
         self._vacated |= self._departed.keys() & {rename.former_name}
         self._log.stored = [replace(each, is_finished=True) if each == rename else each for each in self._log.stored]

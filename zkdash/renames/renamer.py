@@ -174,6 +174,8 @@ class Renamer:
     async def _finish_rename(self, rename: Rename) -> None:
         mover = self._build_mover(rename)
         await mover.move_references()
+        if is_retired(rename.former_name):
+            await mover.restore_links_and_tokens(self._names.known[rename.former_name])
         await self._platform.access.tokens.refresh()
         await mover.move_history()
         await self._names.mark_as_finished(rename)
@@ -188,11 +190,8 @@ class Renamer:
         await mover.move_history()
         self.retire_in_memory(rename.former_name, rename.name)  # what was read from the store meanwhile
         await self._names.mark_as_finished(rename)
-        L.warning(
-            "A cluster has taken the name of a removed one with other servers or another path, and starts without a "
-            "history. If it's the same cluster, add this line to its section.",
-            struct_data={"cluster": rename.former_name, "line": f"former_name = {rename.name}"},
-        )
+        details = {"cluster": rename.former_name, "retired_name": rename.name}
+        L.log(NOTICE, "The history of a removed cluster has a retired name now.", struct_data=details)
 
     def _build_mover(self, rename: Rename) -> PastMover:
         return PastMover(self._platform.store, self._platform.history, self._platform.outage_recorder, rename)

@@ -7,9 +7,10 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from functools import partial
 
+from zkdash.access.removed_clusters import confirm
 from zkdash.alerts.silences import SilenceSource
 from zkdash.common.priority import in_slices
-from zkdash.common.selector_edits import remove_name
+from zkdash.common.retired_names import is_retired
 from zkdash.common.spans import DAY_MS
 from zkdash.config import Config
 from zkdash.config.clusters import ClusterConfig
@@ -18,7 +19,6 @@ from zkdash.renames.references import rename_in_silence
 from zkdash.renames.stored_selectors import list_names_in_link, list_names_in_token
 from zkdash.store import Store, access, schema
 from zkdash.store import renames as queries
-from zkdash.store.periods import FOREVER
 from zkdash.store.rows import Row
 from zkdash.timeline.renames import Rename, RenameLog, RetiredHistory
 from zkdash.zookeeper.addresses import is_same_cluster
@@ -40,8 +40,7 @@ def list_retired_histories(
         entry = known.get(rename.name)
         if entry is None or not rename.is_retirement or now - rename.at > config.store.keep_events_days * DAY_MS:
             continue
-        successor = cluster_by_name.get(rename.former_name)
-        former_names = dict.fromkeys((*successor.former_names, rename.name)) if successor else {}
+        successor = None if _was_for_earlier_owner(rename, log) else cluster_by_name.get(rename.former_name)
         history = RetiredHistory(
             name=rename.name,
             former_name=rename.former_name,
@@ -49,11 +48,22 @@ def list_retired_histories(
             added_at=entry.added_at,
             removed_at=entry.removed_at or rename.at,
             is_recent=now - rename.at < DAY_MS,
-            line_to_restore=f"former_name = {', '.join(former_names)}" if successor else "",
+            line_to_restore=_format_line(successor, rename.name) if successor else "",
             needs_main_file=successor is not None and not may_take_over(successor, rename.name, known),
         )
         histories.append(history)
     return histories
+
+
+def _was_for_earlier_owner(retirement: Rename, log: RenameLog) -> bool:
+    """Return whether the name went back to a cluster that has got its own retired history, so this one is another's."""
+    later = [each for each in log.stored if each.number > retirement.number and each.name == retirement.former_name]
+    return any(is_retired(each.former_name) and not each.is_late for each in later)
+
+
+def _format_line(cluster: ClusterConfig, retired_name: str) -> str:
+    used_names = [name for name in cluster.former_names if not is_retired(name)]
+    return f"former_name = {', '.join([*used_names, retired_name])}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,15 +102,16 @@ async def note_removed_clusters(store: Store, addresses: Addresses) -> bool:
 
 
 def retire_in_silence(rename: Rename, removed: KnownName, row: Row) -> Row:
-    """Return new values for a silence that was meant for a removed cluster. It ends if it has no other one."""
-    is_over = row["ended_at"] is not None or (row["ends_at"] or FOREVER) <= rename.at
+    """Return new values for a silence if it was meant for the removed cluster."""
     is_configured = row["source"] == SilenceSource.CONFIG and row["ended_at"] is None
     if is_configured or row["created_at"] > (removed.removed_at or rename.at):
         return {}
+    return rename_in_silence(rename, row)
 
-    matchers = json.loads(row["matchers"])
-    has_others = all(remove_name(matchers[key], removed.name) for key in ("clusters", "labels") if matchers.get(key))
-    renamed = rename_in_silence(rename, row)
-    if is_over or has_others:
-        return renamed
-    return {**renamed, "ended_at": rename.at, "ended_by": "zkdash, because a different cluster now has this name"}
+
+def confirm_restored_cluster(rename: Rename, retired: KnownName, row: Row) -> Row:
+    """Return new values for a link or token, once the cluster that it has left out is declared to be the same."""
+    last_address = json.loads(row["removed_clusters"]).get(rename.name, "")
+    if not is_same_cluster(rename.name, last_address, retired.address):
+        return {}
+    return {"removed_clusters": confirm(row["removed_clusters"], rename.name)}

@@ -48,13 +48,13 @@ class RenameService(Service):
         self._is_active = False
         self._noted_addresses: Addresses | None = None
         self._lock = asyncio.Lock()
-        """Held by the active replica while it moves rows, or reads or changes the known names."""
+        """Held by the active replica while it moves rows, or reads or saves all known names."""
         self._worker = Worker("move the history of a renamed cluster", self._synchronize, later)
-        self._outage_worker = Worker("move the ongoing outages of a renamed cluster", self._move_outages, later)
-        """Separate, so that the outage recorder doesn't wait for the rest of an earlier rename."""
+        self._urgent_worker = Worker("record a removed or renamed cluster", self._take_urgent_steps, later)
+        """For what must not wait for the rest of an earlier rename."""
         self._names = NameRegistry(self._store, self._log)
         self._versions = VersionKeeper(platform.events, self._store)
-        self._renamer = Renamer(bus, platform, self._names, self._versions, on_begun=self._on_begun)
+        self._renamer = Renamer(bus, platform, self._names, self._versions, on_begun=self._wake_workers)
         self.advisor = RenameAdvisor(bus, self._store, self._log)
 
     def subscribers(self) -> Iterable[Subscriber]:
@@ -64,13 +64,13 @@ class RenameService(Service):
 
     def _on_clusters_changed(self, _message: str) -> None:
         self._note_versions()
-        self._worker.wake()
+        self._wake_workers()
 
     def _on_change(self, _message: str) -> None:
         self._worker.wake()
 
-    def _on_begun(self) -> None:
-        self._outage_worker.wake()
+    def _wake_workers(self) -> None:
+        self._urgent_worker.wake()
         self._worker.wake()
 
     def get_current_name(self, name: str) -> str:
@@ -89,11 +89,11 @@ class RenameService(Service):
             raise StartError(f"can't read the names of the clusters: {error}") from error
         await super().start()
         self._worker.start()
-        self._outage_worker.start()
+        self._urgent_worker.start()
 
     async def stop(self) -> None:
         await super().stop()
-        await asyncio.gather(self._worker.cancel(), self._outage_worker.cancel())
+        await asyncio.gather(self._worker.cancel(), self._urgent_worker.stop())
 
     async def _read_names(self) -> queries.StoredNames:
         former_names = [name for cluster in self._configured for name in cluster.former_names]
@@ -146,11 +146,7 @@ class RenameService(Service):
             self._renamer.queue(watched_names)
 
     def _rename_in_memory(self, config: Config) -> None:
-        for former_name, name in find_refused_names(config.clusters, self._names.known).items():
-            L.warning(
-                "An included file can't give a cluster the history of one with other servers or another path.",
-                struct_data={"cluster": name, "former_name": former_name},
-            )
+        self.advisor.warn_of_ineffective_lines(config, self._names.known)
         self._names.follow(config.clusters)
         self._renamer.rename_in_memory(config.clusters)
 
@@ -232,8 +228,9 @@ class RenameService(Service):
         await self.advisor.update(self._platform.config, self._names.known)
         return STORE_RETRY_DELAY_S if self.waiting else MAX_WAIT_S
 
-    async def _move_outages(self) -> float:
+    async def _take_urgent_steps(self) -> float:
         if self._is_active and not self._platform.events.live_store.is_in_memory:
+            await self._names.save_removals(self._platform.config)
             await self._renamer.move_ongoing_records()
         return MAX_WAIT_S
 

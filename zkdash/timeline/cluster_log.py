@@ -87,6 +87,10 @@ class ClusterLog:
         self._stays: dict[str, list[Stay]] = defaultdict(list)
         """By ensemble."""
         self._removal_times: dict[str, list[int]] = {}
+        self.with_reused_name = {
+            each.cluster for each in self.versions if first_cluster_by_name[each.identity.name] != each.cluster
+        }
+        """The clusters that have, or had, a name that another one had before."""
         for cluster, own in sorted(versions_by_cluster.items()):
             edges = [0, *(version.until for version in own[:-1]), FOREVER]
             periods = list(zip(own, edges, edges[1:], strict=False))

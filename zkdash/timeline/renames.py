@@ -47,7 +47,7 @@ class RetiredHistory:
     removed_at: int
     is_recent: bool
     line_to_restore: str
-    """For the section of the cluster that has the name now; empty if there is none."""
+    """For the section of the cluster that has the name now; empty if none may be the same cluster."""
     needs_main_file: bool
     """Whether that cluster comes from an included file or from Kubernetes, where the line would have no effect."""
 

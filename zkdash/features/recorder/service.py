@@ -253,14 +253,14 @@ class RecorderService(Service, RecordedChanges):
 
     def _match_recorders_to_clusters(self) -> None:
         container_by_name = {cluster.name: cluster for cluster in self._clusters}
+        # A recorder continues from the stored changes, which a rename may still be moving.
+        moving_names = self._events.renames.moving_names
         for name, recording in list(self._recording_by_cluster.items()):
             was_removed_or_replaced = container_by_name.get(name) is not recording.container
-            if was_removed_or_replaced:
+            if was_removed_or_replaced or name in moving_names:
                 self._stop_recorders(name)
-        moving_names = self._events.renames.moving_names
         for name, container in container_by_name.items():
             needs_recorder = container.config.record or container.config.observer is not None
-            # A recorder continues from the stored changes, which a rename may still be moving.
             if needs_recorder and name not in self._recording_by_cluster and name not in moving_names:
                 self._recording_by_cluster[name] = self._start_recorders(container)
 

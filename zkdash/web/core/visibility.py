@@ -16,6 +16,7 @@ from zkdash.alerts.deliveries import Attempt, Delivery, DeliveryKind, Notificati
 from zkdash.alerts.incidents import ClusterLookup, Incident
 from zkdash.alerts.queries import DeliveryProgress, NotificationRecords, SilencedIncident
 from zkdash.alerts.silences import Silence
+from zkdash.common.clock import now_ms
 from zkdash.common.moments import is_moment, is_moment_without_cluster
 from zkdash.common.priority import in_slices
 from zkdash.common.selectors import get_selector
@@ -74,7 +75,13 @@ class VisibleClusters:
 
     def identities(self) -> list[ClusterIdentity]:
         """Return what selectors ask about. Selecting among these reveals nothing about hidden clusters."""
-        return [cluster.config.identity for cluster in self._unfiltered if self.sees(cluster.name)]
+        visible = (cluster.config.identity for cluster in self._unfiltered if self.sees(cluster.name))
+        return [self._drop_claimed_names(each) if each.former_names else each for each in visible]
+
+    def _drop_claimed_names(self, cluster: ClusterIdentity) -> ClusterIdentity:
+        """An included file may give a cluster the former name of another one."""
+        sealed_names = {name for grant in self._permissions.grants for name in grant.sealed_names}
+        return cluster._replace(former_names=tuple(name for name in cluster.former_names if name not in sealed_names))
 
     def identify(self, name: str) -> ClusterIdentity:
         """Return a cluster's label and tags, or only its name if it is no longer watched."""
@@ -538,6 +545,10 @@ class VisibleAlerts:
         selector = get_selector(silence.matchers.clusters, silence.matchers.labels)
         if selector.has_tags and not selector.labels and self._permissions.has_role(str(selector), Role.VIEWER):
             return True  # it can only match their own clusters
+        log = self._dashboard.events.cluster_log
+        if log.with_reused_name and silence.is_over(now_ms()):  # it may have been about their predecessors
+            uncovered = {name for name in log.with_reused_name if not silence.list_parts(log.list_identities(name))}
+            visible_clusters = [cluster for cluster in visible_clusters if cluster.name not in uncovered]
         return selector.reveals_only(visible_clusters)
 
     async def silence(self, silence_id: int) -> Silence | None:

@@ -20,7 +20,10 @@ from zkdash.access.permissions import Grant, Role
 from zkdash.common.clock import now_ms
 from zkdash.common.retired_names import choose_retired_name, is_retired
 from zkdash.config.ini import ConfigError
+from zkdash.renames.names import KnownName
+from zkdash.renames.registry import NameRegistry
 from zkdash.store.renames import read_names
+from zkdash.timeline.renames import RenameLog
 
 SECRET = "3f9a1c7e5b2d8046f1e9c3a7b5d20864"
 REST = section("shop", "zk0", tags="team=shop") + (
@@ -278,6 +281,16 @@ async def read_uptime(dash):
 def test_only_a_grant_for_all_or_with_its_exact_name_has_a_retired_past(pattern, is_granted):
     assert Grant("", Role.VIEWER, clusters=(pattern,)).covers_cluster(RETIRED) == is_granted
     assert Grant("", None, clusters=(pattern,)).covers_cluster(RETIRED)
+
+
+def test_standby_that_has_missed_the_removal_keeps_waiting(tmp_path):
+    (cluster,) = Configured(tmp_path)(section("kafka", "zk9")).clusters
+    removed = KnownName("kafka", "zk1:2181/", added_at=1, removed_at=2)
+    names = NameRegistry(None, RenameLog())
+    names.known = {"kafka": removed}
+    for watched in ([cluster], []):
+        names.follow(watched)
+        assert names.find_predecessor(cluster) == removed
 
 
 def test_retired_names_are_unique_and_can_only_be_former_ones(tmp_path):

@@ -66,6 +66,8 @@ class NameRegistry:
             return self.last_known[cluster.name]  # even if it's back: its rows must first be in one place
         if stored is not None and stored.removed_at is None and stored.is_of(cluster):
             return None
+        if stored is not None and stored.removed_at is not None and not stored.is_of(cluster):
+            return stored  # a standby may have missed the removal, and watched this one for a moment
 
         last = stored if cluster.name in self._vacated else self._departed.get(cluster.name, stored)
         if last is None or last.is_of(cluster):

@@ -15,7 +15,7 @@ from zkdash.history import HistoryService
 from zkdash.renames import references
 from zkdash.renames.live import move_open_incidents
 from zkdash.renames.names import KnownName
-from zkdash.renames.reuse import confirm_restored_cluster, retire_in_silence
+from zkdash.renames.reuse import confirm_restored_cluster, resume_silence, retire_in_silence
 from zkdash.status.recorder import OutageRecorder
 from zkdash.store import Store, schema
 from zkdash.store import outages as outage_rows
@@ -26,6 +26,7 @@ from zkdash.timeline.renames import Rename, rename_in_sentence
 
 ROWS_PER_STEP = 250
 _ROWS_PER_READ = 10_000
+_SILENCE_COLUMNS = ("matchers", "source", "created_at", "ends_at", "ended_at", "ended_by")
 _Reference = tuple[Any, Sequence[str], Callable[[Rename, Row], Row]]
 """A table, some of its columns, and how a rename changes them."""
 _VIEWS_AND_NOTES: Sequence[_Reference] = (
@@ -60,15 +61,18 @@ class PastMover:
 
     async def retire_references(self, removed: KnownName) -> None:
         """Links and tokens keep the name: their owners decide whether they include the next cluster that has it."""
-        columns = ("matchers", "source", "created_at", "ended_at")
         await self._rewrite_references(
-            (schema.silences, columns, lambda rename, row: retire_in_silence(rename, removed, row)), *_VIEWS_AND_NOTES
+            (schema.silences, _SILENCE_COLUMNS, lambda rename, row: retire_in_silence(rename, removed, row)),
+            *_VIEWS_AND_NOTES,
         )
 
-    async def restore_links_and_tokens(self, retired: KnownName) -> None:
+    async def restore_references(self, retired: KnownName) -> None:
+        """Let the silences, links and tokens of a retired past apply again. Call this before `move_references`."""
+
         def change(rename: Rename, row: Row) -> Row:
             return confirm_restored_cluster(rename, retired, row)
 
+        await self._rewrite_references((schema.silences, _SILENCE_COLUMNS, resume_silence))
         for table in (schema.tokens, schema.shares):
             await self._rewrite_references((table, ("removed_clusters",), change))
 

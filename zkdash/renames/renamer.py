@@ -109,8 +109,8 @@ class Renamer:
         if self._log.pending:
             self._platform.events.wake()
 
-    async def retire(self, removed: KnownName) -> None:
-        """Move all rows of a removed cluster to a retired name."""
+    async def begin_retirement(self, removed: KnownName) -> None:
+        """Begin to move the rows of a removed cluster to a retired name."""
         await self._names.save([removed])
         if self._platform.clusters.get(removed.name) is not None:  # a reload has brought it back meanwhile
             return
@@ -118,7 +118,7 @@ class Renamer:
         retired_name = choose_retired_name(removed.name, removed.removed_at or now_ms(), taken_names)
         self.retire_in_memory(removed.name, retired_name)
         self._log.pending[removed.name] = retired_name
-        await self.finish()
+        await self.begin_pending()
 
     async def begin_pending(self) -> None:
         """The event log calls this before it writes. Alerts aren't planned until then."""
@@ -173,9 +173,9 @@ class Renamer:
 
     async def _finish_rename(self, rename: Rename) -> None:
         mover = self._build_mover(rename)
-        await mover.move_references()
         if is_retired(rename.former_name):
-            await mover.restore_links_and_tokens(self._names.known[rename.former_name])
+            await mover.restore_references(self._names.known[rename.former_name])
+        await mover.move_references()
         await self._platform.access.tokens.refresh()
         await mover.move_history()
         await self._names.mark_as_finished(rename)

@@ -11,6 +11,7 @@ from zkdash.access.removed_clusters import confirm
 from zkdash.alerts.silences import SilenceSource
 from zkdash.common.priority import in_slices
 from zkdash.common.retired_names import is_retired
+from zkdash.common.selector_edits import remove_name
 from zkdash.common.spans import DAY_MS
 from zkdash.config import Config
 from zkdash.config.clusters import ClusterConfig
@@ -19,9 +20,12 @@ from zkdash.renames.references import rename_in_silence
 from zkdash.renames.stored_selectors import list_names_in_link, list_names_in_token
 from zkdash.store import Store, access, schema
 from zkdash.store import renames as queries
+from zkdash.store.periods import FOREVER
 from zkdash.store.rows import Row
 from zkdash.timeline.renames import Rename, RenameLog, RetiredHistory
 from zkdash.zookeeper.addresses import is_same_cluster
+
+_ENDED_BY_REUSE = "zkdash, because a different cluster now has this name"
 
 
 def find_reused_names(clusters: Iterable[ClusterConfig], known: Mapping[str, KnownName]) -> set[str]:
@@ -102,11 +106,23 @@ async def note_removed_clusters(store: Store, addresses: Addresses) -> bool:
 
 
 def retire_in_silence(rename: Rename, removed: KnownName, row: Row) -> Row:
-    """Return new values for a silence if it was meant for the removed cluster."""
+    """Return new values for a silence if it was meant for the removed cluster. It ends if it has no other one."""
     is_configured = row["source"] == SilenceSource.CONFIG and row["ended_at"] is None
     if is_configured or row["created_at"] > (removed.removed_at or rename.at):
         return {}
-    return rename_in_silence(rename, row)
+
+    matchers = json.loads(row["matchers"])
+    has_others = all(remove_name(matchers[key], removed.name) for key in ("clusters", "labels") if matchers.get(key))
+    is_over = row["ended_at"] is not None or (row["ends_at"] or FOREVER) <= rename.at
+    renamed = rename_in_silence(rename, row)
+    return renamed if is_over or has_others else {**renamed, "ended_at": rename.at, "ended_by": _ENDED_BY_REUSE}
+
+
+def resume_silence(rename: Rename, row: Row) -> Row:
+    """Return new values for a silence that a retirement has ended, if this rename gives that past back."""
+    is_due = row["ended_by"] == _ENDED_BY_REUSE and (row["ends_at"] or FOREVER) > rename.at
+    renamed = rename_in_silence(rename, row)
+    return {**renamed, "ended_at": None, "ended_by": ""} if is_due and renamed else {}
 
 
 def confirm_restored_cluster(rename: Rename, retired: KnownName, row: Row) -> Row:

@@ -163,6 +163,7 @@ class RenameService(Service):
                 self._note_versions()
                 self._renamer.queue(stored.former_names_with_events)
                 await self._renamer.begin_pending()
+                await self._begin_retirements(self.waiting)
         except StoreUnavailable as error:
             self.become_standby()
             raise StartError(f"can't read the names of the clusters, or rename them: {error}") from error
@@ -187,14 +188,19 @@ class RenameService(Service):
         rolled_back = [each for each in clusters if each not in waiting and self._log.is_leaving(each.name)]
         return renamed + rolled_back
 
-    async def _free_names(self, clusters: Iterable[ClusterConfig]) -> None:
+    async def _free_names(self, clusters: Sequence[ClusterConfig]) -> None:
+        await self._renamer.finish()  # an earlier rename may change who has had these names
+        await self._begin_retirements(clusters)
         await self._renamer.finish()
         self._update_waiting()
+
+    async def _begin_retirements(self, clusters: Iterable[ClusterConfig]) -> None:
         for cluster in clusters:
-            is_watched = self._platform.clusters.get(cluster.name) is not None  # a reload may have come in between
-            if not is_watched and (predecessor := self._names.find_predecessor(cluster)):
-                await self._renamer.retire(predecessor)
-                self._update_waiting()
+            name = cluster.name
+            is_in_use = self._platform.clusters.get(name) is not None  # a reload may have come in between
+            is_moving = self._log.is_leaving(name) or name in self._log.moving_names
+            if not is_in_use and not is_moving and (predecessor := self._names.find_predecessor(cluster)):
+                await self._renamer.begin_retirement(predecessor)
 
     def _update_waiting(self) -> None:
         if self._find_waiting(self._configured) != self.waiting:

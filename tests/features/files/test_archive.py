@@ -15,7 +15,7 @@ from tests.support.servers.server_files import (
 from zkdash.features.files.archive import Archive
 from zkdash.features.files.errors import MomentNotKnown
 from zkdash.features.files.folders import find_server_files
-from zkdash.features.files.snapshots import read_snapshot
+from zkdash.features.files.snapshots import SnapshotDigest, read_snapshot
 from zkdash.features.files.transactions import Operation, TransactionKind
 from zkdash.features.files.tree import Tree
 
@@ -53,6 +53,18 @@ def test_compressed_snapshots_and_digests_in_ascii(tmp_path: Path, properties: d
     check_all_moments(recording)
     if recording.version >= (3, 6):
         assert {file.path.suffix for file in find_server_files(tmp_path).snapshots} == {suffix}
+
+
+def test_snapshot_that_differs_from_its_digest_at_a_failed_transaction_is_not_used(recording, monkeypatch):
+    archive = open_archive(recording.folder)
+    transactions = archive.read_transactions(archive.zxids[0])
+    failed = next(each for each in transactions if each.kind is TransactionKind.FAILED and each.digest is None)
+    file = archive.files.snapshots[0]
+    snapshot = read_snapshot(file)
+    snapshot.zxid, snapshot.recorded_digest = failed.zxid - 1, SnapshotDigest(failed.zxid, 1)
+    monkeypatch.setattr(archive, "open_snapshot", lambda _file: snapshot)
+    with pytest.raises(MomentNotKnown, match="its own digest"):
+        archive.replay(file, failed.zxid)
 
 
 def test_every_snapshot_leads_to_the_same_tree_and_agrees_with_every_digest(recording: Recording) -> None:

@@ -473,6 +473,8 @@ class Archive:
         if tree.is_contradicted:
             raise ContradictedMoment(name, last_confirmed_zxid)
         if not tree.is_confirmed:
+            if snapshot.recorded_digest is not None and snapshot.recorded_digest.zxid == zxid:
+                raise MomentNotKnown(f"{name} doesn't match its own digest, so it may have a part of a later change")
             self._check_without_digest(snapshot, name, zxid)
 
         return Moment(

@@ -135,6 +135,17 @@ async def test_aged_history_is_retired_and_given_back_completely(store, store_ur
     assert {table for table in before if after[table] < before[table]} <= {"conditions"}  # which say what is true now
 
 
+@ONE_ENGINE
+async def test_upgrade_moves_nothing_of_a_name_that_was_reused_earlier(store, store_url, tmp_path):
+    """Version 1.5 stored the new address, and left the old rows under the name."""
+    await insert(store, schema.cluster_names, name="kafka", address="zk9:2181/", added_at=now_ms())
+    await insert(store, schema.znode_changes, cluster="kafka", path="/bonus", operation="create", at=1)
+    async with reloading_site(tmp_path, store_url=store_url) as dash:
+        await dash.reload(section("kafka", "zk9"))
+        assert not dash.platform.events.renames.stored
+    assert (await count_rows(store, "kafka"))["znode_changes"] == 1
+
+
 async def test_late_rename_merges_what_both_names_have(store, store_url, tmp_path):
     async with running_site(tmp_path, store_url=store_url) as site:
         for name in ("old", "new"):

@@ -81,7 +81,7 @@ async def _move_live_rows(connection: Connection, rename: Rename, changes: LiveC
     if not rename.is_late:
         await queries.move_newest_events(connection, rename.former_name, rename.name)
     elif not is_retired(rename.former_name):
-        # Or the outage that goes on under the new name would seem to have ended with a removal.
+        # Without this, the outage that goes on under the new name would seem to have ended with a removal.
         await queries.reword_closings(
             connection, rename.former_name, last_event_at, why=CLUSTER_UNWATCHED_REASON, new_why=RENAMED_REASON
         )

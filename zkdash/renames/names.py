@@ -23,7 +23,7 @@ class KnownName:
     added_at: int
     removed_at: int | None = None
 
-    def is_of(self, cluster: ClusterConfig) -> bool:
+    def is_same_as(self, cluster: ClusterConfig) -> bool:
         """Return whether a cluster is this one, judging by its servers and path."""
         return is_same_cluster(cluster.name, self.address, format_address(cluster))
 
@@ -79,7 +79,12 @@ def _find_own_retired_names(cluster: ClusterConfig, known: Mapping[str, KnownNam
     """Yield where a cluster's past is, if it's back on its servers after another one has had its name."""
     for rename in log.stored:
         entry = known.get(rename.name)
-        if rename.is_retirement and rename.former_name == cluster.name and entry is not None and entry.is_of(cluster):
+        if (
+            rename.is_retirement
+            and rename.former_name == cluster.name
+            and entry is not None
+            and entry.is_same_as(cluster)
+        ):
             yield rename.name
 
 

@@ -64,13 +64,13 @@ class NameRegistry:
         stored = self.known.get(cluster.name)
         if is_retired(self._log.get_destination(cluster.name)):
             return self.last_known[cluster.name]  # even if it's back: its rows must first be in one place
-        if stored is not None and stored.removed_at is None and stored.is_of(cluster):
+        if stored is not None and stored.removed_at is None and stored.is_same_as(cluster):
             return None
-        if stored is not None and stored.removed_at is not None and not stored.is_of(cluster):
+        if stored is not None and stored.removed_at is not None and not stored.is_same_as(cluster):
             return stored  # a standby may have missed the removal, and watched this one for a moment
 
         last = stored if cluster.name in self._vacated else self._departed.get(cluster.name, stored)
-        if last is None or last.is_of(cluster):
+        if last is None or last.is_same_as(cluster):
             return None
         has_only_moved = last.removed_at is None and not self._log.is_leaving(cluster.name)
         return None if has_only_moved else last

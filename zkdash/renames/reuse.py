@@ -31,7 +31,7 @@ _ENDED_BY_REUSE = "zkdash, because a different cluster now has this name"
 def find_reused_names(clusters: Iterable[ClusterConfig], known: Mapping[str, KnownName]) -> set[str]:
     """Return the names that clusters have taken from different ones."""
     removed = {name: entry for name, entry in known.items() if entry.removed_at is not None}
-    return {each.name for each in clusters if each.name in removed and not removed[each.name].is_of(each)}
+    return {each.name for each in clusters if each.name in removed and not removed[each.name].is_same_as(each)}
 
 
 def list_retired_histories(

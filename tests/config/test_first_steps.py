@@ -71,11 +71,16 @@ def test_third_step_lets_a_colleague_look(before: str, tmp_path: Path, monkeypat
     assert follow(tmp_path, before + SAMPLE, commands, monkeypatch) == {"ada": "admin", "bob": "viewer"}
 
 
-@pytest.mark.parametrize("step", [CLUSTER, ALERT, COLLEAGUE], ids=["cluster", "alert", "colleague"])
+@pytest.mark.parametrize("step", [CLUSTER, ALERT], ids=["cluster", "alert"])
 def test_readme_and_manual_have_the_same_steps(step: str) -> None:
-    block = f"```ini\n{step}\n```"
-    assert block in read_page(ROOT / "README.md")
-    assert any(block in read_page(page) for page in (ROOT / "docs").rglob("*.md"))
+    for page in ("README.md", "docs/get-started.md"):
+        assert f"```ini\n{step}\n```" in read_page(ROOT / page)
+
+
+@pytest.mark.parametrize("text", [f"```ini\n{COLLEAGUE}\n```", CERTIFICATE_COMMAND], ids=["lines", "certificate"])
+def test_only_the_guide_has_the_steps_for_sign_in(text: str) -> None:
+    pages = [ROOT / "README.md", *(ROOT / "docs").rglob("*.md")]
+    assert [page for page in pages if text in read_page(page)] == [ROOT / "docs/guides/access.md"]
 
 
 @pytest.mark.slow
@@ -84,8 +89,7 @@ async def test_overview_has_the_same_steps(tmp_path: Path, monkeypatch: pytest.M
         page = html.unescape(await site.text("/"))
     assert f"<code>{ALERT}</code>" in page
     assert f"<code>{COLLEAGUE}</code>" in page
-    for text in (read_page(ROOT / "README.md"), read_page(ROOT / "docs/get-started.md")):
-        assert CERTIFICATE_COMMAND in text
+    assert 'href="/help/access#users-in-a-file">create a certificate' in page
 
     commands = re.findall(r"<code>(zkdash user add .*?)</code>", page)
     folder = tmp_path / "followed"

@@ -62,6 +62,7 @@ class ApplicationDesk:
     async def start(self, *, is_active: bool = True) -> None:
         config = SimpleNamespace(
             rules=RulesConfig(default_rule_settings(), {}),
+            masking=None,
             access=SimpleNamespace(limits_paths=lambda _cluster: not self.may_name_paths),
         )
         self.bus = bus = Bus()

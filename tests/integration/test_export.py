@@ -43,6 +43,9 @@ def test_command_line_export_masks_secrets_by_default(tree: Tree) -> None:
     assert (masked.returncode, whole.returncode) == (0, 0)
     assert ("sesame" in masked.stdout, "host=h" in masked.stdout) == (False, True)
     assert "password=sesame" in whole.stdout
+    assert "isn't a backup: zkdash masked 1 secret value. To include the values, use --unmask." in masked.stderr
+    assert json.loads(masked.stdout)["masking"]["values"] == 1
+    assert "backup" not in whole.stdout + whole.stderr
 
 
 def test_api_and_command_line_produce_the_same_export(shared_dash: ZkDashProcess, tree: Tree, tmp_path: Path) -> None:

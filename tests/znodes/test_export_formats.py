@@ -19,6 +19,7 @@ from tests.support.website.site import running_site
 from zkdash.common.events import State
 from zkdash.features.znodes.api import EXPORTS, MAX_EXPORTS
 from zkdash.znodes.export import ExportFormat, ExportOptions, export
+from zkdash.znodes.masking import MARK_BYTES, MaskedValue
 from zkdash.znodes.walk import MAX_BATCH_BYTES, MAX_BYTES_AHEAD, TreeWalk
 from zkdash.zookeeper import ClusterUnavailable
 
@@ -166,6 +167,36 @@ async def test_unreadable_znodes_are_listed_and_counted() -> None:
     assert export_of["znodes"][1] == {"path": "/a", "trouble": "no read permission"}
     assert export_of["missing"]["denied"] == 1
     assert len(export_of["znodes"]) == 4
+
+
+def read_footer(kind: ExportFormat, content: bytes) -> dict[str, Any]:
+    if kind is ExportFormat.ZIP:
+        return json.loads(zipfile.ZipFile(io.BytesIO(content)).read("znodes.jsonl").splitlines()[-1])
+    return json.loads(content) if kind is ExportFormat.JSON else yaml.safe_load(content)
+
+
+@pytest.mark.parametrize("kind", list(ExportFormat))
+async def test_export_counts_masked_values_and_says_that_it_is_no_backup(kind: ExportFormat) -> None:
+    secrets = {"/a": MaskedValue(MARK_BYTES, ["a"]), "/ü": MaskedValue(MARK_BYTES * 2, ["password", "token"])}
+    content = await file_of(ExportOptions("prod", "/", kind, acl=False), Fake(VALUES | secrets))
+
+    warning = "This export isn't a backup: zkdash masked 3 secret values."
+    assert read_footer(kind, content)["masking"] == {"values": 3, "acl_hashes": 0, "warning": warning}
+    assert read_footer(kind, content)["missing"] == {"denied": 0, "too_large": 0, "gone": 0}
+    if kind is ExportFormat.ZIP:
+        assert zipfile.ZipFile(io.BytesIO(content)).comment == warning.encode()
+
+
+async def test_export_counts_the_password_hashes_that_it_leaves_out() -> None:
+    masking = json.loads(await file_of(ExportOptions("prod", "/a")))["masking"]
+    assert masking["warning"] == "This export isn't a backup: zkdash masked 4 ACL password hashes."
+
+
+@pytest.mark.parametrize("kind", list(ExportFormat))
+async def test_export_without_secrets_has_no_warning(kind: ExportFormat) -> None:
+    content = await file_of(ExportOptions("prod", "/", kind, acl=False), Fake(VALUES | {"/a": MARK_BYTES}))
+    assert "masking" not in read_footer(kind, content)
+    assert b"backup" not in content
 
 
 def test_file_name_of_an_export_is_plain_ascii() -> None:

@@ -20,6 +20,7 @@ from zkdash.common import StartError
 from zkdash.common.clock import format_iso_time
 from zkdash.common.invisible import escape_invisible
 from zkdash.common.parsing import describe_ambiguity
+from zkdash.common.words import count
 from zkdash.config import Config
 from zkdash.config.alerts import parse_time
 from zkdash.config.clusters import ClusterConfig
@@ -29,7 +30,7 @@ from zkdash.features.recorder.restore import describe_unrecorded_children, to_ex
 from zkdash.features.recorder.service import RecordedChanges
 from zkdash.store import Store
 from zkdash.store.errors import StoreUnavailable
-from zkdash.znodes.export import ExportOptions, export, export_known
+from zkdash.znodes.export import ExportOptions, Replacements, count_without_data, export, export_known
 from zkdash.znodes.reader import ClusterReader
 from zkdash.znodes.unrestricted import EVERYTHING
 from zkdash.znodes.walk import TreeWalk
@@ -117,11 +118,13 @@ async def _export_live_tree(
     async with temporary_container(config) as connected_cluster:
         reader = ClusterReader(connected_cluster, full_access, masking).bulk()
         walk = TreeWalk(reader, export_options.path, data=True, acls=export_options.acl)
+        replacements = Replacements()
         try:
-            await _write_chunks(export(reader, export_options, walk, wait_s), output)
+            await _write_chunks(export(reader, export_options, walk, wait_s, replacements), output)
         except ClusterUnavailable as error:
             raise StartError(f"{error}{_describe_progress(walk)}") from None
         _print_summary(export_options, walk)
+        _warn_of_replacements(replacements, "To include the values, use --unmask.")
 
 
 async def _export_recorded_tree(config: Config, export_options: ExportOptions, at: int, output: str) -> None:
@@ -154,10 +157,14 @@ async def _export_recorded_tree(config: Config, export_options: ExportOptions, a
         )
         raise StartError(f"{reason}{deletion_hint}")
 
-    await _write_chunks(export_known(znodes, export_options, parents_with_unrecorded_children), output)
+    replacements = Replacements()
+    await _write_chunks(export_known(znodes, export_options, parents_with_unrecorded_children, replacements), output)
     sys.stderr.write(f"zkdash: {len(znodes):,} znodes of {export_options.cluster}{deletion_hint}\n")
     if parents_with_unrecorded_children:
         sys.stderr.write(f"zkdash: INCOMPLETE: {describe_unrecorded_children(parents_with_unrecorded_children)}\n")
+    if without_data := count_without_data(znodes):
+        sys.stderr.write(f"zkdash: INCOMPLETE: The data of {count(without_data, 'znode')} is unknown or truncated.\n")
+    _warn_of_replacements(replacements, "Secrets are masked before they are recorded.")
 
 
 async def _write_chunks(chunks: AsyncGenerator[bytes], output: str) -> None:
@@ -209,3 +216,10 @@ def _print_summary(export_options: ExportOptions, walk: TreeWalk) -> None:
     if walk.gone:
         parts.append(f"{walk.gone:,} deleted during the export")
     sys.stderr.write(f"zkdash: {', '.join(parts)}\n")
+
+
+def _warn_of_replacements(replacements: Replacements, about_values: str) -> None:
+    if replacements.values:
+        sys.stderr.write(f"zkdash: {replacements.warning} {about_values}\n")
+    elif replacements.acl_hashes:
+        sys.stderr.write(f"zkdash: {replacements.warning}\n")

@@ -12,13 +12,14 @@ import re
 import time
 import zipfile
 from collections.abc import AsyncGenerator, AsyncIterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from functools import partial
 from typing import Any
 from urllib.parse import quote
 
 import orjson
 
+from zkdash.common.words import count, listed
 from zkdash.znodes import stat
 from zkdash.znodes.data_view import encode_for_json
 from zkdash.znodes.jobs import ResultFile
@@ -38,13 +39,45 @@ MAX_ZIPPED_ZNODES = 200_000
 """The maximum number of znodes in a zip file, because its index stays in memory until the end."""
 
 
+@dataclass(slots=True)
+class Replacements:
+    """How many secrets an export has replaced: masked `values` in data, and `acl_hashes` of passwords."""
+
+    values: int = 0
+    acl_hashes: int = 0
+
+    def add(self, znodes: Sequence[WalkedZnode], options: ExportOptions) -> None:
+        for znode in znodes:
+            if znode.read_error:
+                continue  # only its path is exported
+            self.values += len(list_applied_rules(znode.value))
+            if options.acl and znode.acls:
+                self.acl_hashes += sum(acl.id.scheme in stat.SCHEMES_WITH_PASSWORDS for acl in znode.acls)
+
+    @property
+    def warning(self) -> str:
+        """A sentence about them; "" if nothing was replaced."""
+        parts = []
+        if self.values:
+            parts.append(count(self.values, "secret value"))
+        if self.acl_hashes:
+            parts.append(count(self.acl_hashes, "ACL password hash", "ACL password hashes"))
+        return f"This export isn't a backup: zkdash masked {listed(parts)}." if parts else ""
+
+
 async def export(
-    reads: BulkReads, options: ExportOptions, walk: TreeWalk | None = None, wait_s: float = 0.0
+    reads: BulkReads,
+    options: ExportOptions,
+    walk: TreeWalk | None = None,
+    wait_s: float = 0.0,
+    replacements: Replacements | None = None,
 ) -> AsyncGenerator[bytes, None]:
     """Yield the file in pieces, reading on demand. Raises the same as TreeWalk.batches; the file is then incomplete.
 
     If the connection to the cluster is lost, the export waits up to `wait_s` for it to return, and continues.
+    Masked secrets are counted in `replacements`.
     """
+    replacements = replacements or Replacements()
     writer = WRITERS[options.format](options)
     walk = walk or TreeWalk(reads, options.path, data=True, acls=options.acl)
     has_written_header = False
@@ -53,28 +86,52 @@ async def export(
             if not has_written_header:
                 has_written_header = True
                 yield writer.write_header()
+            replacements.add(batch, options)
             yield await asyncio.to_thread(writer.write_znodes, batch)
         missing = {"denied": walk.denied, "too_large": walk.too_large, "gone": walk.gone}
-        yield await asyncio.to_thread(writer.write_footer, missing)
+        yield await asyncio.to_thread(writer.write_footer, missing, replacements)
     finally:
         writer.close()
 
 
 async def export_known(
-    znodes: Sequence[WalkedZnode], options: ExportOptions, incomplete_parents: Sequence[str] = ()
+    znodes: Sequence[WalkedZnode],
+    options: ExportOptions,
+    incomplete_parents: Sequence[str] = (),
+    replacements: Replacements | None = None,
 ) -> AsyncGenerator[bytes, None]:
     """Yield the file for znodes that have already been read, in pieces.
 
-    Some children of `incomplete_parents` are missing.
+    Some children of `incomplete_parents` are missing. Masked secrets are counted in `replacements`.
     """
+    replacements = replacements or Replacements()
+    replacements.add(znodes, options)
+
+    missing: dict[str, object] = {}
+    if incomplete_parents:
+        missing["children_of"] = list(incomplete_parents)
+    if without_data := count_without_data(znodes):
+        missing["without_data"] = without_data
+
     writer = WRITERS[options.format](options)
     try:
         yield writer.write_header()
         yield await asyncio.to_thread(writer.write_znodes, znodes)
-        missing = {"children_of": list(incomplete_parents)} if incomplete_parents else {}
-        yield await asyncio.to_thread(writer.write_footer, missing)
+        yield await asyncio.to_thread(writer.write_footer, missing, replacements)
     finally:
         writer.close()
+
+
+def count_without_data(znodes: Sequence[WalkedZnode]) -> int:
+    """Return how many znodes are exported with a reason in place of their data."""
+    return sum(bool(znode.read_error) for znode in znodes)
+
+
+def _build_footer(missing: Mapping[str, object], replacements: Replacements) -> dict[str, object]:
+    footer: dict[str, object] = {"missing": missing}
+    if replacements.warning:
+        footer["masking"] = asdict(replacements) | {"warning": replacements.warning}
+    return footer
 
 
 async def _read_batches_across_outages(
@@ -109,8 +166,9 @@ class JsonWriter:
         self._is_first_batch = False
         return separator + lines
 
-    def write_footer(self, missing: Mapping[str, object]) -> bytes:
-        return b'\n],"missing":' + orjson.dumps(missing) + b"}\n"
+    def write_footer(self, missing: Mapping[str, object], replacements: Replacements) -> bytes:
+        footer = orjson.dumps(_build_footer(missing, replacements))
+        return b"\n]," + footer.removeprefix(b"{") + b"\n"
 
     def close(self) -> None:
         """Do nothing."""
@@ -139,8 +197,8 @@ class YamlWriter:
     def write_znodes(self, batch: Sequence[WalkedZnode]) -> bytes:
         return self._dump([znode_to_record(znode, self._options) for znode in batch]) if batch else b""
 
-    def write_footer(self, missing: Mapping[str, object]) -> bytes:
-        return self._dump({"missing": missing})
+    def write_footer(self, missing: Mapping[str, object], replacements: Replacements) -> bytes:
+        return self._dump(_build_footer(missing, replacements))
 
     def close(self) -> None:
         """Do nothing."""
@@ -181,11 +239,12 @@ class ZipWriter:
         info.external_attr = 0o600 << 16  # the file's permissions
         self._zip.writestr(info, content)
 
-    def write_footer(self, missing: Mapping[str, object]) -> bytes:
+    def write_footer(self, missing: Mapping[str, object], replacements: Replacements) -> bytes:
         with self._zip.open(zipfile.ZipInfo("znodes.jsonl", EARLIEST_ZIP_DATE), "w", force_zip64=True) as file:
             for start in range(0, len(self._index), INDEX_LINES_PER_WRITE):
                 file.write(self._index.read_lines(start, INDEX_LINES_PER_WRITE))
-            file.write(orjson.dumps({"missing": missing}, option=orjson.OPT_APPEND_NEWLINE))
+            file.write(orjson.dumps(_build_footer(missing, replacements), option=orjson.OPT_APPEND_NEWLINE))
+        self._zip.comment = replacements.warning.encode()  # unzip prints it
         self._zip.close()
         return self._sink.take_written()
 

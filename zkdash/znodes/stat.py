@@ -15,6 +15,7 @@ from zkdash.zookeeper.protocol import UNSIGNED_64
 PERMISSIONS = ((1, "read"), (2, "write"), (4, "create children"), (8, "delete children"), (16, "administer"))
 ALL_PERMISSIONS = 31
 HIDDEN = "hidden"
+SCHEMES_WITH_PASSWORDS = ("digest", "super")
 SEQUENTIAL = re.compile(r"(?<!\d)\d{10}\Z", re.ASCII)
 """The suffix of sequential znodes: a counter with the format %010d. Longer numbers are probably times."""
 ENCODED_URL = re.compile(r"[a-z][a-z0-9+.-]*%3A%2F%2F", re.IGNORECASE)
@@ -64,7 +65,7 @@ def _remove_secret(scheme: str, identity: str) -> str:
     """Remove the hash from a digest id, "user:base64(sha1(user:password))", because it allows guessing the password
     offline.
     """
-    if scheme not in ("digest", "super"):
+    if scheme not in SCHEMES_WITH_PASSWORDS:
         return identity
     user, colon, _hash = identity.rpartition(":")
     return f"{user}:({HIDDEN})" if colon else f"({HIDDEN})"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from dataclasses import replace
 
 from zkdash.features.recorder.changes import Change, Operation
@@ -12,6 +13,8 @@ from zkdash.features.recorder.restore import (
     find_differences,
     to_exported_znodes,
 )
+from zkdash.znodes.export import ExportOptions, export_known
+from zkdash.znodes.masking import MARK_BYTES
 
 
 def change(id: int, path: str, value: bytes | None = b"old", **more: object) -> Change:
@@ -110,6 +113,19 @@ def test_python_script_closes_its_session_although_a_transaction_fails() -> None
 def test_znode_paths_in_script_comments_are_escaped() -> None:
     script = build_shell_script(find_differences([change(1, "/a\nrm -r /", owner=1)], []), "zk1", "/")
     assert "\nrm" not in script
+
+
+async def test_export_of_a_past_subtree_counts_masked_and_unknown_data() -> None:
+    async def export(*changes: Change) -> dict:
+        pieces = export_known(to_exported_znodes(changes), ExportOptions("prod", "/"))
+        return json.loads(b"".join([piece async for piece in pieces]))
+
+    secrets = change(6, "/db", b"password=%s\ntoken=%s" % (MARK_BYTES, MARK_BYTES))
+    exported = await export(*THEN, secrets, change(7, "/cut", MARK_BYTES, hash="x"))
+    assert (exported["masking"]["values"], exported["missing"]) == (2, {"without_data": 1})
+
+    exported = await export(*THEN)
+    assert ("masking" in exported, exported["missing"]) == (False, {})
 
 
 def test_past_subtree_marks_incomplete_data() -> None:

@@ -17,6 +17,7 @@ from kazoo.protocol.states import ZnodeStat
 from zkdash.common.invisible import escape_invisible
 from zkdash.features.recorder.changes import Change, Operation
 from zkdash.znodes.commands import ShellCommand, build_kazoo_command, build_zkcli_command, keep_if_safe_to_paste
+from zkdash.znodes.masking import MaskedValue
 from zkdash.znodes.masking.fields import MARK
 from zkdash.znodes.walk import WalkedZnode
 from zkdash.zookeeper import paths
@@ -123,12 +124,19 @@ def to_exported_znodes(changes: Iterable[Change]) -> list[WalkedZnode]:
         change = existing_by_path[path]
         znode = WalkedZnode(
             path=path,
-            value=change.value if change.is_value_complete else None,
+            value=_label_masked_parts(change.value) if change.is_value_complete else None,
             stat=EMPTY_STAT._replace(numChildren=child_counts[path], mtime=change.at),
             read_error=_describe_missing_data(change),
         )
         znodes.append(znode)
     return znodes
+
+
+def _label_masked_parts(value: bytes | None) -> bytes | None:
+    """Return a stored value like one that was just masked. The store keeps the masks, but not their rules."""
+    if value is None or MASK_BYTES not in value:
+        return value
+    return MaskedValue(value, ["masked when it was recorded"] * value.count(MASK_BYTES))
 
 
 def describe_unrecorded_children(parents: Sequence[str]) -> str:

@@ -154,7 +154,7 @@ class ExportedZnode(Fields, optional=("data", "encoding", "acl", "stat", "troubl
     masked: int
 
 
-class MissingZnodes(Fields, optional=("children_of",)):
+class MissingZnodes(Fields, optional=("children_of", "without_data")):
     """What an export doesn't contain.
 
     denied: The number of znodes that zkdash may not read. They are listed, but the znodes below them are missing.
@@ -162,24 +162,40 @@ class MissingZnodes(Fields, optional=("children_of",)):
     gone: The number of znodes that were deleted during the export.
     children_of: Only with `at` or `before`: the paths of znodes with missing children. So many were created at once
         that zkdash only counted them.
+    without_data: Only with `at` or `before`: the number of znodes whose data is unknown or was too long to record.
     """
 
     denied: int
     too_large: int
     gone: int
     children_of: list[str]
+    without_data: int
 
 
-class Export(Fields):
+class ExportMasking(Fields):
+    """The secrets that were replaced in an export, which therefore isn't a backup.
+
+    values: The number of masked values in the data of all znodes.
+    acl_hashes: The number of password hashes that were left out of ACLs.
+    warning: The same in a sentence.
+    """
+
+    values: int
+    acl_hashes: int
+
+
+class Export(Fields, optional=("masking",)):
     """An exported subtree.
 
     cluster: The cluster's name.
     path: The path of the subtree's root.
     znodes: The znodes, parents before their children.
+    masking: Only if secrets were replaced: how many.
     """
 
     znodes: list[ExportedZnode]
     missing: MissingZnodes
+    masking: ExportMasking
 
 
 class ZnodesParameters(Fields):

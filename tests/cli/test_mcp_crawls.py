@@ -45,6 +45,7 @@ async def collect(*records: object, then: asyncio.Future[None] | None = None) ->
         ([end(clusters=[CRAWL | {"too_large": 1}])], "skipped"),
         ([end(unopened=1)], "compressed"),
         ([end(masked=1)], "masked"),
+        ([end(partly_masked=1)], "masked"),
     ],
 )
 async def test_incomplete_results_say_why(rest: list[object], reason: str) -> None:

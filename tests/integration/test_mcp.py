@@ -43,17 +43,18 @@ async def test_assistant_can_query_clusters_and_znodes(shared_dash: ZkDashProces
         asked = await client.call_tool("getZnode", {"name": "prod", "path": f"{tree.root}/shop/café", "unmask": True})
         assert asked.content[0].text == znode.content[0].text, "the parameter isn't sent, so it isn't even refused"
 
-        async def crawl(tool: str, **arguments: object) -> list[str]:
+        async def crawl(tool: str, *, complete: bool = True, **arguments: object) -> list[str]:
             text = (await client.call_tool(tool, arguments)).content[0].text
             assert "sesame" not in text
-            assert json.loads(text)["complete"], text
+            assert json.loads(text)["complete"] is complete, text
             return [result["path"].removeprefix(tree.root) for result in json.loads(text)["results"]]
 
         scope = {"cluster": ["prod"], "root": tree.root}
         assert await crawl("search", data="port=1", **scope) == ["/shop/café"]
-        assert await crawl("search", data="sesame", unmask=True, **scope) == []
+        assert await crawl("search", complete=False, data="sesame", unmask=True, **scope) == []
         tree.make("/copy/café", b"port=12\npassword=sesame2\n")
-        assert await crawl("compare", left=f"prod:{tree.root}/shop", right=f"prod:{tree.root}/copy") == ["/café"]
+        sides = {"left": f"prod:{tree.root}/shop", "right": f"prod:{tree.root}/copy"}
+        assert await crawl("compare", complete=False, **sides) == ["/café"]  # the passwords weren't compared
         failed = await client.call_tool("compare", {"left": f"prod:{tree.root}/none", "right": f"prod:{tree.root}"})
         assert not json.loads(failed.content[0].text)["complete"]
         assert (await client.call_tool("search", {"name": "a", "cluster": ["nope"]})).is_error

@@ -26,6 +26,12 @@ def test_changed_line_is_shown_with_context() -> None:
     assert not compared.more
 
 
+def test_change_beyond_the_shown_part_of_a_line_makes_the_diff_truncated() -> None:
+    long_line = "x" * 600
+    assert compare_texts(f"{long_line}a", f"{long_line}b").more
+    assert not compare_texts(f"{long_line}\na", f"{long_line}\nb").more
+
+
 def test_equal_values_have_no_difference() -> None:
     assert [line for line in compare_texts("a\nb", "a\nb").lines if line.sign != " "] == []
 

@@ -7,7 +7,16 @@ import json
 
 import pytest
 
-from zkdash.znodes.data_view import TextPosition, View, build_data_view, build_data_view_async, decompress, to_text
+from zkdash.znodes.data_view import (
+    TextPosition,
+    View,
+    _dump_to_text,
+    build_data_view,
+    build_data_view_async,
+    decompress,
+    to_text,
+)
+from zkdash.znodes.formats import Dump
 
 
 def test_empty_value_differs_from_no_value() -> None:
@@ -55,6 +64,12 @@ def test_values_without_lines_are_shown_as_facts() -> None:
 )
 def test_whole_format_view_can_be_copied(data: bytes, view: str | None, text: str) -> None:
     assert to_text(data, view) == text
+
+
+def test_copied_hex_dump_says_where_it_ends(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("zkdash.znodes.data_view.MAX_COPIED_BYTES", 16)
+    assert _dump_to_text(Dump(b"\xff" * 17)).endswith("|\n… (the first 16 of 17 bytes)")
+    assert _dump_to_text(Dump(b"\xff" * 16)).endswith("|")
 
 
 def test_compressed_value_can_be_downloaded_unpacked() -> None:

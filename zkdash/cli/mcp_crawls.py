@@ -73,8 +73,8 @@ def _describe_gaps(end: dict[str, Any]) -> Iterator[str]:
         yield "Some znodes were skipped, because their ACL denies zkdash access or they are too large."
     if end.get("unopened"):
         yield "Some compressed values weren't searched."
-    if end.get("masked"):
-        yield "Some values weren't searched, because they are completely masked."
+    if end.get("masked") or end.get("partly_masked"):
+        yield "Some values weren't searched or compared, because all or part of them is masked."
 
 
 def _is_complete(crawl: dict[str, Any]) -> bool:

@@ -19,15 +19,13 @@ from zkdash.common.worker import Failed, Unavailable, run_limited_async
 from zkdash.znodes import stat
 from zkdash.znodes.diff import Diff, compare_values
 from zkdash.znodes.jobs import Job, Phase, ReadSubtree, ResultFile, describe_failure
+from zkdash.znodes.masking import list_applied_rules
 from zkdash.znodes.patterns import MatchMode, compile_name_matcher
 from zkdash.znodes.reader import ClusterReader
 from zkdash.znodes.stat import SEQUENTIAL, compute_next_sequence_number, is_ephemeral
 from zkdash.znodes.walk import DENIED, TreeWalk, WalkedZnode
 from zkdash.zookeeper import ClusterUnavailable
 from zkdash.zookeeper.crawl import CrawlProgress
-
-MAX_SAMPLED_NAMES = 1000
-"""How many names of children are looked at to find out whether a parent has sequential ones."""
 
 
 class DifferenceKind(enum.StrEnum):
@@ -101,6 +99,8 @@ class Counts:
     same: int = 0
     ignored: int = 0
     unreadable: int = 0
+    masked: int = 0
+    """How many of the changed and the same znodes have masked secrets, which may differ."""
 
 
 ZnodePair = tuple[str, WalkedZnode | None, WalkedZnode | None]
@@ -149,7 +149,7 @@ async def _has_sequential_child(cluster: ClusterReader, path: str) -> bool:
     (names,) = await cluster.bulk(beside_crawls=True, patient=True).children([path])
     if isinstance(names, Exception):
         return True
-    return any(SEQUENTIAL.search(name) for name in names[:MAX_SAMPLED_NAMES])
+    return await asyncio.to_thread(any, (SEQUENTIAL.search(name) for name in names))
 
 
 class CompareJob(Job):
@@ -260,11 +260,15 @@ class CompareJob(Job):
             return
         if left.read_error or right.read_error:
             self._add_unreadable(path, left, right)
-        elif changes := await self._find_changes(left, right):
+            return
+
+        if changes := await self._find_changes(left, right):
             self.counts.changed += 1
             self._add_record({"path": path, "what": DifferenceKind.CHANGED, **changes})
         else:
             self.counts.same += 1
+        if list_applied_rules(left.value) or list_applied_rules(right.value):
+            self.counts.masked += 1
 
     def _is_ignored(self, path: str, left: WalkedZnode | None, right: WalkedZnode | None) -> bool:
         if any(matches(path) for matches in self._ignored_path_matchers):

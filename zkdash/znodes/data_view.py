@@ -485,7 +485,14 @@ def to_text(data: bytes, view: str | None, charset: str = "") -> str:
             else run_limited(_decode_to_text, data, view, charset)
         )
     except Failed:
-        return "\n".join(Dump(data).format_rows(0, MAX_COPIED_BYTES))
+        return _dump_to_text(Dump(data))
+
+
+def _dump_to_text(dump: Dump) -> str:
+    rows = list(dump.format_rows(0, MAX_COPIED_BYTES))
+    if len(dump.data) > MAX_COPIED_BYTES:
+        rows.append(f"… (the first {MAX_COPIED_BYTES:,} of {len(dump.data):,} bytes)")
+    return "\n".join(rows)
 
 
 def _decode_to_text(data: bytes, view: str | None, charset: str) -> str:
@@ -494,7 +501,7 @@ def _decode_to_text(data: bytes, view: str | None, charset: str) -> str:
     if isinstance(content, Facts):
         return "".join(f"{row.label}: {row.value}\n" for row in content.rows)
     if isinstance(content, Dump):
-        return "\n".join(content.format_rows(0, MAX_COPIED_BYTES))
+        return _dump_to_text(content)
     return content.text
 
 

@@ -174,7 +174,7 @@ class DiffLine:
 
 @dataclass(frozen=True, slots=True)
 class Difference:
-    """The changed lines with some context, and whether more changes were left out."""
+    """The changed lines with some context, and whether more changes, or the ends of changed lines, were left out."""
 
     lines: tuple[DiffLine, ...]
     more: bool
@@ -194,6 +194,7 @@ def compare_texts(before: str, after: str) -> Difference:
     new_window = new_lines[start : min(new_changes_end + CONTEXT_LINES, window_limit)]
 
     lines = []
+    has_cut_line = False
     for group in difflib.SequenceMatcher(None, old_window, new_window, autojunk=False).get_grouped_opcodes(
         CONTEXT_LINES
     ):
@@ -203,7 +204,9 @@ def compare_texts(before: str, after: str) -> Difference:
             else:
                 lines += [DiffLine("-", line[:MAX_LINE_CHARS]) for line in old_window[old_start:old_end]]
                 lines += [DiffLine("+", line[:MAX_LINE_CHARS]) for line in new_window[new_start:new_end]]
-    return Difference(tuple(lines), more=max(old_changes_end, new_changes_end) > window_limit)
+                changed = (*old_window[old_start:old_end], *new_window[new_start:new_end])
+                has_cut_line |= any(len(line) > MAX_LINE_CHARS for line in changed)
+    return Difference(tuple(lines), more=has_cut_line or max(old_changes_end, new_changes_end) > window_limit)
 
 
 def _count_equal_at_both_ends(left: list[str], right: list[str]) -> tuple[int, int]:

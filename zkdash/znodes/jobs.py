@@ -307,9 +307,11 @@ class ClusterCrawl(ReadSubtree):
     """The path of the last znode that was read."""
     hits: int = 0
     unopened: int = 0
-    """The number of values that weren't decompressed: the search had reached its limit, or it failed."""
+    """The number of values that weren't fully decompressed: it failed, or reached a limit."""
     masked: int = 0
     """The number of values that couldn't be searched, because all of each is masked."""
+    partly_masked: int = 0
+    """The number of other values that didn't match, but whose masked secrets might."""
     frontier: Frontier | None = None
     """What remains to be read."""
     compressed_candidates: list[CompressedCandidate] = field(default_factory=list)

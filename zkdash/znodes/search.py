@@ -7,7 +7,7 @@ import enum
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
-from typing import Any
+from typing import Any, NamedTuple
 
 from kazoo.protocol.states import ZnodeStat
 
@@ -138,6 +138,14 @@ def parse_search(typed: Mapping[str, str]) -> ParsedSearch:
     return ParsedSearch(search, typed, reader.problems)
 
 
+class DecompressedMatch(NamedTuple):
+    """The details of a match or None, how many bytes were decompressed, and whether the rest may hide a match."""
+
+    details: dict[str, Any] | None
+    decompressed_bytes: int
+    is_incomplete: bool = False
+
+
 class Matcher:
     """Tests whether znodes match a search. The constructor raises BadPattern."""
 
@@ -174,10 +182,10 @@ class Matcher:
         return details | {"excerpt": build_excerpt(value, *span)}
 
     def may_match_unmasked(self, value: bytes | None, stat: ZnodeStat) -> bool:
-        """Return whether the data is wanted, but masked as a whole. This says nothing about what it contains."""
+        """Return whether the data is wanted, but has masked secrets. This says nothing about what it contains."""
         if self._find_in_data is None or not isinstance(value, MaskedValue):
             return False
-        return value == MARK_BYTES and self.match_stat(stat) is not None
+        return self.match_stat(stat) is not None
 
     def may_match_decompressed(self, value: bytes | None, stat: ZnodeStat) -> bool:
         """Return whether the value may contain a match in compressed data, so that it's worth decompressing."""
@@ -185,24 +193,21 @@ class Matcher:
             return False
         return may_be_packed(value) and self.match_stat(stat) is not None
 
-    def match_decompressed(self, value: bytes, stat: ZnodeStat) -> tuple[dict[str, Any] | None, int]:
-        """Match a znode's decompressed data and its stat. This may take about 10 ms. Raises Failed.
-
-        Returns the details of the match or None, and how many bytes were decompressed.
-        """
-        layers, content, _ = run_limited(unpack_layers, value)
+    def match_decompressed(self, value: bytes, stat: ZnodeStat) -> DecompressedMatch:
+        """Match a znode's decompressed data and its stat. This may take about 10 ms. Raises Failed."""
+        layers, content, problem = run_limited(unpack_layers, value)
         decompressed_bytes = sum(layer.size for layer in layers)
         if not layers or self._find_in_data is None:
-            return None, decompressed_bytes
+            return DecompressedMatch(None, decompressed_bytes)
 
         details = self.match_stat(stat)
         span = self._find_in_data(content)
         if details is None or span is None:
-            return None, decompressed_bytes
+            return DecompressedMatch(None, decompressed_bytes, is_incomplete=bool(problem))
 
         details["excerpt"] = build_excerpt(content, *span)
         details["packed"] = [layer.name for layer in layers]
-        return details, decompressed_bytes
+        return DecompressedMatch(details, decompressed_bytes)
 
     def match_stat(self, stat: ZnodeStat) -> dict[str, Any] | None:
         """Return the details of a match that come from the stat; None if the stat doesn't match."""
@@ -305,7 +310,10 @@ class SearchJob(CrawlJob):
             if details is not None:
                 self._add_hit(crawl, hit | details)
             elif matcher.may_match_unmasked(value, stat):
-                crawl.masked += 1
+                if value == MARK_BYTES:
+                    crawl.masked += 1
+                else:
+                    crawl.partly_masked += 1
             elif value and matcher.may_match_decompressed(value, stat):
                 crawl.compressed_candidates.append(CompressedCandidate(hit, value, stat))
         await self.finish_batch(crawl)
@@ -318,15 +326,15 @@ class SearchJob(CrawlJob):
                 return
             hit, value, stat = crawl.compressed_candidates[0]
             try:
-                details, decompressed_bytes = await asyncio.to_thread(self._matcher.match_decompressed, value, stat)
+                match = await asyncio.to_thread(self._matcher.match_decompressed, value, stat)
             except Failed:
-                details = None
-                decompressed_bytes = 0
-                crawl.unopened += 1  # it may contain a match
+                match = DecompressedMatch(None, 0, is_incomplete=True)
             del crawl.compressed_candidates[0]
-            self.decompressed_bytes += decompressed_bytes
-            if details is not None:
-                self._add_hit(crawl, hit | details)
+            self.decompressed_bytes += match.decompressed_bytes
+            if match.details is not None:
+                self._add_hit(crawl, hit | match.details)
+            elif match.is_incomplete:
+                crawl.unopened += 1
 
     def _add_hit(self, crawl: ClusterCrawl, hit: dict[str, Any]) -> None:
         self.hits.add(hit)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import gzip
 import zlib
 from collections.abc import Callable
+from html import unescape
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -113,18 +114,19 @@ def test_compressed_data_is_searched_as_displayed(pack: Callable[[bytes], bytes]
     for depth, value in enumerate((pack(text), gzip.compress(pack(text))), 1):
         assert matcher.match_stored(value, stat(dataLength=100)) is None
         assert matcher.may_match_decompressed(value, stat(dataLength=100))
-        excerpt, size = matcher.match_decompressed(value, stat(dataLength=100))
+        excerpt, size, _ = matcher.match_decompressed(value, stat(dataLength=100))
         assert excerpt is not None
         assert size >= len(text)
         assert (excerpt["excerpt"]["match"], len(excerpt["packed"])) == (wanted, depth)
-    assert matcher.match_decompressed(pack(b"hay " * 20), stat(dataLength=100)) == (None, 80)
+    assert matcher.match_decompressed(pack(b"hay " * 20), stat(dataLength=100)) == (None, 80, False)
     assert not matcher.may_match_decompressed(text, stat(dataLength=100))
 
 
 @pytest.mark.slow
 def test_searching_a_decompression_bomb_stops_at_the_limit() -> None:
     bomb = gzip.compress(b"needle" + bytes(50_000_000) + b"haystack")
-    excerpt, size = Matcher(parse_search({"data": "needle"}).search, 0).match_decompressed(bomb, stat(dataLength=100))
+    matcher = Matcher(parse_search({"data": "needle"}).search, 0)
+    excerpt, size, _ = matcher.match_decompressed(bomb, stat(dataLength=100))
     assert excerpt is not None
     assert size == 4 * 1024 * 1024
     assert excerpt["excerpt"]["match"] == "needle"
@@ -158,6 +160,21 @@ async def test_search_of_data_says_how_many_values_are_completely_masked(fields,
     await job.process_batch(job.parts[0], batch)
     html = fragment("znodes/_search_run.html", query=query, job=job, total=0)
     assert summarize_search(job)["masked"] == html.count("1 skipped (completely masked)") == skipped
+    assert summarize_search(job)["partly_masked"] == skipped
+
+    job.phase = jobs.Phase.DONE
+    html = unescape(fragment("znodes/_search_run.html", query=query, job=job, total=0))
+    assert html.count("1 znode skipped · Masked secrets in 1 znode weren't searched") == skipped
+    job.close()
+
+
+@pytest.mark.parametrize(("text", "hits", "skipped"), [("first", 1, 0), ("last", 0, 1)])
+async def test_value_that_is_too_large_to_decompress_counts_as_skipped_unless_it_matches(text, hits, skipped) -> None:
+    job = SearchJob(parse_search({"data": text}).search, (SimpleNamespace(name="prod", label="prod", config=None),))
+    value = gzip.compress(b"first" + bytes(5_000_000) + b"last", compresslevel=1)
+
+    await job.process_batch(job.parts[0], Batch(["/a"], [0], [value], [stat()], (), jobs.NO_PROGRESS))
+    assert (job.parts[0].hits, job.parts[0].unopened) == (hits, skipped)
     job.close()
 
 

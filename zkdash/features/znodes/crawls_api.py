@@ -96,8 +96,10 @@ class SearchResult(Fields):
     phase: done: everything was searched. failed and stopped: matches may be missing.
     trouble: Why it failed; empty if it didn't fail.
     results: The number of matches.
-    unopened: The number of compressed values that were skipped: decompressing failed, or the search had reached 2 GiB.
+    unopened: The number of compressed values that were skipped, or searched only in part: decompressing failed or
+        reached a size limit.
     masked: The number of values that were skipped because they are completely masked.
+    partly_masked: The number of values that didn't match, but have masked secrets, which weren't searched.
     clusters: How the search ended in each cluster.
     """
 
@@ -105,6 +107,7 @@ class SearchResult(Fields):
     results: int
     unopened: int
     masked: int
+    partly_masked: int
     clusters: list[CrawlOfCluster]
 
 
@@ -193,6 +196,7 @@ class CompareResult(Fields, source=Counts):
     same: The number of znodes without a difference.
     ignored: The number of ignored znodes, without those below them.
     unreadable: The number of unreadable znodes, without those below them.
+    masked: The number of changed and same znodes with masked secrets. Those weren't compared, and may differ.
     left: How reading the left subtree ended.
     right: How reading the right subtree ended.
     """
@@ -448,5 +452,6 @@ def summarize_search(job: SearchJob) -> SearchResult:
         results=len(job.hits),
         unopened=sum(crawl.unopened for crawl in job.parts),
         masked=sum(crawl.masked for crawl in job.parts),
+        partly_masked=sum(crawl.partly_masked for crawl in job.parts),
         clusters=[crawl_to_json(crawl) for crawl in job.parts],
     )

@@ -524,6 +524,14 @@ class ZnodePermissions:
         parents_of_denied = {denied_path.rpartition("/")[0] for denied_path in denied_paths}
         return path.rstrip("/") in parents_of_denied
 
+    def find_granted_paths(self) -> set[str]:
+        """Return the roots of the subtrees that have all visible znodes."""
+        return self.permissions.paths(self.cluster) - self.find_denied_paths()
+
+    def find_denied_paths(self) -> set[str]:
+        """Return the roots of the subtrees that are hidden, even below a granted path."""
+        return self.permissions.find_denied_paths(self.cluster)
+
     def unmasks(self, path: str) -> bool:
         """Return whether secrets in this znode are shown."""
         return self.unmask and self.permissions.unmasks(self.cluster, path)

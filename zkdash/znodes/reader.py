@@ -61,6 +61,10 @@ class ZnodeFilter(Protocol):
 
     def hides_a_child(self, path: str) -> bool: ...
 
+    def find_granted_paths(self) -> set[str]: ...
+
+    def find_denied_paths(self) -> set[str]: ...
+
     def unmasks(self, path: str) -> bool: ...
 
     def could_unmask(self, path: str) -> bool: ...
@@ -146,6 +150,14 @@ class ClusterReader:
     def may_see_all(self, path: str = "/") -> bool:
         """Return whether a znode and its whole subtree are visible."""
         return self._sees_all or self._permissions.sees_whole(path)
+
+    def find_granted_paths(self) -> set[str]:
+        """Return the roots of the subtrees that have all visible znodes. It only narrows queries: `may_see` decides."""
+        return self._permissions.find_granted_paths()
+
+    def find_denied_paths(self) -> set[str]:
+        """Return the roots of hidden subtrees, to narrow queries. They must not be shown."""
+        return self._permissions.find_denied_paths()
 
     def may_unmask(self, path: str) -> bool:
         """Return whether a znode's secrets are masked, but can be shown on request."""

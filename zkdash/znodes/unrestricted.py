@@ -19,6 +19,12 @@ class EveryZnode:
     def hides_a_child(self, path: str) -> bool:
         return False
 
+    def find_granted_paths(self) -> set[str]:
+        return {"/"}
+
+    def find_denied_paths(self) -> set[str]:
+        return set()
+
     def unmasks(self, path: str) -> bool:
         return False
 

@@ -9,6 +9,7 @@ from collections.abc import AsyncIterator
 from dataclasses import replace
 from html import unescape
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
@@ -161,6 +162,30 @@ async def test_people_with_partial_access_see_changes_without_clients(site: Site
         None,
     )
     assert b"sesame" not in (listed.changes[0].change.value or b"")
+
+
+async def test_hidden_changes_are_not_read_and_do_not_displace_visible_ones(site: Site) -> None:
+    hidden = [change(path, Operation.SET, b"") for path in ("/other", "/mine/keys/a", "/mine2")]
+    await record(site, change("/mine/keys2", Operation.SET, b""), *hidden, change("/mine", Operation.CHILDREN))
+    grants = {Grant("g", Role.VIEWER, paths=("/mine",)), Grant("no", None, paths=("/mine/keys",))}
+    cluster = Visible(site.platform, Permissions(frozenset(grants))).clusters.get("prod")
+    recorder = site.find(RECORDER)
+
+    with mock.patch.object(recorder, "find_changes", wraps=recorder.find_changes) as find_changes:
+        listed = await read_changes(recorder, cluster, ChangesQuery("prod"), limit=1)
+
+    assert ([row.change.path for row in listed.changes], listed.has_more) == (["/mine/keys2"], False)
+    assert find_changes.call_count == 1
+
+
+async def test_top_writer_has_at_least_the_counted_writes(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("zkdash.features.recorder.service.TOP_WRITERS_MAX_CHANGES", 2)
+    await record(site, change("/old", Operation.SET, b"", at=1))
+    await record(site, *(change(path, Operation.SET, b"", at=now_ms()) for path in ("/a", "/b")))
+    assert [writer.is_minimum for writer in await site.find(RECORDER).find_top_writers("prod")] == [False]
+
+    await record(site, change("/c", Operation.SET, b"", at=now_ms()))
+    assert "at least 2 writes" in await site.text("/clusters/prod/changes")
 
 
 async def test_a_denied_subtree_looks_like_one_that_is_not_recorded(tmp_path: Path) -> None:

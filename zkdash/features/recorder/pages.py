@@ -39,9 +39,6 @@ FILTERABLE_OPERATIONS = (Operation.CREATE, Operation.SET, Operation.DELETE, Oper
 OPERATION_WORDS = dict(zip(FILTERABLE_OPERATIONS, ("Created", "Changed", "Deleted", "ACL"), strict=True))
 RECORDER: web.AppKey[RecorderService] = web.AppKey("recorder")
 PAGE_SIZE = 50
-READ_BATCH_SIZE = 200
-MAX_READ_CHANGES = 5_000
-"""The maximum number of changes to read while looking for ones that the user may see."""
 MAX_CLIENT_CHARS = 200
 SAME_GAP_TOLERANCE_MS = 5_000
 """Gaps are shown as one if their starts and their ends differ by less than this."""
@@ -236,18 +233,17 @@ async def _find_visible_changes(
         changes = await recorder.find_changes(cluster.name, **filters, before_id=query.before_id, limit=min_count)
         return [change for change in changes if _is_visible(cluster, change)]
 
-    # Many changes may be hidden from this user, so keep reading until the page is full.
+    filters["granted_paths"] = cluster.find_granted_paths()
+    filters["denied_paths"] = cluster.find_denied_paths()
+
+    # The query can't tell which quotas are hidden, so keep reading until the page is full.
     visible_changes: list[Change] = []
     before_id = query.before_id
-    read_count = 0
-    while len(visible_changes) < min_count and read_count < MAX_READ_CHANGES:
-        batch = await recorder.find_changes(
-            cluster.name, **filters, before_id=before_id, limit=max(min_count, READ_BATCH_SIZE)
-        )
-        if not batch:
-            break
+    while len(visible_changes) < min_count:
+        batch = await recorder.find_changes(cluster.name, **filters, before_id=before_id, limit=min_count)
         visible_changes += [change for change in batch if _is_visible(cluster, change)]
-        read_count += len(batch)
+        if len(batch) < min_count:
+            break
         before_id = batch[-1].id
     return visible_changes
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from typing import Any, NamedTuple, TypedDict, Unpack
 
-from sqlalchemy import delete, func, insert, select, update
+from sqlalchemy import delete, false, func, insert, or_, select, update
 from sqlalchemy.sql import ColumnElement, Select
 
 from zkdash.features.recorder.changes import NO_ZXID
@@ -13,6 +13,7 @@ from zkdash.store.events import take_event_lock
 from zkdash.store.queries import build_conditions, delete_first, fetch, fetch_one, find_row, insert_into
 from zkdash.store.rows import Row
 from zkdash.store.schema import Connection, recorder_gaps, recorder_positions, znode_changes
+from zkdash.zookeeper import paths
 
 INITIAL_GAP_START = 0
 """The start of a subtree's initial gap, which is all the time before its recording began."""
@@ -77,6 +78,17 @@ def _is_within(root: str) -> ColumnElement[bool]:
         return _change.path != ""  # always true
     is_descendant = func.substr(_change.path, 1, len(root) + 1) == f"{root}/"  # LIKE would ignore case in SQLite
     return (_change.path == root) | is_descendant
+
+
+def _is_within_any(roots: Collection[str]) -> ColumnElement[bool]:
+    return or_(false(), *map(_is_within, sorted(roots)))
+
+
+def _reveals_nothing_of(roots: Collection[str]) -> ColumnElement[bool]:
+    """Return a condition that excludes these subtrees, and the counts of children that may include their roots."""
+    parents = sorted({paths.parent(root) or "/" for root in roots})
+    counts_roots = (_change.operation == "children") & _change.path.in_(parents)
+    return ~(_is_within_any(roots) | counts_roots)
 
 
 def _select_last_data_change_ids(cluster: str, root: str) -> Select[Any]:
@@ -166,11 +178,13 @@ class ChangeFilter(TypedDict, total=False):
     """Which changes of the subtree at `path` to return, newest first.
 
     `client` is the beginning of an address, and `session` a signed id. `since` <= time < `until`, UTC ms. The default
-    `limit` is 100.
+    `limit` is 100. Changes must be within one of the subtrees at `granted_paths`, and outside those at `denied_paths`.
     """
 
     path: str
     excludes_descendants: bool
+    granted_paths: Collection[str]
+    denied_paths: Collection[str]
     client: str
     session: int | None
     operations: Collection[str]
@@ -185,6 +199,8 @@ async def find_changes(connection: Connection, cluster: str, **filters: Unpack[C
     path = filters.get("path", "/")
     conditions = build_conditions(  # each condition applies only if its filter isn't None
         (filters.get("client") or None, lambda client: func.substr(_change.client, 1, len(client)) == client),
+        (filters.get("granted_paths"), _is_within_any),
+        (filters.get("denied_paths") or None, _reveals_nothing_of),
         (filters.get("session"), lambda session: _change.session == session),
         (filters.get("operations") or None, _change.operation.in_),
         (filters.get("since"), lambda since: _change.at >= since),
@@ -203,6 +219,13 @@ class WriteCount(NamedTuple):
     path: str
     operation: str
     writes: int
+
+
+async def has_more_changes(connection: Connection, cluster: str, since: int, max_changes: int) -> bool:
+    """Return whether `count_writes` leaves out changes."""
+    newest_first = select(_change.at).where(_change.cluster == cluster).order_by(_change.id.desc())
+    first_left_out_at = await connection.scalar(newest_first.offset(max_changes).limit(1))
+    return first_left_out_at is not None and first_left_out_at >= since
 
 
 async def count_writes(connection: Connection, cluster: str, since: int, max_changes: int) -> list[WriteCount]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import AsyncGenerator, Callable, Collection, Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Unpack
 
@@ -376,7 +376,8 @@ class RecorderService(Service, RecordedChanges):
         """Return the clients with the most recorded writes in the last TOP_WRITERS_PERIOD_MS."""
         since = now_ms() - TOP_WRITERS_PERIOD_MS
         write_counts = await self._store.read(queries.count_writes, cluster, since, TOP_WRITERS_MAX_CHANGES)
-        return rank_writers(write_counts, MAX_TOP_WRITERS)
+        is_minimum = await self._store.read(queries.has_more_changes, cluster, since, TOP_WRITERS_MAX_CHANGES)
+        return [replace(writer, is_minimum=is_minimum) for writer in rank_writers(write_counts, MAX_TOP_WRITERS)]
 
     async def find_previous_by_id(self, changes: Collection[Change]) -> dict[int, Change]:
         """Return the change that preceded each of these changes to the same znode, keyed by the later change's id."""

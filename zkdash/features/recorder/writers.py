@@ -131,6 +131,8 @@ class Writer:
     writes: int
     busiest_path: str
     wrote_to_children: bool
+    is_minimum: bool = False
+    """Whether there were too many changes to count all of its writes."""
 
 
 class _WriteTarget(NamedTuple):

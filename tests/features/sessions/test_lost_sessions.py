@@ -29,6 +29,7 @@ from zkdash.features.sessions import queries
 from zkdash.features.sessions.coverage import ADDRESSES_CHECK, LOSSES_CHECK, SessionVisibility
 from zkdash.features.sessions.losses import LostSession
 from zkdash.features.sessions.verdict import PAUSED_LEADER_EVIDENCE
+from zkdash.features.timeline.story_view import MAX_LOSSES
 from zkdash.store.schema import losses
 from zkdash.timeline.events import LaneSegment
 
@@ -193,7 +194,11 @@ async def test_page_of_a_client_folds_many_sessions_and_says_nothing_unknown(sit
     assert "<details open>" in text
     assert "No heartbeat after" not in text  # its timeout isn't known
     await lose(site, sessions=orjson.dumps([session] * 6).decode())
-    assert "<details><summary>6 sessions" in await site.text(f"/clusters/prod/clients/{CLIENT}")
+    text = await site.text(f"/clusters/prod/clients/{CLIENT}")
+    assert "<details><summary>6 sessions" in text
+    assert ("Showing the sessions" in text, "Only the latest" in text) == (False, False)
+    await lose(site, sessions=orjson.dumps([session] * 51).decode())
+    assert "Showing the sessions with the most" in await site.text(f"/clusters/prod/clients/{CLIENT}")
 
 
 async def test_standalone_server_is_not_advised_to_have_an_observer(
@@ -255,6 +260,7 @@ async def test_older_losses_are_on_further_pages(site: Site) -> None:
     assert "Loss 50." in first_page
     assert "Loss 0." not in first_page
     assert "Loss 0." in second_page
+    assert "Only the latest expirations are listed." in await site.text(f"/clusters/prod/clients/{CLIENT}")
 
 
 async def test_api_lists_losses(site: Site) -> None:
@@ -329,7 +335,8 @@ async def test_page_of_an_outage_explains_the_lost_sessions(own_site: Site) -> N
     story = f"events/{own_site.bus.heard['Event.recorded!'][-1].id}/story"
 
     await lose(own_site, at=now_ms() - 600_000, sentence="It was earlier")
-    assert json.loads(await own_site.text(f"/api/v1/{story}"))["sessions_gone"] == []
+    report = json.loads(await own_site.text(f"/api/v1/{story}"))
+    assert (report["sessions_gone"], report["more_sessions_gone"]) == ([], False)
 
     await lose(own_site, at=now_ms())
     await lose(own_site, at=now_ms(), number=22, sentence="zk2 was down: 22 clients lost their sessions")
@@ -343,6 +350,15 @@ async def test_page_of_an_outage_explains_the_lost_sessions(own_site: Site) -> N
     gone = json.loads(await own_site.text(f"/api/v1/{story}"))["sessions_gone"]
     assert {(one["session_id"], one["client"], one["ephemerals"]) for one in gone} == {("0x2000a", CLIENT, 2)}
     assert f"- 0x2000a of {CLIENT}: /brokers/ids/4, /controller" in await own_site.text(f"/timeline/{story}.md")
+
+    for _ in range(MAX_LOSSES - 3):
+        await lose(own_site, at=now_ms())
+    await lose(own_site, at=now_ms(), number=3)
+    assert "At least 73 sessions expired" in await own_site.text(f"/timeline/{story}")
+    assert json.loads(await own_site.text(f"/api/v1/{story}"))["more_sessions_gone"]
+    postmortem = await own_site.text(f"/timeline/{story}.md")
+    assert "- and 21 more sessions\n" in postmortem
+    assert "Only the latest expirations are listed." in postmortem
 
 
 async def test_page_of_an_outage_names_no_clients_to_people_who_may_not_see_them(own_site: Site) -> None:

@@ -26,7 +26,8 @@ from zkdash.common.clock import now_ms
 from zkdash.common.events import Cause, EventKind, Observation, Severity
 from zkdash.common.spans import DAY_MS
 from zkdash.config.web import SharingConfig, StatusConfig
-from zkdash.features.timeline.outage_page import wording
+from zkdash.features.timeline import outage_steps, outages_api
+from zkdash.features.timeline.outage_page import related, report, wording
 from zkdash.features.timeline.outage_page.pages import escape_markdown
 from zkdash.features.timeline.outage_page.recording import MAX_ROWS
 from zkdash.rules.rule import Impact
@@ -184,6 +185,27 @@ async def test_week_of_crashes_shows_its_beginning_and_its_end(site: Site) -> No
     assert page.count('<li class="entry ') == 2 * ENTRIES_AT_EACH_END
     for text in ("Session LOST", "zk3:2181 elected leader", "showing only the first and last", "Too many changes"):
         assert text in page
+
+
+async def test_lists_that_reach_their_limit_say_so(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    await lose(site)
+    await lose(site, "zqother")
+    notes = ("More clusters may have been affected", "Only the latest are listed", "Later events are in the report")
+    urls = (OUTAGE, f"{OUTAGE}/story.md", "/timeline")
+    text = "".join([await site.text(url) for url in urls])
+    assert [note for note in (*notes, "Only the latest 1 alerts") if note in text] == []
+
+    monkeypatch.setattr(related, "MAX_SIMULTANEOUS", 1)
+    monkeypatch.setattr(related, "MAX_PREVIOUS", 0)
+    monkeypatch.setattr(report, "MAX_ALERTS_OF_OUTAGE", 1)
+    monkeypatch.setattr(outages_api, "MAX_ALERTS_OF_OUTAGE", 1)
+    monkeypatch.setattr(outage_steps, "_MAX_EVENTS", 1)
+    page, postmortem, timeline = [await site.text(f"{url}?range=1h" if url == "/timeline" else url) for url in urls]
+    assert all(note in page and note in postmortem for note in notes[:2])
+    assert notes[2] in timeline
+    assert "at least 1</span>" in page
+    assert "Only the latest 1 alerts are listed." in postmortem
+    assert '"more_incidents":true' in await site.text("/api/v1/outages/1")
 
 
 async def test_only_the_team_reads_internal_notes(site: Site) -> None:

@@ -65,6 +65,7 @@ async def show_client(request: web.Request) -> web.Response:
         cluster,
         address=address,
         losses=losses,
+        may_have_more_losses=len(losses) == PAGE_SIZE,
         connected=connected_client,
         all_clients=all_clients,
         operations=OPERATIONS,

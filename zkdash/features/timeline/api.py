@@ -19,7 +19,7 @@ from zkdash.common.log import get_logger
 from zkdash.features.sessions.losses import LostSession
 from zkdash.features.timeline import story_report
 from zkdash.features.timeline.story_report import StoryLine, StoryReport
-from zkdash.features.timeline.story_view import require_event, require_report
+from zkdash.features.timeline.story_view import MAX_LOSSES, require_event, require_report
 from zkdash.status.evidence import ServerDuringOutage
 from zkdash.status.story import Story
 from zkdash.store.errors import StoreUnavailable
@@ -240,6 +240,7 @@ class StoryJson(Fields, source=Story):
     ephemerals_before: The number of ephemeral znodes before the outage; null if unknown.
     ephemerals_after: The number of ephemeral znodes after the outage; null if unknown.
     sessions_gone: The sessions that expired during the outage; null if unknown.
+    more_sessions_gone: Whether more sessions may have expired than `sessions_gone` lists.
     lines: The sequence of events, from shortly before the outage until shortly after it.
     """
 
@@ -250,6 +251,7 @@ class StoryJson(Fields, source=Story):
     ephemerals_before: int | None
     ephemerals_after: int | None
     sessions_gone: list[SessionGone] | None
+    more_sessions_gone: bool
     lines: list[StoryLineJson]
 
 
@@ -278,6 +280,8 @@ def to_event_json(event: Event) -> EventJson:
 def to_story_json(report: StoryReport) -> StoryJson:
     """Return the story of an outage as JSON."""
     before, after = report.evidence.ephemerals or (None, None)
+    losses = report.losses or ()
+    has_unlisted_sessions = any(loss.number > len(loss.sessions) for loss in losses)
     return StoryJson.from_object(
         report.story,
         event_id=report.event.id,
@@ -290,6 +294,7 @@ def to_story_json(report: StoryReport) -> StoryJson:
         sessions_gone=None
         if report.losses is None
         else [_to_session_json(session) for session in report.lost_sessions],
+        more_sessions_gone=has_unlisted_sessions or len(losses) == MAX_LOSSES,
         lines=story_report.list_story_lines(report.evidence),
     )
 

@@ -87,6 +87,7 @@ async def _render_event_page(request: web.Request, event: Event) -> web.Response
         is_ongoing=_is_state_ongoing(visible, event),
         incidents=await visible.alerts.find_incidents_of_event(event.id),
         deliveries=await visible.alerts.deliveries(DeliveryFilter(event=event.id), MAX_DELIVERIES_SHOWN),
+        max_deliveries=MAX_DELIVERIES_SHOWN,
     )
 
 

@@ -43,7 +43,8 @@ async def read_steps(visible: Visible, outage: Outage, now: int) -> list[Step]:
     found = await visible.events.find(
         clusters=[outage.cluster], since=window.start, until=window.end + 1, by_time=True, limit=_MAX_EVENTS
     )
-    if len(found) == _MAX_EVENTS:
+    is_cut_off = len(found) == _MAX_EVENTS
+    if is_cut_off:
         window = Period(window.start, found[-1].at)
     events = [event for event in found if _is_step(event, outage)]
     changes = await visible.unfiltered.server_states.between(outage.cluster, window.start, window.end, MAX_ROWS)
@@ -61,6 +62,9 @@ async def read_steps(visible: Visible, outage: Outage, now: int) -> list[Step]:
     if first_state is not None:
         text = "Before the outage" if transitions else "Throughout"
         steps.insert(0, Step(Entry(at=None, kind=EntryKind.SESSION, text=text), first_state, is_transition=True))
+    if is_cut_off:
+        rest = Entry(at=None, kind=EntryKind.NOTES, text="Later events are in the report")
+        return [*_shorten(steps), Step(rest, state=None)]
     return _shorten(steps)
 
 

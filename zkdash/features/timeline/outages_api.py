@@ -19,7 +19,7 @@ from zkdash.web.core import forms
 from zkdash.web.core.permissions import require_operator, require_person
 from zkdash.web.core.query import Query, find_by_id
 from zkdash.web.core.selectors import select_clusters
-from zkdash.web.core.visibility import visible_to
+from zkdash.web.core.visibility import MAX_ALERTS_OF_OUTAGE, visible_to
 
 
 class RecordKind(enum.StrEnum):
@@ -102,11 +102,13 @@ class OutageDetails(OutageRecord):
     """An outage with its alerts.
 
     incident_ids: The ids of its alerts in /api/v1/incidents, newest first.
+    more_incidents: Whether it may have older alerts than these. At most 200 are listed.
     mark: The last change of how it counts; null if there was none.
     other_path_ids: The records of the same outage that other paths of the ensemble have, if they can be marked.
     """
 
     incident_ids: list[int]
+    more_incidents: bool
     mark: OutageMarkJson | None
     other_path_ids: list[int]
 
@@ -219,6 +221,7 @@ async def _read_details(request: web.Request) -> OutageDetails:
     return OutageDetails(
         _to_json(outage),
         incident_ids=sorted((alert.id for alert in alerts), reverse=True),
+        more_incidents=len(alerts) == MAX_ALERTS_OF_OUTAGE,
         mark=marked and OutageMarkJson.from_object(marked, counts_as=CountsAs.of(marked.mark)),
         other_path_ids=[other.id for other in await marking.find_on_other_paths(visible, outage)],
     )

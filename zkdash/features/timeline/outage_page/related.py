@@ -29,6 +29,8 @@ class RelatedOutages:
     """If this one is planned, those of them that are on the same servers, and aren't. Their alert may link here."""
     ongoing: Outage | None
     """A later outage of the same cluster that hasn't ended."""
+    may_have_more_previous: bool
+    may_have_more_simultaneous: bool
     earlier_part: Outage | None
     later_part: Outage | None
     """The other records of the same outage, if it was split where maintenance began or ended."""
@@ -54,6 +56,8 @@ async def read_related(visible: Visible, outage: Outage, now: int) -> RelatedOut
         simultaneous=[first_by_cluster[name] for name in other_clusters if name in first_by_cluster],
         unplanned=[other for name, other in first_by_cluster.items() if name in neighbours and other.is_downtime],
         ongoing=await _find_later_ongoing(visible, outage, now),
+        may_have_more_previous=len(earlier) == MAX_PREVIOUS,
+        may_have_more_simultaneous=len(overlapping) == MAX_SIMULTANEOUS,
         earlier_part=next((part for part in parts if outage.continues(part)), None),
         later_part=next((part for part in parts if part.continues(outage)), None),
     )

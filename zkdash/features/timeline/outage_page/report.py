@@ -20,7 +20,7 @@ from zkdash.features.timeline.outage_page.lookup import OUTAGE_ROUTE
 from zkdash.features.timeline.outage_page.marking import read_marking
 from zkdash.features.timeline.outage_page.recording import Recording, read_narrow_window, read_recordings, read_window
 from zkdash.features.timeline.outage_page.related import RelatedOutages, read_related
-from zkdash.features.timeline.story_view import read_losses_in_outage
+from zkdash.features.timeline.story_view import MAX_LOSSES, read_losses_in_outage
 from zkdash.rules.rule import Impact
 from zkdash.status.marks import Marking
 from zkdash.status.outages import Outage
@@ -40,7 +40,7 @@ from zkdash.web.components.applications import build_application_url
 from zkdash.web.components.chronology import list_entries
 from zkdash.web.components.outage import AffectedClients, read_impact
 from zkdash.web.core.permissions import get_route, is_for_share_link
-from zkdash.web.core.visibility import Visible
+from zkdash.web.core.visibility import MAX_ALERTS_OF_OUTAGE, Visible
 
 CHART_POINTS = 120
 MAX_CHART_SPAN_MS = 90 * DAY_MS
@@ -69,6 +69,14 @@ class OutageReport:
     """The transition in which zkdash's session lost its server."""
     first_notified_at: int | None = None
     marking: Marking | None = None
+
+    @property
+    def may_have_more_losses(self) -> bool:
+        return len(self.losses or ()) == MAX_LOSSES
+
+    @property
+    def may_have_more_alerts(self) -> bool:
+        return len(self.alerts) == MAX_ALERTS_OF_OUTAGE
 
 
 async def read_outage_report(request: web.Request, visible: Visible, outage: Outage, *, now: int) -> OutageReport:

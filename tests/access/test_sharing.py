@@ -90,6 +90,17 @@ async def test_links_are_listed_for_any_spelling_of_their_creator(links):
     assert await links.all() == [link]
 
 
+async def test_ended_links_do_not_displace_an_older_one_that_works(links, clock, monkeypatch):
+    monkeypatch.setattr(sharing, "MAX_LINKS_LISTED", 2)
+    working = await make(links)
+    await make(links, replace(LIVE, lasts_ms=1))
+    revoked = await make(links)
+    await links.revoke(revoked.id, "ada")
+    clock.at += 1
+
+    assert [link.id for link in await links.all()] == [working.id, revoked.id]
+
+
 async def test_link_ends_at_its_expiry_unless_it_is_extended(links):
     link = await make(links)
     assert not link.is_over(link.expires_at - 1)

@@ -322,7 +322,7 @@ class ShareLinks:
         return None if row is None else self._from_row(row)
 
     async def all(self, made_by: str | None = None) -> list[ShareLink]:
-        """Return one person's or everybody's share links, newest first."""
+        """Return one person's or everybody's share links, newest first, and those that have ended last."""
         rows = await self._store.read(access.find_shares, made_by, now_ms(), MAX_LINKS_LISTED, self._normalize)
         return list(map(self._from_row, rows))
 

@@ -86,11 +86,15 @@ async def count_views(connection: Connection, owner: str, normalize: Callable[[s
 async def find_shares(
     connection: Connection, made_by: str | None, now: int, limit: int, normalize: Callable[[str], str] = str
 ) -> list[Row]:
-    """Return the share links of one person or of everybody, newest first, without expired previews."""
+    """Return the share links of one person or of everybody, without expired previews.
+
+    The newest come first, but all that have ended come last, so that they can't displace one that still works.
+    """
+    has_ended = shares.c.revoked_at.is_not(None) | (shares.c.expires_at <= now)
     query = (
         select(shares)
         .where(or_(~shares.c.is_preview, shares.c.expires_at > now))
-        .order_by(shares.c.id.desc())
+        .order_by(has_ended, shares.c.id.desc())
         .limit(limit)
     )
     if made_by is not None:

@@ -11,7 +11,7 @@ from aiohttp import web
 
 from zkdash.access.declared_views import list_declared_views
 from zkdash.access.permissions import Person, Role
-from zkdash.access.sharing import LinkChanged, ShareLink
+from zkdash.access.sharing import MAX_LINKS_LISTED, LinkChanged, ShareLink
 from zkdash.access.topics import ACCESS_CHANGED
 from zkdash.common.clock import now_ms
 from zkdash.common.parsing import parse_duration_ms
@@ -61,6 +61,7 @@ async def list_links(request: web.Request) -> web.Response:
     links = request.app[SHARING].links
 
     shares = await links.all(None if person.is_admin else person.name)
+    may_have_more = len(shares) == MAX_LINKS_LISTED
     if person.is_admin or person.via == "none":
         shares += map(links.add_last_visit, list_declared_views(request.app[ZKDASH].config.sharing.views))
     states = await find_link_states(request, shares)
@@ -70,6 +71,7 @@ async def list_links(request: web.Request) -> web.Response:
         request,
         "sharing/links.html",
         rows=sorted(rows, key=lambda row: STATUS_ORDER.get(row.state.status, 0)),
+        may_have_more=may_have_more,
         is_admin=person.is_admin,
         can_share=person.role >= Role.OPERATOR,
         lifetimes=list_lifetimes(request),

@@ -19,6 +19,17 @@ def write_zeros(file: Path) -> Path:
     return file
 
 
+def test_search_that_gives_up_does_not_claim_that_there_are_no_files(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr(folders, "MAX_SEARCHED_FOLDERS", 2)
+    (tmp_path / "a").mkdir()
+    with pytest.raises(FileError, match="has no snapshot"):
+        find_server_files(tmp_path)
+
+    write_zeros(tmp_path / "b" / "snapshot.1")
+    with pytest.raises(FileError, match=r"in the first 2 directories of .*, and didn't search the others"):
+        find_server_files(tmp_path)
+
+
 def test_zeroed_files_count_as_damaged_and_not_as_foreign(tmp_path: Path) -> None:
     log = write_zeros(tmp_path / "log.1")
     assert [file.path for file in find_server_files(tmp_path).logs] == [log]

@@ -272,10 +272,17 @@ def _search(top: Path) -> list[_DataFolder]:
     used: list[_DataFolder] = []
     empty = []
     has_keeper_files = False
-    for folder in _walk_by_depth(top):
+    for searched_count, folder in enumerate(_walk_by_depth(top)):
         has_both = any(found.has_snapshots for found in used) and any(found.has_logs for found in used)
         if has_both and len(folder.relative_to(top).parts) > USUAL_SEARCH_DEPTH and _is_deeper(folder, used[-1].path):
             break
+        if searched_count == MAX_SEARCHED_FOLDERS:
+            if used:
+                break
+            raise FileError(
+                f"found no snapshot.* or log.* files in the first {MAX_SEARCHED_FOLDERS:,} directories of "
+                f"{show_path(top)}, and didn't search the others. Specify the server's own directory"
+            )
 
         has_keeper_files |= any(_KEEPER_NAME.fullmatch(entry.name) for entry in folder.iterdir())
         data_folder = _DataFolder(folder, has_snapshots(folder), has_logs(folder))
@@ -297,7 +304,7 @@ def _walk_by_depth(top: Path) -> Iterator[Path]:
     """Yield a folder and the readable ones below it, each once, even if links lead to it again."""
     seen: set[Path] = set()
     queue = deque([top])
-    while queue and len(seen) < MAX_SEARCHED_FOLDERS:
+    while queue:
         folder = queue.popleft()
         if folder != top and folder.name != "version-2" and not os.access(folder, os.R_OK | os.X_OK):
             continue  # such as lost+found

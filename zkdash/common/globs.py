@@ -9,6 +9,7 @@ from fnmatch import fnmatchcase
 
 import re2
 
+_MAX_LISTED_NAMES = 20
 _SET_OR_CHARACTER = re.compile(r"\[(?:![\s\S]|[^!])[^\]]*\]|[\s\S]")
 
 
@@ -45,8 +46,8 @@ def unmatched(patterns: Iterable[str], names: Sequence[str], kind: str) -> str:
 
         by_lower_case = {name.casefold(): name for name in names}
         similar = difflib.get_close_matches(pattern.casefold(), by_lower_case, 1)
-        hint = (
-            f"did you mean {by_lower_case[similar[0]]}?" if similar else f"there are {', '.join(names[:20]) or 'none'}"
-        )
-        return f"{pattern} matches no {kind}: {hint}"
+        if similar:
+            return f"{pattern} matches no {kind}: did you mean {by_lower_case[similar[0]]}?"
+        rest = f" and {len(names) - _MAX_LISTED_NAMES:,} more" if len(names) > _MAX_LISTED_NAMES else ""
+        return f"{pattern} matches no {kind}: there are {', '.join(names[:_MAX_LISTED_NAMES]) or 'none'}{rest}"
     return ""

@@ -109,3 +109,29 @@ def test_grant_for_groups_without_a_groups_claim_is_warned_of(configured: Config
     groups = ops
     """
     assert "set [access] groups_claim" in str(configured(text).warnings)
+
+
+@pytest.mark.parametrize(
+    ("written", "granted"),
+    [
+        ("CN=zk,CN=Users,DC=corp,DC=example", ("CN=zk",)),
+        ("CN=ZK Users, OU=Groups, DC=example", ("CN=ZK Users",)),
+        ("ops cn=a,o=example, cn=b,ou=groups,o=example, 'ZK Admins'", ("ops", "cn=a", "cn=b", "ZK Admins")),
+    ],
+)
+def test_unquoted_ldap_name_does_not_admit_the_whole_directory(
+    configured: Configured, written: str, granted: tuple[str, ...]
+) -> None:
+    config = configured(f"[grant:one]\ngroups = {written}\n")
+    assert config.access.grants[0].groups == granted
+    assert any("without the parts of an LDAP name" in warning for warning in config.warnings)
+
+
+@pytest.mark.parametrize(
+    ("written", "granted"),
+    [("OU=Ops", ("OU=Ops",)), ("CN=a, CN=b", ("CN=a", "CN=b")), ("`CN=a,DC=example`", ("CN=a,DC=example",))],
+)
+def test_quoted_ldap_names_and_single_parts_stay_as_written(
+    configured: Configured, written: str, granted: tuple[str, ...]
+) -> None:
+    assert configured(f"[grant:one]\ngroups = {written}\n").access.grants[0].groups == granted

@@ -22,8 +22,14 @@ Settings = TypeVar("Settings")
 def warn_of_unclear_grant(reader: SectionReader, key: str, list_type: ListType) -> None:
     """Warn of each line that gives less than its writer may have meant."""
     for line in _read_lines(reader, key, list_type):
-        if line.looks_mistyped:
-            items = list_type.format_items(line.items_if_granting) or "nothing"
+        items = list_type.format_items(line.items_if_granting) or "nothing"
+        if line.has_unquoted_ldap_name:
+            advice = (
+                f"it's read as {items}, without the parts of an LDAP name that other groups have too. Behind a proxy, "
+                "write just that. If an OpenID provider sends whole LDAP names, put each between backticks"
+            )
+            _warn_of_line(reader, key, line, advice)
+        elif line.looks_mistyped:
             _warn_of_unclear_line(reader, key, list_type, line, how_it_is_read=f"it's read as {items}")
 
 
@@ -81,7 +87,10 @@ def _warn_of_unclear_line(
         advice += ', or begin a comment with "# "'
     elif len(spellings) == 1:
         advice += " if it's one path, or begin each path with /"
+    _warn_of_line(reader, key, line, advice)
 
+
+def _warn_of_line(reader: SectionReader, key: str, line: Readings, advice: str) -> None:
     location = reader.document.location(reader.section, key)
     reader.document.warnings.append(ConfigProblem(reader.section, key, redact(line.text), advice, location))
 

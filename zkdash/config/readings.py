@@ -6,6 +6,7 @@ What gives access takes the reading that gives nothing that nobody wrote. What d
 from __future__ import annotations
 
 import contextlib
+import itertools
 import re
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
@@ -24,6 +25,8 @@ _MAY_BE_SEVERAL_PATHS = re.compile(
     """,
     re.VERBOSE,
 )
+_LDAP_NAME = re.compile(r"(?<!\S)cn=.*,\s*(?:dc|o)=", re.IGNORECASE)
+_LAST_PART_OF_LDAP_NAME = re.compile(r"(?:dc|o|c)=", re.IGNORECASE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,6 +41,7 @@ class Readings:
     items_if_granting: Items
     possible_readings: tuple[Items, ...]
     looks_mistyped: bool
+    has_unquoted_ldap_name: bool = False
 
     @property
     def items_of_all_readings(self) -> Items:
@@ -119,9 +123,14 @@ class NameList:
 
         # What may be a comment gives nobody access, except for a word such as #extern, which names nobody else.
         names_with_hash = [item for item in grammar.split_names(line.possible_comment) if re.match(r"#\w", item.text)]
-        granted = unique(self.parse(item) for item in without_comment + names_with_hash)
+        without_parents = _split_without_ldap_parents(line.certain_part)
+        granted = unique(self.parse(item) for item in (without_parents or without_comment) + names_with_hash)
         return Readings(
-            line.text, items_if_granting=granted, possible_readings=possible_readings, looks_mistyped=looks_mistyped
+            line.text,
+            items_if_granting=granted,
+            possible_readings=possible_readings,
+            looks_mistyped=looks_mistyped,
+            has_unquoted_ldap_name=bool(without_parents),
         )
 
     def _may_have_multiword_names(self, text: str) -> bool:
@@ -249,6 +258,37 @@ def _begins_multiword_name(previous_item: str, separator: str, part: str) -> boo
     is_only_space = separator.strip() == ""
     continues_ldap_name = "=" in previous_item and "=" in part and "," in separator
     return not is_only_space and not continues_ldap_name
+
+
+def _split_without_ldap_parents(text: str) -> list[Item]:
+    """Return the names in a line, with only the first part of each unquoted LDAP name; [] if it has no such name.
+
+    A proxy's header is split at commas too, so everybody in the directory has the group DC=example.
+    """
+    items = grammar.split_items(text, _begins_multiword_name)
+    if not any(item.is_bare and _LDAP_NAME.search(item.text) for item in items):
+        return []
+
+    names: list[Item] = []
+    for item in items:
+        if not item.is_bare:
+            names.append(item)
+        elif ldap_name := _LDAP_NAME.search(item.text):
+            names += grammar.split_names(item.text[: ldap_name.start()])
+            names += _list_first_ldap_parts(item.text[ldap_name.start() :])
+        else:
+            names += grammar.split_names(item.text)
+    return names
+
+
+def _list_first_ldap_parts(text: str) -> list[Item]:
+    """Return CN=a and CN=b for CN=a,CN=Users,DC=example, CN=b,DC=example."""
+    parts = [part.strip() for part in text.split(",")]
+    first_parts = [Item(parts[0])]
+    for previous, part in itertools.pairwise(parts):
+        if part.lower().startswith("cn=") and _LAST_PART_OF_LDAP_NAME.match(previous):
+            first_parts.append(Item(part))
+    return first_parts
 
 
 def _has_only_unquoted_items(text: str) -> bool:

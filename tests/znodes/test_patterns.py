@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from zkdash.znodes.patterns import BadPattern, MatchMode, compile_data_finder, compile_name_matcher
+from zkdash.znodes.patterns import BadPattern, MatchMode, compile_data_finder, compile_name_matcher, read_as_pattern
 
 
 @pytest.mark.parametrize(
@@ -75,3 +75,65 @@ def test_expression_with_exponential_backtracking_is_fast() -> None:
 
 def test_names_that_are_not_unicode_do_not_match() -> None:
     assert not compile_name_matcher("a", MatchMode.REGEX)("a\udc80")
+
+
+@pytest.mark.parametrize(
+    ("text", "before", "stored", "behind"),
+    [
+        ("库存", b'{"name":"', rb"\u5e93\u5B58", b'"}'),
+        ("👍", b'"', rb"\ud83d\udc4d", b'"'),
+        ("ssl://b7", b'["', rb"SSL:\/\/b7", b':9093"]'),
+        ("jdbc:h2:mem", b"url=", rb"jdbc\:h2\:mem", b"\n"),
+        ("a=1&b", b'"?', rb"a\u003d1\u0026b", b'"'),
+        ('"port": 9093', b"{", b'"port":9093', b"}"),
+        ("库存", "名称=".encode("gbk"), "库存".encode("gbk"), b"\n"),
+        ("склад", b"name=", "склад".encode("cp1251"), b""),
+        ("stock", "my ".encode("utf-16"), "Stock".encode("utf-16-le"), b""),
+    ],
+)
+def test_text_is_found_as_pages_show_it(text: str, before: bytes, stored: bytes, behind: bytes) -> None:
+    find = compile_data_finder(text, MatchMode.TEXT)
+    assert find(before + stored + behind) == (len(before), len(before + stored))
+
+
+@pytest.mark.parametrize(
+    ("text", "value"),
+    [
+        ("a.b", rb"a\.b"),
+        ("a b", b"ab"),
+        ("é", b"\x00\x01\xe9\x02"),  # binary data
+        ("存", "库存".encode()[:-1]),
+        ("獯", "sock".encode("utf-16-le")),
+        ("Ã", "é".encode()),  # valid UTF-8 isn't read in another charset
+    ],
+)
+def test_other_spellings_do_not_match_other_data(text: str, value: bytes) -> None:
+    assert compile_data_finder(text, MatchMode.TEXT)(value) is None
+
+
+def test_case_counts_in_other_spellings_if_it_is_asked_to() -> None:
+    find = compile_data_finder("Ab/é", MatchMode.TEXT, case_sensitive=True)
+    assert find(rb"Ab\/\u00E9")
+    assert find("Ab/é".encode("cp1252"))
+    assert not find(rb"ab\/\u00e9")
+    assert not find("ab/é".encode("cp1252"))
+
+
+def test_longest_text_can_be_searched_for() -> None:
+    assert compile_data_finder("库" * 1000, MatchMode.TEXT)("库".encode("gbk") * 1000) == (0, 2000)
+
+
+@pytest.mark.parametrize(
+    ("text", "allows_glob", "pattern"),
+    [
+        ("lock-*", True, ("lock-*", MatchMode.GLOB)),
+        ("db1.*:5432", True, ("db1.*:5432", MatchMode.REGEX)),
+        ("^lock", True, ("^lock", MatchMode.REGEX)),
+        ("/a.b/*/leader", True, (r"/a\.b/.*/leader", MatchMode.REGEX)),
+        ("db*(eu)", False, (r"db.*\(eu\)", MatchMode.REGEX)),
+        ("Cart$Iface?side=provider", True, None),
+        ("", True, None),
+    ],
+)
+def test_wildcards_in_a_text_are_recognised(text: str, allows_glob: bool, pattern: object) -> None:
+    assert read_as_pattern(text, allows_glob=allows_glob) == pattern

@@ -7,15 +7,22 @@ from __future__ import annotations
 
 import contextlib
 import enum
+import re
 from collections.abc import Callable
 from typing import Any
 
 import re2
 
 from zkdash.common.globs import glob_to_regex
+from zkdash.common.regex_slips import looks_like_regex
+from zkdash.znodes.formats.text import CHARSETS, is_plain
 
 MAX_PATTERN_CHARS = 1000
 MAX_MEMORY_BYTES = 4 * 1024 * 1024
+_ESCAPED_BY_BACKSLASH = '/"\\:=#! '
+_ESCAPED_FOR_HTML = "<>&='"
+"""What the JSON encoders of Go and Gson write as Unicode escapes."""
+_REGEX_SIGN = re.compile(r"[\\.+?()|\[\]{}^$]")
 
 
 class MatchMode(enum.StrEnum):
@@ -58,36 +65,88 @@ def compile_data_finder(
 ) -> Callable[[bytes], tuple[int, int] | None]:
     """Return a function that finds the first match in a value: (start, end) in bytes, or None. Raises BadPattern.
 
-    Expressions match characters in UTF-8, and bytes in other data.
+    Expressions match characters in UTF-8, and bytes in other data. Text is also found where it's escaped, or in
+    another charset, because pages show it decoded.
     """
     _check_length(text)
     if mode is MatchMode.GLOB:
         raise BadPattern("Globs only work for names. Search data by text or by regular expression.")
-    if mode is MatchMode.TEXT and case_sensitive:
-        needle = text.encode()
-
-        def find(value: bytes) -> tuple[int, int] | None:
-            start = value.find(needle)
-            return None if start < 0 else (start, start + len(needle))
-
-        return find
-    source = re2.escape(text) if mode is MatchMode.TEXT else text
+    source = _spell_with_escapes(text) if mode is MatchMode.TEXT else text
     search_text = _compile(source, case_sensitive=case_sensitive).search
     search_bytes = _compile(source.encode(), case_sensitive=case_sensitive).search
+    may_match_decoded = _compile_charset_filter(text, case_sensitive=case_sensitive) if mode is MatchMode.TEXT else None
 
     def search(value: bytes) -> tuple[int, int] | None:
-        if not value.isascii():
-            with contextlib.suppress(UnicodeDecodeError):
-                decoded = value.decode()
-                match = search_text(decoded)
-                if match is None:
-                    return None
-                return len(decoded[: match.start()].encode()), len(decoded[: match.end()].encode())
+        if value.isascii():
+            match = search_bytes(value)
+            return None if match is None else match.span()
+        with contextlib.suppress(UnicodeDecodeError):
+            return _find_in_decoded(search_text, value.decode(), "utf-8")
 
-        match = search_bytes(value)
-        return None if match is None else (match.start(), match.end())
+        if match := search_bytes(value):
+            return match.start(), match.end()
+        if may_match_decoded is not None and may_match_decoded(value):
+            return _find_in_other_charsets(search_text, value)
+        return None
 
     return search
+
+
+def _spell_with_escapes(text: str) -> str:
+    """Return the expression for a text, also as JSON and Java's properties escape it, and as JSON isn't indented."""
+    expressions = []
+    for index, character in enumerate(text):
+        expression = re2.escape(character)
+        if character == " " and text.endswith('":', 0, index):
+            expression = r"\s*"
+        elif character in _ESCAPED_BY_BACKSLASH:
+            expression = rf"\\?{expression}"
+
+        if not character.isascii() or character in _ESCAPED_FOR_HTML:
+            code_units = character.encode("utf-16-be", "surrogatepass").hex(" ", 2).split()
+            escapes = "".join(rf"\\u(?i:{code_unit})" for code_unit in code_units)
+            expression = f"(?:{expression}|{escapes})"
+        expressions.append(expression)
+    return "".join(expressions)
+
+
+def _compile_charset_filter(text: str, *, case_sensitive: bool) -> Callable[[bytes], object]:
+    """Return a quick test of whether a value has a text's bytes in any charset. It ignores the case of a to z."""
+    spellings = set()
+    for codec, _description in CHARSETS.values():
+        with contextlib.suppress(UnicodeEncodeError):
+            spellings.add(re2.escape(text.encode(codec)))
+    search: Callable[[bytes], object] = _compile(b"|".join(spellings), case_sensitive=case_sensitive).search
+    return search
+
+
+def _find_in_other_charsets(search_text: Callable[[str], Any], value: bytes) -> tuple[int, int] | None:
+    """Return the first match in a charset in which the whole value is text. Guessing the charset would be too slow."""
+    for codec, _description in CHARSETS.values():
+        with contextlib.suppress(UnicodeError):
+            decoded = value.decode(codec)
+            if is_plain(decoded.encode()) and (span := _find_in_decoded(search_text, decoded, codec)):
+                return span
+    return None
+
+
+def _find_in_decoded(search_text: Callable[[str], Any], decoded: str, codec: str) -> tuple[int, int] | None:
+    match = search_text(decoded)
+    if match is None:
+        return None
+    return len(decoded[: match.start()].encode(codec)), len(decoded[: match.end()].encode(codec))
+
+
+def read_as_pattern(text: str, *, allows_glob: bool) -> tuple[str, MatchMode] | None:
+    """Return the pattern that somebody may have meant by a text with wildcards; None if it has none."""
+    if text.startswith("^") or looks_like_regex(text):
+        return text, MatchMode.REGEX
+    if "*" not in text:
+        return None
+    if allows_glob and "/" not in text:  # a glob only sees names
+        return text, MatchMode.GLOB
+    literal_parts = [_REGEX_SIGN.sub(r"\\\g<0>", part) for part in text.split("*")]
+    return ".*".join(literal_parts), MatchMode.REGEX
 
 
 def _glob_to_anchored_regex(text: str) -> str:

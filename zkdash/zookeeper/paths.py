@@ -28,7 +28,10 @@ def from_url(encoded_path: str) -> str:
         except UnicodeDecodeError:
             raise InvalidPath("The address isn't valid UTF-8.") from None
         if "/" in name:
-            raise InvalidPath("The URL has %2F inside a name, but a znode's name can't have a slash.")
+            raise InvalidPath(
+                "The URL has %2F inside a name, but a znode's name can't have a slash. "
+                "If %2F is part of the name, write each % as %25, or paste the path into Go to path."
+            )
         if name:
             names.append(name)
     return from_text("/" + "/".join(names))

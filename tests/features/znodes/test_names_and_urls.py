@@ -59,6 +59,7 @@ def test_invisible_characters_in_names_are_marked(zkdash: ZkDashProcess) -> None
     ("raw", "status", "says"),
     [
         ("/a%2Fb", 400, "a znode's name can't have a slash"),
+        ("/a/b%2Fc", 400, "write each % as %25"),
         ("/%ff", 400, "isn't valid UTF-8"),
         ("/%", 400, "two hex digits"),
         ("/a/../b", 400, "never relative"),

@@ -41,11 +41,12 @@ from zkdash.web.core.team_view import current_team_view
 from zkdash.web.core.visibility import require_cluster, require_znode, visible_to
 from zkdash.web.core.words import OPERATIONS
 from zkdash.znodes import data_view
-from zkdash.znodes.children import ChildrenLister, TreeLevel, add_summaries
+from zkdash.znodes.children import ChildrenLister, ChildrenReader, TreeLevel, add_summaries
 from zkdash.znodes.commands import commands
 from zkdash.znodes.data_view import Charset
 from zkdash.znodes.pages import ChildrenQuery
 from zkdash.znodes.reader import ClusterReader
+from zkdash.znodes.stat import decoded_url
 from zkdash.zookeeper import ClusterUnavailable, InvalidPath, ReplyTooLarge, paths
 
 CHILDREN_LISTER: web.AppKey[ChildrenLister] = web.AppKey("lister")
@@ -59,6 +60,8 @@ MAX_COOKIE_PATH_CHARS = 1024
 MAX_FILE_NAME_CHARS = 100
 READ_ERRORS = (NoNodeError, NoAuthError, ClusterUnavailable, InvalidPath, ReplyTooLarge)
 UNSAFE_IN_FILE_NAMES = re.compile(r"[^\w.-]+", re.ASCII)
+URL_IN_PATH = re.compile(r"/(?P<scheme>[\w+.-]+):/(?P<server>[\w.:-]*)")
+"""The beginning of a URL that was typed as a name. A path has lost one of the two slashes."""
 
 
 class TreeSide(enum.StrEnum):
@@ -332,12 +335,39 @@ async def render_missing_znode(request: web.Request, cluster: ClusterReader, pat
         cluster=cluster,
         failure=Failure(404, "Znode not found", detail),
         ways_back=[
+            *await _list_links_to_encoded_names(request.app[CHILDREN], cluster, path, nearest_ancestor),
             *_list_links_to_files(request, cluster, path),
             *_list_links_from_missing_znode(cluster, path, nearest_ancestor),
         ],
         node_live_url=NOT_LIVE if shows_past_moment or is_outside_view else live_url,
         live_page=NOT_LIVE,
     )
+
+
+async def _list_links_to_encoded_names(
+    children: ChildrenReader, cluster: ClusterReader, path: str, parent: str
+) -> list[tuple[str, str]]:
+    """Return a link to the child of `parent` that pages show as the rest of `path`, because its name encodes a URL."""
+    rest = path.removeprefix(parent.rstrip("/"))
+    url = URL_IN_PATH.match(rest)
+    if url is None:
+        return []
+
+    prefix = quote(f"{url['scheme']}://{url['server']}", safe="")
+    try:
+        page, _ = await children.page(cluster, parent, prefix=prefix)
+    except READ_ERRORS:
+        return []
+
+    for name in page.names:
+        if re.sub("/+", "/", f"/{decoded_url(name)}").rstrip("/") == rest:
+            return [
+                (
+                    "Open the znode whose name encodes this URL",
+                    urls.url_for_znode(cluster.name, paths.join(parent, name)),
+                )
+            ]
+    return []
 
 
 def _list_links_to_files(request: web.Request, cluster: ClusterReader, path: str) -> list[tuple[str, str]]:

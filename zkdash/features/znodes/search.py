@@ -17,7 +17,7 @@ from zkdash.web.core.rendering import fragment, render
 from zkdash.web.core.selectors import select_names
 from zkdash.web.core.visibility import VisibleClusters, visible_to
 from zkdash.znodes.commands import ShellCommand, build_search_commands
-from zkdash.znodes.patterns import MatchMode
+from zkdash.znodes.patterns import MatchMode, read_as_pattern
 from zkdash.znodes.reader import ClusterReader
 from zkdash.znodes.search import FIELDS as CRITERIA_FIELDS
 from zkdash.znodes.search import Age, ParsedSearch, SearchJob, parse_search
@@ -66,6 +66,17 @@ class SearchQuery:
         search = self.parsed.search
         can_highlight = search.data_as is MatchMode.TEXT and len(search.data) <= MAX_FIND_CHARS
         return search.data if can_highlight else ""
+
+    @property
+    def url_with_patterns(self) -> str:
+        """The URL of this search with its wildcards read as such; "" if none were searched for as text."""
+        search = self.parsed.search
+        changes: dict[str, str] = {}
+        if search.name_as is MatchMode.TEXT and (pattern := read_as_pattern(search.name, allows_glob=True)):
+            changes["name"], changes["name_as"] = pattern
+        if search.data_as is MatchMode.TEXT and (pattern := read_as_pattern(search.data, allows_glob=False)):
+            changes["data"], changes["data_as"] = pattern
+        return self.url(page=None, **changes) if changes else ""
 
     def render_elements(self, job: SearchJob) -> Mapping[str, Markup]:
         hits, paging_context = read_result_page(job.hits, self.page, PAGE_SIZE)

@@ -325,3 +325,10 @@ async def test_each_service_on_the_same_servers_has_an_entry_for_their_outage(si
         site.platform.config = replace(site.platform.config, sharing=SharingConfig(statuses=pages))
         entries = re.findall('<article class="[^"]+" id="([^"]+)"', await site.text("/status/shop"))
         assert len(entries) == len(set(entries)) == len(shown)
+
+
+def test_page_is_found_in_any_case_but_its_exact_name_comes_first() -> None:
+    shop, other_shop = StatusConfig("shop", ("*",)), StatusConfig("Shop", ("*",))
+    assert status._find_page_config([shop], "SHOP") is shop
+    assert status._find_page_config([shop, other_shop], "Shop") is other_shop
+    assert status._find_page_config([shop], "shops") is None

@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
+from yarl import URL
 
 from tests.support.fakes.access import FakeAccess, someone
 from tests.support.website.routes import ROLES_OF_ROUTES
@@ -120,3 +121,35 @@ async def test_mistyped_cluster_suggests_only_visible_ones(site: Site) -> None:
 
     assert "Did you mean “prod”?" in await site.text("/clusters/prodd", 404)
     assert "Did you mean" not in await site.text("/clusters/hiddenn", 404)
+
+
+@READS
+async def test_user_without_a_grant_learns_what_to_ask_for(site: Site) -> None:
+    site.platform.access.person = Person(Permissions(frozenset()), "bo", ("sales", "emea"), via="proxy")
+    assert "signed in as bo, with these groups: sales, emea." in await site.text("/", 403)
+
+    site.platform.access.person = replace(someone(Role.VIEWER), via="proxy")
+    assert "with these groups" not in await site.text("/shares/new", 403)
+
+
+@READS
+async def test_trailing_slash_leads_to_the_page(site: Site) -> None:
+    site.platform.access.person = None
+    for path, location in (("/status/shop/", "/status/shop"), ("/clusters/a%20b//?q=%2F", "/clusters/a%20b?q=%2F")):
+        async with site.client.get(URL(path, encoded=True), allow_redirects=False) as answer:
+            assert (answer.status, URL(answer.headers["Location"])) == (307, URL(location))
+
+    for path in ("/nowhere/", "//other.example/"):
+        async with site.client.session.get(f"{site.client.make_url('')}{path}", allow_redirects=False) as answer:
+            assert answer.status == 404
+
+
+@READS
+async def test_unknown_url_gets_advice_that_its_reader_can_follow(site: Site) -> None:
+    site.platform.access.person = None
+    assert "Go to" not in await site.text("/nowhere", 404)
+    assert "/status/NAME" in await site.text("/status/", 404)
+    assert "/api/docs" in await site.text("/api/v1/nowhere", 404)
+
+    site.platform.access.person = someone(Role.VIEWER)
+    assert "search with Go to" in await site.text("/nowhere", 404)

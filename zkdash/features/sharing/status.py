@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from aiohttp import web
@@ -134,8 +134,7 @@ async def _require_status_page(request: web.Request) -> CachedStatus:
     If the user isn't signed in, raises 401 for all but public pages, so that it doesn't reveal which pages exist.
     """
     dashboard = request.app[ZKDASH]
-    name = request.match_info["page"]
-    config = next((config for config in dashboard.config.sharing.statuses if config.name == name), None)
+    config = _find_page_config(dashboard.config.sharing.statuses, request.match_info["page"])
 
     is_public = config is not None and config.public
     if current_person(request) is None and not is_public:
@@ -152,6 +151,13 @@ async def _require_status_page(request: web.Request) -> CachedStatus:
     return await request.app[STATUS_PAGE_CACHE].get(
         key, lambda: _build_and_render(dashboard, config, permissions), STATUS_TTL_S
     )
+
+
+def _find_page_config(configs: Sequence[StatusConfig], name: str) -> StatusConfig | None:
+    """Return the page with this name, or else with this name in another case: people type these URLs from memory."""
+    similar = [config for config in configs if config.name.lower() == name.lower()]
+    exact = [config for config in similar if config.name == name]
+    return next(iter(exact or similar), None)
 
 
 async def _build_and_render(

@@ -227,12 +227,22 @@ def _explain_http_error(error: web.HTTPException, request: web.Request) -> str:
     if text == error.reason:  # aiohttp's default, which only repeats the title
         text = ""
     if error.status == 404 and not text:
-        return "Check the URL, or search with Go to."
+        return _advise_on_unknown_url(request)
 
     person = current_person(request)
     if isinstance(error, OperatorRequired) and person is not None and person.via == "none":
         return f"{text} To allow it without sign-in, {ALLOW_SILENCING}."
     return text
+
+
+def _advise_on_unknown_url(request: web.Request) -> str:
+    if urls.path_without_base(request).rstrip("/") == "/status":
+        return "Add the name of the status page to the URL: /status/NAME."
+    if is_for_api(request):
+        return f"Check the URL. {urls.url_for('/api/docs')} lists all operations."
+    if current_person(request) is None or is_for_outsiders(request):  # their pages have no Go to
+        return "Check the URL."
+    return "Check the URL, or search with Go to."
 
 
 def _log_unexpected_error(request: web.Request) -> Failure:
@@ -322,7 +332,8 @@ def _list_links_back(request: web.Request) -> list[tuple[str, str]]:
     znode_path = "/" + request.match_info.get("path", "").strip("/")
     parent = paths.parent(znode_path)
     if parent is not None:
-        if parent != "/":
+        has_encoded_slash = "%2f" in request.rel_url.raw_path.lower()  # decoded, it looks like one more level
+        if parent != "/" and not has_encoded_slash:
             links.append((f"Up to {parent}", urls.url_for_znode(name, parent)))
         links.append(("Root znode", urls.url_for_znode(name)))
 

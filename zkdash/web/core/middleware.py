@@ -229,6 +229,21 @@ async def explain_missing_base_path(request: web.Request, handler: Handler) -> w
 
 
 @web.middleware
+async def remove_trailing_slash(request: web.Request, handler: Handler) -> web.StreamResponse:
+    """Redirect a URL that only lacks a route because it ends with a slash."""
+    has_route = request.match_info.http_exception is None
+    path = request.rel_url.raw_path.rstrip("/")
+    if has_route or request.method not in ("GET", "HEAD") or path in ("", request.rel_url.raw_path):
+        return await handler(request)
+
+    url = request.rel_url.with_path(path, encoded=True, keep_query=True)
+    match_info = await request.app.router.resolve(request.clone(rel_url=url))
+    if match_info.http_exception is not None:
+        return await handler(request)
+    raise web.HTTPTemporaryRedirect(url)
+
+
+@web.middleware
 async def refuse_foreign_pages(request: web.Request, handler: Handler) -> web.StreamResponse:
     """Answer 403 to requests from pages of other origins."""
     has_route = request.match_info.http_exception is None
@@ -379,6 +394,7 @@ MIDDLEWARES = (
     refuse_unknown_hosts,
     redirect_to_https,
     explain_missing_base_path,
+    remove_trailing_slash,
     refuse_foreign_pages,
     authorize,
     follow_renames,

@@ -7,6 +7,7 @@ from urllib.parse import unquote, urlsplit
 from aiohttp import web
 from aiohttp.typedefs import Handler
 
+from zkdash.access.groups import list_group_names
 from zkdash.access.permissions import NO_PERMISSIONS, Decision, Permissions, Person, RequiredRole, Role, decide
 from zkdash.access.policies import ReaderPolicy
 from zkdash.common.log import NOTICE, get_logger
@@ -73,6 +74,9 @@ def _build_missing_role_error(person: Person | None, required_role: RequiredRole
         return web.HTTPForbidden(text=f"This requires the admin role on all clusters; {own_role}.")
 
     text = f"This requires the {required_role.name.lower()} role; {_describe_own_role(role)}."
+    if person is not None and role is None and person.via in ("basic", "proxy", "oidc"):
+        groups = ", ".join(list_group_names(person.groups)) or "none"
+        text += f" Ask an administrator for access. You're signed in as {person.name}, with these groups: {groups}."
     if required_role is RequiredRole.OPERATOR:
         return OperatorRequired(text=text)
     return web.HTTPForbidden(text=text)

@@ -12,6 +12,7 @@ from zkdash.alerts.causes import get_group_key, group_by_cause, inherit_acknowle
 from zkdash.alerts.deliveries import DeliveryKind
 from zkdash.alerts.incidents import ClusterLookup, Incident
 from zkdash.alerts.message import MessageContext, build_message
+from zkdash.alerts.paragraphs import MessageWriter, Problem
 from zkdash.alerts.wording import format_headline
 from zkdash.common.events import Cause, Severity
 from zkdash.common.spans import MINUTE_MS
@@ -126,6 +127,21 @@ def test_incidents_with_the_same_cause_are_repeated_in_one_message() -> None:
     story.see(rule("a", "sync-timeout", subject="", severity=Severity.CRITICAL)).at(2 * 3600 + 60)
     repeats = [(second, told) for second, _, kind, told in story.told if kind == "repeat"]
     assert repeats == [(second, ["a no-leader", "a sync-timeout"]) for second in (3608.0, 7208.0)]
+
+
+def test_message_about_many_znodes_begins_with_their_number() -> None:
+    single = incident(1, "znode", subject="jobs /jobs/a", reason="/jobs/a exists.")
+    shared = incident(2, "znode", subject="jobs /jobs/* (other znodes)", reason="150 znodes match.")
+    message = json.loads(build_message(DeliveryKind.FIRING, [single, shared], "ops", T0, MessageContext()))["data"]
+    assert message["text"].splitlines()[1] == "150 znodes match."
+
+
+def test_message_counts_the_owners_that_it_leaves_out() -> None:
+    alerts = [incident(number, "no-leader", cluster=f"c{number}") for number in range(23)]
+    lookup = ClusterLookup(help_lines=lambda cluster: [f"Owner: #{cluster}"])
+    problems = [Problem(group, (), has_recurred=False, url=None) for group in group_by_cause(alerts, lookup)]
+    text = MessageWriter(DeliveryKind.FIRING, lookup, T0, alerts_url=None).write_text(problems)
+    assert text.endswith("Owner: #c19 (for c19)\n… and 3 more.")
 
 
 def test_a_message_describes_a_cause_once() -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
@@ -15,11 +16,12 @@ from tests.support.builders.config import Configured
 from tests.support.fakes.bus import Bus
 from tests.support.services.rule_desk import list_outcomes
 from zkdash.apps.model import Snapshot, Znode
-from zkdash.apps.znode_rules import ZnodeRules, _WatchedRule, evaluate_znode_rule, to_subtree
-from zkdash.common.events import Cause, Observation
+from zkdash.apps.znode_rules import ZnodeRules, _WatchedRule, check_znodes, to_subtree
+from zkdash.common.events import Cause, Observation, Severity
 from zkdash.config.clusters import ClusterConfig
 from zkdash.config.rules import ZnodeRuleConfig, parse_znode_condition
-from zkdash.rules.engine import RuleLog
+from zkdash.features.apps.pages import build_rule_preview
+from zkdash.rules.engine import FiringRule, RuleLog
 from zkdash.rules.firing import PendingRule
 
 NOW = 1_800_000_000_000
@@ -33,7 +35,7 @@ def znode(*, children: int = 0, value: bytes = b"", changed: int = NOW - 60 * MI
 def read(when: str, path: str = "/a", /, **znodes: Znode) -> dict[str, bool | None]:
     rule = ZnodeRuleConfig("x", path, parse_znode_condition(when))
     snapshot = Snapshot(NOW, {f"/{name}": one for name, one in znodes.items()}, {})
-    return {subject: reading.is_true for subject, reading in evaluate_znode_rule(rule, snapshot, NOW).items()}
+    return check_znodes(rule, snapshot, NOW)
 
 
 @pytest.mark.parametrize(
@@ -120,6 +122,130 @@ async def test_changed_rule_is_no_recovery(
     reload(rule, is_connected=True)
     reload(replace(rule, **change), is_connected=is_connected)
     assert list_outcomes(log) == [("flag /stop", outcome)]
+
+
+OTHERS = "gone /dubbo/*/providers (other znodes)"
+PROVIDERS = ZnodeRuleConfig("gone", "/dubbo/*/providers", parse_znode_condition("children < 1"))
+
+
+def providers(number: int) -> str:
+    return f"/dubbo/s{number:03}/providers"
+
+
+def registry(empty: Iterable[int], *, size: int = 150, **more: Any) -> Snapshot:
+    """Return a registry in which these services have no provider."""
+    znodes = {providers(number): znode(children=1) for number in range(size)}
+    return Snapshot(NOW, znodes | {providers(number): znode() for number in empty}, {}, **more)
+
+
+class Watch:
+    """Evaluates a rule about a registry on a clock of its own."""
+
+    def __init__(self, *, for_s: float = 0, firing: Iterable[str] = ()) -> None:
+        self.now = NOW
+        self.log = list[Observation]()
+        bus = Bus()
+        engine = bus.rule_engine(RuleLog(self.log.append, now=lambda: self.now))
+        self.rules = ZnodeRules(bus, Mock(), Mock(), engine)
+        self.rules._watched_rules["prod", "gone"] = _WatchedRule(replace(PROVIDERS, for_s=for_s), Mock())
+        engine.load(FiringRule("prod", "znode", subject, Severity.WARNING, NOW) for subject in firing)
+
+    def see(self, snapshot: Snapshot) -> list[tuple[str, Cause]]:
+        """Return what is recorded about a snapshot 30 s later."""
+        self.now += 30_000
+        self.log.clear()
+        self.rules._watched_rules["prod", "gone"].snapshot = snapshot
+        self.rules.evaluate_rules("prod")
+        return [(one.subject, one.cause) for one in self.log]
+
+
+async def test_every_matching_znode_is_checked() -> None:
+    watch = Watch()
+    assert watch.see(registry([140])) == [(f"gone {providers(140)}", Cause.FIRING)]
+    assert watch.see(registry([])) == [(f"gone {providers(140)}", Cause.RESOLVED)]
+
+
+async def test_znodes_beyond_the_limit_share_an_alert_that_counts_them() -> None:
+    watch = Watch()
+    assert (OTHERS, Cause.FIRING) not in watch.see(registry(range(50, 150)))
+
+    assert watch.see(registry(range(150))) == [(OTHERS, Cause.FIRING)]
+    assert watch.log[0].reason.startswith(
+        "150 znodes match the alert condition. This alert stands for 50 without an alert of their own: "
+        "/dubbo/s049/providers, /dubbo/s048/providers, /dubbo/s047/providers and 47 more"
+    )
+    assert watch.see(registry(range(150))) == []
+
+
+async def test_shared_alert_lasts_until_its_znodes_recover_and_leaves_room_for_new_ones() -> None:
+    watch = Watch()
+    assert len(watch.see(registry(range(150)))) == 101
+
+    recovery = watch.see(registry([120, 121]))
+    assert [subject for subject, cause in recovery if cause is Cause.FIRING] == [OTHERS]
+    assert "stands for 2 without" in watch.log[0].reason
+
+    assert (f"gone {providers(7)}", Cause.FIRING) in watch.see(registry([7, 120, 121]))
+    assert watch.see(registry([7])) == [(OTHERS, Cause.RESOLVED)]
+
+
+async def test_restart_keeps_all_alerts_and_corrects_the_count() -> None:
+    watch = Watch(for_s=60, firing=[f"gone {providers(140)}", OTHERS])
+    assert watch.see(registry([], size=0, listing_errors={"/dubbo": "no read permission"})) == []
+    assert watch.see(registry([1, 2, 140])) == [(OTHERS, Cause.FIRING)]
+    assert "stands for 2 without" in watch.log[0].reason
+    assert watch.see(registry([140])) == [(OTHERS, Cause.RESOLVED)]
+
+
+async def test_each_znode_has_its_own_delay_even_without_room() -> None:
+    watch = Watch(for_s=60)
+    for first in (0, 150, 0, 150):
+        assert watch.see(registry(range(first, first + 150), size=300)) == []
+
+    assert watch.see(registry([298, 299], size=300)) == []
+    assert watch.see(registry([299], size=300)) == [(f"gone {providers(299)}", Cause.FIRING)]
+
+
+async def test_alert_without_a_path_counts_its_znodes(monkeypatch: pytest.MonkeyPatch) -> None:
+    watch = Watch()
+    monkeypatch.setattr(watch.rules, "_may_name_paths", lambda _cluster: False)
+    assert watch.see(registry(range(150))) == [("gone", Cause.FIRING)]
+    assert watch.log[0].reason.startswith("150 znodes match the alert condition: /dubbo/s000/providers, ")
+
+    assert watch.see(registry([140])) == [("gone", Cause.FIRING)]
+    assert watch.log[0].reason.startswith("/dubbo/s140/providers has 0 children")
+    assert watch.see(registry([], size=100, complete=False)) == []
+    assert watch.see(registry([], complete=False)) == [("gone", Cause.RESOLVED)]
+
+
+@pytest.mark.parametrize(
+    ("gap", "said"),
+    [
+        ({"complete": False}, "zkdash reads only the first 100,000 znodes"),
+        ({"listing_errors": {"/dubbo": "no read permission"}}, "zkdash can't read /dubbo."),
+    ],
+)
+async def test_znodes_that_were_not_read_have_not_recovered(gap: dict[str, Any], said: str) -> None:
+    watch = Watch()
+    watch.see(registry(range(150)))
+    assert watch.rules.get_unchecked("prod", "gone") == ""
+
+    assert watch.see(registry([], size=0, **gap)) == []
+    assert watch.rules.get_unchecked("prod", "gone").startswith(said)
+    assert len(watch.see(registry([], size=0))) == 101
+
+
+async def test_deletion_is_recognised_although_some_znodes_were_not_read() -> None:
+    watch = Watch()
+    watch.see(registry([1, 2]))
+    partial = Snapshot(NOW, {}, {"/dubbo": ("s000", "s002")}, complete=False)
+    assert watch.see(partial) == [(f"gone {providers(1)}", Cause.RESOLVED)]
+
+
+def test_preview_counts_all_znodes_and_begins_with_those_that_would_fire() -> None:
+    preview = build_rule_preview(PROVIDERS, registry([140]), NOW)
+    assert (preview.firing_count, preview.match_count, len(preview.evaluations)) == (1, 150, 100)
+    assert next(iter(preview.evaluations)) == providers(140)
 
 
 def test_only_znodes_needed_by_a_pattern_are_read() -> None:

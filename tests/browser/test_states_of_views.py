@@ -144,7 +144,7 @@ VIEWS = {
         empty=("/clusters/prod/rule?path=/nothing/*&when=exists", "No matching znodes"),
         partly=("/clusters/prod/rule", "No notifications are sent"),
         lost=("/clusters/gone/rule?path=/a&when=exists", GONE_TITLE),
-        large="it looks at 100 znodes",
+        large="it lists 100 znodes, and counts the others",
         error=("/clusters/prod/rule?path=/a&when=zzz", "write missing, exists, changed"),
     ),
     "/clusters/{name}/changes": of_cluster(

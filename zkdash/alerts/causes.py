@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from zkdash.alerts.incidents import CLUSTER_IS_GONE, LOST, NO_ANSWER, STATE_RULES, ClusterLookup, Incident
 from zkdash.common.events import Severity
-from zkdash.config.rules import ZNODE_RULE
+from zkdash.config.rules import OTHER_ZNODES, ZNODE_RULE
 from zkdash.rules.catalog import incident_types, is_about_data
 
 JOIN_WINDOW_MS = 60_000
@@ -190,11 +190,12 @@ def group_by_cause(incidents: Iterable[Incident], cluster_lookup: ClusterLookup)
     return [IncidentGroup(tuple(sorted(group.incidents, key=_significance_sort_key))) for group in groups]
 
 
-def _significance_sort_key(incident: Incident) -> tuple[bool, int, int, int, int]:
+def _significance_sort_key(incident: Incident) -> tuple[bool, int, int, bool, int, int]:
     return (
         not incident.is_open,
         incident.severity.rank,
         get_rank_in_cause(incident.rule),
+        not incident.subject.endswith(OTHER_ZNODES),  # it says how many there are in all
         incident.opened_at,
         incident.id,
     )

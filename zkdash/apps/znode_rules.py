@@ -2,40 +2,44 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, replace
+from bisect import bisect_left
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 from functools import partial
-from itertools import takewhile
+from itertools import pairwise, takewhile
 from typing import TYPE_CHECKING
 
 import re2
 
 from zkdash.apps.application import Application, ApplicationType, Subtree
 from zkdash.apps.model import Snapshot, Znode
-from zkdash.apps.reading import ApplicationWatcher
+from zkdash.apps.overflow import Overflow
+from zkdash.apps.reading import MAX_ZNODES, ApplicationWatcher
 from zkdash.apps.rule_service import RECONFIGURED_REASON, ContentRules
 from zkdash.apps.service import ApplicationService
 from zkdash.common.bus import Bus, Subscriber
 from zkdash.common.clock import format_duration
 from zkdash.common.events import Severity
+from zkdash.common.log import get_logger
 from zkdash.common.sentences import Phrase, to_full_text, to_phrases
 from zkdash.common.spans import MINUTE_MS
-from zkdash.common.words import count
-from zkdash.config.rules import ZNODE_RULE, RuleConfig, ZnodeCondition, ZnodeRuleConfig
+from zkdash.common.words import count, listed
+from zkdash.config.rules import OTHER_ZNODES, ZNODE_RULE, RuleConfig, ZnodeCondition, ZnodeRuleConfig
 from zkdash.rules.engine import RuleEngine, RuleTracker
-from zkdash.rules.firing import RuleKey, RuleTransition, SettingsLookup
+from zkdash.rules.firing import RuleKey, RuleState, RuleTransition, SettingsLookup
 from zkdash.rules.rule import UNKNOWN, Evaluation
+from zkdash.zookeeper import paths
 from zkdash.zookeeper.service import ClusterService
 from zkdash.zookeeper.topics import CLUSTERS_CHANGED
 
 if TYPE_CHECKING:
     from zkdash.zookeeper.container import ClusterContainer
 
+L = get_logger(__name__)
 RECENT_CHANGE_MS = 5 * MINUTE_MS
 """How long the condition "changed" stays true after a znode has changed."""
-MAX_MATCHES = 100
-"""How many znodes a rule checks. If more match, it only checks the first ones."""
+_MAX_NAMED_ZNODES = 3
 RULE_APPLICATION_TYPE = ApplicationType(name="rule", title="Rule", forms=(), read=lambda _: None)
 _CONDITIONS_ON_MATCH_COUNT = ("missing", "scarce")
 ZNODE_GONE_REASON = "The znode no longer exists"
@@ -62,26 +66,72 @@ def _is_pattern(name: str) -> bool:
     return any(character in name for character in "*?[")
 
 
-def evaluate_znode_rule(rule: ZnodeRuleConfig, snapshot: Snapshot, now: int) -> dict[str, Evaluation]:
-    """Return a rule's evaluations by path: one for each matching znode, or a single one for "missing" and "scarce"."""
-    patterns = rule.path.split("/")
-    matching_paths = [path for path in snapshot.znodes if _matches_patterns(path, patterns)]
-    if rule.condition.kind in _CONDITIONS_ON_MATCH_COUNT:
-        may_have_missed_some = bool(snapshot.listing_errors) or not snapshot.complete
-        return {rule.path: _check_match_count(rule, len(matching_paths), may_have_missed_some=may_have_missed_some)}
+def check_znodes(rule: ZnodeRuleConfig, snapshot: Snapshot, now: int) -> dict[str, bool | None]:
+    """Return whether a rule's condition is true (None: unknown), by path.
 
-    evaluations_by_path = {}
-    for path in sorted(matching_paths)[:MAX_MATCHES]:
-        is_true, description = _check_condition(rule.condition, snapshot.znodes[path], now)
-        evaluations_by_path[path] = Evaluation(is_true, Severity(rule.severity), f"{path} {description}")
-    return evaluations_by_path
+    There is a result for each matching znode, or a single one for "missing" and "scarce".
+    """
+    if rule.condition.kind in _CONDITIONS_ON_MATCH_COUNT:
+        return {rule.path: _check_match_count(rule, snapshot).is_true}
+    return {path: _is_true(rule.condition, snapshot.znodes[path], now) for path in _list_matches(rule, snapshot)}
+
+
+def evaluate_path(rule: ZnodeRuleConfig, snapshot: Snapshot, path: str, now: int) -> Evaluation:
+    """Return the result for one path with its description, even if the snapshot has no such znode."""
+    if rule.condition.kind in _CONDITIONS_ON_MATCH_COUNT:
+        return _check_match_count(rule, snapshot)
+
+    znode = snapshot.znodes.get(path)
+    if znode is None:
+        return Evaluation(is_true=False, summary=ZNODE_GONE_REASON) if _is_gone(path, snapshot) else UNKNOWN
+    is_true = _is_true(rule.condition, znode, now)
+    description = _describe_znode(rule.condition, znode, now, is_true=bool(is_true))
+    return Evaluation(is_true, Severity(rule.severity), f"{path} {description}")
+
+
+def describe_unchecked(rule: ZnodeRuleConfig, snapshot: Snapshot) -> str:
+    """Say which znodes a rule can't check; "" if it checks all."""
+    if not snapshot.complete:
+        return f"zkdash reads only the first {MAX_ZNODES:,} znodes of a rule. Divide it into rules for deeper paths."
+
+    unreadable = set(snapshot.listing_errors)
+    if rule.condition.kind not in _CONDITIONS_ON_MATCH_COUNT:
+        unreadable.update(path for path, znode in snapshot.znodes.items() if znode.stat is None)
+    patterns = rule.path.split("/")
+    needed = [path for path in unreadable if all(map(fnmatchcase, path.rstrip("/").split("/"), patterns))]
+    return f"zkdash can't read {listed(sorted(needed), _MAX_NAMED_ZNODES + 1)}." if needed else ""
+
+
+def _list_matches(rule: ZnodeRuleConfig, snapshot: Snapshot) -> list[str]:
+    patterns = rule.path.split("/")
+    return [path for path in snapshot.znodes if _matches_patterns(path, patterns)]
+
+
+def _is_gone(path: str, snapshot: Snapshot) -> bool:
+    """Return whether a znode that a snapshot lacks is known not to exist."""
+    ancestors = paths.ancestors(path)
+    if not snapshot.listing_errors.keys().isdisjoint(ancestors):
+        return False
+    if snapshot.complete:
+        return True
+
+    for ancestor, child in pairwise((*ancestors, path)):
+        names = snapshot.child_names.get(ancestor)
+        if names is not None and not _contains(names, paths.last_name(child)):
+            return True
+    return False
+
+
+def _contains(sorted_names: Sequence[str], name: str) -> bool:
+    index = bisect_left(sorted_names, name)
+    return index < len(sorted_names) and sorted_names[index] == name
 
 
 def _checks_path(rule: ZnodeRuleConfig, path: str) -> bool:
     """Return whether a rule can have an evaluation for this path."""
     if rule.condition.kind in _CONDITIONS_ON_MATCH_COUNT:
         return path == rule.path
-    return _matches_patterns(path, rule.path.split("/"))
+    return path == rule.path + OTHER_ZNODES or _matches_patterns(path, rule.path.split("/"))
 
 
 def _matches_patterns(path: str, patterns: list[str]) -> bool:
@@ -89,7 +139,9 @@ def _matches_patterns(path: str, patterns: list[str]) -> bool:
     return len(names) == len(patterns) and all(map(fnmatchcase, names, patterns))
 
 
-def _check_match_count(rule: ZnodeRuleConfig, match_count: int, *, may_have_missed_some: bool) -> Evaluation:
+def _check_match_count(rule: ZnodeRuleConfig, snapshot: Snapshot) -> Evaluation:
+    match_count = len(_list_matches(rule, snapshot))
+    may_have_missed_some = bool(snapshot.listing_errors) or not snapshot.complete
     min_count = int(rule.condition.limit) or 1  # "missing" has no limit: one znode is enough
     has_too_few = match_count < min_count
 
@@ -104,38 +156,42 @@ def _check_match_count(rule: ZnodeRuleConfig, match_count: int, *, may_have_miss
     return Evaluation(is_true, Severity(rule.severity), text)
 
 
-def _check_condition(condition: ZnodeCondition, znode: Znode, now: int) -> tuple[bool | None, str]:
-    """Return whether a znode meets a condition (None: unknown), and a description of its state."""
+def _is_true(condition: ZnodeCondition, znode: Znode, now: int) -> bool | None:
+    """Return whether a znode meets a condition; None if that is unknown."""
     stat = znode.stat
     if stat is None:
-        return None, f"can't be read: {znode.error}"
+        return None
 
-    age_ms = now - stat.mtime
     match condition.kind:
         case "exists":
-            return True, "exists"
-
+            return True
         case "changed":
-            if age_ms < RECENT_CHANGE_MS:
-                return True, "has changed"
-            return False, "hasn't changed for 5 minutes"
-
-        case "fewer" | "more":
-            description = f"has {count(stat.numChildren, 'child', 'children')} (limit {condition.limit:,.0f})"
-            if condition.kind == "fewer":
-                return stat.numChildren < condition.limit, description
-            return stat.numChildren > condition.limit, description
-
+            return now - stat.mtime < RECENT_CHANGE_MS
+        case "fewer":
+            return stat.numChildren < condition.limit
+        case "more":
+            return stat.numChildren > condition.limit
         case "older":
-            age = format_duration(age_ms // MINUTE_MS * MINUTE_MS)
-            if age_ms > 1000 * condition.limit:
-                return True, f"was last changed {age} ago"
-            return False, f"was changed {age} ago"
+            return now - stat.mtime > 1000 * condition.limit
+    return re2.search(condition.expression, (znode.value or b"").decode(errors="replace")) is not None
 
-    text = (znode.value or b"").decode(errors="replace")
-    if re2.search(condition.expression, text) is not None:
-        return True, "matches the expression"
-    return False, "no longer matches the expression"
+
+def _describe_znode(condition: ZnodeCondition, znode: Znode, now: int, *, is_true: bool) -> str:
+    stat = znode.stat
+    if stat is None:
+        return f"can't be read: {znode.error}"
+
+    match condition.kind:
+        case "exists":
+            return "exists"
+        case "changed":
+            return "has changed" if is_true else "hasn't changed for 5 minutes"
+        case "fewer" | "more":
+            return f"has {count(stat.numChildren, 'child', 'children')} (limit {condition.limit:,.0f})"
+        case "older":
+            age = format_duration((now - stat.mtime) // MINUTE_MS * MINUTE_MS)
+            return f"was last changed {age} ago" if is_true else f"was changed {age} ago"
+    return "matches the expression" if is_true else "no longer matches the expression"
 
 
 @dataclass(slots=True)
@@ -145,11 +201,125 @@ class _WatchedRule:
     rule: ZnodeRuleConfig
     watcher: ApplicationWatcher
     snapshot: Snapshot | None = None
+    overflow: Overflow = field(default_factory=Overflow)
+    unchecked: str = ""
+    """What the last evaluation couldn't check."""
 
 
 def to_subject(rule_name: str, path: str) -> str:
     """Return the subject of a section's incidents: its name and the znode."""
     return f"{rule_name} {path}".rstrip()
+
+
+@dataclass(frozen=True, slots=True)
+class _RuleCheck:
+    """One evaluation of a rule at `now` (UTC ms). It checks all znodes, but only describes those that alerts need.
+
+    `states` are those of the cluster's znode rules. It adds the ones whose delay has begun earlier.
+    """
+
+    rule: ZnodeRuleConfig
+    snapshot: Snapshot
+    overflow: Overflow
+    states: dict[RuleKey, RuleState]
+    now: int
+
+    def evaluate(self, *, may_name_paths: bool) -> dict[str, Evaluation]:
+        """Return the evaluations by the path in their subject."""
+        if self.rule.condition.kind in _CONDITIONS_ON_MATCH_COUNT:
+            return {self.rule.path: self._evaluate_path(self.rule.path)}
+
+        results = check_znodes(self.rule, self.snapshot, self.now)
+        shared_path = self.rule.path + OTHER_ZNODES
+        own_paths = {key[1].partition(" ")[2] for key in self.states if _extract_rule_name(key) == self.rule.name}
+        own_paths -= {"", shared_path}
+        evaluations = {path: self._evaluate_path(path) for path in sorted(own_paths)}
+
+        # After a restart, nobody knows which znodes such alerts stand for.
+        has_forgotten_shared = self._is_firing(shared_path) and not self.overflow.shared_paths
+        has_forgotten_pathless = self._is_firing("") and not self.overflow.pathless_paths
+        true_paths = {path for path, is_true in results.items() if is_true}
+        self.overflow.note_results(true_paths, lambda path: self._evaluate_path(path).is_true is None, self.now)
+        if has_forgotten_shared:
+            self.overflow.shared_paths = true_paths - own_paths
+            self._forget_reported_summary(shared_path)
+
+        new_paths = self.overflow.list_unassigned(own_paths)
+        if self._is_firing("") or not may_name_paths:
+            self.overflow.pathless_paths.update(new_paths)
+            fine_paths = (path for path, is_true in results.items() if is_true is False and path not in own_paths)
+            may_hide_some = has_forgotten_pathless and self._has_gaps()
+            evaluations |= self._evaluate_as_one(new_paths, min(fine_paths, default=""), may_hide_some=may_hide_some)
+        else:
+            own_count = sum(evaluation.is_true is not False for evaluation in evaluations.values())
+            for path in self.overflow.assign(new_paths, own_count=own_count, delay_ms=1000 * self.rule.for_s):
+                self._backdate(path, self.overflow.true_since[path])
+                evaluations[path] = self._evaluate_path(path)
+
+        if self.overflow.shared_paths or self._to_key(shared_path) in self.states:
+            may_hide_some = has_forgotten_shared and self._has_gaps()
+            evaluations[shared_path] = self._evaluate_shared(shared_path, may_hide_some=may_hide_some)
+        return evaluations
+
+    def _evaluate_as_one(
+        self, true_paths: Sequence[str], fine_path: str, *, may_hide_some: bool
+    ) -> dict[str, Evaluation]:
+        """Return the evaluation for the alert without a path. `fine_path`, if there is one, describes its recovery."""
+        if not true_paths:
+            if self.overflow.pathless_paths or may_hide_some:
+                return {"": UNKNOWN}
+            return {fine_path: self._evaluate_path(fine_path)} if fine_path else {}
+
+        path, *further_paths = true_paths
+        evaluation = replace(self._evaluate_path(path), affected_count=len(true_paths))
+        if further_paths:
+            summary = f"{self._count_matching(len(true_paths))}: {listed(true_paths, _MAX_NAMED_ZNODES + 1)}"
+            return {path: replace(evaluation, summary=summary, keeps_summary_current=True)}
+
+        state = self.states.get(self._to_key(""))
+        has_reported_several = state is not None and (state.reported_count or 0) > 1
+        return {path: replace(evaluation, keeps_summary_current=has_reported_several)}
+
+    def _evaluate_shared(self, shared_path: str, *, may_hide_some: bool) -> Evaluation:
+        true_paths = self.overflow.list_shared()
+        if not true_paths:
+            if self.overflow.shared_paths or may_hide_some:
+                return UNKNOWN
+            return Evaluation(is_true=False, summary="The znodes that shared this alert no longer match its condition")
+
+        self._backdate(shared_path, self.overflow.true_since[true_paths[0]])
+        newest_first = listed(reversed(true_paths), _MAX_NAMED_ZNODES + 1)
+        summary = (
+            f"{self._count_matching(len(self.overflow.true_since))}. "
+            f"This alert stands for {len(true_paths):,} without an alert of their own: {newest_first}"
+        )
+        return Evaluation(True, Severity(self.rule.severity), summary, keeps_summary_current=True)
+
+    def _count_matching(self, znode_count: int) -> str:
+        at_least = "At least " if self._has_gaps() else ""
+        return f"{at_least}{count(znode_count, 'znode matches', 'znodes match')} the alert condition"
+
+    def _has_gaps(self) -> bool:
+        return bool(describe_unchecked(self.rule, self.snapshot))
+
+    def _evaluate_path(self, path: str) -> Evaluation:
+        return evaluate_path(self.rule, self.snapshot, path, self.now)
+
+    def _is_firing(self, path: str) -> bool:
+        state = self.states.get(self._to_key(path))
+        return state is not None and state.firing_severity is not None
+
+    def _backdate(self, path: str, since: int) -> None:
+        """Count the time that a znode has waited for room towards the rule's delay."""
+        self.states.setdefault(self._to_key(path), RuleState(since=since, last_seen_at=self.now))
+
+    def _forget_reported_summary(self, path: str) -> None:
+        """Have a loaded alert recorded again, because its numbers may have changed meanwhile."""
+        key = self._to_key(path)
+        self.states[key] = replace(self.states[key], reported_summary="")
+
+    def _to_key(self, path: str) -> RuleKey:
+        return ZNODE_RULE, to_subject(self.rule.name, path)
 
 
 def _extract_rule_name(key: RuleKey) -> str:
@@ -184,7 +354,9 @@ class _ZnodeTracker(RuleTracker[None]):
         """Return the reason with a replacement for people who may not see the znode that it names."""
         rule_name, _, path = change.subject.partition(" ")
         without_path = f"Rule {rule_name} is firing." if change.firing else f"Rule {rule_name} has resolved."
-        return Phrase(reason, instead=without_path, path=path or self._find_root_of_rule(cluster, rule_name))
+        if not path or _is_pattern(path):
+            path = self._find_root_of_rule(cluster, rule_name)
+        return Phrase(reason, instead=without_path, path=path)
 
     def _find_root_of_rule(self, cluster: str, rule: str) -> str:
         """Return the deepest znode whose subtree contains all that a rule can match."""
@@ -270,6 +442,7 @@ class ZnodeRules(ContentRules):
         """The data may have changed by the end of an outage."""
         for watched in self._list_watched_rules(cluster):
             watched.snapshot = None
+            watched.overflow.true_since.clear()
 
     def _list_watched_rules(self, cluster: str) -> list[_WatchedRule]:
         return [watched for (rule_cluster, _rule), watched in self._watched_rules.items() if rule_cluster == cluster]
@@ -279,13 +452,16 @@ class ZnodeRules(ContentRules):
         now = self._rule_log.now()
         evaluations: dict[RuleKey, Evaluation] = {}
         evaluated_rules = set()
+        states = self.tracker.states_by_cluster.setdefault(cluster, {})
 
         for watched in self._list_watched_rules(cluster):
             if watched.snapshot is None:
                 continue
             evaluated_rules.add(watched.rule.name)
+            self._note_unchecked(cluster, watched, describe_unchecked(watched.rule, watched.snapshot))
 
-            for path, evaluation in evaluate_znode_rule(watched.rule, watched.snapshot, now).items():
+            check = _RuleCheck(watched.rule, watched.snapshot, watched.overflow, states=states, now=now)
+            for path, evaluation in check.evaluate(may_name_paths=self._may_name_paths(cluster)).items():
                 evaluations[ZNODE_RULE, to_subject(watched.rule.name, path)] = evaluation
 
         def evaluate_absence(key: RuleKey) -> Evaluation:
@@ -293,3 +469,14 @@ class ZnodeRules(ContentRules):
             return Evaluation(is_true=False, summary=ZNODE_GONE_REASON) if was_read else UNKNOWN
 
         self._report_evaluations(cluster, evaluations, evaluate_absence)
+
+    def _note_unchecked(self, cluster: str, watched: _WatchedRule, unchecked: str) -> None:
+        if unchecked and not watched.unchecked:
+            details = {"cluster": cluster, "rule": watched.rule.name, "reason": unchecked}
+            L.warning("A znode rule can't check all of its znodes.", struct_data=details)
+        watched.unchecked = unchecked
+
+    def get_unchecked(self, cluster: str, rule_name: str) -> str:
+        """Return which znodes a rule couldn't check; "" if there are none. It may name any path in the cluster."""
+        watched = self._watched_rules.get((cluster, rule_name))
+        return "" if watched is None else watched.unchecked

@@ -23,6 +23,8 @@ MAX_FOR_S = 86_400.0
 ZNODE_RULE_PREFIX = "rule:"
 ZNODE_RULE = "znode"
 """The rule name in events of all `[rule:NAME]` sections; their subject starts with NAME."""
+OTHER_ZNODES = " (other znodes)"
+"""Ends the subject of the alert that a rule's znodes share if too many have an alert of their own."""
 
 
 CLUSTERS_OPTION = Option("clusters", "*", parse_required_selector)

@@ -113,6 +113,18 @@ async def test_znode_rule_that_also_applies_to_a_hidden_cluster_is_not_listed(sh
 
 
 @READS
+async def test_znode_rule_says_what_it_can_not_check(shared_site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(shared_site.platform.znode_rules, "get_unchecked", lambda *_: "/zqlocked is unreadable.")
+    row = await read_row(shared_site, "/alerts/rules", "rule-znode-lease")
+    assert row.startswith("Partly checked")
+    assert "/zqlocked is unreadable." in row
+
+    limit_to(shared_site, "acme", "/public")
+
+    assert "zqlocked" not in await shared_site.text("/alerts/rules")
+
+
+@READS
 async def test_rule_with_several_severities_lists_each(shared_site: Site) -> None:
     assert "Warning, critical" in await read_row(shared_site, "/alerts/rules", "rule-app-unavailable")
     assert "Info, warning" in await read_row(shared_site, "/alerts/rules", "rule-disk-stall")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from aiohttp import web
 
@@ -68,6 +68,8 @@ class RuleRow:
     firing: Sequence[Incident]
     """Most severe first."""
     recipients: Sequence[Recipient]
+    unchecked: Mapping[str, str] = field(default_factory=dict)
+    """Which znodes it can't check, by cluster."""
 
 
 async def list_rules(request: web.Request) -> web.Response:
@@ -160,7 +162,15 @@ class RuleList:
             severities=[severity],
             firing=firing,
             recipients=self._find_recipients(ZNODE_RULE, {severity: clusters.intersection(self._clusters)}),
+            unchecked=self._find_unchecked(rule, clusters),
         )
+
+    def _find_unchecked(self, rule: ZnodeRuleConfig, clusters: Iterable[str]) -> dict[str, str]:
+        unchecked_by_cluster = {}
+        for cluster in filter(self._visible.permissions.sees_whole, sorted(clusters)):
+            if unchecked := self._visible.unfiltered.znode_rules.get_unchecked(cluster, rule.name):
+                unchecked_by_cluster[cluster] = unchecked
+        return unchecked_by_cluster
 
     def _find_recipients(self, rule: str, clusters_by_severity: ClustersBySeverity) -> list[Recipient]:
         recipients = []

@@ -13,8 +13,9 @@ from typing import Any
 from aiohttp import web
 
 from zkdash.apps.application import ApplicationStatus, ApplicationType, ClusterApplications, application_types
+from zkdash.apps.model import Snapshot
 from zkdash.apps.reading import ApplicationReader
-from zkdash.apps.znode_rules import evaluate_znode_rule, to_application
+from zkdash.apps.znode_rules import check_znodes, describe_unchecked, evaluate_path, to_application
 from zkdash.common import plugins
 from zkdash.common.clock import now_ms
 from zkdash.common.moments import is_moment
@@ -39,6 +40,7 @@ from zkdash.zookeeper.admin.answers import ClientConnection, parse_connections
 MAX_AGE_S = 5.0
 """The maximum age of the data when a page is opened. Older data is read again, and shown with its age meanwhile."""
 LIVE_UPDATE_MAX_AGE_S = 60.0
+MAX_PREVIEWED_ZNODES = 100
 EXAMPLE_CONDITIONS = (
     "missing",
     "exists",
@@ -229,6 +231,17 @@ async def _wait_until_cancelled() -> None:
     await asyncio.Event().wait()
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RulePreview:
+    """A rule's current results. `evaluations` are the first ones by path, and the counts cover all."""
+
+    evaluations: Mapping[str, Evaluation]
+    match_count: int
+    firing_count: int
+    unchecked: str
+    """Which znodes couldn't be checked."""
+
+
 async def preview_rule(request: web.Request) -> web.Response:
     """GET /clusters/{name}/rule?path=&when="""
     cluster = require_cluster(request)
@@ -237,7 +250,7 @@ async def preview_rule(request: web.Request) -> web.Response:
 
     errors: dict[str, str] = {}
     rule = _parse_rule(cluster.name, form_values, errors) if form_values["when"] else None
-    evaluations = None if rule is None else await _evaluate_now(cluster, rule)
+    preview = None if rule is None else await _evaluate_now(cluster, rule)
 
     return render(
         request,
@@ -246,7 +259,7 @@ async def preview_rule(request: web.Request) -> web.Response:
         cluster=cluster,
         form={"typed": form_values, "problems": errors},
         examples=EXAMPLE_CONDITIONS,
-        evaluations=evaluations,
+        preview=preview,
         config_section="" if rule is None else _format_config_section(cluster.name, form_values),
     )
 
@@ -265,13 +278,21 @@ def _parse_rule(cluster: str, form_values: dict[str, str], errors: dict[str, str
     return ZnodeRuleConfig(name="trial", path=parsed["path"], condition=parsed["when"], clusters=(cluster,))
 
 
-async def _evaluate_now(cluster: ClusterReader, rule: ZnodeRuleConfig) -> dict[str, Evaluation]:
-    """Return the rule's current result for each matching znode, those that would trigger an alert first."""
+async def _evaluate_now(cluster: ClusterReader, rule: ZnodeRuleConfig) -> RulePreview:
     reader = ApplicationReader(to_application(rule))  # a rule's znodes are read like an application's
-    snapshot = await reader.read(cluster.bulk())
-    evaluations = evaluate_znode_rule(rule, snapshot, now_ms())
-    firing_first = sorted(evaluations, key=lambda path: not evaluations[path].is_true)
-    return {path: evaluations[path] for path in firing_first}
+    return build_rule_preview(rule, await reader.read(cluster.bulk()), now_ms())
+
+
+def build_rule_preview(rule: ZnodeRuleConfig, snapshot: Snapshot, now: int) -> RulePreview:
+    """Return a rule's results, beginning with the znodes that would trigger an alert."""
+    results = check_znodes(rule, snapshot, now)
+    firing_first = sorted(results, key=lambda path: (not results[path], path))
+    return RulePreview(
+        evaluations={path: evaluate_path(rule, snapshot, path, now) for path in firing_first[:MAX_PREVIEWED_ZNODES]},
+        match_count=len(results),
+        firing_count=sum(map(bool, results.values())),
+        unchecked=describe_unchecked(rule, snapshot),
+    )
 
 
 def _format_config_section(cluster: str, form_values: dict[str, str]) -> str:

@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from zkdash.alerts.heartbeat import Heartbeat
     from zkdash.alerts.service import AlertService
     from zkdash.apps.service import ApplicationService
+    from zkdash.apps.znode_rules import ZnodeRules
     from zkdash.config import Config
     from zkdash.config.edits import ConfigEdits
     from zkdash.ensemble.clients import RequestCounts
@@ -61,6 +62,7 @@ class Dashboard(Protocol):
     heartbeat: Heartbeat
     ensemble: EnsembleService
     apps: ApplicationService
+    znode_rules: ZnodeRules
     status: StatusService
     replicas: ReplicaService
     reload_trouble: str

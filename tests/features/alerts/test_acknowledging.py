@@ -120,6 +120,18 @@ async def test_overview_names_each_cause_that_its_button_acknowledges(site):
     assert await list_acknowledged_ids(site) == [1, 2]
 
 
+async def test_cause_with_many_alerts_displaces_no_other(site, monkeypatch):
+    monkeypatch.setattr("zkdash.features.alerts.outage_groups._MAX_ACTIVE_ALERTS", 2)
+    for subject in ("lease /lease", "jobs /jobs/* (other znodes)", "jobs /jobs/a", "jobs /jobs/b"):
+        await report(site, rule("a", "znode", subject=subject))
+
+    text = Page(await site.text("/alerts")).text
+
+    assert "lease /lease" in text
+    assert "(other znodes)" in text
+    assert "Too many alerts to list them all." in text
+
+
 async def test_overview_does_not_call_a_flapping_cause_firing(site):
     await report(site, rule("a", "znode", subject="workers /workers", severity=Severity.CRITICAL))
     for fires in (True, False) * 4:

@@ -195,4 +195,4 @@ async def test_filtered_alerts_say_so_if_there_are_too_many(site: Site, monkeypa
 
     text = Page(await site.text(await share(site, "/alerts?q=acme"))).text
 
-    assert "Problems that don't match “acme” are left out. Based on the newest alerts only." in " ".join(text.split())
+    assert "Problems that don't match “acme” are left out. Too many alerts to list them all." in " ".join(text.split())

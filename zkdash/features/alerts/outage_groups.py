@@ -16,7 +16,7 @@ from zkdash.status.uptime import Period
 from zkdash.store.incidents import IncidentFilter
 from zkdash.store.periods import FOREVER
 from zkdash.timeline.wording import is_momentary
-from zkdash.web.components.open_alerts import group_open_alerts
+from zkdash.web.components.open_alerts import group_open_alerts, list_open_alerts
 from zkdash.web.core.visibility import Visible
 
 _MAX_EXTRA_ALERTS = 50
@@ -38,7 +38,8 @@ async def read_problems(visible: Visible) -> Problems:
     """Return the problems. The restart or election that ended an outage belongs to it. Raises StoreUnavailable."""
     open_alerts = await visible.alerts.find_incidents(IncidentFilter(is_open=True), _MAX_ACTIVE_ALERTS + 1)
     has_more = len(open_alerts) > _MAX_ACTIVE_ALERTS
-    del open_alerts[_MAX_ACTIVE_ALERTS:]
+    if has_more:
+        open_alerts = _choose_active_alerts(visible, newest=open_alerts)
     resolved, _has_more = await read_page_of_alerts(visible, IncidentFilter(is_open=False), _MAX_RESOLVED_ALERTS)
     momentary = [alert for alert in open_alerts if is_momentary(alert.rule)]
 
@@ -51,6 +52,17 @@ async def read_problems(visible: Visible) -> Problems:
     listed_ids = {alert.id for group in resolved_groups for alert in group.incidents}
     remaining = [alert for alert in open_alerts if alert.id not in listed_ids]
     return Problems(group_open_alerts(remaining, visible), resolved_groups, has_more)
+
+
+def _choose_active_alerts(visible: Visible, newest: Iterable[Incident]) -> list[Incident]:
+    """Return the main alert of each cause, then the newest, so that one cause with many alerts displaces no other."""
+    groups = group_by_cause(list_open_alerts(visible), visible.alerts.names_of_clusters)
+    worst_first = sorted(groups, key=lambda group: group.rank)[:_MAX_ACTIVE_ALERTS]
+    main_alerts = filter(None, (visible.alerts.to_visible_incident(group.first) for group in worst_first))
+
+    alert_by_id = {alert.id: alert for alert in (*main_alerts, *newest)}
+    chosen = list(alert_by_id.values())[:_MAX_ACTIVE_ALERTS]
+    return sorted(chosen, key=lambda alert: alert.id, reverse=True)
 
 
 async def read_page_of_alerts(visible: Visible, filters: IncidentFilter, size: int) -> tuple[list[Incident], bool]:

@@ -102,6 +102,12 @@ def test_servers_on_one_host_are_distinguished_by_id() -> None:
     assert fewer.unprobed_members == (("1 more on 127.0.0.1", "client port unknown"),)
 
 
+def test_servers_beyond_the_limit_are_said_to_be_unprobed() -> None:
+    servers = [("127.0.0.1", port) for port in range(1, 66)]
+    assert found(*servers[:64]).unprobed_members == ()
+    assert found(*servers).unprobed_members == (("further servers", "zkdash probes at most 64"),)
+
+
 # One name, several addresses
 
 DUAL_STACK = {"zk1": ("10.0.0.1", "fd00::1"), "zk2": ("10.0.0.2", "fd00::2"), "zk3": ("10.0.0.3", "fd00::3")}

@@ -761,7 +761,10 @@ class _Matching:
     # The result
 
     def build_result(self, *, has_majority_quorum: bool) -> DiscoveredServers:
-        candidates = self._list_candidates_without_outsiders()[:MAX_TARGETS]
+        candidates = self._list_candidates_without_outsiders()
+        if len(candidates) > MAX_TARGETS:
+            self._unprobed_members.append(("further servers", f"zkdash probes at most {MAX_TARGETS}"))
+            del candidates[MAX_TARGETS:]
         named_candidates = list(zip(_choose_unique_names(candidates), candidates, strict=True))
         targets_by_name = self._build_targets(named_candidates)
 

@@ -241,7 +241,7 @@ def parse_dynamic_config(value: bytes) -> tuple[Member, ...]:
                 other_hosts=tuple(hosts[1:]),
             )
             members.append(member)
-    return tuple(members[:MAX_TARGETS])
+    return tuple(members[: MAX_TARGETS + 1])  # one more shows that some aren't probed
 
 
 def _parse_hosts(quorum_addresses: str, client_host: str) -> list[str]:

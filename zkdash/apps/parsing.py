@@ -8,7 +8,7 @@ from dataclasses import replace
 
 from zkdash.apps.application import Application, ApplicationStatus
 from zkdash.apps.coverage import Coverage, carry_over_problems, is_within_any
-from zkdash.apps.model import MAX_NOTES, Decompression, Model, Reading, Snapshot, Unclear, build_reading
+from zkdash.apps.model import Decompression, Model, Reading, Snapshot, Unclear, build_reading
 from zkdash.apps.standing import Presence
 from zkdash.common.log import get_logger
 from zkdash.znodes.formats.registry import may_be_packed
@@ -92,7 +92,7 @@ def _assess_model(
 
     details = {paths.join(application.root, path) for path in application.type.details}
     gaps = {path for path in (*reading.notes, *errors) if not is_within_any(path, details)}
-    is_cut_off = not (snapshot.complete and application.complete)
+    is_cut_off = not (snapshot.complete and application.complete) or _has_unread_children(application, snapshot)
     coverage = Coverage(
         gaps=frozenset(gaps | {application.root} if is_cut_off else gaps),
         member_gaps=frozenset(member_errors),
@@ -185,8 +185,21 @@ def _build_unchecked_status(
 
 
 def _list_unclear(reason_by_path: Mapping[str, str], *, first: Container[str]) -> tuple[Unclear, ...]:
-    shown_paths = sorted(reason_by_path, key=lambda path: path not in first)[:MAX_NOTES]
-    return tuple(Unclear(path, reason_by_path[path]) for path in shown_paths)
+    sorted_paths = sorted(reason_by_path, key=lambda path: path not in first)
+    return tuple(Unclear(path, reason_by_path[path]) for path in sorted_paths)
+
+
+def _has_unread_children(application: Application, snapshot: Snapshot) -> bool:
+    """Return whether a znode may have more children than are read for this type of application."""
+    limit = application.type.children_max
+    if limit is None:
+        return False
+
+    for path, names in snapshot.child_names.items():
+        znode = snapshot.znodes.get(path)
+        if len(names) >= limit and (znode is None or znode.stat is None or znode.stat.numChildren > limit):
+            return True
+    return False
 
 
 def _find_member_paths(application: Application, snapshot: Snapshot) -> list[str]:

@@ -49,6 +49,11 @@ def listed(names: Iterable[object], most: int | None = None) -> str:
     return f"{', '.join(texts[:-1])} and {texts[-1]}" if len(texts) > 1 else "".join(texts)
 
 
+def abridge(text: str, max_chars: int) -> str:
+    """Return the text, or its beginning and "…" if it's longer than `max_chars`."""
+    return text if len(text) <= max_chars else f"{text[: max_chars - 1]}…"
+
+
 def first_sentence(text: str) -> str:
     """Shorten a text to its first sentence, without the full stop."""
     return text.partition(". ")[0].rstrip(".")

@@ -23,7 +23,7 @@ from zkdash.apps.model import (
     parse_integer,
 )
 from zkdash.common.events import Severity
-from zkdash.common.words import count, listed
+from zkdash.common.words import abridge, count, listed
 from zkdash.zookeeper import paths
 
 MIN_TASKS_BEHIND = 100
@@ -216,7 +216,7 @@ def _read_statement(znodes: Znodes, name: str) -> DdlStatement:
 
     return DdlStatement(
         path=znodes.path(name),
-        text=fields.get("query", "").replace("\\'", "'")[:MAX_STATEMENT_CHARS],
+        text=abridge(fields.get("query", "").replace("\\'", "'"), MAX_STATEMENT_CHARS),
         at=0 if stat is None else stat.ctime,
         waiting=tuple(_unescape_host(host) for host in hosts if host not in result_by_host),
         failed=tuple(_unescape_host(host) for host, result in result_by_host.items() if _is_failure(result)),
@@ -279,7 +279,7 @@ def _find_stuck_statements(
         is_slow = bool(statement.waiting) and now - statement.at > STUCK_AFTER_MS
         if is_slow or any(_strip_domain(host) in down_hosts for host in statement.waiting):
             hosts = [f"{host} (down)" if _strip_domain(host) in down_hosts else host for host in statement.waiting]
-            quoted = statement.text[:MAX_QUOTED_CHARS]
+            quoted = abridge(statement.text, MAX_QUOTED_CHARS)
             text = f"An ON CLUSTER statement hasn't run on {listed(hosts, MAX_LISTED_NAMES)}: {quoted}"
             yield Problem(Rule.BEHIND, text, paths.last_name(statement.path), path=statement.path)
 

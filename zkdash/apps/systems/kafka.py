@@ -26,7 +26,7 @@ from zkdash.apps.model import (
     parse_integer,
 )
 from zkdash.common.events import Severity
-from zkdash.common.words import count, listed
+from zkdash.common.words import abridge, count, listed
 
 MAX_TOPIC_PROBLEMS = 100
 """If more topics than this have the same problem, the rest are combined into one problem."""
@@ -602,7 +602,7 @@ def _read_settings(znodes: Znodes, entity_types: Iterable[str], *prefixes: str) 
             settings = znodes.json(path).fields("config")
             for key in sorted(key for key in settings if key.startswith(prefixes)):
                 is_secret = entity_type == "users"
-                value = "" if is_secret else f" = {settings.text(key)[:MAX_QUOTED_VALUE_CHARS]}"
+                value = "" if is_secret else f" = {abridge(settings.text(key), MAX_QUOTED_VALUE_CHARS)}"
                 yield KafkaSetting(f"{entity_type.removesuffix('s')} {unquote(name)}: {key}{value}", znodes.path(path))
 
 

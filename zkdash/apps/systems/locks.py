@@ -305,7 +305,7 @@ def _build_model(queues: Iterable[Queue]) -> Locks:
         queues, key=lambda queue: (queue.kind is QueueKind.ELECTION, queue.waiting_since or math.inf, queue.path)
     )
     locks = [queue for queue in sorted_queues if queue.kind in (QueueKind.LOCK, QueueKind.READ_WRITE_LOCK)]
-    cycles = list(islice(find_deadlocks(locks), MAX_DEADLOCKS))
+    cycles = list(islice(find_deadlocks(locks), MAX_DEADLOCKS + 1))
     wait_start_times = [
         queue.waiting_since for queue in sorted_queues if queue.kind is not QueueKind.ELECTION and queue.waiting_since
     ]
@@ -316,9 +316,14 @@ def _build_model(queues: Iterable[Queue]) -> Locks:
     if wait_start_times:
         summary_parts.append("longest wait")  # pages append the duration
 
+    problems = [_describe_deadlock(cycle) for cycle in cycles[:MAX_DEADLOCKS]]
+    if len(cycles) > MAX_DEADLOCKS:
+        text = f"There are more possible deadlocks than the {MAX_DEADLOCKS} that are listed."
+        problems.append(Problem(Rule.DEADLOCK, text, "*", Severity.CRITICAL))
+
     return Locks(
         summary=", ".join(summary_parts),
-        problems=tuple(_describe_deadlock(cycle) for cycle in cycles),
+        problems=tuple(problems),
         since=min(wait_start_times, default=None),
         queues=tuple(sorted_queues),
         owner_roles=_list_owner_roles(sorted_queues),

@@ -194,7 +194,7 @@ scopes = groups
 @pytest.mark.parametrize(
     ("text", "said"),
     [
-        ("sign_in = ldap", "write none, basic, proxy or oidc"),
+        ("sign_in = password", "write none, basic, proxy or oidc"),
         ("sign_in = basic", "set the users file; zkdash user add NAME creates it"),
         ("sign_in = proxy", "set the proxy's addresses, such as 127.0.0.1"),
         ("proxy_addresses = everywhere", "write addresses or networks, such as 127.0.0.1, 10.0.0.0/8 or fd00::/8"),
@@ -217,7 +217,7 @@ def test_sign_in_allows_a_public_address_and_excludes_anonymous_viewers(configur
     access = f"[access]\nsign_in = proxy\nproxy_addresses = 127.0.0.1\n{GRANT}"
     assert configured(f"[web]\nlisten = 0.0.0.0:8080\n{access}").web.listen == (("0.0.0.0", 8080),)  # noqa: S104 - it is what is tested
     line = configured.error(f"[web]\nwithout_sign_in = anyone may look\n{access}")
-    assert line.endswith("remove it: it has no effect with [access] sign_in")
+    assert "remove it: it has no effect with [access] sign_in. " in line
 
 
 def test_users_file_may_have_comments_and_spaces(tmp_path: Path) -> None:

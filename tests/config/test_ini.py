@@ -126,7 +126,7 @@ def test_unreadable_file_is_reported_in_one_line(path: str, message: str) -> Non
         ("[alert]\n", "[alert]: it needs a name: [alert:NAME]"),
         ("[alert pager]\n", "[alert pager]: write a colon before the name: [alert:pager]"),
         ("[DEFAULT]\n", "[DEFAULT]: unknown section; settings for all clusters belong in [zookeeper]"),
-        ("[auth]\n", "[auth]: unknown section; allowed: [general], [web]"),
+        ("[qqqq]\n", "[qqqq]: unknown section; allowed: [general], [web]"),
     ],
 )
 def test_similar_name_is_suggested_for_an_unknown_one(configured: Configured, text: str, said: str) -> None:

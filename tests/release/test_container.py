@@ -66,4 +66,4 @@ def test_later_file_cannot_seem_to_turn_sign_in_off(configured: Configured) -> N
     configured.file("[web]\nwithout_sign_in = anyone may look\n", "later.conf")
     sign_in = "[access]\nsign_in = proxy\nproxy_addresses = 127.0.0.1\n[grant:everybody]\nusers = *\n"
     error = configured.error(f"[general]\ninclude = later.conf\n{sign_in}")
-    assert error.endswith("remove it: it has no effect with [access] sign_in")
+    assert "remove it: it has no effect with [access] sign_in. " in error

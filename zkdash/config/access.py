@@ -186,6 +186,15 @@ class User:
     groups: tuple[str, ...] = ()
 
 
+def _parse_sign_in(text: str) -> str:
+    if text.lower() in ("ldap", "ad", "saml"):
+        raise ValueError(
+            "write oidc, and put a provider such as Keycloak in between; "
+            "see docs/reference/sign-in.md#ldap-and-active-directory"
+        )
+    return values.one_of("none", "basic", "proxy", "oidc")(text)
+
+
 @dataclass(frozen=True, slots=True)
 class AccessConfig:
     """How people sign in, and what they may see and do.
@@ -194,7 +203,7 @@ class AccessConfig:
     are the users that it contained when the configuration was read.
     """
 
-    sign_in: str = option("sign_in", "none", values.one_of("none", "basic", "proxy", "oidc"))
+    sign_in: str = option("sign_in", "none", _parse_sign_in)
     """none: nobody signs in. basic: name and password from users_file. proxy: a proxy in front of zkdash sends the user
     name. oidc: an OpenID provider. Except for none, give people access with [grant:NAME]."""
     grants: tuple[GrantConfig, ...] = ()

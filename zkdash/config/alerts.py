@@ -105,7 +105,14 @@ def has_unavailable_notifier(section: Mapping[str, str | None]) -> bool:
 
 
 def _parse_type(text: str) -> str:
-    return values.one_of(*notifier_types(), *plugins.list_unavailable_names(plugins.NOTIFIERS))(text)
+    parse = values.one_of(*notifier_types(), *plugins.list_unavailable_names(plugins.NOTIFIERS))
+    try:
+        return parse(text)
+    except ValueError as error:
+        raise ValueError(
+            f"{error}. For Slack, mail and other receivers, leave it out, because the url selects them; "
+            "see docs/reference/notifiers.md"
+        ) from None
 
 
 def _parse_triggers(text: str) -> frozenset[str]:

@@ -6,7 +6,6 @@ import logging
 import os
 import re
 from collections.abc import Callable, Iterable, Mapping
-from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -21,6 +20,8 @@ from zkdash.config.values import matching, yes_no
 
 LEVELS = ("DEBUG", "INFO", "NOTICE", "WARNING", "ERROR", "CRITICAL")
 MAX_NUMBER = 10**12
+_LOG_FIELDS = frozenset({*vars(logging.makeLogRecord({})), "asctime", "message", "struct_data", "priority"})
+"""What a log format can name: Python's fields, and the two that asab adds."""
 
 
 def _parse_logger_levels(text: str) -> str:
@@ -57,6 +58,16 @@ def _parse_log_file(text: str) -> str:
     return str(path)
 
 
+def _parse_syslog_address(text: str) -> str:
+    if re.fullmatch(r"/.*|(unix-connect|unix-sendto)://\S+", text):
+        return text
+
+    server = re.fullmatch(r"(?:tcp|udp)://(?:[\w.-]*|\[[0-9a-fA-F:]+\])(?::(?P<port>[0-9]{1,5}))?/?", text)
+    if not server or int(server["port"] or 0) >= 2**16:
+        raise ValueError("write the path of a socket, or udp://HOST:PORT")
+    return text
+
+
 def _parse_number(text: str) -> str:
     return str(values.whole_number(text, 0, MAX_NUMBER, "a number"))
 
@@ -69,10 +80,6 @@ _parse_time_of_day = matching("([01]?[0-9]|2[0-3]):[0-5]?[0-9]", "write a time o
 _parse_rotation = matching(
     "([1-9][0-9]{0,5}[dHMs])?", "write a number and d, H, M or s (days, hours, minutes, seconds), such as 1d"
 )
-_parse_syslog_address = matching(
-    r"/.*|(tcp|udp)://[^/\s]+|(unix-connect|unix-sendto)://\S+",
-    "write the path of a socket, tcp://host:port or udp://host:port",
-)
 
 
 PARSER_BY_KIND: Mapping[str, Callable[[str], Any]] = {
@@ -84,7 +91,6 @@ PARSER_BY_KIND: Mapping[str, Callable[[str], Any]] = {
     "list": str,
     "log-file": _parse_log_file,
     "number": _parse_number,
-    "period": partial(values.seconds, low=0.1, high=60),
     "rotation": _parse_rotation,
     "secret": str,
     "syslog": values.one_of("3", "5", "5micro", "m", "json"),
@@ -135,8 +141,27 @@ def read_asab_options(document: Document) -> tuple[tuple[str, str, str], ...]:
             if text is None:
                 continue
             value = str(reader.read(key)) if key in declared_keys else text
-            settings.append((section, key, value))
+            if reason := _find_reason_to_ignore(section, key, value):
+                document.warning(section, key, f"zkdash ignores it: {reason}")
+            else:
+                settings.append((section, key, value))
     return tuple(settings)
+
+
+def _find_reason_to_ignore(section: str, key: str, value: str) -> str:
+    """Return why a setting that asab documents can't work in zkdash, and what to do instead; "" if it works."""
+    match section, key:
+        case "general", "tick_period":
+            return "its timers need a tick every second. To probe less often, set [zookeeper] probe_every"
+        case "general", "pidfile" | "working_dir" | "uid" | "gid" if value:
+            return "it always runs in the foreground. Set this in systemd or the container; see docs/guides/install.md"
+        case "logging:syslog", "address" if value.startswith("tcp://"):
+            return "asab can't connect to syslog over TCP. Write the path of a socket, or udp://HOST:PORT"
+        case "logging:console" | "logging:file", "format":
+            unknown_fields = set(re.findall(r"%\((\w+)\)", value)) - _LOG_FIELDS
+            if unknown_fields:
+                return f"log records have no field {min(unknown_fields)}. Use asctime, levelname, name or message"
+    return ""
 
 
 def pass_options_to_asab(options: Iterable[tuple[str, str, str]], *, verbose: bool = False) -> None:

@@ -76,17 +76,47 @@ SECTIONS: Mapping[str, Section] = {
     "passwords": Section(),
 }
 
-_LINES_FOR_OTHER_NAMES = {
-    "zookeeper": {
-        "chroot|root|namespace|prefix|znode|base_path": "the path like this: path = /kafka",
-        "ssl|use_ssl|secure": "tls = yes",
-        "user|username|password|digest|identity": "auth = USER:PASSWORD, or sasl = USER:PASSWORD",
-        "port|client_?port": "the port after each server: servers = zk1:2181, zk2:2181",
-    },
-    "web": {"ssl|tls|https": "ssl after the address: listen = 0.0.0.0:2180 ssl"},
-    "alert:NAME": {"to|e?mail(?:_to)?|recipients?|smtp.*": alerts.MAIL_LINE},
+_ADVICE_ON_SIGN_IN = "to let people sign in, set [access] sign_in; see docs/guides/access.md"
+_ADVICE_ON_METRICS = "zkdash sends its metrics nowhere, but Prometheus and others can fetch them from /metrics"
+_ADVICE_BY_OTHER_SECTION = {
+    "auth|users?|login|ldap|oidc|oauth2?|saml|sso": _ADVICE_ON_SIGN_IN,
+    "(?:asab:)?metrics(?::.*)?|prometheus": _ADVICE_ON_METRICS,
+    "asab:storage|database|db|mongo|elasticsearch": "choose SQLite or PostgreSQL with [store] url",
+    "(?:ssl|tls)(?::.*)?": "for HTTPS, set cert and key in [web]; for TLS to a cluster, write tls = yes in its section",
+    "clusters?(?::.*)?": "a cluster is a [zookeeper:NAME] with servers = HOST:PORT",
+    "smtp|e?mail": f"to send mail, add an [alert:NAME] with {alerts.MAIL_LINE}",
+    "slack|teams|discord|telegram|pagerduty|opsgenie|webhook": "add an [alert:NAME] with the receiver's url",
+    "asab:doc|(?:library|sentry)(?::.*)?|tenants": "zkdash doesn't use this part of asab, so remove it",
 }
-"""What other programs call an option, as expressions, and what to write for it, by the kind of section."""
+"""What asab and other programs call a section, as expressions, and the nearest way in zkdash."""
+_ADVICE_BY_OTHER_KEY = {
+    "zookeeper": {
+        "chroot|root|namespace|prefix|znode|base_path": "write the path like this: path = /kafka",
+        "ssl|use_ssl|secure": "write tls = yes",
+        "user|username|password|digest|identity": "write auth = USER:PASSWORD, or sasl = USER:PASSWORD",
+        "kerberos|keytab|principal": "write sasl = kerberos, and name the keytab in $KRB5_CLIENT_KTNAME",
+        "port|client_?port": "write the port after each server: servers = zk1:2181, zk2:2181",
+        "read_?only": "remove it, because zkdash never writes to a cluster",
+    },
+    "web": {
+        "ssl|tls|https": "write ssl after the address: listen = 0.0.0.0:2180 ssl",
+        "host|port|bind|address": "write the address and the port like this: listen = 127.0.0.1:2180",
+        "context_?path|prefix|rootdir": "write the path like this: base_path = /zkdash",
+        "user|username|password": _ADVICE_ON_SIGN_IN,
+    },
+    "access": {
+        "user|username|password": "write sign_in = basic and users_file = FILE, then run: zkdash user add NAME -c FILE",
+        "anonymous|guests?|public": "a [view:NAME] needs no sign-in; see docs/guides/sharing.md",
+    },
+    "store": {"path|file|database": "write url = sqlite:///zkdash.sqlite"},
+    "alert:NAME": {
+        "to|e?mail(?:_to)?|recipients?|smtp.*": f"write {alerts.MAIL_LINE}",
+        "webhook|endpoint": "did you mean url?",
+    },
+    "logging": {"file": "write the file's name as [logging:file] path"},
+    "asab:metrics": {"target": _ADVICE_ON_METRICS},
+}
+"""What other programs call an option, as expressions, and the nearest way in zkdash, by the kind of section."""
 _OTHER_NAME_FOR_SERVERS = re.compile("(?:host|connect|string|quorum|ensemble|address|node)(?:e?s)?$")
 _RULES_OF_THE_CONNECTION = re.compile("lost|suspended|no[-_]answer|never[-_]connected|session[-_]replaced")
 
@@ -239,6 +269,9 @@ def _advise_on_section(section: str) -> str:
     if section == "DEFAULT":
         return "unknown section; settings for all clusters belong in [zookeeper]"
 
+    if advice := _find_advice(_ADVICE_BY_OTHER_SECTION, section.lower()):
+        return f"unknown section; {advice}"
+
     first_word, _, rest = section.partition(" ")
     if f"{first_word}:NAME" in SECTIONS:
         return f"write a colon before the name: [{first_word}:{rest.strip()}]"
@@ -264,16 +297,20 @@ def _advise_on_key(section: str, key: str, allowed_keys: frozenset[str]) -> str:
     if where_it_belongs := _describe_where_key_belongs(kind, key):
         return f"unknown option here; it belongs {where_it_belongs}"
 
-    documented_keys = allowed_keys if kind == "alert:NAME" else list_keys(SECTIONS[kind].options)
-    return f"unknown option; allowed: {', '.join(sorted(documented_keys or allowed_keys))}"
+    if kind in SECTIONS and kind != "alert:NAME":
+        allowed_keys = list_keys(SECTIONS[kind].options) or allowed_keys  # without asab's undocumented ones
+    return f"unknown option; allowed: {', '.join(sorted(allowed_keys))}"
+
+
+def _find_advice(advice_by_names: Mapping[str, str], name: str) -> str:
+    """Return the advice whose expression matches a name; "" if none does."""
+    return next((advice for names, advice in advice_by_names.items() if re.fullmatch(names, name)), "")
 
 
 def _suggest_other_key(kind: str, key: str, allowed_keys: frozenset[str]) -> str:
     """Return advice for a key that is misspelt, or that other programs use; otherwise ""."""
-    for other_names, line in _LINES_FOR_OTHER_NAMES.get(kind, {}).items():
-        if re.fullmatch(other_names, key):
-            return f"write {line}"
-
+    if advice := _find_advice(_ADVICE_BY_OTHER_KEY.get(kind, {}), key):
+        return advice
     if similar := difflib.get_close_matches(key, sorted(allowed_keys), 1):
         return f"did you mean {similar[0]}?"
     if kind == "zookeeper" and _OTHER_NAME_FOR_SERVERS.search(key):
@@ -282,11 +319,13 @@ def _suggest_other_key(kind: str, key: str, allowed_keys: frozenset[str]) -> str
 
 
 def _describe_where_key_belongs(kind: str, key: str) -> str:
-    """Return where a key belongs, such as "in [web]" or "to type = command"; "" if it exists nowhere."""
+    """Return where a key belongs, such as "in [web]" or "to type = command"; "" if that isn't known."""
+    if key in ("enabled", "path"):  # in each section, these mean something else
+        return ""
     if kind == "alert:NAME":
         types = [notifier.name for notifier in notifier_types().values() if key in list_keys(notifier.options)]
         if types:
             return f"to type = {' or '.join(types)}"
 
     sections = [name for name, section in SECTIONS.items() if key in list_keys(section.options)]
-    return f"in [{min(sections)}]" if sections else ""
+    return "in " + " or ".join(f"[{name}]" for name in sections) if sections else ""

@@ -151,7 +151,11 @@ def read_web(document: Document) -> WebConfig:
     if sign_in.lower() == "none":
         _check_exposure_is_intended(reader, config)
     elif config.without_sign_in and not _is_sign_in_added_later(document):
-        reader.error("without_sign_in", "remove it: it has no effect with [access] sign_in")
+        reader.error(
+            "without_sign_in",
+            "remove it: it has no effect with [access] sign_in. To let people look without signing in, give them the "
+            "link of a team view: a [view:NAME] with clusters = * and paths = /; see docs/guides/sharing.md",
+        )
     return replace(config, release_table=_read_release_table(document, config.releases) if config.releases else None)
 
 

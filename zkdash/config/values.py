@@ -171,8 +171,10 @@ _MISTAKES_IN_SERVERS = tuple(
         ("://", "write HOST:PORT,HOST:PORT without a scheme"),
         (r"\bserver\.[0-9]+\s*=", "write HOST:PORT,HOST:PORT with the client ports, not the server.N lines of zoo.cfg"),
         (
-            r"(?:^|[\s,])[^\s,:\[]*[^\s,:\[0-9a-f][^\s,:\[]*:[0-9]+:[0-9a-z]",
-            "write HOST:PORT with only the client port",
+            r"(?:^|[\s,])[^\s,:\[]*[^\s,:\[0-9a-f][^\s,:\[]*:[0-9]+:[0-9a-z]"  # a host that is no part of IPv6
+            r"|(?:^|[\s,])[0-9a-f]+:[0-9]+:[0-9]+(?:[\s,;]|$)"  # too short for IPv6
+            r"|\]:[0-9]+:[0-9a-z]",
+            "write HOST:PORT with only the client port, usually 2181",
         ),
         (r"\[[0-9a-z]+-[0-9a-z]+\]|\{.*\}|:[0-9]+-|\|", "list each server separately: HOST:PORT,HOST:PORT"),
         (r"\?", "remove the ? and everything after it: write HOST:PORT,HOST:PORT"),

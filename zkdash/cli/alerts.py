@@ -6,6 +6,7 @@ import argparse
 import asyncio
 import getpass
 import logging
+import sys
 from collections.abc import Sequence
 
 from zkdash.alerts.incidents import ClusterLookup
@@ -74,6 +75,8 @@ def run(options: argparse.Namespace) -> int:
     logging.getLogger().addHandler(logging.NullHandler())
     if options.action == "test":
         route = find_by_name(config.alerts, options.route, "alert")
+        for warning in config.warnings:  # a receiver may accept a test that doesn't reach everybody
+            sys.stderr.write(f"{warning}\n")
         return asyncio.run(_send_test(route, config))
 
     routes = config.alerts

@@ -9,17 +9,20 @@ import io
 import logging
 from collections.abc import Iterator
 from email.message import EmailMessage
+from pathlib import Path
 from typing import Any, cast
 
 import pytest
 from aiohttp import web
 from aiosmtpd.controller import Controller
 
+from tests.support.builders.config import Configured
 from tests.support.builders.messages import NOW, URL, delivery, message
 from tests.support.deadlines import patience_s
 from tests.support.fakes.webhook import receiver, slow, status
 from zkdash.alerts.notifiers import SendResult
 from zkdash.alerts.notifiers.apprise import AppriseSettings
+from zkdash.alerts.notifiers.apprise_library import parse_apprise_url
 from zkdash.alerts.notifiers.next_steps import NextStep
 from zkdash.demo import free_port
 
@@ -65,6 +68,33 @@ async def test_mail_names_incident_and_cluster_with_a_link(mailbox: tuple[Mailbo
     assert text is not None
     assert "nothing heard for 10 s" in text.get_content()
     assert URL in text.get_content()
+
+
+@pytest.mark.parametrize(
+    "query",
+    [
+        "from=zk@example.com&to=ops@example.com,dev@example.com",
+        "from=zk@example.com&to=ops@example.com;dev@example.com;",
+        "to=ops@example.com;dev@example.com;from=zk@example.com",
+        "to=ops@example.com&from=zk@example.com&To=dev@example.com",
+        "from=zk@example.com&to=ops%40example.com%2CDev%20Team%20%3Cdev@example.com%3E",
+        "from=zk@example.com&to=ops@example.com&cc=ops@example.com;dev@example.com",
+    ],
+)
+def test_mail_goes_to_every_recipient_however_they_are_separated(tmp_path: Path, query: str) -> None:
+    url = f"mailto://mail.example.com?{query}"
+    service = parse_apprise_url(url)
+    assert {address for _name, address in service.targets} | service.cc == {"ops@example.com", "dev@example.com"}
+    assert service.from_addr[1] == "zk@example.com"
+    assert not Configured(tmp_path)(f"[alert:a]\nurl = {url}").warnings
+
+
+@pytest.mark.parametrize("option", ["to", "bcc"])
+def test_recipient_that_gets_no_mail_is_a_warning(tmp_path: Path, option: str) -> None:
+    configured = Configured(tmp_path)
+    configured.file(f"mailto://mail.example.com?from=zk@example.com&{option}=ops@example.com,ops@example", "url")
+    (warning,) = configured("[alert:a]\nurl_file = url").warnings
+    assert f"an address in {option}= is invalid" in warning
 
 
 async def test_a_mail_that_is_refused_is_an_error_with_the_reason(mailbox: tuple[Mailbox, int]) -> None:

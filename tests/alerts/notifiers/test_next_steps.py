@@ -13,6 +13,7 @@ from aiosmtpd.smtp import SMTP
 
 from tests.support.builders.config import Configured
 from tests.support.builders.messages import NOW, delivery, message
+from tests.support.fakes.webhook import receiver, status
 from zkdash.alerts.notifiers.next_steps import NextStep, split_next_step
 from zkdash.cli import program
 from zkdash.demo import free_port
@@ -70,6 +71,50 @@ def test_mail_without_a_sender_asks_for_one(tmp_path, rest):
     assert "set from=zkdash@example.com" in Configured(tmp_path).error(
         f"[alert:a]\nurl = mailto://mail.example.com{rest}"
     )
+
+
+@pytest.mark.parametrize("credentials", ["zkdash@example.com:sesame", "zkdash:ses/ame", "zkdash:ses#ame"])
+async def test_mail_server_hidden_by_signs_in_the_credentials_is_reported(tmp_path, credentials):
+    config = Configured(tmp_path)(f"[alert:a]\nurl = mailto://{credentials}@127.0.0.1:1?from=zkdash@example.com")
+    (warning,) = config.warnings
+    assert "use %40 for @" in warning
+
+    result = await config.alerts[0].settings.send(delivery(message()), message(), NOW)
+    assert split_next_step(result.error) == ("no mail server is recognised", NextStep.ENCODE_CREDENTIALS)
+    assert "ses" not in warning.removeprefix(str(tmp_path))
+
+
+@pytest.mark.parametrize("credentials", ["zkdash@example.com:ses?ame", "zkdash:4ses?ame"])
+def test_question_mark_in_a_password_is_not_taken_for_a_missing_sender(tmp_path, credentials):
+    url = f"mailto://{credentials}@mail.example.com?from=zkdash@example.com"
+    assert "%3F for ?" in Configured(tmp_path).error(f"[alert:a]\nurl = {url}")
+
+
+@pytest.mark.parametrize(
+    ("path", "code", "step"),
+    [
+        ("/api/v2/alerts", 400, NextStep.SET_ALERTMANAGER_TYPE),
+        ("/alertmanager/", 405, NextStep.SET_ALERTMANAGER_TYPE),
+        ("/api/v2/alerts", 401, NextStep.CHECK_CREDENTIALS),
+        ("/api/v2/alerts", 200, None),
+        ("/hook", 400, None),
+        ("/hook", 405, NextStep.CHECK_PATH),
+    ],
+)
+async def test_webhook_that_is_rejected_like_by_alertmanager_names_the_type(tmp_path, path, code, step):
+    async with receiver() as there:
+        there.script.append(status(code))
+        (route,) = Configured(tmp_path)(f"[alert:a]\nurl = {there.url.removesuffix('/hook')}{path}").alerts
+        result = await route.settings.send(delivery(message()), message(), NOW)
+    assert split_next_step(result.error, result.status)[1] is step, result.error
+
+
+def test_command_prints_the_warnings_of_the_configuration(tmp_path, capsys):
+    url = f"{MAIL.format(port=free_port())},dev@example"
+    file = Configured(tmp_path).file(f"[alert:a]\nurl = {url}")
+    program.main(["alerts", "test", "a", "-c", str(file)])
+    (warning,) = capsys.readouterr().err.splitlines()
+    assert "[alert:a] url = (hidden): an address in to= is invalid" in warning
 
 
 @pytest.mark.parametrize("url", [MAIL, "http://127.0.0.1:{port}/hook"])

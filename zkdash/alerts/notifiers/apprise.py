@@ -28,6 +28,7 @@ from zkdash.alerts.notifiers.apprise_attempt import AttemptSettings, notify, run
 from zkdash.alerts.notifiers.apprise_library import (
     DISCORD_URL_PATTERN,
     describe_url_format,
+    find_option_with_ignored_recipient,
     get_service_name,
     is_url_of_pager,
     parse_apprise_url,
@@ -55,6 +56,9 @@ _URL_PATTERN_BY_NOTIFIER = {
 }
 """The URLs of services that are recognised if nothing says that they are webhooks, by the notifiers' names."""
 _EXAMPLE_SENDER = "from=zkdash@example.com"
+_ENCODE_CREDENTIALS = (
+    "percent-encode the username and password: use %40 for @, %3A for :, %2F for /, %23 for #, %3F for ?"
+)
 _MAX_PARTLY_ACCEPTED_DELIVERIES = 1000
 _SERVICES_WITH_OWN_TLS = ("AMQP", "MQTT", "XMPP")
 """They need libraries that zkdash doesn't install, and that `apprise_tls.py` doesn't reach."""
@@ -205,11 +209,25 @@ def _read_service_settings(
         reader.error("ca", f"Apprise chooses the certificate authorities for {name} itself: remove ca")
     if not reader.is_valid:
         return None
+    if advice := _advise_on_mail_url(url):
+        reader.document.warning(reader.section, "url" if reader.has("url") else "url_file", advice, secret=True)
 
     has_options_only_apprise_knows = re.search(r"[?&](action|alias|dedup|template)=", url)
     if has_options_only_apprise_knows:
         return AppriseSettings(url, timeout_s, tls=tls)
     return settings_type(url, timeout_s, tls=tls)
+
+
+def _advise_on_mail_url(url: str) -> str:
+    """Return why mail to a URL that Apprise accepts won't reach everybody; "" if no reason is known."""
+    service = parse_apprise_url(url)
+    if get_service_name(service) != "Email":
+        return ""
+    if not service.smtp_host:
+        return f"no mail can be sent, because no mail server is recognised: check the host, and {_ENCODE_CREDENTIALS}"
+    if name := find_option_with_ignored_recipient(url, service):
+        return f"an address in {name}= is invalid and gets no mail: write {name}=ops@example.com,dev@example.com"
+    return ""
 
 
 def find_notifier_for_url(url: str) -> NotifierType | None:
@@ -259,9 +277,7 @@ def _parse_url(text: str, example: str) -> str:
 
     service = parse_apprise_url(text)
     if _has_unencoded_credentials(after_scheme, service, scheme):
-        raise ValueError(
-            "percent-encode the username and password: use %40 for @, %3A for :, %2F for /, %23 for #, %3F for ?"
-        )
+        raise ValueError(_ENCODE_CREDENTIALS)
     if service is not None:
         return text
 
@@ -285,7 +301,7 @@ def _parse_url(text: str, example: str) -> str:
 def _has_unencoded_credentials(after_scheme: str, service: Any, scheme: str) -> bool:
     """Return whether the user or the password seems to end early, because its signs aren't percent-encoded."""
     authority = re.split("[/?#]", after_scheme)[0]
-    credentials, at_sign, _host = authority.rpartition("@")
+    credentials, _, host = authority.rpartition("@")
     user, _, password = credentials.partition(":")
     password_before_delimiter = re.split("[:@]", password)[0]
     password_has_delimiters = password_before_delimiter != password
@@ -295,7 +311,8 @@ def _has_unencoded_credentials(after_scheme: str, service: Any, scheme: str) -> 
         return bool(was_password_cut_short)
 
     # In "user:pass/word@host", the authority ends within the password. In "host:25/?to=a@b", it ends with a port.
-    ends_within_password = not at_sign and re.search(r":\D.*@", after_scheme) is not None
+    has_invalid_port = re.fullmatch(r"[^:\[]*:\d*\D.*", host) is not None
+    ends_within_password = has_invalid_port and "@" in after_scheme.removeprefix(authority)
     return password_has_delimiters or "@" in user or (scheme.startswith("mailto") and ends_within_password)
 
 

@@ -7,6 +7,7 @@ import re
 from contextvars import ContextVar
 from functools import lru_cache
 from typing import Any
+from urllib.parse import unquote
 
 from zkdash.alerts.notifiers import (
     robots,
@@ -20,6 +21,9 @@ _MAX_LOG_LINES = 20
 _MAX_LOG_LINE_LENGTH = 500
 _PATH_IN_ERROR = re.compile(r"Max retries exceeded with url: \S* ")
 """urllib3 puts this before the cause, which a long path would push out of the line."""
+_RECIPIENT_OPTIONS = ("to", "cc", "bcc")
+_BEFORE_OPTION = re.compile(r"&|;(?=[^;&=@]+=)")
+"""In a query, a semicolon may also begin the next option."""
 
 
 def _import_apprise() -> Any:
@@ -74,11 +78,51 @@ def _to_apprise_url(url: str) -> str:
     """Return a URL in the form that Apprise understands. It knows only one of Discord's, and not its `thread_id`."""
     if robot := robots.find_robot(url):
         return robots.to_apprise_url(robot, url)
+    if url.lower().startswith("mailto"):
+        return _join_recipients(url)
 
     url = re.sub(f"^https://{DISCORD_URL_PATTERN}", "https://discord.com/api/webhooks/", url, flags=re.I)
     if url.lower().startswith(("https://discord.com/", "discord://")):
         return re.sub(r"(?<=[?&])thread_id=", "thread=", url)
     return url
+
+
+def _join_recipients(url: str) -> str:
+    """Separate a mail's recipients by commas. Apprise ignores those after a semicolon, and all but the last `to`."""
+    options, recipients_by_option = _split_mail_query(url)
+    if not recipients_by_option:
+        return url
+
+    for name, recipients in recipients_by_option.items():
+        options.append(f"{name}={','.join(recipients)}")
+    return f"{url.partition('?')[0]}?{'&'.join(options)}"
+
+
+def _split_mail_query(url: str) -> tuple[list[str], dict[str, list[str]]]:
+    """Return the other options, and the recipients in each of `to`, `cc` and `bcc`. All are still percent-encoded."""
+    other_options = []
+    recipients_by_option: dict[str, list[str]] = {}
+    for option in _BEFORE_OPTION.split(url.partition("?")[2]):
+        name, _, value = option.partition("=")
+        if name.lower() in _RECIPIENT_OPTIONS:
+            recipients_by_option.setdefault(name.lower(), []).extend(re.findall("[^,;]+", value))
+        else:
+            other_options.append(option)
+    return other_options, recipients_by_option
+
+
+def find_option_with_ignored_recipient(url: str, mail_service: Any) -> str:
+    """Return `to`, `cc` or `bcc` if it has an address that Apprise leaves out as invalid; otherwise ""."""
+    addresses = [address for _name, address in mail_service.targets]
+    addresses += [*mail_service.cc, *mail_service.bcc]
+
+    _options, recipients_by_option = _split_mail_query(url)
+    for name, recipients in recipients_by_option.items():
+        for recipient in map(unquote, recipients):
+            is_used = any(address.lower() in recipient.lower() for address in addresses)
+            if "@" in recipient and not is_used:
+                return name
+    return ""
 
 
 def can_resolve_incidents(service: Any) -> bool:

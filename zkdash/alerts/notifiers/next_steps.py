@@ -13,6 +13,7 @@ SIGNS_OF_PLAIN_PORT = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE")
 """What versions of OpenSSL report if the response isn't TLS."""
 _DELIVERY_HELP = "/help/notifiers#when-a-delivery-fails"
 MAIL_HELP = "/help/notifiers#email"
+_ALERTMANAGER_HELP = "/help/notifiers#alertmanager"
 _ROBOT_HELP = "/help/notifiers#dingtalk-feishu-and-wecom"
 _TEMPLATE_HELP = "/help/notifiers#templates"
 _CA_HELP = "/help/certificates#trust-your-companys-ca"
@@ -34,7 +35,9 @@ class NextStep(Enum):
     CHECK_CREDENTIALS = "Check the route's key or token, and its permissions", _DELIVERY_HELP
     CHECK_CHANNEL = "Check whether the channel or webhook in its URL still exists", _DELIVERY_HELP
     CHECK_PATH = "Check that its URL is complete and still valid", _DELIVERY_HELP
-    CHECK_PASSWORD = "Check the username and password in its URL", MAIL_HELP
+    SET_ALERTMANAGER_TYPE = "If it's a Prometheus Alertmanager, set type = alertmanager", _ALERTMANAGER_HELP
+    CHECK_PASSWORD = "Check the username and password in its URL. Write % as %25, & as %26 and ; as %3B", MAIL_HELP
+    ENCODE_CREDENTIALS = "Check the host in its URL, and percent-encode the username and password: @ is %40", MAIL_HELP
     USE_IMPLICIT_TLS = "Port 465 expects TLS from the start: set mode=ssl in its URL", MAIL_HELP
     USE_STARTTLS = "This port seems to expect STARTTLS: set mode=starttls in its URL", MAIL_HELP
     FIND_STARTTLS_PORT = "Use a port that offers STARTTLS, usually 587", MAIL_HELP
@@ -48,7 +51,12 @@ class NextStep(Enum):
         self.help_path = help_path
 
 
-_STEP_BY_STATUS = {401: NextStep.CHECK_CREDENTIALS, 403: NextStep.CHECK_CREDENTIALS, 404: NextStep.CHECK_PATH}
+_STEP_BY_STATUS = {
+    401: NextStep.CHECK_CREDENTIALS,
+    403: NextStep.CHECK_CREDENTIALS,
+    404: NextStep.CHECK_PATH,
+    405: NextStep.CHECK_PATH,
+}
 
 
 def add_next_step(error: str, step: NextStep | None) -> str:

@@ -50,6 +50,9 @@ class Destination:
 
 def explain_log(log_lines: Sequence[str], hide_secrets: Callable[[str], str], destination: Destination) -> str:
     """Explain a failed attempt from what Apprise has logged. `hide_secrets` removes secrets from what is quoted."""
+    if destination.mail_mode and not destination.host:
+        return add_next_step("no mail server is recognised", NextStep.ENCODE_CREDENTIALS)
+
     log = "\n".join(log_lines)
     reason = extract_reason(_extract_response_body(log), hide_secrets)
     reason_clause = f": {reason}" if reason else ""

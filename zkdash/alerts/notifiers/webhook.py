@@ -58,6 +58,9 @@ Other paths of the same hosts accept any JSON, such as PagerDuty's /integration/
 """
 _WORKFLOW_URL = re.compile(r"/paths/invoke.*[?&]sig=|//hooks\.slack(-gov)?\.com/(triggers|workflows)/")
 """The whole URL of a workflow of Azure or Slack, which accepts any JSON."""
+_LIKE_ALERTMANAGER = re.compile(r"alertmanager|:9093(/|$)|/api/v\d/alerts/?$", re.IGNORECASE)
+"""Other receivers have such URLs too, so it only counts together with one of the following responses."""
+_REJECTIONS_BY_ALERTMANAGER = (400, 404, 405, 410)
 
 
 class CloudEventMode(enum.StrEnum):
@@ -283,6 +286,8 @@ class WebhookSettings:
         if was_rejected and note:
             error, _step = split_next_step(result.error)
             return replace(result, error=f"{error}; {note}")
+        if result.status in _REJECTIONS_BY_ALERTMANAGER and not self.template and _LIKE_ALERTMANAGER.search(self.url):
+            return replace(result, error=add_next_step(result.error, NextStep.SET_ALERTMANAGER_TYPE))
         return replace(result, note=note)
 
     async def _sign_and_send(self, delivery: Delivery, headers: CIMultiDict[str], body: bytes, now: int) -> SendResult:

@@ -166,13 +166,13 @@ def _is_true(condition: ZnodeCondition, znode: Znode, now: int) -> bool | None:
         case "exists":
             return True
         case "changed":
-            return now - stat.mtime < RECENT_CHANGE_MS
+            return bool(now - stat.mtime < RECENT_CHANGE_MS)
         case "fewer":
-            return stat.numChildren < condition.limit
+            return bool(stat.numChildren < condition.limit)
         case "more":
-            return stat.numChildren > condition.limit
+            return bool(stat.numChildren > condition.limit)
         case "older":
-            return now - stat.mtime > 1000 * condition.limit
+            return bool(now - stat.mtime > 1000 * condition.limit)
     return re2.search(condition.expression, (znode.value or b"").decode(errors="replace")) is not None
 
 

@@ -44,7 +44,7 @@ def test_command_line_export_masks_secrets_by_default(tree: Tree) -> None:
     assert ("sesame" in masked.stdout, "host=h" in masked.stdout) == (False, True)
     assert "password=sesame" in whole.stdout
     assert "isn't a backup: zkdash masked 1 secret value. To include the values, use --unmask." in masked.stderr
-    assert json.loads(masked.stdout)["masking"]["values"] == 1
+    assert json.loads(masked.stdout)["masking"]["secrets"] == 1
     assert "backup" not in whole.stdout + whole.stderr
 
 

@@ -181,7 +181,7 @@ async def test_export_counts_masked_values_and_says_that_it_is_no_backup(kind: E
     content = await file_of(ExportOptions("prod", "/", kind, acl=False), Fake(VALUES | secrets))
 
     warning = "This export isn't a backup: zkdash masked 3 secret values."
-    assert read_footer(kind, content)["masking"] == {"values": 3, "acl_hashes": 0, "warning": warning}
+    assert read_footer(kind, content)["masking"] == {"secrets": 3, "acl_hashes": 0, "warning": warning}
     assert read_footer(kind, content)["missing"] == {"denied": 0, "too_large": 0, "gone": 0}
     if kind is ExportFormat.ZIP:
         assert zipfile.ZipFile(io.BytesIO(content)).comment == warning.encode()

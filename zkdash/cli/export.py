@@ -219,7 +219,7 @@ def _print_summary(export_options: ExportOptions, walk: TreeWalk) -> None:
 
 
 def _warn_of_replacements(replacements: Replacements, about_values: str) -> None:
-    if replacements.values:
+    if replacements.secrets:
         sys.stderr.write(f"zkdash: {replacements.warning} {about_values}\n")
     elif replacements.acl_hashes:
         sys.stderr.write(f"zkdash: {replacements.warning}\n")

@@ -41,16 +41,16 @@ MAX_ZIPPED_ZNODES = 200_000
 
 @dataclass(slots=True)
 class Replacements:
-    """How many secrets an export has replaced: masked `values` in data, and `acl_hashes` of passwords."""
+    """What an export has replaced: masked `secrets` in data, and `acl_hashes` of passwords."""
 
-    values: int = 0
+    secrets: int = 0
     acl_hashes: int = 0
 
     def add(self, znodes: Sequence[WalkedZnode], options: ExportOptions) -> None:
         for znode in znodes:
             if znode.read_error:
                 continue  # only its path is exported
-            self.values += len(list_applied_rules(znode.value))
+            self.secrets += len(list_applied_rules(znode.value))
             if options.acl and znode.acls:
                 self.acl_hashes += sum(acl.id.scheme in stat.SCHEMES_WITH_PASSWORDS for acl in znode.acls)
 
@@ -58,8 +58,8 @@ class Replacements:
     def warning(self) -> str:
         """A sentence about them; "" if nothing was replaced."""
         parts = []
-        if self.values:
-            parts.append(count(self.values, "secret value"))
+        if self.secrets:
+            parts.append(count(self.secrets, "secret value"))
         if self.acl_hashes:
             parts.append(count(self.acl_hashes, "ACL password hash", "ACL password hashes"))
         return f"This export isn't a backup: zkdash masked {listed(parts)}." if parts else ""

@@ -122,7 +122,7 @@ async def test_export_of_a_past_subtree_counts_masked_and_unknown_data() -> None
 
     secrets = change(6, "/db", b"password=%s\ntoken=%s" % (MARK_BYTES, MARK_BYTES))
     exported = await export(*THEN, secrets, change(7, "/cut", MARK_BYTES, hash="x"))
-    assert (exported["masking"]["values"], exported["missing"]) == (2, {"without_data": 1})
+    assert (exported["masking"]["secrets"], exported["missing"]) == (2, {"without_data": 1})
 
     exported = await export(*THEN)
     assert ("masking" in exported, exported["missing"]) == (False, {})

@@ -175,12 +175,12 @@ class MissingZnodes(Fields, optional=("children_of", "without_data")):
 class ExportMasking(Fields):
     """The secrets that were replaced in an export, which therefore isn't a backup.
 
-    values: The number of masked values in the data of all znodes.
+    secrets: The number of masked values in the data of all znodes.
     acl_hashes: The number of password hashes that were left out of ACLs.
     warning: The same in a sentence.
     """
 
-    values: int
+    secrets: int
     acl_hashes: int
 
 

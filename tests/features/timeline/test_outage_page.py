@@ -208,6 +208,13 @@ async def test_lists_that_reach_their_limit_say_so(site: Site, monkeypatch: pyte
     assert '"more_incidents":true' in await site.text("/api/v1/outages/1")
 
 
+async def test_event_says_if_it_lists_only_the_last_notifications(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    url = f"/timeline/events/{(await fire(site, 'heap')).opened_event_id}"
+    assert "Only the last" not in await wait_for_text(site, url, "Deliveries")
+    monkeypatch.setattr("zkdash.features.timeline.event_page.MAX_DELIVERIES_SHOWN", 1)
+    assert "Only the last 1 notifications are listed." in await site.text(url)
+
+
 async def test_only_the_team_reads_internal_notes(site: Site) -> None:
     sharing = SharingConfig(statuses=(StatusConfig("shop", ("*",), public=True),))
     site.platform.config = replace(site.platform.config, sharing=sharing)

@@ -237,7 +237,7 @@ def test_a_session_timeout_is_a_duration(configured: Configured, written: str, s
 def test_a_session_timeout_has_bounds(configured: Configured, written: str) -> None:
     line = configured.error(f"[zookeeper]\nservers = h\nsession_timeout = {written}\n")
     assert line.endswith(
-        "write a duration from 1s to 1h, such as 500ms, 10s, 2m or 1h; without a unit, it's in seconds"
+        "write a duration from 1s to 1h, such as 10s or 2m; without a unit, it's in seconds"
     )
 
 

@@ -42,7 +42,7 @@ def test_all_errors_are_reported_together_in_file_order(configured: Configured) 
 
 def test_error_names_location_value_and_allowed_values(configured: Configured) -> None:
     line = configured.error("[zookeeper:prod]\nservers = zk1\n\n# slow\nsession_timeout = 5 parsecs\n")
-    allowed = "write a duration from 1s to 1h, such as 500ms, 10s, 2m or 1h; without a unit, it's in seconds"
+    allowed = "write a duration from 1s to 1h, such as 10s or 2m; without a unit, it's in seconds"
     assert line == f"zkdash.conf:5: [zookeeper:prod] session_timeout = 5 parsecs: {allowed}"
 
 

@@ -26,9 +26,9 @@ _MS_BY_UNIT = {
     **dict.fromkeys(("d", "day", "days"), 86_400_000),
     **dict.fromkeys(("w", "week", "weeks"), 604_800_000),
 }
-_SIZE = re.compile(rf"(?P<number>{_NUMBER})\s*(?:bytes?|(?P<prefix>[KMGTP]?)(?:i?B)?)", re.IGNORECASE)
+_SIZE = re.compile(rf"(?P<number>{_NUMBER})\s*(?:bytes?|(?P<prefix>[KMGTPE]?)(?:i?B)?)", re.IGNORECASE)
 _SIZE_WITH_EXACT_BYTES = re.compile(r"[\d.,]+\s[KMGTP]iB\s\((?P<exact>[\d,]+\sbytes)\)")
-_SIZE_PREFIXES = ("", "K", "M", "G", "T", "P")
+_SIZE_PREFIXES = ("", "K", "M", "G", "T", "P", "E")
 
 _TIME = re.compile(rf"(?P<date>{DATE})[T ]+(?P<time>{TIME_OF_DAY}) *(?P<zone>\S*)", re.ASCII)
 _MONTHS = ("Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec")

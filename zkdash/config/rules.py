@@ -238,7 +238,7 @@ def parse_znode_condition(text: str) -> ZnodeCondition:
         return ZnodeCondition("matches", expression=match[1])
     raise ValueError(
         "write missing, exists, changed, znodes < 2, children < 2, children > 1000, age > 1h, or data matches "
-        "EXPRESSION"
+        "EXPRESSION; limits for the servers' metrics belong in [rules]"
     )
 
 

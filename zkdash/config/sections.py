@@ -112,6 +112,13 @@ _ADVICE_BY_OTHER_KEY = {
     "alert:NAME": {
         "to|e?mail(?:_to)?|recipients?|smtp.*": f"write {alerts.MAIL_LINE}",
         "webhook|endpoint": "did you mean url?",
+        "proxy": "set https_proxy in the environment; only the types webhook and alertmanager have this option",
+    },
+    "rules": {
+        "(?:zk_)?znode_count": "did you mean znodes?",
+        "(?:zk_)?watch_count": "did you mean watches?",
+        "(?:zk_)?(?:up|ruok|quorum_size|(?:synced_)?followers)": "did you mean server_down or followers_behind?",
+        "(?:zk_)?(?:num_alive_)?connections": "no rule counts connections; connections_rejected fires at their limit",
     },
     "logging": {"file": "write the file's name as [logging:file] path"},
     "asab:metrics": {"target": _ADVICE_ON_METRICS},

@@ -99,6 +99,9 @@ def _parse_duration_s(text: str) -> float:
         return parse_duration_ms(text) / 1000
 
 
+_DURATION_EXAMPLES = ("10s", "2m", "1h", "7d", "30d")
+
+
 def seconds(text: str, low: float, high: float) -> float:
     """Parse a duration to seconds: 500ms, 10s, 2m, 2 h 5 min, or a number of seconds."""
     try:
@@ -107,12 +110,20 @@ def seconds(text: str, low: float, high: float) -> float:
         value = math.nan
     if not low <= value <= high:  # also rejects nan
         span = f"from {_format_duration(low)} to {_format_duration(high)}"
-        raise ValueError(f"write a duration {span}, such as 500ms, 10s, 2m or 1h; without a unit, it's in seconds")
+        in_span = [example for example in _DURATION_EXAMPLES if low <= _parse_duration_s(example) <= high]
+        examples = " or ".join(in_span[:2])
+        raise ValueError(
+            f"write a duration {span}, such as {examples}; without a unit, it's in seconds"
+        )
     return value
 
 
 def _format_duration(value_s: float) -> str:
-    return f"{value_s / 3600:g}h" if value_s >= 3600 else f"{value_s:g}s"
+    if value_s > 86_400 and value_s % 86_400 == 0:
+        return f"{value_s // 86_400:.0f}d"
+    if value_s > 0 and value_s % 3600 == 0:
+        return f"{value_s // 3600:.0f}h"
+    return f"{value_s:.15g}s"
 
 
 def size(text: str, low: int, high: int) -> int:

@@ -142,10 +142,11 @@ def _parse_proxy(text: str) -> str:
     if text.lower() in ("off", "no"):
         return "off"
 
-    url = urlsplit(values.http_url(text))
-    if url.path.strip("/") or url.query:
-        raise ValueError("expected http://HOST:PORT or off")
-    return text
+    with contextlib.suppress(ValueError):  # its advice is a URL with a path
+        url = urlsplit(values.http_url(text))
+        if not url.path.strip("/") and not url.query:
+            return text
+    raise ValueError("expected http://HOST:PORT or off; write special characters in a password as %XX")
 
 
 def _parse_headers(text: str) -> tuple[tuple[str, str], ...]:

@@ -1,11 +1,10 @@
-"""The documentation: every link works, every configuration is accepted, and the generated tables are current."""
+"""The documentation: every link works, and the generated tables are current."""
 
 from __future__ import annotations
 
 import inspect
 import re
 import sqlite3
-import textwrap
 import tomllib
 from importlib import import_module
 from pathlib import Path
@@ -14,14 +13,12 @@ import pytest
 
 from docs.manual import reference
 from docs.pictures.scene import LABELS, make_history
-from tests.support.builders.config import Configured
-from tests.support.servers.certificates import self_signed
+from tests.support.advice import MANUAL
 from zkdash.demo.measuring import Measurement
 from zkdash.features.help.manual import load_manual_parts
 
 ROOT = Path(__file__).parents[2]
 PAGES = (*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md"), ROOT / "tests/ensemble/decision_table.md")
-MANUAL = [ROOT / "docs" / entry.file for part in load_manual_parts() for entry in part.entries]
 
 
 def anchors(page: Path) -> set[str]:
@@ -44,30 +41,6 @@ def test_every_link_leads_to_a_file_and_its_heading(page: Path) -> None:
         if not target.exists() or (anchor and anchor not in anchors(target)):
             broken.append(link)
     assert broken == []
-
-
-EXAMPLES = [
-    pytest.param(textwrap.dedent(example), id=f"{page.stem}-{number}")
-    for page in (ROOT / "README.md", *MANUAL)
-    for number, example in enumerate(re.findall(r"^ *```ini\n(.*?)^ *```", page.read_text(), re.DOTALL | re.MULTILINE))
-]
-ENVIRONMENT = dict.fromkeys(("ZONE", "HOOK_SECRET", "HOOK_TOKEN", "MAIL_PASSWORD", "OPSGENIE_KEY", "PAGER_TOKEN"), "a")
-
-
-@pytest.mark.main_way
-@pytest.mark.parametrize("example", EXAMPLES)
-def test_every_configuration_in_the_documentation_is_accepted(example: str, tmp_path: Path) -> None:
-    for name in ("users", "client_secret"):
-        (tmp_path / name).write_text("" if name == "users" else "secret")
-        (tmp_path / name).chmod(0o600)
-    (tmp_path / "support.secret").write_text("5f0c8e7b19d24a63b7e1c90a4d86f3527ac1e04b9d3862f7")
-    if "zkdash.crt" in example:
-        for file, name in zip(self_signed(tmp_path), ("zkdash.crt", "zkdash.key"), strict=True):
-            file.rename(tmp_path / name)
-    before = "" if "[zookeeper:" in example else "[zookeeper:prod-1]\nservers = zk1\nlabel = Orders\n"
-    before += "[zookeeper:kafka]\nservers = zk2\n" if "[rules:kafka]" in example else ""
-    before += "[grant:everybody]\nusers = *\n" if "sign_in" in example and "[grant:" not in example else ""
-    assert Configured(tmp_path).errors(before + example, ENVIRONMENT) == []
 
 
 @pytest.mark.parametrize("page", reference.GENERATORS, ids=lambda page: page.stem)

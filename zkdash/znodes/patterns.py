@@ -79,7 +79,7 @@ def compile_data_finder(
     def search(value: bytes) -> tuple[int, int] | None:
         if value.isascii():
             match = search_bytes(value)
-            return None if match is None else match.span()
+            return None if match is None else (match.start(), match.end())
         with contextlib.suppress(UnicodeDecodeError):
             return _find_in_decoded(search_text, value.decode(), "utf-8")
 

@@ -324,6 +324,12 @@ class ApplicationWatcher:
     def stop(self) -> None:
         self._task.cancel()
 
+    def restart(self) -> None:
+        """Begin again, without the cached znodes."""
+        self.stop()
+        self.is_current = False
+        self._task = asyncio.create_task(self._follow_forever())
+
     async def wait_for_first_read(self) -> None:
         """Wait until the application has been read once, but only briefly, because its cluster may not answer."""
         with contextlib.suppress(TimeoutError):

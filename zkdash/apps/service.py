@@ -32,6 +32,7 @@ from zkdash.common.services import Service
 from zkdash.common.tasks import Work
 from zkdash.config import Config
 from zkdash.config.clusters import ClusterConfig
+from zkdash.config.masking import MaskingConfig
 from zkdash.rules.engine import RuleEngine
 from zkdash.znodes.reader import ClusterReader
 from zkdash.znodes.unrestricted import EVERYTHING
@@ -67,6 +68,7 @@ class _ClusterState:
     """The service's internal state for one cluster. All times are from the monotonic clock."""
 
     config: ClusterConfig
+    masking: MaskingConfig
     next_read_at: float
     is_first: bool = True
     """False if the cluster was read before a reload changed its configuration."""
@@ -173,15 +175,29 @@ class ApplicationService(Service):
         return next((status for status in statuses if status.application.key == (type_name, root)), None)
 
     def _get_state(self, container: ClusterContainer) -> _ClusterState:
-        """Return a cluster's state, which begins anew when its configuration changes."""
+        """Return a cluster's state, which begins anew when its configuration or the masking rules change."""
+        masking = self._config().masking
         state = self._states_by_cluster.get(container.name)
         if state is None or not state.config.is_watched_like(container.config):
             next_read_at = time.monotonic() + FIRST_READ_DELAY_S
             is_first = state is None or (state.is_first and state.applications.at is None)
-            state = _ClusterState(container.config, next_read_at=next_read_at, is_first=is_first)
+            state = _ClusterState(container.config, masking, next_read_at=next_read_at, is_first=is_first)
             self._states_by_cluster[container.name] = state
+        elif state.masking is not masking and state.masking != masking:
+            state = self._forget_readings(container.name, state)
         state.config = container.config  # only its tags may differ, but comparing them each time is slow
+        state.masking = masking
         return state
+
+    def _forget_readings(self, cluster: str, state: _ClusterState) -> _ClusterState:
+        """They may have values that are masked now. A read that is under way ends in the old state."""
+        self._states_by_cluster[cluster] = replace(
+            state, applications=ClusterApplications(), next_read_at=LONG_AGO, last_read_at=LONG_AGO
+        )
+        for key, watcher in self._watchers.items():
+            if key.cluster == cluster:
+                watcher.restart()
+        return self._states_by_cluster[cluster]
 
     def _on_connection_change(self, _message: str, cluster: ClusterFacts) -> None:
         """Mark the data as outdated when a cluster disconnects, and read it again after it reconnects."""

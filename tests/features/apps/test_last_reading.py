@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import json
 from collections.abc import AsyncIterator
+from dataclasses import replace
 from pathlib import Path
 from unittest.mock import AsyncMock
 
@@ -48,6 +50,24 @@ async def test_page_shows_the_last_reading_with_its_age_and_becomes_current(site
     assert "Last read <time" in page
 
     assert "Last read" not in await message_with(await site.listen(path), NEW)
+
+
+async def test_new_masking_rule_applies_to_the_last_reading_and_to_a_followed_application(
+    site: Site, tree: Tree
+) -> None:
+    apps = site.platform.apps
+    await apps.follow("prod", *apps.latest("prod").statuses[0].application.key)
+    value, _stat = tree.client.get(f"{tree.root}/kafka/brokers/ids/1")
+    address = str(json.loads(value)["endpoints"][0]).partition("://")[2]
+    assert address in await site.text(KAFKA)
+
+    masking = replace(site.platform.config.masking, fields=("endpoints", "host", "port"))
+    site.platform.config = replace(site.platform.config, masking=masking)
+    assert address not in await site.text(KAFKA)
+
+    tree.client.delete(f"{tree.root}/kafka/brokers/ids/3")
+    await until(lambda: "1 of 3 brokers" in repr(apps.latest("prod").statuses))
+    assert address not in await site.text(KAFKA)
 
 
 async def test_api_waits_for_a_new_reading(site: Site) -> None:
